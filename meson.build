@@ -6,7 +6,7 @@ project('dust', 'c',
     'c_std=gnu11',
     'warning_level=2',
     'buildtype=debugoptimized',
-    'b_ndebug=true', # nothing may end a host program; the sanitizer builds of tools/check have assertions
+    'b_ndebug=true', # nothing may end a host program; tools/check also makes builds with assertions
   ],
 )
 

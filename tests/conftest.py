@@ -8,16 +8,23 @@ import tempfile
 import pytest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
-sys.dont_write_bytecode = True
+# Each worker of pytest-xdist imports the tests, which takes a third of the time if they are compiled already.
+sys.pycache_prefix = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "build", "pycache")
+sys.dont_write_bytecode = False
 
 import cluster as harness  # noqa: E402
 import static_left_out  # noqa: E402
+
+pytest_plugins = ["check_plugin"]
 
 CLONE_NEWNET = 0x40000000
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "sanitize: part of what runs on the sanitizer builds")
+    config.addinivalue_line("markers", "quiet: loads the machine or needs it quiet, so it runs after the other tests")
+    config.addinivalue_line("markers", "disk: the box must not be on a tmpfs")
+    config.addinivalue_line("markers", "xdist_group: as in pytest-xdist, which need not be installed")
     config.addinivalue_line("markers", "other_users: the box must be in a folder that other users can reach")
 
 

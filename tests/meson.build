@@ -1,6 +1,6 @@
 # Suites: unit (cmocka), fuzz (decoders), sim (libraft, and whole members, in a simulated bad world), sql, cluster, attach,
 # command, guest, clients, crash, nth and faults (pytest, with real programs that load the real library). nth lets the nth call for memory, of the disk or
-# of the network fail, for n = 1, 2, … `meson test --suite unit`; tools/check runs all of them, under sanitizers too.
+# of the network fail, for n = 1, 2, … `meson test --suite unit`; tools/check runs all of them.
 cmocka = dependency('cmocka')
 python = find_program('/usr/bin/python3')
 
@@ -48,7 +48,7 @@ foreach layer, names : unit
         dependencies: [cmocka, sqlite3, raft, libuv, nanomsg, libsodium, threads],
       ),
       suite: 'unit',
-      timeout: 300,
+      timeout: 900,
     )
   endforeach
 endforeach
@@ -61,6 +61,7 @@ foreach name : ['findings', 'json']
       dependencies: [cmocka, sqlite3],
     ),
     suite: 'unit',
+    timeout: 300,
   )
 endforeach
 
@@ -71,6 +72,7 @@ foreach name : ['stop_signals', 'supervision']
       dependencies: cmocka,
     ),
     suite: 'unit',
+    timeout: 300,
   )
 endforeach
 
@@ -86,7 +88,7 @@ foreach name : fuzz
       link_with: [dustraft, dustvfs],
       dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
     ),
-    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
     protocol: 'tap',
     suite: 'fuzz',
     timeout: 300,
@@ -104,7 +106,7 @@ foreach name, parts : http_found ? fuzz_http : {}
   test(name,
     executable('fuzz_' + name, fuzz_sources, include_directories: root, link_with: dustcommon,
       dependencies: [http_dependencies, libsodium]),
-    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
     protocol: 'tap',
     suite: 'fuzz',
     timeout: 300,
@@ -119,6 +121,7 @@ if archive_found
       dependencies: [cmocka, archive_dependencies, sqlite3, libsodium, threads],
     ),
     suite: 'unit',
+    timeout: 300,
   )
 endif
 
@@ -130,7 +133,7 @@ foreach name : archive_found ? ['archive_log', 'archive_manifest', 'archive_obje
       link_with: [dustarchive, dustcommon, dustvfs],
       dependencies: [archive_dependencies, sqlite3, libsodium, xxhash, threads],
     ),
-    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
     protocol: 'tap',
     suite: 'fuzz',
     timeout: 300,
@@ -147,9 +150,9 @@ foreach name : ['decoder', 'sorter']
     timeout: 300,
   )
 endforeach
-foreach name, mutations : {'cursor': '20000', 'rows': '3000'}
+foreach name : ['cursor', 'rows']
   test(name, executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', dependencies: decoder),
-    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', mutations],
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
     protocol: 'tap',
     suite: 'fuzz',
     timeout: 300,
@@ -166,7 +169,6 @@ guard_sim = executable('guard_sim',
   dependencies: [raft, libuv, nanomsg, libsodium, threads],
   override_options: ['b_ndebug=false'],
 )
-test('guard', guard_sim, args: ['--ci'], suite: 'sim', timeout: 900)
 
 # Whole members on a simulated machine each: what dust stands on is replaced at link time (sim/node_sim.c).
 if get_option('b_sanitize') == 'none'
@@ -227,7 +229,35 @@ if get_option('b_sanitize') == 'none'
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],
   )
-  test('node', node_sim, args: ['--ci'], suite: 'sim', timeout: 7200)
+
+  # The short tier runs all but those with --ci.
+  simulations = {
+    'guard-3': 'guard_sim --seeds 1 300 --members 3 --disk-failures',
+    'guard-5': 'guard_sim --seeds 1 200 --members 5',
+    'node-3': 'node_sim --seeds 1 110 --members 3',
+    'node-locks': 'node_sim --seeds 1 40 --members 3 --locks',
+    'node-databases': 'node_sim --seeds 1 30 --members 3 --databases',
+    'node-5-keyed': 'node_sim --seeds 1 40 --members 5 --keyed',
+    'node-spares': 'node_sim --seeds 1 15 --spares',
+    'node-waiting': 'node_sim --seeds 0 18 --waiting',
+    'node-bootstrap': 'node_sim --seeds 1 40 --members 3 --bootstrap',
+    'node-power-loss': 'node_sim --points 997',
+    'guard': 'guard_sim --ci',
+    'node': 'node_sim --ci',
+  }
+  foreach line : import('fs').read('sim/failed_seeds.txt').strip().split('\n')
+    if line != '' and not line.startswith('#')
+      simulations += {'-'.join(line.replace('--', '').split()): line}
+    endif
+  endforeach
+  foreach name, command : simulations
+    args = command.replace('guard_sim', '').replace('node_sim', '').split()
+    test(name, command.startswith('guard_sim') ? guard_sim : node_sim,
+      args: args.contains('--ci') ? args : args + ['--jobs', '2'],
+      suite: 'sim',
+      timeout: 4 * 3600, # tools/check gives them only the processor time that the other tests leave
+    )
+  endforeach
 endif
 
 # A C program that registers dust as an automatic extension and opens plain paths. Where it can, it is one at a fixed address,

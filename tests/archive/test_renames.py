@@ -1,4 +1,5 @@
 """The archive follows a database that is renamed, alone or with its directory."""
+import itertools
 import os
 import subprocess
 from pathlib import Path
@@ -7,7 +8,7 @@ import pytest
 
 import old_release
 from backups import Daemon, dust, history, not_restored, refused
-from cluster import address
+from cluster import address, wait_until
 from sites import Site
 from test_several_databases import (archive_once, archiver, fill, index, next_snapshot, restore_all, restore_one,
                                     values_in)
@@ -134,14 +135,27 @@ while not os.path.exists(arg):
 
 def test_snapshots_that_begin_amid_renames_have_the_right_names(box, a):
     fill(a, "apex/main.db", 5)
-    urls = [f"file://{box.path('archive')}-{n}" for n in range(8)]
+    urls = (f"file://{box.path('archive')}-{n}" for n in itertools.count())
+    running = {}
+
+    def has_eight_snapshots():
+        """A rename can make a snapshot fail. An archiver then waits longer each time, so a new one is started."""
+        url = next(urls)
+        each = archiver(box, a, url)
+        wait_until("the snapshot ends", lambda: "is complete" in each.log() or "error: " in each.log(), 60)
+        if "is complete" in each.log():
+            running[url] = each
+        else:
+            each.kill9()
+        return len(running) == 8
+
     a.use("first.db", conn="rotator")
     rotating = a.start("py", conn="rotator", code=ROTATOR, arg=box.path("enough"))
-    running = [archiver(box, a, url).says("is complete") for url in urls]
+    wait_until("eight snapshots", has_eight_snapshots, 300)
     Path(box.path("enough")).touch()
     a.get(rotating)
     expected = {name: [x for x, in a.once(name, "SELECT x FROM t")] for name in a.states()}
-    for url, each in zip(urls, running, strict=True):
+    for url, each in running.items():
         each.stop()
         assert restore_all(box, url) == expected
 

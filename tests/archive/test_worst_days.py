@@ -1,8 +1,9 @@
-"""The first fifty seeds of worst_days.py."""
+"""Fifty seeds of worst_days.py."""
 import subprocess
 
 import pytest
 
+import seeds
 import worst_days
 from backups import clock
 from cluster import PYTHON, SLOW
@@ -11,6 +12,7 @@ from cluster import PYTHON, SLOW
 @pytest.mark.parametrize("first", range(1, 51, 10))
 def test_ten_sequences(first):
     clock("+0")  # skips the test without libfaketime
+    first = seeds.draw(first)
     done = subprocess.run([PYTHON, "-B", worst_days.__file__, str(first), str(first + 9)], capture_output=True,
                           text=True, timeout=600 * SLOW)
     assert done.stdout == "10 sequences, 0 violations\n", done.stdout + done.stderr

@@ -14,6 +14,8 @@ import pytest
 from cluster import LIB, PYTHON, SLOW, SqlError, Worker, child_env, free_port, hold_up_checkpoint, plain, scaled, wait_until
 from tap import Tap
 
+pytestmark = pytest.mark.quiet
+
 # Counts up with several threads, a connection each: by single statements, or in transactions that read first. Each count
 # is noted once it is acknowledged.
 COUNT = """

@@ -11,6 +11,8 @@ import pytest
 from cluster import SLOW, SqlError, scaled, wait_until
 from test_attach import COUNT, attach, hosts, status, three, value
 
+pytestmark = pytest.mark.quiet
+
 READ = """
 c = connect(arg["path"], timeout=30)
 last = reads = back = 0

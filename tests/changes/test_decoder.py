@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import seeds
 from cluster import LIB, SCALE
 from random_writes import STEPS, STEPS_ALONE, Writer, create_database
 from row_consumers import check_consumer, declared_key, reported_key
@@ -149,13 +150,22 @@ def test_a_sample_of_random_transactions(tmp_path: Path) -> None:
     assert [step for step in [*STEPS, *STEPS_ALONE] if not done[step]] == [], "SQLite has refused these every time"
 
 
-@pytest.mark.parametrize("first_seed", range(0, 80, 4))
-def test_20000_random_transactions(tmp_path: Path, first_seed: int) -> None:
-    seeds = range(first_seed, first_seed + 4)
-    done = sum((check_random_transactions(tmp_path, seed, int(250 * SCALE)) for seed in seeds), collections.Counter())
+def check_1000_random_transactions(tmp_path: Path, first_seed: int) -> None:
+    drawn = [seeds.draw(seed) for seed in range(first_seed, first_seed + 4)]
+    done = sum((check_random_transactions(tmp_path, seed, int(250 * SCALE)) for seed in drawn), collections.Counter())
     counts = {name: done[name] for name in ["transactions", "row_changes", "schema_changes", "vacuum", *KINDS]}
     print(f"none wrong: {counts}")
     assert done["row_changes"] > done["transactions"] and (all(counts.values()) or SCALE < 1)
+
+
+@pytest.mark.parametrize("first_seed", range(0, 16, 4))
+def test_4000_random_transactions(tmp_path: Path, first_seed: int) -> None:
+    check_1000_random_transactions(tmp_path, first_seed)
+
+
+@pytest.mark.parametrize("first_seed", range(16, 80, 4))
+def test_16000_more_random_transactions(tmp_path: Path, first_seed: int) -> None:
+    check_1000_random_transactions(tmp_path, first_seed)
 
 
 @pytest.fixture

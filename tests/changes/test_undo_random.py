@@ -4,6 +4,7 @@ import random
 import sqlite3
 
 import pytest
+import seeds
 from cluster import scaled
 from undo_files import WAYS, Files, connect, everything, exact_rows, quoted, run_script
 
@@ -206,5 +207,5 @@ def test_the_script_and_apply_agree_with_a_model(tmp_path, seed):
         folder = tmp_path / str(n)
         folder.mkdir()
         print("case", n)
-        outcomes[check_one(random.Random(f"{seed} {n}"), folder)] += 1
+        outcomes[check_one(random.Random(f"{seeds.draw(seed)} {n}"), folder)] += 1
     assert outcomes["conflict"] and outcomes["undone"], outcomes

@@ -7,6 +7,8 @@ import pytest
 
 from cluster import SLOW, hold_up_checkpoint, wait_until
 
+pytestmark = pytest.mark.disk  # on a tmpfs, the mapped files would count as memory
+
 SIZE_MB = int(os.environ.get("DUST_TEST_LARGE_MB", 160))
 PEAK_MB = 110  # above idle; less than one copy of the transaction
 AFTER_MB = 40

@@ -6,6 +6,8 @@ import pytest
 from cluster import SLOW, free_port, scaled, wait_until
 from tap import Tap
 
+pytestmark = pytest.mark.quiet
+
 MB = 1 << 20
 
 

@@ -5,7 +5,7 @@ Environment
   CRASH_RECORD  the library of record.c; default beside the extension
   CRASH_ALL     1: every point and every style (by hand: many minutes); else a sample
   CRASH_JOBS    so many states at once, each in a network namespace of its own (by hand, as root); default 1
-  CRASH_SEED    of the sample and of what is lost; default 1
+  DUST_SEED     of the sample and of what is lost; default 1
   DUST_SCALE    multiplies the size of the sample
 """
 import json
@@ -20,13 +20,13 @@ import zlib
 
 import raftlog
 import replay
+import seeds
 from cluster import LIB, PYTHON, SLOW, Member, child_env, copy_folder, scaled
 
 RECORD = os.path.abspath(
     os.environ.get("CRASH_RECORD", os.path.join(os.path.dirname(LIB), "tests", "librecord.so")))
 ALL = os.environ.get("CRASH_ALL", "") == "1"
 JOBS = int(os.environ.get("CRASH_JOBS", "1"))
-SEED = int(os.environ.get("CRASH_SEED", "1"))
 
 
 class Recording:
@@ -148,7 +148,7 @@ class Losses:
         only."""
         self.box, self.before, self.live = recording.box, recording.before, recording.live
         self.only, self.styles, self.marks = only, styles, recording.marks
-        self.rng = random.Random(SEED)
+        self.rng = random.Random(seeds.draw())
         self.records = replay.read_log(recording.log)
         disk = replay.Disk(self.before)
         at = [r.seq for r in self.records if disk.apply(r)]
@@ -217,7 +217,7 @@ class Losses:
         if pid == 0:
             answer = [0, ["job %d has failed" % job]]
             try:
-                self.rng = random.Random("%d %d" % (SEED, job))
+                self.rng = random.Random("%d %d" % (seeds.draw(), job))
                 answer = self.look_at(chosen, look, self.box.path("state%d" % job))
             finally:
                 with os.fdopen(to_parent, "w") as f:

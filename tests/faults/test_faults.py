@@ -1,20 +1,22 @@
 """A short run of the fault harness: all faults mixed, three members and five, one database and several. By hand: faults.py."""
 import json
 import os
-import random
 import subprocess
 import sys
 
 import pytest
 
+import seeds
 from cluster import SLOW, scaled
+
+pytestmark = pytest.mark.quiet
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def run(seconds, members, sqlite, *flags):
+def run(fixed_seed, seconds, members, sqlite, *flags):
     """The notes of a run that has found nothing."""
-    seed = int(os.environ.get("FAULTS_SEED", random.SystemRandom().randrange(1 << 30)))
+    seed = seeds.draw(fixed_seed)
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--seed", str(seed), "--seconds", str(seconds),
                         "--members", str(members), "--pause", str(0.02 * SLOW), "--sqlite", sqlite, *flags],
                        capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=500 * SLOW)
@@ -29,21 +31,21 @@ def run(seconds, members, sqlite, *flags):
 def test_mixed(members):
     seconds = scaled(60, 60) if members == 3 else scaled(30, 20)
     sqlite = "old,current" if members == 3 else "debian"  # the short tier runs five members, and fetches nothing
-    view = run(seconds, members, sqlite)["view"]
+    view = run({3: 1, 5: 3}[members], seconds, members, sqlite)["view"]
     assert all(counts["operations"] > 0 for counts in view.values()), view
 
 
 @pytest.mark.sanitize
 def test_several_databases():
-    done = run(scaled(40, 30), 3, "debian", "--databases", "3")["databases"]
+    done = run(4, scaled(40, 30), 3, "debian", "--databases", "3")["databases"]
     assert all(done[kind] > 0 for kind in ("commits in d1.db", "commits in steady/d2.db", "dropped", "created again")), done
 
 
 def test_a_server_that_hangs_and_crashes():
-    server = run(scaled(40, 30), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
+    server = run(2, scaled(40, 30), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
     assert server["copies"] > 1 and server["acknowledged"] > 0, server
 
 
 def test_everything():
-    done = run(scaled(40, 30), 3, "debian", "--everything")["everything"]
+    done = run(6, scaled(40, 30), 3, "debian", "--everything")["everything"]
     assert all(done[kind] > 0 for kind in ("requests by HTTP", "changes from the feed", "changes from the webhook")), done

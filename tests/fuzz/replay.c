@@ -4,7 +4,7 @@
  *
  * Output is TAP: one test for the files, one for the mutations. The inputs are run in a child process, which leaves the
  * input at hand in shared memory; when it dies, the parent says at which input, and puts that into FILE. The same seed
- * and the same files give the same mutations. */
+ * and the same files give the same mutations. The default seed is DUST_SEED, or 1. */
 #include <dirent.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -245,7 +245,8 @@ int main(int argc, char **argv)
     unsigned long mutations = 0;
     const char *keep = NULL;
     struct progress *p;
-    uint64_t seed = 1;
+    const char *drawn = getenv("DUST_SEED");
+    uint64_t seed = drawn != NULL && *drawn != '\0' ? strtoull(drawn, NULL, 10) : 1;
     bool ok;
 
     for (int i = 2; i + 1 < argc; i += 2) {

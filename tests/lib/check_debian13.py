@@ -3,11 +3,11 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
 from pathlib import Path
 
 import fresh_root
+from check_results import Result, say
 
 WHOLE_SUITES = ["http", "archive"]
 # The arguments of each run of tools/check in the root, by the name of its log.
@@ -16,17 +16,6 @@ RUN_LIMIT = "2h"
 TREE = "dust"  # the copy's folder in the root
 INHERITED = ["DUST_CHECK_JOBS", "DUST_SCALE", "http_proxy", "https_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY"]
 LOCAL_AUTHORITIES = "usr/local/share/ca-certificates"
-
-
-@dataclass
-class Result:
-    counts: dict[str, int] = field(default_factory=lambda: {"passed": 0, "failed": 0, "skipped": 0})
-    failures: list[str] = field(default_factory=list)
-    skips: list[str] = field(default_factory=list)
-
-    def fail(self, text: str) -> None:
-        self.counts["failed"] += 1
-        self.failures.append(text)
 
 
 def copy_tree(tree: Path, copy: Path) -> None:
@@ -85,30 +74,32 @@ def follow(argv: Sequence[str], log: Path, result: Result) -> None:
                     result.failures.append(line.removeprefix("FAILED: ").rstrip())
                 elif line.startswith("SKIPPED: "):
                     result.skips.append(line.removeprefix("SKIPPED: ").rstrip())
+                elif line.startswith("UNSTABLE: "):
+                    result.unstable += "; " * bool(result.unstable) + line.removeprefix("UNSTABLE: ").rstrip()
                 elif not counts:  # the outer tools/check prints the only sum
                     print("    " + line, end="", flush=True)
         except BaseException:
             check.kill()
             raise
     if not counts:
-        result.fail(f"{log.stem}: tools/check ended with status {check.returncode} before it printed its counts")
+        result.failures.append(f"{log.stem}: tools/check ended with status {check.returncode} "
+                               "before it printed its counts")
         return
-    for kind in result.counts:
-        result.counts[kind] += int(counts[kind])
+    result.passed += int(counts["passed"])
     if check.returncode != 0 and int(counts["failed"]) == 0:
-        result.fail(f"{log.stem}: tools/check ended with status {check.returncode}")
+        result.failures.append(f"{log.stem}: tools/check ended with status {check.returncode}")
 
 
 def move_logs(copy: Path, folder: Path) -> None:
     """Takes the logs out of the copy's build folders, before the next run replaces them."""
-    for path in [*copy.glob("build*/*.log"), *copy.glob("build*/check/*")]:
+    for path in [*copy.glob("build*/*.log"), *copy.glob("build*/check/*"), *copy.glob("build*/meson-logs/check*")]:
         if path.is_file():
             kept = folder / path.relative_to(copy)
             kept.parent.mkdir(parents=True, exist_ok=True)
             shutil.move(path, kept)
 
 
-def _check_in(root: Path, tree: Path, logs: Path, result: Result, say: Callable[[str], None]) -> None:
+def _check_in(root: Path, tree: Path, logs: Path, result: Result) -> None:
     say(f"debian13: making a root in {root.relative_to(tree)}/")
     copy_tree(tree, root.parent / TREE)  # first, so that later edits of the tree are not tested
     fresh_root.run("bash", "-c", '. "$0"; dust_install debootstrap', tree / "tools/dev/lib.sh")
@@ -122,10 +113,8 @@ def _check_in(root: Path, tree: Path, logs: Path, result: Result, say: Callable[
             move_logs(root / TREE, logs / name)
 
 
-def run(top: str, say: Callable[[str], None]) -> Result:
-    """`top` is the top folder of the tree. `say` prints a line of progress."""
-    result = Result()
-    tree = Path(top)
+def run(tree: Path) -> Result:
+    result = Result("", "debian13")
     folder, logs = tree / "build/debian13", tree / "build/check/debian13"
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
@@ -133,12 +122,12 @@ def run(top: str, say: Callable[[str], None]) -> Result:
         fresh_root.remove(folder)  # a run that was killed leaves its root
         folder.mkdir(mode=0o700)  # keeps other users from the root's setuid programs
         try:
-            _check_in(folder / "root", tree, logs, result, say)
+            _check_in(folder / "root", tree, logs, result)
         finally:
             fresh_root.remove(folder)
     except (fresh_root.RootError, OSError) as error:
         (logs / "error.log").write_text(f"{error}\n", errors="replace")
         say(f"debian13: {error}")
-        result.fail(f"root: cannot make or delete it ({logs.relative_to(tree)}/error.log)")
+        result.failures.append(f"root: cannot make or delete it ({logs.relative_to(tree)}/error.log)")
     say(f"debian13: the logs are in {logs.relative_to(tree)}/")
     return result

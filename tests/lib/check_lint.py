@@ -3,28 +3,34 @@ import os
 import re
 import subprocess
 import sys
+import time
+from pathlib import Path
 
-from check_skips import Skip
+import check_skips
+from check_builds import in_background
+from check_results import Result
 
 
-def run(root: str, files: list[str]) -> tuple[dict[str, int], list[str], list[Skip]]:
-    """Prints the findings as they come. Returns how many steps passed and failed, the failed, and the skipped."""
-    counts = {"passed": 0, "failed": 0}
-    failed, skipped = [], []
-    command = [sys.executable, "-B", os.path.join(root, "tools", "dev", "lint"), *files]
-    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                          text=True, errors="replace") as lint:
-        assert lint.stdout is not None
-        for line in lint.stdout:
-            if step := re.match(r"SKIPPED ([a-z0-9-]+): (.*)", line):
-                skipped.append(Skip(*step.groups()))
-            elif step := re.match(r"(PASSED|FAILED) ([a-z0-9-]+)(:|$)", line):
-                counts[step.group(1).lower()] += 1
-                if step.group(1) == "FAILED":
-                    failed.append(step.group(2))
-            if not re.fullmatch(r"\d+ passed, \d+ failed, \d+ skipped\n", line):  # tools/check prints the only sum
-                print("    " + line, end="", flush=True)
-    if lint.returncode != 0 and not failed:
-        counts["failed"] += 1
-        failed.append(f"tools/dev/lint exited with status {lint.returncode}")
-    return counts, failed, skipped
+def run(root: Path, files: list[str]) -> Result:
+    """Prints the findings as they come. Each step of the lint counts as one test."""
+    result = Result("", "lint")
+    begun = time.monotonic()
+    command = in_background([sys.executable, "-B", str(root / "tools/dev/lint"), *files])
+    lint = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                            text=True, errors="replace")
+    assert lint.stdout is not None
+    for line in lint.stdout:
+        if step := re.match(r"SKIPPED ([a-z0-9-]+): (.*)", line):
+            check_skips.judge(result, [check_skips.Skip(*step.groups())])
+        elif step := re.match(r"FAILED ([a-z0-9-]+)(:|$)", line):
+            result.failures.append(step[1])
+        elif re.match(r"PASSED [a-z0-9-]+(:|$)", line):
+            result.passed += 1
+        if not re.fullmatch(r"\d+ passed, \d+ failed, \d+ skipped\n", line):  # tools/check prints the only sum
+            print("    " + line, end="", flush=True)
+    _, status, usage = os.wait4(lint.pid, 0)
+    lint.returncode = os.waitstatus_to_exitcode(status)
+    result.wall_seconds, result.processor_seconds = time.monotonic() - begun, usage.ru_utime + usage.ru_stime
+    if lint.returncode != 0 and not result.failures:
+        result.failures.append(f"tools/dev/lint exited with status {lint.returncode}")
+    return result

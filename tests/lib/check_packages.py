@@ -1,11 +1,9 @@
 """What only some tests need. tools/check installs it when it is about to run those tests."""
 import shutil
 import subprocess
-from pathlib import Path
 
+from check_builds import ROOT
 from check_plan import Plan
-
-ROOT = Path(__file__).resolve().parents[2]
 
 # For any test of the suite.
 BY_SUITE = {
@@ -44,6 +42,9 @@ NODE = ["nodejs", "npm", "libnode-dev"]
 # The suites that use the old and the current SQLite, outside the short tier.
 STATIC_SQLITE = {"sql", "faults", "run"}
 
+# The suites that upgrade from several earlier releases. A test would build them too, but others would wait for it.
+OLD_RELEASES = {"cluster", "run", "archive", "deploy"}
+
 # The suite "packages" runs these again, in tests/packages/test_static.py.
 WITH_STATIC_COMMAND = {"command", "run", "http", "archive"}
 
@@ -63,19 +64,19 @@ def _suites(plan: Plan) -> list[str]:
 
 
 def _needs_static_sqlite(plan: Plan) -> bool:
-    return not plan.short and not STATIC_SQLITE.isdisjoint(_suites(plan))
+    return plan.tier != "short" and not STATIC_SQLITE.isdisjoint(_suites(plan))
 
 
 def needed(plan: Plan) -> list[str]:
-    suites = _suites(plan)
+    suites, is_whole = _suites(plan), plan.tier != "short"
     packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
-    if "clients" in suites and plan.runs_whole("normal", "clients"):
+    if "clients" in suites and is_whole:
         packages += HEAVY_CLIENTS
-    if not plan.short and "archive" in suites:
+    if is_whole and "archive" in suites:
         packages += ["libfaketime", "openssl"]
-    if not plan.short and "run" in suites:
+    if is_whole and "run" in suites:
         packages += ["curl", "git", "iproute2", "jq", *RAILS]
-    if not plan.short and ("http" in suites or "changes" in suites):
+    if is_whole and ("http" in suites or "changes" in suites):
         packages += BROWSER
     if "packages" in suites:
         packages += LANGUAGE_PACKAGES + CONTAINERS + ARM_MACHINE
@@ -83,7 +84,7 @@ def needed(plan: Plan) -> list[str]:
     static_sqlite = _needs_static_sqlite(plan)
     if static_sqlite:
         packages += ["python3-dev"]
-    if static_sqlite or "packages" in suites or ("clients" in suites and plan.runs_whole("normal", "clients")):
+    if static_sqlite or "packages" in suites or ("clients" in suites and is_whole):
         if not (shutil.which("node") and shutil.which("npm")):
             packages += NODE
     return packages
@@ -91,10 +92,15 @@ def needed(plan: Plan) -> list[str]:
 
 def fetch(plan: Plan) -> None:
     """If a program cannot be fetched, its tests are skipped, and check_skips.py decides whether that is a failure."""
+    if plan.tier == "short":
+        return
+    suites = _suites(plan)
+    commands = [FETCHED[suite] for suite in suites if suite in FETCHED]
+    if "run" in suites:
+        commands.append(["tools/dev/install-mediawiki"])
     if _needs_static_sqlite(plan):  # its tests fail without it
-        subprocess.run(["tools/dev/fetch-sqlite", "old", "current"], cwd=ROOT, stdin=subprocess.DEVNULL)
-    if not plan.short and "run" in _suites(plan):
-        subprocess.run(["tools/dev/install-mediawiki"], cwd=ROOT, stdin=subprocess.DEVNULL)
-    for suite in _suites(plan):
-        if suite in FETCHED and not plan.short:
-            subprocess.run(FETCHED[suite], cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        commands.append(["tools/dev/fetch-sqlite", "old", "current"])
+    if not OLD_RELEASES.isdisjoint(suites):
+        commands.append(["/usr/bin/python3", "-B", "tests/lib/old_release.py"])
+    for command in commands:
+        subprocess.run(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)

@@ -1,60 +1,32 @@
 """Turns the arguments of tools/check into a plan: which builds, which suites, and how much of each."""
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 
-from check_record import Record
+import check_tiers
+from check_results import Record, suite_of
+from check_tiers import BUILD_SUITES, SUITES, TIER_SUITES
 
-SMOKE_LIST = Path(__file__).resolve().parents[1] / "smoke.txt"
-
-USAGE = """\
-usage: tools/check                        the short tier, for every commit
+USAGE = f"""\
+usage: tools/check                        the short tier: the lint, and a sample of the tests
        tools/check except SUITE ...       the short tier without the named suites
-       tools/check full                   lint, and every test on all three builds (about 80 minutes)
-       tools/check soak                   the long simulations, the packages, and debian13 (before a release)
+       tools/check full                   the lint, and every test once, with assertions and fixed seeds
+       tools/check rest                   what full has beyond the short tier; .ci/run runs one after the other
+       tools/check soak                   sanitizers, new seeds, long simulations, the packages and debian13
        tools/check failed                 what failed in the last check of this tree
+       tools/check times                  show the last check's times, and keep them in tests/times.txt
+       tools/check tiers                  count the tests of each tier, and find those that are in none
        tools/check debian13               the short tier, and http and archive whole, in a fresh Debian 13 (needs root)
        tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
        tools/check [BUILD ...] [SUITE ...]
-                                          the named suites, whole, on the named builds (default: all of either)
+                                          the named suites, whole, on the named builds or on those that full uses
 
-builds: {builds}
-suites: {suites}
+builds: {" ".join(BUILD_SUITES)}
+suites: {" ".join(SUITES)}
 
 Installs missing packages with apt. The last line is "N passed, N failed, N skipped", and the exit status is 0 only if
 nothing failed. A skipped test fails unless this machine cannot run it. Logs are in check/ under each build folder.
 docs/testing.md has the details."""
-
-SOAK_SUITES = ["sim", "packages"]
-NOT_IN_FULL = ["packages"]
-
-# The short tier runs these suites whole. Of the others it runs SHORT_SIMULATIONS and the tests in SMOKE_LIST.
-SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"], "asan": ["unit", "fuzz"]}
-# It leaves out the slowest parts of them: build, suite, and program or file.
-TOO_SLOW_FOR_SHORT = {
-    ("normal", "unit", "checkpoint"), ("asan", "unit", "checkpoint"),
-    ("normal", "sql", "life"), ("normal", "sql", "model"), ("normal", "sql", "through_view"),
-    ("normal", "sql", "through_view_old"), ("normal", "sql", "through_view_rollback"),
-    ("normal", "sql", "pragmas"), ("normal", "sql", "files"),
-    ("normal", "guest", "closed_files"), ("normal", "guest", "trust"), ("normal", "guest", "page_size"),
-    ("normal", "tools", "lint"),
-}
-
-# By name: a program in the build's tests/ folder, and its arguments.
-SHORT_SIMULATIONS = {
-    "guard-3": "guard_sim --seeds 1 300 --members 3 --disk-failures",
-    "guard-5": "guard_sim --seeds 1 200 --members 5",
-    "node-3": "node_sim --seeds 1 110 --members 3",
-    "node-locks": "node_sim --seeds 1 40 --members 3 --locks",
-    "node-databases": "node_sim --seeds 1 30 --members 3 --databases",
-    "node-databases-stalls": "node_sim --seeds 2445 2 --members 3 --databases",
-    "node-5-keyed": "node_sim --seeds 1 40 --members 5 --keyed",
-    "node-spares": "node_sim --seeds 1 15 --spares",
-    "node-waiting": "node_sim --seeds 0 18 --waiting",
-    "node-bootstrap": "node_sim --seeds 1 40 --members 3 --bootstrap",
-    "node-power-loss": "node_sim --points 997",
-}
 
 
 class UsageError(Exception):
@@ -64,86 +36,79 @@ class UsageError(Exception):
 @dataclass
 class Plan:
     builds: dict[str, list[str]]  # the suites to run on each build, in the order of the builds
-    short: bool = False
-    soak: bool = False  # the simulation runs all its seeds
+    tier: str = ""  # empty if the suites run whole
     lint: bool = False
+    audit: bool = False  # see check_audit.py
     debian13: bool = False  # see check_debian13.py
     lint_files: list[str] = field(default_factory=list)  # absolute paths; empty for the whole tree
-    smoke: dict[str, list[str]] = field(default_factory=dict)  # see read_smoke_list; empty unless short
-    only: dict[str, list[str]] | None = None  # as check_record.Record.runs; None for all runs
+    only: dict[str, list[str]] | None = None  # the tests of each build, if not all are to run
 
-    def runs_whole(self, build: str, suite: str) -> bool:
-        return not self.short or suite in SHORT_WHOLE_SUITES[build]
-
-    def leaves_out(self, build: str, suite: str, name: str) -> bool:
-        if self.only is not None:
-            return f"{build} {suite} {name}" not in self.only
-        return self.short and (build, suite, name) in TOO_SLOW_FOR_SHORT
+    def includes(self, build: str, test: str, marks: Sequence[str] = ()) -> bool:
+        if suite_of(test) not in self.builds.get(build, []):
+            return False
+        if self.only is not None and not check_tiers.is_named(test, self.only[build]):
+            return False
+        if self.tier:
+            return check_tiers.runs(self.tier, build, test, marks)
+        return check_tiers.can_run(build, test, marks)
 
     def narrow_to(self, record: Record) -> None:
-        """Keeps only what failed."""
-        if record.is_partial:
+        """Keeps only what failed, unless the check did not end or something failed that is no test."""
+        failed = [result for result in record.results if result.failures]
+        if not record.has_ended or not all(result.test for result in failed):
             return
-        self.lint, self.debian13, self.only = record.lint, record.debian13, record.runs
-        failed = [run.split()[:2] for run in record.runs]
-        builds = {build: [suite for suite in suites if [build, suite] in failed]
+        self.lint, self.audit, self.debian13 = (any(result.test == step for result in failed)
+                                                for step in ("lint", "tiers", "debian13"))
+        self.only = {build: [result.test for result in failed if result.build == build] for build in self.builds}
+        builds = {build: [suite for suite in suites if suite in map(suite_of, self.only[build])]
                   for build, suites in self.builds.items()}
         self.builds = {build: suites for build, suites in builds.items() if suites}
 
 
-def usage(available: Mapping[str, Sequence[str]]) -> str:
-    return USAGE.format(builds=" ".join(available), suites=" ".join(available["normal"]))
+def _tier(tier: str, without: Sequence[str] = ()) -> Plan:
+    builds = {build: [suite for suite in suites if suite not in without] for build, suites in TIER_SUITES[tier].items()}
+    has_lint = tier in ("short", "full")
+    return Plan({build: suites for build, suites in builds.items() if suites}, tier, lint=has_lint, audit=has_lint,
+                debian13=tier == "soak")
 
 
-def read_smoke_list(path: Path, suites: Sequence[str]) -> dict[str, list[str]]:
-    """The pytest node ids in the list, grouped by test file. `suites` are those from which it may name tests."""
-    by_file: dict[str, list[str]] = {}
-    for number, line in enumerate(path.read_text().splitlines(), 1):
-        node_id = line.strip()
-        if not node_id or node_id.startswith("#"):
-            continue
-        file = node_id.partition("::")[0]
-        if os.path.dirname(file) not in [f"tests/{suite}" for suite in suites]:
-            raise UsageError(f"{path}:{number}: expected tests/SUITE/test_FILE.py::TEST, "
-                             f"where SUITE is one of: {' '.join(suites)}")
-        by_file.setdefault(file, []).append(node_id)
-    return by_file
+def _usual_builds(suite: str) -> list[str]:
+    if suite in BUILD_SUITES["assert"]:
+        return ["assert"]
+    return ["normal", "asan"] if suite in BUILD_SUITES["asan"] else ["normal"]
 
 
-def _short_tier(available: Mapping[str, Sequence[str]], without: Sequence[str] = ()) -> Plan:
-    whole = SHORT_WHOLE_SUITES["normal"] + ["sim"]
-    smoke = read_smoke_list(SMOKE_LIST, [suite for suite in available["normal"] if suite not in whole])
-    normal = [suite for suite in available["normal"]
-              if suite in whole or any(file.startswith(f"tests/{suite}/") for file in smoke)]
-    builds = {build: [suite for suite in suites if suite not in without]
-              for build, suites in (("normal", normal), ("asan", SHORT_WHOLE_SUITES["asan"]))}
-    return Plan({build: suites for build, suites in builds.items() if suites}, short=True, lint=True, smoke=smoke)
+def _whole_suites(builds: Sequence[str], suites: Sequence[str]) -> dict[str, list[str]]:
+    chosen = {}
+    for build, available in BUILD_SUITES.items():
+        wanted = [suite for suite in available if (suite in suites if suites else suite != "packages")]
+        wanted = [suite for suite in wanted if build in (builds or _usual_builds(suite))]
+        if build in builds and not wanted:
+            raise UsageError(f"the build {build} has only these suites: {' '.join(available)}")
+        if wanted:
+            chosen[build] = wanted
+    return chosen
 
 
-def parse(args: Sequence[str], available: Mapping[str, Sequence[str]]) -> Plan:
-    """`available` gives the suites of each build; the build "normal" has them all."""
+def parse(args: Sequence[str]) -> Plan:
     if not args:
-        return _short_tier(available)
+        return _tier("short")
     if args[0] == "except":
-        if len(args) == 1 or not set(args[1:]) <= set(available["normal"]):
+        if len(args) == 1 or not set(args[1:]) <= set(SUITES):
             raise UsageError('"except" must be followed by suites')
-        return _short_tier(available, without=args[1:])
-    if args[0] == "soak" and len(args) == 1:
-        return Plan({"normal": SOAK_SUITES}, soak=True, debian13=True)
-    builds = [arg for arg in args if arg in available]
-    suites = [arg for arg in args if arg in available["normal"]]
-    files = [arg for arg in args if arg not in [*builds, *suites, "full", "lint", "debian13"]]
+        return _tier("short", without=args[1:])
+    for word in ("full", "rest", "soak", "failed", "times"):
+        if word in args and len(args) > 1:
+            raise UsageError(f'"{word}" takes no other argument')
+    if args[0] in ("full", "rest", "soak"):
+        return _tier(args[0])
+    builds = [arg for arg in args if arg in BUILD_SUITES]
+    suites = [arg for arg in args if arg in SUITES]
+    files = [arg for arg in args if arg not in [*builds, *suites, "lint", "tiers", "debian13"]]
     for name in files:
         if "lint" not in args:
             raise UsageError(f"unknown argument: {name}")
         if not os.path.isfile(name):
             raise UsageError(f"no such file: {name}")
-
-    plan = Plan({}, lint="lint" in args or "full" in args, lint_files=[os.path.abspath(name) for name in files])
-    plan.debian13 = "debian13" in args
-    if builds or suites or "full" in args:
-        for build in builds or available:
-            chosen = [suite for suite in available[build] if (suite in suites if suites else suite not in NOT_IN_FULL)]
-            if chosen or build in builds:
-                plan.builds[build] = chosen
-    return plan
+    return Plan(_whole_suites(builds, suites) if builds or suites else {}, lint="lint" in args, audit="tiers" in args,
+                debian13="debian13" in args, lint_files=[os.path.abspath(name) for name in files])

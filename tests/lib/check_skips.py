@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import fresh_root
+from check_results import Result
 
 ROOT = Path(__file__).resolve().parents[2]
 SANITIZERS = {"asan": "address", "tsan": "thread"}
@@ -36,19 +37,9 @@ def in_tap(text: str) -> list[Skip]:
     return [Skip(name, UNIT_REASONS.get(name, "")) for name in names]
 
 
-def in_junit(path: str) -> list[Skip]:
-    """The skips in pytest's report. There are none if it did not write one."""
-    try:
-        cases = xml.etree.ElementTree.parse(path).iter("testcase")
-    except (OSError, xml.etree.ElementTree.ParseError):
-        return []
-    skips = []
-    for case in cases:
-        for skipped in case.findall("skipped"):
-            message = skipped.get("message", "")
-            reason = (skipped.text or "") if message == "collection skipped" else message
-            skips.append(Skip(case.get("name", ""), " ".join(reason.split())))
-    return skips
+def in_junit(case: xml.etree.ElementTree.Element) -> list[Skip]:
+    """The skips in one `testcase` of pytest's report."""
+    return [Skip("", " ".join(skipped.get("message", "").split())) for skipped in case.findall("skipped")]
 
 
 def _is_refused(*argv: str) -> bool:
@@ -136,14 +127,12 @@ def is_explained(build: str, reason: str) -> bool:
                for pattern, is_true in EXPLANATIONS.items() if (match := re.search(pattern, reason)))
 
 
-def judge(build: str, place: str, skips: list[Skip]) -> tuple[list[str], list[str]]:
-    """A line for each skip that is explained, and one for each that is not. `place` is what the lines begin with."""
-    explained, unexplained = [], []
+def judge(result: Result, skips: list[Skip]) -> None:
+    """Adds each skip to the result, as a failure if it is not explained."""
     for skip in skips:
-        name = f"{place} {skip.test}".rstrip()
-        if is_explained(build, skip.reason):
-            explained.append(f"{name}: {skip.reason}")
+        part = f"{skip.test}: " if skip.test else ""
+        if is_explained(result.build, skip.reason):
+            result.skips.append(part + skip.reason)
         else:
             reason = skip.reason or "it gives no reason"
-            unexplained.append(f"{name}: skipped, although this machine should run it: {reason}")
-    return explained, unexplained
+            result.failures.append(f"{part}skipped, although this machine should run it: {reason}")

@@ -102,6 +102,12 @@ def free_port(n=1):
     raise Late("no free port")
 
 
+def release_ports():
+    """For a process that runs many tests, when none of their members is left."""
+    while _ports:
+        _ports.pop().close()
+
+
 def address():
     return "127.0.0.1:%d" % free_port()
 

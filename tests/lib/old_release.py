@@ -2,6 +2,7 @@
 
 Each is built once, in build/old-release/VERSION/. DUST_OLD_BUILD names an existing build directory of version 0.1.0.
 """
+import contextlib
 import fcntl
 import os
 import shutil
@@ -36,7 +37,7 @@ def _build(version: str, folder: str) -> None:
     build = os.path.join(folder, "build")
     source = _run("git", "-C", ROOT, "archive", commit).stdout
     for argv in (("tar", "-x", "-C", folder),
-                 ("meson", "setup", build, folder, "-Doptimization=1", "-Ddebug=false", "-Db_lto=false",
+                 ("meson", "setup", build, folder, "-Doptimization=0", "-Ddebug=false", "-Db_lto=false",
                   "-Dwerror=false"),
                  ("ninja", "-C", build, *targets)):
         done = _run(*argv, stdin=source if argv[0] == "tar" else b"")
@@ -59,3 +60,9 @@ def library() -> str:
     if os.environ.get("DUST_OLD_BUILD"):
         return os.path.join(os.path.abspath(os.environ["DUST_OLD_BUILD"]), "libdust.so")
     return built(VERSION, "libdust.so")
+
+
+if __name__ == "__main__":
+    for release, (_, files) in RELEASES.items():
+        with contextlib.suppress(pytest.skip.Exception):  # its tests say why
+            built(release, files[0])

@@ -5,16 +5,15 @@ does); else a sample of the places in the program from which something is called
 injector.
 """
 import os
-import time
 
 import pytest
 
 import loop
+import seeds
 from cluster import SCALE
 
 ALL = os.environ.get("NTH_ALL", "") == "1"
 SECONDS = 2 * SCALE  # for a case; a call more is begun until then
-SEED = os.environ.get("DUST_SEED") or str(time.time_ns() // 1000000)
 
 
 @pytest.fixture(scope="module")
@@ -26,7 +25,8 @@ def the_loop(tmp_path_factory):
 
 @pytest.mark.parametrize("scenario, kind, mode", loop.cases())
 def test_nth(the_loop, scenario, kind, mode):
-    s = the_loop.run(scenario, kind, mode, budget=0 if ALL else 20, seed=SEED, seconds=1e9 if ALL else SECONDS)
-    print("%s, %s, %s: %s; DUST_SEED=%s" % (scenario, kind, mode, s, SEED))
-    assert not s.wrong, "%s; DUST_SEED=%s:\n%s" % (s, SEED, "\n".join(s.wrong[:5]))
+    seed = str(seeds.draw())
+    s = the_loop.run(scenario, kind, mode, budget=0 if ALL else 20, seed=seed, seconds=1e9 if ALL else SECONDS)
+    print("%s, %s, %s: %s; DUST_SEED=%s" % (scenario, kind, mode, s, seed))
+    assert not s.wrong, "%s; DUST_SEED=%s:\n%s" % (s, seed, "\n".join(s.wrong[:5]))
     assert s.failed > 0

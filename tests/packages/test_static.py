@@ -1,6 +1,5 @@
 """The static command: alone in an empty, read-only root, and under the suites of the ordinary command."""
 import contextlib
-import functools
 import http.server
 import os
 import platform
@@ -18,7 +17,6 @@ from pathlib import Path
 
 import pytest
 
-import check_queue
 import static_left_out
 from cluster import LIB, PYTHON, SLOW, Process, address, wait_until
 from native_support import HERE, ROOT, VERSION, attempt, run
@@ -366,7 +364,6 @@ def test_without_the_view_only_an_installed_library_runs_the_program(box, dust, 
 # ---- the suites of the ordinary command ----
 
 SUITES = ["command", "run", "http", "archive"]
-QUIET = ["test_view_in_turn.py"]  # these need the machine to themselves
 
 
 def test_every_test_that_is_left_out_exists():
@@ -379,25 +376,14 @@ def test_every_test_that_is_left_out_exists():
 @pytest.mark.parametrize("suite", SUITES)
 def test_passes_the_suite(dust, suite):
     """Except for tests/lib/static_left_out.py. Some tests run the command by its name, or as another user."""
-    files = [file for file in sorted((ROOT / "tests" / suite).glob("test_*.py"))
-             if f"{suite}/{file.name}" not in static_left_out.ENTRIES]
-    results = {}
-
-    def run_file(file):
-        results[file] = subprocess.run([sys.executable, "-B", "-m", "pytest", "-q", "--tb=short", "-p",
-                                        "no:cacheprovider", file], cwd=ROOT, env=env, stdin=subprocess.DEVNULL,
-                                       stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=1800 * SLOW)
-
     with tempfile.TemporaryDirectory(prefix="dust-static-", dir="/tmp") as folder:
         os.chmod(folder, 0o755)
         env = {**os.environ, "DUST_COMMAND": str(shutil.copy(dust, Path(folder, "dust")))}
-        cores = len(os.sched_getaffinity(0))
-        check_queue.run((functools.partial(run_file, file) for file in files if file.name not in QUIET),
-                        cores, 4 * cores)
-        for file in files:
-            if file.name in QUIET:
-                run_file(file)
-    assert sorted(results) == files, "the others have not ended in time"
-    print(*(f"{file.name}: {done.stdout.splitlines()[-1]}" for file, done in results.items()), sep="\n")
-    failed = [done.stdout for done in results.values() if done.returncode != 0]
-    assert not failed, "\n".join(failed)
+        for marks, workers in (("not quiet", 2 * len(os.sched_getaffinity(0))), ("quiet", 0)):
+            done = subprocess.run([sys.executable, "-B", "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider",
+                                   "-m", marks, f"--numprocesses={workers}", "--dist=loadgroup", f"tests/{suite}"],
+                                  cwd=ROOT, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                                  stderr=subprocess.STDOUT, text=True, timeout=3600 * SLOW)
+            print(done.stdout.splitlines()[-1])
+            has_none = marks == "quiet" and done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED
+            assert done.returncode == 0 or has_none, done.stdout

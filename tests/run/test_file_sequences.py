@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+import seeds
 from cluster import scaled
 from file_operations import generate, mode_of
 from file_program import is_database
@@ -14,7 +15,7 @@ MODES = pytest.mark.parametrize("mode", ["system", "builtin"])
 
 
 def seeds_of(mode):
-    return (seed for seed in itertools.count() if mode_of(seed) == mode)
+    return (seed for seed in itertools.count(seeds.draw(0)) if mode_of(seed) == mode)
 
 
 @MODES

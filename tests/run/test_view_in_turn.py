@@ -14,6 +14,8 @@ from sites import agree, sites
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
 from faults import Network  # noqa: E402
 
+pytestmark = pytest.mark.quiet
+
 ROUNDS = scaled(100)
 INSERT = "INSERT INTO t VALUES(1)"
 INSERTS = "for _ in range(arg): conn.execute('%s')" % INSERT

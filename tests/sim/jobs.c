@@ -35,6 +35,13 @@ static void begin(const struct jobs *j, struct job *job, uint64_t seed)
     }
 }
 
+uint64_t jobs_first_seed(void)
+{
+    const char *text = getenv("DUST_SEED");
+
+    return text != NULL && *text != '\0' ? strtoull(text, NULL, 10) : 1;
+}
+
 void jobs_run(const struct jobs *j)
 {
     uint64_t seed = j->seed_from, end = j->seed_from + j->n_seeds;

@@ -450,7 +450,7 @@ static int run_ci(const struct options *base, unsigned share)
             *plan[i].mode = true;
         }
         tenants_are_used = tenants_are_used || upgrade_is_used;
-        opt.seed_from = 1;
+        opt.seed_from = jobs_first_seed();
         opt.n_seeds = (plan[i].n_seeds + share - 1) / share;
         run_part(&opt, &t);
         snprintf(text, sizeof text, "%u members%s%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
@@ -469,7 +469,7 @@ static int run_ci(const struct options *base, unsigned share)
     opt = *base;
     opt.n_members = 3;
     opt.keyed = true;
-    opt.seed_from = 1;
+    opt.seed_from = jobs_first_seed();
     opt.n_seeds = TWICE / share;
     for (int i = 0; i < 2; i++) {
         opt.hashes = hashes + (size_t)i * TWICE;

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+import seeds
 from cluster import LIB, PYTHON, SLOW, child_env, scaled
 
 FILL = """CREATE TABLE t(k INTEGER PRIMARY KEY, v, name TEXT); CREATE TABLE log(x);
@@ -234,8 +235,8 @@ def test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later(m
 
 def test_interleaved_transactions_are_serializable(box):
     script = os.path.join(os.path.dirname(__file__), "interleave.py")
-    done = subprocess.run([PYTHON, script, LIB, box.dir, "1", str(scaled(20, 5))], capture_output=True, text=True,
-                          env=child_env(), timeout=200 * SLOW)
+    done = subprocess.run([PYTHON, script, LIB, box.dir, str(seeds.draw()), str(scaled(20, 5))], capture_output=True,
+                          text=True, env=child_env(), timeout=200 * SLOW)
     assert done.returncode == 0, done.stderr
     counts = json.loads(done.stdout)
     assert counts["upgrades"] > counts["commits"] / 10 and counts["SQLITE_BUSY_SNAPSHOT"] > 0

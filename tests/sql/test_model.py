@@ -4,6 +4,7 @@ import sqlite3
 
 import pytest
 
+import seeds
 from cluster import SqlError, plain, scaled
 
 
@@ -65,7 +66,7 @@ def statement(r):
 
 @pytest.mark.parametrize("seed", range(6))
 def test_one_connection(box, seed):
-    r = random.Random(seed)
+    r = random.Random(seeds.draw(seed))
     p = Plain(box.path("plain.db"))
     p.open("main")
     m = box.member("m", trace=seed % 3 == 2)
@@ -137,7 +138,7 @@ def test_one_connection(box, seed):
 def test_several_connections(box, seed):
     """In turns on four connections, some inside transactions: each sees a state that was; the end is what the
     acknowledged statements make, done in order on plain SQLite."""
-    r = random.Random(1000 + seed)
+    r = random.Random(seeds.draw(1000 + seed))
     m = box.member("m", trace=seed % 2 == 1).create()
     m.sql("CREATE TABLE a(id INTEGER PRIMARY KEY, k INT, v)")
     m.sql("CREATE TABLE b(k INTEGER UNIQUE, v)")

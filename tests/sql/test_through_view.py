@@ -10,6 +10,7 @@ import pytest
 
 import cluster
 import same
+import seeds
 import static_sqlite
 
 WAL, ROLLBACK = "wal", "delete"
@@ -216,9 +217,9 @@ def test_the_program_has_its_own_sqlite(m, age, journal):
 
 @pytest.mark.parametrize("seed", [1, 5, 6, 12])
 def test_same(box, age, journal, seed):
-    same.Run(box, seed, view=age, journal_mode=journal).run(300)
+    same.Run(box, seeds.draw(seed), view=age, journal_mode=journal).run(300)
 
 
 @pytest.mark.parametrize("processes, seed", [(2, 0), (2, 1), (3, 2), (3, 3)])
 def test_same_in_several_processes(box, age, processes, seed):
-    same.Run(box, seed, processes, restarts=2, view=age).run(300)
+    same.Run(box, seeds.draw(seed), processes, restarts=2, view=age).run(300)

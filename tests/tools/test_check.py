@@ -1,123 +1,230 @@
-"""tools/check: what its arguments select, the smoke list, and how it sets a build up."""
+"""tools/check: what its arguments select, how it schedules the tests, and how it sets a build up."""
+import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
+import check_audit
 import check_debian13
 import check_lint
+import check_meson
 import check_packages
 import check_plan
-import check_programs
-import check_record
+import check_results
+import check_schedule
+import check_seeds
+import check_tiers
+import seeds
+from check_builds import ROOT, Build, in_background
+from check_pytest import Case
+from check_results import Record, Result
+from cluster import SLOW
 
-ROOT = Path(__file__).resolve().parents[2]
-NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "changes", "guest",
-          "deploy", "clients", "docs", "crash", "nth", "faults", "tools"]
-AVAILABLE = {"normal": NORMAL, "asan": ["unit", "fuzz", "sql", "cluster"], "tsan": ["unit", "cluster"]}
+IN_SMOKE_LIST = "tests/cluster/test_shells.py::test_three_shells"
+ORDINARY = "tests/archive/test_new.py::test_it[1]"
 
 
 def run(*argv, cwd=ROOT):
-    return subprocess.run(argv, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200)
+    return subprocess.run(argv, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          timeout=200 * SLOW)
 
+
+def plan_of(args):
+    return check_plan.parse(args.split())
+
+
+def builds_for(args, test, marks=()):
+    return " ".join(build for build in check_tiers.BUILD_SUITES if plan_of(args).includes(build, test, marks))
+
+
+# ---- arguments and tiers ----
 
 @pytest.mark.parametrize("args, builds, lint", [
-    ("full", AVAILABLE, True),
-    ("normal", {"normal": NORMAL}, False),
-    ("tsan", {"tsan": ["unit", "cluster"]}, False),
-    ("sql", {"normal": ["sql"], "asan": ["sql"]}, False),
+    ("tsan", {"tsan": ["unit", "fuzz", "cluster", "attach", "faults"]}, False),
+    ("sql", {"assert": ["sql"]}, False),
+    ("unit sim", {"normal": ["unit", "sim"], "asan": ["unit"]}, False),
     ("normal cluster", {"normal": ["cluster"]}, False),
-    ("docs", {"normal": ["docs"]}, False),
+    ("packages", {"normal": ["packages"]}, False),
     ("lint", {}, True),
     ("lint asan unit", {"asan": ["unit"]}, True),
 ])
 def test_arguments_select_whole_suites(args, builds, lint):
-    plan = check_plan.parse(args.split(), AVAILABLE)
-    assert (plan.builds, plan.lint) == (builds, lint)
-    assert all(plan.runs_whole(build, suite) for build in builds for suite in builds[build])
+    assert plan_of(args) == check_plan.Plan(builds, lint=lint)
 
 
-def test_no_argument_selects_the_short_tier():
-    plan = check_plan.parse([], AVAILABLE)
-    assert plan.lint
-    assert set(plan.builds["normal"]) >= set(NORMAL) - {"nth"}
-    assert plan.builds["asan"] == ["unit", "fuzz"] and "tsan" not in plan.builds
-    assert plan.runs_whole("normal", "docs") and not plan.runs_whole("normal", "cluster")
-    assert plan.runs_whole("normal", "guest") and not plan.runs_whole("normal", "clients")
-    assert plan.leaves_out("asan", "unit", "checkpoint") and not plan.leaves_out("normal", "unit", "store")
-    assert {"--points", "--bootstrap"} <= set(" ".join(check_plan.SHORT_SIMULATIONS.values()).split())
-
-
-def test_the_full_tier_runs_what_the_short_tier_leaves_out():
-    plan = check_plan.parse(["full"], AVAILABLE)
-    for build, suite, name in check_plan.TOO_SLOW_FOR_SHORT:
-        assert list(ROOT.glob(f"tests/{suite}/**/test_{name}.*"))
-        assert suite in plan.builds[build] and not plan.leaves_out(build, suite, name)
-
-
-@pytest.mark.parametrize("args, chosen", [
-    ("soak", True), ("debian13", True), ("debian13 docs", True),
-    ("", False), ("full", False), ("normal", False),
-    ("full asan", False), ("full http", False), ("http archive", False),
+@pytest.mark.parametrize("test, marks, short, rest, soak", [
+    (IN_SMOKE_LIST, [], "assert", "", "normal"),
+    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "normal asan tsan"),
+    (ORDINARY, [], "", "assert", "normal asan"),
+    ("tests/docs/test_examples.py::test_it", [], "normal", "assert", "normal"),
+    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "normal asan"),
+    ("tests/packages/test_deb.py::test_it", [], "", "", "normal"),
+    ("unit/store", [], "normal", "asan", "tsan"),
+    ("unit/checkpoint", [], "", "normal asan", "tsan"),
+    ("fuzz/wire", [], "normal", "asan", "asan tsan"),
+    ("sim/node-3", [], "normal", "", ""),
+    ("sim/node", [], "", "normal", "normal"),
 ])
-def test_debian_13_is_part_of_the_soak_tier(args, chosen):
-    assert check_plan.parse(args.split(), AVAILABLE).debian13 == chosen
+def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, soak):
+    assert [builds_for(args, test, marks) for args in ("", "rest", "soak")] == [short, rest, soak]
+    assert sorted(builds_for("full", test, marks).split()) == sorted(f"{short} {rest}".split())
 
 
-def test_every_suite_is_in_the_full_tier_or_the_soak_tier():
-    available = dict(AVAILABLE, normal=NORMAL + ["packages"])
-    full, soak = (check_plan.parse([tier], available) for tier in ("full", "soak"))
-    assert full.builds == AVAILABLE and not full.soak
-    assert soak.builds == {"normal": ["sim", "packages"]} and soak.soak
-    assert check_plan.parse(["packages"], available).builds == {"normal": ["packages"]}
-
-
-def test_only_what_failed_is_run_again(tmp_path):
-    (tmp_path / "build").mkdir()
-    (tmp_path / "test_some.py").write_text(
-        "import pytest\n@pytest.mark.parametrize('x', ['a - b', 'c'])\ndef test_one(x): assert x == 'c'\n")
-    pytest_of = [sys.executable, "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider", "--junitxml=report.xml"]
-    assert "1 failed, 1 passed" in run(*pytest_of, "test_some.py", cwd=tmp_path).stdout
-    tests = check_record.failed_tests(str(tmp_path / "report.xml"), "test_some.py")
-    assert "1 failed in" in run(*pytest_of, *tests, cwd=tmp_path).stdout
-
-    check_record.Record(["full"], runs={"asan sql some": tests, "tsan unit store": []}).save(tmp_path)
-    record = check_record.load(tmp_path)
-    plan = check_plan.parse(record.args, AVAILABLE)
-    plan.narrow_to(record)
-    assert plan.builds == {"asan": ["sql"], "tsan": ["unit"]} and not plan.lint
-    assert plan.leaves_out("asan", "sql", "same") and not plan.leaves_out("asan", "sql", "some")
-
-
-def test_a_check_that_did_not_end_is_run_again_whole():
-    plan = check_plan.parse(["full"], AVAILABLE)
-    plan.narrow_to(check_record.Record(["full"], is_partial=True))
-    assert plan == check_plan.parse(["full"], AVAILABLE)
-
-
-def test_two_checks_cannot_share_a_tree(tmp_path):
-    other = [sys.executable, "-B", "-c", "import check_record, sys; check_record.lock(sys.argv[1])", tmp_path]
-    assert run(*other, cwd=ROOT / "tests/lib").returncode == 0
-    check_record.lock(tmp_path)
-    assert "another check is running in this tree" in run(*other, cwd=ROOT / "tests/lib").stdout
+@pytest.mark.parametrize("args, has_lint, has_debian13", [
+    ("", True, False), ("full", True, False), ("rest", False, False), ("soak", False, True),
+    ("debian13 docs", False, True), ("normal", False, False)])
+def test_the_steps_beside_the_tests(args, has_lint, has_debian13):
+    plan = plan_of(args)
+    assert (plan.lint, plan.audit, plan.debian13) == (has_lint, has_lint, has_debian13)
 
 
 def test_debian_13_alone_runs_nothing_on_the_host():
-    assert check_plan.parse(["debian13"], AVAILABLE) == check_plan.Plan({}, debian13=True)
+    assert plan_of("debian13") == check_plan.Plan({}, debian13=True)
 
 
 def test_debian_13_runs_the_short_tier_and_two_whole_suites_and_nothing_twice():
-    tier = check_plan.parse([], AVAILABLE)
-    short, suites = (check_plan.parse(args, AVAILABLE) for args in check_debian13.RUNS.values())
-    assert short.short and short.lint and short.builds["asan"] == tier.builds["asan"]
-    assert sorted(short.builds["normal"] + suites.builds["normal"]) == sorted(tier.builds["normal"])
+    short, suites = map(check_plan.parse, check_debian13.RUNS.values())
+    assert short.tier == "short" and short.lint
+    assert sorted(short.builds["assert"] + suites.builds["normal"]) == sorted(plan_of("").builds["assert"])
     assert suites == check_plan.Plan({"normal": ["http", "archive"]})
     assert "chromium" in check_packages.needed(suites)
 
 
+@pytest.mark.parametrize("args, message", [
+    ("clutser", "unknown argument"), ("lint missing.c", "no such file"), ("except", "followed by suites"),
+    ("except asan", "followed by suites"), ("full http", "takes no other argument"),
+    ("tsan http", "only these suites")])
+def test_bad_arguments_are_rejected(args, message):
+    done = run(sys.executable, "-B", "tests/lib/check.py", *args.split())
+    assert done.returncode == 2 and message in done.stdout and "usage:" in done.stdout
+
+
+def test_help_names_the_tiers_and_suites():
+    done = run("tools/check", "--help")
+    assert done.returncode == 0
+    assert "tools/check full" in done.stdout and "suites: " + " ".join(check_tiers.SUITES) in done.stdout
+
+
+# ---- tests that no tier runs ----
+
+def findings_for(monkeypatch, functions, ids, smoke=(), soak_only=None):
+    monkeypatch.setattr(check_tiers, "smoke_list", lambda: smoke)
+    monkeypatch.setattr(check_tiers, "ON_RELEASE_BUILD", [])
+    monkeypatch.setattr(check_tiers, "SOAK_ONLY", soak_only or {})
+    return check_audit.audit_python(functions, [Case(test, "", [], place) for test, place in ids.items()])
+
+
+def test_a_function_that_pytest_does_not_find_is_reported(tmp_path, monkeypatch):
+    (tmp_path / "tests/sql").mkdir(parents=True)
+    (tmp_path / "tests/sql/test_a.py").write_text("def test_twice(): pass\n@mark\ndef test_twice(): pass\n")
+    (tmp_path / "tests/sql/helper.py").write_text("def test_misplaced(): pass\n")
+    counts, findings = findings_for(monkeypatch, check_audit.python_functions(tmp_path),
+                                    {"tests/sql/test_a.py::test_twice": "tests/sql/test_a.py:2"})
+    assert counts == "3 Python test functions: 0 in the short tier, 1 in full, 1 in soak, 0 only in soak"
+    assert [finding.partition(". ")[0] for finding in findings] == [
+        "tests/sql/helper.py:1: test_misplaced is in no tier", "tests/sql/test_a.py:1: test_twice is in no tier"]
+
+
+@pytest.mark.parametrize("soak_only, is_reported", [({}, True), ({"tests/packages/": " "}, True),
+                                                    ({"tests/packages/": "It takes an hour."}, False)])
+def test_a_test_that_only_soak_runs_needs_a_reason(monkeypatch, soak_only, is_reported):
+    counts, findings = findings_for(monkeypatch, {"a:1": "test_it"}, {"tests/packages/test_a.py::test_it": "a:1"},
+                                    soak_only=soak_only)
+    assert counts.endswith("1 only in soak")
+    assert ["gives no reason" in line for line in findings] == [True] * is_reported
+
+
+@pytest.mark.parametrize("entry, names_a_test", [
+    ("tests/archive/", True), ("tests/archive/test_new.py", True), ("tests/archive/test_new.py::test_it", True),
+    (ORDINARY, True), ("tests/archive/test_new.py::test_i", False), ("tests/archvie/", False)])
+def test_every_entry_of_the_smoke_list_must_name_a_test(monkeypatch, entry, names_a_test):
+    assert (findings_for(monkeypatch, {}, {ORDINARY: "a:1"}, smoke=[entry])[1] == []) == names_a_test
+
+
+# ---- the schedule ----
+
+def test_long_tests_come_first_and_those_that_wait_have_their_own_queue(tmp_path):
+    (tmp_path / "times.txt").write_text(
+        "# a comment\n9 8 computes\n30 1 waits\n40 2 waits_longer\n5 0 loads\n4 0 shares\n")
+    cases = [Case("new", "", [], ""), Case("waits[a]", "", [], ""), Case("computes", "g", [], ""),
+             Case("loads", "", ["quiet"], ""), Case("waits_longer", "", [], ""), Case("shares", "g", [], "")]
+    assert check_schedule.queues(cases, check_schedule.read_times(tmp_path / "times.txt")) == {
+        "busy": ["computes", "shares", "new"], "waiting": ["waits_longer", "waits[a]"], "quiet": ["loads"]}
+
+
+def test_the_times_of_a_check_are_merged_into_the_table(tmp_path):
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/a.py").touch()
+    table = tmp_path / "tests/times.txt"
+    table.write_text("7 1 tests/a.py::not_run\n7 1 tests/a.py::now_short\n7 1 tests/removed.py::test\n")
+    check_schedule.write_times(table, [
+        Result("assert", "tests/a.py::now_short", 1, wall_seconds=0.1),
+        Result("assert", "tests/a.py::new[1]", 1, wall_seconds=2, processor_seconds=1),
+        Result("assert", "tests/a.py::new[2]", 1, wall_seconds=4, processor_seconds=2),
+        Result("asan", "tests/a.py::new[2]", 1, wall_seconds=90)])
+    assert check_schedule.read_times(table) == {"tests/a.py::new": (3, 1.5), "tests/a.py::not_run": (7, 1)}
+
+
+def test_only_the_background_work_has_a_low_priority():
+    before = os.nice(0)
+    assert subprocess.check_output(in_background(["nice"])) == b"19\n" and os.nice(0) == before
+
+
+# ---- seeds ----
+
+def test_seeds_are_fixed_unless_one_is_given(monkeypatch):
+    monkeypatch.setattr(seeds, "was_drawn", False)
+    monkeypatch.delenv("DUST_SEED", raising=False)
+    assert seeds.draw(12) == 12 and seeds.was_drawn
+    monkeypatch.setenv("DUST_SEED", "1001")
+    assert seeds.draw(12) == 1012
+    seeds.was_drawn = False
+
+
+def test_a_seed_that_failed_is_kept_once(tmp_path):
+    (tmp_path / "sim").mkdir()
+    for name in (check_seeds.FOR_TESTS, check_seeds.FOR_SIMULATIONS):
+        (tmp_path / name).write_text("# a comment\n")
+    output = "seed 7: a row is lost\n    again: node_sim --members 3 --seeds 7 1 --verbose\n"
+    results = [Result("normal", "tests/nth/test_nth.py::test_nth[a b]", failures=["wrong"], is_seeded=True),
+               Result("normal", ORDINARY, failures=["wrong"]), Result("normal", "fuzz/wire", 2, is_seeded=True),
+               Result("normal", "sim/node", failures=["not ok"], output=output)]
+    assert len(check_seeds.keep_failed(tmp_path, results, 77)) == 2
+    assert check_seeds.keep_failed(tmp_path, results, 77) == []
+    assert check_seeds.failed_before(tmp_path) == {77: ["tests/nth/test_nth.py::test_nth[a b]"]}
+    assert check_tiers.read_list(tmp_path / check_seeds.FOR_SIMULATIONS) == ["node_sim --members 3 --seeds 7 1"]
+
+
+# ---- the record ----
+
+def test_only_what_failed_is_run_again():
+    plan = plan_of("full")
+    plan.narrow_to(Record(["full"], has_ended=True, results=[
+        Result("assert", ORDINARY, failures=["wrong"]), Result("assert", IN_SMOKE_LIST, 1),
+        Result("asan", "unit/store", failures=["a leak"]), Result("", "lint", 11)]))
+    assert plan.builds == {"assert": ["archive"], "asan": ["unit"]} and not plan.lint
+    assert plan.includes("assert", ORDINARY) and not plan.includes("assert", ORDINARY.replace("1", "2"))
+
+
+@pytest.mark.parametrize("record", [Record(["full"]), Record(["full"], 1, True, [Result("asan", "", 0, ["no build"])])])
+def test_a_check_that_did_not_end_or_build_is_run_again_whole(record):
+    plan = plan_of("full")
+    plan.narrow_to(record)
+    assert plan == plan_of("full")
+
+
+def test_two_checks_cannot_share_a_tree(tmp_path):
+    other = [sys.executable, "-B", "-c", "import check_results as r, sys; r.lock(r.Path(sys.argv[1]))", tmp_path]
+    assert run(*other, cwd=ROOT / "tests/lib").returncode == 0
+    check_results.lock(tmp_path)
+    assert "another check is running in this tree" in run(*other, cwd=ROOT / "tests/lib").stdout
+
+
+# ---- packages and builds ----
+
 def packages_for(args):
-    return set(check_packages.needed(check_plan.parse(args.split(), AVAILABLE)))
+    return set(check_packages.needed(plan_of(args)))
 
 
 def test_packages_are_installed_only_for_the_tests_that_run():
@@ -136,39 +243,11 @@ def test_node_is_installed_only_where_there_is_none(tmp_path, monkeypatch):
     assert "nodejs" not in packages_for("full")
 
 
-@pytest.mark.parametrize("args, message", [("clutser", "unknown argument"), ("lint missing.c", "no such file"),
-                                           ("except", "followed by suites"), ("except asan", "followed by suites")])
-def test_bad_arguments_are_rejected(args, message):
-    done = run(sys.executable, "-B", "tests/lib/check.py", *args.split())
-    assert done.returncode == 2 and message in done.stdout and "usage:" in done.stdout
-
-
-def test_help_names_the_tiers_and_suites():
-    done = run("tools/check", "--help")
-    assert done.returncode == 0
-    assert "tools/check full" in done.stdout and "suites: " + " ".join(NORMAL) in done.stdout
-
-
-def test_every_test_in_the_smoke_list_exists():
-    """The short tier would notice by running them. This makes the full tier notice too."""
-    node_ids = [node_id for ids in check_plan.parse([], AVAILABLE).smoke.values() for node_id in ids]
-    collect = [sys.executable, "-B", "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider"]
-    done = run(*collect, *node_ids)
-    assert done.returncode == 0, done.stdout
-    assert run(*collect, node_ids[0], node_ids[0] + "_removed").returncode != 0
-
-
-def test_a_smoke_entry_outside_the_suites_is_rejected(tmp_path):
-    (tmp_path / "smoke.txt").write_text("# comment\ntests/clutser/test_kill.py::test_kill_a_follower\n")
-    with pytest.raises(check_plan.UsageError, match="smoke.txt:2"):
-        check_plan.read_smoke_list(tmp_path / "smoke.txt", ["cluster"])
-
-
 def test_a_lint_that_crashes_counts_as_a_failure(tmp_path):
     (tmp_path / "tools/dev/lint").mkdir(parents=True)
     (tmp_path / "tools/dev/lint/__main__.py").write_text("print('PASSED includes')\nraise OSError\n")
-    counts, _, _ = check_lint.run(str(tmp_path), [])
-    assert counts == {"passed": 1, "failed": 1}
+    result = check_lint.run(tmp_path, [])
+    assert (result.passed, result.failures) == (1, ["tools/dev/lint exited with status 1"])
 
 
 def scratch_project(root, tests):
@@ -195,5 +274,5 @@ def test_the_program_of_a_removed_test_is_not_run(tmp_path):
     assert scratch_project(tmp_path, ["kept", "removed"])("dust_build_product", "build").returncode == 0
     assert scratch_project(tmp_path, ["kept", "added"])("dust_configure", "build", "-Dwerror=false").returncode == 0
     (tmp_path / "build/test_removed").touch(0o755)
-    programs = check_programs.of_suite(str(tmp_path / "build"), "unit")
-    assert [Path(program).name for program in programs] == ["test_added", "test_kept"]
+    programs = check_meson.programs(Build("normal", tmp_path / "build"))
+    assert programs == {"unit/added": "test_added", "unit/kept": "test_kept"}

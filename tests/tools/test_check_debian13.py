@@ -8,6 +8,7 @@ import pytest
 
 import check_debian13
 import fresh_root
+from check_results import Result
 from fresh_root import run
 
 LIB = Path(fresh_root.__file__).parent
@@ -61,7 +62,7 @@ def test_a_tree_without_git_is_copied_without_its_builds(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("output, status, counts, failures", [
-    ("5 passed, 0 failed, 1 skipped\n", 0, [10, 0, 2], []),
+    ("SKIPPED: a test: needs root\n5 passed, 0 failed, 1 skipped\n", 0, [10, 0, 2], []),
     ("FAILED: lint mypy\n5 passed, 1 failed, 0 skipped\n", 1, [10, 2, 0], ["lint mypy"]),
     ("apt-get failed\n", 1, [0, 2, 0], ["short: tools/check ended with status 1 before it printed its counts"]),
     ("", 0, [0, 2, 0], ["short: tools/check ended with status 0 before it printed its counts"]),
@@ -69,19 +70,20 @@ def test_a_tree_without_git_is_copied_without_its_builds(tmp_path: Path) -> None
 ])
 def test_the_results_of_two_runs_add_up(tmp_path: Path, capsys: pytest.CaptureFixture[str], output: str, status: int,
                                         counts: list[int], failures: list[str]) -> None:
-    result = check_debian13.Result()
+    result = Result("", "debian13")
     for _ in range(2):
         check_debian13.follow(["sh", "-c", f'printf %s "$0"; exit {status}', output], tmp_path / "short.log", result)
-    assert (list(result.counts.values()), result.failures) == (counts, failures * 2)
+    assert ([result.passed, len(result.failures), len(result.skips)], result.failures) == (counts, failures * 2)
     assert (tmp_path / "short.log").read_text() == output
     assert "passed" not in capsys.readouterr().out
 
 
-def test_the_skipped_tests_are_passed_on(tmp_path: Path) -> None:
-    result = check_debian13.Result()
-    output = "SKIPPED: normal deploy upgrade test_it: needs root\n0 passed, 0 failed, 1 skipped\n"
+def test_the_skipped_and_the_unstable_tests_are_passed_on(tmp_path: Path) -> None:
+    result = Result("", "debian13")
+    output = "SKIPPED: normal deploy upgrade test_it: needs root\nUNSTABLE: a test: late\n"
+    output += "0 passed, 0 failed, 1 skipped\n"
     check_debian13.follow(["printf", output], tmp_path / "short.log", result)
-    assert result.skips == ["normal deploy upgrade test_it: needs root"]
+    assert result.skips == ["normal deploy upgrade test_it: needs root"] and result.unstable == "a test: late"
 
 
 def test_logs_are_kept_and_programs_are_not(tmp_path: Path) -> None:

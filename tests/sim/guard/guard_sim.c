@@ -272,7 +272,9 @@ static bool seed_ended(void *ctx, uint64_t seed, void *outcome, int status)
     tally_add(&totals->tally, &o->tally);
     if (o->verdict != PASSED) {
         if (!opt->quiet) {
-            printf("seed %llu: %s\n", (unsigned long long)seed, o->reason);
+            printf("seed %llu: %s\n    again: guard_sim --members %u --steps %lu%s%s --seeds %llu 1 --verbose\n",
+                (unsigned long long)seed, o->reason, opt->n_members, opt->n_steps, opt->guard ? "" : " --no-guard",
+                opt->disk_failures ? " --disk-failures" : "", (unsigned long long)seed);
         }
     } else if (opt->verbose) {
         printf("seed %llu: passed\n", (unsigned long long)seed);
@@ -338,7 +340,7 @@ static int run_ci(const struct options *base)
         opt.guard = plan[i].guard;
         opt.n_members = plan[i].n_members;
         opt.disk_failures = plan[i].disk_failures;
-        opt.seed_from = 1 + 10000 * i;
+        opt.seed_from = (plan[i].guard ? jobs_first_seed() : 1) + 10000 * i;
         opt.n_seeds = plan[i].n_seeds;
         opt.quiet = !plan[i].guard;
         run_seeds(&opt, &t);
@@ -371,7 +373,7 @@ static int usage(FILE *to, int status)
     fprintf(to,
         "usage: guard_sim [--seeds FROM COUNT] [--steps N] [--members 3|5] [--disk-failures] [--no-guard]\n"
         "                 [--expect-violations] [--jobs J] [--verbose]\n"
-        "       guard_sim --ci [--jobs J]\n"
+        "       guard_sim --ci | --soak [--jobs J]\n"
         "\n"
         "Runs libraft through COUNT simulations. Exit status 0: no violation (with --expect-violations: at "
         "least\n"
@@ -428,7 +430,7 @@ int main(int argc, char **argv)
             opt.expect_violations = true;
         } else if (strcmp(arg, "--verbose") == 0) {
             opt.verbose = true;
-        } else if (strcmp(arg, "--ci") == 0) {
+        } else if (strcmp(arg, "--ci") == 0 || strcmp(arg, "--soak") == 0) {
             opt.ci = true;
         } else if (strcmp(arg, "--help") == 0) {
             return usage(stdout, 0);

@@ -1,0 +1,70 @@
+"""Decides which Python tests run side by side, from the times that tests/times.txt records.
+
+Members that get no processor lose their leadership, so the load must be bounded, and the same in every run. The tests
+are put into three queues, each with a fixed number of workers and with its longest tests first:
+
+  busy      tests that compute, and all short ones
+  waiting   tests that mostly wait for a timer. Many run beside the busy ones, and add little load.
+  quiet     tests with that mark. They run when the others have ended.
+"""
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from statistics import mean
+from typing import NamedTuple
+
+from check_builds import CORES
+from check_pytest import Case
+from check_results import Result, function_of
+from check_tiers import read_list
+
+WORKERS = {"busy": CORES + 1, "waiting": 3 * CORES, "quiet": CORES}
+WAITING_SHARE_MAX = 0.2  # of one processor
+RECORDED_SECONDS_MIN = 1.5
+
+HEADER = f"""\
+# The wall and processor seconds of one case, for each test function that takes at least {RECORDED_SECONDS_MIN} s.
+# tools/check schedules by them (tests/lib/check_schedule.py). `tools/check times` writes those of the last check.
+"""
+
+
+class Times(NamedTuple):
+    wall: float
+    processor: float
+
+
+UNRECORDED = Times(0.5, 0.5)
+
+
+def read_times(path: Path) -> dict[str, Times]:
+    rows = (line.split(maxsplit=2) for line in read_list(path))
+    return {function: Times(float(wall), float(processor)) for wall, processor, function in rows}
+
+
+def write_times(path: Path, results: Sequence[Result]) -> None:
+    """A function that has not passed on the build "assert" keeps its line, as long as its file exists."""
+    cases = defaultdict(list)
+    for result in results:
+        if result.build == "assert" and result.passed:
+            cases[function_of(result.test)].append(result)
+    times = {function: found for function, found in read_times(path).items()
+             if (path.parents[1] / function.partition("::")[0]).exists()}
+    for function, found in cases.items():
+        times[function] = Times(mean(r.wall_seconds for r in found), mean(r.processor_seconds for r in found))
+    path.write_text(HEADER + "".join(f"{wall:5.1f} {processor:5.1f} {function}\n" for function, (wall, processor)
+                                     in sorted(times.items()) if wall >= RECORDED_SECONDS_MIN))
+
+
+def queues(cases: Sequence[Case], times: Mapping[str, Times]) -> dict[str, list[str]]:
+    """The tests of each queue, in their order. The tests of a group stay together."""
+    groups = defaultdict(list)
+    for case in cases:
+        groups[case.group or case.id].append(case)
+    rows = []
+    for group in groups.values():
+        found = [times.get(function_of(case.id), UNRECORDED) for case in group]
+        wall, processor = sum(each.wall for each in found), sum(each.processor for each in found)
+        queue = "waiting" if processor <= WAITING_SHARE_MAX * wall else "busy"
+        rows.append((wall, "quiet" if any("quiet" in case.marks for case in group) else queue, group))
+    rows.sort(key=lambda row: -row[0])
+    return {name: [case.id for _, queue, group in rows if queue == name for case in group] for name in WORKERS}

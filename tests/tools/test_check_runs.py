@@ -1,0 +1,151 @@
+"""tools/check from start to end, on a small project: what it counts, what it runs again, and what it leaves behind."""
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from check_builds import ROOT
+from cluster import SLOW, wait_until
+
+PROJECT = """project('dust', 'c')
+executable('asserts', 'asserts.c')
+"""
+SAMPLE = "tests/command/test_sample.py"
+PRELUDE = """
+import os, subprocess, sys, time, pytest
+from pathlib import Path
+from cluster import LIB, wait_until
+
+@pytest.fixture
+def first(request):
+    '''Whether this is the test's first run. Each run adds a line to a file.'''
+    path = Path("runs", request.node.name)
+    is_first = not path.exists()
+    with path.open("a") as file:
+        file.write("run\\n")
+    return is_first
+
+def miss_deadline():
+    wait_until("the answer", lambda: False, 0)
+"""
+
+
+class Project:
+    def __init__(self, root, tests):
+        self.root = root
+        for name in ("tests/command", "tools/dev", "runs"):
+            (root / name).mkdir(parents=True)
+        shutil.copytree(ROOT / "tests/lib", root / "tests/lib")
+        for name in ("tests/conftest.py", "tools/dev/lib.sh", "pyproject.toml"):
+            shutil.copy(ROOT / name, root / name)
+        for name in ("tests/smoke.txt", "tests/times.txt"):
+            (root / name).touch()
+        (root / "meson.build").write_text(PROJECT)
+        (root / "asserts.c").write_text("#include <assert.h>\nint main(void) { assert(1 + 1 == 3); }\n")
+        (root / SAMPLE).write_text(PRELUDE + tests)
+
+    def start(self, *args):
+        env = {name: value for name, value in os.environ.items() if not name.startswith(("DUST_", "PYTEST_"))}
+        return subprocess.Popen([sys.executable, "-B", "tests/lib/check.py", *args], cwd=self.root, text=True,
+                                env={**env, "DUST_CHECK_JOBS": "1"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                start_new_session=True)
+
+    def check(self, *args):
+        """The exit status, and the last lines without the names of the build and the file."""
+        check = self.start(*args)
+        output = check.communicate(timeout=200 * SLOW)[0]
+        print(output)
+        lines = output.replace(f"assert {SAMPLE}::", "").splitlines()
+        named = [line for line in lines if line.startswith(("SKIPPED: ", "FAILED: ", "UNSTABLE: "))]
+        assert lines[-1 - len(named):-1] == named
+        return check.returncode, [*sorted(named), lines[-1]]
+
+    def runs(self):
+        return {path.name: len(path.read_text().split()) for path in (self.root / "runs").iterdir()}
+
+
+def test_a_test_that_only_missed_a_deadline_passes_as_unstable(tmp_path):
+    project = Project(tmp_path, "def test_late(first): first and miss_deadline()\ndef test_good(first): pass\n")
+    status, lines = project.check("command")
+    assert (status, project.runs()) == (0, {"test_late": 2, "test_good": 1})
+    assert lines == ["UNSTABLE: test_late: cluster.Late: the answer: not within 0 s (last: False)",
+                     "2 passed, 0 failed, 0 skipped"]
+
+
+def test_no_other_failure_is_run_again_until_that_is_asked_for(tmp_path):
+    project = Project(tmp_path, """
+def test_good(first): pass
+def test_always_late(first): miss_deadline()
+def test_wrong_result(first): assert not first
+def test_late_after_a_wrong_result(first):
+    try:
+        assert not first
+    finally:
+        first and miss_deadline()
+def test_late_after_a_crash(first):
+    member = subprocess.Popen(["sh", "-c", "ulimit -c 0; kill -SEGV $$" if first else "true"])
+    member.wait() and miss_deadline()
+""")
+    status, lines = project.check("command")
+    assert (status, lines[-1]) == (1, "1 passed, 4 failed, 0 skipped")
+    assert {name for name, count in project.runs().items() if count > 1} == {"test_always_late"}
+    status, lines = project.check("failed")
+    assert (status, lines[-1], project.runs()["test_good"]) == (1, "3 passed, 1 failed, 0 skipped", 1)
+
+
+def test_an_assertion_fails_the_check_although_no_test_notices_it(tmp_path):
+    project = Project(tmp_path, """
+def test_restarts_its_member(first):
+    os.system(f"ulimit -c 0; {Path(LIB).parent}/asserts 2>/dev/null")
+def test_late(first): first and miss_deadline()
+""")
+    status, lines = project.check("command")
+    assert (status, lines[-1], project.runs()["test_late"]) == (1, "1 passed, 2 failed, 0 skipped", 1)
+    assert lines[1].startswith("FAILED: test_restarts_its_member: ../asserts.c:2: main: Assertion `1 + 1 == 3' failed")
+
+
+def test_a_worker_that_dies_and_a_file_that_cannot_be_imported_fail_the_check(tmp_path):
+    project = Project(tmp_path, "def test_dies(first): os._exit(0)\n")
+    (tmp_path / "tests/command/test_broken.py").write_text("import no_such_module\n")
+    (tmp_path / "tests/command/test_absent.py").write_text("import pytest\npytest.importorskip('no_such_module')\n")
+    status, lines = project.check("command")
+    assert (status, project.runs()) == (1, {"test_dies": 1})
+    assert all(any(name in line for line in lines) for name in ("test_broken", "test_dies", "test_absent"))
+
+
+def test_the_last_lines_name_every_skip_and_only_an_explained_one_passes(tmp_path):
+    status, lines = Project(tmp_path, """
+def test_runs(): pass
+def test_browser(): pytest.skip("chromium and chromedriver are not on PATH")
+@pytest.mark.skipif(True, reason="version 0.1.0 needs libraft 0.1")
+def test_true_reason(): pass
+def test_false_reason(): pytest.skip("a sanitizer needs the address space")
+@pytest.mark.xfail(reason="a known bug")
+def test_expected(): assert False
+""").check("command")
+    should = "skipped, although this machine should run it"
+    assert (status, lines) == (1, [
+        f"FAILED: test_browser: {should}: chromium and chromedriver are not on PATH",
+        f"FAILED: test_expected: {should}: a known bug",
+        f"FAILED: test_false_reason: {should}: a sanitizer needs the address space",
+        "SKIPPED: test_true_reason: version 0.1.0 needs libraft 0.1",
+        "1 passed, 3 failed, 1 skipped"])
+
+
+@pytest.mark.parametrize("how", ["ends", "SIGTERM", "SIGINT", "SIGKILL"])
+def test_no_process_outlives_the_check(tmp_path, how):
+    check = Project(tmp_path, f"""
+def test_starts_a_daemon():
+    os.system("setsid sleep 600 >/dev/null 2>&1 & echo $! {{}} >pids.new; mv pids.new pids".format(os.getpid()))
+    {"pass" if how == "ends" else "time.sleep(600)"}
+""").start("command")
+    wait_until("the test runs", (tmp_path / "pids").exists, 200)
+    if how != "ends":
+        os.killpg(check.pid, getattr(signal, how))
+    check.communicate(timeout=60 * SLOW)  # the guard has the pipe open until it exits
+    assert (check.returncode == 0) == (how == "ends")
+    assert [pid for pid in (tmp_path / "pids").read_text().split() if Path("/proc", pid).exists()] == []
