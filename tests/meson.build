@@ -311,3 +311,4 @@ endforeach
 shared_library('slow_lookups', 'cluster/slow_lookups.c', override_options: ['b_sanitize=none'])
 shared_library('faults_preload', 'faults/preload.c', 'faults/log_capture.c', dependencies: [threads], link_args: ['-ldl'],
   override_options: ['b_sanitize=none'])
+subdir('unit/tools')

@@ -1,0 +1,24 @@
+# The decisions of the code in tools/, without processes, sockets or real clocks. Each is test_NAME.c.
+
+tools_unit = {
+  'block_set': {'sources': ['view/block_set.c']},
+  'literal': {'sources': ['common/literal.c', 'common/utf8.c'], 'dependencies': [sqlite3, cc.find_library('m')]},
+  'own_sqlite': {'sources': ['run/own_sqlite.c']},
+  'times': {'sources': ['common/times.c'], 'libraries': [dustvfs]},
+}
+
+foreach name, needs : tools_unit
+  tools_unit_sources = ['test_' + name + '.c']
+  foreach source : needs.get('sources', [])
+    tools_unit_sources += '../../../tools' / source
+  endforeach
+  test(name,
+    executable('test_' + name, tools_unit_sources,
+      include_directories: root,
+      link_with: needs.get('libraries', []),
+      dependencies: [cmocka, needs.get('dependencies', [])],
+    ),
+    suite: 'unit',
+    timeout: 300,
+  )
+endforeach
