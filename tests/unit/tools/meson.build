@@ -1,10 +1,16 @@
 # The decisions of the code in tools/, without processes, sockets or real clocks. Each is test_NAME.c.
+fake_clock = declare_dependency(sources: files('fake_clock.c'), link_args: '-Wl,--wrap=clock_gettime')
 
 tools_unit = {
   'block_set': {'sources': ['view/block_set.c']},
   'literal': {'sources': ['common/literal.c', 'common/utf8.c'], 'dependencies': [sqlite3, cc.find_library('m')]},
   'own_sqlite': {'sources': ['run/own_sqlite.c']},
   'times': {'sources': ['common/times.c'], 'libraries': [dustvfs]},
+  'webhook_requests': {
+    'sources': ['changes/webhook/body.c', 'changes/webhook/parts.c', 'changes/webhook/size_limit.c'],
+    'libraries': [dustlog, dustcommon, dustvfs],
+    'dependencies': [fake_clock, sqlite3, libsodium, threads],
+  },
 }
 
 foreach name, needs : tools_unit
