@@ -12,6 +12,12 @@ tools_unit = {
     'dependencies': [fake_clock, sqlite3, libsodium, threads],
   },
 }
+foreach name : archive_found ? ['ages', 'expiry'] : []
+  tools_unit += {name: {
+    'libraries': [dustarchive, dustcommon, dustvfs],
+    'dependencies': [fake_clock, archive_dependencies, sqlite3, libsodium, threads],
+  }}
+endforeach
 
 foreach name, needs : tools_unit
   tools_unit_sources = ['test_' + name + '.c']
