@@ -150,7 +150,7 @@ class Check:
         with self.step("lint"):
             if not self.plan.lint_files:  # the step "calls" compiles what it needs
                 Build.named("normal").configure()
-            self.results.append(check_lint.run(ROOT, self.plan.lint_files))
+            self.results.append(check_lint.run(ROOT, [f"--tidy={self.plan.tidy}", *self.plan.lint_files]))
 
     def run_debian13(self) -> None:
         result = Result("", "debian13")

@@ -14,6 +14,7 @@ from check_results import Result
 
 # tests/meson.build has only one of these, depending on the system's Raft library. debian13 runs the other one.
 FOR_ONE_RAFT_LIBRARY = ["tests/unit/cowsql/test_driver.c", "tests/unit/raft/test_second_copy.c"]
+SAMPLE_APPLICATION = "tests/packages/django_project"  # test_django.py has Django run its tests
 
 
 def python_functions(root: Path) -> dict[str, str]:
@@ -21,7 +22,7 @@ def python_functions(root: Path) -> dict[str, str]:
     found = {}
     for path in sorted((root / "tests").rglob("*.py")):
         source = path.read_text()
-        if not re.search(r"^\s*(async )?def test_", source, re.M):
+        if path.is_relative_to(root / SAMPLE_APPLICATION) or not re.search(r"^\s*(async )?def test_", source, re.M):
             continue
         for node in ast.walk(ast.parse(source)):
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and node.name.startswith("test_"):

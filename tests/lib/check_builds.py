@@ -81,7 +81,8 @@ class Build:
         if self.name not in RUNTIMES:
             return True
         probe = [str(self.path / "tests/autoext"), ":memory:", "SELECT 1"]
-        for prefix in [[], ["setarch", os.uname().machine, "-R"]]:
+        prefixes: list[list[str]] = [[], ["setarch", os.uname().machine, "-R"]]
+        for prefix in prefixes:
             self.prefix = prefix
             runs = (subprocess.run(["timeout", "60", *self.prefix, *probe], capture_output=True, text=True,
                                    stdin=subprocess.DEVNULL) for _ in range(5))

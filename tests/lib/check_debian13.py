@@ -11,7 +11,7 @@ from check_results import Result, say
 
 WHOLE_SUITES = ["http", "archive"]
 # The arguments of each run of tools/check in the root, by the name of its log.
-RUNS = {"short": ["except", *WHOLE_SUITES], "suites": ["normal", *WHOLE_SUITES]}
+RUNS = {"short": ["except", *WHOLE_SUITES], "suites": ["lint", "normal", *WHOLE_SUITES]}
 RUN_LIMIT = "2h"
 TREE = "dust"  # the copy's folder in the root
 INHERITED = ["DUST_CHECK_JOBS", "DUST_SCALE", "http_proxy", "https_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY"]

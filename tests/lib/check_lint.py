@@ -11,11 +11,11 @@ from check_builds import in_background
 from check_results import Result
 
 
-def run(root: Path, files: list[str]) -> Result:
+def run(root: Path, args: list[str]) -> Result:
     """Prints the findings as they come. Each step of the lint counts as one test."""
     result = Result("", "lint")
     begun = time.monotonic()
-    command = in_background([sys.executable, "-B", str(root / "tools/dev/lint"), *files])
+    command = in_background([sys.executable, "-B", str(root / "tools/dev/lint"), *args])
     lint = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                             text=True, errors="replace")
     assert lint.stdout is not None

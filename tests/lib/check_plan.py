@@ -8,7 +8,7 @@ from check_results import Record, suite_of
 from check_tiers import BUILD_SUITES, SUITES, TIER_SUITES
 
 USAGE = f"""\
-usage: tools/check                        the short tier: the lint, and a sample of the tests
+usage: tools/check                        the short tier: the quick linters, and a sample of the tests
        tools/check except SUITE ...       the short tier without the named suites
        tools/check full                   the lint, and every test once, with assertions and fixed seeds
        tools/check rest                   what full has beyond the short tier; .ci/run runs one after the other
@@ -16,7 +16,7 @@ usage: tools/check                        the short tier: the lint, and a sample
        tools/check failed                 what failed in the last check of this tree
        tools/check times                  show the last check's times, and keep them in tests/times.txt
        tools/check tiers                  count the tests of each tier, and find those that are in none
-       tools/check debian13               the short tier, and http and archive whole, in a fresh Debian 13 (needs root)
+       tools/check debian13               the lint, the short tier, http and archive in a fresh Debian 13 (needs root)
        tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
        tools/check [BUILD ...] [SUITE ...]
                                           the named suites, whole, on the named builds or on those that full uses
@@ -38,6 +38,7 @@ class Plan:
     builds: dict[str, list[str]]  # the suites to run on each build, in the order of the builds
     tier: str = ""  # empty if the suites run whole
     lint: bool = False
+    tidy: str = "yes"  # whether the lint has clang-tidy: "yes", "no" or "only"
     audit: bool = False  # see check_audit.py
     debian13: bool = False  # see check_debian13.py
     lint_files: list[str] = field(default_factory=list)  # absolute paths; empty for the whole tree
@@ -67,9 +68,9 @@ class Plan:
 
 def _tier(tier: str, without: Sequence[str] = ()) -> Plan:
     builds = {build: [suite for suite in suites if suite not in without] for build, suites in TIER_SUITES[tier].items()}
-    has_lint = tier in ("short", "full")
-    return Plan({build: suites for build, suites in builds.items() if suites}, tier, lint=has_lint, audit=has_lint,
-                debian13=tier == "soak")
+    tidy = {"short": "no", "rest": "only"}.get(tier, "yes")
+    return Plan({build: suites for build, suites in builds.items() if suites}, tier, lint=tier != "soak", tidy=tidy,
+                audit=tier in ("short", "full"), debian13=tier == "soak")
 
 
 def _usual_builds(suite: str) -> list[str]:

@@ -71,23 +71,23 @@ def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, soa
     assert sorted(builds_for("full", test, marks).split()) == sorted(f"{short} {rest}".split())
 
 
-@pytest.mark.parametrize("args, has_lint, has_debian13", [
-    ("", True, False), ("full", True, False), ("rest", False, False), ("soak", False, True),
-    ("debian13 docs", False, True), ("normal", False, False)])
-def test_the_steps_beside_the_tests(args, has_lint, has_debian13):
+@pytest.mark.parametrize("args, tidy, has_audit, has_debian13", [
+    ("", "no", True, False), ("full", "yes", True, False), ("rest", "only", False, False), ("soak", False, False, True),
+    ("lint tiers", "yes", True, False), ("debian13 docs", False, False, True), ("normal", False, False, False)])
+def test_the_steps_beside_the_tests(args, tidy, has_audit, has_debian13):
     plan = plan_of(args)
-    assert (plan.lint, plan.audit, plan.debian13) == (has_lint, has_lint, has_debian13)
+    assert (plan.lint and plan.tidy, plan.audit, plan.debian13) == (tidy, has_audit, has_debian13)
 
 
 def test_debian_13_alone_runs_nothing_on_the_host():
     assert plan_of("debian13") == check_plan.Plan({}, debian13=True)
 
 
-def test_debian_13_runs_the_short_tier_and_two_whole_suites_and_nothing_twice():
+def test_debian_13_runs_the_short_tier_and_two_whole_suites_and_no_test_twice():
     short, suites = map(check_plan.parse, check_debian13.RUNS.values())
     assert short.tier == "short" and short.lint
     assert sorted(short.builds["assert"] + suites.builds["normal"]) == sorted(plan_of("").builds["assert"])
-    assert suites == check_plan.Plan({"normal": ["http", "archive"]})
+    assert suites == check_plan.Plan({"normal": ["http", "archive"]}, lint=True)
     assert "chromium" in check_packages.needed(suites)
 
 

@@ -92,6 +92,8 @@ def test_the_same_files_fail_once_they_are_not_exempt(tree):
     for name in OLD_FILES:
         tree.edit_list(name, "")
     tree.lint(failed=["clang-format", "clang-tidy", "flake8", "mypy", "shellcheck"])
+    tree.lint("--tidy=no", failed=["clang-format", "flake8", "mypy", "shellcheck"])
+    tree.lint("--tidy=only", failed=["clang-tidy"])
 
 
 @pytest.mark.parametrize("name, text, step, finding", [

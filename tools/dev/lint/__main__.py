@@ -18,7 +18,7 @@ from outcome import Outcome
 from tree import Tree
 
 
-def steps(tree: Tree, named: list[str]) -> Iterator[Outcome]:
+def steps(tree: Tree, named: list[str], tidy: str) -> Iterator[Outcome]:
     """Runs the steps, quickest first. With named files, the steps that concern the whole tree are left out."""
     exempt_list = exempt.load(tree)
     exempt_paths = {entry.path for entry in exempt_list.entries}
@@ -28,6 +28,9 @@ def steps(tree: Tree, named: list[str]) -> Iterator[Outcome]:
     def to_lint(language: str) -> list[str]:
         return [path for path in languages if languages[path] == language and path not in exempt_paths]
 
+    if tidy == "only":
+        yield linters.clang_tidy(tree, to_lint("c"))
+        return
     for path in named:
         if path in exempt_paths:
             print(f"note: {path} is exempt from the linters")
@@ -44,7 +47,8 @@ def steps(tree: Tree, named: list[str]) -> Iterator[Outcome]:
     yield linters.eslint(tree, to_lint("javascript"))
     yield linters.flake8(tree, to_lint("python"))
     yield linters.mypy(tree, to_lint("python"))
-    yield linters.clang_tidy(tree, to_lint("c"))
+    if tidy == "yes":
+        yield linters.clang_tidy(tree, to_lint("c"))
 
 
 def main() -> int:
@@ -52,6 +56,8 @@ def main() -> int:
     parser.add_argument("files", nargs="*", metavar="FILE", help="check only these files (default: the whole tree)")
     parser.add_argument("--root", type=Path, default=Path(__file__).resolve().parents[3],
                         help="the top of the tree to check (default: this repository)")
+    parser.add_argument("--tidy", choices=["yes", "no", "only"], default="yes",
+                        help="whether to run clang-tidy, which takes most of the time (default: yes)")
     args = parser.parse_args()
     tree = Tree(args.root)
     named = [tree.relative(os.path.realpath(name)) for name in args.files]
@@ -60,7 +66,7 @@ def main() -> int:
             parser.error(f"{name} is not a file in {tree.root}")
 
     counts: Counter[str] = Counter()
-    for outcome in steps(tree, named):
+    for outcome in steps(tree, named, args.tidy):
         counts[outcome.status] += 1
         for finding in outcome.findings:
             print(finding)
