@@ -18,7 +18,7 @@ from check_pytest import Case
 from check_results import Result, function_of
 from check_tiers import read_list
 
-WORKERS = {"busy": CORES + 1, "waiting": 2 * CORES, "quiet": CORES}
+WORKERS = {"busy": 2 * CORES, "waiting": 2 * CORES, "quiet": CORES}
 WAITING_SHARE_MAX = 0.2  # of one processor
 RECORDED_SECONDS_MIN = 1.5
 
