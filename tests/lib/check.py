@@ -148,7 +148,7 @@ class Check:
 
     def run_lint(self) -> None:
         with self.step("lint"):
-            if not self.plan.lint_files:  # the step "calls" compiles what it needs
+            if not self.plan.lint_files and "normal" not in self.plan.builds:  # the step "calls" compiles what it needs
                 Build.named("normal").configure()
             self.results.append(check_lint.run(ROOT, [f"--tidy={self.plan.tidy}", *self.plan.lint_files]))
 
