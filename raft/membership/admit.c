@@ -31,6 +31,8 @@
 
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/identity/belonging.h"
+#include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"
@@ -38,6 +40,7 @@
 #include "raft/membership/roles.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
@@ -283,20 +286,20 @@ static void leader_join(struct node *n, struct requester *a, const struct join_r
 
 /* The texts of join_request.names, each "" if it is missing. */
 struct joiner_names {
-    const char *file, *patterns, *below_root;
+    const char *file, *patterns, *below_root, *path;
 };
 
 static struct joiner_names names_of(const struct join_request *request)
 {
-    const char *texts[3] = {"", "", ""}, *at = (const char *)request->names;
+    const char *texts[4] = {"", "", "", ""}, *at = (const char *)request->names;
     size_t left = request->names_len != 0 && at[request->names_len - 1] == '\0' ? request->names_len : 0;
 
-    for (unsigned i = 0; i < 3 && left != 0; i++) {
+    for (unsigned i = 0; i < 4 && left != 0; i++) {
         texts[i] = at;
         left -= strlen(at) + 1;
         at += strlen(at) + 1;
     }
-    return (struct joiner_names){texts[0], texts[1], texts[2]};
+    return (struct joiner_names){texts[0], texts[1], texts[2], texts[3]};
 }
 
 /* Do the patterns that chose the joining file also match the different name of the leader's? */
@@ -305,20 +308,77 @@ static bool is_chosen_beside(const struct joiner_names *names, const char *own)
     return strcmp(names->file, own) != 0 && patterns_match_name(names->patterns, own);
 }
 
+/* Is the joining file below this directory of the leader's own machine? Members that are tried out there, as in m1/app.db
+ * and m2/app.db, cannot have the same name. The process has created its data directory before it asks. */
+static bool is_neighbour(const struct requester *a, const struct joiner_names *names, const char *dir, size_t dir_len)
+{
+    char path[PATH_SIZE];
+    struct member found;
+
+    if (database_name_check(names->below_root, strlen(names->below_root), NULL) != DUST_OK ||
+        snprintf(path, sizeof path, "%.*s/%s", (int)dir_len, dir, names->below_root) >= (int)sizeof path ||
+        !member_has_data_directory(path) || label_exists(path)) {
+        return false;
+    }
+    return member_load(DATA_DIR(path), &found, NULL) != DUST_OK || strcmp(found.address, a->address) == 0;
+}
+
+/* The end of `path` with as many components as `name` and one more, from its slash on. NULL: it is shorter. */
+static const char *tail_with_parent(const char *path, const char *name)
+{
+    const char *at = strrchr(path, '/');
+
+    for (; at != NULL && name != NULL; name = strchr(name + 1, '/')) {
+        at = memrchr(path, '/', (size_t)(at - path));
+    }
+    return at;
+}
+
+/* A leader that was started without patterns has no root that holds the other tenants, so it cannot redirect. Its file is
+ * another tenant's if both lie equally deep below directories of the same name, and that is the joiner's root. */
+static bool refuse_other_tenant(struct node *n, struct requester *a, const struct joiner_names *names)
+{
+    const char *own, *other;
+    char text[ERR_TEXT_MAX];
+    size_t parent_len;
+
+    if (strchr(names->below_root, '/') == NULL) {
+        return false;
+    }
+    own = tail_with_parent(n->db->path, names->below_root);
+    other = tail_with_parent(names->path, names->below_root);
+    if (own == NULL || other == NULL) {
+        return false;
+    }
+    parent_len = strcspn(own + 1, "/") + 1;
+    if (strncmp(own, other, parent_len + 1) != 0 || strcmp(own, other) == 0 ||
+        is_neighbour(a, names, n->db->path, (size_t)(own - n->db->path) + parent_len)) {
+        return false;
+    }
+    snprintf(text, sizeof text,
+        "%.150s will not join the cluster, whose database is %.150s. Start the other members with the same DUST_DB, or "
+        "set it to the one file that is to be replicated",
+        other + 1, own + 1);
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_REFUSED, text);
+    return true;
+}
+
 /* Members may give their first database any name. But a file that is another database of the same program must not
  * become a copy of it. The process is told the name to join with instead. */
 static bool redirect(struct node *n, struct requester *a, const struct joiner_names *names)
 {
     const char *own = patterns_file_name(n->db->path);
     struct root root;
+    bool is_other_tenant;
 
     if (names->below_root[0] == '\0' || root_load(n->db->path, &root, NULL) != DUST_OK ||
         strcmp(names->below_root, root.first) == 0) {
         return false;
     }
+    is_other_tenant = strchr(root.first, '/') != NULL && strchr(names->below_root, '/') != NULL &&
+                      (catalog_in_use(n) || !is_neighbour(a, names, root.dir, strlen(root.dir)));
     if (!is_chosen_beside(names, own) && strcmp(own, DIRECTORY_MEMBER) != 0 &&
-        strcmp(names->file, DIRECTORY_MEMBER) != 0 && catalog_named(n, names->below_root) == NULL &&
-        !(catalog_in_use(n) && strchr(root.first, '/') != NULL && strchr(names->below_root, '/') != NULL)) {
+        strcmp(names->file, DIRECTORY_MEMBER) != 0 && catalog_named(n, names->below_root) == NULL && !is_other_tenant) {
         return false;
     }
     requester_answer(n, a, RPC_JOIN_REPLY, DUST_MOVED, root.first);
@@ -332,7 +392,7 @@ static bool refuse_other_name(struct node *n, struct requester *a, const struct 
     const char *name = names.file, *own = patterns_file_name(n->db->path);
     char text[ERR_TEXT_MAX];
 
-    if (redirect(n, a, &names)) {
+    if (redirect(n, a, &names) || refuse_other_tenant(n, a, &names)) {
         return true;
     }
     if (!is_chosen_beside(&names, own)) {

@@ -164,8 +164,10 @@ static bool stalled(struct node *n)
 static void add_names(const struct node *n, struct join_request *request, char *buffer, size_t size)
 {
     const char *patterns = n->opt.join_patterns != NULL ? n->opt.join_patterns : "";
-    int len = snprintf(buffer, size, "%.255s%c%s%c%.255s", patterns_file_name(n->db->path), '\0',
-        strlen(patterns) + 513 <= size ? patterns : "*", '\0', n->opt.join_name != NULL ? n->opt.join_name : "");
+    size_t path_len = strlen(n->db->path);
+    int len = snprintf(buffer, size, "%.255s%c%s%c%.255s%c%s", patterns_file_name(n->db->path), '\0',
+        strlen(patterns) + 769 <= size ? patterns : "*", '\0', n->opt.join_name != NULL ? n->opt.join_name : "", '\0',
+        n->db->path + (path_len > 255 ? path_len - 255 : 0));
 
     request->names = (const uint8_t *)buffer;
     request->names_len = (uint32_t)len + 1;

@@ -188,8 +188,8 @@ struct join_request {
     uint64_t hops;       /* how often members have passed it on */
     const char *address; /* where the joining process listens; not NUL-terminated */
     uint32_t address_len;
-    /* Optional: the name of the joining file, the DUST_DB patterns that chose it, and its path below the member's root,
-     * each followed by a NUL. A release that does not know this field passes it on or ignores it. */
+    /* Optional: the name of the joining file, the DUST_DB patterns that chose it, its path below the member's root, and
+     * the end of its whole path, each followed by a NUL. A release that does not know a text passes it on or ignores it. */
     const uint8_t *names;
     uint32_t names_len;
     struct release release; /* of the joining process (membership/features.c) */
