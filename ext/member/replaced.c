@@ -204,9 +204,49 @@ void replaced_put_back(const char *path, const struct predecessor *old)
 
 /* ---- a member of a larger cluster fetches its pages again ---- */
 
+static const char *const suffixes[] = {"-journal", "-wal", "-shm", ""};
+
+/* Renames PATH-replaced and its companions to `path` followed by `ending`. */
+static int move_replaced(const char *path, const char *ending, struct err *e)
+{
+    char from[NAME_SIZE], to[NAME_SIZE];
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
+        snprintf(from, sizeof from, "%s-replaced%s", path, suffixes[i]);
+        snprintf(to, sizeof to, "%s%s%s", path, ending, suffixes[i]);
+        if (rename(from, to) != 0 && errno != ENOENT) {
+            return err_sys(e, errno, "cannot rename %s to %s", from, to);
+        }
+    }
+    return folder_flush_parent(path, e);
+}
+
+static int keep_earlier(const char *path, struct err *e)
+{
+    char ending[24], name[NAME_SIZE];
+    unsigned number = 0;
+
+    do {
+        snprintf(ending, sizeof ending, ".%u-replaced", ++number);
+        snprintf(name, sizeof name, "%s%s", path, ending);
+    } while (access(name, F_OK) == 0);
+    return move_replaced(path, ending, e);
+}
+
+void replaced_undo_room(const char *path)
+{
+    char journal[NAME_SIZE];
+    struct stat st;
+
+    snprintf(journal, sizeof journal, "%s-journal", path);
+    if (stat(path, &st) == 0 ? st.st_size == 0 : errno == ENOENT) {
+        unlink(journal); /* it would empty the file that comes back */
+        (void)move_replaced(path, "", NULL);
+    }
+}
+
 int replaced_make_room(const char *path, struct err *e)
 {
-    static const char *const suffixes[] = {"-journal", "-wal", "-shm", ""};
     char from[NAME_SIZE], to[NAME_SIZE];
     struct stat st;
     bool exists = stat(path, &st) == 0;
@@ -215,12 +255,12 @@ int replaced_make_room(const char *path, struct err *e)
     if (exists && st.st_size == 0) {
         return DUST_OK; /* keep the file that an earlier attempt has set aside */
     }
+    if (exists && keep_earlier(path, e) != DUST_OK) {
+        return DUST_IO;
+    }
     for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
         snprintf(from, sizeof from, "%s%s", path, suffixes[i]);
         snprintf(to, sizeof to, "%s-replaced%s", path, suffixes[i]);
-        if (exists) {
-            unlink(to);
-        }
         if ((exists ? rename(from, to) : unlink(from)) != 0 && errno != ENOENT) {
             return err_sys(e, errno, "cannot move %s aside", from);
         }

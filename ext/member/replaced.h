@@ -32,7 +32,11 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
 /* No successor could be started: rename the data directory back, so that the next open tries again. */
 void replaced_put_back(const char *path, const struct predecessor *old);
 
-/* Rename whatever is at `path` to PATH-replaced, together with its journal or WAL, and create an empty file. */
+/* Rename whatever is at `path` to PATH-replaced, together with its journal or WAL, and create an empty file. An earlier
+ * PATH-replaced becomes PATH.N-replaced. */
 int replaced_make_room(const char *path, struct err *e);
+
+/* Unless pages have come, put back the file that has just been renamed. */
+void replaced_undo_room(const char *path);
 
 #endif

@@ -244,6 +244,8 @@ static int host_or_refetch(struct hosted *h, const struct start_options *o, stru
 {
     bool is_missing = !placeholder_exists(h->db->path) && unmark_inspect(h->db->base, h->db->path).kind == FILE_MISSING;
     OFF_STACK(struct node_options, again, 1);
+    struct stat st;
+    bool has_content;
     int rv;
 
     *again = *opt;
@@ -252,6 +254,7 @@ static int host_or_refetch(struct hosted *h, const struct start_options *o, stru
         return rv;
     }
     rv = placeholder_use(h->db->path, e);
+    has_content = stat(h->db->path, &st) == 0 && st.st_size != 0;
     rv = rv == DUST_OK ? replaced_make_room(h->db->path, e) : rv;
     if (rv != DUST_OK) {
         return rv;
@@ -260,7 +263,11 @@ static int host_or_refetch(struct hosted *h, const struct start_options *o, stru
     turn_refuse(&h->db->turn, DUST_OK);
     again->refetch = true;
     again->join_stall_ms = 3 * o->db.timeout_ms + 5000;
-    return host_and_serve(h, again, e);
+    rv = host_and_serve(h, again, e);
+    if (rv != DUST_OK && has_content) {
+        replaced_undo_room(h->db->path);
+    }
+    return rv;
 }
 
 /* takeover.take_over */

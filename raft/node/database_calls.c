@@ -44,6 +44,20 @@ static const char *state_of(const struct catalog_row *row)
     return row->state == ROW_CLOSING || vid_equal(&row->saved, &row->listing.head) ? "asleep" : "catching up";
 }
 
+static char *copy_error(const struct catalog_row *row)
+{
+    if (row->failure != NULL) {
+        return strdup(row->failure->text);
+    }
+    if (row->has_stand_in) {
+        return strdup("another file has its path on this machine: move that away");
+    }
+    if (row->replica != NULL && applier_is_lost(row->replica)) {
+        return strdup("this member has no usable copy, and waits for another member to send one");
+    }
+    return NULL;
+}
+
 static void list_run(struct node *n, struct job *job)
 {
     struct node_database *list = calloc(catalog_count(n) + 1, sizeof *list);
@@ -63,11 +77,8 @@ static void list_run(struct node *n, struct job *job)
         const struct catalog_row *row = catalog_at(n, i);
 
         if (row->dropped_at == 0) {
-            list[count++] = (struct node_database){.listing = row->listing,
-                .state = state_of(row),
-                .error = row->failure != NULL ? strdup(row->failure->text)
-                         : row->has_stand_in  ? strdup("another file has its path on this machine: move that away")
-                                              : NULL};
+            list[count++] =
+                (struct node_database){.listing = row->listing, .state = state_of(row), .error = copy_error(row)};
         }
     }
     call_answer((struct call *)job, DUST_OK, NULL, count, list);

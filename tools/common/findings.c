@@ -1,8 +1,10 @@
 #include "tools/common/findings.h"
 
+#include <errno.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "tools/common/container_layer.h"
 #include "tools/common/local_files.h"
@@ -185,6 +187,28 @@ static void check_leader(struct exam *x)
     }
 }
 
+/* A member that is catching up has a finding of its own, and gets its files meanwhile. */
+static void check_copy(struct exam *x, size_t row)
+{
+    const char *path = text(x, FACTS_DATABASES, row, "path");
+    bool is_lost = text(x, FACTS_DATABASES, row, "error") != NULL, lacks_file;
+    struct stat st;
+
+    if (path == NULL || number(x, FACTS_DATABASES, row, "id") == 0 || number(x, FACTS_STATUS, 0, "caught_up") == 0 ||
+        is(text(x, FACTS_DATABASES, row, "state"), "importing")) {
+        return;
+    }
+    lacks_file = stat(path, &st) == 0 ? st.st_size == 0 : errno == ENOENT;
+    if (is_lost || lacks_file) {
+        add(x, (struct finding){is_lost ? FINDING_CRITICAL : FINDING_WARNING, "database_missing",
+                   number(x, FACTS_STATUS, 0, "id"),
+                   say("This member has no copy of the database %s", text(x, FACTS_DATABASES, row, "name")),
+                   say("If no member has one, put its file back, which may end in -replaced, or drop it and restore a "
+                       "backup. To fetch it from another member:"),
+                   say("dust refetch %z", shell_word(path))});
+    }
+}
+
 static void check_databases(struct exam *x)
 {
     for (size_t i = 0; text(x, FACTS_DATABASES, i, "name") != NULL; i++) {
@@ -199,12 +223,15 @@ static void check_databases(struct exam *x)
         } else if (is(state, "failed")) {
             f.check = "database_failed";
             f.problem = say("The database %s has failed on this member", name);
-            f.advice = say("The cause: %s. To set its file aside, and fetch it from the other members:",
+            f.advice = say("The cause: %s. Remove the cause, for example by freeing disk space, and keep the file. "
+                           "To open it again:",
                 error != NULL ? error : "unknown");
         } else {
+            check_copy(x, i);
             continue;
         }
-        f.command = say("dust refetch %z", shell_word(path != NULL ? path : name));
+        f.command =
+            say("dust %s %z", is(state, "failed") ? "status" : "refetch", shell_word(path != NULL ? path : name));
         add(x, f);
     }
 }

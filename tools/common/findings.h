@@ -18,9 +18,9 @@ enum fact_table {
     FACT_TABLES
 };
 
-/* The rows of FACTS_DATABASES. */
-#define TROUBLED_DATABASES                                                                                             \
-    "SELECT name, state, error, path FROM temp.dust_databases WHERE state IN ('blocked', 'failed') ORDER BY name"
+/* The rows of FACTS_DATABASES. With all of them, a file that was deleted while its database slept is found too. */
+#define ALL_DATABASES "SELECT name, state, error, path, id FROM temp.dust_databases"
+#define TROUBLED_DATABASES ALL_DATABASES " WHERE error IS NOT NULL ORDER BY name"
 
 struct facts {
     const char *path; /* of the database, for the commands */

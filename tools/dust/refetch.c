@@ -1,11 +1,15 @@
 /* dust refetch: fetch a member's lost or replaced database from the other members.
  *
  * For the first database, the library does the work when that is opened with refetch=1. It fetches an added database
- * whenever its path is free, so only a file that is in the way has to be set aside here. */
+ * whenever its path is free, so only a file that is in the way has to be set aside here.
+ *
+ * Invariant: that file is renamed only when the member has the cluster's database as a stand-in. Until then it may be the
+ * last copy. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "ext/util/folder.h"
@@ -17,6 +21,10 @@
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
+
+#define LOOK_MS 50
 
 static int set_aside(const char *path)
 {
@@ -47,7 +55,52 @@ static bool has_state(sqlite3 *member, const char *name, const char *wanted)
     return is_so;
 }
 
-static int make_room(sqlite3 *member, const char *first, const char *path)
+static off_t size_of(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 ? st.st_size : 0;
+}
+
+/* The stand-in (raft/databases/placement.h) is empty until all its pages have come, and has a journal while they are written. */
+static bool await_stand_in(const struct request *r, sqlite3 *member, const char *first, const char *name)
+{
+    char file[REAL_PATH_SIZE + 64], journal[sizeof file + 32], incoming[sizeof file + 32];
+    char *id = one_text(member, "SELECT id FROM temp.dust_databases WHERE name = ?", name);
+    uint64_t progress_ms = clock_ms();
+    off_t most = 0;
+
+    snprintf(file, sizeof file, "%s" DATA_SUFFIX "/" DATA_OTHERS "/%s", first, id != NULL ? id : "0");
+    snprintf(journal, sizeof journal, "%s-journal", file);
+    snprintf(incoming, sizeof incoming, "%s" DATA_SUFFIX "/" DATA_INCOMING, file);
+    sqlite3_free(id);
+    while (size_of(file) == 0 || size_of(journal) != 0) {
+        off_t arrived = size_of(file) + size_of(incoming);
+
+        if (arrived > most) {
+            most = arrived;
+            progress_ms = clock_ms();
+        } else if (clock_ms() - progress_ms > (uint64_t)r->timeout_ms) {
+            return false;
+        }
+        sqlite3_sleep(LOOK_MS);
+    }
+    return true;
+}
+
+static int refuse_failed(sqlite3 *member, const char *name, const char *path)
+{
+    char *cause = one_text(member, "SELECT error FROM temp.dust_databases WHERE name = ?", name);
+
+    complain(EXIT_FAILED,
+        "%s has failed: %s. Its file stays, because it may be the last copy. Remove the cause; or, if another member "
+        "can read the database, move the file away and try again",
+        path, cause != NULL ? cause : "the cause is unknown");
+    sqlite3_free(cause);
+    return EXIT_FAILED;
+}
+
+static int make_room(const struct request *r, sqlite3 *member, const char *first, const char *path)
 {
     char name[REAL_PATH_SIZE], wal[REAL_PATH_SIZE + 8];
     sqlite3 *db = NULL;
@@ -60,13 +113,18 @@ static int make_room(sqlite3 *member, const char *first, const char *path)
     }
     open_in_member(first, path, &db); /* the member looks at the file only when it wakes the database */
     sqlite3_close(db);
-    if (has_state(member, name, "failed") && one_int(member, "SELECT count(*) FROM temp.dust_members", 0) < 2) {
-        return complain(EXIT_FAILED, "there is no other member to fetch %s from. Drop it, and restore a backup", path);
+    if (has_state(member, name, "failed")) {
+        return refuse_failed(member, name, path);
     }
-    return (has_state(member, name, "blocked") || has_state(member, name, "failed")) &&
-                   (access(path, F_OK) == 0 || access(wal, F_OK) == 0)
-               ? set_aside(path)
-               : EXIT_OK;
+    if (!has_state(member, name, "blocked") || (access(path, F_OK) != 0 && access(wal, F_OK) != 0)) {
+        return EXIT_OK;
+    }
+    if (!await_stand_in(r, member, first, name)) {
+        return complain(EXIT_FAILED,
+            "no other member has sent %s, so the file stays as it is. Run `dust doctor` on each member, and try again",
+            path);
+    }
+    return set_aside(path);
 }
 
 int run_refetch(struct request *r)
@@ -80,7 +138,7 @@ int run_refetch(struct request *r)
 
     if (!names_directory(path) && member_responsible_for(file, first) && strcmp(first, file) != 0) {
         rv = connect_member(r, first, &member);
-        rv = rv == EXIT_OK ? make_room(member, first, file) : rv;
+        rv = rv == EXIT_OK ? make_room(r, member, first, file) : rv;
         r->member = first;
     }
     if (rv == EXIT_OK) {
