@@ -11,6 +11,7 @@ dustext_sources = files(
   'member/adding.c',
   'member/begin.c',
   'member/classify.c',
+  'member/departure.c',
   'member/environment.c',
   'member/first_use.c',
   'member/founding.c',

@@ -8,6 +8,8 @@
 #include "ext/util/version.h"
 #include "tools/common/complain.h"
 #include "tools/dust/command_table.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/flag_table.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/help.h"
 #include "tools/dust/output.h"
@@ -18,6 +20,7 @@
 #include "tools/files/helper.h"
 #include "tools/run/run.h"
 
+#define READING_COMMANDS "status ready doctor members databases log changes backup history diff verify recover"
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
 static int (*const runs[COMMANDS])(struct request *r) = {
@@ -89,6 +92,9 @@ static int run_command(int argc, char **argv)
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     dust_opener = r.command->id == COMMAND_RUN ? OPENER_RUN : OPENER_COMMAND;
+    if (command_is_among(r.command, READING_COMMANDS) || (r.command->id == COMMAND_UNDO && flags_given(&r, "--apply") == NULL)) {
+        connect_only_to_read();
+    }
     rv = runs[r.command->id](&r);
     if (r.json && !r.follow) {
         print_json_end();

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/member/departure.h"
 #include "ext/util/leaving.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
@@ -86,6 +87,9 @@ static int depart(struct hosted *h, struct err *e)
         }
         rv = alone ? node_change(h->node, CHANGE_CLOSE, h->db->origin, h->db->options.timeout_ms, e) : DUST_OK;
     } while (rv == DUST_EXISTS);
+    if (rv == DUST_OK) {
+        departure_note(h->db->path, !alone);
+    }
     return rv;
 }
 

@@ -29,10 +29,12 @@
 
 #include "ext/member/begin.h"
 #include "ext/member/classify.h"
+#include "ext/member/departure.h"
 #include "ext/member/environment.h"
 #include "ext/member/first_use.h"
 #include "ext/member/kept.h"
 #include "ext/member/open_impl.h"
+#include "ext/member/opener.h"
 #include "ext/member/replaced.h"
 #include "ext/member/restoring.h"
 #include "ext/util/sqlite_api.h"
@@ -302,6 +304,9 @@ bool opening_may_write(const struct opening *op)
 {
     struct stat st;
 
+    if (&dust_opener != NULL && dust_opener == OPENER_READER) {
+        return false;
+    }
     return (op->flags & SQLITE_OPEN_READWRITE) != 0 &&
            ((op->flags & SQLITE_OPEN_CREATE) != 0 || placeholder_stat(op->name, &st) == 0);
 }
@@ -364,6 +369,15 @@ static int pin(struct opening *op, struct err *e)
     return DUST_AGAIN; /* the member is not running any more, and a new start looks at its files */
 }
 
+static int check_departure(const struct opening *op, struct err *e)
+{
+    if ((op->state != PATH_PLAIN && op->state != PATH_LEFTOVER) || !opening_may_write(op)) {
+        return DUST_OK;
+    }
+    registry_notice_leaves();
+    return departure_check_open(op->name, op->o.bind != NULL, e);
+}
+
 static int act(struct opening *op, struct err *e)
 {
     action *selected = actions[op->state][request_of(op)];
@@ -419,6 +433,7 @@ static int attempt(struct opening *op, struct err *e)
         op->o.root = op->root;
     }
     rv = rv == DUST_OK ? complete_options(op, e) : rv;
+    rv = rv == DUST_OK ? check_departure(op, e) : rv;
     rv = rv == DUST_OK ? act(op, e) : rv;
     if (rv == DUST_REPLACED) {
         op->state = classify_replaced(op->name);

@@ -21,6 +21,7 @@
 
 #include "ext/member/added.h"
 #include "ext/member/begin.h"
+#include "ext/member/departure.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/leave.h"
 #include "ext/member/option_table.h"
@@ -91,6 +92,9 @@ static bool left_elsewhere(struct hosted *h)
     }
     s = database_bound(h->db);
     left = store_state(s) == STORE_LEFT || is_over(h);
+    if (store_state(s) == STORE_LEFT) {
+        departure_note(h->db->path, false);
+    }
     store_close(s);
     if (left) {
         atomic_store(&h->gone, true);
@@ -116,6 +120,13 @@ struct hosted *registry_next(struct hosted *h)
     for (h = h != NULL ? h->next : atomic_load(&registry.first); h != NULL && atomic_load(&h->gone); h = h->next) {
     }
     return h;
+}
+
+void registry_notice_leaves(void)
+{
+    for (struct hosted *h = registry_next(NULL); h != NULL; h = registry_next(h)) {
+        (void)left_elsewhere(h);
+    }
 }
 
 struct hosted *registry_find_folder(const char *path)

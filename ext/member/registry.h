@@ -65,6 +65,9 @@ struct hosted *registry_of(const struct database *db);
 /* The member after this one in this process, or the first for NULL. */
 struct hosted *registry_next(struct hosted *h);
 
+/* Looks whether other processes have taken members of this one out of their clusters (departure.h). */
+void registry_notice_leaves(void);
+
 /* The member whose folder is beside this path, under whatever name this process has it. No file of such a folder may be
  * opened once more: with its descriptor, the lock that says who hosts the member would be lost (vfs/disk/hostlock.h). */
 struct hosted *registry_find_folder(const char *path);

@@ -14,6 +14,7 @@
 #include "ext/conn/lookup.h"
 #include "ext/conn/start_over.h"
 #include "ext/member/begin.h"
+#include "ext/member/departure.h"
 #include "ext/member/permission.h"
 #include "ext/member/recover.h"
 #include "ext/sql/archive_api.h"
@@ -493,6 +494,9 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
         }
         fail(&a, &e);
     } else {
+        if (strcmp(r->callable->name, "dust_leave") == 0) {
+            departure_note_own_request();
+        }
         call_callable(&a, r->callable, h);
     }
     registry_in_function = within;

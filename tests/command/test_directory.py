@@ -67,6 +67,7 @@ def test_it_imports_the_sqlite_files_and_nothing_else(box):
 def test_a_later_file_is_imported_at_the_next_start_or_open(box, a):
     make(a.file("opened.db"), "opened")
     make(a.file("later.db"), "later")
+    sql(a.file("opened.db"), "CREATE TABLE more(x)")
     assert value(a.file("opened.db")) == "opened"
     assert set(states(a.path)) == {"one.db", "deep/two.db", "opened.db"}
     assert a.stop() == 0

@@ -57,7 +57,7 @@ const struct command command_table[COMMANDS] = {
     {COMMAND_SQL, "sql", "\"SQL\" app.db", 2, 2, NULL,
         "run SQL statements and print their rows",
         "Separate statements with semicolons. The command stops at the first error.\n"
-        "Below a directory that is a member, a database that does not exist is created."},
+        "Below a directory that is a member, SQL that writes creates or imports the file."},
     {COMMAND_BENCH, "bench", "app.db", 1, 1, NULL,
         "measure this cluster against plain SQLite on the same disk",
         "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"

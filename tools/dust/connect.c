@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "ext/dust.h"
+#include "ext/member/opener.h"
 #include "ext/member/option_table.h"
 #include "raft/identity/label.h"
 #include "tools/common/complain.h"
@@ -59,6 +60,26 @@ void print_stays(const char *path)
     print_line("The member runs only while a program has the database open. Open %s in your program, or run `dust serve %s`.", path, path);
 }
 
+void connect_only_to_read(void)
+{
+    static const char *const changing[] = {"DUST_BIND", "DUST_ADVERTISE", "DUST_JOIN", "DUST_BOOTSTRAP_EXPECT", "DUST_REFETCH"};
+
+    dust_opener = OPENER_READER;
+    for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
+        unsetenv(changing[i]);
+    }
+}
+
+/* Only a member answers the PRAGMA. */
+static bool is_plain(sqlite3 *db)
+{
+    char *level = one_text(db, "PRAGMA dust_consistency", NULL);
+    bool has_level = level != NULL;
+
+    sqlite3_free(level);
+    return !has_level && !is_checkpoint_only(db);
+}
+
 static int opened(const struct request *r, const char *path, const char *level, int rc, sqlite3 **db)
 {
     char *id = NULL;
@@ -71,6 +92,14 @@ static int opened(const struct request *r, const char *path, const char *level, 
         }
         if (level != NULL) {
             sqlite3_exec(*db, level, NULL, NULL, NULL);
+        }
+        if (dust_opener == OPENER_READER && r->own_level == NULL && is_plain(*db)) {
+            sqlite3_close(*db);
+            *db = NULL;
+            return complain(EXIT_FAILED,
+                "%s is not its member's database: it was replaced, or has not been imported yet. Put the right file "
+                "back, or run `dust serve` to take this one",
+                path);
         }
         if (r->own_level == NULL) { /* not for a user's SQL */
             schema_ignore_errors(*db);
@@ -138,7 +167,8 @@ static int open_following(const char *path, const char *name, int flags, sqlite3
 /* Returns SQLite's code. */
 static int open_with_parameters(const struct request *r, const char *path, const char *role, sqlite3 **db)
 {
-    int create = r->bind != NULL || r->member != NULL ? SQLITE_OPEN_CREATE : 0, rc = SQLITE_NOMEM;
+    bool may_create = (r->bind != NULL || r->member != NULL) && dust_opener != OPENER_READER;
+    int create = may_create ? SQLITE_OPEN_CREATE : 0, rc = SQLITE_NOMEM;
     sqlite3_str *s = sqlite3_str_new(NULL);
     char *uri;
 
@@ -181,8 +211,8 @@ static int complain_no_member(const struct request *r, const char *path)
     }
     if (directory_member_above(path, first)) {
         return complain(EXIT_NO_MEMBER,
-            "'%s' is not a database of the member that holds its directory. `dust databases` lists those, and `dust "
-            "sql` creates or imports one",
+            "'%s' is not a database of the member that holds its directory. `dust databases` lists those, and a "
+            "write with `dust sql` creates or imports one",
             path);
     }
     if (access(path, F_OK) != 0) {
@@ -228,7 +258,9 @@ static int open_at(const struct request *r, const char *argument, const char *le
         return complain_no_member(r, argument);
     }
     limit_commits(r);
-    deadline_begin(r, path, NO_ANSWER);
+    if (!r->refetch) { /* that has a limit of its own, after which it puts the file back */
+        deadline_begin(r, path, NO_ANSWER);
+    }
     rv = open_by_uri(r, path, "later", level, db);
     deadline_end();
     return rv;
@@ -276,6 +308,9 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
     if (is_checkpoint_only(*db)) {
         complain(EXIT_OK, "%s: this user may not write to the member, and sees it as of its last checkpoint", path);
         return EXIT_OK;
+    }
+    if (dust_opener == OPENER_READER && is_plain(*db)) {
+        return complain_warning(EXIT_OK, "%s is read as a plain file. The cluster takes it when it is written to", path);
     }
     /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
     confirm = leader_known(r, *db);

@@ -17,6 +17,9 @@ int database_argument(const struct request *r);
  * REAL_PATH_SIZE bytes. */
 const char *member_argument(const char *argument, char *out);
 
+/* From now on, no open creates or imports a database, or begins or moves a member, whatever the environment says. */
+void connect_only_to_read(void);
+
 /* Open the first database of the member that has this one, or complain: EXIT_NO_MEMBER, EXIT_BUSY, EXIT_FAILED. With
  * r->member, open the file itself, as a database of that member. */
 int connect_member(const struct request *r, const char *path, sqlite3 **db);

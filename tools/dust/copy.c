@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "ext/dust.h"
+#include "ext/member/opener.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
@@ -43,12 +44,14 @@ static int copied(const struct request *r, const char *from, const char *to)
     sqlite3 *db = NULL;
     int rv;
 
+    dust_opener = OPENER_READER; /* the source may lie in a member's directory */
     if (sqlite3_open_v2(from, &db, SQLITE_OPEN_READWRITE, NULL) != SQLITE_OK) {
         rv = complain_sql(db, from);
     } else {
         sqlite3_busy_timeout(db, r->timeout_ms);
         rv = copy_to(db, "restoring", to, false);
     }
+    dust_opener = OPENER_COMMAND;
     sqlite3_close(db);
     return rv;
 }

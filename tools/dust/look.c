@@ -2,7 +2,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "ext/member/opener.h"
 #include "tools/common/complain.h"
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
@@ -13,6 +15,7 @@
 #include "tools/dust/deadline.h"
 #include "tools/dust/output.h"
 #include "tools/dust/query.h"
+#include "tools/dust/sql_intent.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 
@@ -141,19 +144,56 @@ int run_log(struct request *r)
 
 /* ---- sql ---- */
 
+static int find_in_cluster(const struct request *r, const char *first, const char *path, bool *is_there)
+{
+    char name[REAL_PATH_SIZE], *id = NULL;
+    sqlite3 *db;
+    int rv = open_to_read(r, first, r->stale, &db);
+
+    if (rv == EXIT_OK && name_in_member(first, path, name)) {
+        id = one_text(db, "SELECT id FROM temp.dust_databases WHERE name = ?", name);
+    }
+    *is_there = id != NULL;
+    sqlite3_free(id);
+    sqlite3_close(db);
+    return rv;
+}
+
+/* Below a directory member, only SQL that writes creates or imports a database. */
+static int open_for_sql(struct request *r, const char *path, const char *sql, sqlite3 **db)
+{
+    static char first[REAL_PATH_SIZE];
+    enum sql_intent intent = sql_intent_of(sql);
+    bool is_new = !is_member(path) && !names_directory(path) && directory_member_above(path, first);
+    bool only_reads = intent == SQL_READS || (intent == SQL_VACUUMS && is_new), is_in_cluster = false;
+
+    if (only_reads) {
+        connect_only_to_read();
+    }
+    if (is_new && only_reads) {
+        int rv = find_in_cluster(r, first, path, &is_in_cluster);
+
+        if (rv != EXIT_OK) {
+            return rv;
+        }
+    }
+    if (is_in_cluster) {
+        dust_opener = OPENER_COMMAND; /* a file that blocks the database is refused, and not read in its place */
+    }
+    if (is_new && (!only_reads || is_in_cluster || access(path, F_OK) == 0)) {
+        r->member = first;
+    }
+    return open_to_read(r, path, r->stale || strcasestr(sql, "dust_consistency") != NULL, db);
+}
+
 int run_sql(struct request *r)
 {
     int at = database_argument(r);
     const char *sql = r->args[1 - at];
     const char *path = r->args[at];
-    static char first[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv;
+    int rv = open_for_sql(r, path, sql, &db);
 
-    if (!is_member(path) && !names_directory(path) && directory_member_above(path, first)) {
-        r->member = first;
-    }
-    rv = open_to_read(r, path, r->stale || strcasestr(sql, "dust_consistency") != NULL, &db);
     if (rv != EXIT_OK) {
         return rv;
     }

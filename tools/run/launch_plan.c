@@ -3,8 +3,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/shm.h>
 #include <unistd.h>
 
+#include "ext/member/departure.h"
 #include "ext/member/option_table.h"
 #include "raft/identity/belonging.h"
 #include "raft/identity/label.h"
@@ -400,12 +402,32 @@ static bool prepend(const char *name, const char *item)
     return is_set;
 }
 
+/* The segment lasts as long as this process or its monitor. A program that changes its user can still read it. */
+static bool share_departures(void)
+{
+    int segment = shmget(IPC_PRIVATE, sizeof(struct departures), 0644);
+    struct departures *all;
+    char id[16];
+
+    if (segment < 0) {
+        return true;
+    }
+    all = shmat(segment, NULL, 0);
+    shmctl(segment, IPC_RMID, NULL);
+    if ((intptr_t)all == -1) {
+        return true;
+    }
+    all->magic = DEPARTURES_MAGIC;
+    snprintf(id, sizeof id, "%d", segment);
+    return set(DEPARTURES_VARIABLE, id);
+}
+
 int launch_plan_export(const struct launch_plan *plan, int monitor)
 {
     const struct request *r = plan->host.request;
     bool names_member = plan->host.patterns != NULL && is_member(plan->member) && !is_directory_member(plan->member);
     char name[OPTION_NAME_MAX], id[16], command[PATH_MAX];
-    bool is_set = true;
+    bool is_set = plan->patterns == NULL || share_departures();
 
     for (size_t i = 0; i < option_count; i++) {
         is_set = is_set && set(option_spelling(&option_table[i], FORM_VARIABLE, name), r->values[i]);

@@ -1,0 +1,142 @@
+#include "ext/member/departure.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/shm.h>
+
+#include "raft/identity/database_name.h"
+#include "vfs/util/patterns.h"
+
+static struct departures seen_here;
+static atomic_bool has_requested;
+
+/* NULL outside `dust run`. */
+static struct departures *attach_shared(int flags)
+{
+    const char *text = getenv(DEPARTURES_VARIABLE);
+    int id = text != NULL ? (int)strtol(text, NULL, 10) : -1;
+    struct departures *all;
+    struct shmid_ds info;
+
+    if (id < 0 || shmctl(id, IPC_STAT, &info) != 0 || info.shm_segsz != sizeof *all) {
+        return NULL;
+    }
+    all = shmat(id, NULL, flags);
+    if ((intptr_t)all == -1) {
+        return NULL;
+    }
+    if (all->magic != DEPARTURES_MAGIC) {
+        shmdt(all);
+        return NULL;
+    }
+    return all;
+}
+
+static bool is_valid(const struct departure *d)
+{
+    return atomic_load(&d->is_complete) && d->first[sizeof d->first - 1] == '\0';
+}
+
+static void add(struct departures *all, const char *first, bool cluster_goes_on)
+{
+    unsigned at;
+
+    for (const struct departure *d = all->list; d < all->list + DEPARTURES_MAX; d++) {
+        if (is_valid(d) && strcmp(d->first, first) == 0) {
+            return;
+        }
+    }
+    at = atomic_fetch_add(&all->n_taken, 1);
+    if (at < DEPARTURES_MAX) {
+        snprintf(all->list[at].first, sizeof all->list[at].first, "%s", first);
+        all->list[at].cluster_goes_on = cluster_goes_on;
+        atomic_store(&all->list[at].is_complete, true);
+    }
+}
+
+void departure_note(const char *first, bool cluster_goes_on)
+{
+    struct departures *shared = attach_shared(0);
+
+    add(&seen_here, first, cluster_goes_on);
+    if (shared != NULL) {
+        add(shared, first, cluster_goes_on);
+        shmdt(shared);
+    }
+}
+
+void departure_note_own_request(void)
+{
+    atomic_store(&has_requested, true);
+}
+
+static bool is_cluster_for_each_file(void)
+{
+    const char *bind = getenv("DUST_BIND");
+    const char *port = bind != NULL ? strrchr(bind, ':') : NULL;
+
+    return port != NULL && strtol(port + 1, NULL, 10) == 0 && getenv("DUST_JOIN") == NULL;
+}
+
+/* `patterns` match the path, or are NULL. */
+static bool was_member_of(const char *first, const char *path, const char *patterns)
+{
+    size_t dir_len = (size_t)(patterns_file_name(first) - first);
+
+    if (strcmp(first, path) == 0) {
+        return true;
+    }
+    if (patterns == NULL) {
+        return false;
+    }
+    if (is_directory_member(first)) {
+        return strncmp(first, path, dir_len) == 0;
+    }
+    return patterns_match(patterns, first) && !is_cluster_for_each_file();
+}
+
+static const struct departure *find(const struct departures *all, const char *path, const char *patterns)
+{
+    for (const struct departure *d = all->list; d < all->list + DEPARTURES_MAX; d++) {
+        if (is_valid(d) && was_member_of(d->first, path, patterns)) {
+            return d;
+        }
+    }
+    return NULL;
+}
+
+static bool is_refused_in_run(const char *path, const char *patterns, bool creates_member)
+{
+    struct departures *shared = patterns != NULL ? attach_shared(SHM_RDONLY) : NULL;
+    const struct departure *d;
+    bool is_refused;
+
+    if (shared == NULL) {
+        return false;
+    }
+    d = find(shared, path, patterns);
+    is_refused = d != NULL && (creates_member || d->cluster_goes_on);
+    shmdt(shared);
+    return is_refused;
+}
+
+int departure_check_open(const char *path, bool creates_member, struct err *e)
+{
+    const char *patterns = getenv("DUST_DB");
+
+    if (atomic_load(&has_requested)) {
+        return DUST_OK;
+    }
+    if (patterns != NULL && !patterns_match(patterns, path)) {
+        patterns = NULL;
+    }
+    if ((creates_member && find(&seen_here, path, patterns) != NULL) ||
+        is_refused_in_run(path, patterns, creates_member)) {
+        return err_set(e, DUST_REFUSED,
+            "the member of %s has left its cluster while this program was running. Stop the program. To use the plain "
+            "file, start it without dust's options",
+            path);
+    }
+    return DUST_OK;
+}
