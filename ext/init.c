@@ -8,6 +8,7 @@
  * An automatic extension must return SQLITE_OK, not SQLITE_OK_LOAD_PERMANENTLY. That is enough here, because the
  * library is linked so that it is never unloaded. */
 #include <dlfcn.h>
+#include <link.h>
 #include <sqlite3ext.h>
 #include <stdbool.h>
 
@@ -95,6 +96,21 @@ static void init_lib(struct sqlite_lib *lib)
     vfs_replace_unix(lib);
 }
 
+/* A member outlives its connections and goes on calling SQLite, so a plugin that contains SQLite must never be unloaded. */
+static void keep_sqlite_loaded(const sqlite3_api_routines *api)
+{
+    static const sqlite3_api_routines *_Atomic latest;
+    struct link_map *object = NULL;
+    Dl_info info;
+
+    if (atomic_exchange(&latest, api) == api) {
+        return;
+    }
+    if (dladdr1(api, &info, (void **)&object, RTLD_DL_LINKMAP) != 0 && object != NULL && object->l_name[0] != '\0') {
+        (void)dlopen(object->l_name, RTLD_LAZY | RTLD_NOLOAD | RTLD_NODELETE);
+    }
+}
+
 /* Makes sure that the VFS and the automatic extension are registered in this copy of SQLite. Returns its entry, or NULL
  * as sqlite_api_find_or_add does. */
 static struct sqlite_lib *register_in_sqlite(const sqlite3_api_routines *api)
@@ -104,6 +120,7 @@ static struct sqlite_lib *register_in_sqlite(const sqlite3_api_routines *api)
     if (lib == NULL) {
         return NULL;
     }
+    keep_sqlite_loaded(api);
     /* Unless dust has replaced it, the original VFS is the default on the first call. If the application has
      * since put a VFS of its own on top of dust's, that one stays the default. */
     if (api->vfs_find(NULL) == lib->base) {
