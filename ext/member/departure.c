@@ -5,17 +5,15 @@
 #include <string.h>
 #include <sys/shm.h>
 
+#include "ext/util/leaving.h"
 #include "raft/identity/database_name.h"
 #include "vfs/util/patterns.h"
 
 static struct departures seen_here;
 static atomic_bool has_requested;
 
-/* NULL outside `dust run`. */
-static struct departures *attach_shared(int flags)
+static struct departures *attach_shared(int id, int flags)
 {
-    const char *text = getenv(DEPARTURES_VARIABLE);
-    int id = text != NULL ? (int)strtol(text, NULL, 10) : -1;
     struct departures *all;
     struct shmid_ds info;
 
@@ -55,14 +53,27 @@ static void add(struct departures *all, const char *first, bool cluster_goes_on)
     }
 }
 
-void departure_note(const char *first, bool cluster_goes_on)
+static void add_to_segment(int id, const char *first, bool cluster_goes_on)
 {
-    struct departures *shared = attach_shared(0);
+    struct departures *shared = attach_shared(id, 0);
 
-    add(&seen_here, first, cluster_goes_on);
     if (shared != NULL) {
         add(shared, first, cluster_goes_on);
         shmdt(shared);
+    }
+}
+
+void departure_note(const char *first, bool cluster_goes_on)
+{
+    add(&seen_here, first, cluster_goes_on);
+    add_to_segment(departures_segment(), first, cluster_goes_on);
+}
+
+void departure_announce(const char *first, const char *dir, bool cluster_goes_on)
+{
+    departure_note(first, cluster_goes_on);
+    for (int id = leaving_next_listener(dir, -1); id >= 0; id = leaving_next_listener(dir, id)) {
+        add_to_segment(id, first, cluster_goes_on);
     }
 }
 
@@ -108,7 +119,7 @@ static const struct departure *find(const struct departures *all, const char *pa
 
 static bool is_refused_in_run(const char *path, const char *patterns, bool creates_member)
 {
-    struct departures *shared = patterns != NULL ? attach_shared(SHM_RDONLY) : NULL;
+    struct departures *shared = patterns != NULL ? attach_shared(departures_segment(), SHM_RDONLY) : NULL;
     const struct departure *d;
     bool is_refused;
 

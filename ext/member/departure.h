@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdlib.h>
 
 #include "vfs/util/err.h"
 #include "vfs/util/path.h"
@@ -38,8 +39,19 @@ struct departures {
     struct departure list[DEPARTURES_MAX];
 };
 
+/* -1 outside `dust run`. */
+static inline int departures_segment(void)
+{
+    const char *text = getenv(DEPARTURES_VARIABLE);
+
+    return text != NULL ? (int)strtol(text, NULL, 10) : -1;
+}
+
 /* The member with this first database is out of its cluster. */
 void departure_note(const char *first, bool cluster_goes_on);
+
+/* The same in the host process, which also tells each `dust run` that listens on the data directory (ext/util/leaving.h). */
+void departure_announce(const char *first, const char *dir, bool cluster_goes_on);
 
 /* This process calls dust_leave() itself, so it means what it opens afterwards. */
 void departure_note_own_request(void);

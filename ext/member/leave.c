@@ -88,7 +88,7 @@ static int depart(struct hosted *h, struct err *e)
         rv = alone ? node_change(h->node, CHANGE_CLOSE, h->db->origin, h->db->options.timeout_ms, e) : DUST_OK;
     } while (rv == DUST_EXISTS);
     if (rv == DUST_OK) {
-        departure_note(h->db->path, !alone);
+        departure_announce(h->db->path, h->db->dir, !alone);
     }
     return rv;
 }

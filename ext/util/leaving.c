@@ -1,24 +1,59 @@
 #include "ext/util/leaving.h"
 
 #include <fcntl.h>
+#include <limits.h>
 #include <unistd.h>
 
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+
+#define LISTENERS_AT ((off_t)16) /* each locks the byte at its id from here */
 
 static int open_sign(const char *dir)
 {
     return fd_high(open(DATA_IN(dir, DATA_LOG), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
 }
 
-int leaving_raise(const char *dir, enum leaving_sign which)
+static int raise_at(const char *dir, off_t byte)
 {
     int fd = open_sign(dir);
 
     if (fd >= 0) {
-        fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK, .l_start = which, .l_len = 1});
+        fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK, .l_start = byte, .l_len = 1});
     }
     return fd;
+}
+
+int leaving_raise(const char *dir, enum leaving_sign which)
+{
+    return raise_at(dir, which);
+}
+
+int leaving_listen(const char *dir, int segment)
+{
+    return raise_at(dir, LISTENERS_AT + segment);
+}
+
+/* The kernel reports any one lock in a range, so the range is narrowed until none is left. */
+int leaving_next_listener(const char *dir, int after)
+{
+    off_t from = LISTENERS_AT + after + 1, end = LISTENERS_AT + INT_MAX;
+    int fd = open_sign(dir), lowest = -1;
+
+    if (fd < 0) {
+        return -1;
+    }
+    while (from < end) {
+        struct flock lock = {.l_type = F_WRLCK, .l_start = from, .l_len = end - from};
+
+        if (fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type == F_UNLCK || lock.l_start < from) {
+            break;
+        }
+        end = lock.l_start;
+        lowest = (int)(end - LISTENERS_AT);
+    }
+    close(fd);
+    return lowest;
 }
 
 void leaving_lower(int sign)

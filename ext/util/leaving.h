@@ -25,4 +25,10 @@ bool leaving_sees(int sign, enum leaving_sign which);
 
 bool leaving_is_under_way(const char *dir);
 
+/* A `dust run` asks to be told of a leave, in its segment of this id (ext/member/departure.h). Returns what leaving_lower takes. */
+int leaving_listen(const char *dir, int segment);
+
+/* The lowest such id above `after`, or -1. */
+int leaving_next_listener(const char *dir, int after);
+
 #endif

@@ -35,7 +35,7 @@ def outcomes(box):
 
 
 def start(box, pattern, *flags):
-    os.mkdir(box.path("data"))
+    os.makedirs(box.path("data"), exist_ok=True)
     Path(box.path("outcomes")).touch()
     run = dust_run(box, "--db", box.path("data/" + pattern), *flags, "--", PYTHON, "-c", PROGRAM, box.path("data/a.db"))
     wait_until("it writes", lambda: any(outcomes(box)))
@@ -70,7 +70,21 @@ def test_the_program_does_not_bring_the_member_back(box, how, pattern, flags, jo
     stop_after_more_requests(box, run)
     assert [m["address"] for m in tool.as_json("members", box.path("other"))] == [other]
     assert tool.sql(box.path("other/a.db"), "SELECT max(rowid) FROM t")[0][0] >= max(outcomes(box))
-    assert how == "remove" or os.listdir(box.path("data")) == ["a.db"]
+    if how == "leave":
+        assert os.listdir(box.path("data")) == ["a.db"]
+
+
+@pytest.mark.parametrize("has_options", [True, False])
+def test_the_member_is_served_beside_the_program(box, has_options):
+    other = address()
+    options = ["--bind", address(), "--join", other]
+    Service(box, "serve", box.path("other/"), "--bind", other).says("leader: member")
+    Service(box, "serve", box.path("data/"), *options).says("leader: member")
+    run = start(box, "*.db", *LOCK, *(options if has_options else []))
+    tool.run("leave", box.path("data"))
+    stop_after_more_requests(box, run)
+    assert os.listdir(box.path("data")) == ["a.db"]
+    assert tool.sql(box.path("other/a.db"), "SELECT max(rowid) FROM t")[0][0] >= max(outcomes(box))
 
 
 def test_an_only_member_is_not_begun_again(box):

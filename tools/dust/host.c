@@ -5,6 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "ext/member/departure.h"
+#include "ext/util/leaving.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -23,6 +25,7 @@
 #include "tools/dust/shared_folders.h"
 #include "tools/dust/stop.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 
 #define QUIET_MS 3000U /* a program that ends sooner has its stderr to itself */
 #define HTTP_PATIENCE_MS 3000U
@@ -241,6 +244,9 @@ static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
     }
     first_database(path, host.first);
     member_state_init(&host.now, host.first);
+    if (host.plan->has_program && departures_segment() >= 0) { /* another process may host the member */
+        (void)leaving_listen(DATA_DIR(host.first), departures_segment()); /* until this process ends */
+    }
     host_log_watch(host.first);
     stop_on_sighup(host_reload);
     stop_orderly(host.first);
