@@ -49,17 +49,24 @@ bool replaced_is_used(const char *path)
     return used;
 }
 
-/* Is it neither the checkpointed version nor, as a running checkpoint makes it, the head? */
-static bool holds_other_version(struct database *db, const struct file_facts *file)
+/* Reads the header into *file. Is it neither the checkpointed version, nor the one that a running checkpoint writes, nor the
+ * head? The header is read again if a checkpoint has ended meanwhile. */
+static bool holds_other_version(struct database *db, struct file_facts *file)
 {
     struct store *store = database_bound(db);
-    struct head_info base, head;
+    struct head_info before, base, head;
+    bool is_known;
 
-    store_agreed(store, &head);
-    store_base(store, &base);
+    do {
+        store_base(store, &before);
+        *file = unmark_inspect(db->base, db->path);
+        store_agreed(store, &head);
+        is_known = store_stands_on(store, &file->id) || vid_equal(&file->id, &head.id);
+        store_base(store, &base);
+    } while (base.seq != before.seq);
     store_close(store);
     if (file->kind == FILE_MARKED) {
-        return !vid_equal(&file->id, &base.id) && !vid_equal(&file->id, &head.id);
+        return !is_known;
     }
     return file->kind != FILE_OTHER && base.n_pages != 0; /* a corrupt header is for the repair */
 }
@@ -71,18 +78,16 @@ static bool replaced_under_host(struct database *db)
 
     /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. */
     if (!replaced && pthread_mutex_trylock(&db->fold_mutex) == 0) {
-        file = unmark_inspect(db->base, db->path);
         replaced = !db->held && !db->half_folded && holds_other_version(db, &file);
         pthread_mutex_unlock(&db->fold_mutex);
     }
     return replaced;
 }
 
-/* The versions can be compared only if nothing is being written, which is so in a single-member cluster without
- * connections. */
+/* The versions can be compared only if no pages are being fetched, which is so in a single-member cluster. */
 static bool replaced_under_client(struct database *db)
 {
-    struct file_facts file = unmark_inspect(db->base, db->path);
+    struct file_facts file;
     struct member self;
 
     return holds_other_version(db, &file) &&
