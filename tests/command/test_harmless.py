@@ -132,7 +132,7 @@ def test_reading_neither_moves_nor_begins_a_member(box):
 
     os.rename(path, box.path("saved"))
     make(path, "other")
-    for words in readers[:-1]:
+    for words in readers[:-1] + [["refetch"]]:
         assert "it was replaced" in run(*words, path, env=env, code=1)
     assert value(path) == "other"
     assert not os.path.exists(path + "-dust.old")

@@ -3,8 +3,8 @@ import subprocess
 
 from cluster import LIB, SLOW, address, child_env, plain
 
-# The system's library stands for the plugin: the program is not linked with it. dust is loaded first, or the loader would
-# bind it to that library and keep both.
+# The system's library stands for the plugin: the program is not linked with it. dust is loaded first, or the loader
+# would bind it to that library and keep both.
 SOURCE = """
 #include <dlfcn.h>
 #include <sqlite3.h>
@@ -25,6 +25,7 @@ int main(int argc, char **argv)
 def test_the_last_checkpoint_comes_after_the_unloading(box):
     program, path = box.path("program"), box.path("app.db")
     subprocess.run(["cc", "-x", "c", "-", "-o", program, "-ldl"], input=SOURCE, text=True, check=True)
-    done = subprocess.run([program, LIB, path], env=child_env({"DUST_DB": path, "DUST_BIND": address()}), timeout=60 * SLOW)
+    env = child_env({"DUST_DB": path, "DUST_BIND": address()})
+    done = subprocess.run([program, LIB, path], env=env, timeout=60 * SLOW)
     assert done.returncode == 0
     assert plain(path, "SELECT * FROM t") == [(1,)]

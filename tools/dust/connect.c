@@ -258,7 +258,9 @@ static int open_at(const struct request *r, const char *argument, const char *le
         return complain_no_member(r, argument);
     }
     limit_commits(r);
-    if (!r->refetch) { /* that has a limit of its own, after which it puts the file back */
+    if (r->refetch) { /* it has a time limit of its own, after which it puts the file back */
+        dust_opener = OPENER_READER; /* an only member must not start over instead */
+    } else {
         deadline_begin(r, path, NO_ANSWER);
     }
     rv = open_by_uri(r, path, "later", level, db);

@@ -64,7 +64,7 @@ static int examine(const struct request *r, const char *path, struct findings *f
         [FACTS_MEMBERS] = "SELECT * FROM temp.dust_members ORDER BY id",
         [FACTS_HEALTH] = "SELECT * FROM temp.dust_health",
         [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives",
-        [FACTS_DATABASES] = ALL_DATABASES " ORDER BY name",
+        [FACTS_DATABASES] = (ALL_DATABASES " ORDER BY name"),
         [FACTS_PROGRAMS] = "SELECT * FROM temp.dust_programs",
         [FACTS_FEEDS] = "SELECT * FROM temp.dust_feeds"};
     struct table tables[FACT_TABLES] = {{.cells = NULL}};

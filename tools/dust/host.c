@@ -244,7 +244,7 @@ static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
     }
     first_database(path, host.first);
     member_state_init(&host.now, host.first);
-    if (host.plan->has_program && departures_segment() >= 0) { /* another process may host the member */
+    if (host.plan->has_program && departures_segment() >= 0) {            /* another process may host the member */
         (void)leaving_listen(DATA_DIR(host.first), departures_segment()); /* until this process ends */
     }
     host_log_watch(host.first);
