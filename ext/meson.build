@@ -21,6 +21,7 @@ dustext_sources = files(
   'member/misspelled.c',
   'member/leftover.c',
   'member/moved_database.c',
+  'member/name_lock.c',
   'member/open.c',
   'member/option_table.c',
   'member/options.c',

@@ -39,19 +39,26 @@ static int open_first(struct opening *op, bool is_probe, struct hosted **out, st
     return rv;
 }
 
+/* Another process may import the file meanwhile, and so lock it or give it the header marker. */
+static int prepare_unless_added(struct opening *op, const struct start_options *o, struct err *e)
+{
+    int rv = op->plain->prepare(op->plain->ctx, o, e);
+
+    return rv == DUST_REFUSED && label_exists(op->name) ? DUST_OK : rv;
+}
+
 /* The connection has the file open already, so only it can take the file out of WAL mode. */
 static int add_through_connection(struct opening *op, struct hosted *first, struct err *e)
 {
     struct start_options o = {.join = ""};
-    int rv = op->plain->prepare(op->plain->ctx, &o, e);
+    int rv = prepare_unless_added(op, &o, e);
 
     rv = rv == DUST_OK ? added_open(first, op->name, false, &op->h, e) : rv;
     if (rv != DUST_NOTFOUND) {
         return rv;
     }
     o.join = NULL;
-    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? op->plain->prepare(op->plain->ctx, &o, e)
-                                                                    : DUST_OK;
+    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? prepare_unless_added(op, &o, e) : DUST_OK;
     return rv == DUST_OK ? added_open(first, op->name, true, &op->h, e) : rv;
 }
 

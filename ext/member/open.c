@@ -15,6 +15,8 @@
  * Failure cases
  *   - Two processes create the member at once: one gets the host lock. The other's start or join fails, and it then
  *     finds a member, or waits for one.
+ *   - Several load dust on connections that have the plain file open already: they take turns, because none could leave
+ *     WAL mode while another reads the file.
  *   - The process that was creating the member dies or gives up: those that waited find a leftover, and take it over.
  *   - The state keeps changing: the open fails with DUST_BUSY after ATTEMPTS_MAX attempts, or when a join's time is up. */
 #include "ext/member/open.h"
@@ -33,6 +35,7 @@
 #include "ext/member/environment.h"
 #include "ext/member/first_use.h"
 #include "ext/member/kept.h"
+#include "ext/member/name_lock.h"
 #include "ext/member/open_impl.h"
 #include "ext/member/opener.h"
 #include "ext/member/replaced.h"
@@ -390,6 +393,33 @@ static int act(struct opening *op, struct err *e)
     return rv == DUST_OK && op->h != NULL && !op->is_pinned ? pin(op, e) : rv;
 }
 
+/* A join has its own way of waiting, which can take much longer. */
+static bool prepares_open_file(const struct opening *op)
+{
+    return op->plain != NULL && op->own_state == PATH_PLAIN && opening_may_write(op) &&
+           (op->state == PATH_ADDED || request_of(op) == REQUEST_START);
+}
+
+/* Acts while no other connection prepares the file. Once that has a data directory, another action waits for the rest. */
+static int act_in_turn(struct opening *op, struct err *e)
+{
+    uint64_t until = clock_ms() + JOIN_DEFAULT_MS + CREATOR_WAIT_MS;
+    int lock, rv;
+
+    while (!name_lock_try(op->name, NAME_PREPARED, &lock)) {
+        if (classify_directory(op->name) != PATH_PLAIN) {
+            return DUST_AGAIN;
+        }
+        if (clock_ms() >= until) {
+            return err_set(e, DUST_BUSY, "another process is preparing %s for its cluster; try again", op->name);
+        }
+        poll(NULL, 0, 1 + (int)(clock_us() % POLL_MS));
+    }
+    rv = classify_directory(op->name) == PATH_PLAIN ? act(op, e) : DUST_AGAIN;
+    name_lock_release(lock);
+    return rv;
+}
+
 /* Turns the state into PATH_ADDED if the file belongs to a member. It waits while another process creates that. */
 static int find_member(struct opening *op, struct err *e)
 {
@@ -434,7 +464,9 @@ static int attempt(struct opening *op, struct err *e)
     }
     rv = rv == DUST_OK ? complete_options(op, e) : rv;
     rv = rv == DUST_OK ? check_departure(op, e) : rv;
-    rv = rv == DUST_OK ? act(op, e) : rv;
+    if (rv == DUST_OK) {
+        rv = prepares_open_file(op) ? act_in_turn(op, e) : act(op, e);
+    }
     if (rv == DUST_REPLACED) {
         op->state = classify_replaced(op->name);
         rv = act(op, e);

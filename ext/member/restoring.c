@@ -8,8 +8,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <xxhash.h>
 
+#include "ext/member/name_lock.h"
 #include "ext/util/folder.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
@@ -48,54 +48,16 @@ static bool exists(const char *path, const char *suffix)
 
 /* ---- the lock ---- */
 
-static int open_directory(const char *path)
-{
-    char directory[NAME_SIZE];
-
-    snprintf(directory, sizeof directory, "%.*s.", (int)(patterns_file_name(path) - path), path);
-    return fd_high(open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-}
-
-static struct flock lock_for(const char *path, short type)
-{
-    const char *name = patterns_file_name(path);
-
-    return (struct flock){
-        .l_type = type, .l_whence = SEEK_SET, .l_start = (off_t)(XXH3_64bits(name, strlen(name)) >> 33), .l_len = 1};
-}
-
-/* A lock through the same descriptor does not count. */
-static bool is_locked_at(int directory, const char *path)
-{
-    struct flock lock = lock_for(path, F_WRLCK);
-
-    return directory >= 0 && fcntl(directory, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-}
-
-static bool is_locked(const char *path)
-{
-    int directory = open_directory(path);
-    bool yes = is_locked_at(directory, path);
-
-    if (directory >= 0) {
-        close(directory);
-    }
-    return yes;
-}
-
 static int under_way(const char *path, struct err *e)
 {
     return err_set(e, DUST_BUSY, "another process is restoring %s. Try again when it has finished", path);
 }
 
-/* A directory takes only shared locks, so each process locks first and then looks for another's lock. */
 static int take_lock(const char *path, struct err *e)
 {
-    struct flock lock = lock_for(path, F_RDLCK);
-    int directory = open_directory(path);
+    int directory;
 
-    if (directory >= 0 && fcntl(directory, F_OFD_SETLK, &lock) == 0 && is_locked_at(directory, path)) {
-        close(directory);
+    if (!name_lock_try(path, NAME_RESTORED, &directory)) {
         return under_way(path, e);
     }
     snprintf(own.path, sizeof own.path, "%s", path);
@@ -126,14 +88,13 @@ void restoring_end(const char *path)
 {
     char name[NAME_SIZE];
 
-    if ((is_own(path) || !is_locked(path)) && unlink(with_suffix(path, "-restoring", name)) == 0) {
+    if ((is_own(path) || !name_lock_is_held(path, NAME_RESTORED)) &&
+        unlink(with_suffix(path, "-restoring", name)) == 0) {
         folder_flush_parent(path, NULL);
     }
     if (is_own(path)) {
         atomic_store(&own.is_active, false);
-        if (own.directory >= 0) {
-            close(own.directory);
-        }
+        name_lock_release(own.directory);
     }
 }
 
@@ -148,7 +109,7 @@ int restoring_check(const char *path, struct err *e)
     if (BUG(GUARD) || is_own(path) || (!has_file && stat(path, &st) == 0 && st.st_size != 0)) {
         return DUST_OK;
     }
-    if (is_locked(path)) {
+    if (name_lock_is_held(path, NAME_RESTORED)) {
         return under_way(path, e);
     }
     return !has_file || !exists(path, "-restoring")
