@@ -142,6 +142,8 @@ dustraft_sources = files(
   'health/slow_leader.c',
   'health/spares.c',
 
+  'databases/backup_copy.c',
+  'databases/file_copy.c',
   'databases/folder_claims.c',
   'databases/former_file.c',
   'databases/import.c',
@@ -151,6 +153,7 @@ dustraft_sources = files(
   'databases/rename_check.c',
   'databases/replica_parts.c',
   'databases/requests.c',
+  'databases/start_over.c',
   'databases/task.c',
   'databases/trace_work.c',
   'databases/viewers.c',

@@ -29,6 +29,7 @@
 
 #include "ext/member/begin.h"
 #include "ext/member/moved_database.h"
+#include "ext/member/replaced.h"
 #include "ext/member/resume.h"
 #include "ext/util/pragma.h"
 #include "raft/databases/former_file.h"
@@ -170,11 +171,25 @@ void added_unpin(struct database *db)
     unlock_and_free(entry_of(db));
 }
 
+/* For an entry that the caller has pinned. A database stays awake for a while after its last connection. */
+static bool is_replaced_since_close(struct added *a)
+{
+    struct database *db = a->h.db;
+
+    if (atomic_load(&a->h.node) == NULL || replaced_is_used(db->path)) {
+        return false;
+    }
+    if (access(db->dir, F_OK) != 0) { /* the locks that show the connections have gone with it */
+        return atomic_load(&db->n_files) == 1 && (a->h.service == NULL || !service_has_guests(a->h.service));
+    }
+    return replaced_since_close(&a->h);
+}
+
 struct hosted *added_pin(const char *path)
 {
     struct added *a = pin(path);
 
-    if (a != NULL && database_in_place(a->h.db, NULL) != DUST_OK) {
+    if (a != NULL && (database_in_place(a->h.db, NULL) != DUST_OK || is_replaced_since_close(a))) {
         added_unpin(a->h.db);
         return NULL;
     }
@@ -329,6 +344,19 @@ static int prepare(void *lib, const char *path, struct err *e)
     return begin_prepare_file(lib, path, e);
 }
 
+static void reopen_if_replaced(struct hosted *first, const char *path)
+{
+    struct added *a = pin(path);
+
+    if (a == NULL) {
+        return;
+    }
+    if (is_replaced_since_close(a)) {
+        node_reopen_database(first->node, a->h.db->id, true);
+    }
+    added_unpin(a->h.db);
+}
+
 /* DUST_AGAIN: it has gone back to sleep already. */
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
     uint32_t timeout_ms, struct added **out, struct err *e)
@@ -342,8 +370,12 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
     if (rv != DUST_OK) {
         return rv;
     }
+    reopen_if_replaced(first, path);
     rv = node_open_database(
         first->node, name, path, may_create && is_database && !may_be_restored ? &hook : NULL, timeout_ms, e);
+    if (rv == DUST_REPLACED && !may_create && access(path, F_OK) == 0) {
+        return e->code = DUST_NOTFOUND; /* a reader gets the file as it is, and a writer asks again */
+    }
     if (rv == DUST_NOTFOUND && !may_create) {
         int waited = former_file_await(first->node, path, timeout_ms, e);
 
@@ -365,8 +397,8 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
         return rv == DUST_EXISTS || rv == DUST_REPLACED ? e->code = DUST_REFUSED : rv;
     }
     *out = pin(path);
-    if (*out != NULL && database_in_place((*out)->h.db, NULL) != DUST_OK) {
-        node_reopen_database(first->node, (*out)->h.db->id);
+    if (*out != NULL && (database_in_place((*out)->h.db, NULL) != DUST_OK || is_replaced_since_close(*out))) {
+        node_reopen_database(first->node, (*out)->h.db->id, false);
         added_unpin((*out)->h.db);
         *out = NULL;
     }

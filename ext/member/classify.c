@@ -63,7 +63,7 @@ enum path_state classify(sqlite3_vfs *base, const char *path)
     if (restore == DUST_BUSY) {
         return PATH_BEING_RESTORED;
     }
-    if (restore != DUST_OK && (!has_member_file(path) || state == PATH_ABANDONED)) {
+    if (restore != DUST_OK && state != PATH_ADDED && (!has_member_file(path) || state == PATH_ABANDONED)) {
         return PATH_RESTORE_INTERRUPTED;
     }
     if (state != PATH_PLAIN || base == NULL) {

@@ -26,6 +26,7 @@
 
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/databases/backup_copy.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
@@ -78,7 +79,8 @@ static bool replaced_under_host(struct database *db)
 
     /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. */
     if (!replaced && pthread_mutex_trylock(&db->fold_mutex) == 0) {
-        replaced = !db->held && !db->half_folded && holds_other_version(db, &file);
+        replaced = !db->held && !db->half_folded &&
+                   (holds_other_version(db, &file) || (file.kind == FILE_MARKED && backup_copy_is(db, &file.id)));
         pthread_mutex_unlock(&db->fold_mutex);
     }
     return replaced;

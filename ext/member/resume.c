@@ -20,6 +20,7 @@
 #include "ext/member/replaced.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/databases/backup_copy.h"
 #include "raft/identity/root.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
@@ -184,6 +185,10 @@ static int host(
         content.id = opt->self.cluster;
     } else if (!fits || (content.n_pages != 0 && !content.marked)) {
         rv = replaced_error(db->path, !fits ? "its page size differs" : "it has no dust header marker", e);
+        goto fail;
+    }
+    if (!unfinished && content.marked && backup_copy_is(db, &content.id)) {
+        rv = replaced_error(db->path, "it is a backup", e);
         goto fail;
     }
     rv = store_format(db->store, db->page_size, &content.id, 0, content.n_pages, e);

@@ -47,7 +47,8 @@ static void reserve_run(struct node *n, struct job *job)
     if (call_refuse_if_offline(n, call)) {
         return;
     }
-    if (row == NULL || row->dropped_at != 0 || row_has_content(row) || clock_ms() >= call->deadline_ms) {
+    if (row == NULL || row->dropped_at != 0 || row_has_content(row) || row->state == ROW_IMPORTING ||
+        clock_ms() >= call->deadline_ms) {
         call_answer(call, DUST_AGAIN, "another connection is creating the database; try again", 0, NULL);
     } else if (row->state != ROW_ASLEEP || row->move != MOVE_IN_PLACE || catalog_name_is_taken(n, row)) {
         call_park(n, call);
@@ -68,6 +69,46 @@ static void unreserve_run(struct node *n, struct job *job)
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     call_answer(call, DUST_OK, NULL, 0, NULL);
+}
+
+uint64_t import_new_token(void)
+{
+    static _Atomic uint64_t n_tokens;
+
+    return ++n_tokens;
+}
+
+void import_unreserve(struct node *n, uint64_t id, uint64_t token)
+{
+    (void)jobs_call(n, unreserve_run, id, token, CALL_MS, NULL, NULL);
+}
+
+/* arg[0]: the id. The answer's number is 1 if it is still reserved. */
+static void await_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    const struct catalog_row *row = catalog_find(n, call->arg[0]);
+    bool is_reserved = row != NULL && row->state == ROW_IMPORTING;
+
+    if (call_refuse_if_offline(n, call)) {
+        return;
+    }
+    if (is_reserved && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_OK, NULL, is_reserved, NULL);
+    }
+}
+
+int import_await(struct node *n, uint64_t id, struct err *e)
+{
+    struct call_result result = {.num = 0};
+    int rv;
+
+    do {
+        rv = jobs_call(n, await_run, id, 0, CALL_MS, &result, e);
+    } while (rv == DUST_OK && result.num != 0);
+    return rv;
 }
 
 /* ---- the file ---- */
@@ -220,8 +261,7 @@ static int send_chunks(
 int import_run(
     struct node *n, const struct import_hook *hook, uint32_t timeout_ms, struct row_status *status, struct err *e)
 {
-    static _Atomic uint64_t n_imports;
-    uint64_t id = status->listing.id, token = ++n_imports;
+    uint64_t id = status->listing.id, token = import_new_token();
     struct sealed *sealed = NULL;
     struct err ignored;
     int rv = jobs_call(n, reserve_run, id, token, CALL_MS, NULL, e);
@@ -234,6 +274,6 @@ int import_run(
         (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id},
             &(struct request_terms){0}, RESEND_MS, &ignored);
     }
-    (void)jobs_call(n, unreserve_run, id, token, CALL_MS, NULL, NULL); /* also if the reservation was only late */
+    import_unreserve(n, id, token); /* also if the reservation was only late */
     return rv;
 }

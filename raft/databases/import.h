@@ -19,4 +19,11 @@ struct import_hook {
 int import_run(
     struct node *n, const struct import_hook *hook, uint32_t timeout_ms, struct row_status *status, struct err *e);
 
+/* Waits for as long as another thread has reserved the database's files. An import ends when it makes no progress. */
+int import_await(struct node *n, uint64_t id, struct err *e);
+
+/* A reservation (ROW_IMPORTING) has a token of its own. Ending one that was not granted has no effect. */
+uint64_t import_new_token(void);
+void import_unreserve(struct node *n, uint64_t id, uint64_t token);
+
 #endif

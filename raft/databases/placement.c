@@ -11,7 +11,10 @@
  *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
  *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
  *   - A renamed database's file is parked, and its data directory is not: that is still found by its label.
- *   - It is on another file system than the stand-in's path: it moves straight to its new name, once that is free.
+ *   - It is on another file system than the stand-in's path: it moves straight to its new name.
+ *   - It cannot be renamed at all: it is copied, because the member can neither install a snapshot nor compact its log
+ *     without it. If the original cannot be removed either, that stays. A stand-in is copied into place likewise.
+ *   - The process ends between such a copy and the removal: of two equal files, the stand-in is removed.
  *   - Another member with the same root has taken the path: this one keeps a stand-in.
  *   - Another member's import has won: the file that was marked for this one's becomes a plain one again.
  */
@@ -26,6 +29,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/databases/file_copy.h"
 #include "raft/identity/root.h"
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
@@ -196,34 +200,74 @@ bool placement_is_empty(const struct placement *p)
 
 /* ---- removing ---- */
 
-/* Ends a move into place that has left the file with both names. */
-static int end_move(const struct paths *paths, struct err *e)
+/* Removes the first `count` of own_names from the data directory. */
+static int remove_own_files(const char *dir, size_t count, struct err *e)
 {
-    struct stat own, stand_in;
+    OFF_STACK(char, name, LONG_PATH_SIZE);
 
-    if (lstat(paths->stand_in, &stand_in) != 0 || lstat(paths->own, &own) != 0 || own.st_dev != stand_in.st_dev ||
-        own.st_ino != stand_in.st_ino) {
-        return DUST_OK;
+    for (size_t i = 0; i < count; i++) {
+        if (unlink(suffixed(dir, own_names[i], name)) != 0 && errno != ENOENT) {
+            return err_sys(e, errno, "cannot remove %s", name);
+        }
     }
-    return unlink(paths->stand_in) == 0 ? flush_parent(paths->stand_in, e)
-                                        : err_sys(e, errno, "cannot remove %s", paths->stand_in);
+    return DUST_OK;
 }
 
 static int remove_directory(const char *path, struct err *e)
 {
     OFF_STACK(char, dir, LONG_PATH_SIZE);
-    OFF_STACK(char, name, LONG_PATH_SIZE);
+    int rv;
 
     if (!exists(path, DATA_SUFFIX)) {
         return DUST_OK;
     }
-    suffixed(path, DATA_SUFFIX, dir);
-    for (size_t i = 0; i < N_OWN_NAMES; i++) {
-        if (unlink(suffixed(dir, own_names[i], name)) != 0 && errno != ENOENT) {
-            return err_sys(e, errno, "cannot remove %s", name);
-        }
+    rv = remove_own_files(suffixed(path, DATA_SUFFIX, dir), N_OWN_NAMES, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
     return rmdir(dir) == 0 ? flush_parent(path, e) : folder_flush(dir, e); /* somebody else's files stay */
+}
+
+static bool has_both_names(const struct paths *paths)
+{
+    struct stat own, stand_in;
+
+    return lstat(paths->stand_in, &stand_in) == 0 && lstat(paths->own, &own) == 0 && own.st_dev == stand_in.st_dev &&
+           own.st_ino == stand_in.st_ino;
+}
+
+/* An older backup can equal a stand-in that is catching up, but it does not have the version of the checksums. */
+static bool has_been_copied(const struct placement *p, const struct paths *paths)
+{
+    OFF_STACK(char, dir, LONG_PATH_SIZE);
+    struct file_facts file = unmark_inspect(p->first->base, paths->stand_in);
+    struct vid summed;
+
+    return file.kind == FILE_MARKED && !exists(paths->own, "-journal") &&
+           sums_stored_version(suffixed(paths->own, DATA_SUFFIX, dir), &summed) && vid_equal(&summed, &file.id) &&
+           file_copy_is_equal(paths->own, paths->stand_in);
+}
+
+static int remove_file(const char *path, struct err *e)
+{
+    return unlink(path) == 0 ? flush_parent(path, e) : err_sys(e, errno, "cannot remove %s", path);
+}
+
+/* The file goes last, because that is what end_move looks for. */
+static int remove_stand_in(const struct paths *paths, struct err *e)
+{
+    int rv = remove_directory(paths->stand_in, e);
+
+    return rv == DUST_OK ? remove_file(paths->stand_in, e) : rv;
+}
+
+/* Ends a move that has left the file in both places. */
+static int end_move(const struct placement *p, const struct paths *paths, struct err *e)
+{
+    if (has_both_names(paths)) {
+        return remove_file(paths->stand_in, e);
+    }
+    return has_been_copied(p, paths) ? remove_stand_in(paths, e) : DUST_OK;
 }
 
 static int empty_file(const char *path, struct err *e)
@@ -303,7 +347,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     int rv = find_paths(p, paths, e);
 
     rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, &owner, e) : rv;
-    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(paths, e) : rv;
+    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(p, paths, e) : rv;
     if (rv == DUST_OK && (exists(paths->stand_in, "") || exists(paths->stand_in, DATA_SUFFIX))) {
         rv = owner == OWNER_THIS ? remove_directory(paths->own, e) : DUST_OK; /* the file there is another one */
         return rv == DUST_OK ? set_aside(p, paths->stand_in, p->first->path, p->listing.id, e) : rv;
@@ -412,10 +456,52 @@ static int complete(struct placement *p, const struct paths *paths, bool has_lab
     return rv == DUST_OK && (p->is_stand_in || !placement_is_empty(p)) ? flush_parent(p->path, e) : rv;
 }
 
+/* ---- copying ---- */
+
+/* Copies the label and the checksums, and then the file. */
+static int copy_database(const char *from, const char *to, struct err *e)
+{
+    static const char *const parts[] = {DATA_SUFFIX "/" DATA_LABEL, DATA_SUFFIX "/" DATA_SUMS, DATA_SUFFIX "/sums-next",
+        DATA_SUFFIX "/" DATA_ROLLBACK_MODE};
+    OFF_STACK(char, source, LONG_PATH_SIZE);
+    OFF_STACK(char, target, LONG_PATH_SIZE);
+    OFF_STACK(char, spare, LONG_PATH_SIZE);
+    int rv = DUST_OK;
+
+    if (mkdir(suffixed(to, DATA_SUFFIX, target), 0700) != 0 && errno != EEXIST) {
+        return err_sys(e, errno, "cannot create %s", target);
+    }
+    suffixed(to, DATA_SUFFIX "/" DATA_INCOMING, spare);
+    for (size_t i = 0; rv == DUST_OK && i < sizeof parts / sizeof parts[0]; i++) {
+        if (exists(from, parts[i])) {
+            rv = file_copy(suffixed(from, parts[i], source), spare, suffixed(to, parts[i], target), e);
+        }
+    }
+    if (rv == DUST_OK) {
+        rv = flush_parent(spare, e);
+    }
+    if (rv == DUST_OK) {
+        rv = flush_parent(to, e);
+    }
+    if (rv != DUST_OK || !exists(from, "")) {
+        return rv;
+    }
+    unlink(suffixed(to, "-journal", target));
+    rv = file_copy(from, spare, to, e);
+    return rv == DUST_OK ? flush_parent(to, e) : rv;
+}
+
+static int copy_in(const struct paths *paths, struct err *e)
+{
+    int rv = copy_database(paths->stand_in, paths->own, e);
+
+    return rv == DUST_OK ? remove_stand_in(paths, e) : rv;
+}
+
 /* ---- opening ---- */
 
-/* Finds out whose the database's own path is, after removing what earlier databases of that name have left there. */
-static int clear_own_path(struct placement *p, struct paths *paths, enum owner *owner, struct err *e)
+/* Finds out whose the database's own path is. */
+static int find_own_path(struct placement *p, struct paths *paths, enum owner *owner, struct err *e)
 {
     int rv = root_fix(p->first->path, e);
 
@@ -423,6 +509,7 @@ static int clear_own_path(struct placement *p, struct paths *paths, enum owner *
     rv = rv == DUST_OK ? find_paths(p, paths, e) : rv;
     rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, owner, e) : rv;
     memcpy(p->path, paths->own, sizeof p->path);
+    memcpy(p->own_path, paths->own, sizeof p->own_path);
     p->is_stand_in = false;
     if (rv == DUST_OK && *owner == OWNER_LATER && exists(paths->stand_in, "")) {
         *owner = OWNER_OTHER;
@@ -431,11 +518,17 @@ static int clear_own_path(struct placement *p, struct paths *paths, enum owner *
         return err_set(
             e, DUST_AGAIN, "%s has been dropped and created again, and this member is still catching up", paths->own);
     }
-    if (rv == DUST_OK && *owner == OWNER_EARLIER) {
-        rv = set_aside(p, paths->own, paths->own, p->label.id, e);
-        *owner = OWNER_NONE;
-    }
     return rv;
+}
+
+/* Removes what an earlier database of that name has left there. */
+static int clear_own_path(const struct placement *p, enum owner *owner, struct err *e)
+{
+    if (*owner != OWNER_EARLIER) {
+        return DUST_OK;
+    }
+    *owner = OWNER_NONE;
+    return set_aside(p, p->path, p->path, p->label.id, e);
 }
 
 static int move_in(struct placement *p, const struct paths *paths, struct err *e)
@@ -451,13 +544,14 @@ static int move_in(struct placement *p, const struct paths *paths, struct err *e
         rv = remove_directory(paths->own, e);
         if (rv == DUST_OK &&
             rename(suffixed(paths->stand_in, DATA_SUFFIX, from), suffixed(paths->own, DATA_SUFFIX, to)) != 0) {
-            rv = err_sys(e, errno, "cannot move %s to %s", from, to);
+            return errno == EXDEV ? copy_in(paths, e) : err_sys(e, errno, "cannot move %s to %s", from, to);
         }
         rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
     }
     unlink(suffixed(paths->own, "-journal", to));
     if (rv == DUST_OK && rename(paths->stand_in, paths->own) != 0 && errno != ENOENT) {
-        rv = err_sys(e, errno, "cannot move %s to %s", paths->stand_in, paths->own);
+        return errno == EXDEV ? copy_in(paths, e)
+                              : err_sys(e, errno, "cannot move %s to %s", paths->stand_in, paths->own);
     }
     rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
     return rv == DUST_OK ? flush_parent(paths->stand_in, e) : rv;
@@ -489,14 +583,53 @@ static int not_there(const struct placement *p, const struct paths *paths, struc
         paths->own);
 }
 
+/* For a file that is not the database's own: has a program put it in the place of that, or deleted that? */
+static bool is_replacement(const struct placement *p, enum owner owner)
+{
+    if (owner == OWNER_OTHER || p->is_malformed || unmark_inspect(p->first->base, p->path).kind == FILE_OTHER) {
+        return false;
+    }
+    if (p->has_had_file) {
+        return true;
+    }
+    return owner == OWNER_THIS && !placement_is_free(p->first->base, p->path) && !is_own_blank(p, owner);
+}
+
+static int replaced(const struct placement *p, struct err *e)
+{
+    if (exists(p->path, "")) {
+        return err_set(e, DUST_REPLACED, "%s was replaced. The next open for writing makes it the database", p->path);
+    }
+    return err_set(e, DUST_REPLACED,
+        "%s was deleted, and no other member has a copy. Put it back, create it again, or give the database up with "
+        "`dust drop %s`",
+        p->path, p->path);
+}
+
+int placement_blocked_error(const char *path, struct err *e)
+{
+    const char *quote = strpbrk(path, " \t\"$&()*;<>?[\\`{|!") != NULL ? "'" : "";
+
+    if (strchr(path, '\'') != NULL) {
+        quote = "\"";
+    }
+    return err_set(e, DUST_EXISTS,
+        "%s is not the cluster's database of that name: it was replaced, or was there before. To make it the content "
+        "on "
+        "all members, run `dust adopt %s%s%s`. To use the cluster's, move this file away, with its -wal file if it has "
+        "one",
+        patterns_file_name(path), quote, path, quote);
+}
+
 int placement_open(struct placement *p, struct err *e)
 {
     bool has_stand_in, is_free;
     OFF_STACK(struct paths, paths, 1);
     enum owner owner;
-    int rv = clear_own_path(p, paths, &owner, e);
+    int rv = find_own_path(p, paths, &owner, e);
 
-    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(paths, e) : rv;
+    rv = rv == DUST_OK ? clear_own_path(p, &owner, e) : rv;
+    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(p, paths, e) : rv;
     if (rv == DUST_OK && owner == OWNER_THIS && has_lost_import(p, &p->label)) {
         rv = give_back(p, paths->own, e);
         owner = OWNER_NONE;
@@ -507,6 +640,9 @@ int placement_open(struct placement *p, struct err *e)
     has_stand_in = exists(paths->stand_in, "");
     if (!has_stand_in && !p->avoids_own_path && is_own_file(p, owner)) {
         return complete(p, paths, owner == OWNER_THIS, e);
+    }
+    if (!has_stand_in && p->is_alone && is_replacement(p, owner)) {
+        return replaced(p, e);
     }
     if (!has_stand_in && p->must_exist) {
         return not_there(p, paths, e);
@@ -527,12 +663,36 @@ int placement_open(struct placement *p, struct err *e)
     return rv == DUST_OK ? complete(p, paths, owner == OWNER_THIS, e) : rv;
 }
 
+/* Is there nothing left of the earlier database but its data directory? */
+static bool has_started_over(const struct placement *p)
+{
+    enum file_kind kind = unmark_inspect(p->first->base, p->path).kind;
+
+    return kind != FILE_MARKED && kind != FILE_OTHER && !exists(p->path, "-journal");
+}
+
+/* The file has a label all the time. */
+static int take_directory(struct placement *p, const struct paths *paths, struct err *e)
+{
+    OFF_STACK(char, dir, LONG_PATH_SIZE);
+    int rv = remove_own_files(suffixed(p->path, DATA_SUFFIX, dir), N_OWN_NAMES - 1, e);
+
+    if (rv == DUST_OK) {
+        rv = folder_flush(dir, e);
+    }
+    return rv == DUST_OK ? complete(p, paths, false, e) : rv;
+}
+
 int placement_import(struct placement *p, struct err *e)
 {
     OFF_STACK(struct paths, paths, 1);
     enum owner owner;
-    int rv = clear_own_path(p, paths, &owner, e);
+    int rv = find_own_path(p, paths, &owner, e);
 
+    if (rv == DUST_OK && owner == OWNER_EARLIER && has_started_over(p)) {
+        return take_directory(p, paths, e);
+    }
+    rv = rv == DUST_OK ? clear_own_path(p, &owner, e) : rv;
     if (rv == DUST_OK && owner == OWNER_OTHER) {
         return err_set(e, DUST_EXISTS,
             "%s cannot be added to the member: its path has a symbolic link, or %s-dust belongs to something else",
@@ -546,7 +706,7 @@ int placement_import(struct placement *p, struct err *e)
 
 /* ---- renaming ---- */
 
-/* Moves one of the two: the file, or with DATA_SUFFIX its data directory. DUST_AGAIN: not across file systems. */
+/* Moves one of the two: the file, or with DATA_SUFFIX its data directory. DUST_AGAIN: no rename can do that. */
 static int move_part(const char *from, const char *to, const char *suffix, struct err *e)
 {
     OFF_STACK(char, source, LONG_PATH_SIZE);
@@ -555,9 +715,10 @@ static int move_part(const char *from, const char *to, const char *suffix, struc
 
     if (rename(suffixed(from, suffix, source), suffixed(to, suffix, target)) != 0) {
         int errnum = errno;
+        bool is_lasting = errnum == EXDEV || errnum == EACCES || errnum == EPERM || errnum == EROFS || errnum == EBUSY;
 
         rv = err_sys(e, errnum, "cannot move %s to %s", source, target);
-        return errnum == EXDEV ? DUST_AGAIN : rv;
+        return is_lasting ? DUST_AGAIN : rv;
     }
     rv = flush_parent(to, e);
     return rv == DUST_OK ? flush_parent(from, e) : rv;
@@ -570,36 +731,50 @@ static int park_part(const struct paths *former, const struct paths *paths, cons
     if (rv != DUST_AGAIN) {
         return rv;
     }
-    if (!has_no_links(paths) || exists(paths->own, suffix) || exists(paths->own, DATA_SUFFIX)) {
-        return err_set(e, DUST_EXISTS, "cannot move %s to %s: another file is in the way. Move that away", former->own,
-            paths->own);
+    if (!has_no_links(paths) || exists(paths->own, suffix) || exists(paths->own, DATA_SUFFIX) ||
+        exists(former->stand_in, "") || exists(former->stand_in, DATA_SUFFIX) || make_parents(paths, e) != DUST_OK) {
+        return DUST_AGAIN;
     }
-    rv = make_parents(paths, e);
+    return move_part(former->own, paths->own, suffix, e);
+}
+
+/* What cannot be removed keeps its label, so that it is never imported as a new database. */
+static int park_by_copy(struct placement *at, const struct paths *former, struct err *e)
+{
+    int rv = copy_database(former->own, former->stand_in, e);
+
     if (rv == DUST_OK) {
-        rv = move_part(former->own, paths->own, suffix, e);
-    }
-    if (rv == DUST_AGAIN) {
-        return err_set(e, DUST_IO,
-            "its new name is on another file system, so rename the database back. %s cannot move to %s", former->own,
-            paths->own);
+        at->has_left_files =
+            remove_file(former->own, NULL) != DUST_OK || remove_directory(former->own, NULL) != DUST_OK;
     }
     return rv;
+}
+
+/* Does it have its new name already? What is at a former one has been left there then. */
+static bool has_arrived(const struct placement *p, const struct paths *paths)
+{
+    OFF_STACK(struct label, label, 1);
+    enum owner owner;
+
+    return find_owner(p, paths, paths->own, label, &owner, NULL) == DUST_OK && owner == OWNER_THIS &&
+           unmark_inspect(p->first->base, paths->own).kind == FILE_MARKED;
 }
 
 /* `at` is the database under its former name. The file goes first, while the label still says whose it is. */
 static int park_file(
     struct placement *at, const struct paths *former, const struct paths *paths, enum owner owner, struct err *e)
 {
-    int rv = end_move(former, e);
+    int rv = end_move(at, former, e);
 
     if (rv != DUST_OK || exists(former->stand_in, "") || !is_own_file(at, owner)) {
         return rv;
     }
-    rv = checkpoint_recover(at->first->base, former->own, e);
+    rv = exists(former->own, "-journal") ? checkpoint_recover(at->first->base, former->own, e) : DUST_OK;
     return rv == DUST_OK ? park_part(former, paths, "", e) : rv;
 }
 
-static int park(struct placement *at, const struct paths *former, const struct paths *paths, struct err *e)
+static int park(const struct placement *p, struct placement *at, const struct paths *former, const struct paths *paths,
+    struct err *e)
 {
     OFF_STACK(char, journal, LONG_PATH_SIZE);
     enum owner owner = OWNER_OTHER;
@@ -612,6 +787,9 @@ static int park(struct placement *at, const struct paths *former, const struct p
         return give_back(at, former->own, e);
     }
     rv = park_file(at, former, paths, owner, e);
+    if (rv == DUST_AGAIN) {
+        return has_arrived(p, paths) ? DUST_OK : park_by_copy(at, former, e);
+    }
     if (rv != DUST_OK || owner == OWNER_NONE) {
         return rv;
     }
@@ -624,7 +802,12 @@ static int park(struct placement *at, const struct paths *former, const struct p
     if (exists(former->stand_in, DATA_SUFFIX)) { /* it was a stand-in before, and the file here is another one */
         return remove_directory(former->own, e);
     }
-    return park_part(former, paths, DATA_SUFFIX, e);
+    rv = park_part(former, paths, DATA_SUFFIX, e);
+    if (rv != DUST_AGAIN) {
+        return rv;
+    }
+    at->has_left_files = remove_directory(former->own, NULL) != DUST_OK; /* the label is written again */
+    return DUST_OK;
 }
 
 int placement_park(struct placement *p, const char *former, struct err *e)
@@ -634,6 +817,7 @@ int placement_park(struct placement *p, const char *former, struct err *e)
     int rv = root_fix(p->first->path, e);
 
     *at = *p;
+    at->has_left_files = false;
     snprintf(at->listing.name, sizeof at->listing.name, "%s", former);
     if (rv == DUST_OK) {
         rv = find_paths(at, &paths[0], e);
@@ -642,7 +826,11 @@ int placement_park(struct placement *p, const char *former, struct err *e)
         rv = find_paths(p, &paths[1], e);
     }
     memcpy(at->path, paths[0].own, sizeof at->path);
-    return rv == DUST_OK ? park(at, &paths[0], &paths[1], e) : rv;
+    if (rv == DUST_OK) {
+        rv = park(p, at, &paths[0], &paths[1], e);
+    }
+    p->has_left_files = at->has_left_files;
+    return rv;
 }
 
 /* Writes the database's name into the label at this path, if that is its own. */

@@ -24,17 +24,26 @@ struct placement {
     struct vid saved;     /* the version that the file is known to have reached */
     bool must_exist;      /* create nothing: the pages could come from nowhere */
     bool avoids_own_path; /* the file there has turned out to be another one, although it has the label */
+    bool is_malformed;    /* … or to be no whole database */
+    bool is_alone;        /* the cluster has no other member, and the database is not dropped */
+    bool has_had_file;    /* on this member */
     uint64_t known_until; /* the catalog has every database up to this id */
     bool is_dropped;
 
     /* Found. */
-    char path[PATH_SIZE + 32]; /* it ends with two NULs */
+    char path[PATH_SIZE + 32];     /* it ends with two NULs */
+    char own_path[PATH_SIZE + 32]; /* differs from that for a stand-in */
     struct label label;
     bool is_stand_in;
+    bool has_left_files; /* placement_park could not remove them from the former name */
 };
 
-/* Finds or creates the file and the data directory. DUST_NOTFOUND: only with `must_exist`. */
+/* Finds or creates the file and the data directory. DUST_NOTFOUND: only with `must_exist`. DUST_REPLACED: only with
+ * `is_alone`; the database can start over with what is at its path (start_over.h). */
 int placement_open(struct placement *p, struct err *e);
+
+/* Says in *e that the file at this path is in the way, and what helps. Returns DUST_EXISTS. */
+int placement_blocked_error(const char *path, struct err *e);
 
 /* The same for an import, which takes the file that is there. DUST_EXISTS: that belongs to something else. */
 int placement_import(struct placement *p, struct err *e);

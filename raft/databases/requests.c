@@ -16,6 +16,7 @@
 #include "raft/replication/proposer.h"
 #include "raft/replication/renames.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
 
 #define ATTEMPT_MS 2000U
 #define PAUSE_MS 50U
@@ -212,6 +213,16 @@ int requests_propose(
     }
 }
 
+int requests_propose_drop(struct node *n, const struct listing *l, uint64_t token, uint32_t timeout_ms, struct err *e)
+{
+    uint8_t body[ENVELOPE_TIME_SIZE + sizeof l->name];
+
+    put64(body, wall_clock_us());
+    memcpy(body + ENVELOPE_TIME_SIZE, l->name, sizeof l->name);
+    return requests_propose(n, &(struct envelope){ENVELOPE_DROP, l->id, body, ENVELOPE_TIME_SIZE + strlen(l->name)},
+        &(struct request_terms){.token = token}, timeout_ms, e);
+}
+
 /* ---- watching ---- */
 
 static void answer_status(struct node *n, struct call *call, const struct catalog_row *row)
@@ -220,6 +231,7 @@ static void answer_status(struct node *n, struct call *call, const struct catalo
 
     if (copy != NULL) {
         *copy = (struct row_status){.listing = row->listing, .is_dropped = row->dropped_at != 0, .stream = row->stream};
+        copy->is_reserved = row->state == ROW_IMPORTING;
         copy->awaits_other = row->listing.importer != 0 && row->listing.importer != n->self.id &&
                              (!n->running || node_knows(n, row->listing.importer));
     }

@@ -20,6 +20,7 @@ struct node;
 struct row_status {
     struct listing listing;
     bool is_dropped;
+    bool is_reserved;  /* a thread of this member is preparing or importing its file */
     bool awaits_other; /* another member of the cluster has said that it imports a file under this name */
     struct stream stream;
 };
@@ -35,6 +36,9 @@ struct request_terms {
  * rename_check. */
 int requests_propose(
     struct node *n, const struct envelope *v, const struct request_terms *terms, uint32_t timeout_ms, struct err *e);
+
+/* The same for a drop of this database, if it still has that name. */
+int requests_propose_drop(struct node *n, const struct listing *l, uint64_t token, uint32_t timeout_ms, struct err *e);
 
 /* RPC_CATALOG has arrived. Event loop thread only. */
 void requests_received(struct node *n, const struct wire_head *from, const struct note *note);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "raft/core/state.h"
+#include "raft/databases/backup_copy.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/replication/catalog.h"
@@ -31,30 +32,47 @@ void task_abandon(struct task *t)
     }
 }
 
-/* DUST_REPLACED: the file is not this database's. */
+/* DUST_EXISTS: the file is not this database's. */
 static int open_file(struct task *t)
 {
     struct database *db = t->db;
     uint32_t page_size = t->place.listing.page_size;
-    struct vid summed;
-    int rv = database_set_page_size(db, page_size) ? database_host(db, &t->e) : DUST_REPLACED;
+    int rv = database_set_page_size(db, page_size) ? database_host(db, &t->e) : DUST_EXISTS;
 
     rv = rv == DUST_OK ? database_open_file(db, &t->content, &t->e) : rv;
-    if (rv == DUST_CORRUPT || (rv == DUST_OK && t->content.n_pages != 0 && !t->content.marked)) {
-        return DUST_REPLACED;
+    if (rv == DUST_CORRUPT) {
+        t->place.is_malformed = true;
+        return DUST_EXISTS;
     }
     if (rv != DUST_OK) {
         return rv;
     }
     if (t->content.n_pages == 0) {
         t->content.id = catalog_seed(&t->place.cluster, t->place.listing.id);
+        return DUST_OK;
     }
-    t->is_own = vid_equal(&t->place.label.imported, &t->content.id) ||
-                (sums_stored_version(db->dir, &summed) && vid_equal(&summed, &t->content.id));
-    return database_sums_open(db, &t->content.id, t->content.n_pages, &t->e);
+    if (!t->content.marked || (!t->place.is_stand_in && backup_copy_is(db, &t->content.id))) {
+        return DUST_EXISTS;
+    }
+    return DUST_OK;
 }
 
-/* The journal of a checkpoint may be gone without that being durable. It would undo what is reported as saved. */
+static int open_sums(struct task *t)
+{
+    struct vid summed;
+    bool has_sums = sums_stored_version(t->db->dir, &summed);
+    bool may_be_copy = t->content.n_pages != 0 && !t->place.is_stand_in && !vid_equal(&t->trusted, &t->content.id);
+
+    t->is_own = vid_equal(has_sums ? &summed : &t->place.label.imported, &t->content.id);
+    if (has_sums && !t->is_own && may_be_copy) {
+        t->written = summed;
+        return DUST_OK;
+    }
+    return database_sums_open(t->db, &t->content.id, t->content.n_pages, &t->e);
+}
+
+/* The journal of a checkpoint may be gone without that being durable. It would undo what is reported as saved,
+ * and leave the file older than its checksums. */
 static int flush_directory(struct task *t)
 {
     char dir[PATH_SIZE + 32];
@@ -75,6 +93,7 @@ static int open_once(struct task *t)
     if (rv == DUST_OK && t->content.n_pages != 0 && !vid_equal(&t->content.id, &t->place.saved)) {
         rv = flush_directory(t);
     }
+    rv = rv == DUST_OK ? open_sums(t) : rv;
     if (rv != DUST_OK) {
         task_abandon(t);
     }
@@ -83,12 +102,16 @@ static int open_once(struct task *t)
 
 void task_open(struct task *t)
 {
+    t->written = (struct vid){{0}};
     t->rv = open_once(t);
-    if (t->rv == DUST_REPLACED && !t->place.is_stand_in) {
+    if (t->rv == DUST_EXISTS && !t->place.is_stand_in) {
         t->place.avoids_own_path = true;
         t->rv = open_once(t);
     }
     if (t->rv == DUST_REPLACED) {
+        (void)sums_stored_version(DATA_DIR(t->place.path), &t->written);
+    }
+    if (t->rv == DUST_EXISTS) {
         t->rv = err_set(&t->e, DUST_CORRUPT, "%s is corrupt: delete it, and it is fetched again", t->place.path);
     }
 }
@@ -111,7 +134,8 @@ void task_close(struct task *t)
     t->rv = DUST_OK;
     if (r != NULL) {
         t->node->opt.hooks.revoke(r->db);
-        t->rv = database_checkpoint(r->db, NULL, &t->e);
+        t->rv = r->is_replaced ? err_set(&t->e, DUST_MOVED, "%s was replaced", r->db->path)
+                               : database_checkpoint(r->db, NULL, &t->e);
         store_base(r->db->store, &t->base);
         store_agreed(r->db->store, &head);
         t->is_complete = head.seq == t->base.seq;
@@ -121,10 +145,22 @@ void task_close(struct task *t)
             t->replica = NULL;
         }
     }
+    if (t->keeps_files) {
+        return;
+    }
     if (t->removes && folder_claims_take(t->node, t->place.listing.name, NULL) == DUST_REFUSED) {
         t->rv = DUST_OK; /* the files are another member's */
     } else if (t->removes && (t->rv == DUST_OK || !t->keeps_name)) {
         t->rv = placement_remove(&t->place, t->keeps_name, &t->e);
+    }
+}
+
+static void warn_of_left_files(const struct task *t, const char *former)
+{
+    if (t->place.has_left_files) {
+        report_warning(&t->node->db->report,
+            "%s was renamed to %s, but its old files cannot be removed. They are no longer updated: delete them",
+            former, t->place.listing.name);
     }
 }
 
@@ -137,6 +173,7 @@ void task_move(struct task *t)
     for (unsigned i = 0; i < t->n_formers && t->rv == DUST_OK; i++) {
         if (folder_claims_take(t->node, t->formers[i], NULL) != DUST_REFUSED) {
             t->rv = placement_park(&t->place, t->formers[i], &t->e);
+            warn_of_left_files(t, t->formers[i]);
         }
     }
 }

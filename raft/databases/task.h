@@ -22,11 +22,13 @@ struct task {
     /* task_open */
     struct database *db;
     struct database_content content;
-    bool is_own; /* this member has written that version: its label or its page checksums say so */
+    bool is_own;        /* this member has written that version: its label or its page checksums say so */
+    struct vid written; /* the version of the page checksums, if the file has another; otherwise all zeros */
+    struct vid trusted; /* given: a version that the file may have nevertheless */
 
     /* task_close */
     struct replica *replica; /* NULL: the database is asleep */
-    bool removes, keeps_name;
+    bool removes, keeps_name, keeps_files;
     struct head_info base; /* what the file has afterwards */
     raft_index covered;    /* the log that its head holds */
     raft_index last_entry; /* the newest about it when the task began */
@@ -39,7 +41,8 @@ struct task {
     char formers[][DATABASE_NAME_MAX + 1]; /* the other names that they may have */
 };
 
-/* Gives `db` with an empty page store, and the file's `content`. */
+/* Gives `db` with an empty page store, and the file's `content`. If it sets `written`, the checksums are untouched,
+ * and the task has to be abandoned: only the log tells an interrupted checkpoint from an older copy. */
 void task_open(struct task *t);
 
 /* Undoes that. Any thread. */

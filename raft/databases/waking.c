@@ -19,8 +19,10 @@
  *   - A database cannot be opened or checkpointed: the row keeps the reason, and it is tried again after RETRY_MS.
  *   - The log does not lead on from its file: if this member has written the file, or it is empty, the pages are fetched
  *     (health/repair.c). Any other file is left alone, and a stand-in is fetched (placement.h).
+ *   - Its file is older than its page checksums: a backup was put back, which the log must not undo. It is left alone too.
+ *   - In a cluster of one, such a database fails instead, until an open starts over with the file (start_over.c).
  *   - Its file is deleted or replaced while it is awake: it is opened again. In a cluster of one it stays awake, because
- *     its pages are nowhere else, and refuses writes until the file is back.
+ *     its pages are nowhere else, and refuses writes until the file is back or its connections are closed.
  *   - Its head differs from the catalog's: its pages are fetched.
  */
 #include "raft/databases/waking.h"
@@ -60,6 +62,7 @@
 #endif
 #define GRACE_MS 100U /* from the last use until it may be closed to make room */
 #define RETRY_MS 1000U
+#define REPORT_MS 60000U   /* until a failure that lasts is logged again */
 #define MISPLACED_MS 1000U /* for the transactions in flight to end */
 #define START_MS 2000U     /* for the log to be applied, before a dropped database is set aside without its end */
 #define SWEEP_TICKS 50U
@@ -106,7 +109,7 @@ static bool is_only_copy(const struct replica *r)
     struct head_info base;
 
     store_base(r->db->store, &base);
-    return is_alone(r->node) && !r->is_stand_in && base.n_pages != 0;
+    return is_alone(r->node) && !r->is_stand_in && !r->is_replaced && base.n_pages != 0;
 }
 
 static bool is_going(const struct node *n, const struct catalog_row *row)
@@ -135,9 +138,16 @@ static void clear_failure(struct catalog_row *row)
 
 static void note_failure(struct node *n, struct catalog_row *row, const struct err *e)
 {
-    if (e->code != DUST_AGAIN && row->dropped_at == 0 &&
-        (row->failure == NULL || strcmp(row->failure->text, e->text) != 0)) {
-        report_err(&n->db->report, e);
+    bool is_new = row->failure == NULL || strcmp(row->failure->text, e->text) != 0;
+
+    if (is_new || node_now(n) - row->reported_ms >= REPORT_MS) {
+        /* These usually end in a moment. */
+        bool is_passing = is_new && (row->dropped_at != 0 || e->code == DUST_REPLACED);
+
+        row->reported_ms = node_now(n);
+        if (e->code != DUST_AGAIN && !is_passing) {
+            report_err(&n->db->report, e);
+        }
     }
     row->failure = row->failure != NULL ? row->failure : malloc(sizeof *row->failure);
     if (row->failure != NULL) {
@@ -271,6 +281,25 @@ static int attach(struct task *t, raft_index holds_until)
 
 static void open_done(struct work *work);
 
+/* The page checksums follow the file, so a crash can leave them behind it, but never ahead. */
+static bool is_another_file(const struct task *t, raft_index holds_until)
+{
+    if (t->place.is_stand_in || t->content.n_pages == 0) {
+        return false;
+    }
+    if (holds_until == 0) {
+        return !t->is_own || t->place.is_alone;
+    }
+    return !vid_none(&t->written) && log_start_locate(t->node, t->row, t->place.label.note, &t->written) > holds_until;
+}
+
+static bool open_again(struct task *t)
+{
+    task_abandon(t);
+    work_queue(&t->node->loop, &t->work, open_run, open_done);
+    return true;
+}
+
 /* Returns true if the task has begun again. */
 static bool finish_opening(struct task *t)
 {
@@ -279,16 +308,17 @@ static bool finish_opening(struct task *t)
 
     if (node_is_ending(n) || (holds_until == 0 && !is_running(n))) {
         t->rv = err_set(&t->e, DUST_AGAIN, "%s cannot be opened while this member is offline", t->place.path);
+    } else if (is_another_file(t, holds_until)) {
+        t->place.avoids_own_path = true;
+        return open_again(t);
+    } else if (!vid_none(&t->written)) {
+        t->trusted = t->content.id;
+        return open_again(t);
     } else if (holds_until == 0 && is_alone(n)) {
         t->rv = err_set(&t->e, DUST_CORRUPT,
-            "%s is an older copy, or another database, and no other member has a copy. Put the right file back. To "
-            "use this one instead, move it away, run `dust drop %s`, and move it back",
-            t->place.path, t->place.path);
-    } else if (holds_until == 0 && t->content.n_pages != 0 && !t->is_own && !t->place.is_stand_in) {
-        task_abandon(t);
-        t->place.avoids_own_path = true;
-        work_queue(&n->loop, &t->work, open_run, open_done);
-        return true;
+            "%s lacks transactions, and no other member has a copy. Give the database %s up with `dust drop`, and "
+            "restore a backup",
+            t->place.path, t->row->listing.name);
     } else {
         t->rv = attach(t, holds_until);
     }
@@ -319,13 +349,17 @@ static void open_done(struct work *work)
         catalog_set_state(row, ROW_ASLEEP);
         note_failure(n, row, &t->e);
     }
+    if (t->rv == DUST_REPLACED && vid_equal(&t->written, &row->listing.head)) {
+        /* The file that is gone had everything, so the log need not be kept for it. */
+        catalog_note_saved(
+            n, row, &t->written, row->last_entry > row->listing.index ? row->last_entry : row->listing.index);
+    }
     if (t->rv != DUST_OK && (row->dropped_at != 0 || row->move != MOVE_IN_PLACE)) {
         catalog_enqueue(n, row, QUEUE_BACKGROUND); /* it is set aside or moved as it is */
     }
     if (t->rv == DUST_OK && row->has_stand_in && !had_stand_in) {
-        report_warning(&n->db->report,
-            "another file is where the cluster's database %s belongs. Move it away to use that database here",
-            row->listing.name);
+        placement_blocked_error(t->place.own_path, &t->e);
+        report_warning(&n->db->report, "%s", t->e.text);
     }
     free(t);
 }
@@ -338,6 +372,8 @@ static void begin_opening(struct node *n, struct catalog_row *row)
     assert(!catalog_name_is_taken(n, row));
     if (t != NULL) {
         t->place.must_exist = row->dropped_at != 0 || (is_alone(n) && !vid_equal(&row->saved, &seed));
+        t->place.is_alone = row->dropped_at == 0 && is_alone(n);
+        t->place.has_had_file = row->was_written_here || !vid_equal(&row->saved, &seed);
         catalog_set_state(row, ROW_OPENING);
         n->waking->n_opening++;
         work_queue(&n->loop, &t->work, open_run, open_done);
@@ -406,6 +442,7 @@ static void begin_closing(struct task *t)
         t->row->dropped_at != 0 || (n->releases_databases && (r == NULL || applier_covered(r) >= t->row->last_entry));
     t->removes = t->removes && t->row->move == MOVE_IN_PLACE;
     t->keeps_name = t->row->dropped_at == 0;
+    t->keeps_files = t->row->keeps_files;
     if (r != NULL) {
         t->covered = applier_is_lost(r) ? 0 : applier_covered(r);
         if (n->releases_databases) { /* the file need not wait for the log any more */

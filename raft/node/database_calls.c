@@ -7,6 +7,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/placement.h"
+#include "raft/databases/start_over.h"
 #include "raft/databases/waking.h"
 #include "raft/node/node.h"
 #include "raft/replication/applier.h"
@@ -15,10 +16,10 @@
 #include "raft/replication/fsm.h"
 #include "raft/transfer/receiver.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/wall_clock.h"
 
 #define HOW_TO_LIST "see `dust databases` or the table dust_databases"
 #define ATTEMPT_MS 1200U /* longer than it takes to notice that a file is back */
+#define RENEWALS_MAX 2U  /* of an open's time: after a start over, and after the import that follows */
 
 /* ---- listing ---- */
 
@@ -141,8 +142,8 @@ static void wake_run(struct node *n, struct job *job)
         row->failed_ms = 0;
     }
     if (row->failure != NULL && row->state == ROW_ASLEEP && row->failed_ms != 0 && row->failure->code != DUST_AGAIN) {
-        call_answer(call, row->failure->code == DUST_NOTFOUND ? DUST_REPLACED : row->failure->code, row->failure->text,
-            0, NULL);
+        call_answer(
+            call, row->failure->code == DUST_NOTFOUND ? DUST_REFUSED : row->failure->code, row->failure->text, 0, NULL);
         return;
     }
     if (row->failure == NULL || row->failed_ms == 0) {
@@ -157,7 +158,7 @@ static void wake_run(struct node *n, struct job *job)
     } else if (clock_ms() < call->deadline_ms) {
         call_park(n, call);
     } else if (row->replica != NULL && row->replica->misplaced_ms != 0 && row->move == MOVE_IN_PLACE &&
-               atomic_load(&n->db->alone)) {
+               !row->replica->is_replaced && atomic_load(&n->db->alone)) {
         call_answer(call, DUST_MOVED, NULL, 0, NULL);
     } else {
         call_answer(call, call->num != 0 ? DUST_OK : DUST_BUSY, NULL, call->num, NULL);
@@ -179,11 +180,10 @@ static int wake(struct node *n, const struct listing *l, const char *path, uint3
         rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
     }
     if (rv == DUST_MOVED) {
-        return err_set(e, DUST_REPLACED,
-            "%s or its data directory was deleted or replaced, and no other member has a copy. Put it back, or give "
-            "the "
-            "database up with `dust drop %s`",
-            path, path);
+        return err_set(e, DUST_REFUSED,
+            "%s or its data directory was deleted or replaced while it is open, and no other member has a copy. Put it "
+            "back, or close all connections to it first",
+            path);
     }
     if (rv == DUST_EXISTS && access(path, F_OK) != 0) {
         return err_set(e, rv,
@@ -192,10 +192,7 @@ static int wake(struct node *n, const struct listing *l, const char *path, uint3
             path);
     }
     if (rv == DUST_EXISTS) {
-        return err_set(e, rv,
-            "%s is not the cluster's database of that name, and nothing was changed. To use the cluster's, move this "
-            "file away. To keep both, give this one another name. Move its -wal file with it, if it has one",
-            path);
+        return placement_blocked_error(path, e);
     }
     return rv != DUST_BUSY ? rv
                            : err_set(e, rv,
@@ -236,6 +233,23 @@ static int await_importer(struct node *n, uint32_t timeout_ms, struct row_status
         (unsigned long long)status->listing.importer, status->listing.name);
 }
 
+/* Returns DUST_STALE if the database was given up. The log is applied first, because it may drop or rename it. */
+static int wake_or_start_over(struct node *n, const struct listing *l, const char *path, const struct import_hook *hook,
+    uint32_t timeout_ms, struct err *e)
+{
+    int rv = wake(n, l, path, timeout_ms, e);
+
+    if (rv != DUST_REPLACED || hook == NULL) {
+        return rv;
+    }
+    rv = node_catch_up(n, timeout_ms, e);
+    if (rv == DUST_OK) {
+        rv = start_over_run(n, hook, path, timeout_ms, l, e);
+    }
+    return rv == DUST_OK ? DUST_STALE : rv;
+}
+
+/* DUST_STALE: the catalog has moved on meanwhile, so the open begins again, with all of its time. */
 static int open_once(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
@@ -252,6 +266,10 @@ static int open_once(struct node *n, const char *name, const char *path, const s
                 e, DUST_AGAIN, "the cluster has not created %s in time. Check dust_members, then try again", path);
         }
     }
+    if (rv == DUST_OK && status.is_reserved) {
+        rv = import_await(n, status.listing.id, e);
+        return rv == DUST_OK ? DUST_STALE : rv;
+    }
     if (rv == DUST_OK && vid_none(&status.listing.born) && status.awaits_other) {
         rv = await_importer(n, timeout_ms, &status, e);
     }
@@ -262,36 +280,43 @@ static int open_once(struct node *n, const char *name, const char *path, const s
     if (rv == DUST_OK && status.is_dropped) {
         return err_set(e, DUST_AGAIN, "the database %s has just been dropped; try again", name);
     }
-    return rv == DUST_OK ? wake(n, &status.listing, path, timeout_ms, e) : rv;
+    return rv == DUST_OK ? wake_or_start_over(n, &status.listing, path, hook, timeout_ms, e) : rv;
 }
 
 int node_open_database(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms;
+    unsigned n_renewals = 0;
     int rv = database_name_check(name, strlen(name), e);
 
     if (rv == DUST_OK) {
         do {
             rv = open_once(n, name, path, hook, timeout_ms, e);
+            if (rv == DUST_STALE) {
+                until = ++n_renewals <= RENEWALS_MAX ? clock_ms() + timeout_ms : until;
+                rv = err_set(e, DUST_AGAIN, "other connections keep importing %s; try again", path);
+            }
         } while (rv == DUST_AGAIN && clock_ms() < until);
     }
     return rv == DUST_AGAIN ? e->code = DUST_BUSY : rv;
 }
 
+/* arg[0]: the id. arg[1]: it has no connection. */
 static void reopen_run(struct node *n, struct job *job)
 {
     struct catalog_row *row = catalog_find(n, ((struct call *)job)->arg[0]);
 
-    if (row != NULL) {
+    if (row != NULL && row->replica != NULL) {
+        row->replica->is_replaced |= ((struct call *)job)->arg[1] != 0;
         waking_reopen(n, row);
     }
     call_answer((struct call *)job, DUST_OK, NULL, 0, NULL);
 }
 
-void node_reopen_database(struct node *n, uint64_t id)
+void node_reopen_database(struct node *n, uint64_t id, bool is_closed)
 {
-    (void)jobs_call(n, reopen_run, id, 0, ATTEMPT_MS, NULL, NULL);
+    (void)jobs_call(n, reopen_run, id, is_closed, ATTEMPT_MS, NULL, NULL);
 }
 
 /* ---- dropping ---- */
@@ -311,16 +336,6 @@ static void gone_run(struct node *n, struct job *job)
     }
 }
 
-static int propose_drop(struct node *n, const struct listing *l, uint64_t token, uint32_t timeout_ms, struct err *e)
-{
-    uint8_t body[ENVELOPE_TIME_SIZE + sizeof l->name];
-
-    put64(body, wall_clock_us());
-    memcpy(body + ENVELOPE_TIME_SIZE, l->name, sizeof l->name);
-    return requests_propose(n, &(struct envelope){ENVELOPE_DROP, l->id, body, ENVELOPE_TIME_SIZE + strlen(l->name)},
-        &(struct request_terms){.token = token}, timeout_ms, e);
-}
-
 int node_drop_database(
     struct node *n, const char *name, uint64_t token, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
@@ -336,7 +351,7 @@ int node_drop_database(
     *id = status.listing.id;
     for (rv = DUST_AGAIN; (rv == DUST_AGAIN || rv == DUST_BUSY) && clock_ms() < until;) {
         if (rv == DUST_AGAIN) {
-            rv = propose_drop(n, &status.listing, token, timeout_ms, e);
+            rv = requests_propose_drop(n, &status.listing, token, timeout_ms, e);
             if (rv != DUST_OK) {
                 return rv;
             }

@@ -21,12 +21,14 @@ void node_databases_free(struct node_database *list, unsigned count);
  *
  * DUST_NOTFOUND   the cluster has no such database, and there is no hook
  * DUST_EXISTS     the cluster has one, and another file is at its path
+ * DUST_REPLACED   the only member's file was deleted or replaced, and there is no hook to start over with
  * DUST_NOLEADER   it takes a leader, and there is none */
 int node_open_database(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e);
 
-/* The files that this database has open are no longer those at its path. */
-void node_reopen_database(struct node *n, uint64_t id);
+/* The files that this database has open are no longer those at its path. A cluster of one gives them up only if
+ * the database has no connection. */
+void node_reopen_database(struct node *n, uint64_t id, bool is_closed);
 
 /* Drops it on all members, and waits until its file here is set aside. DUST_NOTFOUND. DUST_REFUSED: the token is
  * not 0, and its named lock is lost. */

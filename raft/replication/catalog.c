@@ -501,8 +501,9 @@ static bool create(struct node *n, raft_index index, const struct envelope *v)
     return true;
 }
 
-static void follow_chunk(struct catalog *c, struct catalog_row *row, raft_index index, const struct envelope *v)
+static void follow_chunk(struct node *n, struct catalog_row *row, raft_index index, const struct envelope *v)
 {
+    struct catalog *c = n->catalog;
     struct listing *l = &row->listing;
     struct stream stream = row->stream;
     struct vid before = l->head;
@@ -510,6 +511,9 @@ static void follow_chunk(struct catalog *c, struct catalog_row *row, raft_index 
 
     assert(row->dropped_at == 0 && index == c->index);
     if (entry_peek(v->body, v->len, &chunk) && chain_step(&l->head, &stream, &chunk)) {
+        uint64_t writer = row_has_content(row) ? chunk.origin : l->importer;
+
+        row->was_written_here = row->was_written_here || (writer != 0 && writer == n->self.id);
         if (!row_has_content(row)) {
             l->born = l->head;
             l->born_index = index;
@@ -544,7 +548,7 @@ static bool take_entry(struct node *n, raft_index index, const struct envelope *
         return true;
     }
     if (v->kind == ENVELOPE_CHUNK) {
-        follow_chunk(c, row, index, v);
+        follow_chunk(n, row, index, v);
     } else if (v->kind == ENVELOPE_CANCEL) {
         set_stream(c, row, (struct stream){.next_chunk = 0});
     } else if (v->kind == ENVELOPE_DROP || !row_has_content(row)) {

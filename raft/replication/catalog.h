@@ -35,6 +35,7 @@ struct catalog_row {
     raft_index last_entry;  /* the newest entry about it that was applied here */
     raft_index owed_until;  /* a Raft snapshot waits until that much is saved; 0: none does */
     bool is_doomed;         /* the leader has dropped it, and that entry has not arrived yet */
+    bool was_written_here;  /* the log has a transaction or an import of this member's, so there has been a file */
 
     /* Written by traces.c. */
     enum row_move move;
@@ -49,6 +50,8 @@ struct catalog_row {
     uint64_t import_token;   /* in ROW_IMPORTING */
     uint64_t failed_ms;      /* when it last could not be opened or removed */
     struct err *failure;     /* why; NULL if the last attempt has worked */
+    uint64_t reported_ms;    /* when that was last logged */
+    bool keeps_files;        /* it is dropped, and its files are left for an import (databases/start_over.c) */
     bool has_been_awake;     /* in this process */
     bool has_stand_in;       /* another file had its path when it was last opened */
     bool is_scrubbed;        /* it is the one that the scrub is at */

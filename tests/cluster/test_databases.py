@@ -343,7 +343,7 @@ def test_a_single_member_says_what_to_do_about_a_deleted_file(box):
     fill(a, "y.db", 2)
     a.await_state("x.db", "asleep")
     os.rename(a.file("x.db"), a.file("away"))
-    assert "dust drop" in str(a.open_error(a.file("x.db")))
+    assert "dust drop" in str(a.open_error("file:%s?mode=rw" % a.file("x.db"), uri=True))
     assert values(a, "y.db") == [2]
     os.rename(a.file("away"), a.file("x.db"))
     assert values(a, "x.db") == [1]
@@ -520,12 +520,13 @@ def test_members_in_one_directory_do_not_share_a_file(box):
     assert b.one("SELECT dust_id()", conn="x") == a.id()
 
 
-def test_a_single_member_refuses_a_database_that_was_replaced_while_awake(box):
+def test_a_single_member_refuses_a_database_that_was_replaced_while_open(box):
     a, = sites(box, 1)
     fill(a, "x.db", 1)
+    a.use("x.db", conn="x")
     os.rename(a.file("x.db"), a.file("away"))
     make(a.file("x.db"))
-    assert "dust drop" in str(a.open_error(a.file("x.db")))
+    assert "close all connections" in str(a.open_error(a.file("x.db")))
     os.rename(a.file("away"), a.file("x.db"))
     assert values(a, "x.db") == [1]
 

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 import tool
-from cluster import PYTHON, SqlError, address, plain, wait_until
+from cluster import PYTHON, SqlError, address, copy_folder, plain, wait_until
 from sites import Site, agree, sites
 from test_databases_restart import forget_commits_after, restart_without_waiting
 
@@ -314,10 +314,42 @@ def test_databases_on_another_file_system_than_the_log_are_renamed(box):
     fill(a, "volume/old.db", 1)
     rename(a, "volume/old.db", "volume/new.db")
     assert values(a, "volume/new.db") == [1]
-    assert "another file system" in refusal(a, "volume/new.db", "out.db")
+    rename(a, "volume/new.db", "out.db")
+    assert values(a, "out.db") == [1]
+    await_files(a, "volume", "out.db")
     rename(a, "out.db", "volume/new.db")
     assert values(a, "volume/new.db") == [1]
     await_files(a, "volume", "volume/new.db")
+
+
+@pytest.mark.parametrize("mode", ["rw", "ro"])
+def test_a_file_that_cannot_be_renamed_holds_up_no_snapshot(box, mode):
+    if subprocess.run(["unshare", "-rm", "true"], capture_output=True).returncode != 0:
+        pytest.skip("no mount namespace")
+    a, b, c = sites(box, pattern=PATTERN)
+    fill(c, "volume/old.db", 1)
+    assert c.end() == 0
+    rename(a, "volume/old.db", "new.db")
+    fill(a, "new.db", 2)
+    for m in a, b:
+        m.compact()
+    c.prefix = ["unshare", "-rm", "sh", "-c", 'mount --bind -o %s "$0" "$0" && exec "$@"' % mode, c.file("volume")]
+    agree(a, b, c.restart())
+    fill(c, "new.db", 3)
+    c.kill9()
+    assert values(c.restart(), "new.db") == [1, 2, 3]
+    assert os.path.exists(c.file("volume/old.db")) == (mode == "ro")
+
+
+def test_a_copy_into_place_that_was_interrupted_is_finished(box):
+    a, = sites(box, 1)
+    fill(a, "x.db", 1)
+    stand_in = a.file("first.db-dust/databases/%s" % a.one("SELECT max(id) FROM dust_databases"))
+    assert a.end() == 0
+    shutil.copy(a.file("x.db"), stand_in)
+    copy_folder(a.file("x.db-dust"), stand_in + "-dust")
+    assert values(a.restart(), "x.db") == [1]
+    assert glob.glob(stand_in + "*") == []
 
 
 def test_leaving_after_a_rename_gives_plain_files(box):

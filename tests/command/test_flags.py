@@ -28,7 +28,7 @@ RELEASED = {
     "sql": f"{KEPT} --json --stale --timeout=9", "log": "--json --follow --timeout=9",
     "bench": "--clients=1,2 --seconds=1 --json --timeout=9",
     **dict.fromkeys(["status", "members"], "--json --timeout=9"),
-    **dict.fromkeys(["ready", "remove", "promote", "demote", "transfer", "leave", "refetch"], "--timeout=9"),
+    **dict.fromkeys(["ready", "remove", "promote", "demote", "transfer", "leave", "refetch", "adopt"], "--timeout=9"),
 }
 
 

@@ -219,7 +219,8 @@ static void check_databases(struct exam *x)
         if (is(state, "blocked")) {
             f.check = "database_blocked";
             f.problem = say("The database %s is blocked on this member", name);
-            f.advice = say("Another file has its path. To set that file aside, and fetch the cluster's database:");
+            f.advice = say("Another file has its path. If it is a backup to restore, `dust adopt` makes it the content "
+                           "on all members. To set that file aside, and fetch the cluster's database:");
         } else if (is(state, "failed")) {
             f.check = "database_failed";
             f.problem = say("The database %s has failed on this member", name);

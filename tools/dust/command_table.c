@@ -139,6 +139,10 @@ const struct command command_table[COMMANDS] = {
         "fetch a deleted or replaced database from the other members",
         "Stop the programs that use app.db first. The member keeps its id and its log. A\n"
         "file that is in the way is renamed to app.db-replaced."},
+    {COMMAND_ADOPT, "adopt", "FILE", 1, 1, NULL,
+        "make a file that blocks a database its content on all members",
+        "Use it after copying a backup over an added database. It needs a majority of the\n"
+        "members. The former content is kept as FILE-replaced."},
 };
 /* clang-format on */
 

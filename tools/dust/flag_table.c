@@ -168,7 +168,7 @@ static const struct flag own_flags[] = {
     {"--stale", NULL, "sql backup", COMMAND(SWITCH, stale), .help = "read what this member has, even without a leader",
         .more = "The data may be out of date."},
     {"--timeout", "DURATION", "serve start join status ready doctor members remove promote demote transfer leave "
-        "databases drop rename backup archive history diff undo verify restore refetch log changes sql bench",
+        "databases drop rename backup archive history diff undo verify restore refetch adopt log changes sql bench",
         COMMAND(DURATION, given_timeout_ms),
         .max = INT_MAX, .bare_ms = 1, .unset = "30s", .help = "wait for a lock, a leader or an archive",
         .more = "It also limits the wait for the host process and for a membership change. It sets the option "

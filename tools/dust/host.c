@@ -76,6 +76,7 @@ static int tick_import(void)
     if (host.has_imported || !(host.is_starting ? plan->has_program : member_state_is_ready(&host.now))) {
         return EXIT_OK;
     }
+    import_replacements(&im);
     if (plan->directory != NULL) {
         import_directory(&im, plan->directory);
     } else if (plan->patterns != NULL) {

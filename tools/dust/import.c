@@ -149,3 +149,47 @@ void import_matches(struct import *im, const char *patterns, enum reach reach)
 {
     matches_visit_files(patterns, reach, import_match, im);
 }
+
+/* A member writes the checksums after the file. This only saves waking every database: the member judges the file. */
+static bool may_be_replaced(const char *path)
+{
+    struct stat file, sums;
+
+    if (stat(path, &file) != 0 || file.st_size == 0) {
+        return false;
+    }
+    if (stat(DATA_FILE(path, DATA_SUMS), &sums) != 0) {
+        return true;
+    }
+    if (file.st_ctim.tv_sec != sums.st_ctim.tv_sec) {
+        return file.st_ctim.tv_sec > sums.st_ctim.tv_sec;
+    }
+    return file.st_ctim.tv_nsec > sums.st_ctim.tv_nsec;
+}
+
+void import_replacements(struct import *im)
+{
+    static const char paths[] =
+        "SELECT path FROM temp.dust_databases WHERE id != 0 AND (SELECT count(*) FROM temp.dust_members) = 1";
+    sqlite3_stmt *stmt = NULL;
+    sqlite3 *member = NULL;
+
+    if (access(DATA_FILE(im->first, DATA_OTHERS), F_OK) != 0) {
+        return; /* it has never had one */
+    }
+    if (open_to_hold(im->first, false, &member) == SQLITE_OK &&
+        sqlite3_exec(member, STALE, NULL, NULL, NULL) == SQLITE_OK) {
+        sqlite3_prepare_v2(member, paths, -1, &stmt, NULL);
+    }
+    while (stmt != NULL && !has_ended(im) && sqlite3_step(stmt) == SQLITE_ROW) {
+        const char *path = (const char *)sqlite3_column_text(stmt, 0);
+        sqlite3 *db = NULL;
+
+        if (path != NULL && may_be_replaced(path)) {
+            open_in_member(im->first, path, &db); /* the library logs the result */
+            sqlite3_close(db);
+        }
+    }
+    sqlite3_finalize(stmt);
+    sqlite3_close(member);
+}

@@ -22,4 +22,7 @@ void import_directory(struct import *im, const char *dir);
 
 void import_matches(struct import *im, const char *patterns, enum reach reach);
 
+/* In a cluster of one, takes the files that were put in the place of its added databases. */
+void import_replacements(struct import *im);
+
 #endif

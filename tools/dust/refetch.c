@@ -111,6 +111,9 @@ static int make_room(const struct request *r, sqlite3 *member, const char *first
         return complain(
             EXIT_NO_MEMBER, "the cluster has no database at %s. `dust databases %s` lists them", path, first);
     }
+    if (one_int(member, "SELECT count(*) FROM temp.dust_members", 0) < 2) {
+        connect_only_to_read(); /* a cluster of one would start over with what is there */
+    }
     open_in_member(first, path, &db); /* the member looks at the file only when it wakes the database */
     sqlite3_close(db);
     if (has_state(member, name, "failed")) {

@@ -229,6 +229,7 @@ bool entry_peek(const void *buf, size_t len, struct entry *out)
     }
     memcpy(out->id.b, p + OFF_ID, 16);
     memcpy(out->parent.b, p + OFF_PARENT, 16);
+    out->origin = get64(p + OFF_ORIGIN);
     out->part = get32(p + OFF_PART);
     out->last = p[OFF_FLAGS] == FLAG_LAST;
     out->page_size = (uint32_t)1 << (p[OFF_PAGE_SIZE] & 31);

@@ -151,7 +151,7 @@ struct entry_record {
  * failure *out is untouched. */
 int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e);
 
-/* Read only id, parent, part, last, the two sizes, and the text with what follows it, without any check of the rest. For an
+/* Read only id, parent, origin, part, last, the two sizes, and the text with what follows it, without any check of the rest. For an
  * entry that was checked before. False: it is too short to be an entry. */
 bool entry_peek(const void *buf, size_t len, struct entry *out);
 

@@ -1,0 +1,99 @@
+/*   failed with DUST_REPLACED ──▶ reserved: no task touches the files ──▶ the file is plain ──▶ dropped
+ *
+ * The open that has led here then finds no such name, and imports the file (import.c).
+ *
+ * Invariants
+ *   - Only a cluster of one starts over, and only with a database that is closed and has no stand-in.
+ *   - The database is dropped only after SQLite has read the new file.
+ *   - The label stays until the import replaces it, so no other process takes the file for one that is not replicated.
+ *
+ * Failure cases
+ *   - Two connections open the file at once: one gets the reservation, and the other waits for the import.
+ *   - The file is cut short, or another program has locked it: the open fails, and the right file can still be put back.
+ *   - The process ends before the drop: the next open starts over. After it: the file is imported as any plain one. */
+#include "raft/databases/start_over.h"
+
+#include <string.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/replication/catalog.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/util/clock.h"
+
+#define CALL_MS 2000U
+
+static bool is_replaced(const struct catalog_row *row)
+{
+    return row->dropped_at == 0 && row->state == ROW_ASLEEP && row->move == MOVE_IN_PLACE && row->failure != NULL &&
+           row->failure->code == DUST_REPLACED;
+}
+
+/* arg[0]: the id. arg[1]: the token of the reservation. The bytes are the name. */
+static void reserve_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct catalog_row *row = catalog_named(n, (const char *)call->bytes);
+
+    if (call_refuse_if_offline(n, call)) {
+        return;
+    }
+    if (row == NULL || row->listing.id != call->arg[0] || !is_replaced(row) || n->raft.configuration.n != 1) {
+        call_answer(call, DUST_AGAIN, "another connection is taking the database's new file; try again", 0, NULL);
+        return;
+    }
+    catalog_set_state(row, ROW_IMPORTING);
+    row->import_token = call->arg[1];
+    call_answer(call, DUST_OK, NULL, 0, NULL);
+}
+
+static int make_plain(const struct node *n, const struct import_hook *hook, const char *path, struct err *e)
+{
+    enum file_kind kind = unmark_inspect(n->db->base, path).kind;
+    int rv;
+
+    if (kind == FILE_MISSING || kind == FILE_EMPTY) {
+        return DUST_OK;
+    }
+    rv = kind == FILE_MARKED ? unmark_copy(n->db->base, path, e) : DUST_OK;
+    return rv == DUST_OK ? hook->prepare(hook->ctx, path, e) : rv;
+}
+
+/* arg[0]: the id. */
+static void await_drop_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct catalog_row *row = catalog_find(n, call->arg[0]);
+
+    if (row != NULL && row->dropped_at != 0) {
+        row->keeps_files = true;
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    } else if (row != NULL && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_AGAIN, "the member has not taken the database's new file in time; try again", 0, NULL);
+    }
+}
+
+int start_over_run(struct node *n, const struct import_hook *hook, const char *path, uint32_t timeout_ms,
+    const struct listing *l, struct err *e)
+{
+    const uint64_t arg[CALL_ARGS] = {l->id, import_new_token()};
+    int rv = jobs_call_bytes(n, reserve_run, arg, l->name, strlen(l->name), CALL_MS, NULL, e);
+
+    if (rv == DUST_OK) {
+        rv = make_plain(n, hook, path, e);
+    }
+    if (rv == DUST_OK) {
+        rv = requests_propose_drop(n, l, hook->token, timeout_ms, e);
+    }
+    if (rv == DUST_OK) {
+        rv = jobs_call(n, await_drop_run, l->id, 0, timeout_ms, NULL, e);
+    }
+    import_unreserve(n, l->id, arg[1]);
+    if (rv == DUST_OK) {
+        report_warning(
+            &n->db->report, "%s was deleted or replaced, so that database starts over with what is there", path);
+    }
+    return rv;
+}

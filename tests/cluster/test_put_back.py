@@ -1,0 +1,279 @@
+"""A backup is put in the place of an added database while no program has it open."""
+import contextlib
+import glob
+import os
+import re
+import shlex
+import shutil
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from cluster import PYTHON, address, copy_folder, plain, wait_until
+from services import Service, is_ready
+from sites import Site, agree, sites
+from tool import run, sql
+
+
+def add(site, name, value):
+    site.once(name, "CREATE TABLE IF NOT EXISTS t(x)")
+    site.once(name, "INSERT INTO t VALUES (?)", value)
+
+
+def values(site, name):
+    return [x for x, in site.once(name, "SELECT x FROM t ORDER BY rowid")]
+
+
+# ---- the ways to make a backup; each has the one row "saved" ----
+
+def by_backup_api(path, to):
+    with contextlib.closing(sqlite3.connect(path)) as source, contextlib.closing(sqlite3.connect(to)) as target:
+        source.backup(target)
+
+
+def with_wal(path, to):
+    with contextlib.closing(sqlite3.connect(to + ".live")) as db:
+        db.executescript("PRAGMA page_size=1024; PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 'saved' AS x")
+        for suffix in "", "-wal":
+            shutil.copy(to + ".live" + suffix, to + suffix)
+
+
+BACKUPS = {
+    "cp": shutil.copy,
+    "api": by_backup_api,
+    "vacuum": lambda path, to: plain(path, "VACUUM INTO ?", to),
+    "command": lambda path, to: run("backup", to, path),
+    "other": lambda path, to: shutil.copy(os.path.join(os.path.dirname(path), "bystander.db"), to),
+    "wal": with_wal,
+}
+
+
+def remove_all(path):
+    os.remove(path)
+    shutil.rmtree(path + "-dust")
+
+
+def remove_and_copy(backup, path):
+    remove_all(path)
+    shutil.copy(backup, path)
+
+
+WAYS = {"cp": shutil.copyfile, "mv": os.rename, "rm": remove_and_copy}
+
+
+def save_and_spoil(site, ways):
+    """Makes a database for each form, and returns their names."""
+    names = ["%s-%s.db" % (backup, way) for backup in BACKUPS for way in ways]
+    add(site, "bystander.db", "saved")
+    for name in names:
+        add(site, name, "saved")
+        BACKUPS[name.split("-")[0]](site.file(name), site.box.path(name))
+        add(site, name, "mistake")
+    return names
+
+
+def put_back(site, names):
+    for name in names:
+        WAYS[name[-5:-3]](site.box.path(name), site.file(name))
+        for wal in glob.glob(site.box.path(name + "-wal")):
+            shutil.copy(wal, site.dir)
+
+
+def run_advice(error, code=0):
+    command, = re.findall("`(.*?)`", str(error))
+    return run(*shlex.split(command)[1:], code=code)
+
+
+# ---- a cluster of one ----
+
+@pytest.mark.parametrize("member", ["stopped", "killed", "compacted", "running"])
+def test_a_single_member_takes_the_file(box, member):
+    a, = sites(box, 1)
+    names = save_and_spoil(a, WAYS)
+    if member == "compacted":
+        a.compact()
+    if member == "killed":
+        for name in names:
+            a.use(name, conn=name).sql("INSERT INTO t VALUES ('only in the log')", conn=name)
+        a.kill9()
+    elif member != "running":
+        assert a.end() == 0
+    put_back(a, names)
+    if member != "running":
+        a.restart()
+    for name in names:
+        add(a, name, "later")
+    a.kill9()
+    a.restart()
+    assert {name: values(a, name) for name in names} == dict.fromkeys(names, ["saved", "later"])
+    assert values(a, "bystander.db") == ["saved"]
+
+
+@pytest.mark.parametrize("name", ["first.db", "x.db"])
+def test_a_backup_of_the_last_checkpoint_is_not_taken_for_corruption(box, name):
+    a, = sites(box, 1)
+    add(a, name, "saved")
+    assert a.end() == 0
+    by_backup_api(a.file(name), box.path("backup"))
+    shutil.copyfile(box.path("backup"), a.file(name))
+    assert values(a.restart(), name) == ["saved"]
+
+
+def test_a_single_member_starts_over_with_a_deleted_or_emptied_file(box):
+    a, = sites(box, 1)
+    losses = {"deleted.db": os.remove, "emptied.db": lambda path: os.truncate(path, 0), "all.db": remove_all}
+    for name in losses:
+        add(a, name, "old")
+    assert a.end() == 0
+    for name, lose in losses.items():
+        lose(a.file(name))
+    a.restart()
+    assert "dust drop" in run("refetch", a.file("deleted.db"), code=1)
+    for name in losses:
+        add(a, name, "new")
+        assert values(a, name) == ["new"]
+
+
+def test_a_deleted_file_that_nobody_opens_does_not_make_the_log_grow(box):
+    a, = sites(box, 1)
+    add(a, "x.db", "kept")
+    assert a.end() == 0
+    os.rename(a.file("x.db"), box.path("away"))
+    a.restart().compact()
+    os.rename(box.path("away"), a.file("x.db"))
+    assert values(a, "x.db") == ["kept"]
+
+
+def test_a_single_member_gives_nothing_up_for_a_file_that_is_cut_short(box):
+    a, = sites(box, 1)
+    add(a, "x.db", bytes(20000))
+    run("backup", box.path("plain"), a.file("x.db"))
+    before = a.heads()
+    assert a.end() == 0
+    os.rename(a.file("x.db"), box.path("own"))
+    Path(a.file("x.db")).write_bytes(Path(box.path("plain")).read_bytes()[:8192])
+    assert "malformed" in str(a.restart().open_error(a.file("x.db")))
+    os.rename(box.path("own"), a.file("x.db"))
+    assert (values(a, "x.db"), a.heads()) == ([bytes(20000)], before)
+
+
+def test_a_crash_before_the_checksums_are_written_is_no_put_back(box):
+    a, = sites(box, 1)
+    add(a, "x.db", 1)
+    copy_folder(a.file("x.db-dust"), box.path("earlier"))
+    add(a, "x.db", 2)
+    a.use("x.db", conn="x").sql("INSERT INTO t VALUES (3)", conn="x")
+    before = a.heads()
+    a.kill9()
+    shutil.copy(box.path("earlier/sums"), a.file("x.db-dust"))
+    assert (values(a.restart(), "x.db"), a.heads()) == ([1, 2, 3], before)
+
+
+def test_processes_that_open_the_file_at_once_all_get_it(box):
+    a, = sites(box, 1)
+    names = save_and_spoil(a, ["cp"])
+    put_back(a, names)
+    workers = [a] + [box.worker("w%d" % i, env=a.env) for i in range(3)]
+    for name in names:
+        for w, opening in [(w, w.start("open", conn=name, path=a.file(name), busy=30)) for w in workers]:
+            w.get(opening)
+            w.sql("INSERT INTO t VALUES (dust_id())", conn=name)
+        assert values(a, name) == ["saved"] + [1] * len(workers)
+
+
+PROGRAM = """
+import sqlite3, sys
+db = sqlite3.connect("file:data/x.db?mode=" + sys.argv[1], uri=True)
+db.executescript(sys.argv[2])
+print(*[x for x, in db.execute("SELECT x FROM t")])
+db.close()
+"""
+
+
+@pytest.mark.parametrize("flags", [[], ["--builtin-sqlite"]], ids=["preloaded", "view"])
+def test_a_program_under_dust_run_finds_the_backup(box, flags):
+    def under_dust(*words):
+        out = run("run", "--db", "data/*.db", "--bind", own, *flags, "--", *words, cwd=box.path(""))
+        wait_until("the member has stopped", lambda: not is_ready(box.path("data")))
+        return out.strip()
+
+    def program(script, mode="rwc"):
+        return under_dust(PYTHON, "-c", PROGRAM, mode, script)
+
+    own, path = address(), box.path("data/x.db")
+    os.mkdir(box.path("data"))
+    program("PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 'saved' AS x")
+    shutil.copy(path, box.path("outside"))
+    under_dust("cp", path, "inside")
+    for backup, mode in ("outside", "rwc"), ("inside", "ro"):
+        assert program("INSERT INTO t VALUES ('mistake')") == "saved mistake"
+        shutil.copyfile(box.path(backup), path)
+        assert program("", mode) == "saved"
+    os.remove(path)
+    assert program("CREATE TABLE t AS SELECT 'new' AS x") == "new"
+
+
+def test_a_served_directory_takes_the_file_at_its_start(box):
+    served, path = Service(box, "serve", box.path("data") + "/", "--bind", address()).up(), box.path("data/x.db")
+    run("sql", "CREATE TABLE t AS SELECT 'saved' AS x", path)
+    shutil.copy(path, box.path("backup"))
+    run("sql", "DELETE FROM t", path)
+    assert served.stop() == 0
+    shutil.copyfile(box.path("backup"), path)
+    served.restart().says("x.db was deleted or replaced")
+    wait_until("it is ready", lambda: is_ready(path))
+    assert sql(path, "SELECT x, dust_id() FROM t") == [["saved", 1]]
+
+
+# ---- a larger cluster ----
+
+@pytest.mark.parametrize("member, way", [("stopped", "cp"), ("compacted", "mv"), ("running", "cp"), ("stopped", "rm")])
+def test_a_larger_cluster_blocks_the_file_and_names_the_command(box, member, way):
+    a, b = sites(box, 2)
+    c = Site(box, "c c", join=a).use("first.db")
+    names = save_and_spoil(c, [way])
+    if member == "compacted":
+        c.compact()
+    if member != "running":
+        assert c.end() == 0
+    put_back(c, names)
+    if member != "running":
+        c.restart()
+    for name in names:
+        backup = Path(c.file(name)).read_bytes()
+        error = c.open_error(c.file(name))
+        assert (c.states()[name], Path(c.file(name)).read_bytes()) == ("blocked", backup)
+        assert a.use(name, conn=name).sql("SELECT x FROM t", conn=name) == [("saved",), ("mistake",)]
+        run_advice(error)
+        a.sql("INSERT INTO t VALUES ('later')", conn=name)
+        assert [values(m, name) for m in (a, b, c)] == [["saved", "later"]] * 3
+        assert plain(c.file(name + "-replaced"), "SELECT x FROM t") == [("saved",), ("mistake",)]
+
+
+def test_the_command_changes_nothing_for_a_file_that_is_not_sound(box):
+    a, b = sites(box, 2)
+    add(b, "x.db", "kept")
+    plain(box.path("backup"), "CREATE TABLE t AS SELECT zeroblob(20000)")
+    os.truncate(box.path("backup"), 8192)
+    shutil.copyfile(box.path("backup"), b.file("x.db"))
+    assert "not a sound" in run_advice(b.open_error(b.file("x.db")), code=1)
+    assert (values(a, "x.db"), os.path.getsize(b.file("x.db"))) == (["kept"], 8192)
+    assert "first database" in run("adopt", b.file("first.db"), code=1)
+
+
+def test_the_command_works_if_the_backup_was_put_back_on_every_member(box):
+    a, b = sites(box, 2, env={"DUST_TIMEOUT": "3s"})
+    add(a, "x.db", "saved")
+    shutil.copy(a.file("x.db"), box.path("backup"))
+    add(b, "x.db", "mistake")
+    for m in a, b:
+        m.compact()
+    for m in a, b:
+        m.await_state("x.db", "asleep")
+    for m in a, b:
+        shutil.copyfile(box.path("backup"), m.file("x.db"))
+    assert "dust refetch" in run_advice(a.open_error(a.file("x.db")))
+    run("refetch", b.file("x.db"))
+    agree(a, b)
+    assert values(a, "x.db") == values(b, "x.db") == ["saved"]

@@ -1,0 +1,229 @@
+/* dust adopt: makes the file that blocks an added database the content of that database on all members.
+ *
+ *   blocked ──the file is set aside──▶ the cluster's is in place ──one transaction──▶ adopted
+ *                                  └──no member has a copy: drop, move the file back, import──▶ adopted
+ *
+ * Invariants
+ *   - Nothing is moved without a majority, and the cluster changes only for a file that passes the integrity check.
+ *   - The file is deleted only after a majority has its content. The former content is kept as FILE-replaced.
+ *
+ * Failure cases
+ *   - A step fails: the file moves back if its path is still free. Otherwise the message says where it is.
+ *   - The command is killed: the file stays beside the database, under a name that ends in -replaced. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/query.h"
+#include "tools/dust/subcommands.h"
+#include "tools/files/cluster.h"
+#include "tools/files/content.h"
+
+#define ASIDE_SIZE (REAL_PATH_SIZE + 32)
+
+struct adoption {
+    sqlite3 *member;
+    struct file_rules rules;
+    char first[REAL_PATH_SIZE], name[REAL_PATH_SIZE], path[REAL_PATH_SIZE];
+    char aside[ASIDE_SIZE];
+};
+
+/* dust leaves files with such names plain. */
+static void choose_free_name(const char *path, const char *infix, char out[ASIDE_SIZE])
+{
+    snprintf(out, ASIDE_SIZE, "%s%s-replaced", path, infix);
+    for (unsigned i = 1; access(out, F_OK) == 0; i++) {
+        snprintf(out, ASIDE_SIZE, "%s%s.%u-replaced", path, infix, i);
+    }
+}
+
+/* Renames a database with its companions. It overwrites nothing. */
+static bool move(const char *from, const char *to)
+{
+    static const char *const suffixes[] = {"", "-journal", "-wal", "-shm"};
+    char source[ASIDE_SIZE + 16], target[ASIDE_SIZE + 16];
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        snprintf(source, sizeof source, "%s%s", from, suffixes[i]);
+        snprintf(target, sizeof target, "%s%s", to, suffixes[i]);
+        if (access(target, F_OK) == 0) {
+            errno = EEXIST;
+            return false;
+        }
+        if (rename(source, target) != 0 && errno != ENOENT) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool has_companion(const char *file, const char *suffix)
+{
+    char name[ASIDE_SIZE + 16];
+
+    snprintf(name, sizeof name, "%s%s", file, suffix);
+    return access(name, F_OK) == 0;
+}
+
+/* SQLite merges a WAL, or plays a journal back. */
+static int make_whole(const struct adoption *a)
+{
+    char why[CONTENT_FINDING_SIZE];
+    sqlite3 *db = NULL;
+    int rv = EXIT_OK;
+
+    if (has_companion(a->aside, "-wal") || has_companion(a->aside, "-journal")) {
+        content_unmark_copy(a->aside);
+        if (sqlite3_open_v2(a->aside, &db, SQLITE_OPEN_READWRITE, "unix") != SQLITE_OK ||
+            sqlite3_exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK) {
+            rv = complain_sql(db, a->path);
+        }
+        sqlite3_close(db);
+    }
+    if (rv == EXIT_OK && !content_is_sound(a->aside, why)) {
+        return complain(EXIT_FAILED, "%s is not a sound SQLite database: %s. Put back a complete backup", a->path, why);
+    }
+    return rv;
+}
+
+static bool is_listed(const struct adoption *a, const char *condition)
+{
+    char sql[160], *id;
+    bool is_so;
+
+    snprintf(sql, sizeof sql, "SELECT id FROM temp.dust_databases WHERE name = ? AND %s", condition);
+    id = one_text(a->member, sql, a->name);
+    is_so = id != NULL;
+    sqlite3_free(id);
+    return is_so;
+}
+
+static int replace_content(const struct adoption *a)
+{
+    char former[ASIDE_SIZE];
+
+    choose_free_name(a->path, "", former);
+    if (content_export(&a->rules, a->path, former) != 0 || content_replace(&a->rules, a->path, a->aside, NULL) != 0) {
+        return EXIT_FAILED;
+    }
+    unlink(a->aside);
+    print_line("The former content is kept as %s.", former);
+    return EXIT_OK;
+}
+
+/* A transaction needs the former content. If a member has it after all, the drop sets it aside there. */
+static int drop_and_import(const struct adoption *a)
+{
+    sqlite3 *db = NULL;
+    int rv;
+
+    print_line("No member has sent the former content, so the database is dropped and imported again.");
+    if (cluster_drop(&a->rules, a->path) != 0) {
+        return EXIT_FAILED;
+    }
+    if (!move(a->aside, a->path)) {
+        return complain(EXIT_FAILED, "cannot move the file back to %s: %s", a->path, strerror(errno));
+    }
+    rv = open_in_member(a->first, a->path, &db) == SQLITE_OK ? EXIT_OK : complain_sql(db, NULL);
+
+    sqlite3_close(db);
+    return rv;
+}
+
+static int take_from_aside(const struct adoption *a)
+{
+    sqlite3 *db = NULL;
+    int rv = make_whole(a);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (open_in_member(a->first, a->path, &db) == SQLITE_OK) {
+        rv = replace_content(a);
+    } else if (is_listed(a, "state = 'catching up' AND error IS NOT NULL")) {
+        rv = drop_and_import(a);
+    } else {
+        rv = complain_sql(db, NULL);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+static int adopt_blocking_file(struct adoption *a)
+{
+    int rv;
+
+    choose_free_name(a->path, ".new", a->aside);
+    if (move(a->path, a->aside)) {
+        rv = take_from_aside(a);
+    } else {
+        rv = complain(EXIT_FAILED, "cannot rename %s to %s: %s", a->path, a->aside, strerror(errno));
+    }
+    if (rv == EXIT_OK) {
+        print_line(
+            "The cluster has the content of %s. If it is blocked on another member too, run `dust refetch` there.",
+            a->path);
+    } else if (access(a->aside, F_OK) == 0 && !move(a->aside, a->path)) {
+        complain(rv, "the file is kept as %s. To try again, move it over %s", a->aside, a->path);
+    }
+    return rv;
+}
+
+/* The member looks at the file only when it wakes the database. A cluster of one then takes it by itself. */
+static int adopt(struct adoption *a)
+{
+    sqlite3 *db = NULL;
+    int rv = EXIT_OK;
+
+    if (cluster_confirm(&a->rules, a->first) != 0) {
+        return EXIT_FAILED;
+    }
+    if (!is_listed(a, "1")) {
+        return complain(EXIT_NO_MEMBER, "the cluster has no database at %s. `dust databases` lists them", a->path);
+    }
+    if (open_in_member(a->first, a->path, &db) == SQLITE_OK) {
+        print_line("%s is the cluster's database.", a->path);
+    } else if (is_listed(a, "state = 'blocked'")) {
+        rv = adopt_blocking_file(a);
+    } else {
+        rv = complain_sql(db, NULL);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+int run_adopt(struct request *r)
+{
+    static struct adoption a;
+    char real[REAL_PATH_SIZE];
+    struct stat st;
+    int rv;
+
+    snprintf(a.path, sizeof a.path, "%s", real_path(r->args[0], real));
+    if (stat(a.path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size == 0) {
+        return complain(EXIT_NO_MEMBER, "'%s' is missing, empty or no file. Put the backup there first", r->args[0]);
+    }
+    if (!member_responsible_for(a.path, a.first) || !name_in_member(a.first, a.path, a.name)) {
+        return complain(EXIT_NO_MEMBER, "'%s' is not a database of a member. Check the path", r->args[0]);
+    }
+    if (strcmp(a.first, a.path) == 0) {
+        return complain(EXIT_FAILED,
+            "%s is its member's first database. Run `dust refetch` on it, and then `dust run -- cp BACKUP %s`", a.path,
+            a.path);
+    }
+    a.rules.member = a.first;
+    rv = connect_member(r, a.first, &a.member);
+    if (rv == EXIT_OK) {
+        rv = adopt(&a);
+    }
+    sqlite3_close(a.member);
+    return rv;
+}
