@@ -296,6 +296,12 @@ static int64_t add_descriptor(const struct caller *c, int own, int fd, bool clos
     return added >= 0 ? added : -errno;
 }
 
+/* The caller wakes to add the descriptor, which fails for this number. When it sleeps again, only a fatal signal wakes it. */
+void caller_hold(const struct caller *c)
+{
+    add_descriptor(c, c->listener, INT_MAX, true);
+}
+
 /* The number may lie above the caller's soft limit on open files, which only matters when a descriptor is made. */
 int64_t caller_give(const struct caller *c, int own, int fd, bool closes_on_exec)
 {

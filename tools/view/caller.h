@@ -29,6 +29,9 @@ struct caller {
 bool caller_receive(struct caller *c, int listener);
 void caller_answer(const struct caller *c, int64_t answer);
 
+/* Makes sure that the answer will arrive. It costs a switch to the caller and back (server.h). */
+void caller_hold(const struct caller *c);
+
 /* False: it has been killed. */
 bool caller_is_waiting(const struct caller *c);
 

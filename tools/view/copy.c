@@ -132,6 +132,23 @@ static int set_size(struct copy *c, uint64_t size)
     return 0;
 }
 
+/* A gap costs the program nothing, but a commit fills it with pages. */
+static int check_growth(const struct copy *c, uint64_t size)
+{
+    struct statvfs disk;
+    struct stat st;
+    uint64_t room;
+
+    if (size <= c->size + SPARE_BYTES) {
+        return 0;
+    }
+    if (fstat(c->fd, &st) != 0 || fstatvfs(c->fd, &disk) != 0) {
+        return errno;
+    }
+    room = (uint64_t)st.st_blocks * S_BLKSIZE + (uint64_t)disk.f_bfree * disk.f_frsize;
+    return size <= c->size + SPARE_BYTES + room ? 0 : ENOSPC;
+}
+
 /* ---- the interface ---- */
 
 int copy_open(struct copy *c, const char *directory, struct dfile *source, uint64_t size, bool is_wal)
@@ -237,7 +254,10 @@ int copy_write(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset)
     int error;
 
     pthread_mutex_lock(&c->mutex);
-    error = n % BLOCK_BYTES != 0 || offset % BLOCK_BYTES != 0 ? fill(c, first, end) : 0;
+    error = check_growth(c, offset + n);
+    if (error == 0 && (n % BLOCK_BYTES != 0 || offset % BLOCK_BYTES != 0)) {
+        error = fill(c, first, end);
+    }
     error = error == 0 ? mark(c, offset, n, false) : error;
     error = error == 0 ? write_whole(c->fd, bytes, n, offset) : error;
     if (error == 0) {
@@ -255,7 +275,8 @@ int copy_truncate(struct copy *c, uint64_t size)
         error = size % BLOCK_BYTES != 0 ? fill(c, size / BLOCK_BYTES, block_after(size)) : 0;
         error = error == 0 ? mark(c, size, c->size - size, false) : error;
     } else {
-        error = mark(c, c->size, size - c->size, true);
+        error = check_growth(c, size);
+        error = error == 0 ? mark(c, c->size, size - c->size, true) : error;
     }
     return unlock(c, error == 0 ? set_size(c, size) : error);
 }

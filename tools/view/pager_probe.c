@@ -1,45 +1,205 @@
-/* The structures have begun like this since SQLite 3.17. The three fields whose values are known prove that they still do.
+/* The structures have begun like this since SQLite 3.17. The fields whose values are known prove that they still do.
  *
  *   after a page's buffer   pBuf, pExtra
  *   PgHdr, at pExtra        pPage, pData, pExtra, pCache, pDirty, pPager, 32 bits of pgno
  *   Pager                   pVfs, and a byte each of exclusiveMode, journalMode, useJournal, noSync
+ *   BtShared                pPager, db
+ *   sqlite3, at db          pVfs, pVdbe, pDfltColl, mutex, aDb, 32 bits of nDb
+ *   Db, at aDb              zDbSName, pBt, two bytes, pSchema
+ *   Btree, at pBt           db, the BtShared, a byte of inTrans
+ *
+ * Two groups in Pager move with the version and the build. They are searched for in the pager that is writing:
+ *
+ *   8 bytes that begin with eState, and 32 bits each of dbSize and dbOrigSize
+ *   zFilename, zJournal, xBusyHandler, the BtShared, and some way behind them pPCache
  *
  * A SQLite in WebAssembly has pointers of 32 bits, which count from the start of its memory. */
 #include "tools/view/pager_probe.h"
 
-enum { PGHDR_DATA = 1, PGHDR_PAGER = 5, PGHDR_PGNO = 6 };
-enum { PAGER_EXCLUSIVE, PAGER_JOURNAL_MODE, PAGER_USES_JOURNAL, PAGER_NO_SYNC, PAGER_BYTES };
+#include <fcntl.h>
+#include <string.h>
 
-#define JOURNAL_MODE_MAX 5
+#include "tools/common/member_path.h"
+
+enum { PGHDR_DATA = 1, PGHDR_CACHE = 3, PGHDR_PAGER = 5, PGHDR_PGNO = 6 };
+enum { PAGER_EXCLUSIVE, PAGER_JOURNAL_MODE, PAGER_USES_JOURNAL, PAGER_NO_SYNC, PAGER_BYTES };
+enum { SHARED_PAGER, SHARED_CONNECTION };
+enum { CONNECTION_DATABASES = 4, CONNECTION_COUNT };
+enum { DB_BTREE = 1, DB_FIELDS = 4 };
+enum { BTREE_CONNECTION, BTREE_SHARED, BTREE_TRANSACTION };
+
+enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_TRUNCATE = 3, JOURNAL_MODE_MAX = 5 };
+enum { STATE_LOCKED = 2, STATE_FINISHED = 5 }; /* the states after the first, up to the second, have changes */
+
+#define TRANSACTION_WRITE 2
+#define DATABASES_MAX 127U
+#define PAGER_SEARCHED_BYTES 448U /* its files and names follow it in the same allocation */
+#define STATE_FIRST_BYTE 12U      /* after pVfs */
+#define STATE_LAST_BYTE 15U
+#define STATE_GROUP_BYTES 8U
+#define NAME_BEFORE_SHARED 3U
 
 /* 0 if it cannot be read. The supported processors are little-endian. */
-static uint64_t number_at(const struct caller *c, uint64_t address, size_t width)
+static uint64_t number_at(const struct pager *p, uint64_t pointer, size_t width)
 {
     uint64_t number = 0;
 
-    return caller_read(c, address, &number, width) ? number : 0;
+    return caller_read(p->caller, p->base + pointer, &number, width) ? number : 0;
 }
 
-static enum commit_end probe(const struct caller *c, uint64_t address, size_t page_size, uint64_t pgno, size_t width)
+static uint64_t field_of(const struct pager *p, uint64_t pointer, size_t field)
 {
-    uint64_t buffer = number_at(c, address + page_size, width), base = address - buffer;
-    uint64_t header = base + number_at(c, address + page_size + width, width);
-    uint8_t pager[PAGER_BYTES];
+    return pointer != 0 ? number_at(p, pointer + field * p->width, p->width) : 0;
+}
 
-    if (buffer == 0 || (width == sizeof base && base != 0) ||
-        number_at(c, header + PGHDR_DATA * width, width) != buffer ||
-        number_at(c, header + PGHDR_PGNO * width, sizeof(uint32_t)) != pgno ||
-        !caller_read(c, base + number_at(c, header + PGHDR_PAGER * width, width) + width, pager, sizeof pager) ||
-        pager[PAGER_EXCLUSIVE] > 1 || pager[PAGER_JOURNAL_MODE] > JOURNAL_MODE_MAX || pager[PAGER_USES_JOURNAL] > 1 ||
-        pager[PAGER_NO_SYNC] > 1) {
-        return COMMIT_END_UNKNOWN;
+static bool read_settings(const struct pager *p, uint64_t pager, uint8_t out[PAGER_BYTES])
+{
+    return caller_read(p->caller, p->base + pager + p->width, out, PAGER_BYTES) && out[PAGER_EXCLUSIVE] <= 1 &&
+           out[PAGER_JOURNAL_MODE] <= JOURNAL_MODE_MAX && out[PAGER_USES_JOURNAL] <= 1 && out[PAGER_NO_SYNC] <= 1;
+}
+
+static bool probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno, size_t width)
+{
+    struct pager p = {.caller = c, .width = width};
+    uint64_t buffer = field_of(&p, c->args[1] + page_size, 0), header = field_of(&p, c->args[1] + page_size, 1);
+    uint8_t settings[PAGER_BYTES];
+
+    p.base = c->args[1] - buffer;
+    if (buffer == 0 || (width == sizeof p.base && p.base != 0)) {
+        return false;
     }
-    return pager[PAGER_EXCLUSIVE] && pager[PAGER_NO_SYNC] ? COMMIT_END_HIDDEN : COMMIT_END_SEEN;
+    if (field_of(&p, header, PGHDR_DATA) != buffer || (uint32_t)field_of(&p, header, PGHDR_PGNO) != pgno) {
+        return false;
+    }
+    p.address = field_of(&p, header, PGHDR_PAGER);
+    p.cache = field_of(&p, header, PGHDR_CACHE);
+    if (!read_settings(&p, p.address, settings)) {
+        return false;
+    }
+    p.is_exclusive = settings[PAGER_EXCLUSIVE] != 0;
+    p.flushes = settings[PAGER_NO_SYNC] == 0;
+    *out = p;
+    return true;
 }
 
-enum commit_end pager_probe(const struct caller *c, uint64_t address, size_t page_size, uint64_t pgno)
+bool pager_probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno)
 {
-    enum commit_end end = probe(c, address, page_size, pgno, sizeof(uint64_t));
+    return probe(out, c, page_size, pgno, sizeof(uint64_t)) || probe(out, c, page_size, pgno, sizeof(uint32_t));
+}
 
-    return end != COMMIT_END_UNKNOWN ? end : probe(c, address, page_size, pgno, sizeof(uint32_t));
+/* ---- the connection's other databases ---- */
+
+struct connection {
+    uint64_t address;
+    size_t state_at;   /* in each Pager, in bytes */
+    size_t name_field; /* in each Pager, in pointers */
+};
+
+static uint64_t field_in(const struct pager *p, const uint8_t *bytes, size_t field)
+{
+    uint64_t number = 0;
+
+    memcpy(&number, bytes + field * p->width, p->width);
+    return number;
+}
+
+/* The bytes before it are booleans. */
+static bool find_state(const struct pager *p, const uint8_t *bytes, size_t *at)
+{
+    for (*at = p->width + STATE_FIRST_BYTE; *at <= p->width + STATE_LAST_BYTE; ++*at) {
+        if (bytes[*at] >= STATE_LOCKED) {
+            return bytes[*at] <= STATE_FINISHED;
+        }
+    }
+    return false;
+}
+
+static bool find_connection(const struct pager *p, struct connection *out)
+{
+    uint8_t bytes[PAGER_SEARCHED_BYTES];
+    size_t field = 0;
+
+    if (!caller_read(p->caller, p->base + p->address, bytes, sizeof bytes) || !find_state(p, bytes, &out->state_at)) {
+        return false;
+    }
+    while (field < sizeof bytes / p->width && field_in(p, bytes, field) != p->cache) {
+        field++;
+    }
+    while (field-- > NAME_BEFORE_SHARED) {
+        uint64_t shared = field_in(p, bytes, field);
+
+        if (field_of(p, shared, SHARED_PAGER) == p->address) {
+            out->address = field_of(p, shared, SHARED_CONNECTION);
+            out->name_field = field - NAME_BEFORE_SHARED;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* BEGIN IMMEDIATE gives every empty database a first page, which is no change to its content. */
+static bool has_changes(const struct pager *p, const struct connection *conn, uint64_t pager)
+{
+    const size_t width = sizeof(uint32_t);
+    uint64_t state = number_at(p, pager + conn->state_at, 1);
+    uint64_t sizes = pager + (conn->state_at + STATE_GROUP_BYTES + width - 1) / width * width;
+    bool is_blank = number_at(p, sizes, width) == 1 && number_at(p, sizes + width, width) == 0;
+
+    return state > STATE_LOCKED && state <= STATE_FINISHED && !is_blank;
+}
+
+static bool has_durable_journal(const struct pager *p, uint64_t pager)
+{
+    uint8_t settings[PAGER_BYTES], mode;
+
+    if (!read_settings(p, pager, settings) || settings[PAGER_NO_SYNC] != 0) {
+        return false;
+    }
+    mode = settings[PAGER_JOURNAL_MODE];
+    return mode == JOURNAL_DELETE || mode == JOURNAL_PERSIST || mode == JOURNAL_TRUNCATE;
+}
+
+static bool is_replicated(const struct pager *p, const struct connection *conn, uint64_t pager)
+{
+    char path[PATH_MAX];
+
+    if (pager == p->address) {
+        return true;
+    }
+    return caller_read_text(p->caller, p->base + field_of(p, pager, conn->name_field), path) && path[0] == '/' &&
+           caller_resolve(p->caller, AT_FDCWD, path) && is_member(path);
+}
+
+/* The pager of this B-tree if the connection has a write transaction on it, or 0. */
+static uint64_t writing_pager(const struct pager *p, const struct connection *conn, uint64_t btree)
+{
+    if (field_of(p, btree, BTREE_CONNECTION) != conn->address ||
+        (uint8_t)field_of(p, btree, BTREE_TRANSACTION) != TRANSACTION_WRITE) {
+        return 0;
+    }
+    return field_of(p, field_of(p, btree, BTREE_SHARED), SHARED_PAGER);
+}
+
+struct pager_transaction pager_probe_transaction(const struct pager *p)
+{
+    struct pager_transaction txn = {.n_replicated = 0};
+    struct connection conn;
+    unsigned n_databases, n_durable = 0;
+    uint64_t databases;
+
+    if (!find_connection(p, &conn)) {
+        return txn;
+    }
+    databases = field_of(p, conn.address, CONNECTION_DATABASES);
+    n_databases = (uint32_t)field_of(p, conn.address, CONNECTION_COUNT);
+    for (size_t i = 0; i < n_databases && i < DATABASES_MAX; i++) {
+        uint64_t pager = writing_pager(p, &conn, field_of(p, databases, i * DB_FIELDS + DB_BTREE));
+
+        if (pager != 0) {
+            n_durable += has_durable_journal(p, pager);
+            txn.n_replicated += has_changes(p, &conn, pager) && is_replicated(p, &conn, pager);
+        }
+    }
+    txn.has_super_journal = n_durable > 1;
+    return txn;
 }

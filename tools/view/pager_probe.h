@@ -1,16 +1,31 @@
-/* pager_probe - finds out whether SQLite will make another call after the last write of a commit.
- *
- * It makes none with locking_mode=EXCLUSIVE, synchronous=OFF, and a journal_mode of MEMORY or OFF. The view could then not
- * commit before the program goes on. Up to that write, the calls are the same as with normal locking. So this reads the two
- * settings from the program's memory, where the buffer that is being written leads to them. Any thread. */
+/* pager_probe - reads from the program's memory what SQLite's calls do not show in time: whether another call will follow
+ * the last write of a commit, and which other databases the transaction has changed. The buffer of a page that is being
+ * written leads to both. That of a rollback's write leads nowhere. Any thread. */
 #ifndef DUST_TOOLS_VIEW_PAGER_PROBE_H
 #define DUST_TOOLS_VIEW_PAGER_PROBE_H
 
 #include "tools/view/caller.h"
 
-enum commit_end { COMMIT_END_SEEN, COMMIT_END_HIDDEN, COMMIT_END_UNKNOWN };
+/* SQLite's state for one database of one connection. */
+struct pager {
+    bool is_exclusive; /* PRAGMA locking_mode */
+    bool flushes;      /* PRAGMA synchronous is not OFF */
 
-/* For a caller without a journal file, that writes this page from `address`. */
-enum commit_end pager_probe(const struct caller *c, uint64_t address, size_t page_size, uint64_t pgno);
+    const struct caller *caller;
+    size_t width;            /* of a pointer */
+    uint64_t base;           /* from which pointers count */
+    uint64_t address, cache; /* pointers */
+};
+
+struct pager_transaction {
+    unsigned n_replicated; /* databases that it has changed, without new ones that only get their first page */
+    bool has_super_journal;
+};
+
+/* For a caller that writes this page from the buffer in its second argument. False: the structures are not known. */
+bool pager_probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno);
+
+/* All zeros if the structures are not known. */
+struct pager_transaction pager_probe_transaction(const struct pager *p);
 
 #endif

@@ -7,7 +7,7 @@
  * After its last write SQLite flushes the file, or ends the journal, or only lowers its lock, depending on its settings. The
  * first of these commits, and SQLite reports the failure of each. A rollback makes the same calls, but leaves the change
  * counter as it was. With locking_mode=EXCLUSIVE only the first transaction advances that counter. The later ones have no
- * grant, and are committed in any case: after a rollback they change nothing.
+ * grant, and are committed in any case: after a rollback they change nothing. With a super-journal, see attached.c.
  *
  * The transaction that leaves WAL mode changes only the header. It stays in the view, so it needs no majority and conflicts
  * with nothing. The member's file has no journal mode, so a note in the data directory keeps it for the next view. */
@@ -18,10 +18,15 @@
 #include "tools/view/byte_lock.h"
 #include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
+#include "tools/view/written.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
+
+#define HIDDEN_END(cause)                                                                                              \
+    "a write was refused, because dust cannot see a commit with " cause ", synchronous=OFF and a journal_mode of "     \
+    "MEMORY or OFF. Configure the program to change one of the three"
 
 /* ---- the mode ---- */
 
@@ -155,12 +160,29 @@ static int drop_transaction(struct view *v, int error)
     return error;
 }
 
+void rollback_mode_abort(struct view *v)
+{
+    if (v->state == VIEW_WRITING) {
+        drop_transaction(v, EIO);
+    }
+}
+
+void rollback_mode_forget_journal(struct view *v)
+{
+    v->has_journal = false;
+    v->super_journal.is_named = false;
+}
+
 /* One that has written has had its lock, however new the grant is. */
 bool rollback_mode_settle(struct view *v)
 {
     if (v->state == VIEW_WRITING && (view_grant_is_old(v) || v->txn.has_written) && !is_reserved(v)) {
         v->has_unused_grant = !v->txn.has_written;
         drop_transaction(v, 0);
+    }
+    if ((v->has_journal || v->answered.call.thread != 0) && !is_reserved(v)) {
+        rollback_mode_forget_journal(v);
+        v->answered.call.thread = 0;
     }
     return v->state >= VIEW_WRITING || !copy_is_stale(&v->copy) || update_copy(v, 0);
 }
@@ -170,12 +192,29 @@ static bool is_writers(const struct view *v, const struct caller *c)
     return c->thread == v->txn.thread || (v->txn.process != 0 && caller_process(c) == v->txn.process);
 }
 
+bool rollback_mode_is_writing(const struct view *v, const struct caller *c)
+{
+    return v->state == VIEW_WRITING && is_writers(v, c);
+}
+
 static bool has_new_counter(const struct view *v)
 {
     return v->txn.has_header && header_change_counter(v->txn.header) != v->txn.parent_counter + v->form.counter_offset;
 }
 
-static int commit(struct view *v)
+/* SQLite has given the file its full size by now. */
+static int check_size(struct view *v, struct version_facts facts)
+{
+    struct stat st;
+
+    if (fstat(v->copy.fd, &st) != 0) {
+        return errno;
+    }
+    return view_refuse_if(
+        v, written_check_size((uint32_t)(facts.size / facts.page_size), facts.page_size, (uint64_t)st.st_size));
+}
+
+static int commit(struct view *v, const struct caller *c)
 {
     const uint8_t *header = v->txn.header;
     struct version_facts facts = v->facts;
@@ -189,13 +228,16 @@ static int commit(struct view *v)
         facts.size = (uint64_t)header_n_pages(header) * facts.page_size;
         form = (struct header_form){header[AT_READ_VERSION] == 2, header_change_counter(header) - facts.counter};
     }
-    if (facts.size == 0) {
+    if (facts.size == 0 && !v->txn.has_header) {
         return drop_transaction(v, 0); /* the first transaction was rolled back */
     }
-    view_set_state(v, VIEW_COMMITTING);
-    error = view_commit(v, (uint32_t)(facts.size / facts.page_size));
+    error = check_size(v, facts);
+    if (error == 0) {
+        view_set_state(v, VIEW_COMMITTING);
+        error = view_commit(v, (uint32_t)(facts.size / facts.page_size));
+    }
     if (error != 0) {
-        return drop_transaction(v, error);
+        return view_keep_answer(v, c, drop_transaction(v, error));
     }
     set_form(v, form);
     view_set_shown(v, v->writer, facts);
@@ -209,10 +251,10 @@ static int commit(struct view *v)
 
 int rollback_mode_finish(struct view *v, const struct caller *c)
 {
-    if (v->state != VIEW_WRITING || !is_writers(v, c)) {
+    if (!rollback_mode_is_writing(v, c)) {
         return 0;
     }
-    return has_new_counter(v) || (v->txn.was_resumed && v->txn.has_written) ? commit(v) : drop_transaction(v, 0);
+    return has_new_counter(v) || (v->txn.was_resumed && v->txn.has_written) ? commit(v, c) : drop_transaction(v, 0);
 }
 
 /* ---- locks ---- */
@@ -226,7 +268,8 @@ static int begin_writing(struct view *v, const struct caller *c)
         return EAGAIN;
     }
     if (error == 0) {
-        v->has_journal = v->is_undoing = false;
+        rollback_mode_forget_journal(v);
+        v->is_undoing = false;
         (void)!ftruncate(v->fds[VIEW_JOURNAL], 0);
     }
     return error;
@@ -235,11 +278,14 @@ static int begin_writing(struct view *v, const struct caller *c)
 /* It is a reader's first lock, or the one to which a writer returns. */
 static int lock_shared(struct view *v, const struct caller *c)
 {
+    if (view_is_repeated(v, c)) {
+        return v->answered.error;
+    }
     if (v->state == VIEW_WRITING && v->txn.has_written) {
         if ((int)c->args[0] != v->txn.fd || !is_writers(v, c)) {
             return EAGAIN;
         }
-        return has_new_counter(v) ? commit(v) : drop_transaction(v, 0);
+        return has_new_counter(v) ? commit(v, c) : drop_transaction(v, 0);
     }
     view_move(v, false);
     view_keep_quiet(v);
@@ -258,7 +304,10 @@ int rollback_mode_lock(struct view *v, const struct caller *c, const struct floc
         return lock_shared(v, c);
     }
     if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_RESERVED) {
-        return begin_writing(v, c);
+        return view_renew_grant(v, c) ? 0 : begin_writing(v, c);
+    }
+    if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_SHARED && v->state == VIEW_IDLE) {
+        return lock_shared(v, c); /* the only lock that the VFS unix-excl takes */
     }
     if (lock->l_type == F_UNLCK && v->state == VIEW_WRITING && lock_covers(lock, LOCK_BYTE_RESERVED) &&
         (lock->l_len == 2 || ((int)c->args[0] == v->txn.fd && is_writers(v, c)))) {
@@ -284,25 +333,57 @@ static bool restores_old_page(struct view *v, const uint8_t *bytes, size_t n, ui
     return memcmp(v->frame, bytes, n) == 0;
 }
 
+/* A writer without a journal file and without flushes commits by lowering its lock, so it has to do that, and heed the result. */
+static const char *why_end_is_hidden(const struct view *v, const struct pager *pager)
+{
+    if (pager->flushes) {
+        return NULL;
+    }
+    if (pager->is_exclusive) {
+        return HIDDEN_END("PRAGMA locking_mode=EXCLUSIVE");
+    }
+    if (!byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_RESERVED, 1)) {
+        return HIDDEN_END("a VFS that keeps its lock (such as unix-excl)");
+    }
+    return pager_probe_transaction(pager).has_super_journal ? HIDDEN_END("two attached databases that have journals")
+                                                            : NULL;
+}
+
 /* The buffer of a rollback's write leads nowhere, so only the first write has to tell. */
 static int check_end_is_seen(struct view *v, const struct caller *c, size_t n, uint64_t offset)
 {
-    enum commit_end end = !v->has_journal && (!v->txn.has_written || offset == 0)
-                              ? pager_probe(c, c->args[1], n, offset / n + 1)
-                              : COMMIT_END_SEEN;
+    struct pager pager;
 
-    if (end == COMMIT_END_HIDDEN) {
-        return view_complain(v, EIO,
-            "a write was refused, because dust cannot see a commit with PRAGMA locking_mode=EXCLUSIVE, synchronous=OFF "
-            "and a journal_mode of MEMORY or OFF. Configure the program to change one of the three");
+    if (pager_probe(&pager, c, n, offset / n + 1)) {
+        return view_refuse_if(v, why_end_is_hidden(v, &pager));
     }
-    if (end == COMMIT_END_UNKNOWN && !v->txn.has_written) {
-        return view_complain(v, EIO,
-            "a write was refused, because dust cannot be sure to see a commit of this build of SQLite without a "
-            "journal "
-            "file. Configure the program to use a journal_mode other than MEMORY and OFF");
+    if (v->txn.has_written) {
+        return 0;
     }
-    return 0;
+    return view_complain(v, EIO,
+        "a write was refused, because dust cannot be sure to see a commit of this build of SQLite without a journal "
+        "file. Configure the program to use a journal_mode other than MEMORY and OFF, and no encryption");
+}
+
+/* The writes of a commit begin with the first page, except with locking_mode=EXCLUSIVE. */
+static int check_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    bool is_first = !v->txn.has_written || offset == 0;
+    int error = view_refuse_if(v, written_check_page(bytes, n, offset));
+
+    if (error == 0 && is_first && !v->has_journal) {
+        error = check_end_is_seen(v, c, n, offset);
+    }
+    if (error == 0 && (is_first || v->txn.was_resumed)) {
+        error = attached_check(v, c, n, offset / n + 1);
+    }
+    return error;
+}
+
+/* A connection that takes no locks must not write into the transaction of one that does. */
+static bool is_intruder(const struct view *v, const struct caller *c)
+{
+    return (int)c->args[0] != v->txn.fd || (!v->txn.has_written && !view_is_locked_exclusively(v));
 }
 
 static int begin_without_grant(struct view *v, const struct caller *c)
@@ -325,13 +406,17 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
         v->is_undoing = true;
         return error;
     }
-    error = check_end_is_seen(v, c, n, offset);
+    if (is_intruder(v, c)) {
+        return view_refuse_unlocked_write(v);
+    }
+    error = check_write(v, c, bytes, n, offset);
     error = error == 0 ? copy_write(&v->copy, bytes, n, offset) : error;
     if (error == 0 && member_api->write(v->writer, bytes, n, offset, &e) != DUST_OK) {
         error = view_fail(v, &e);
     }
     if (error != 0) {
-        return drop_transaction(v, error);
+        drop_transaction(v, error);
+        return v->txn.has_written ? view_keep_answer(v, c, error) : error;
     }
     if (offset == 0 && n >= HEADER_BYTES) {
         memcpy(v->txn.header, bytes, HEADER_BYTES);
@@ -348,5 +433,11 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
 /* After a commit the copy has its size already, and before the first write the program only allocates space. */
 int rollback_mode_truncate(struct view *v, uint64_t size)
 {
-    return v->state == VIEW_WRITING && v->txn.has_written ? copy_truncate(&v->copy, size) : 0;
+    if (v->state != VIEW_WRITING || !v->txn.has_written) {
+        return 0;
+    }
+    if (size == 0) {
+        v->txn.has_header = false; /* the rollback of a first transaction has no old page to put back */
+    }
+    return copy_truncate(&v->copy, size);
 }

@@ -12,6 +12,7 @@
 #include "tools/view/listing.h"
 #include "tools/view/name_calls.h"
 #include "tools/view/path_calls.h"
+#include "tools/view/super_journal.h"
 #include "vfs/util/thread.h"
 
 /* Since Linux 6.6. The answer then runs on the caller's core, which saves a wake-up. */
@@ -43,19 +44,33 @@ static struct given_path in_directory(const struct caller *c, int argument)
     return (struct given_path){(int)c->args[argument], c->args[argument + 1]};
 }
 
-static int64_t serve(struct shown_list *list, const struct caller *c)
+static int64_t open_path(
+    struct shown_list *list, const struct caller *c, struct given_path path, int flags, mode_t mode)
 {
-    if (list->has_failed && c->call != SYS_close) {
-        return -EIO;
+    if (super_journal_note_open(list, c, path.address, flags)) {
+        return ANSWER_PASS;
     }
+    return path_call_open(list, c, path.dirfd, path.address, flags, mode);
+}
+
+static int64_t unlink_path(struct shown_list *list, const struct caller *c, struct given_path path)
+{
+    int64_t answer = super_journal_unlink(list, c, path.dirfd, path.address);
+
+    return answer != ANSWER_PASS ? answer : name_call_unlink(list, c, path);
+}
+
+/* *is_on_path becomes false for a call on a descriptor of a file. */
+static int64_t dispatch(struct shown_list *list, const struct caller *c, bool *is_on_path)
+{
     switch (c->call) {
 #ifdef SYS_open
     case SYS_open:
-        return path_call_open(list, c, AT_FDCWD, c->args[0], (int)c->args[1], (mode_t)c->args[2]);
+        return open_path(list, c, in_cwd(c, 0), (int)c->args[1], (mode_t)c->args[2]);
     case SYS_creat:
-        return path_call_open(list, c, AT_FDCWD, c->args[0], O_CREAT | O_WRONLY | O_TRUNC, (mode_t)c->args[1]);
+        return open_path(list, c, in_cwd(c, 0), O_CREAT | O_WRONLY | O_TRUNC, (mode_t)c->args[1]);
     case SYS_unlink:
-        return name_call_unlink(list, c, in_cwd(c, 0));
+        return unlink_path(list, c, in_cwd(c, 0));
     case SYS_rmdir:
         return name_call_rmdir(list, c, in_cwd(c, 0));
     case SYS_link:
@@ -64,9 +79,9 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
         return name_call_rename(list, c, in_cwd(c, 0), in_cwd(c, 1), 0);
 #endif
     case SYS_openat:
-        return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2], (mode_t)c->args[3]);
+        return open_path(list, c, in_directory(c, 0), (int)c->args[2], (mode_t)c->args[3]);
     case SYS_unlinkat:
-        return ((c->args[2] & AT_REMOVEDIR) != 0 ? name_call_rmdir : name_call_unlink)(list, c, in_directory(c, 0));
+        return ((c->args[2] & AT_REMOVEDIR) != 0 ? name_call_rmdir : unlink_path)(list, c, in_directory(c, 0));
     case SYS_getdents64:
         return listing_call(list, c);
     case SYS_truncate:
@@ -80,8 +95,24 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
     case SYS_renameat2:
         return name_call_rename(list, c, in_directory(c, 0), in_directory(c, 2), (unsigned)c->args[4]);
     default:
+        *is_on_path = false;
         return file_call(list, c);
     }
+}
+
+static int64_t serve(struct shown_list *list, const struct caller *c)
+{
+    bool is_on_path = true;
+    int64_t answer;
+
+    if (list->has_failed && c->call != SYS_close) {
+        return -EIO;
+    }
+    answer = dispatch(list, c, &is_on_path);
+    if (answer != ANSWER_PASS && (is_on_path || c->call == SYS_close)) {
+        caller_hold(c);
+    }
+    return answer;
 }
 
 static void *receive(void *arg);

@@ -1,7 +1,10 @@
 /* server - the threads that answer the trapped calls of one run of a program.
  *
- * A call may wait for the cluster, so another thread is started whenever all are busy, up to a limit. The kernel lets only
- * a fatal signal interrupt a call that has been received. So a commit is never started twice.
+ * A call may wait for the cluster, so another thread is started whenever all are busy, up to a limit.
+ *
+ * Only a fatal signal should interrupt a call that has been received. But in kernels without the fix for bug 220291 (2025), a signal
+ * just before the answer discards it, and the call is made again. A view answers such a call as it did the first (view.h). A second
+ * open, rename or delete could be the program's own, so there the caller is put out of the reach of signals before it is answered.
  *
  * Failure cases
  *   - The caller is killed: its call is carried out or not, and the answer goes nowhere.

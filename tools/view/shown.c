@@ -101,6 +101,21 @@ struct shown *shown_with(struct shown_list *list, const struct stat *st, enum vi
     return take(list, NULL);
 }
 
+size_t shown_select(struct shown_list *list, bool (*test)(const struct view *v), struct shown **out, size_t most)
+{
+    size_t n = 0;
+
+    pthread_mutex_lock(&list->finding);
+    for (struct shown *s = list->first; s != NULL && n < most; s = s->next) {
+        if (test(s->view)) {
+            s->users++;
+            out[n++] = s;
+        }
+    }
+    pthread_mutex_unlock(&list->finding);
+    return n;
+}
+
 bool shown_has_name(struct shown_list *list, const char *name)
 {
     const struct shown *s;

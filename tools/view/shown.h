@@ -59,6 +59,9 @@ struct shown *shown_at(struct shown_list *list, const char *path);
 /* NULL unless there is exactly one. */
 struct shown *shown_only(struct shown_list *list);
 
+/* Those that pass a test, which takes no mutex. Returns how many it has put into `out`. */
+size_t shown_select(struct shown_list *list, bool (*test)(const struct view *v), struct shown **out, size_t most);
+
 /* Does one have this file name, in any directory? */
 bool shown_has_name(struct shown_list *list, const char *name);
 

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "tools/view/identity.h"
@@ -53,6 +54,52 @@ int view_refuse_unlocked_write(struct view *v)
     return view_complain(v, EIO,
         "a write was refused, because the program does not hold SQLite's write lock. Open the database without "
         "nolock=1, and with SQLite's usual VFS");
+}
+
+int view_refuse_if(struct view *v, const char *reason)
+{
+    return reason != NULL ? view_complain(v, EIO, reason) : 0;
+}
+
+/* ---- calls that are repeated ---- */
+
+bool view_renew_grant(struct view *v, const struct caller *c)
+{
+    if (v->state != VIEW_WRITING || v->txn.has_written || v->txn.thread != c->thread || v->txn.fd != (int)c->args[0]) {
+        return false;
+    }
+    v->txn.granted_ms = clock_ms();
+    return true;
+}
+
+int view_keep_answer(struct view *v, const struct caller *c, int error)
+{
+    v->answered = (struct answered_call){*c, error};
+    return error;
+}
+
+/* The other registers may change if it is the program that repeats the call, after EINTR. */
+static size_t count_arguments(long call)
+{
+    switch (call) {
+    case SYS_pwrite64:
+        return 4;
+    case SYS_write:
+        return 3;
+    case SYS_ftruncate:
+    case SYS_unlinkat:
+        return 2;
+    default:
+        return 1;
+    }
+}
+
+bool view_is_repeated(const struct view *v, const struct caller *c)
+{
+    const struct caller *before = &v->answered.call;
+
+    return c->thread == before->thread && c->call == before->call &&
+           memcmp(c->args, before->args, count_arguments(c->call) * sizeof c->args[0]) == 0;
 }
 
 /* ---- beginning ---- */

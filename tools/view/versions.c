@@ -25,7 +25,10 @@ int view_complain(struct view *v, int error, const char *text)
 /* With a rollback journal, the view has to see a writer's end, and the first reader after one that has died. */
 static bool must_see_readers(struct view *v)
 {
-    return v->form.is_wal ? v->is_exclusive : v->state > VIEW_ACQUIRING || copy_is_stale(&v->copy);
+    if (v->form.is_wal) {
+        return v->is_exclusive;
+    }
+    return v->state > VIEW_ACQUIRING || v->answered.call.thread != 0 || copy_is_stale(&v->copy);
 }
 
 void view_unlock(struct view *v)

@@ -20,6 +20,8 @@
 #define RETRY_WITHIN_MS 10U
 #define JOURNAL_END_BYTES 28U /* a journal that is kept ends with a header of so many zeros */
 
+static atomic_uint n_views;
+
 /* ---- following the member ---- */
 
 static bool settle(struct view *v)
@@ -169,6 +171,7 @@ int view_open(struct view **out, const char *path, uint64_t token, const struct 
         free(v);
         return err_set(e, DUST_NOMEM, "out of memory");
     }
+    n_views++;
     v->filter = filter;
     pthread_mutex_init(&v->mutex, NULL);
     pthread_mutex_init(&v->spares_mutex, NULL);
@@ -223,6 +226,12 @@ void view_close(struct view *v)
     pthread_mutex_destroy(&v->mutex);
     free(v->path);
     free(v);
+    n_views--;
+}
+
+bool view_is_the_only_one(void)
+{
+    return n_views == 1;
 }
 
 int view_descriptor(const struct view *v, enum view_file file)
@@ -277,7 +286,7 @@ int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, c
 
 static int end_journal(struct view *v, const struct caller *c)
 {
-    v->has_journal = false;
+    rollback_mode_forget_journal(v);
     return v->form.is_wal ? 0 : rollback_mode_finish(v, c);
 }
 
@@ -289,22 +298,44 @@ static int write_journal(struct view *v, const struct caller *c, const uint8_t *
     if (offset == 0 && n == JOURNAL_END_BYTES && bytes[0] == 0) {
         error = end_journal(v, c);
     }
-    return error == 0 ? write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset) : error;
+    error = error == 0 ? write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset) : error;
+    if (error == 0 && !v->form.is_wal) {
+        attached_note_journal(v, n, offset);
+    }
+    return error;
+}
+
+/* Any other call of a writer shows that the answer has arrived. */
+static bool is_answered(struct view *v, const struct caller *c)
+{
+    if (view_is_repeated(v, c)) {
+        return true;
+    }
+    v->answered.call.thread = 0;
+    return false;
 }
 
 int view_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    int error;
+    int error = EIO;
 
+    if (offset > (uint64_t)INT64_MAX - n) {
+        return EINVAL;
+    }
     pthread_mutex_lock(&v->mutex);
     if (v->state == VIEW_WRITING) {
         member_api->note_work(v->writer);
     }
-    error = file == VIEW_JOURNAL    ? write_journal(v, c, bytes, n, offset)
-            : v->form.is_wal        ? wal_mode_write(v, c, file, bytes, n, offset)
-            : file == VIEW_DATABASE ? rollback_mode_write(v, c, bytes, n, offset)
-                                    : EIO;
+    if (is_answered(v, c)) {
+        error = v->answered.error;
+    } else if (file == VIEW_JOURNAL) {
+        error = write_journal(v, c, bytes, n, offset);
+    } else if (v->form.is_wal) {
+        error = wal_mode_write(v, c, file, bytes, n, offset);
+    } else if (file == VIEW_DATABASE) {
+        error = rollback_mode_write(v, c, bytes, n, offset);
+    }
     view_unlock(v);
     return error;
 }
@@ -314,8 +345,10 @@ int view_truncate(struct view *v, const struct caller *c, enum view_file file, u
     int error = 0;
 
     pthread_mutex_lock(&v->mutex);
-    if (file == VIEW_JOURNAL) {
-        error = end_journal(v, c);
+    if (is_answered(v, c)) {
+        error = v->answered.error;
+    } else if (file == VIEW_JOURNAL) {
+        error = size == 0 ? end_journal(v, c) : 0; /* SQLite also cuts it off behind the name of a super-journal */
         error = error == 0 && ftruncate(v->fds[VIEW_JOURNAL], (off_t)size) != 0 ? errno : error;
     } else if (v->form.is_wal) {
         error = wal_mode_truncate(v, file, size);
@@ -328,10 +361,14 @@ int view_truncate(struct view *v, const struct caller *c, enum view_file file, u
 
 int view_sync(struct view *v, const struct caller *c, enum view_file file)
 {
-    int error;
+    int error = 0;
 
     pthread_mutex_lock(&v->mutex);
-    error = file == VIEW_DATABASE && !v->form.is_wal && v->txn.has_written ? rollback_mode_finish(v, c) : 0;
+    if (view_is_repeated(v, c)) {
+        error = v->answered.error;
+    } else if (file == VIEW_DATABASE && !v->form.is_wal && v->txn.has_written && !v->super_journal.is_named) {
+        error = rollback_mode_finish(v, c);
+    }
     view_unlock(v);
     return error;
 }

@@ -28,6 +28,9 @@
  *   - The writer dies: its lock is gone, which is noticed within a tick. What it had not committed is dropped.
  *   - Another transaction has committed before a write without a grant: the write fails, and stderr says why.
  *   - SQLite would make no call after the last write of a commit (pager_probe.h): the first write fails.
+ *   - What is written is not in SQLite's format, as with encryption (written.h): the transaction fails.
+ *   - The transaction has changed another replicated database too (attached.c): it fails in both.
+ *   - The kernel repeats a call that has been answered (server.h): it gets the same answer, and changes nothing.
  *   - The disk is full: the program keeps the version that it has, and cannot write.
  *   - Another process becomes the member's host: the view compares the pages, and goes on.
  *
@@ -109,6 +112,25 @@ int view_write(
 int view_truncate(struct view *v, const struct caller *c, enum view_file file, uint64_t size);
 int view_sync(struct view *v, const struct caller *c, enum view_file file);
 int view_remove(struct view *v, const struct caller *c, enum view_file file);
+
+/* ---- attached.c: `name` is the file name of a super-journal ---- */
+
+enum view_part { VIEW_PART_NONE, VIEW_PART_EMPTY, VIEW_PART_CHANGES };
+
+/* Does its journal name any? It takes no mutex. */
+bool view_has_super_journal(const struct view *v);
+
+/* What the view has to commit for that transaction. */
+enum view_part view_part_in(struct view *v, const char *name);
+
+/* Commits, and deletes the file at this path before a reader can see the commit, unless that is NULL. */
+int view_commit_part(struct view *v, const struct caller *c, const char *name, const char *to_delete);
+
+/* Reports that another view has changes too. */
+int view_refuse_part(struct view *v);
+
+/* SQLite has rolled another part back. */
+void view_abort_part(struct view *v, const char *name);
 
 /* ---- member_checkpoint.c ---- */
 

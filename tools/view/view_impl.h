@@ -57,6 +57,19 @@ struct checkpointer {
     uint64_t since_ms;
 };
 
+/* A call that must not be carried out twice. It is kept until the writer makes another, or has lost its lock. */
+struct answered_call {
+    struct caller call; /* its thread is 0 if there is none */
+    int error;
+};
+
+/* The one that the program's journal names (attached.c). */
+struct super_journal {
+    atomic_bool is_named;
+    char name[NAME_MAX + 1];
+    uint64_t magic_at; /* the offset of the journal's last field */
+};
+
 struct view {
     char *path;
     const struct filter *filter;
@@ -76,6 +89,7 @@ struct view {
     pthread_mutex_t mutex; /* taken before the copy's */
     enum view_state state;
     struct view_transaction txn;
+    struct answered_call answered;
     struct dfile *writer; /* NULL in IDLE */
     struct dfile *shown;  /* the database file with the WAL on top of it */
     struct version_facts facts;
@@ -97,7 +111,8 @@ struct view {
     pid_t catching_up; /* the thread for which the view has just moved, and which will try again */
     struct checkpointer checkpointer;
     uint32_t commit_frame, commit_pages; /* from the header of a commit frame; 0: the last header was another */
-    bool is_exclusive;                   /* the program has written without the index, so that this counts instead: */
+    uint32_t commit_pgno;
+    bool is_exclusive; /* the program has written without the index, so that this counts instead: */
     uint32_t exclusive_frames;
     uint8_t frame[WAL_FRAME_HEADER_BYTES + PAGE_SIZE_MAX];
 
@@ -106,6 +121,7 @@ struct view {
     bool has_journal;      /* the program is writing a journal file */
     bool has_unused_grant; /* one was given up since the last commit */
     bool is_undoing;       /* a transaction has failed, and SQLite may put the old pages back */
+    struct super_journal super_journal;
 };
 
 /* ---- versions.c ---- */
@@ -169,6 +185,24 @@ void view_tick_transaction(struct view *v);
 
 int view_refuse_unlocked_write(struct view *v);
 
+/* Takes the result of a check in written.h. Returns 0 for NULL. */
+int view_refuse_if(struct view *v, const char *reason);
+
+/* Is the caller asking again for the write lock that it has just been granted? That renews the grant. */
+bool view_renew_grant(struct view *v, const struct caller *c);
+
+/* Keeps the answer for a repetition of this call. Returns `error`. */
+int view_keep_answer(struct view *v, const struct caller *c, int error);
+bool view_is_repeated(const struct view *v, const struct caller *c);
+
+/* ---- attached.c ---- */
+
+/* The caller is writing this page. Fails if its transaction has changed another replicated database too. */
+int attached_check(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno);
+
+/* This range of the journal has been written. */
+void attached_note_journal(struct view *v, size_t n, uint64_t offset);
+
 /* ---- wal_updates.c ---- */
 
 /* Begins with an empty WAL. The copy is equal to the version that is shown, and no program is using the WAL. */
@@ -218,7 +252,19 @@ int rollback_mode_truncate(struct view *v, uint64_t size);
 /* The program has flushed the file, or has ended the journal. Commits its transaction, unless that was rolled back. */
 int rollback_mode_finish(struct view *v, const struct caller *c);
 
+/* Has the caller's process a transaction open? */
+bool rollback_mode_is_writing(const struct view *v, const struct caller *c);
+
+/* Drops the transaction, if there is one. SQLite is about to roll it back. */
+void rollback_mode_abort(struct view *v);
+
+/* The program's journal has ended, or its writer has gone. */
+void rollback_mode_forget_journal(struct view *v);
+
 /* ---- view.c ---- */
+
+/* Has this process no other view? No mutex is needed. */
+bool view_is_the_only_one(void);
 
 /* Settles and moves in either mode. Returns whether the newest version is shown. */
 bool view_refresh(struct view *v);

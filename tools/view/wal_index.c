@@ -67,12 +67,15 @@ int wal_index_open(struct wal_index *w)
 {
     void *map;
 
-    *w = (struct wal_index){.fd = memfd_create("dust-shm", MFD_CLOEXEC)};
+    *w = (struct wal_index){.fd = memfd_create("dust-shm", MFD_CLOEXEC | MFD_ALLOW_SEALING)};
     map = w->fd >= 0 ? mmap(NULL, MAP_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, w->fd, 0) : MAP_FAILED;
     if (map == MAP_FAILED) {
         return errno;
     }
     w->map = map;
+    if (fcntl(w->fd, F_ADD_SEALS, F_SEAL_SHRINK) != 0) { /* a program that shortened it would cause SIGBUS here */
+        return errno;
+    }
     /* The first SQLite to use the index would otherwise empty it. */
     return byte_lock(w->fd, F_RDLCK, WAL_LOCK_IN_USE, 1) ? allocate(w, sizeof(struct block)) : errno;
 }
@@ -235,9 +238,11 @@ int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t
     uint8_t header[WAL_HEADER_BYTES] = {0};
 
     *a = (struct wal_append){.fd = fd, .page_size = page_size, .frame = h->frames};
-    if (h->frames != 0) {
+    if (a->frame != 0) {
+        off_t end = (off_t)(wal_frame_offset(page_size, a->frame) + WAL_FRAME_HEADER_BYTES + page_size);
+
         memcpy(a->sum, h->frame_sum, sizeof a->sum);
-        return 0;
+        return end <= lseek(fd, 0, SEEK_END) ? 0 : EIO; /* the program may have overwritten the index */
     }
     put_be32(header, WAL_MAGIC);
     put_be32(header + 4, FORMAT);

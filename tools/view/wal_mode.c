@@ -12,6 +12,7 @@
 
 #include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
+#include "tools/view/written.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 
@@ -92,7 +93,10 @@ static bool has_checkpointer(const struct view *v)
 /* Only one request for the checkpoint lock is passed to the kernel at a time, so that the view knows its holder. */
 static int begin_checkpoint(struct view *v, const struct caller *c)
 {
-    if (has_checkpointer(v) || (v->checkpointer.thread != 0 && clock_ms() - v->checkpointer.since_ms < GRANT_MS)) {
+    bool is_repeated = v->checkpointer.thread == c->thread && v->checkpointer.fd == (int)c->args[0];
+    bool is_promised = v->checkpointer.thread != 0 && clock_ms() - v->checkpointer.since_ms < GRANT_MS;
+
+    if (!is_repeated && (has_checkpointer(v) || is_promised)) {
         return EAGAIN;
     }
     view_move(v, false);
@@ -111,7 +115,7 @@ bool wal_mode_is_checkpointer(const struct view *v, const struct caller *c)
 static int lock_to_write(struct view *v, const struct caller *c)
 {
     if (!wal_mode_is_checkpointer(v, c)) {
-        return begin_writing(v, c);
+        return view_renew_grant(v, c) ? 0 : begin_writing(v, c);
     }
     view_keep_quiet(v);
     return v->state >= VIEW_ACQUIRING ? EAGAIN : 0;
@@ -175,6 +179,7 @@ static int mark_changed(struct view *v, uint64_t offset, uint64_t length, struct
 static int copy_frame(struct view *v, uint32_t frame, struct err *e)
 {
     size_t size = v->facts.page_size;
+    const char *reason;
     uint64_t offset;
     uint32_t pgno;
     int rv;
@@ -183,15 +188,17 @@ static int copy_frame(struct view *v, uint32_t frame, struct err *e)
         (ssize_t)(WAL_FRAME_HEADER_BYTES + size)) {
         return err_set(e, DUST_IO, "cannot read the program's transaction back from its WAL");
     }
+    reason = written_check_frame(v->frame, v->facts.page_size);
+    if (reason != NULL) {
+        return err_set(e, DUST_IO, "%s", reason);
+    }
     pgno = get_be32(v->frame);
-    if (pgno == 0) {
-        return err_set(e, DUST_IO, "the program's WAL has a frame without a page number");
+    if (pgno > v->commit_pages) {
+        return DUST_OK;
     }
     offset = (uint64_t)(pgno - 1) * size;
     rv = mark_changed(v, offset, size, e);
-    return rv == DUST_OK && pgno <= v->commit_pages
-               ? member_api->write(v->writer, v->frame + WAL_FRAME_HEADER_BYTES, size, offset, e)
-               : rv;
+    return rv == DUST_OK ? member_api->write(v->writer, v->frame + WAL_FRAME_HEADER_BYTES, size, offset, e) : rv;
 }
 
 /* The frames count by their place, which covers savepoints and frames that were written again. */
@@ -214,17 +221,40 @@ static int send_frames(struct view *v, uint32_t first)
     return rv == DUST_OK ? view_commit(v, v->commit_pages) : view_fail(v, &e);
 }
 
+static int refuse_damaged_index(struct view *v)
+{
+    return view_complain(v, EIO, "a write was refused, because the program's WAL index is damaged. Restart `dust run`");
+}
+
+/* Every page by which the database grows has a frame. `before` frames are committed, says the program's index. */
+static int check_commit(struct view *v, const struct caller *c, uint32_t before)
+{
+    uint32_t page_size = v->facts.page_size;
+    uint64_t backed_bytes;
+    int error;
+
+    if (v->commit_frame <= before) {
+        return refuse_damaged_index(v);
+    }
+    backed_bytes = v->facts.size + (uint64_t)(v->commit_frame - before) * page_size;
+    error = view_refuse_if(v, written_check_size(v->commit_pages, page_size, backed_bytes));
+    return error == 0 ? attached_check(v, c, page_size, v->commit_pgno) : error;
+}
+
 /* After a failure, a connection that reads the WAL without the index must not find a commit there. */
 static int commit(struct view *v, const struct caller *c)
 {
     uint32_t before = committed_frames(v), seen = v->facts.counter;
-    int error = v->state == VIEW_WRITING ? 0 : view_resume(v, c);
+    int error = check_commit(v, c, before);
 
+    if (error == 0 && v->state != VIEW_WRITING) {
+        error = view_resume(v, c);
+    }
     if (error == 0) {
         v->txn.has_written = true;
         error = send_frames(v, before + 1);
     }
-    if (error != 0 && v->facts.counter == seen && committed_frames(v) == before) {
+    if (error != 0 && v->facts.counter == seen && committed_frames(v) == before && before < v->commit_frame) {
         (void)!ftruncate(v->fds[VIEW_WAL], (off_t)frame_offset(v, before + 1));
     }
     if (error == 0 && v->is_exclusive) {
@@ -233,7 +263,7 @@ static int commit(struct view *v, const struct caller *c)
     if (v->is_exclusive && v->state > VIEW_COMMITTING) {
         end_writing(v);
     }
-    return error;
+    return error == 0 ? 0 : view_keep_answer(v, c, error);
 }
 
 /* ---- writes ---- */
@@ -245,6 +275,17 @@ static bool may_write_without_grant(struct view *v)
         v->exclusive_frames = wal_index_frames(&v->index);
     }
     return v->is_exclusive || wal_index_is_locked(&v->index);
+}
+
+/* SQLite leaves no gap. So the number of a frame, which limits the size of its commit, is backed by what was written. */
+static int check_wal_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    off_t end = lseek(v->fds[VIEW_WAL], 0, SEEK_END);
+
+    if (end < 0 || offset > (uint64_t)end) {
+        return refuse_damaged_index(v);
+    }
+    return view_refuse_if(v, written_check_wal(bytes, n, offset, v->facts.page_size));
 }
 
 static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
@@ -264,6 +305,10 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
         return view_refuse_unlocked_write(v);
     }
     v->txn.has_written = true;
+    error = check_wal_write(v, bytes, n, offset);
+    if (error != 0) {
+        return error;
+    }
     error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
     if (error != 0 || offset < WAL_HEADER_BYTES) {
         v->commit_frame = 0;
@@ -271,6 +316,7 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
         return error;
     }
     if ((offset - WAL_HEADER_BYTES) % frame_bytes == 0 && n >= 8) {
+        v->commit_pgno = get_be32(bytes);
         v->commit_pages = get_be32(bytes + 4);
         v->commit_frame = v->commit_pages != 0 ? (uint32_t)((offset - WAL_HEADER_BYTES) / frame_bytes) + 1 : 0;
     }
@@ -285,16 +331,26 @@ static bool is_checkpointing(const struct view *v)
 int wal_mode_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
 {
+    int error;
+
     if (file == VIEW_WAL) {
         return write_wal(v, c, bytes, n, offset);
     }
     if (!is_checkpointing(v)) {
         return view_refuse_unlocked_write(v);
     }
-    if (offset == 0 && n >= HEADER_BYTES && bytes[AT_READ_VERSION] == 1) {
-        return rollback_mode_enter(v, bytes);
+    if (n <= 1) {
+        return 0; /* with a single byte, SQLite only allocates space */
     }
-    return n == 1 ? 0 : copy_write(&v->copy, bytes, n, offset); /* with a single byte, SQLite only allocates space */
+    error = view_refuse_if(v, written_check_page(bytes, n, offset));
+    if (error != 0) {
+        return error;
+    }
+    if (offset != 0 || bytes[AT_READ_VERSION] != 1) {
+        return copy_write(&v->copy, bytes, n, offset);
+    }
+    error = rollback_mode_enter(v, bytes);
+    return v->form.is_wal ? error : view_keep_answer(v, c, error);
 }
 
 /* Otherwise the WAL is shortened only by the view, which knows what is still needed. */

@@ -1,0 +1,94 @@
+#include "tools/view/super_journal.h"
+
+#include <errno.h>
+#include <fnmatch.h>
+
+#include "tools/view/rights.h"
+#include "vfs/util/patterns.h"
+
+#define VIEWS_MAX 1024U /* that are in the middle of such a commit at once */
+#define HEX "[0-9A-F]"
+#define SUPER_JOURNAL_PATTERN "*-mj" HEX HEX HEX HEX HEX HEX "9" HEX HEX
+
+/* The views that have named any super-journal. There is rarely one, so most calls need not be looked at. */
+struct waiting {
+    struct shown *views[VIEWS_MAX];
+    size_t n;
+};
+
+static bool find_waiting(struct shown_list *list, struct waiting *w)
+{
+    w->n = shown_select(list, view_has_super_journal, w->views, VIEWS_MAX);
+    return w->n != 0;
+}
+
+static void put_all(const struct waiting *w)
+{
+    for (size_t i = 0; i < w->n; i++) {
+        shown_put(w->views[i]);
+    }
+}
+
+bool super_journal_note_open(struct shown_list *list, const struct caller *c, uint64_t path, int flags)
+{
+    char text[PATH_MAX];
+    struct waiting w;
+
+    if ((flags & O_NOFOLLOW) == 0 || !caller_read_text(c, path, text) || fnmatch(SUPER_JOURNAL_PATTERN, text, 0) != 0) {
+        return false;
+    }
+    find_waiting(list, &w);
+    for (size_t i = 0; i < w.n; i++) {
+        view_abort_part(w.views[i]->view, patterns_file_name(text));
+    }
+    put_all(&w);
+    return true;
+}
+
+/* The part that has the changes commits last, so that a failure of another leaves nothing behind. */
+static int64_t commit_parts(const struct waiting *w, const struct caller *c, int dirfd, char path[PATH_MAX])
+{
+    struct view *parts[VIEWS_MAX], *changed = NULL;
+    size_t n = 0;
+    int error = 0;
+
+    for (size_t i = 0; i < w->n; i++) {
+        struct view *v = w->views[i]->view;
+        enum view_part part = view_part_in(v, patterns_file_name(path));
+
+        if (part == VIEW_PART_CHANGES && changed != NULL) {
+            return -view_refuse_part(v);
+        }
+        if (part == VIEW_PART_CHANGES) {
+            changed = v;
+        } else if (part == VIEW_PART_EMPTY) {
+            parts[n++] = v;
+        }
+    }
+    if (changed != NULL) {
+        parts[n++] = changed;
+    }
+    if (n == 0) {
+        return ANSWER_PASS;
+    }
+    if (!caller_resolve(c, dirfd, path) || !caller_may_change_directory(c, path) || !caller_may_write(c, path, false)) {
+        return -EACCES;
+    }
+    for (size_t i = 0; i < n && error == 0; i++) {
+        error = view_commit_part(parts[i], c, patterns_file_name(path), i == n - 1 ? path : NULL);
+    }
+    return -error;
+}
+
+int64_t super_journal_unlink(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
+{
+    int64_t answer = ANSWER_PASS;
+    char text[PATH_MAX];
+    struct waiting w;
+
+    if (find_waiting(list, &w) && caller_read_text(c, path, text)) {
+        answer = commit_parts(&w, c, dirfd, text);
+    }
+    put_all(&w);
+    return answer;
+}
