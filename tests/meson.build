@@ -159,6 +159,21 @@ foreach name : ['cursor', 'rows']
   )
 endforeach
 
+# A view on a member in memory.
+fuzz_sources = ['fuzz/fuzz_view.c', 'fuzz/replay.c']
+foreach part : ['attached', 'block_set', 'caller', 'closing', 'confirmed', 'copy', 'descriptors', 'filter', 'identity', 'lending',
+  'pager_probe', 'rollback_mode', 'seccomp_library', 'transactions', 'versions', 'view', 'wal_index', 'wal_mode', 'wal_updates', 'written']
+  fuzz_sources += '../tools/view/' + part + '.c'
+endforeach
+test('view',
+  executable('fuzz_view', fuzz_sources, include_directories: root, link_with: [dustcommon, dustraft, dustvfs],
+    dependencies: [seccomp_headers, sqlite3, libsodium, threads, cc.find_library('dl')]),
+  args: [meson.current_source_dir() / 'fuzz' / 'corpus' / 'view', '--mutations', '5000', '--keep', 'fuzz_view.input'],
+  protocol: 'tap',
+  suite: 'fuzz',
+  timeout: 300,
+)
+
 # The guard itself, with its assertions.
 guard_sim = executable('guard_sim',
   'sim/guard/copies.c', 'sim/guard/disk.c', 'sim/guard/facts.c', 'sim/guard/guard_sim.c', 'sim/guard/io.c', 'sim/guard/links.c',

@@ -21,12 +21,16 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/termfile.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/fuzz/view_steps.h"
 #include "tools/archive/format/manifest.h"
+#include "tools/view/view.h"
+#include "tools/view/wal_index.h"
 #include "vfs/disk/pair.h"
 #include "vfs/format/delta.h"
 #include "vfs/format/entry.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 #include "vfs/ipc/link.h"
 
 static const char *folder;
@@ -1068,6 +1072,77 @@ static void row_change_seeds(void)
     }
 }
 
+/* ---- view ---- */
+
+static void add_write(enum view_file file, uint64_t offset, size_t n, const void *bytes, size_t given)
+{
+    add_number(STEP_WRITE, 1);
+    add_number(file, 1);
+    add_number(offset, 8);
+    add_number(n, 2);
+    add_number(given, 1);
+    add(bytes, given);
+}
+
+static void add_wal_commit(const uint8_t *page)
+{
+    add_write(VIEW_WAL, 0, WAL_HEADER_BYTES, (uint8_t[]){0x37, 0x7f, 6, 0x82, 0, 0, 0, 0, 0, 0, 2, 0}, 12);
+    for (uint8_t frame = 1; frame <= 2; frame++) {
+        uint64_t at = wal_frame_offset(VIEW_FUZZ_PAGE, frame);
+
+        add_write(VIEW_WAL, at, WAL_FRAME_HEADER_BYTES, (uint8_t[]){0, 0, 0, frame, 0, 0, 0, frame == 2 ? 2 : 0}, 8);
+        add_write(VIEW_WAL, at + WAL_FRAME_HEADER_BYTES, VIEW_FUZZ_PAGE, page, frame == 1 ? 112 : 0);
+    }
+    add_number(STEP_INDEX, 1);
+    add_number(16, 2); /* the number of frames */
+    add_number(2, 4);
+}
+
+static void add_journal_commit(const uint8_t *page, bool has_super_journal)
+{
+    add_write(VIEW_JOURNAL, 0, 12, "/a-m\0\0\0\4", 8);
+    if (has_super_journal) {
+        add_write(VIEW_JOURNAL, 12, 8, "\xd9\xd5\x05\xf9\x20\xa1\x63\xd7", 8);
+    }
+    add_write(VIEW_DATABASE, 0, VIEW_FUZZ_PAGE, page, 112);
+    add_write(VIEW_DATABASE, VIEW_FUZZ_PAGE, VIEW_FUZZ_PAGE, page, 0);
+    add_number(STEP_FLUSH, 1);
+    add_number(STEP_TRUNCATE, 1);
+    add_number(VIEW_JOURNAL, 1);
+    add_number(0, 8);
+}
+
+/* In each mode, a commit that succeeds and one that fails. The last goes into WAL mode, and keeps its lock. */
+static void view_seeds(void)
+{
+    uint8_t page[VIEW_FUZZ_PAGE];
+
+    header_write_placeholder(page, sizeof page);
+    header_advance(page);
+    page[AT_PAGES + 3] = 2;
+    for (unsigned i = 0; i < 4; i++) {
+        begin(VIEW_FUZZ_REPEATS | (i & VIEW_FUZZ_WAL));
+        add_number(i < 2 ? STEP_FLUSH : STEP_MAJORITY, 1);
+        add_number(STEP_LOCK, 1);
+        if ((i & VIEW_FUZZ_WAL) != 0) {
+            add_wal_commit(page);
+        } else {
+            add_journal_commit(page, i == 0);
+        }
+        add_number(STEP_UNLOCK, 1);
+        add_number(STEP_OTHER_COMMIT, 1);
+        save("view");
+    }
+    page[AT_READ_VERSION] = 2;
+    begin(VIEW_FUZZ_REPEATS);
+    add_number(STEP_LOCK, 1);
+    add_journal_commit(page, false);
+    add_wal_commit(page);
+    page[AT_READ_VERSION] = 1;
+    add_write(VIEW_DATABASE, 0, VIEW_FUZZ_PAGE, page, 112);
+    save("view");
+}
+
 /* Keys and nonces that are the same each time. */
 static const char *no_name(void)
 {
@@ -1131,5 +1206,6 @@ int main(int argc, char **argv)
     channel_seeds();
     archive_seeds();
     row_change_seeds();
+    view_seeds();
     return 0;
 }

@@ -6,7 +6,7 @@
 #include <fcntl.h>
 #include <stdbool.h>
 
-#define PAGE_SIZE_MAX 65536U
+#define PAGE_SIZE_MAX 65536u
 #define HEADER_BYTES 100U
 #define WAL_HEADER_BYTES 32U
 #define WAL_FRAME_HEADER_BYTES 24U
