@@ -11,6 +11,7 @@ BY_SUITE = {
     "guest": ["libsqlite3-mod-spatialite"],
     "packages": ["debootstrap", "lintian", "man-db", "qemu-user"],
     "clients": ["libdbd-sqlite3-perl"],
+    "changes": ["e2fsprogs"],
     "faults": ["python3-dev"],
 }
 

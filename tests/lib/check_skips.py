@@ -87,6 +87,8 @@ EXPLANATIONS: dict[str, Callable[..., bool]] = {
     r"needs the privilege to create namespaces$": lambda build: fresh_root.obstacle() is not None,
     r"^cannot (?:mount|make a mount namespace)":
         lambda build: _is_not_root() or _namespaces_refuse("mount -t tmpfs none /tmp", "--mount"),
+    r"^no loop device": lambda build: (_is_not_root() or _is_refused("/sbin/losetup", "--find")
+                                       or _namespaces_refuse("mount -t tmpfs none /tmp", "--mount")),
     r"^no network namespace|network namespaces are not available$":
         lambda build: _namespaces_refuse("ip link set lo up; ip addr add fd77::1/128 dev lo", "--net"),
     r"^no namespaces":

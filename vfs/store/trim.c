@@ -206,9 +206,7 @@ bool store_release_idle(struct store *s, size_t spare_bytes)
             s->n_free++;
         }
     }
-    region_release(&s->region, s->chunks_at + (size_t)keep * s->chunk_size,
-        (size_t)(n_chunks(s) - keep) * s->chunk_size);
-    s->region.size = s->chunks_at + (size_t)keep * s->chunk_size;
+    region_shrink(&s->region, s->chunks_at + (size_t)keep * s->chunk_size);
     set_n_chunks(s, keep);
     gen_close(s);
     return has_more;

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define REGION_RESERVE_MIN ((size_t)64 << 20)
@@ -13,6 +14,26 @@ static size_t round_up_to_page(size_t offset)
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
 
     return (offset + page - 1) / page * page;
+}
+
+/* The largest folio is what one page table maps: 2 MiB with pages of 4 KiB. */
+static size_t round_up_to_folio(size_t offset)
+{
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), folio = page / sizeof(uint64_t) * page;
+
+    return (offset + folio - 1) / folio * folio;
+}
+
+/* How far the file needs blocks for `size` bytes to be written. */
+static size_t backed_end(const struct region *r, size_t size)
+{
+    size_t end = round_up_to_folio(size);
+    struct stat st;
+
+    if (fstat(r->fd, &st) != 0 || (size_t)st.st_size >= end) {
+        return end;
+    }
+    return (size_t)st.st_size > size ? (size_t)st.st_size : size;
 }
 
 static void *map(int fd, int protection, size_t reserve)
@@ -55,11 +76,19 @@ int region_grow(struct region *r, size_t size, struct err *e)
             "whether another program holds a lock on the database file",
             size, r->reserve);
     }
-    rv = region_back(r, r->size, size - r->size, e);
+    rv = region_back(r, r->size, backed_end(r, size) - r->size, e);
     if (rv == DUST_OK) {
         r->size = size;
     }
     return rv;
+}
+
+void region_shrink(struct region *r, size_t size)
+{
+    size_t from = round_up_to_folio(size);
+
+    region_release(r, from, round_up_to_folio(r->size) - from);
+    r->size = size;
 }
 
 void region_release(struct region *r, size_t from, size_t n)

@@ -2,7 +2,8 @@
  *
  * A large range of addresses is reserved once; the file behind it is extended with allocated blocks, so that touching
  * a byte below `size` never raises SIGBUS for want of disk space. A write needs the blocks of its whole page of
- * memory, which can have 64 KiB, so blocks are allocated and released in such pages. */
+ * memory, which can have 64 KiB, so blocks are allocated and released in such pages. Up to the end of the file, it
+ * also needs those of its folio: the group of pages that the kernel caches as one. So no hole begins inside a folio. */
 #ifndef DUST_VFS_REGION_H
 #define DUST_VFS_REGION_H
 
@@ -23,9 +24,12 @@ struct region {
  * DUST_IO. */
 int region_open(struct region *r, int fd, int protection, size_t wish, struct err *e);
 
-/* Make at least `size` bytes usable; new bytes read as zero. Never shrinks. DUST_FULL when disk or reserved range are
- * used up; then nothing has changed. */
+/* Make at least `size` bytes usable; new bytes read as zero, or as before region_shrink(). Never shrinks. DUST_FULL when
+ * disk or reserved range are used up; then nothing has changed. */
 int region_grow(struct region *r, size_t size, struct err *e);
+
+/* Make only `size` bytes usable, and give most blocks after them back. The file keeps its size, because others may read there. */
+void region_shrink(struct region *r, size_t size);
 
 /* Give the blocks of [from, from+n) back to the system; nothing after them may be in use. They may read as zero, and must
  * pass region_back() before they are written again. Failure is harmless and not reported. */

@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <unistd.h>
 
+#include "tools/changes/feed/backed_vfs.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/feed_files.h"
@@ -93,9 +94,9 @@ void feed_store_close(struct feed_store *s)
 int feed_store_open(struct feed_store *s, const char *first_path, struct err *e)
 {
     const char *path = DATA_FILE(first_path, FEED_FILE);
+    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_NOFOLLOW;
 
-    if (sqlite3_open_v2(path, &s->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_NOFOLLOW, "unix") !=
-        SQLITE_OK) {
+    if (sqlite3_open_v2(path, &s->db, flags, backed_vfs()) != SQLITE_OK) {
         return failed(s, e);
     }
     sqlite3_busy_timeout(s->db, BUSY_MS);
