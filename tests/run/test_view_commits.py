@@ -301,7 +301,8 @@ def test_a_repeated_call_commits_nothing_twice(box, member, library):
         program.close()
 
 
-@pytest.mark.parametrize("locking, script", [("normal", ""), ("exclusive", ""), ("normal", "INSERT INTO b.t VALUES(1)")])
+@pytest.mark.parametrize("locking, script",
+                         [("normal", ""), ("exclusive", ""), ("normal", "INSERT INTO b.t VALUES(1)")])
 def test_a_repeated_call_does_not_hide_a_failed_commit(box, library, locking, script):
     a, b = box.cluster(2, env={"DUST_ELECTION": "5000"})
     a.sql("CREATE TABLE t(x)")
