@@ -1,7 +1,7 @@
 /* A view's part in a transaction on several attached databases.
  *
  * The log has no entry for two databases, so a transaction that changes two replicated ones is refused before either commits.
- * Its calls look like those of two connections, so the program's memory has to tell (pager_probe.h).
+ * Its calls look like those of two connections, so the program's memory has to tell (view_check_attached).
  *
  * With plain files beside one replicated database, SQLite may use a super-journal. It names that at the end of each journal,
  * writes and flushes each database, and commits all by deleting it. So that is where the view commits too:
@@ -22,45 +22,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
-#include "tools/view/written.h"
 #include "vfs/format/mark.h"
-
-static int refuse_several(struct view *v)
-{
-    return view_complain(v, EIO,
-        "a write was refused, because a transaction can write to only one replicated database, and this one has "
-        "changed an attached one too. Use a transaction for each, or keep the tables in one database");
-}
-
-int attached_check(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno)
-{
-    struct pager pager;
-
-    if (view_is_the_only_one() || !pager_probe(&pager, c, page_size, pgno)) {
-        return 0;
-    }
-    return pager_probe_transaction(&pager).n_replicated > 1 ? refuse_several(v) : 0;
-}
-
-/* ---- the super-journal ---- */
-
-void attached_note_journal(struct view *v, size_t n, uint64_t offset)
-{
-    uint8_t last[NAME_MAX + 1 + SUPER_TRAILER_BYTES];
-    uint64_t end = offset + n;
-    size_t length = end < sizeof last ? (size_t)end : sizeof last;
-
-    if (n != JOURNAL_MAGIC_BYTES ||
-        pread(v->fds[VIEW_JOURNAL], last, length, (off_t)(end - length)) != (ssize_t)length) {
-        return;
-    }
-    if (written_names_super_journal(last, length, v->super_journal.name)) {
-        v->super_journal.magic_at = offset;
-        v->super_journal.is_named = true;
-    }
-}
 
 bool view_has_super_journal(const struct view *v)
 {
@@ -91,7 +54,7 @@ int view_refuse_part(struct view *v)
     int error;
 
     pthread_mutex_lock(&v->mutex);
-    error = refuse_several(v);
+    error = view_refuse_several(v);
     view_unlock(v);
     return error;
 }

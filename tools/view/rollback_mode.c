@@ -167,6 +167,22 @@ void rollback_mode_abort(struct view *v)
     }
 }
 
+void rollback_mode_note_journal(struct view *v, size_t n, uint64_t offset)
+{
+    uint8_t last[NAME_MAX + 1 + SUPER_TRAILER_BYTES];
+    uint64_t end = offset + n;
+    size_t length = end < sizeof last ? (size_t)end : sizeof last;
+
+    if (n != JOURNAL_MAGIC_BYTES ||
+        pread(v->fds[VIEW_JOURNAL], last, length, (off_t)(end - length)) != (ssize_t)length) {
+        return;
+    }
+    if (written_names_super_journal(last, length, v->super_journal.name)) {
+        v->super_journal.magic_at = offset;
+        v->super_journal.is_named = true;
+    }
+}
+
 void rollback_mode_forget_journal(struct view *v)
 {
     v->has_journal = false;
@@ -375,7 +391,7 @@ static int check_write(struct view *v, const struct caller *c, const uint8_t *by
         error = check_end_is_seen(v, c, n, offset);
     }
     if (error == 0 && (is_first || v->txn.was_resumed)) {
-        error = attached_check(v, c, n, offset / n + 1);
+        error = view_check_attached(v, c, n, offset / n + 1);
     }
     return error;
 }

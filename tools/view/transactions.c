@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "tools/view/identity.h"
+#include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
@@ -59,6 +60,23 @@ int view_refuse_unlocked_write(struct view *v)
 int view_refuse_if(struct view *v, const char *reason)
 {
     return reason != NULL ? view_complain(v, EIO, reason) : 0;
+}
+
+int view_refuse_several(struct view *v)
+{
+    return view_complain(v, EIO,
+        "a write was refused, because a transaction can write to only one replicated database, and this one has "
+        "changed an attached one too. Use a transaction for each, or keep the tables in one database");
+}
+
+int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno)
+{
+    struct pager pager;
+
+    if (view_is_the_only_one() || !pager_probe(&pager, c, page_size, pgno)) {
+        return 0;
+    }
+    return pager_probe_transaction(&pager).n_replicated > 1 ? view_refuse_several(v) : 0;
 }
 
 /* ---- calls that are repeated ---- */

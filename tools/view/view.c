@@ -300,7 +300,7 @@ static int write_journal(struct view *v, const struct caller *c, const uint8_t *
     }
     error = error == 0 ? write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset) : error;
     if (error == 0 && !v->form.is_wal) {
-        attached_note_journal(v, n, offset);
+        rollback_mode_note_journal(v, n, offset);
     }
     return error;
 }

@@ -195,13 +195,9 @@ bool view_renew_grant(struct view *v, const struct caller *c);
 int view_keep_answer(struct view *v, const struct caller *c, int error);
 bool view_is_repeated(const struct view *v, const struct caller *c);
 
-/* ---- attached.c ---- */
-
 /* The caller is writing this page. Fails if its transaction has changed another replicated database too. */
-int attached_check(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno);
-
-/* This range of the journal has been written. */
-void attached_note_journal(struct view *v, size_t n, uint64_t offset);
+int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno);
+int view_refuse_several(struct view *v);
 
 /* ---- wal_updates.c ---- */
 
@@ -257,6 +253,9 @@ bool rollback_mode_is_writing(const struct view *v, const struct caller *c);
 
 /* Drops the transaction, if there is one. SQLite is about to roll it back. */
 void rollback_mode_abort(struct view *v);
+
+/* This range of the journal has been written, which may name a super-journal. */
+void rollback_mode_note_journal(struct view *v, size_t n, uint64_t offset);
 
 /* The program's journal has ended, or its writer has gone. */
 void rollback_mode_forget_journal(struct view *v);

@@ -238,7 +238,7 @@ static int check_commit(struct view *v, const struct caller *c, uint32_t before)
     }
     backed_bytes = v->facts.size + (uint64_t)(v->commit_frame - before) * page_size;
     error = view_refuse_if(v, written_check_size(v->commit_pages, page_size, backed_bytes));
-    return error == 0 ? attached_check(v, c, page_size, v->commit_pgno) : error;
+    return error == 0 ? view_check_attached(v, c, page_size, v->commit_pgno) : error;
 }
 
 /* After a failure, a connection that reads the WAL without the index must not find a commit there. */
