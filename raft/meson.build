@@ -148,6 +148,7 @@ dustraft_sources = files(
   'databases/former_file.c',
   'databases/import.c',
   'databases/member_wait.c',
+  'databases/name_wait.c',
   'databases/old_directory.c',
   'databases/placement.c',
   'databases/rename_check.c',

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "ext/member/added.h"
+#include "raft/databases/name_wait.h"
 #include "raft/databases/placement.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
@@ -179,6 +180,31 @@ static int rename_fenced(struct hosted *h, const struct cell *args, struct rows 
 {
     return rename_all(h, args, (uint64_t)cell_get_int(&args[2]), out, e);
 }
+
+static int await_names(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    int64_t timeout_ms = cell_get_int(&args[1]);
+    struct name_status status;
+    bool has_catalog;
+    struct cell *c;
+    int rv;
+
+    if (timeout_ms <= 0 || timeout_ms > CALL_WAIT_MAX_MS) {
+        return err_set(e, DUST_MISUSE, "malformed request from a client process");
+    }
+    has_catalog = cell_get_int(&args[0]) == 0 || node_catch_up(h->node, (uint32_t)timeout_ms, e) == DUST_OK;
+    rv = name_wait(h->node, (uint32_t)timeout_ms, &status, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    c = row_new(out);
+    cell_int(&c[0], has_catalog && status.is_current);
+    cell_int(&c[1], status.progress);
+    cell_int(&c[2], status.election_ms);
+    return DUST_OK;
+}
+
+const struct callable databases_names_call = {"await names", 2, 3, await_names, false};
 
 static int open_for_client(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
 {

@@ -18,6 +18,9 @@ const struct callable *databases_fenced_call(const char *name);
 void databases_add_status(struct hosted *h, struct rows *r);
 extern const struct callable databases_open_call;
 
+/* For run_api.await_names. */
+extern const struct callable databases_names_call;
+
 /* registry_hooks.open_in_host */
 int databases_open_in_host(
     struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e);

@@ -1,5 +1,6 @@
 #include "ext/sql/run_api.h"
 
+#include "ext/sql/database_host.h"
 #include "ext/sql/feed_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
@@ -25,7 +26,7 @@ static bool holds_lease(struct dfile *f)
 
 static bool has_left(struct dfile *f)
 {
-    return atomic_load(&f->db->left) || store_state(f->store) == STORE_LEFT;
+    return atomic_load(&f->db->left) || (f->store != NULL && store_state(f->store) == STORE_LEFT);
 }
 
 static void stand_by(struct dfile *f)
@@ -83,6 +84,20 @@ static int checkpoint(struct dfile *f, struct err *e)
     struct rows answer = {.n = 0};
     int rv = ask(f, function_find("dust_checkpoint", 0), 0, 0, &answer, e);
 
+    rows_free(&answer);
+    return rv;
+}
+
+static int await_names(struct dfile *f, bool asks_leader, uint32_t timeout_ms, struct name_status *out, struct err *e)
+{
+    struct rows answer = {.n = 0};
+    int rv = ask(f, &databases_names_call, asks_leader, timeout_ms, &answer, e);
+
+    if (rv == DUST_OK) {
+        out->is_current = cell_get_int(&answer.cells[0]) != 0;
+        out->progress = (uint64_t)cell_get_int(&answer.cells[1]);
+        out->election_ms = (uint32_t)cell_get_int(&answer.cells[2]);
+    }
     rows_free(&answer);
     return rv;
 }
@@ -179,6 +194,7 @@ const struct run_api run_api = {
     .commit = direct_commit,
     .changes = direct_changes,
     .wait = wait_for_entry,
+    .await_names = await_names,
     .read_locks = read_locks,
     .commit_locks = commit_locks,
     .renew = renew,

@@ -7,6 +7,7 @@
 
 #include <sqlite3.h>
 
+#include "raft/databases/name_wait.h"
 #include "raft/health/feed_report.h"
 #include "raft/health/program_report.h"
 #include "vfs/file/direct.h"
@@ -72,6 +73,9 @@ struct run_api {
 
     /* Waits until the member has applied an entry after *index, and updates that. */
     int (*wait)(struct dfile *f, uint64_t *index, uint32_t timeout_ms, struct err *e);
+
+    /* As name_wait, and first as node_catch_up if `asks_leader`. DUST_VERSION: the host process runs an older release. */
+    int (*await_names)(struct dfile *f, bool asks_leader, uint32_t timeout_ms, struct name_status *out, struct err *e);
 
     /* As node_locks. To change them, call `begin`, this, and then `commit_locks`. */
     int (*read_locks)(struct dfile *f, bool to_change, struct locks_seen *out, struct err *e);
