@@ -86,6 +86,7 @@ static int remove_content(const char *path, bool has_been, struct err *e)
     rmdir(name);
     data_file(name, PATH_SIZE + 300, path, DATA_OTHERS); /* the stand-ins of a join that has failed */
     nftw(name, remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    nftw(data_file(name, PATH_SIZE + 300, path, DATA_LATE_ARRIVALS), remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         unlink(data_file(name, PATH_SIZE + 300, path, "%s", names[i]));
     }

@@ -13,6 +13,7 @@ BY_SUITE = {
     "clients": ["libdbd-sqlite3-perl"],
     "changes": ["e2fsprogs"],
     "faults": ["python3-dev"],
+    "run": ["restic"],
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.

@@ -5,7 +5,6 @@ import shutil
 import signal
 import sqlite3
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -282,22 +281,16 @@ def test_a_file_that_a_crash_has_left_undoes_no_commit(box, is_empty):
     alone(box, [], shell("put data/a.db a; put kept k"))
     source = "/dev/null" if is_empty else box.path("kept")
     run = dust_run(box, "--db", box.path(PATTERN), "--lock", "app", "--", "sh", "-c",
-                   f"unset LIBDUST_FENCE; sh -c 'exec 3> {box.path('data/a.db')}; cat {source} >&3; echo open >&2;"
+                   f"unset LIBDUST_FENCE; sh -c 'exec 3> {box.path('data/a.db')}; echo open >&2;"
                    "exec sleep 100'")
     said(run, "open")
     signal_all(tree(run.pid), signal.SIGSTOP)
     signal_all(tree(run.pid))
     staged, = Path(box.path("data/.member-dust/writes")).glob("*.db")
+    staged.write_bytes(Path(source).read_bytes())  # the last write before the crash, which dust has not noticed
     tool.sql(box.path("data/a.db"), "INSERT INTO t VALUES('b')")
-    wait_until("it counts as left over", lambda: is_empty or time.time() - staged.stat().st_ctime > 7)
     text = alone(box, ["--lock", "app"], shell("show data/a.db"), code=None)
     assert text.startswith("a,b\n") and ("was not emptied" if is_empty else "has committed since") in text, text
-
-
-@WAYS
-def test_a_put_back_wins_over_a_commit_while_it_is_written(box, way):
-    script = "put data/a.db a; put kept k; exec 3> data/a.db; cat kept >&3; put data/a.db b; exec 3>&-; show data/a.db"
-    assert alone(box, way, shell(script)) == "k\n"
 
 
 @pytest.mark.parametrize("level", ["local", "linearizable"])

@@ -106,12 +106,36 @@ static bool is_listed(const struct adoption *a, const char *condition)
     return is_so;
 }
 
+/* `former` gets every commit that is replaced. */
+static bool save_and_replace(const struct adoption *a, const char *former)
+{
+    int fd = open(a->aside, O_RDONLY | O_CLOEXEC), error;
+    struct content database;
+    struct stat st;
+
+    if (fd < 0 || fstat(fd, &st) != 0) {
+        complain(EXIT_FAILED, "cannot read %s: %s", a->aside, strerror(errno));
+        return false;
+    }
+    error = content_open(&database, &a->rules, a->path);
+    if (error == 0) {
+        content_lock(&database, CONTENT_LOCK_WAIT_MS);
+        error = content_export(&database, former);
+    }
+    if (error == 0) {
+        error = content_commit(&database, fd, &st, &(uint32_t){database.counter});
+    }
+    content_close(&database);
+    close(fd);
+    return error == 0;
+}
+
 static int replace_content(const struct adoption *a)
 {
     char former[ASIDE_SIZE];
 
     choose_free_name(a->path, "", former);
-    if (content_export(&a->rules, a->path, former) != 0 || content_replace(&a->rules, a->path, a->aside, NULL) != 0) {
+    if (!save_and_replace(a, former)) {
         return EXIT_FAILED;
     }
     unlink(a->aside);
@@ -126,7 +150,7 @@ static int drop_and_import(const struct adoption *a)
     int rv;
 
     print_line("No member has sent the former content, so the database is dropped and imported again.");
-    if (cluster_drop(&a->rules, a->path) != 0) {
+    if (cluster_drop(&a->rules, a->path, NULL) != 0) {
         return EXIT_FAILED;
     }
     if (!move(a->aside, a->path)) {

@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
 #include "vfs/util/clock.h"
 
@@ -136,23 +137,72 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
     return error;
 }
 
+int cluster_refuse_unknown(const char *path)
+{
+    complain(EXIT_OK,
+        "%s was not replaced, because the cluster got that database while this member was behind, and the program "
+        "may have taken it for missing. Start the program again",
+        path);
+    return EEXIST;
+}
+
+/* Does this member know of an added database with content at this path, which another member can send? */
+static bool is_listed(const struct file_rules *rules, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+    int64_t count = 0;
+    sqlite3 *db = NULL;
+
+    if (find_member(rules, path, first) && connect_to(first, 0, &db) == SQLITE_OK) {
+        run(db,
+            "SELECT count(*) FROM temp.dust_databases WHERE id != 0 AND head NOTNULL AND path = ? AND "
+            "(SELECT count(*) FROM temp.dust_members) > 1",
+            path, NULL, &count);
+    }
+    sqlite3_close(db);
+    return count != 0;
+}
+
+int cluster_confirm_free(const struct file_rules *rules, const char *path)
+{
+    int error = cluster_confirm(rules, path);
+
+    return error == 0 && (is_listed(rules, path) || names_is_database(path)) ? cluster_refuse_unknown(path) : error;
+}
+
+int cluster_create_again(const char *path)
+{
+    int64_t n_pages = 0;
+    sqlite3 *db;
+    int rc = connect_to(path, SQLITE_OPEN_CREATE, &db), error;
+
+    if (rc == SQLITE_OK) {
+        rc = run(db, "PRAGMA page_count", NULL, NULL, &n_pages);
+    }
+    error = finish(db, rc, "create", path);
+    return error == 0 && n_pages > 1 ? cluster_refuse_unknown(path) : error;
+}
+
 int cluster_import(const struct file_rules *rules, const char *path)
 {
     char first[REAL_PATH_SIZE];
     sqlite3 *db;
-    int error = cluster_confirm(rules, path);
+    int rc, error = cluster_confirm(rules, path);
 
-    if (error == 0) {
-        int rc = connect_to(path, find_member(rules, path, first) ? 0 : SQLITE_OPEN_CREATE, &db);
-
-        error = finish(db, rc, "import", path);
+    if (error != 0) {
+        return error;
     }
-    return error;
+    rc = connect_to(path, find_member(rules, path, first) ? 0 : SQLITE_OPEN_CREATE, &db);
+    error = finish(db, rc, "import", path);
+    if (error == 0) {
+        late_arrivals_note_use(rules->member, rules->run, path);
+    }
+    return error != 0 && !names_is_member(path) && is_listed(rules, path) ? EEXIST : error;
 }
 
 /* Calls one of the member's functions on the connection of its first database, with the program's token. */
 static int call(const struct file_rules *rules, const char *first, const char *sql, const char *action,
-    const char *path, const char *other)
+    const char *path, const char *other, int64_t *result)
 {
     char name[REAL_PATH_SIZE], other_name[REAL_PATH_SIZE];
     sqlite3_file *file = NULL;
@@ -173,19 +223,19 @@ static int call(const struct file_rules *rules, const char *first, const char *s
     if (rc == SQLITE_OK && member_api->file_of(file) != NULL) {
         member_api->set_token(member_api->file_of(file), cluster_token(rules, first));
     }
-    rc = rc == SQLITE_OK ? run(db, sql, name, other != NULL ? other_name : NULL, NULL) : rc;
+    rc = rc == SQLITE_OK ? run(db, sql, name, other != NULL ? other_name : NULL, result) : rc;
     member_file_close(&m);
     return finish(db, rc, action, path);
 }
 
-int cluster_drop(const struct file_rules *rules, const char *path)
+int cluster_drop(const struct file_rules *rules, const char *path, int64_t *id)
 {
     char first[REAL_PATH_SIZE];
 
-    return call(rules, first_database(path, first), "SELECT dust_drop(?)", "delete", path, NULL);
+    return call(rules, first_database(path, first), "SELECT dust_drop(?)", "delete", path, NULL, id);
 }
 
 int cluster_rename(const struct file_rules *rules, const char *first, const char *from, const char *to)
 {
-    return call(rules, first, "SELECT dust_rename(?, ?)", "rename", from, to);
+    return call(rules, first, "SELECT dust_rename(?, ?)", "rename", from, to, NULL);
 }

@@ -21,10 +21,21 @@ uint64_t cluster_token(const struct file_rules *rules, const char *path);
 /* Does a majority answer, and does the program still hold its lock? EPERM if it does not. `path` need not exist yet. */
 int cluster_confirm(const struct file_rules *rules, const char *path);
 
-/* Makes the plain file at this path a database of the cluster. */
+/* The same for a path where the program has found no database. EEXIST: the cluster has one, which had not reached this member. */
+int cluster_confirm_free(const struct file_rules *rules, const char *path);
+
+/* For an added database whose file was deleted outside `dust run`, and which the program creates again. A single member starts it
+ * over. EEXIST: other members have its content, and this one has fetched that. */
+int cluster_create_again(const char *path);
+
+/* Says that the program may not replace a database that it has not known of, and returns EEXIST. */
+int cluster_refuse_unknown(const char *path);
+
+/* Makes the plain file at this path a database of the cluster. EEXIST: that has another of this name. */
 int cluster_import(const struct file_rules *rules, const char *path);
 
-int cluster_drop(const struct file_rules *rules, const char *path);
+/* `id` may be NULL. It gets the number in the name of the file that is set aside. */
+int cluster_drop(const struct file_rules *rules, const char *path, int64_t *id);
 
 /* For an added database, or a directory of them, of the member with this first database. */
 int cluster_rename(const struct file_rules *rules, const char *first, const char *from, const char *to);

@@ -13,19 +13,19 @@
 #include "tools/common/complain.h"
 #include "tools/common/soundness.h"
 #include "tools/files/cluster.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
 #include "vfs/disk/applock.h"
 #include "vfs/format/lockpage.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
-#include "vfs/store/head_facts.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
 #define PIECE_BYTES 65536U /* the largest page */
-#define LOCK_WAIT_MS 10000U
+#define COMMIT_ATTEMPTS 3
 #define LEAF_TABLE_PAGE 13
 #define PUT_BACK "/* put back: the program replaced the database's file */"
 #define EMPTIED "/* emptied: the program deleted, renamed or truncated the database's file */"
@@ -47,6 +47,83 @@ static int system_error(const char *action, const char *path)
 
     complain(EXIT_OK, "cannot %s %s: %s", action, path, strerror(error));
     return error;
+}
+
+/* ---- opening and locking ---- */
+
+/* For the version that is pinned. */
+static int read_header(struct content *c, struct err *e)
+{
+    uint8_t header[HEADER_SIZE];
+    int rv = member_api->read(c->member.f, header, sizeof header, 0, e);
+
+    if (rv == DUST_OK) {
+        c->counter = header_change_counter(header);
+        c->is_blank = header_n_pages(header) == 1;
+    }
+    return rv;
+}
+
+static int read_newest_header(struct content *c, struct err *e)
+{
+    int rv = member_api->pin_confirmed(c->member.f, e);
+
+    return rv == DUST_OK ? read_header(c, e) : rv;
+}
+
+int content_open(struct content *c, const struct file_rules *rules, const char *path)
+{
+    *c = (struct content){.rules = rules, .path = path};
+    return cluster_open(rules, path, &c->member);
+}
+
+void content_close(struct content *c)
+{
+    if (c->member.f != NULL) {
+        content_unlock(c);
+    }
+    member_file_close(&c->member);
+}
+
+static int take_lock(struct content *c, uint32_t wait_ms, struct err *e)
+{
+    int rv = c->is_locked ? DUST_OK : member_api->begin(c->member.f, wait_ms, e);
+
+    c->is_locked = rv == DUST_OK;
+    return rv == DUST_OK ? read_header(c, e) : rv;
+}
+
+void content_lock(struct content *c, uint32_t wait_ms)
+{
+    struct err e;
+
+    if (take_lock(c, wait_ms, &e) != DUST_OK) {
+        content_unlock(c);
+        content_refresh(c);
+    }
+}
+
+void content_unlock(struct content *c)
+{
+    member_api->release(c->member.f);
+    c->is_locked = false;
+}
+
+/* Under the write lock, the read also keeps that from counting as idle. */
+void content_refresh(struct content *c)
+{
+    struct err e;
+
+    if (member_api->has_left(c->member.f)) {
+        return;
+    }
+    if (c->is_locked && member_api->is_newest(c->member.f) && read_header(c, &e) == DUST_OK) {
+        return;
+    }
+    if (member_api->pin(c->member.f, &e) == DUST_OK) {
+        (void)read_header(c, &e);
+    }
+    content_unlock(c);
 }
 
 /* ---- reading ---- */
@@ -77,33 +154,30 @@ static int copy_pages(struct dfile *f, const char *path, int fd)
     return error;
 }
 
-int content_copy(const struct file_rules *rules, const char *path, int fd, struct vid *version)
+int content_copy(struct content *c, int fd)
 {
-    struct head_facts facts = {.n_pages = 0};
-    struct member_file m;
     struct err e;
-    int error = cluster_open(rules, path, &m);
+    int error;
 
-    if (error == 0) {
-        (void)head_facts_read(AT_FDCWD, path, &facts);
-        *version = facts.version;
-        error = member_api->pin_confirmed(m.f, &e) == DUST_OK ? copy_pages(m.f, path, fd)
-                                                              : cluster_complain("copy", path, &e);
+    if (!c->is_locked && read_newest_header(c, &e) != DUST_OK) {
+        return cluster_complain("copy", c->path, &e);
     }
-    member_file_close(&m);
+    error = copy_pages(c->member.f, c->path, fd);
+    if (!c->is_locked) {
+        member_api->release(c->member.f);
+    }
     return error;
 }
 
-int content_export(const struct file_rules *rules, const char *path, const char *to)
+int content_export(struct content *c, const char *to)
 {
     int fd = open(to, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600), error;
-    struct vid version;
 
     if (fd < 0) {
         return system_error("create", to);
     }
-    ownership_copy(path, fd);
-    error = content_copy(rules, path, fd, &version);
+    ownership_copy(c->path, fd);
+    error = content_copy(c, fd);
     error = error == 0 && fsync(fd) != 0 ? system_error("flush", to) : error;
     close(fd);
     if (error != 0) {
@@ -161,23 +235,20 @@ int content_checkpoint(const struct file_rules *rules, const char *path)
     return error;
 }
 
-int content_counter(const struct file_rules *rules, const char *path, uint32_t *counter)
+uint32_t content_counter_in(int fd)
 {
-    uint8_t header[HEADER_SIZE] = {0};
-    struct member_file m;
-    struct err e;
-    int error = cluster_open(rules, path, &m);
+    uint8_t header[HEADER_SIZE];
 
-    if (error == 0 &&
-        (member_api->pin(m.f, &e) != DUST_OK || member_api->read(m.f, header, sizeof header, 0, &e) != DUST_OK)) {
-        error = cluster_complain("read", path, &e);
-    }
-    *counter = header_change_counter(header);
-    member_file_close(&m);
-    return error;
+    return pread(fd, header, sizeof header, 0) == sizeof header ? header_change_counter(header) : 0;
 }
 
 /* ---- checking ---- */
+
+bool content_has_changed(const struct stat *before, const struct stat *after)
+{
+    return before->st_size != after->st_size || before->st_mtim.tv_sec != after->st_mtim.tv_sec ||
+           before->st_mtim.tv_nsec != after->st_mtim.tv_nsec;
+}
 
 static uint64_t pages_of(const uint8_t *header, uint64_t file_size)
 {
@@ -237,11 +308,23 @@ bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
     return passes_check(file, why);
 }
 
+int content_refuse_unsound(const char *path, const char *why)
+{
+    complain(EXIT_OK,
+        "%s was not replaced, because the new file is not a sound SQLite database: %s. Put back a complete backup",
+        path, why);
+    return EPERM;
+}
+
 /* ---- replacing ---- */
 
 struct replacement {
     struct dfile *f;
     int fd; /* -1: no file, or an empty one */
+    const struct stat *checked;
+    const uint32_t *required_counter;
+    int refusal; /* an errno value, if one of those two conditions has failed */
+    uint32_t new_counter;
     uint64_t n_pages;
     uint8_t old_header[HEADER_SIZE];
     uint8_t page[PIECE_BYTES], old_page[PIECE_BYTES];
@@ -251,6 +334,7 @@ static void make_empty_page(struct replacement *r)
 {
     uint32_t usable = header_page_size(r->old_header) - r->old_header[AT_RESERVED];
 
+    memset(r->page, 0, sizeof r->page);
     memcpy(r->page, r->old_header, AT_COUNTER);
     r->page[HEADER_SIZE] = LEAF_TABLE_PAGE;
     r->page[AT_CELLS_BEGIN] = (uint8_t)(usable >> 8);
@@ -266,6 +350,7 @@ static void continue_header(struct replacement *r)
     r->page[AT_READ_VERSION] = 1;
     mark_clear(r->page);
     counter += counter == 0;
+    r->new_counter = counter;
     put_be32(r->page + AT_COUNTER, counter);
     put_be32(r->page + AT_VALID_FOR, counter);
     put_be32(r->page + AT_N_PAGES, (uint32_t)r->n_pages);
@@ -311,30 +396,65 @@ static int read_first_page(struct replacement *r, struct err *e)
     return r->n_pages != 0 ? DUST_OK : err_set(e, DUST_IO, "the new file has changed meanwhile; try again");
 }
 
-static int commit(struct replacement *r, const char *path, const uint32_t *counter)
+static bool is_as_checked(const struct replacement *r)
 {
-    struct err e;
-    int rv = member_api->begin(r->f, LOCK_WAIT_MS, &e);
+    struct stat now;
 
-    rv = rv == DUST_OK ? member_api->read(r->f, r->old_header, HEADER_SIZE, 0, &e) : rv;
-    if (rv == DUST_OK && counter != NULL && *counter != header_change_counter(r->old_header)) {
-        complain(EXIT_OK,
-            "%s was not replaced, because a transaction has committed since the program began to write the file. Stop "
-            "the other writers, and try again",
-            path);
-        return ESTALE;
+    return r->fd < 0 || (fstat(r->fd, &now) == 0 && !content_has_changed(r->checked, &now));
+}
+
+static int try_commit(struct content *c, struct replacement *r, struct err *e)
+{
+    int rv = take_lock(c, CONTENT_LOCK_WAIT_MS, e);
+
+    if (rv == DUST_OK) {
+        rv = member_api->read(r->f, r->old_header, HEADER_SIZE, 0, e);
     }
-    rv = rv == DUST_OK ? read_first_page(r, &e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (r->required_counter != NULL && *r->required_counter != c->counter) {
+        complain(EXIT_OK,
+            "%s was not replaced, because a transaction has committed since the program began to change the file. "
+            "Stop the other writers, and try again",
+            c->path);
+        r->refusal = ESTALE;
+        return DUST_OK;
+    }
+    rv = read_first_page(r, e);
     if (rv == DUST_OK && header_is_placeholder(r->old_header) && header_change_counter(r->page) == 0 &&
         r->n_pages == 1) {
-        return 0; /* it is empty, and can still be given a page size */
+        return DUST_OK; /* it is empty, and can still be given a page size */
     }
-    rv = rv == DUST_OK ? write_pages(r, &e) : rv;
     if (rv == DUST_OK) {
-        member_api->describe(r->f, r->fd >= 0 ? PUT_BACK : EMPTIED);
-        rv = member_api->commit(r->f, &e);
+        rv = write_pages(r, e);
     }
-    return rv == DUST_OK ? 0 : cluster_complain("replace", path, &e);
+    if (!is_as_checked(r)) {
+        r->refusal = EAGAIN;
+        return DUST_OK;
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    member_api->describe(r->f, r->fd >= 0 ? PUT_BACK : EMPTIED);
+    rv = member_api->commit(r->f, e);
+    if (rv == DUST_OK) {
+        c->counter = r->new_counter;
+    }
+    return rv;
+}
+
+/* An attempt is aborted if the write lock has been lost. */
+static int commit(struct content *c, struct replacement *r)
+{
+    int rv = DUST_STALE;
+    struct err e;
+
+    for (int i = 0; i < COMMIT_ATTEMPTS && (rv == DUST_STALE || rv == DUST_VOID); i++) {
+        rv = try_commit(c, r, &e);
+        content_unlock(c);
+    }
+    return rv == DUST_OK ? r->refusal : cluster_complain("replace", c->path, &e);
 }
 
 /* The file exists again for the program, with the new one's mode. dust still has to write to it. */
@@ -353,40 +473,69 @@ static int show_file(const char *path, int fd)
     return 0;
 }
 
-int content_replace(const struct file_rules *rules, const char *path, const char *file, const uint32_t *counter)
+int content_commit(struct content *c, int fd, const struct stat *checked, const uint32_t *counter)
 {
     struct replacement *r = calloc(1, sizeof *r);
-    struct member_file m = {.f = NULL};
-    char why[CONTENT_FINDING_SIZE];
+    int error = r != NULL ? cluster_confirm(c->rules, c->path) : ENOMEM;
     struct err e;
-    int error;
 
-    if (r == NULL) {
-        return ENOMEM;
+    if (error == 0 && fd >= 0 && late_arrivals_has(c->rules->member, c->rules->run, c->path)) {
+        error = cluster_refuse_unknown(c->path);
     }
-    r->fd = file != NULL ? open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
-    if (file != NULL && !content_is_sound(file, why)) {
-        complain(EXIT_OK,
-            "%s was not replaced, because the new file is not a sound SQLite database: %s. Put back a complete backup",
-            path, why);
-        error = EPERM;
-    } else {
-        error = file != NULL && r->fd < 0 ? EIO : cluster_confirm(rules, path);
+    if (error == 0 && r != NULL) {
+        r->f = c->member.f;
+        r->fd = fd;
+        r->checked = checked;
+        r->required_counter = counter;
+        error = commit(c, r);
     }
-    error = error == 0 ? cluster_open(rules, path, &m) : error;
-    if (error == 0) {
-        r->f = m.f;
-        error = commit(r, path, counter);
-        member_api->release(m.f);
-    }
-    error = error == 0 && file != NULL ? show_file(path, r->fd) : error;
-    if (error == 0) {
-        member_api->checkpoint(m.f, &e); /* for readers that dust cannot see. The member logs a failure */
-    }
-    member_file_close(&m);
-    if (r->fd >= 0) {
-        close(r->fd);
-    }
+    content_unlock(c);
     free(r);
+    if (error == 0 && fd >= 0) {
+        error = show_file(c->path, fd);
+        late_arrivals_note_use(c->rules->member, c->rules->run, c->path);
+    }
+    if (error == 0) {
+        member_api->checkpoint(c->member.f, &e); /* for readers that dust cannot see. The member logs a failure */
+    }
+    return error;
+}
+
+static int replace_by(
+    const struct file_rules *rules, const char *path, int fd, const struct stat *checked, const uint32_t *counter)
+{
+    struct content c;
+    int error = content_open(&c, rules, path);
+
+    if (error == 0) {
+        error = content_commit(&c, fd, checked, counter);
+    }
+    content_close(&c);
+    if (error == EAGAIN) {
+        complain(EXIT_OK, "%s was not replaced, because the new file is still being written. Try again", path);
+        return EBUSY;
+    }
+    return error;
+}
+
+int content_replace(const struct file_rules *rules, const char *path, const char *file, const uint32_t *counter)
+{
+    char why[CONTENT_FINDING_SIZE];
+    struct stat checked = {.st_size = 0};
+    int fd, error;
+
+    if (file == NULL) {
+        return replace_by(rules, path, -1, &checked, counter);
+    }
+    (void)lstat(file, &checked);
+    if (!content_is_sound(file, why)) {
+        return content_refuse_unsound(path, why);
+    }
+    fd = open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return system_error("open", file);
+    }
+    error = replace_by(rules, path, fd, &checked, counter);
+    close(fd);
     return error;
 }

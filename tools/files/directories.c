@@ -1,11 +1,11 @@
 /* A directory moves in up to three ways, which depend on its databases before and after:
  *
  *   they stay replicated   One entry in the log renames them on all members. Then the other files follow on this machine.
- *   they cease to be       Each is copied and dropped. Then the directory is renamed, and the copies get the names.
+ *   they cease to be       Each is copied and dropped. Then the copies and the other files follow on this machine.
  *   files become ones      They are imported after the directory has moved.
  *
  * The first two together are refused with EXDEV, after which `mv` copies and deletes. The directory of the member itself stays where
- * it is, so its entries move one by one. */
+ * it is, so its entries move one by one. A database that a writer creates under an old name meanwhile stays there. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -19,6 +19,7 @@
 #include "tools/common/member_path.h"
 #include "tools/files/cluster.h"
 #include "tools/files/content.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
 #include "tools/files/operations.h"
 #include "vfs/util/data_dir.h"
@@ -82,7 +83,16 @@ int files_rmdir(const struct file_rules *rules, const char *dir)
 struct directory {
     struct directory *next;
     struct stat st;
-    char path[]; /* the new one */
+    bool has_database; /* in it or below it. Any other directory moves as a whole */
+    char path[];       /* the new one */
+};
+
+/* A database that is to become a plain file. */
+struct copied {
+    struct copied *next;
+    uint32_t counter;
+    bool is_dropped;
+    char path[];
 };
 
 struct move {
@@ -90,13 +100,14 @@ struct move {
     const char *from, *to;
     char first[REAL_PATH_SIZE];
     unsigned n_staying, n_leaving;
-    struct directory **last;
+    struct directory *directories, **last;
+    struct copied *copies;
     int error;
 };
 
-static const char *moved(const struct move *m, const char *path, const char *suffix, char out[REAL_PATH_SIZE])
+static const char *moved(const struct move *m, const char *path, char out[REAL_PATH_SIZE])
 {
-    snprintf(out, REAL_PATH_SIZE, "%s%s%s", m->to, path + strlen(m->from), suffix);
+    snprintf(out, REAL_PATH_SIZE, "%s%s", m->to, path + strlen(m->from));
     return out;
 }
 
@@ -116,13 +127,27 @@ static enum tree_step count_database(void *ctx, const char *path, enum tree_kind
             m->from, path);
         m->error = EBUSY;
     } else if (kind == TREE_FILE && names_is_member(path)) {
-        bool stays = m->rules->patterns != NULL ? names_is_wanted(m->rules->patterns, moved(m, path, "", name))
+        bool stays = m->rules->patterns != NULL ? names_is_wanted(m->rules->patterns, moved(m, path, name))
                                                 : directory_member_above(m->to, name);
 
         first_database(path, m->first);
         ++*(stays ? &m->n_staying : &m->n_leaving);
     }
     return step(m, path, kind);
+}
+
+/* The data directory of a new database comes before its file, and is empty at first. */
+static bool is_of_new_database(const struct move *m, const char *path)
+{
+    size_t n = strlen(path) - strlen(DATA_SUFFIX);
+    char stem[PATH_SIZE];
+
+    if (names_is_member(path) || names_is_journal(path) || names_is_internal(path)) {
+        return true;
+    }
+    snprintf(stem, sizeof stem, "%.*s", (int)n, path);
+    return strlen(path) > strlen(DATA_SUFFIX) && strcmp(path + n, DATA_SUFFIX) == 0 &&
+           names_is_wanted(m->rules->patterns, stem) && names_looks_empty(NULL, path);
 }
 
 /* Moves what the member has left in the old directory. A directory that it has made already is entered. */
@@ -132,11 +157,14 @@ static enum tree_step move_rest(void *ctx, const char *path, enum tree_kind kind
     struct move *m = ctx;
     struct stat st;
 
-    if (kind == TREE_DIRECTORY && lstat(moved(m, path, "", name), &st) == 0) {
+    if (is_of_new_database(m, path)) {
+        return TREE_NEXT;
+    }
+    if (kind == TREE_DIRECTORY && lstat(moved(m, path, name), &st) == 0) {
         if (!tree_walk(path, 1, move_rest, m)) {
             (void)!rmdir(path);
         }
-    } else if (kind == TREE_UNREADABLE || (rename(path, moved(m, path, "", name)) != 0 && errno != ENOENT)) {
+    } else if (kind == TREE_UNREADABLE || (rename(path, moved(m, path, name)) != 0 && errno != ENOENT)) {
         m->error = errno;
     }
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
@@ -151,13 +179,14 @@ static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind
     if (kind != TREE_DIRECTORY || names_is_internal(path)) {
         return TREE_NEXT;
     }
-    d = calloc(1, sizeof *d + strlen(moved(m, path, "", name)) + 1);
+    d = calloc(1, sizeof *d + strlen(moved(m, path, name)) + 1);
     if (d == NULL || lstat(path, &d->st) != 0) {
         m->error = errno;
         free(d);
         return TREE_STOP;
     }
     memcpy(d->path, name, strlen(name) + 1);
+    d->has_database = names_rename_matters(NULL, path, d->path);
     *m->last = d;
     m->last = &d->next;
     return TREE_ENTER;
@@ -177,74 +206,144 @@ static void restore_directory(const struct directory *d)
     }
 }
 
-static void rename_in_cluster(struct move *m)
+static const char *copy_name(const char *path, char out[REAL_PATH_SIZE])
 {
-    struct directory *first = NULL;
-
-    m->last = &first;
-    if (note_directory(m, m->from, TREE_DIRECTORY) != TREE_STOP) {
-        tree_walk(m->from, DATABASE_DEPTH_MAX, note_directory, m);
-    }
-    m->last = NULL;
-    m->error = m->error == 0 ? cluster_rename(m->rules, m->first, m->from, m->to) : m->error;
-    if (m->error == 0 && !tree_walk(m->from, 1, move_rest, m) && rmdir(m->from) != 0 && errno != ENOENT) {
-        m->error = errno;
-    }
-    for (struct directory *d = first, *next; d != NULL; d = next) {
-        next = d->next;
-        if (m->error == 0) {
-            restore_directory(d);
-        }
-        free(d);
-    }
+    snprintf(out, REAL_PATH_SIZE, "%s" FILES_SPARE_SUFFIX, path);
+    return out;
 }
 
+static int write_copy(struct content *source)
+{
+    char copy[REAL_PATH_SIZE];
+
+    unlink(copy_name(source->path, copy));
+    return content_export(source, copy);
+}
+
+/* All are copied before the first is dropped, so that a full disk changes nothing. */
 static enum tree_step copy_database(void *ctx, const char *path, enum tree_kind kind)
 {
-    char spare[REAL_PATH_SIZE];
+    struct content source;
     struct move *m = ctx;
+    struct copied *c;
 
-    if (kind == TREE_FILE && names_is_member(path)) {
-        snprintf(spare, sizeof spare, "%s" FILES_SPARE_SUFFIX, path);
-        unlink(spare);
-        m->error = content_export(m->rules, path, spare);
+    if (kind != TREE_FILE || !names_is_member(path)) {
+        return step(m, path, kind);
     }
+    c = calloc(1, sizeof *c + strlen(path) + 1);
+    if (c == NULL) {
+        m->error = ENOMEM;
+        return TREE_STOP;
+    }
+    memcpy(c->path, path, strlen(path) + 1);
+    c->next = m->copies;
+    m->copies = c;
+    m->error = content_open(&source, m->rules, path);
+    if (m->error == 0) {
+        m->error = write_copy(&source);
+    }
+    c->counter = source.counter;
+    content_close(&source);
     return step(m, path, kind);
 }
 
-static enum tree_step drop_database(void *ctx, const char *path, enum tree_kind kind)
+static int drop_database(const struct move *m, struct copied *c)
+{
+    char copy[REAL_PATH_SIZE];
+    struct content source;
+    int error = content_open(&source, m->rules, c->path);
+
+    if (error == 0) {
+        content_lock(&source, CONTENT_LOCK_WAIT_MS);
+        error = source.counter != c->counter ? write_copy(&source) : 0;
+    }
+    if (error == 0) {
+        error = files_drop_copied(&source, copy_name(c->path, copy));
+    }
+    content_close(&source);
+    c->is_dropped = error == 0;
+    return error;
+}
+
+static enum tree_step clear_set_aside(void *ctx, const char *path, enum tree_kind kind)
 {
     struct move *m = ctx;
 
-    if (kind == TREE_FILE && names_is_member(path)) {
-        m->error = cluster_drop(m->rules, path);
-    } else if (kind == TREE_DIRECTORY && !names_is_internal(path) && !tree_walk(path, 1, drop_database, m)) {
-        tree_walk(path, 1, move_set_aside, m->first);
+    move_set_aside(m->first, path, kind);
+    return step(m, path, kind);
+}
+
+static void drop_databases(struct move *m)
+{
+    tree_walk(m->from, DATABASE_DEPTH_MAX, copy_database, m);
+    for (struct copied *c = m->copies; c != NULL && m->error == 0; c = c->next) {
+        m->error = drop_database(m, c);
     }
-    return m->error != 0 ? TREE_STOP : TREE_NEXT;
+    if (m->error == 0) {
+        tree_walk(m->from, DATABASE_DEPTH_MAX, clear_set_aside, m);
+    }
 }
 
 /* After a failure, a copy whose database is still there is not needed. */
-static enum tree_step name_copy(void *ctx, const char *path, enum tree_kind kind)
+static void name_copy(struct move *m, const struct copied *c)
 {
-    const char *suffix = strstr(patterns_file_name(path), FILES_SPARE_SUFFIX);
-    char name[REAL_PATH_SIZE];
+    char copy[REAL_PATH_SIZE], name[REAL_PATH_SIZE];
 
-    (void)ctx;
-    if (kind == TREE_FILE && suffix != NULL && strcmp(suffix, FILES_SPARE_SUFFIX) == 0) {
-        snprintf(name, sizeof name, "%.*s", (int)(suffix - path), path);
-        (void)(names_is_member(name) ? unlink(path) : rename(path, name));
+    copy_name(c->path, copy);
+    if (m->error == 0 && rename(copy, moved(m, c->path, name)) == 0) {
+        return;
     }
-    return kind == TREE_DIRECTORY && !names_is_internal(path) ? TREE_ENTER : TREE_NEXT;
+    m->error = m->error != 0 ? m->error : errno;
+    if (!names_is_member(c->path)) {
+        rename(copy, c->path);
+    } else if (c->is_dropped) {
+        complain(EXIT_OK, "the earlier content of %s is left as %s", c->path, copy);
+    } else {
+        unlink(copy);
+    }
 }
 
-static void move_out(struct move *m)
+static void move_files(struct move *m)
 {
-    if (!tree_walk(m->from, DATABASE_DEPTH_MAX, copy_database, m) && !tree_walk(m->from, 1, drop_database, m)) {
-        tree_walk(m->from, 1, move_set_aside, m->first);
-        m->error = rename(m->from, m->to) == 0 ? 0 : errno;
+    for (const struct directory *d = m->directories; d != NULL && m->error == 0; d = d->next) {
+        if (d->has_database) {
+            (void)mkdir(d->path, 0700);
+        }
     }
-    tree_walk(m->error == 0 ? m->to : m->from, DATABASE_DEPTH_MAX, name_copy, NULL);
+    for (const struct copied *c = m->copies; c != NULL; c = c->next) {
+        name_copy(m, c);
+    }
+    if (m->error != 0 || tree_walk(m->from, 1, move_rest, m)) {
+        return;
+    }
+    if (rmdir(m->from) != 0 && errno != ENOENT && errno != ENOTEMPTY) {
+        m->error = errno;
+    }
+    for (const struct directory *d = m->directories; d != NULL; d = d->next) {
+        restore_directory(d);
+    }
+}
+
+static void move_with_databases(struct move *m)
+{
+    m->last = &m->directories;
+    if (note_directory(m, m->from, TREE_DIRECTORY) != TREE_STOP) {
+        tree_walk(m->from, DATABASE_DEPTH_MAX, note_directory, m);
+    }
+    if (m->error == 0 && m->n_staying != 0) {
+        m->error = cluster_rename(m->rules, m->first, m->from, m->to);
+    } else if (m->error == 0) {
+        drop_databases(m);
+    }
+    move_files(m);
+    for (struct directory *d = m->directories, *next; d != NULL; d = next) {
+        next = d->next;
+        free(d);
+    }
+    for (struct copied *c = m->copies, *next; c != NULL; c = next) {
+        next = c->next;
+        free(c);
+    }
 }
 
 static enum tree_step import_file(void *ctx, const char *path, enum tree_kind kind)
@@ -255,6 +354,8 @@ static enum tree_step import_file(void *ctx, const char *path, enum tree_kind ki
     if (kind == TREE_FILE && names_is_wanted(m->rules->patterns, path) && names_is_plain_database(path) &&
         content_is_sound(path, why)) {
         m->error = cluster_import(m->rules, path);
+    } else if (kind == TREE_FILE) {
+        late_arrivals_note_use(m->rules->member, m->rules->run, path);
     }
     return step(m, path, kind);
 }
@@ -291,7 +392,7 @@ static enum tree_step move_entry(void *ctx, const char *path, enum tree_kind kin
     if (kind == TREE_UNREADABLE) {
         m->error = errno;
     } else if (!names_is_hidden(m->rules->patterns, path) && lstat(path, &(struct stat){0}) == 0) {
-        m->error = files_rename(m->rules, path, moved(m, path, "", name), 0);
+        m->error = files_rename(m->rules, path, moved(m, path, name), 0);
         m->error = m->error != FILES_PASS ? m->error : rename(path, name) == 0 ? 0 : errno;
     }
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
@@ -330,10 +431,8 @@ int files_rename_directory(const struct file_rules *rules, const char *from, con
     tree_walk(from, ANY_DEPTH, count_database, &m);
     m.error = m.error == 0 ? cluster_confirm(rules, m.first[0] != '\0' ? m.first : to) : m.error;
     m.error = m.error == 0 ? make_room(&m) : m.error;
-    if (m.error == 0 && m.n_staying != 0) {
-        rename_in_cluster(&m);
-    } else if (m.error == 0 && m.n_leaving != 0) {
-        move_out(&m);
+    if (m.error == 0 && (m.n_staying != 0 || m.n_leaving != 0)) {
+        move_with_databases(&m);
     } else if (m.error == 0 && rename(from, to) != 0) {
         m.error = errno;
     }

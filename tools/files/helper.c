@@ -2,10 +2,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/common/complain.h"
@@ -16,21 +19,46 @@
 #include "tools/files/content.h"
 #include "tools/files/operations.h"
 #include "tools/files/overwrite.h"
+#include "tools/files/settle.h"
+#include "tools/files/staging.h"
 #include "vfs/file/fencing.h"
+#include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
 
 static struct file_rules read_rules(void)
 {
     static char first[REAL_PATH_SIZE];
     const char *member = getenv(LOCAL_FILES_VARIABLE), *fence = getenv(FENCING_VARIABLE);
-    struct file_rules rules = {
-        .patterns = getenv("DUST_DB"), .member = member != NULL ? first_database(member, first) : NULL};
+    struct file_rules rules = {.patterns = getenv("DUST_DB"),
+        .member = member != NULL ? first_database(member, first) : NULL,
+        .is_helper = true};
+    const char *run = getenv(RUN_VARIABLE);
+    struct ucred caller = {.pid = 0};
 
+    (void)getsockopt(STDIN_FILENO, SOL_SOCKET, SO_PEERCRED, &caller, &(socklen_t){sizeof caller});
+    rules.caller = caller.pid;
+    rules.run = run != NULL ? (pid_t)strtol(run, NULL, 10) : 0;
     if (fence != NULL && strchr(fence, ':') != NULL) {
         rules.token = strtoull(fence, NULL, 10);
         rules.locked_path = strchr(fence, ':') + 1;
     }
     return rules;
+}
+
+/* *version is the one that is copied, or an earlier one. */
+static int copy_newest(const struct file_rules *rules, const char *path, int fd, struct vid *version)
+{
+    struct head_facts facts = {.n_pages = 0};
+    struct content c;
+    int error = content_open(&c, rules, path);
+
+    if (error == 0) {
+        (void)head_facts_read(AT_FDCWD, path, &facts);
+        *version = facts.version;
+        error = content_copy(&c, fd);
+    }
+    content_close(&c);
+    return error;
 }
 
 static int take_snapshot(const struct file_rules *rules, const char *path, struct helper_answer *answer)
@@ -42,7 +70,7 @@ static int take_snapshot(const struct file_rules *rules, const char *path, struc
         return error;
     }
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    error = content_copy(rules, path, fd, &answer->version);
+    error = copy_newest(rules, path, fd, &answer->version);
     answer->fd = error == 0 ? open(link, O_RDONLY | O_CLOEXEC) : -1;
     error = error == 0 && answer->fd < 0 ? errno : error;
     close(fd);
@@ -69,9 +97,12 @@ static int carry_out(char **argv, struct helper_answer *answer)
     case HELPER_OVERWRITE:
         return overwrite_open(&rules, path, (int)number, 0600, &answer->fd);
     case HELPER_CLOSED:
-        return overwrite_closed(&rules, path);
+        return settle_closed_file(&rules, path);
     case HELPER_SETTLE:
-        return overwrite_settle(&rules, path);
+        return settle_before(&rules, (enum pending_event)number, path);
+    case HELPER_EXIT:
+        settle_at_exit(&rules);
+        return 0;
     case HELPER_SNAPSHOT:
         return take_snapshot(&rules, path, answer);
     case HELPER_CHECKPOINT:
@@ -81,7 +112,7 @@ static int carry_out(char **argv, struct helper_answer *answer)
     }
 }
 
-int helper_main(int argc, char **argv)
+static int answer_call(char **argv)
 {
     struct helper_answer answer = {.fd = -1};
     union {
@@ -89,15 +120,53 @@ int helper_main(int argc, char **argv)
         char bytes[CMSG_SPACE(sizeof(int))];
     } room = {.header = {.cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS}};
     struct msghdr h = {.msg_iov = &(struct iovec){&answer, sizeof answer}, .msg_iovlen = 1};
+    bool is_sent;
 
-    if (argc != 6) {
-        return complain(EXIT_USAGE, HELPER_ARGUMENT " is only for dust's own use. Run `dust help`");
-    }
     answer.error = carry_out(argv, &answer);
     if (answer.fd >= 0) {
         memcpy(CMSG_DATA(&room.header), &answer.fd, sizeof answer.fd);
         h.msg_control = room.bytes;
         h.msg_controllen = sizeof room.bytes;
     }
-    return sendmsg(STDIN_FILENO, &h, MSG_NOSIGNAL) == sizeof answer ? EXIT_OK : EXIT_FAILED;
+    is_sent = sendmsg(STDIN_FILENO, &h, MSG_NOSIGNAL) == sizeof answer;
+    if (answer.fd >= 0) {
+        close(answer.fd);
+    }
+    return is_sent ? EXIT_OK : EXIT_FAILED;
+}
+
+/* The program waits for this process to exit, so the work is done by a child, which can stay. A SIGTERM for the program's processes
+ * does not end that child, because the file may be complete. */
+static int answer_and_watch(char **argv)
+{
+    int stays[2], rv;
+    pid_t child = pipe2(stays, O_CLOEXEC) == 0 ? fork() : -1;
+
+    if (child < 0) {
+        return complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
+    }
+    if (child > 0) {
+        close(stays[1]);
+        if (read(stays[0], &(char){0}, 1) != 1) {
+            waitpid(child, NULL, 0);
+        }
+        return EXIT_OK;
+    }
+    prctl(PR_SET_NAME, HELPER_WATCHER_NAME);
+    signal(SIGTERM, SIG_IGN);
+    signal(SIGPIPE, SIG_IGN);
+    rv = answer_call(argv);
+    if (staging_is_watching()) {
+        (void)!write(stays[1], "", 1);
+        staging_await_watchers();
+    }
+    return rv;
+}
+
+int helper_main(int argc, char **argv)
+{
+    if (argc != 6) {
+        return complain(EXIT_USAGE, HELPER_ARGUMENT " is only for dust's own use. Run `dust help`");
+    }
+    return argv[2][0] == HELPER_OVERWRITE ? answer_and_watch(argv) : answer_call(argv);
 }

@@ -4,7 +4,9 @@
  *   dust HELPER_ARGUMENT OPERATION PATH OTHER NUMBER
  *
  * Standard input is a socket, which gets one `struct helper_answer`, and maybe a descriptor. If the helper cannot be started or
- * dies, there is no answer, and the program's call fails with EIO. This is private: both sides are of the same version. */
+ * dies, there is no answer, and the program's call fails with EIO. This is private: both sides are of the same version.
+ *
+ * A helper that has started a watcher (staging.h) leaves a process behind, which exits when the watcher ends. */
 #ifndef DUST_TOOLS_FILES_HELPER_H
 #define DUST_TOOLS_FILES_HELPER_H
 
@@ -14,6 +16,7 @@
 #include "vfs/format/vid.h"
 
 #define HELPER_ARGUMENT "--file-operation"
+#define HELPER_WATCHER_NAME "dust-staging"    /* of that process */
 #define HELPER_VARIABLE "LIBDUST_RUN_COMMAND" /* the path of the command */
 
 /* The values are the letters on the command line. */
@@ -25,7 +28,8 @@ enum helper_operation {
     HELPER_TRUNCATE = 't',  /* … the size */
     HELPER_OVERWRITE = 'o', /* … the flags of the open. It answers with a descriptor */
     HELPER_CLOSED = 'c',
-    HELPER_SETTLE = 's',   /* the path is a first database */
+    HELPER_SETTLE = 's', /* the number is an event of pending.h */
+    HELPER_EXIT = 'e',
     HELPER_SNAPSHOT = 'p', /* it answers with a descriptor for reading, and a version */
     HELPER_CHECKPOINT = 'k',
 };

@@ -57,7 +57,7 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
         is_gone = program_is_folder_deleted();
     } else {
         if (program_has_pending()) {
-            (void)program_settle(NULL);
+            (void)program_settle(PENDING_POLL, NULL);
             (void)fstatat(dirfd, path, st, 0);
         }
         head_facts_adjust(dirfd, path, st);

@@ -16,6 +16,8 @@
 #include "vfs/util/tree.h"
 
 #define SQLITE_MAGIC "SQLite format 3"
+#define HASH_BASIS UINT64_C(14695981039346656037)
+#define HASH_PRIME UINT64_C(1099511628211)
 
 static size_t without_suffix(const char *text, const char *suffix)
 {
@@ -60,6 +62,11 @@ bool names_is_deleted(const char *path)
 bool names_is_database(const char *path)
 {
     return names_is_member(path) && !placeholder_exists(path) && !names_is_deleted(path);
+}
+
+bool names_has_lost_file(const char *path)
+{
+    return access(path, F_OK) != 0 && access(DATA_FILE(path, DATA_LABEL), F_OK) == 0;
 }
 
 bool names_is_internal(const char *path)
@@ -267,6 +274,16 @@ bool names_share_device(const char *from, const char *to)
     return statx(AT_FDCWD, from, AT_SYMLINK_NOFOLLOW, STATX_MNT_ID, &a) == 0 &&
            statx(AT_FDCWD, names_directory_of(to, dir), 0, STATX_MNT_ID, &b) == 0 && a.stx_mnt_id == b.stx_mnt_id &&
            a.stx_dev_major == b.stx_dev_major && a.stx_dev_minor == b.stx_dev_minor;
+}
+
+uint64_t names_hash(const char *path)
+{
+    uint64_t hash = HASH_BASIS;
+
+    for (const char *c = path; *c != '\0'; c++) {
+        hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
+    }
+    return hash;
 }
 
 const char *names_directory_of(const char *path, char out[PATH_SIZE])

@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #include "vfs/util/path.h"
 
@@ -13,6 +14,9 @@ bool names_is_member(const char *path);
 
 /* Is it a member's database, and there for the program? A placeholder and a deleted first database are not. */
 bool names_is_database(const char *path);
+
+/* Is it an added database whose file is missing? */
+bool names_has_lost_file(const char *path);
 
 /* Is it a first database that the program has deleted, and that has stayed empty? */
 bool names_is_deleted(const char *path);
@@ -53,6 +57,8 @@ bool names_rename_matters(const char *patterns, const char *from, const char *to
 
 /* Is `from` on the file system where `to` would be created? */
 bool names_share_device(const char *from, const char *to);
+
+uint64_t names_hash(const char *path);
 
 /* `out` may be `path`. */
 const char *names_directory_of(const char *path, char out[PATH_SIZE]);

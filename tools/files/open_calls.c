@@ -44,8 +44,8 @@ static int fail(int fd, int error)
 /* A file under a new name is written in place. Nothing waits for its note but the cluster, so the open goes on without one. */
 static int open_to_write(const char *file, int flags, int mode)
 {
-    struct pending p = {.token = program.token};
-    int error = program.has_view ? 0 : program_settle(file), fd;
+    struct pending p = {.token = program.token, .run = program.run, .writer = getpid()};
+    int error = program.has_view || names_is_database(file) ? 0 : program_settle(PENDING_POLL, file), fd;
     bool is_staged = names_is_journal(file) || (names_is_member(file) && !placeholder_exists(file));
 
     if (error != 0) {
@@ -64,14 +64,14 @@ static int open_to_write(const char *file, int flags, int mode)
         (void)pending_begin(placeholder_exists(file) ? file : program.member, &p, fd);
     }
     if (fd >= 0) {
-        opened_for_writing(fd);
+        opened_for_writing(fd, is_staged && (flags & O_TRUNC) == 0 ? file : NULL);
     }
     return fd;
 }
 
 static int open_to_read(const char *file, int flags, int mode)
 {
-    int error = program_settle(file), fd;
+    int error = program_settle(PENDING_USE, file), fd;
 
     if (error == 0 && names_is_deleted(file)) {
         error = (flags & O_CREAT) != 0 && unlink(DATA_FILE(file, DATA_DELETED)) == 0 ? 0 : ENOENT;
@@ -89,7 +89,7 @@ static bool is_like_sqlites(const char *path, const char *file, int flags)
     if ((flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) != SQLITE_FLAGS || path[0] != '/') {
         return false;
     }
-    if (!program.has_view && (flags & O_ACCMODE) == O_RDONLY && program_settle(file) == 0 &&
+    if (!program.has_view && (flags & O_ACCMODE) == O_RDONLY && program_settle(PENDING_POLL, file) == 0 &&
         head_facts_read(AT_FDCWD, file, &facts) && !facts.is_in_file) {
         helper_ask(HELPER_CHECKPOINT, file, NULL, 0);
     }
@@ -342,7 +342,7 @@ static bool may_truncate(int fd, off_t size)
     }
     path = opened_path_to_change(fd);
     if (path != NULL) {
-        other = open_to_write(path, O_RDWR | O_TRUNC | O_CLOEXEC, 0);
+        other = open_to_write(path, O_RDWR | O_TRUNC | O_CLOEXEC | (fcntl(fd, F_GETFL) & O_APPEND), 0);
         error = other >= 0 ? opened_turn_to_writing(fd, other) : errno;
     }
     return program_leave(error, error != 0 ? error : saved) == 0;
@@ -408,7 +408,7 @@ INTERPOSE(int, dup2, (int fd, int other))
     }
     error = opened_close_unasked(other, duplicate, (int[]){fd, other});
     if (error == 0 && opened_is_written(fd)) {
-        opened_for_writing(other);
+        opened_for_writing(other, NULL);
     }
     return program_leave(error == 0 ? other : -1, error == 0 ? saved : error);
 }
@@ -424,7 +424,7 @@ __attribute__((constructor)) static void look_at_output(void)
     }
     if (program_has_pending() && program_path_of(STDOUT_FILENO, file) &&
         (strstr(file, DATA_SUFFIX "/" DATA_WRITES "/") != NULL || pending_has_note(program.member, file))) {
-        opened_for_writing(STDOUT_FILENO);
+        opened_for_writing(STDOUT_FILENO, NULL);
     }
     program_leave(0, saved);
 }

@@ -263,7 +263,7 @@ const char *opened_path_to_change(int fd)
 {
     const struct entry *e = find(fd);
 
-    return e != NULL && e->state != WRITING && e->may_write ? e->path : NULL;
+    return e != NULL && e->may_write ? e->path : NULL;
 }
 
 int opened_turn_to_writing(int fd, int other)
@@ -276,6 +276,7 @@ int opened_turn_to_writing(int fd, int other)
     }
     error = replace(fd, other);
     if (error == 0 && e != NULL) {
+        e->may_write = false;
         publish(e, WRITING);
     }
     return error;
@@ -304,11 +305,13 @@ void opened_describe(int fd, struct stat *st)
 
 /* ---- writing ---- */
 
-void opened_for_writing(int fd)
+void opened_for_writing(int fd, const char *path)
 {
     struct entry *e = claim(fd);
 
     if (e != NULL) { /* otherwise it is settled as a file whose close was not seen */
+        e->may_write = path != NULL;
+        snprintf(e->path, sizeof e->path, "%s", path != NULL ? path : "");
         publish(e, WRITING);
     }
 }
@@ -327,6 +330,34 @@ bool opened_is_written(int fd)
     return e != NULL && e->state == WRITING;
 }
 
+static int settle_by_helper(const char *file, bool is_asked)
+{
+    return is_asked || program.member == NULL ? helper_ask(HELPER_CLOSED, file, NULL, 0).error
+                                              : helper_ask(HELPER_SETTLE, program.member, NULL, PENDING_POLL).error;
+}
+
+/* A new file can become a database while it is still empty. What the program writes afterwards then overwrites the header marker. */
+static bool has_lost_marker(const char *file)
+{
+    int fd = names_is_database(file) ? open(file, O_RDONLY | O_CLOEXEC) : -1;
+    uint8_t header[HEADER_SIZE];
+    bool is_read = fd >= 0 && read(fd, header, sizeof header) == sizeof header;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_read && mark_read(header, NULL) != MARK_DUST;
+}
+
+static int refuse_late_write(const char *file)
+{
+    dprintf(STDERR_FILENO,
+        "dust: what was written to %s may not be replicated, because a database got that name while the file was still "
+        "empty. Run `dust doctor`\n",
+        file);
+    return EEXIST;
+}
+
 /* `witness` leads to the file, without keeping it open for writing. */
 static int settle(int witness, const char *file, bool is_asked)
 {
@@ -335,14 +366,18 @@ static int settle(int witness, const char *file, bool is_asked)
     struct stat st;
     int error = 0;
 
-    if (pending_is_held(file)) {
+    if (names_is_internal(file)) {
+        error = pending_tell(file, (struct pending_message){.event = is_asked ? PENDING_CLOSE : PENDING_POLL});
+        if (error == PENDING_UNWATCHED) {
+            error = pending_is_held(file) ? 0 : settle_by_helper(file, is_asked);
+        }
+    } else if (pending_is_held(file)) {
         return 0;
-    }
-    if (names_is_internal(file) || names_is_plain_database(file)) {
-        error = is_asked || first == NULL ? helper_ask(HELPER_CLOSED, file, NULL, 0).error
-                                          : helper_ask(HELPER_SETTLE, first, NULL, 0).error;
+    } else if (names_is_plain_database(file)) {
+        error = settle_by_helper(file, is_asked);
     } else if (names_is_member(file)) { /* the tick may be in the middle of its import */
-        error = program_settle(file);
+        error = program_settle(PENDING_POLL, file);
+        error = error == 0 && has_lost_marker(file) ? refuse_late_write(file) : error;
     } else if (first != NULL && unlink(pending_name(first, file, "", note)) == 0) {
         rmdir(names_directory_of(note, note));
     }

@@ -34,7 +34,8 @@ static inline bool opened_has(int fd)
 /* `fd` is the member's real file at `path`, and is replaced. */
 int opened_for_reading(int fd, const char *path, int flags);
 
-void opened_for_writing(int fd);
+/* `path` is the database's if the open has not truncated its staging file, and otherwise NULL. */
+void opened_for_writing(int fd, const char *path);
 bool opened_is_written(int fd);
 bool opened_is_real(int fd);
 
@@ -46,7 +47,7 @@ void opened_after_read(int fd, void *bytes, size_t n, off_t offset);
 /* The descriptor that flock() is to use, because the lock has to be on the file that other processes open; or -1. */
 int opened_for_lock(int fd);
 
-/* The database's path if the program has opened it for reading and writing, and otherwise NULL. */
+/* The database's path if ftruncate() to 0 has to be treated as an open with O_TRUNC, and otherwise NULL. */
 const char *opened_path_to_change(int fd);
 
 /* Puts `other`, which is open for writing, in the place of `fd`, and closes it. */

@@ -12,8 +12,10 @@
 #include "tools/common/member_path.h"
 #include "tools/files/cluster.h"
 #include "tools/files/content.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
-#include "tools/files/overwrite.h"
+#include "tools/files/settle.h"
+#include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
@@ -44,10 +46,27 @@ static int check_directory(const char *path)
 
 /* ---- deleting ---- */
 
-static int empty_first(const struct file_rules *rules, const char *path)
+/* Takes the write lock, and writes a copy. `source` is to be closed after a failure too. */
+static int lock_and_copy(struct content *source, const struct file_rules *rules, const char *path, const char *copy)
 {
-    int error = content_replace(rules, path, NULL, NULL);
-    int fd = error == 0 ? ownership_open(DATA_FILE(path, DATA_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC) : -1;
+    int error = content_open(source, rules, path);
+
+    if (error == 0) {
+        error = cluster_confirm(rules, path);
+    }
+    if (error != 0) {
+        return error;
+    }
+    content_lock(source, CONTENT_LOCK_WAIT_MS);
+    return content_export(source, copy);
+}
+
+/* Fails if a transaction has committed since the database was copied. */
+static int empty_first(struct content *source)
+{
+    uint32_t copied = source->counter;
+    int error = content_commit(source, -1, NULL, &copied);
+    int fd = error == 0 ? ownership_open(DATA_FILE(source->path, DATA_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC) : -1;
 
     if (fd >= 0) {
         close(fd);
@@ -59,14 +78,51 @@ static int empty_first(const struct file_rules *rules, const char *path)
 static int delete_first(const struct file_rules *rules, const char *path)
 {
     char aside[DATA_PATH_SIZE];
-    int error = cluster_confirm(rules, path);
+    struct content source;
+    int error;
 
     snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0", path);
     for (unsigned i = 2; exists(aside) && i < SET_ASIDE_MAX; i++) {
         snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0.%u", path, i);
     }
-    error = error == 0 ? content_export(rules, path, aside) : error;
-    return error == 0 ? empty_first(rules, path) : error;
+    error = lock_and_copy(&source, rules, path, aside);
+    if (error == 0) {
+        error = empty_first(&source);
+    }
+    content_close(&source);
+    return error;
+}
+
+/* Removing the header marker advances the change counter. */
+static bool has_version(const char *aside, uint32_t counter)
+{
+    int fd = open(aside, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    uint8_t header[HEADER_SIZE];
+    bool is_read = fd >= 0 && read(fd, header, sizeof header) == sizeof header;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_read && header_change_counter(header) == counter + (mark_read(header, NULL) == MARK_NONE);
+}
+
+/* The file that the member sets aside has every commit before the drop, also if the write lock was lost. */
+int files_drop_copied(struct content *source, const char *copy)
+{
+    char aside[DATA_PATH_SIZE];
+    int64_t id = 0;
+    int error = cluster_drop(source->rules, source->path, &id);
+
+    if (error != 0) {
+        return error;
+    }
+    snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "%lld", source->path, (long long)id);
+    if (has_version(aside, source->counter) || (copy != NULL && rename(aside, copy) == 0)) {
+        return 0;
+    }
+    complain(EXIT_OK, "%s was renamed, but the new file may lack its last commits. Copy %s over the new file",
+        source->path, aside);
+    return EIO;
 }
 
 /* dust's own files stay, and a program that clears a folder is not told so. */
@@ -80,7 +136,7 @@ int files_unlink(const struct file_rules *rules, const char *path)
     if (names_is_journal(path)) {
         return path[names_without_journal(path) + 1] == 'j' ? ENOENT : FILES_PASS;
     }
-    error = overwrite_settle_for(rules, path);
+    error = settle_before(rules, PENDING_RELEASE, path);
     if (error != 0 || !names_is_member(path) || placeholder_exists(path)) {
         return error != 0 ? error : FILES_PASS;
     }
@@ -88,12 +144,12 @@ int files_unlink(const struct file_rules *rules, const char *path)
         return ENOENT;
     }
     error = check_directory(path);
-    return error != 0 ? error : is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path);
+    return error != 0 ? error : is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path, NULL);
 }
 
 int files_truncate(const struct file_rules *rules, const char *path, int64_t size)
 {
-    int error = overwrite_settle_for(rules, path);
+    int error = settle_before(rules, PENDING_POLL, path);
 
     error = error == 0 && (!names_is_member(path) || placeholder_exists(path)) ? FILES_PASS : error;
     if (error != 0 || names_is_deleted(path)) {
@@ -128,10 +184,10 @@ static int move(const char *from, const char *to)
     return rename(from, to) == 0 ? 0 : errno;
 }
 
-/* After its content has gone elsewhere. */
-static int give_up(const struct file_rules *rules, const char *path)
+/* After its content has gone elsewhere. `copy` is as for files_drop_copied. */
+static int give_up(struct content *source, const char *copy)
 {
-    return is_first(path) ? empty_first(rules, path) : cluster_drop(rules, path);
+    return is_first(source->path) ? empty_first(source) : files_drop_copied(source, copy);
 }
 
 /* A name beside `to` that no pattern makes a database of. */
@@ -156,20 +212,30 @@ static int put_back(const struct file_rules *rules, const char *file, const char
     return error;
 }
 
-static int bring_in(const struct file_rules *rules, const char *file, const char *to)
+/* Without `had_target`, the call was to create `to`, and must not replace a database that arrives there meanwhile. */
+static int bring_in(const struct file_rules *rules, const char *file, const char *to, bool had_target)
 {
+    bool replaces_database = had_target && names_is_member(to);
     char why[CONTENT_FINDING_SIZE];
     int error;
 
-    if (names_is_member(to)) {
+    if (!names_is_member(to) && !content_is_sound(file, why)) {
+        return move(file, to);
+    }
+    if (names_has_lost_file(to)) {
+        error = cluster_create_again(to);
+        replaces_database = true;
+    } else {
+        error = replaces_database ? 0 : cluster_confirm_free(rules, to);
+    }
+    if (error != 0) {
+        return error;
+    }
+    if (replaces_database || (names_is_member(to) && is_first(to))) {
         error = put_back(rules, file, to);
         return error == 0 && unlink(file) != 0 ? errno : error;
     }
-    if (!content_is_sound(file, why)) {
-        return move(file, to);
-    }
-    error = cluster_confirm(rules, to);
-    error = error == 0 ? move(file, to) : error;
+    error = move(file, to);
     if (error == 0 && (error = cluster_import(rules, to)) != 0 && !is_member(to)) {
         move(to, file);
     }
@@ -197,17 +263,17 @@ static void flush_directory_of(const char *path)
 
 /* The copy gets its name first, so that a crash leaves both names rather than none. It keeps that name if the deletion may still
  * take effect. */
-static int take_out(const struct file_rules *rules, const char *from, const char *copy, const char *to)
+static int take_out(struct content *source, const char *copy, const char *to)
 {
     bool is_exchanged = renameat2(AT_FDCWD, copy, AT_FDCWD, to, RENAME_EXCHANGE) == 0;
     int error = is_exchanged ? 0 : move(copy, to);
 
     if (error == 0) {
         flush_directory_of(to);
-        error = give_up(rules, from);
+        error = give_up(source, to);
         if (error != 0 && error != CLUSTER_UNAVAILABLE &&
             renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {
-            complain(EXIT_OK, "a copy of %s is left as %s", from, copy);
+            complain(EXIT_OK, "a copy of %s is left as %s", source->path, copy);
             return error;
         }
     }
@@ -215,21 +281,21 @@ static int take_out(const struct file_rules *rules, const char *from, const char
     return error;
 }
 
-static int rename_by_copy(const struct file_rules *rules, const char *from, const char *to)
+static int rename_by_copy(const struct file_rules *rules, const char *from, const char *to, bool had_target)
 {
     char spare[DATA_PATH_SIZE];
-    int error = cluster_confirm(rules, from);
+    struct content source;
+    int error = lock_and_copy(&source, rules, from, spare_name(to, spare));
 
-    error = error == 0 ? content_export(rules, from, spare_name(to, spare)) : error;
-    if (error != 0) {
-        return error;
-    }
-    if (is_replicated(rules, to)) {
-        error = bring_in(rules, spare, to);
+    if (error == 0 && is_replicated(rules, to)) {
+        error = bring_in(rules, spare, to, had_target);
         unlink(spare);
-        return error == 0 ? give_up(rules, from) : error;
+        error = error == 0 ? give_up(&source, NULL) : error;
+    } else if (error == 0) {
+        error = take_out(&source, spare, to);
     }
-    return take_out(rules, from, spare, to);
+    content_close(&source);
+    return error;
 }
 
 static int rename_in_cluster(const struct file_rules *rules, const char *from, const char *to)
@@ -246,18 +312,22 @@ static int rename_in_cluster(const struct file_rules *rules, const char *from, c
     if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
         unlink(spare);
     }
+    if (error == 0) {
+        late_arrivals_note_use(rules->member, rules->run, to);
+    }
     return error;
 }
 
-static int rename_file(const struct file_rules *rules, const char *from, const char *to)
+static int rename_file(const struct file_rules *rules, const char *from, const char *to, bool had_target)
 {
     if (!names_is_member(from) || placeholder_exists(from)) {
         return names_is_member(to) || (names_is_wanted(rules->patterns, to) && names_is_plain_database(from))
-                   ? bring_in(rules, from, to)
+                   ? bring_in(rules, from, to, had_target)
                    : FILES_PASS;
     }
-    return !is_first(from) && !names_is_member(to) && is_replicated(rules, to) ? rename_in_cluster(rules, from, to)
-                                                                               : rename_by_copy(rules, from, to);
+    return !is_first(from) && !names_is_member(to) && is_replicated(rules, to)
+               ? rename_in_cluster(rules, from, to)
+               : rename_by_copy(rules, from, to, had_target);
 }
 
 static bool is_gone(const struct file_rules *rules, const char *path)
@@ -285,8 +355,12 @@ static int check_rename(const struct file_rules *rules, const char *from, const 
 int files_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
 {
     struct stat st;
-    int error = overwrite_settle_for(rules, from);
+    bool had_target = exists(to) && !names_is_deleted(to);
+    int error = settle_before(rules, PENDING_RELEASE, from);
 
+    if (error == 0 && lstat(to, &st) == 0 && !S_ISDIR(st.st_mode)) {
+        error = settle_before(rules, PENDING_RELEASE, to);
+    }
     if (error != 0 || !names_rename_matters(rules->patterns, from, to)) {
         return error != 0 ? error : FILES_PASS;
     }
@@ -302,5 +376,5 @@ int files_rename(const struct file_rules *rules, const char *from, const char *t
         return error;
     }
     return lstat(from, &st) == 0 && S_ISDIR(st.st_mode) ? files_rename_directory(rules, from, to)
-                                                        : rename_file(rules, from, to);
+                                                        : rename_file(rules, from, to, had_target);
 }

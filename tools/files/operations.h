@@ -7,8 +7,12 @@
  * Invariants
  *   - A call succeeds only after a majority has its effect, and only while the program holds its named lock.
  *   - Content is given up last: the copy or the import comes before the drop, and a dropped database's file is set aside.
+ *   - A copy that takes a database's place has every commit of it. The write lock is held from the copy to the drop.
  *
  * Failure cases
+ *   - The write lock is lost after the copy, and another transaction commits: the file that is set aside replaces a plain copy.
+ *     Otherwise the call fails.
+ *   - A rename to a free name finds that the cluster has a database there: the call fails with EEXIST.
  *   - There is no majority, or the lock is lost: the call fails, with EIO or EPERM, before anything is changed.
  *   - The majority is lost during the call: it fails with EIO, and may take effect later, as a commit may.
  *   - A rename that takes two steps fails at the second: both names have the content, and the call fails.
@@ -18,6 +22,7 @@
 #ifndef DUST_TOOLS_FILES_OPERATIONS_H
 #define DUST_TOOLS_FILES_OPERATIONS_H
 
+#include "tools/files/content.h"
 #include "tools/files/rules.h"
 
 int files_unlink(const struct file_rules *rules, const char *path);
@@ -27,6 +32,9 @@ int files_rename(const struct file_rules *rules, const char *from, const char *t
 
 int files_link(const struct file_rules *rules, const char *from, const char *to);
 int files_truncate(const struct file_rules *rules, const char *path, int64_t size);
+
+/* Drops an added database whose content has just been copied. `copy` is the plain file that has it, or NULL if there is none. */
+int files_drop_copied(struct content *source, const char *copy);
 
 /* ---- directories.c ---- */
 

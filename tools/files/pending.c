@@ -1,4 +1,5 @@
-/* A note is a symbolic link, because that is written in one step. Its text is TOKEN:COUNTER:PATH. */
+/* A note is a symbolic link, because that is written in one step. Its text is TOKEN:COUNTER,RUN,WRITER:PATH. Version
+ * 0.4.0 writes it without the two pids. */
 #include "tools/files/pending.h"
 
 #include <dirent.h>
@@ -9,22 +10,17 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/files/names.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
 #define HELD_BYTE ((off_t)1 << 62)
-#define HASH_BASIS UINT64_C(14695981039346656037)
-#define HASH_PRIME UINT64_C(1099511628211)
+#define HELD_BYTES 1024 /* each writer locks one */
 #define ATTEMPTS 8
 
 const char *pending_name(const char *first, const char *path, const char *suffix, char out[PENDING_NAME_SIZE])
 {
-    uint64_t hash = HASH_BASIS;
-
-    for (const char *c = path; *c != '\0'; c++) {
-        hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
-    }
-    return data_file(out, PENDING_NAME_SIZE, first, DATA_WRITES "/%016" PRIx64 "%s", hash, suffix);
+    return data_file(out, PENDING_NAME_SIZE, first, DATA_WRITES "/%016" PRIx64 "%s", names_hash(path), suffix);
 }
 
 bool pending_make_directory(const char *first)
@@ -38,21 +34,52 @@ bool pending_make_directory(const char *first)
     return true;
 }
 
-bool pending_begin(const char *first, const struct pending *p, int fd)
+/* If every byte is taken, as under a lock on the whole file, the writer goes on without one. */
+int pending_hold(int fd)
 {
     short type = (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY ? F_RDLCK : F_WRLCK;
-    struct flock lock = {.l_type = type, .l_whence = SEEK_SET, .l_start = HELD_BYTE, .l_len = 1};
-    char note[PENDING_NAME_SIZE], text[PENDING_NAME_SIZE];
 
-    if (fcntl(fd, F_OFD_SETLK, &lock) != 0 && errno != EAGAIN) { /* EAGAIN: another writer holds it */
+    for (int slot = 0; slot < HELD_BYTES; slot++) {
+        struct flock lock = {.l_type = type, .l_whence = SEEK_SET, .l_start = HELD_BYTE + slot, .l_len = 1};
+
+        if (fcntl(fd, F_OFD_SETLK, &lock) == 0) {
+            return slot;
+        }
+        if (errno != EAGAIN) {
+            return -1;
+        }
+    }
+    return 0;
+}
+
+static bool create_note(const struct pending *p, const char *name)
+{
+    char text[PENDING_NAME_SIZE];
+
+    snprintf(text, sizeof text, "%" PRIu64 ":%" PRIu32 ",%d,%d:%s", p->token, p->counter, p->run, p->writer, p->path);
+    return symlink(text, name) == 0;
+}
+
+bool pending_write(const char *first, const struct pending *p)
+{
+    char note[PENDING_NAME_SIZE], next[PENDING_NAME_SIZE];
+
+    unlink(pending_name(first, p->path, ".new", next));
+    return create_note(p, next) && rename(next, pending_name(first, p->path, "", note)) == 0;
+}
+
+bool pending_begin(const char *first, const struct pending *p, int fd)
+{
+    char note[PENDING_NAME_SIZE];
+
+    if (pending_hold(fd) < 0) {
         return false;
     }
     if (first == NULL) {
         return true;
     }
-    snprintf(text, sizeof text, "%" PRIu64 ":%" PRIu32 ":%s", p->token, p->counter, p->path);
     for (int i = 0; i < ATTEMPTS && pending_make_directory(first); i++) {
-        if (symlink(text, pending_name(first, p->path, "", note)) == 0 || errno == EEXIST) {
+        if (create_note(p, pending_name(first, p->path, "", note)) || errno == EEXIST) {
             return true;
         }
     }
@@ -67,6 +94,8 @@ bool pending_read(const char *note, struct pending *out)
     text[n > 0 ? n : 0] = '\0';
     out->token = strtoull(at, &at, 10);
     out->counter = *at == ':' ? (uint32_t)strtoul(at + 1, &at, 10) : 0;
+    out->run = *at == ',' ? (pid_t)strtol(at + 1, &at, 10) : 0;
+    out->writer = *at == ',' ? (pid_t)strtol(at + 1, &at, 10) : 0;
     if (at[0] != ':' || at[1] != '/' || strlen(at + 1) > DATABASE_PATH_MAX) {
         return false;
     }
@@ -76,16 +105,23 @@ bool pending_read(const char *note, struct pending *out)
 
 bool pending_is_held(const char *file)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = HELD_BYTE, .l_len = 1};
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = HELD_BYTE, .l_len = HELD_BYTES};
     int fd = open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     bool is_held;
 
     if (fd < 0) {
         return errno != ENOENT && errno != ELOOP && errno != ENOTDIR;
     }
-    is_held = fcntl(fd, F_OFD_GETLK, &lock) != 0 || (lock.l_type != F_UNLCK && lock.l_start == HELD_BYTE);
+    is_held = fcntl(fd, F_OFD_GETLK, &lock) != 0 || (lock.l_type != F_UNLCK && lock.l_start >= HELD_BYTE);
     close(fd);
     return is_held;
+}
+
+bool pending_is_held_by(int fd, int slot)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = HELD_BYTE + slot, .l_len = 1};
+
+    return fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
 }
 
 bool pending_visit(const char *first, bool (*visit)(void *ctx, const struct pending *p), void *ctx)
@@ -113,7 +149,7 @@ static bool is_replacement(void *first, const struct pending *p)
     char staged[PENDING_NAME_SIZE];
 
     if (access(pending_name(first, p->path, PENDING_STAGED, staged), F_OK) == 0) {
-        return !pending_is_held(staged);
+        return !pending_is_held(staged) && !pending_is_watched(staged);
     }
     return placeholder_exists(p->path) && !pending_is_held(p->path);
 }
@@ -126,7 +162,15 @@ bool pending_has_note(const char *first, const char *path)
     return first != NULL && path != NULL && lstat(pending_name(first, path, "", note), &st) == 0;
 }
 
-bool pending_has_replacement(const char *first)
+static bool is_written_in_place(const char *first, const char *path)
 {
-    return first != NULL && pending_visit(first, is_replacement, (void *)first);
+    char name[PENDING_NAME_SIZE];
+
+    return pending_has_note(first, path) && access(pending_name(first, path, PENDING_STAGED, name), F_OK) != 0 &&
+           access(pending_name(first, path, PENDING_PARTIAL, name), F_OK) != 0;
+}
+
+bool pending_needs_settling(const char *first, const char *path)
+{
+    return is_written_in_place(first, path) || pending_visit(first, is_replacement, (void *)first);
 }

@@ -14,6 +14,7 @@
 #include "raft/identity/database_name.h"
 #include "tools/common/local_files.h"
 #include "tools/files/helper.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
 #include "tools/files/pending.h"
 #include "vfs/file/fencing.h"
@@ -111,6 +112,8 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
     program.has_view = &program_has_view != NULL;
     text = value_of(FENCING_VARIABLE);
     program.token = text != NULL ? strtoull(text, NULL, 10) : 0;
+    text = value_of(RUN_VARIABLE);
+    program.run = text != NULL ? (pid_t)strtol(text, NULL, 10) : 0;
     text = value_of(LOCAL_FILES_VARIABLE);
     if (text != NULL &&
         strlen(text) <= DATABASE_PATH_MAX) { /* a directory member may be a link to the first database */
@@ -299,16 +302,20 @@ bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SI
     return n + (size_t)snprintf(out + n, PATH_SIZE - n, "/%s", name) <= DATABASE_PATH_MAX;
 }
 
-int program_settle(const char *path)
+int program_settle(enum pending_event event, const char *path)
 {
     const char *first = program.member != NULL ? program.member : path;
+    int error;
 
     if (first == NULL || access(DATA_FILE(first, DATA_WRITES), F_OK) != 0) {
         return 0;
     }
-    return pending_has_note(first, path) || pending_has_replacement(first)
-               ? helper_ask(HELPER_SETTLE, first, NULL, 0).error
-               : 0;
+    error = pending_tell_all(
+        first, (struct pending_scope){.path = path}, (struct pending_message){.event = event, .caller = getpid()});
+    if (error != 0 || !pending_needs_settling(first, path)) {
+        return error;
+    }
+    return helper_ask(HELPER_SETTLE, path != NULL ? path : first, NULL, event).error;
 }
 
 bool program_has_pending(void)
@@ -316,11 +323,63 @@ bool program_has_pending(void)
     return program.member != NULL && access(DATA_FILE(program.member, DATA_WRITES), F_OK) == 0;
 }
 
-int program_settle_for_sqlite(void)
+/* https://www.sqlite.org/uri.html. `uri` is what follows "file:". */
+static const char *path_in_uri(const char *uri, char out[PATH_SIZE])
 {
+    size_t n = 0;
+
+    if (begins_with(uri, "//")) {
+        uri += 2 + strcspn(uri + 2, "/");
+    }
+    for (; *uri != '\0' && *uri != '?' && *uri != '#' && n < PATH_SIZE - 1; uri++) {
+        if (*uri == '%' && strspn(uri + 1, "0123456789abcdefABCDEF") >= 2) {
+            out[n++] = (char)strtol((char[]){uri[1], uri[2], '\0'}, NULL, 16);
+            uri += 2;
+        } else {
+            out[n++] = *uri;
+        }
+    }
+    out[n] = '\0';
+    return out;
+}
+
+static bool resolve_sqlite_name(const char *name, char out[PATH_SIZE])
+{
+    char path[PATH_SIZE];
+
+    if (name != NULL && begins_with(name, "file:")) {
+        name = path_in_uri(name + strlen("file:"), path);
+    }
+    return name != NULL && program_resolve(AT_FDCWD, name, true, out);
+}
+
+int program_before_sqlite_open(const char *name, void *caller)
+{
+    int saved = errno, error = 0;
+    char file[PATH_SIZE];
+
+    if (!program_enter(caller)) {
+        return 0;
+    }
+    if (program.member == NULL || program_has_pending()) {
+        error =
+            resolve_sqlite_name(name, file) ? program_settle(PENDING_USE, file) : program_settle(PENDING_POLL, NULL);
+    }
+    return program_leave(error, saved);
+}
+
+void program_after_sqlite_open(const char *name, void *caller)
+{
+    char file[PATH_SIZE];
     int saved = errno;
 
-    return program_enter(NULL) ? program_leave(program_settle(NULL), saved) : 0;
+    if (!program_enter(caller)) {
+        return;
+    }
+    if (late_arrivals_are_recorded(program.member) && resolve_sqlite_name(name, file)) {
+        late_arrivals_note_use(program.member, program.run, file);
+    }
+    program_leave(0, saved);
 }
 
 void program_settle_at_exit(void)
@@ -329,7 +388,7 @@ void program_settle_at_exit(void)
 
     if (program.member != NULL && program_enter(NULL)) {
         if (program_has_pending()) {
-            helper_ask(HELPER_SETTLE, program.member, NULL, 0);
+            helper_ask(HELPER_EXIT, program.member, NULL, 0);
         }
         program_leave(0, saved);
     }

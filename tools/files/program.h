@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <sys/stat.h>
 
+#include "tools/files/pending.h"
 #include "vfs/util/path.h"
 
 struct program_facts {
@@ -15,6 +16,7 @@ struct program_facts {
     const char *member;   /* its first database; may be NULL */
     char **environment;   /* for the helper */
     uint64_t token;
+    pid_t run;                /* see rules.h */
     bool has_view;            /* then the view sees the calls that change a file */
     _Atomic bool has_dust;    /* libdust is loaded */
     bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
@@ -53,15 +55,18 @@ bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SI
 /* The path that a descriptor was opened by. */
 bool program_path_of(int fd, char out[PATH_SIZE]);
 
-/* Before a database is used: what was written to this path, which may be NULL, or over any database goes to the cluster. Returns
- * 0 or an errno value. */
-int program_settle(const char *path);
+/* Before a database is used: what was written to this path, which may be NULL, or over any database goes to the cluster. The
+ * event is PENDING_USE or PENDING_POLL. Returns 0 or an errno value. */
+int program_settle(enum pending_event event, const char *path);
 
 /* Is any file being written, or waiting to be settled (pending.h)? */
 bool program_has_pending(void);
 
-/* The same for an open through SQLite, and for every file at the end of the program. */
-int program_settle_for_sqlite(void);
+/* Before and after an open through SQLite. `name` is a path or a URI, and may be NULL. */
+int program_before_sqlite_open(const char *name, void *caller);
+void program_after_sqlite_open(const char *name, void *caller);
+
+/* Settles every file at the end of the program. */
 void program_settle_at_exit(void);
 
 #endif

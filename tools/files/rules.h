@@ -2,7 +2,11 @@
 #ifndef DUST_TOOLS_FILES_RULES_H
 #define DUST_TOOLS_FILES_RULES_H
 
+#include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
+
+#define RUN_VARIABLE "LIBDUST_RUN_PID" /* the pid of `dust run`, which tells its programs from those of another */
 
 #define FILES_PASS (-1)
 #define FILES_SPARE_SUFFIX "-restoring.partial" /* for a file on its way. No database can have such a name */
@@ -17,6 +21,9 @@ struct file_rules {
     const char *member;      /* the real path of the planned member's first database; may be NULL */
     const char *locked_path; /* changes to its member need `token`; may be NULL */
     uint64_t token;
+    pid_t run;      /* see RUN_VARIABLE */
+    pid_t caller;   /* the process whose call this is, or 0 */
+    bool is_helper; /* this process was started for the one call (helper.h) */
 };
 
 #endif

@@ -16,6 +16,7 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/stop.h"
+#include "tools/run/catch_up.h"
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
 #include "tools/run/monitor.h"
@@ -52,7 +53,7 @@ static void *run_host(void *ctx)
 {
     struct foreground *s = ctx;
 
-    s->host_result = hosting_run(s->plan->member, getpid(), NULL);
+    s->host_result = hosting_run(s->plan, s->plan->member, getpid(), NULL);
     return NULL;
 }
 
@@ -75,6 +76,8 @@ static int start_host(struct foreground *s)
     }
     if (is_new) {
         hosting_await_databases(plan);
+    } else {
+        catch_up_fetch_deleted(plan);
     }
     s->host_result = HOST_RUNNING;
     if (thread_begin(&thread, run_host, s) != 0) {

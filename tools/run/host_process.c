@@ -13,6 +13,7 @@
 #include "tools/dust/host.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/stop.h"
+#include "tools/run/catch_up.h"
 #include "tools/run/hosting.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/placeholder.h"
@@ -74,6 +75,9 @@ static int open_until_done(void *ctx, sqlite3 **db)
         if (p->may_create && p->report_fd >= 0 && r->join != NULL && !r->may_bootstrap) {
             hosting_show_unjoined(p->path);
         }
+        if (p->report_fd >= 0) {
+            catch_up_skip(p->plan);
+        }
         send_report(p, EXIT_OK);
         poll(NULL, 0, RETRY_MS);
         if (!p->may_create && (!is_member(p->path) || placeholder_stat(p->path, &(struct stat){0}) != 0)) {
@@ -95,6 +99,12 @@ static bool has_outlived_program(void)
     return kill(self->program, 0) != 0 && errno == ESRCH;
 }
 
+static bool is_not_stopped(void *unused)
+{
+    (void)unused;
+    return stop_requested() == 0;
+}
+
 void host_process_run(struct host_process p)
 {
     static struct plan plan;
@@ -111,12 +121,16 @@ void host_process_run(struct host_process p)
     if (rv == EXIT_OK && is_new && p.report_fd >= 0) {
         hosting_await_databases(p.plan);
     }
+    if (rv == EXIT_OK && p.report_fd >= 0) {
+        catch_up_fetch_deleted(p.plan);
+        catch_up_await(p.plan, false, is_not_stopped, NULL);
+    }
     if (plan_has_services(&plan) && p.program != 0) { /* the program must not go on without its archive */
         prctl(PR_SET_PDEATHSIG, 0);
     }
     send_report(&p, rv);
     self = &p;
-    rv = hosting_run(p.path, p.program, p.program != 0 ? has_outlived_program : NULL);
+    rv = hosting_run(p.plan, p.path, p.program, p.program != 0 ? has_outlived_program : NULL);
     stop_finishing();
     exit(rv); /* libdust makes a checkpoint */
 }

@@ -17,7 +17,8 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
-#include "tools/files/overwrite.h"
+#include "tools/files/settle.h"
+#include "tools/run/catch_up.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
 
@@ -140,15 +141,17 @@ static void settle_files(const char *path)
     char first[REAL_PATH_SIZE];
     const struct file_rules rules = {.patterns = getenv("DUST_DB"), .member = first_database(path, first)};
 
-    overwrite_settle(&rules, first);
+    settle_unwatched(&rules, first);
 }
 
 /* A member that has failed is left running, because the program may be able to do without it. */
-int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
+int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void))
 {
     enum host_news news = HOST_RUNS;
+    bool is_behind = false;
 
-    while (news != HOST_MEMBER_HAS_LEFT && stop_wait(hosting_awaits_data(path) ? DATA_LOOK_MS : LOOK_MS) == 0) {
+    while (news != HOST_MEMBER_HAS_LEFT &&
+           stop_wait(hosting_awaits_data(path) || is_behind ? DATA_LOOK_MS : LOOK_MS) == 0) {
         if (is_over != NULL && is_over()) {
             break;
         }
@@ -157,6 +160,7 @@ int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
         }
         settle_files(path);
         news = host_tick();
+        is_behind = news == HOST_RUNS && catch_up_follow(plan, path, host_member());
         if (news == HOST_MUST_NOT_RUN && program != 0) { /* it would serve the wrong data */
             kill(program, SIGTERM);
         }
@@ -164,5 +168,6 @@ int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
     if (news != HOST_MEMBER_HAS_LEFT && news != HOST_MUST_NOT_RUN) {
         settle_files(path);
     }
+    catch_up_end(plan, path);
     return host_stop();
 }

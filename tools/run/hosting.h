@@ -30,6 +30,6 @@ void hosting_await_databases(const struct launch_plan *plan);
 
 /* Ticks until a stop is requested or the member is gone, or `is_over`, which may be NULL. Returns as host_stop. `program`, unless
  * 0, gets SIGTERM if --restore-if-empty forbids the member to run. */
-int hosting_run(const char *path, pid_t program, bool (*is_over)(void));
+int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void));
 
 #endif

@@ -19,6 +19,7 @@
 #include "tools/dust/member_options.h"
 #include "tools/dust/restored.h"
 #include "tools/files/helper.h"
+#include "tools/files/names.h"
 #include "tools/run/health_check.h"
 #include "tools/run/monitor.h"
 #include "vfs/ipc/takeover.h"
@@ -239,6 +240,14 @@ static bool has_imports(const struct launch_plan *plan)
            (plan->host.patterns != NULL && matches_visit_files(plan->patterns, plan->host.reach, is_to_import, NULL));
 }
 
+bool launch_plan_needs_names(const struct launch_plan *plan)
+{
+    if (plan->member == NULL || !is_member(plan->member)) {
+        return false;
+    }
+    return plan->host.patterns != NULL || label_exists(plan->member) || !names_is_database(plan->member);
+}
+
 /* ---- checking ---- */
 
 static const char *supervising_flag(const struct request *r)
@@ -368,13 +377,14 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     }
     plan->program.locked_path = r->lock != NULL ? plan->member : NULL;
     plan->program.is_supervised = supervising_flag(r) != NULL;
+    plan->pid = getpid();
     plan->program.restarts = r->restart;
     plan->stays = plan->program.filter != NULL || plan->program.is_supervised;
     warn_of_mistakes(plan);
     warn_of_options_without_effect(plan);
     launch_plan_visit_members(plan, REACH_EXPANSION, note_if_new, plan);
     plan->awaited = plan->new_database;
-    if (plan->awaited == NULL && !plan->stays && has_imports(plan)) {
+    if (plan->awaited == NULL && !plan->stays && (launch_plan_needs_names(plan) || has_imports(plan))) {
         plan->awaited = plan->member;
     }
     return EXIT_OK;
@@ -426,15 +436,16 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
 {
     const struct request *r = plan->host.request;
     bool names_member = plan->host.patterns != NULL && is_member(plan->member) && !is_directory_member(plan->member);
-    char name[OPTION_NAME_MAX], id[16], command[PATH_MAX];
+    char name[OPTION_NAME_MAX], id[16], pid[16], command[PATH_MAX];
     bool is_set = plan->patterns == NULL || share_departures();
 
     for (size_t i = 0; i < option_count; i++) {
         is_set = is_set && set(option_spelling(&option_table[i], FORM_VARIABLE, name), r->values[i]);
     }
     snprintf(id, sizeof id, "%d", monitor);
+    snprintf(pid, sizeof pid, "%d", plan->pid);
     is_set = is_set && set("DUST_DB", plan->patterns != NULL ? plan->patterns : r->db) &&
-             set("DUST_MEMBER", names_member ? plan->member : NULL) &&
+             set("DUST_MEMBER", names_member ? plan->member : NULL) && set(RUN_VARIABLE, pid) &&
              set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) &&
              set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
              set(HELPER_VARIABLE, realpath("/proc/self/exe", command)) &&

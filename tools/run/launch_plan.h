@@ -7,6 +7,8 @@
 #ifndef DUST_TOOLS_RUN_LAUNCH_PLAN_H
 #define DUST_TOOLS_RUN_LAUNCH_PLAN_H
 
+#include <sys/types.h>
+
 #include "tools/common/member_path.h"
 #include "tools/dust/plan.h"
 #include "tools/run/program.h"
@@ -16,6 +18,7 @@ struct launch_plan {
     struct program program;
     bool stays; /* this process remains as an ancestor of the program, for a view or to supervise it */
 
+    pid_t pid;            /* of `dust run` */
     const char *patterns; /* NULL: none */
     const char *member;   /* the absolute path of its first database, which may not exist yet; NULL: none */
     bool is_optional;     /* it is new, and the program can do without it if the cluster refuses a directory member */
@@ -25,6 +28,9 @@ struct launch_plan {
 
 /* The process must have one thread. It creates nothing. Returns an exit code. */
 int launch_plan_make(struct launch_plan *plan, const struct request *r);
+
+/* Can the cluster have files for the program that are missing here, or the reverse? */
+bool launch_plan_needs_names(const struct launch_plan *plan);
 
 /* With `may_create`, the database need not be a member yet, or even exist. */
 typedef void (*planned_member_fn)(void *ctx, const char *path, bool may_create);

@@ -15,7 +15,8 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
-#include "tools/run/processes.h"
+#include "tools/common/processes.h"
+#include "tools/files/helper.h"
 #include "tools/run/stop_signals.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/clock.h"
@@ -206,7 +207,7 @@ static void reap(struct watch *w)
         bool all_have_sigterm = stop_signals_reached_all(&w->stops, clock_boot_ms());
         bool has_crashed = w->end.status != 0 && !w->was_asked_to_stop && !all_have_sigterm;
 
-        w->end.left_processes = true;
+        w->end.left_processes = has_child_other_than(HELPER_WATCHER_NAME);
         w->stops_leftovers = !all_have_sigterm;
         w->stops.has_sigterm = true;
         kill_by(w, clock_boot_ms() + (has_crashed && w->program->restarts ? CRASH_GRACE_MS : LEFTOVER_GRACE_MS));

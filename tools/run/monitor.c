@@ -20,6 +20,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/run/catch_up.h"
 #include "tools/run/host_process.h"
 #include "tools/run/hosting.h"
 #include "vfs/util/clock.h"
@@ -372,6 +373,9 @@ static int await_report(int fd, const struct monitor *m)
     if (m->serves || may_lose_race(m->plan) || !starts_unjoined(fd, m->plan->awaited)) {
         while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
         }
+    }
+    if (n != 1) {
+        catch_up_skip(m->plan);
     }
     sigaction(SIGTERM, &terminate, NULL);
     sigaction(SIGINT, &interrupt, NULL);

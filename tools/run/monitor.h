@@ -7,8 +7,8 @@
  * does not lose it. The number of attachments thus tells the monitor whether a daemon has outlived the first process.
  *
  *   RUNNING    Host processes are started after a short delay, so that a short command runs without any. With an archive, a
- *              new member or an import, the program starts only when the host process has reported through a pipe. So it
- *              finds its database, and the last transactions can be uploaded while the program exits.
+ *              new member or several databases, the program starts only when the host process has reported through a pipe. So it
+ *              finds its databases, and the last transactions can be uploaded while the program exits.
  *   STOPPING   Set by the first process when it exits and leaves no other behind. It then waits for STOPPED, so that
  *              the database is complete and no member runs when its parent sees it exit.
  *   STOPPED    Set by the monitor when its host processes have exited.

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/files/interpose.h"
 #include "tools/files/program.h"
 #include "tools/run/watch.h"
 #include "vfs/file/fencing.h"
@@ -131,36 +132,44 @@ EXPORT int sqlite3_initialize(void)
 
 /* Initializes, and returns SQLite's own function of this name. On failure, returns NULL and sets *db and *rc as a failed
  * open does. */
-static void *before_open(const char *name, sqlite3 **db, int *rc)
+static void *before_open(const char *name, const char *file, void *caller, sqlite3 **db, int *rc)
 {
     void *fn = (void *)next_of(name);
 
-    *rc = fn == NULL ? SQLITE_CANTOPEN : program_settle_for_sqlite() != 0 ? SQLITE_IOERR : initialize();
+    *rc = fn == NULL ? SQLITE_CANTOPEN : program_before_sqlite_open(file, caller) != 0 ? SQLITE_IOERR : initialize();
     if (*rc != SQLITE_OK && db != NULL) {
         *db = NULL;
     }
     return *rc == SQLITE_OK ? fn : NULL;
 }
 
+static int after_open(int rc, const char *file, void *caller)
+{
+    if (rc == SQLITE_OK) {
+        program_after_sqlite_open(file, caller);
+    }
+    return rc;
+}
+
 EXPORT int sqlite3_open(const char *name, sqlite3 **db)
 {
-    int rc, (*fn)(const char *, sqlite3 **) = before_open("sqlite3_open", db, &rc);
+    int rc, (*fn)(const char *, sqlite3 **) = before_open("sqlite3_open", name, CALLER, db, &rc);
 
-    return fn != NULL ? fn(name, db) : rc;
+    return fn != NULL ? after_open(fn(name, db), name, CALLER) : rc;
 }
 
 EXPORT int sqlite3_open16(const void *name, sqlite3 **db)
 {
-    int rc, (*fn)(const void *, sqlite3 **) = before_open("sqlite3_open16", db, &rc);
+    int rc, (*fn)(const void *, sqlite3 **) = before_open("sqlite3_open16", NULL, CALLER, db, &rc);
 
     return fn != NULL ? fn(name, db) : rc;
 }
 
 EXPORT int sqlite3_open_v2(const char *name, sqlite3 **db, int flags, const char *vfs)
 {
-    int rc, (*fn)(const char *, sqlite3 **, int, const char *) = before_open("sqlite3_open_v2", db, &rc);
+    int rc, (*fn)(const char *, sqlite3 **, int, const char *) = before_open("sqlite3_open_v2", name, CALLER, db, &rc);
 
-    return fn != NULL ? fn(name, db, flags, vfs) : rc;
+    return fn != NULL ? after_open(fn(name, db, flags, vfs), name, CALLER) : rc;
 }
 
 EXPORT int sqlite3_shutdown(void)

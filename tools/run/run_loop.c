@@ -10,12 +10,13 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/processes.h"
 #include "tools/dust/ready.h"
-#include "tools/files/overwrite.h"
+#include "tools/files/settle.h"
+#include "tools/run/catch_up.h"
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
 #include "tools/run/other_programs.h"
-#include "tools/run/processes.h"
 #include "tools/run/signals.h"
 #include "tools/view/server.h"
 #include "vfs/util/clock.h"
@@ -183,14 +184,44 @@ static int await_lock(struct loop *l)
     return EXIT_OK;
 }
 
+static bool tend_with_lock(void *ctx)
+{
+    struct loop *l = ctx;
+
+    if (claim_renew(&l->claim) != CLAIM_KEPT) {
+        claim_release(&l->claim);
+        l->claim.token = 0;
+    }
+    return tend_while_waiting(l) && l->claim.token != 0;
+}
+
+/* The member has applied the log up to the grant of the lock, but may not have all the files yet. */
+static int await_lock_and_names(struct loop *l)
+{
+    for (;;) {
+        int rv = await_lock(l);
+
+        if (rv != EXIT_OK || l->claim.token == 0) {
+            return rv;
+        }
+        catch_up_await(l->settings.plan, true, tend_with_lock, l);
+        if (l->claim.token != 0) {
+            return EXIT_OK;
+        }
+    }
+}
+
 static int await_turn(struct loop *l)
 {
     if (l->claim.name != NULL) {
-        return await_lock(l);
+        return await_lock_and_names(l);
     }
     for (; !is_to_end(l) && clock_ms() < l->next_start_ms; poll(NULL, 0, CLAIM_LOOK_MS)) {
         l->settings.tick(l->settings.ctx);
         report(l, PROGRAM_WAITING);
+    }
+    if (!is_to_end(l)) {
+        catch_up_await(l->settings.plan, false, tend_while_waiting, l);
     }
     return EXIT_OK;
 }
@@ -340,7 +371,8 @@ static struct file_rules rules_of(struct loop *l)
     return (struct file_rules){.patterns = plan->patterns,
         .member = plan->member != NULL ? first_database(plan->member, l->member) : NULL,
         .locked_path = l->claim.name != NULL ? l->first : NULL,
-        .token = l->claim.token};
+        .token = l->claim.token,
+        .run = plan->pid};
 }
 
 static struct server *launch(struct loop *l, struct run *run)
@@ -450,7 +482,7 @@ static bool run_program(struct loop *l, struct program_end *end)
     log_end(l, &run, end);
     server_stop(server);
     rules = rules_of(l);
-    overwrite_settle(&rules, rules.member); /* while the lock is still held */
+    settle_at_exit(&rules); /* while the lock is still held */
     if (l->was_stopped || is_cut_short(&run, end)) {
         end->status = W_EXITCODE(EXIT_FAILED, 0);
     }

@@ -10,9 +10,10 @@
 #include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
 #include "tools/files/content.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
 #include "tools/files/overwrite.h"
-#include "tools/files/pending.h"
+#include "tools/files/settle.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
@@ -109,6 +110,25 @@ static void note_if_local(const struct shown_list *list, const struct caller *c,
 
 /* ---- open ---- */
 
+static struct file_rules rules_for(const struct shown_list *list, const struct caller *c)
+{
+    struct file_rules rules = list->settings.rules;
+
+    rules.caller = caller_process(c);
+    return rules;
+}
+
+/* Finding the caller's process takes a look into /proc, which most opens do not need. */
+static int settle_for_use(const struct shown_list *list, const struct caller *c, const char *path)
+{
+    struct file_rules rules = list->settings.rules;
+
+    if (rules.member == NULL || pending_has_note(rules.member, path)) {
+        rules = rules_for(list, c);
+    }
+    return settle_before(&rules, PENDING_USE, path);
+}
+
 /* The caller may not write to the database. The kernel decides whether it may read the real file. */
 static int64_t refuse_writing(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
@@ -126,7 +146,7 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
 
 static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
-    int error = overwrite_settle_for(&list->settings.rules, path);
+    int error = settle_for_use(list, c, path);
     bool is_new = access(path, F_OK) != 0 && (list->settings.awaits_data(path) || access(path, F_OK) != 0);
     bool is_deleted = !is_new && names_is_deleted(path);
     struct shown *s;
@@ -155,6 +175,7 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
     if (is_new) {
         caller_take_ownership(c, path);
     }
+    late_arrivals_note_use(list->settings.rules.member, list->settings.rules.run, path);
     answer = shown_lend(list, s, c, VIEW_DATABASE, flags);
     shown_put(s);
     return answer;
@@ -209,13 +230,13 @@ static int64_t open_part(
 static int64_t open_to_overwrite(
     struct shown_list *list, const struct caller *c, const char *path, int flags, mode_t mode)
 {
-    const struct file_rules *rules = &list->settings.rules;
+    struct file_rules rules = list->settings.rules;
     bool is_new = access(path, F_OK) != 0;
     struct stat st;
     int64_t answer;
     int fd, error;
 
-    if (!(names_is_member(path) || names_is_journal(path) || names_is_wanted(rules->patterns, path)) ||
+    if (!(names_is_member(path) || names_is_journal(path) || names_is_wanted(rules.patterns, path)) ||
         (lstat(path, &st) == 0 && !S_ISREG(st.st_mode)) ||
         (caller_has_dust(c) &&
             (names_is_journal(path) || caller_is_command(c) || list->settings.host_of(path) == caller_process(c)))) {
@@ -225,7 +246,8 @@ static int64_t open_to_overwrite(
         return names_is_member(path) ? refuse_writing(list, c, path, flags) : ANSWER_PASS;
     }
     shown_forget(list, path);
-    error = overwrite_open(rules, path, flags, mode & 0777 & ~caller_umask(c), &fd);
+    rules = rules_for(list, c);
+    error = overwrite_open(&rules, path, flags, mode & 0777 & ~caller_umask(c), &fd);
     if (error != 0) {
         return error == FILES_PASS ? ANSWER_PASS : -error;
     }
@@ -249,7 +271,7 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
     if (!caller_may_write(c, path, false)) {
         return refuse_writing(list, c, path, flags);
     }
-    error = overwrite_settle_for(&list->settings.rules, path);
+    error = settle_for_use(list, c, path);
     if (error == 0 && head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file) {
         error = content_checkpoint(&list->settings.rules, path);
     }

@@ -1,6 +1,6 @@
 /* processes - what /proc says about a process, and signals for the children of this one. */
-#ifndef DUST_TOOLS_RUN_PROCESSES_H
-#define DUST_TOOLS_RUN_PROCESSES_H
+#ifndef DUST_TOOLS_COMMON_PROCESSES_H
+#define DUST_TOOLS_COMMON_PROCESSES_H
 
 #include <stdbool.h>
 #include <sys/types.h>
@@ -22,6 +22,9 @@ bool process_signal(pid_t pid, int number);
 
 /* Those in `told`, which may be NULL, are left out, and the others added. Returns one of them, or 0. */
 pid_t signal_children(int number, struct pids *told);
+
+/* Has this process a child with another name? */
+bool has_child_other_than(const char *name);
 
 /* For a subreaper. */
 void kill_descendants(void);

@@ -1,4 +1,4 @@
-#include "tools/run/processes.h"
+#include "tools/common/processes.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -133,6 +133,27 @@ pid_t signal_children(int number, struct pids *told)
         closedir(proc);
     }
     return found;
+}
+
+static bool is_named(pid_t pid, const char *name)
+{
+    char text[STAT_SIZE];
+    const char *own = read_stat(pid, text)[0] != '\0' ? strchr(text, '(') : NULL;
+
+    return own != NULL && strncmp(own + 1, name, strlen(name)) == 0 && own[1 + strlen(name)] == ')';
+}
+
+bool has_child_other_than(const char *name)
+{
+    struct pids children = {.n = 0};
+
+    signal_children(0, &children);
+    for (unsigned i = 0; i < children.n; i++) {
+        if (!is_named(children.at[i], name)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* The children of a process that is killed become this one's. */

@@ -1,0 +1,176 @@
+#include "tools/run/catch_up.h"
+
+#include <poll.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_file.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/host_log.h"
+#include "tools/dust/query.h"
+#include "tools/dust/ready.h"
+#include "tools/dust/stop.h"
+#include "tools/files/late_arrivals.h"
+#include "tools/run/hosting.h"
+#include "vfs/util/clock.h"
+
+#define ASK_MS 1000U /* it has to allow for a round trip */
+#define LOOK_MS 100U
+#define RETRY_MS 10
+#define LEADER_MS 5000U
+#define LEADER_ELECTIONS 3U
+#define CUT_OFF_MS 400U /* a shorter time without a leader is an election */
+#define STALLED_MS 30000U
+#define QUIET_MS 3000U /* a shorter wait is not logged */
+
+struct waiting {
+    char first[REAL_PATH_SIZE];
+    struct name_status status;
+    struct member_state state;
+    uint64_t began_ms, moved_ms;
+    uint64_t leader_ms; /* when it last had a leader */
+    bool has_logged;
+};
+
+/* A host process of an older release cannot be asked, and has caught up if it is ready. */
+static bool has_names(const char *first, bool asks_leader, struct name_status *status)
+{
+    struct member_file m = {.f = NULL};
+    char why[READY_TEXT_MAX];
+    struct err e;
+    int rv = member_file_open(&m, first, &e);
+    bool is_current;
+
+    if (rv == DUST_OK) {
+        rv = member_api->await_names(m.f, asks_leader, asks_leader ? ASK_MS : LOOK_MS, status, &e);
+    }
+    member_file_close(&m);
+    is_current = rv == DUST_VERSION ? ready_probe(first, ASK_MS, why) : rv == DUST_OK && status->is_current;
+    if (is_current) {
+        (void)hosting_awaits_data(first);
+    }
+    return is_current;
+}
+
+static bool may_get_leader(const struct waiting *w)
+{
+    uint64_t waited_ms = clock_ms() - w->leader_ms;
+
+    return waited_ms < LEADER_MS || waited_ms < (uint64_t)LEADER_ELECTIONS * w->status.election_ms;
+}
+
+static bool is_worth_waiting(struct waiting *w)
+{
+    member_state_look(&w->state, w->first, NULL);
+    if (w->state.has_left || w->state.was_removed || member_state_has_failed(&w->state)) {
+        return false;
+    }
+    if (w->state.leader[0] == '\0' || w->state.cut_off_ms != 0) {
+        return may_get_leader(w);
+    }
+    w->leader_ms = clock_ms();
+    if (!w->has_logged && clock_ms() - w->began_ms >= QUIET_MS) {
+        w->has_logged = true;
+        complain(EXIT_OK, "waiting for the member to catch up before starting the program");
+    }
+    return clock_ms() - w->moved_ms < STALLED_MS;
+}
+
+/* A quick failure concerns only this database, which may have been dropped. Returns false after a slow one. */
+static bool fetch(const char *path)
+{
+    char ignored[HOST_LOG_ERROR_SIZE];
+    uint64_t began_ms = clock_ms();
+    sqlite3 *db = NULL;
+    int rc;
+
+    host_log_divert(ignored);
+    rc = open_to_hold(path, false, &db);
+    sqlite3_close(db);
+    host_log_divert(NULL);
+    return rc == SQLITE_OK || clock_ms() - began_ms < LEADER_MS;
+}
+
+void catch_up_fetch_deleted(const struct launch_plan *plan)
+{
+    static const char sql[] = "SELECT path FROM temp.dust_databases WHERE state = 'asleep' AND "
+                              "(SELECT count(*) FROM temp.dust_members) > 1";
+    sqlite3_stmt *paths = NULL;
+    sqlite3 *db = NULL;
+    bool goes_on = plan->host.patterns != NULL && open_to_hold(plan->member, false, &db) == SQLITE_OK &&
+                   sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK &&
+                   sqlite3_prepare_v2(db, sql, -1, &paths, NULL) == SQLITE_OK;
+
+    while (goes_on && stop_requested() == 0 && sqlite3_step(paths) == SQLITE_ROW) {
+        const char *path = (const char *)sqlite3_column_text(paths, 0);
+
+        goes_on = path == NULL || access(path, F_OK) == 0 || fetch(path);
+    }
+    sqlite3_finalize(paths);
+    sqlite3_close(db);
+}
+
+void catch_up_await(const struct launch_plan *plan, bool has_committed, bool (*goes_on)(void *ctx), void *ctx)
+{
+    struct waiting w = {.began_ms = clock_ms(), .moved_ms = clock_ms(), .leader_ms = clock_ms()};
+
+    if (plan->member == NULL) {
+        return;
+    }
+    late_arrivals_remove(first_database(plan->member, w.first), plan->pid);
+    if (!launch_plan_needs_names(plan)) {
+        return;
+    }
+    member_state_init(&w.state, w.first);
+    for (uint64_t progress = 0; !has_names(w.first, !has_committed, &w.status); progress = w.status.progress) {
+        if (w.status.progress != progress) {
+            w.moved_ms = clock_ms();
+        }
+        if (!goes_on(ctx)) {
+            return;
+        }
+        if (!is_worth_waiting(&w)) {
+            complain(EXIT_OK, "starting the program, although the member has not caught up with its cluster");
+            late_arrivals_set_behind(w.first, plan->pid);
+            return;
+        }
+        poll(NULL, 0, RETRY_MS);
+    }
+    late_arrivals_remove(w.first, plan->pid);
+}
+
+void catch_up_skip(const struct launch_plan *plan)
+{
+    char first[REAL_PATH_SIZE];
+
+    if (launch_plan_needs_names(plan)) {
+        late_arrivals_set_behind(first_database(plan->member, first), plan->pid);
+    }
+}
+
+bool catch_up_follow(const struct launch_plan *plan, const char *path, const struct member_state *state)
+{
+    char first[REAL_PATH_SIZE];
+    struct name_status status;
+
+    first_database(path, first);
+    if (state->cut_off_ms != 0 && clock_ms() - state->cut_off_ms >= CUT_OFF_MS && launch_plan_needs_names(plan)) {
+        late_arrivals_set_behind(first, plan->pid);
+    }
+    if (!late_arrivals_is_behind(first, plan->pid)) {
+        return false;
+    }
+    if (!member_state_is_ready(state) || state->cut_off_ms != 0 || !has_names(first, true, &status)) {
+        return true;
+    }
+    late_arrivals_set_caught_up(first, plan->pid);
+    return false;
+}
+
+void catch_up_end(const struct launch_plan *plan, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    late_arrivals_remove(first_database(path, first), plan->pid);
+}
