@@ -2,7 +2,11 @@
 
 Until a member is killed, an operation has to give what it gives on plain files. From then on it may also fail. That
 ends the sequence, and each database must then be as it was before the operation or after it, the same on all members.
+
+A program that starts on a member that was away has to find the cluster's names at once. Each commit of a writer beside
+an operation has to be in the database, or in what was renamed or set aside, unless one put-back has replaced it.
 """
+import collections
 import contextlib
 import functools
 import itertools
@@ -17,6 +21,7 @@ from file_operations import INSIDE, OUTSIDE
 from file_program import SIDE_FILES, content, is_database
 
 _numbers = itertools.count()
+_versions = itertools.count(1, 100000)  # the first of each writer
 
 
 class Disagreement(Exception):
@@ -49,6 +54,7 @@ class Comparison:
         self.own = f"s{next(_numbers)}"
         self.inside, self.outside = self.path(INSIDE), self.path(OUTSIDE)
         self.may_fail = False
+        self.counts = collections.Counter()
         self.done = 0  # operations that have begun
         self.plain_errors = 0  # of those that need their files; only a shortened sequence has any
         self.has_failed = False  # one of them, as it may after a kill
@@ -97,9 +103,17 @@ class Comparison:
         return [name for path in (self.inside, self.outside)
                 for name in self.on(machine, "listing", path=path)["result"]]
 
+    def bring_back(self, member):
+        if member.pids:
+            return
+        member.await_ready()
+        self.counts["starts on a returning member"] += 1
+        self.expect(f"the first listing of {member.name}", sorted(self.databases(self.plain)),
+                    member.first_listing(self.inside))
+
     def compare_members(self):
         for member in self.members:
-            member.await_ready()
+            self.bring_back(member)
         for member in self.members:
             names = sorted(self.await_databases(member))
             self.eventually(f"the catalog of {member.name}", names, functools.partial(member.names, self.inside),
@@ -119,6 +133,9 @@ class Comparison:
         source = plain_content(self.plain.file(args["path"]))
         self.on(self.plain, name, **args)
         after = self.databases(self.plain)
+        # What is written is put back first, and then changed by a commit.
+        between = {args["to"]: before.get(args["path"], source) if args["path"] != args["to"] else {}} \
+            if name == "overwrite" else before
         is_one_step = name == "rename" and all(args[key].startswith("data/") for key in ("path", "to"))
 
         def is_right(states):
@@ -126,7 +143,7 @@ class Comparison:
             if any(state != found for state in states) or (is_one_step and found not in (before, after)):
                 return False
             # A file that is being created is empty at first.
-            return all(found.get(path) in (before.get(path), after.get(path))
+            return all(found.get(path) in (before.get(path), between.get(path, before.get(path)), after.get(path))
                        or (path not in before and found[path] == {}) for path in {*found, *before, *after})
 
         for member in self.members:
@@ -141,6 +158,41 @@ class Comparison:
             expected = before.get(args["path"], source)
             if expected not in kept:
                 raise Disagreement("a failed rename has lost its file", expected, kept)
+
+    # ---- a writer beside an operation ----
+
+    def start_writer(self, operation, args):
+        """Returns its database, or None if there is none or its member is away."""
+        beside = operation.beside
+        if not beside or not self.members[beside.member].pids:
+            return None
+        if operation.kill and operation.kill.member == beside.member:
+            return None
+        below = args[beside.side] + "/"
+        paths = [name for name in self.listing(self.plain) if is_database(name) and (name + "/").startswith(below)]
+        if not paths:
+            return None
+        self.on(self.members[beside.member], "start_writer", path=paths[0], first=next(_versions))
+        return paths[0]
+
+    def versions_left(self, member, name, args, path):
+        """Those of the files that may have the writer's database now."""
+        if name in ("delete", "delete_tree"):
+            files = [*Path(member.file("data")).glob("*-dropped-*"),
+                     *Path(member.file(self.inside)).rglob("*-dropped-*")]
+            return [int.from_bytes(file.read_bytes()[60:64], "big") for file in files]
+        if name == "rename" and path != args["to"]:
+            path = args["to"] + path.removeprefix(args["path"])
+        return [self.on(member, "user_version", path=path).get("result")]
+
+    def check_writer(self, member, name, args, path, commits, unknown):
+        self.counts["commits beside an operation"] += len(commits)
+        undone = [left for (_, left), (found, _) in itertools.pairwise(commits) if found != left]
+        versions = self.versions_left(member, name, args, path)
+        if commits and commits[-1][1] not in versions and not (unknown and unknown in versions):
+            undone.append(commits[-1][1])
+        put_backs = int(path == args.get("to"))
+        self.expect(f"the commits beside {name} that are undone", [], undone[put_backs:])
 
     # ---- operations ----
 
@@ -159,7 +211,14 @@ class Comparison:
         member, name = self.members[operation.member], operation.name
         args = {key: self.path(value) if key in ("path", "to", "by") else value
                 for key, value in operation.args.items()}
+        written = self.start_writer(operation, args)
         found = self.perform(member, operation, args)
+        outcome = written and self.on(self.members[operation.beside.member], "stop_writer")["result"]
+        self.compare_result(member, name, args, found)
+        if written and member.pids and not self.has_failed:
+            self.check_writer(member, name, args, written, *outcome)
+
+    def compare_result(self, member, name, args, found):
         if name == "spoil":
             self.plain_errors += not os.path.exists(self.plain.file(args["path"]))
             self.expect("an unsound file over a database", "refused", "refused" if "error" in found else "accepted")
@@ -188,7 +247,7 @@ class Comparison:
 
     def close_all(self):
         for machine in [self.plain, *(member for member in self.members if member.pids)]:
-            self.on(machine, "close_all")
+            self.expect("closing all files", {"result": None}, self.on(machine, "close_all"))
 
     def run(self):
         for machine in [self.plain, *self.members]:
@@ -198,7 +257,7 @@ class Comparison:
         for operation in self.sequence.operations:
             member = self.members[operation.member]
             for each in self.members if self.done == restart_at else [member]:
-                each.await_ready()
+                self.bring_back(each)
             if member is not self.home and operation.name not in ("write", "read"):
                 self.close_all()  # a program can close only its own connections
             if member is not last:
@@ -207,6 +266,8 @@ class Comparison:
             self.step(operation)
             if self.has_failed:
                 return
+            if member is not self.home and member.pids:
+                self.expect("closing all files", {"result": None}, self.on(member, "close_all"))
             last, restart_at = member, self.done + operation.kill.down_for if operation.kill else restart_at
         self.compare_everything()
 
@@ -218,3 +279,6 @@ class Comparison:
         for machine in (self.plain, self.home):
             for path in (self.inside, self.outside):
                 self.on(machine, "delete_tree", path=path, how="shutil")
+        for member in self.members:
+            for file in Path(member.file("data")).glob("*-dropped-*"):
+                file.unlink()

@@ -11,6 +11,7 @@ ENVIRONMENT = {"PYTHONPATH": os.path.dirname(os.path.abspath(__file__)), "PYTHON
                "DUST_SCRUB_INTERVAL": "24h"}
 PROBE = {"path": "data/probe.db", "stays_open": False,
          "sql": "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, random())"}
+ENTRYPOINT = ["sh", "-c", 'echo data/*/*.db data/*/*/*.db > first-listing; exec "$@"', "sh"]
 
 
 def is_dust(pid):
@@ -47,7 +48,7 @@ class Machine:
 class Member(Machine):
     def __init__(self, box, name, flags):
         self.pids = None  # of `dust run`, the program, any guardian, and the host; None until it is ready
-        super().__init__(box, name, [tool.DUST, "run", "--db", "data/*.db", *flags, "--"])
+        super().__init__(box, name, [tool.DUST, "run", "--db", "data/*.db", *flags, "--", *ENTRYPOINT])
 
     def await_ready(self):
         """Until it has committed a write. It is started again if it was killed."""
@@ -58,6 +59,18 @@ class Member(Machine):
         program = self.program.py("import os; result = os.getpid()")
         wait_until(f"{self.name} writes", lambda: "result" in self.perform("WAL", "write", **PROBE), 60)
         self.pids = [self.program.pid, program, *wait_until(f"{self.name} has a host that stays", self.hosts)]
+
+    def first_listing(self, directory):
+        """The databases that the program has found there in its first instant."""
+        with open(self.file("first-listing")) as file:
+            return sorted(name for name in file.read().split() if name.startswith(directory + "/"))
+
+    def helpers(self):
+        """dust starts them for file operations, in sessions of their own."""
+        for name in filter(str.isdigit, os.listdir("/proc")):
+            with contextlib.suppress(OSError):
+                if os.readlink(f"/proc/{name}/cwd") == self.dir and is_dust(name):
+                    yield int(name)
 
     def hosts(self):
         """The host, after the guardian that would start it again. None if it has ended since it was named."""
@@ -76,6 +89,7 @@ class Member(Machine):
         for pid in pids[:2]:
             with contextlib.suppress(ProcessLookupError):
                 groups.add(os.getpgid(pid))
+        pids += self.helpers()
         signal_all(pids[2:])
         for group in groups - {os.getpgrp()}:
             with contextlib.suppress(ProcessLookupError):

@@ -6,7 +6,7 @@ import os
 import random
 from dataclasses import dataclass, replace
 
-from file_program import COPIES, DELETES, RENAMES, TREE_COPIES, TREE_DELETES, is_database
+from file_program import COPIES, DELETES, HOLDS, RENAMES, TREE_COPIES, TREE_DELETES, is_database
 
 LENGTH = 10
 INSIDE, OUTSIDE = "data/@", "out/@"
@@ -22,15 +22,24 @@ class Kill:
 
 
 @dataclass(frozen=True)
+class Beside:
+    """A writer that commits all through the operation."""
+    member: int
+    side: str  # the argument that names its database, or the directory of that
+
+
+@dataclass(frozen=True)
 class Operation:
     name: str
     args: dict
     member: int
     kill: Kill | None = None
+    beside: Beside | None = None
 
     def __str__(self):
         args = ", ".join(f"{key}={value!r}" for key, value in self.args.items())
-        return f"on {self.member}: {self.name}({args})" + (f"  # {self.kill}" if self.kill else "")
+        events = "".join(f"  # {event}" for event in (self.kill, self.beside) if event)
+        return f"on {self.member}: {self.name}({args}){events}"
 
 
 @dataclass(frozen=True)
@@ -115,6 +124,18 @@ class Generator:
         self.files.add(to)
         return "copy", {"path": path, "to": to, "moment": self.rng.choice(moments), "how": self.pick(COPIES)}
 
+    def overwrite(self):
+        path, to = self.source(), self.rng.choice([self.database(), self.database(), self.database_name()])
+        if not path or not to or (path == to and self.rng.random() < 0.8):
+            return None
+        self.files.add(to)
+        return "overwrite", {"path": path, "to": to, "sql": self.sql(), "connects": self.pick(["before", "after"]),
+                             "stays_open": self.rng.random() < 0.5}
+
+    def hold(self):
+        path = self.database()
+        return path and ("hold", {"path": path, "how": self.pick(HOLDS)})
+
     def export(self):
         path = self.database()
         to = path and self.target(path)
@@ -184,7 +205,8 @@ class Generator:
 
     def next(self):
         weights = {self.write: 6, self.read: 2, self.copy: 6, self.export: 2, self.rename: 5, self.delete: 2,
-                   self.spoil: 0.5, self.listing: 1, self.make_directory: 0.5, self.tree: 5}
+                   self.spoil: 0.5, self.listing: 1, self.make_directory: 0.5, self.tree: 5, self.overwrite: 4,
+                   self.hold: 1}
         while not (made := self.rng.choices(list(weights), list(weights.values()))[0]()):
             pass
         return made
@@ -194,6 +216,14 @@ def can_run_anywhere(name, args):
     """Other members have neither the plain files nor the empty directories."""
     paths = [args[key] for key in ("path", "to") if key in args]
     return name != "spoil" and all(is_database(path) and os.path.dirname(path) == INSIDE for path in paths)
+
+
+def choose_writer(rng, mode, args, member):
+    """As on plain files, tar fails if its file changes, and a second connection keeps a program with its own SQLite
+    from changing the journal mode."""
+    sides = [side for side in ("path", "to") if side in args and (side, args.get("how")) != ("path", "tar")]
+    members = [each for each in range(3) if mode == "system" or each != member]
+    return Beside(rng.choice(members), rng.choice(sides)) if rng.random() < 0.5 else None
 
 
 def generate(seed):
@@ -208,7 +238,7 @@ def generate(seed):
         member = rng.randrange(3) if can_run_anywhere(name, args) and rng.random() < 0.25 else home
         if member != home and name == "write":
             args["stays_open"] = False
-        operations.append(Operation(name, args, member))
+        operations.append(Operation(name, args, member, beside=choose_writer(rng, mode_of(seed), args, member)))
     if seed // 2 % 2:
         place = rng.randrange(1, LENGTH)
         kill = Kill(rng.randrange(3), round(rng.random() ** 2 * 0.03, 4), rng.randrange(5))

@@ -4,17 +4,21 @@ Each operation is correct on plain SQLite whatever came before, because it first
 """
 import contextlib
 import errno
+import itertools
 import mmap
 import os
 import shutil
 import sqlite3
 import subprocess
+import threading
 import zlib
 
 BUSY_SECONDS = 20
 SIDE_FILES = ("-wal", "-shm", "-journal")
 
 connections = {}
+handles = []  # descriptors for writing that are left open
+writers = []
 
 
 def is_database(path):
@@ -89,6 +93,7 @@ DELETES = {"os": os.remove, "dir_fd": remove_in_directory, "rm": 'rm "$1"',
            "rm -f": 'rm -f "$1" "$1-wal" "$1-shm" "$1-journal"'}
 TREE_COPIES = {"shutil": shutil.copytree, "cp": 'cp -r "$1" "$2"',
                "tar": 'mkdir "$2"; tar -C "$1" -cf "$2.tar" .; tar -C "$2" -xf "$2.tar"; rm "$2.tar"'}
+HOLDS = {"append": os.O_APPEND, "create": os.O_CREAT, "change": 0}
 TREE_DELETES = {"shutil": shutil.rmtree, "rm": 'rm -r "$1"'}
 
 
@@ -130,6 +135,27 @@ def copy(journal, path, to, moment, how):
         db.execute("SELECT count(*) FROM sqlite_master").fetchall()
     do(COPIES[how], path, to)
     return db.commit()
+
+
+def overwrite(journal, path, to, sql, connects, stays_open):
+    """Writes a file, or only empties it if `path` is `to`. It then commits, and closes the file only afterwards."""
+    close(path, to)
+    with open(path, "rb") as file:
+        new = file.read() if path != to else b""
+    early = open_existing(to) if connects == "before" and new and os.path.exists(to) else None
+    with contextlib.closing(early) if early else contextlib.nullcontext():
+        handles.append(os.open(to, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644))
+        os.write(handles[-1], new)
+        with contextlib.closing(early or open_existing(to)) as db:
+            db.executescript(sql)
+    if not stays_open:
+        os.close(handles.pop())
+    return read(journal, to)
+
+
+def hold(_, path, how):
+    """Opens the file for writing, and writes nothing."""
+    handles.append(os.open(path, os.O_WRONLY | HOLDS[how]))
 
 
 def export(journal, path, to, how):
@@ -200,10 +226,59 @@ def databases(journal, path):
 
 def close_all(_):
     close("data")
+    while handles:
+        os.close(handles.pop())
+
+
+# ---- a writer beside an operation ----
+
+class Writer(threading.Thread):
+    """Commits one new user_version after the other, until it is stopped or fails. content() does not show those."""
+
+    def __init__(self, path, first):
+        super().__init__()
+        self.path, self.first = path, first
+        self.commits = []  # the version that each has found, and the one that it has left
+        self.unknown = None  # that of a commit which has failed
+        self.has_begun, self.stops = threading.Event(), threading.Event()
+
+    def run(self):
+        with contextlib.suppress(sqlite3.Error), contextlib.closing(open_existing(self.path)) as db:
+            for number in itertools.count(self.first):
+                db.execute("BEGIN IMMEDIATE")
+                found, = db.execute("PRAGMA user_version").fetchone()
+                self.unknown = number
+                db.execute(f"PRAGMA user_version = {number}")
+                db.execute("COMMIT")
+                self.unknown = None
+                self.commits.append([found, number])
+                self.has_begun.set()
+                if self.stops.wait(0.002):
+                    break
+        self.has_begun.set()
+
+
+def start_writer(_, path, first):
+    writers.append(Writer(path, first))
+    writers[-1].start()
+    writers[-1].has_begun.wait()
+
+
+def stop_writer(_):
+    writer = writers.pop()
+    writer.stops.set()
+    writer.join()
+    return writer.commits, writer.unknown
+
+
+def user_version(_, path):
+    with contextlib.closing(open_existing(path)) as db:
+        return db.execute("PRAGMA user_version").fetchone()[0]
 
 
 OPERATIONS = {f.__name__: f for f in (write, read, copy, export, rename, delete, copy_tree, delete_tree, make_directory,
-                                      spoil, look, listing, databases, close_all)}
+                                      spoil, look, listing, databases, close_all, overwrite, hold, start_writer,
+                                      stop_writer, user_version)}
 
 
 def perform(journal, name, args):
@@ -216,5 +291,7 @@ def perform(journal, name, args):
         kind, text = errno.errorcode.get(e.errno, "OSError"), str(e)
     except subprocess.CalledProcessError as e:
         kind, text = "exit status", e.stderr.decode(errors="replace")
-    close_all(journal)
+    while connections or handles:
+        with contextlib.suppress(OSError):
+            close_all(journal)
     return {"error": kind, "text": text}

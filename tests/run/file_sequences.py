@@ -42,7 +42,7 @@ class Bench:
             found = e if comparison.plain_errors == 0 else None
         comparison.clear()
         self.counts.update({"operations": comparison.done, "kills": comparison.may_fail,
-                            "failures after a kill": comparison.has_failed})
+                            "failures after a kill": comparison.has_failed, **comparison.counts})
         return found, replace(sequence, operations=sequence.operations[:comparison.done])
 
     def shorten(self, sequence, found):
@@ -82,7 +82,9 @@ def run_seeds(mode, seeds, options):
                     report, box.failed = f"seed {seed} ({mode}): {e}", True
                 counts.update({"sequences": 1, "disagreements": bool(report)})
                 if report:
-                    print(report + "\n", flush=True)
+                    said = [f"  {each.name} said: {line.strip()}" for each in running.members
+                            for line in list(each.program.stderr)[-options.lines:] if options.lines]
+                    print(report, *said, "", sep="\n", flush=True)
             counts.update(running.counts)
     return counts
 
@@ -95,6 +97,7 @@ def main():
     parser.add_argument("--clusters", type=int, default=2, help="for each mode, side by side")
     parser.add_argument("--patience", type=float, default=PATIENCE_SECONDS, help="seconds for members to agree")
     parser.add_argument("--whole", action="store_true", help="do not shorten a sequence that disagrees")
+    parser.add_argument("--lines", type=int, default=0, help="of each member's stderr, to print with a disagreement")
     options = parser.parse_args()
     began, shares = time.monotonic(), []
     for mode in [options.mode] if options.mode else ["system", "builtin"]:
