@@ -236,15 +236,20 @@ static bool has_both_names(const struct paths *paths)
            own.st_ino == stand_in.st_ino;
 }
 
+static bool has_checksums_of(const char *path, const struct vid *version)
+{
+    OFF_STACK(char, dir, LONG_PATH_SIZE);
+    struct vid summed;
+
+    return sums_stored_version(suffixed(path, DATA_SUFFIX, dir), &summed) && vid_equal(&summed, version);
+}
+
 /* An older backup can equal a stand-in that is catching up, but it does not have the version of the checksums. */
 static bool has_been_copied(const struct placement *p, const struct paths *paths)
 {
-    OFF_STACK(char, dir, LONG_PATH_SIZE);
     struct file_facts file = unmark_inspect(p->first->base, paths->stand_in);
-    struct vid summed;
 
-    return file.kind == FILE_MARKED && !exists(paths->own, "-journal") &&
-           sums_stored_version(suffixed(paths->own, DATA_SUFFIX, dir), &summed) && vid_equal(&summed, &file.id) &&
+    return file.kind == FILE_MARKED && !exists(paths->own, "-journal") && has_checksums_of(paths->own, &file.id) &&
            file_copy_is_equal(paths->own, paths->stand_in);
 }
 
@@ -565,8 +570,13 @@ static bool is_own_file(const struct placement *p, enum owner owner)
     if (owner == OWNER_THIS) {
         return file.kind == FILE_MARKED || (file.kind != FILE_MISSING && exists(p->path, "-journal"));
     }
-    return owner == OWNER_NONE && file.kind == FILE_MARKED &&
-           (vid_equal(&file.id, &p->saved) || vid_equal(&file.id, &p->listing.head));
+    if (owner != OWNER_NONE || file.kind != FILE_MARKED) {
+        return false;
+    }
+    if (p->is_alone && has_checksums_of(p->path, &file.id)) {
+        return true; /* a corrupt label is no reason to start over */
+    }
+    return vid_equal(&file.id, &p->saved) || vid_equal(&file.id, &p->listing.head);
 }
 
 /* A power loss can leave the database's own file with an empty first page, in a version that the log does not have. */

@@ -158,7 +158,8 @@ def test_a_single_member_gives_nothing_up_for_a_file_that_is_cut_short(box):
     assert (values(a, "x.db"), a.heads()) == ([bytes(20000)], before)
 
 
-def test_a_crash_before_the_checksums_are_written_is_no_put_back(box):
+@pytest.mark.parametrize("flaw", ["old checksums", "corrupt label"])
+def test_a_crash_is_no_put_back(box, flaw):
     a, = sites(box, 1)
     add(a, "x.db", 1)
     copy_folder(a.file("x.db-dust"), box.path("earlier"))
@@ -166,7 +167,10 @@ def test_a_crash_before_the_checksums_are_written_is_no_put_back(box):
     a.use("x.db", conn="x").sql("INSERT INTO t VALUES (3)", conn="x")
     before = a.heads()
     a.kill9()
-    shutil.copy(box.path("earlier/sums"), a.file("x.db-dust"))
+    if flaw == "old checksums":
+        shutil.copy(box.path("earlier/sums"), a.file("x.db-dust"))
+    else:
+        os.truncate(a.file("x.db-dust/database"), 50)
     assert (values(a.restart(), "x.db"), a.heads()) == ([1, 2, 3], before)
 
 
@@ -224,6 +228,27 @@ def test_a_served_directory_takes_the_file_at_its_start(box):
     served.restart().says("x.db was deleted or replaced")
     wait_until("it is ready", lambda: is_ready(path))
     assert sql(path, "SELECT x, dust_id() FROM t") == [["saved", 1]]
+
+
+@pytest.mark.parametrize("is_stopped", [True, False])
+def test_the_archive_and_the_feed_follow(box, is_stopped):
+    url, path = "file://" + box.path("archive"), box.path("data/x.db")
+    served = Service(box, "serve", box.path("data") + "/", "--bind", address(), "--changes", "--archive", url).up()
+    run("sql", "CREATE TABLE t AS SELECT 'saved' AS x", path)
+    run("backup", box.path("backup"), path)
+    run("sql", "UPDATE t SET x = 'mistake'; SELECT dust_checkpoint()", path)
+    wait_until("the archive", lambda: "mistake" in run("history", url, code=None))
+    if is_stopped:
+        assert served.stop() == 0
+    shutil.copyfile(box.path("backup"), path)
+    if is_stopped:
+        served.restart().up()
+    run("sql", "INSERT INTO t VALUES ('later')", path)
+    wait_until("the feed", lambda: "later" in run("changes", box.path("data")))
+    wait_until("the archive", lambda: "later" in run("history", url))
+    assert served.stop() == 0
+    run("restore", url, box.path("restored"), "--database", "x.db")
+    assert plain(box.path("restored"), "SELECT x FROM t") == [("saved",), ("later",)]
 
 
 # ---- a larger cluster ----
