@@ -511,7 +511,9 @@ static void follow_chunk(struct node *n, struct catalog_row *row, raft_index ind
 
     assert(row->dropped_at == 0 && index == c->index);
     if (entry_peek(v->body, v->len, &chunk) && chain_step(&l->head, &stream, &chunk)) {
-        uint64_t writer = row_has_content(row) ? chunk.origin : l->importer;
+        /* An importer whose file has gone sends the one page of a new database, and has no file with that. */
+        bool is_import = !row_has_content(row) && chunk.n_pages_after > 1;
+        uint64_t writer = is_import ? l->importer : chunk.origin;
 
         row->was_written_here = row->was_written_here || (writer != 0 && writer == n->self.id);
         if (!row_has_content(row)) {
