@@ -95,6 +95,9 @@ class Member(Machine):
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(group, signal.SIGKILL)
         self.program.kill9()
+        while started_meanwhile := set(self.helpers()) - set(pids):
+            signal_all(started_meanwhile)
+            pids += started_meanwhile
         wait_until(f"{self.name} is gone", lambda: not any(map(is_running, pids)), every=0.002)
 
     def restart(self):

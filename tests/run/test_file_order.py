@@ -312,3 +312,9 @@ def test_a_handle_that_was_left_open_hides_no_later_close(box, way):
         cp text data/a.db || echo refused; put data/a.db c; show data/a.db
         : > data/a.db; put data/a.db d; exec 3>&-; show data/a.db"""
     assert alone(box, way, shell(script), code=None).startswith("refused\nk,b,c\nd\n")
+
+
+def test_a_watcher_does_not_keep_a_pipe_open_for_another_handle(box):
+    script = """put data/a.db a; put kept k; exec 3>> data/a.db
+        echo "$(cp kept data/a.db 2>&1)"; put data/a.db b; exec 3>&-; show data/a.db"""
+    assert alone(box, [], shell(script)) == "\nk,b\n"

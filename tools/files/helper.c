@@ -129,6 +129,9 @@ static int answer_call(char **argv)
         h.msg_controllen = sizeof room.bytes;
     }
     is_sent = sendmsg(STDIN_FILENO, &h, MSG_NOSIGNAL) == sizeof answer;
+    if (!is_sent && argv[2][0] == HELPER_OVERWRITE && answer.fd >= 0 && lseek(answer.fd, 0, SEEK_END) == 0) {
+        (void)!ftruncate(answer.fd, 1); /* the caller has died in its open, which must not empty the database */
+    }
     if (answer.fd >= 0) {
         close(answer.fd);
     }

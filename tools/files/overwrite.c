@@ -94,7 +94,7 @@ static int stage(struct opening *o)
     if (!(is_continued ? hold_staged(o, 0) : create_staged(o)) || !pending_write(o->first, &o->note)) {
         return errno;
     }
-    return o->has_watcher ? staging_watch(o->rules, o->first, &o->note) : 0;
+    return o->has_watcher ? staging_watch(o->rules, o->first, &o->note, o->slot) : 0;
 }
 
 static int stage_and_tell(struct opening *o)

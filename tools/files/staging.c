@@ -53,6 +53,7 @@ struct watcher {
     char finding[CONTENT_FINDING_SIZE];
     struct base base;
     bool began_as_hole, is_resumed, may_get_pieces;
+    int first_slot;  /* of the descriptor for which the watcher was started */
     int writer_slot; /* of the only descriptor that was opened since the file was UNCHANGED, or -1 */
 
     /* From the last look at the file. */
@@ -283,6 +284,7 @@ static void settle_closed(struct watcher *w, enum pending_event event)
     }
     w->error = 0;
     if (w->state == EMPTY && event != PENDING_CLOSE) {
+        (void)cluster_confirm(&w->rules, w->note.path); /* if the host process has died, this waits for the next */
         w->error = staging_check_restart(w->first, w->note.path, w->staged);
     }
     if (w->state != UNCHANGED && w->error == 0) {
@@ -295,23 +297,42 @@ static void settle_closed(struct watcher *w, enum pending_event event)
     }
 }
 
-/* The watcher goes on for the older descriptor, so a file that is refused becomes a hole again. */
+static bool make_hole(struct watcher *w)
+{
+    if (ftruncate(w->fd, 0) != 0 || ftruncate(w->fd, 1) != 0 || fstat(w->fd, &w->seen) != 0) {
+        return false;
+    }
+    w->began_as_hole = true;
+    w->base.is_known = false;
+    w->state = UNCHANGED;
+    return true;
+}
+
+/* A helper has the stderr of the process that started it, so it must not stay for another's unused descriptor. */
+static void rest(struct watcher *w)
+{
+    content_unlock(&w->database);
+    if (w->ending == NOT_ENDED && !pending_is_held_by(w->fd, w->first_slot) && make_hole(w)) {
+        end(w, LEFT_TO_SETTLE, w->error);
+    }
+}
+
+/* The file stays for the older descriptor, so one that is refused becomes a hole again. */
 static void settle_beside_older(struct watcher *w, enum pending_event event)
 {
+    bool is_final = event == PENDING_CLOSE || quiet_ms(w) >= NEXT_PIECE_MS;
+
     if (w->state == COMPLETE || w->state == EMPTY || (w->state == REFUSED && event == PENDING_CLOSE)) {
         put_back(w);
-    } else if (w->state == INCOMPLETE && event == PENDING_CLOSE) {
+    } else if (w->state == INCOMPLETE && is_final) {
         w->error = content_refuse_unsound(w->note.path, w->finding);
     }
-    if (w->error != 0 && event == PENDING_CLOSE && ftruncate(w->fd, 0) == 0 && ftruncate(w->fd, 1) == 0) {
-        (void)fstat(w->fd, &w->seen);
-        w->began_as_hole = true;
-        w->base.is_known = false;
-        w->state = UNCHANGED;
+    if (is_final && w->state != UNCHANGED && w->state != CHANGED) {
+        make_hole(w);
     }
     if (w->state == UNCHANGED) {
         w->writer_slot = -1;
-        content_unlock(&w->database);
+        rest(w);
     }
 }
 
@@ -335,7 +356,9 @@ static void tick(struct watcher *w)
     if (quiet_ms(w) >= pause_ms || (!w->is_held && w->began_as_hole && is_unchanged(w))) {
         settle(w, PENDING_POLL);
     }
-    if (quiet_ms(w) >= (w->state == UNCHANGED ? FIRST_WRITE_MS : STALLED_MS)) {
+    if (w->state == UNCHANGED && quiet_ms(w) >= FIRST_WRITE_MS) {
+        rest(w);
+    } else if (quiet_ms(w) >= STALLED_MS) {
         content_unlock(&w->database);
     }
 }
@@ -438,7 +461,7 @@ static int answer(struct watcher *w, const struct pending_message *m)
     }
     w->error = 0;
     settle(w, m->event);
-    if (w->is_held) {
+    if (w->is_held && w->ending == NOT_ENDED) {
         on_event_while_held(w, m);
     }
     return m->event == PENDING_CLOSE || w->error == CLUSTER_UNAVAILABLE ? w->error : 0;
@@ -553,7 +576,7 @@ static int start(struct watcher *w)
     return 0;
 }
 
-int staging_watch(const struct file_rules *rules, const char *first, const struct pending *p)
+int staging_watch(const struct file_rules *rules, const char *first, const struct pending *p, int slot)
 {
     struct watcher *w = malloc(sizeof *w);
     int error;
@@ -561,7 +584,7 @@ int staging_watch(const struct file_rules *rules, const char *first, const struc
     if (w == NULL) {
         return ENOMEM;
     }
-    *w = (struct watcher){.rules = *rules, .note = *p, .fd = -1, .listener = -1, .writer_slot = -1};
+    *w = (struct watcher){.rules = *rules, .note = *p, .fd = -1, .listener = -1, .first_slot = slot, .writer_slot = -1};
     snprintf(w->first, sizeof w->first, "%s", first);
     pending_name(first, p->path, PENDING_STAGED, w->staged);
     pthread_mutex_lock(&mutex);

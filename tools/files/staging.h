@@ -27,8 +27,9 @@
 #include "tools/files/pending.h"
 #include "tools/files/rules.h"
 
-/* Starts the watcher for a staging file that is held and has its note. PENDING_OPEN is to follow. Returns 0 or an errno value. */
-int staging_watch(const struct file_rules *rules, const char *first, const struct pending *p);
+/* Starts the watcher for a staging file that has its note, and is held with this result of pending_hold. PENDING_OPEN is to follow.
+ * Returns 0 or an errno value. */
+int staging_watch(const struct file_rules *rules, const char *first, const struct pending *p, int slot);
 
 /* Has this process a watcher? The second function waits until it has none. */
 bool staging_is_watching(void);
