@@ -38,8 +38,6 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_CHANGES] = run_changes,
 };
 
-enum opener dust_opener = OPENER_COMMAND;
-
 static unsigned manner_of_stopping(const struct request *r)
 {
     if (r->command->id == COMMAND_SERVE || r->command->id == COMMAND_ARCHIVE) {

@@ -60,6 +60,8 @@ void print_stays(const char *path)
     print_line("The member runs only while a program has the database open. Open %s in your program, or run `dust serve %s`.", path, path);
 }
 
+enum opener dust_opener = OPENER_COMMAND;
+
 void connect_only_to_read(void)
 {
     static const char *const changing[] = {"DUST_BIND", "DUST_ADVERTISE", "DUST_JOIN", "DUST_BOOTSTRAP_EXPECT", "DUST_REFETCH"};
