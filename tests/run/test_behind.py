@@ -82,7 +82,8 @@ def start_without_majority(three, way, missed):
     return lambda script: program.py(code, shell(script))
 
 
-SEEDING = ["cp seed {}", "cat seed > {}", ": > {}", "cp seed copy$$; mv copy$$ {}", "dd if=seed of={} conv=notrunc"]
+SEEDING = ["cp seed {}", "cat seed > {}", ": > {}", "cp seed copy$$; mv copy$$ {}", "dd if=seed of={} conv=notrunc",
+           "cp -f seed {}", "install seed {}", "sqlite3 seed '.backup {}'"]
 
 
 @WAYS

@@ -140,7 +140,7 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
 int cluster_refuse_unknown(const char *path)
 {
     complain(EXIT_OK,
-        "%s was not replaced, because the cluster got that database while this member was behind, and the program "
+        "%s was left as it is, because the cluster got that database while this member was behind, and the program "
         "may have taken it for missing. Start the program again",
         path);
     return EEXIST;

@@ -1,15 +1,17 @@
-/* A record is a sparse file: a struct period, and then a byte for each hash of a path, which is 1 once the program has used it. */
+/* A record is a sparse file: a struct period, and then a byte with an enum knowledge for each hash of a path. */
 #include "tools/files/late_arrivals.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "tools/files/names.h"
+#include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
@@ -17,6 +19,8 @@
 
 #define HASHES (1U << 20)
 #define STILL_BEHIND INT64_MAX
+
+enum knowledge { NOT_USED, USED, FOUND_MISSING };
 
 struct period {
     int64_t from_ns, until_ns;
@@ -136,11 +140,52 @@ bool late_arrivals_are_recorded(const char *first)
     return first != NULL && lstat(DATA_FILE(first, DATA_LATE_ARRIVALS), &st) == 0 && S_ISDIR(st.st_mode);
 }
 
+static enum knowledge knowledge_of(const char *first, pid_t run, const char *path)
+{
+    uint8_t byte = NOT_USED;
+
+    read_record(first, run, &byte, 1, offset_of(path));
+    return byte;
+}
+
+static void set_knowledge(const char *first, pid_t run, const char *path, enum knowledge knowledge)
+{
+    write_and_close(open_record(first, run, O_WRONLY), &(uint8_t){knowledge}, 1, offset_of(path));
+}
+
 void late_arrivals_note_use(const char *first, pid_t run, const char *path)
 {
     if (late_arrivals_has(first, run, path)) {
-        write_and_close(open_record(first, run, O_WRONLY), &(char){1}, 1, offset_of(path));
+        set_knowledge(first, run, path, USED);
     }
+}
+
+void late_arrivals_note_missing(const char *first, pid_t run, const char *path)
+{
+    if (late_arrivals_is_behind(first, run)) {
+        set_knowledge(first, run, path, FOUND_MISSING);
+    }
+}
+
+/* A database without content may be one that this very open has created. */
+bool late_arrivals_allow_open(const char *first, pid_t run, const char *path)
+{
+    struct head_facts facts;
+    bool is_unexpected;
+
+    if (!late_arrivals_has(first, run, path)) {
+        return true;
+    }
+    is_unexpected =
+        knowledge_of(first, run, path) == FOUND_MISSING && head_facts_read(AT_FDCWD, path, &facts) && facts.n_pages > 1;
+    set_knowledge(first, run, path, is_unexpected ? NOT_USED : USED);
+    if (is_unexpected) {
+        dprintf(STDERR_FILENO,
+            "dust: %s was not opened, because the program found it missing while this member was behind, and the "
+            "cluster has data in it. Open it again, or start the program again\n",
+            path);
+    }
+    return !is_unexpected;
 }
 
 static bool has_arrived_in(const struct period *period, const char *first, const char *path)
@@ -157,11 +202,9 @@ static bool has_arrived_in(const struct period *period, const char *first, const
 bool late_arrivals_has(const char *first, pid_t run, const char *path)
 {
     struct period period = period_of(first, run);
-    char is_used = 0;
 
     if (first == NULL || period.until_ns == 0 || !has_arrived_in(&period, first, path)) {
         return false;
     }
-    read_record(first, run, &is_used, 1, offset_of(path));
-    return is_used == 0;
+    return knowledge_of(first, run, path) != USED;
 }

@@ -1,7 +1,10 @@
 /* late_arrivals - the databases that reached this member only when it caught up, while a program was already running.
  *
- * The program may have found such a file missing, and be about to copy a template there. So it may not replace the database until it
- * has opened it with SQLite. Each `dust run` has a record of its own, in the directory `late-arrivals` of the data directory.
+ * The program may have found such a file missing, and be about to copy a template there. So it may not replace or delete the
+ * database until it has opened it with SQLite. If it has really looked for the file in vain, its first such open fails too, because
+ * that may be for a restore or for a script that drops the tables.
+ *
+ * Each `dust run` has a record of its own, in the directory `late-arrivals` of the data directory.
  *
  *   no record ──the program starts or runs while the member is behind──▶ behind ──the member has the cluster's names──▶ caught up
  *   caught up ──it is cut off again──▶ behind;  either ──the program ends, or starts with the cluster's names──▶ no record
@@ -32,6 +35,12 @@ bool late_arrivals_are_recorded(const char *first);
 
 /* The program has opened or created the database at this path, if there is one. */
 void late_arrivals_note_use(const char *first, pid_t run, const char *path);
+
+/* The program has found no file at this path. */
+void late_arrivals_note_missing(const char *first, pid_t run, const char *path);
+
+/* The program is opening the database with SQLite. False, with a message: the open is to fail. Otherwise it counts as a use. */
+bool late_arrivals_allow_open(const char *first, pid_t run, const char *path);
 
 /* Has it arrived late, and not been used since? */
 bool late_arrivals_has(const char *first, pid_t run, const char *path);

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "tools/files/interpose.h"
+#include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
 #include "tools/files/opened.h"
 #include "tools/files/program.h"
@@ -39,12 +40,27 @@ static bool is_deleted(int dirfd, const char *path)
            names_is_deleted(file);
 }
 
+static void note_if_missing(int result, int dirfd, const char *path, void *caller)
+{
+    char file[PATH_SIZE];
+
+    if (result == 0 || errno != ENOENT || !program_knows_name(path) || path[names_without_journal(path)] != '\0' ||
+        !program_enter(caller)) {
+        return;
+    }
+    if (late_arrivals_are_recorded(program.member) && program_resolve(dirfd, path, false, file)) {
+        late_arrivals_note_missing(program.member, program.run, file);
+    }
+    program_leave(0, ENOENT);
+}
+
 /* Takes the result of a call, and returns the one for the program. An empty path stands for the descriptor. */
 static int describe(int result, int dirfd, const char *path, struct stat *st, void *caller)
 {
     bool is_descriptor = path == NULL || path[0] == '\0', is_gone = false;
     int saved = errno;
 
+    note_if_missing(result, dirfd, path, caller);
     if (result != 0 ||
         !(is_descriptor ? opened_has(dirfd)
                         : program_is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_file(dirfd, path))) ||
@@ -109,6 +125,7 @@ int look_at_statx(int result, int dirfd, const char *path, struct statx *x, void
     struct stat st;
 
     if (result != 0) {
+        note_if_missing(result, dirfd, path, caller);
         return result;
     }
     st = (struct stat){.st_dev = makedev(x->stx_dev_major, x->stx_dev_minor),
@@ -144,6 +161,7 @@ static int hide_if_deleted(int result, int dirfd, const char *path, void *caller
     int saved = errno;
     bool is_gone;
 
+    note_if_missing(result, dirfd, path, caller);
     if (result != 0 || !may_be_deleted(path) || !program_knows_name(path) || !program_enter(caller)) {
         return result;
     }

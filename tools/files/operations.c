@@ -143,6 +143,10 @@ int files_unlink(const struct file_rules *rules, const char *path)
     if (!exists(path) || names_is_deleted(path)) {
         return ENOENT;
     }
+    if (late_arrivals_has(rules->member, rules->run, path)) { /* tar, install and `cp -f` delete what is in their way */
+        cluster_refuse_unknown(path);
+        return EPERM;
+    }
     error = check_directory(path);
     return error != 0 ? error : is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path, NULL);
 }
@@ -154,6 +158,9 @@ int files_truncate(const struct file_rules *rules, const char *path, int64_t siz
     error = error == 0 && (!names_is_member(path) || placeholder_exists(path)) ? FILES_PASS : error;
     if (error != 0 || names_is_deleted(path)) {
         return error != 0 ? error : ENOENT;
+    }
+    if (late_arrivals_has(rules->member, rules->run, path)) {
+        return cluster_refuse_unknown(path);
     }
     if (size != 0) {
         complain(EXIT_OK, "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path,

@@ -368,18 +368,19 @@ int program_before_sqlite_open(const char *name, void *caller)
     return program_leave(error, saved);
 }
 
-void program_after_sqlite_open(const char *name, void *caller)
+bool program_after_sqlite_open(const char *name, void *caller)
 {
     char file[PATH_SIZE];
+    bool is_allowed = true;
     int saved = errno;
 
     if (!program_enter(caller)) {
-        return;
+        return true;
     }
     if (late_arrivals_are_recorded(program.member) && resolve_sqlite_name(name, file)) {
-        late_arrivals_note_use(program.member, program.run, file);
+        is_allowed = late_arrivals_allow_open(program.member, program.run, file);
     }
-    program_leave(0, saved);
+    return program_leave(is_allowed, saved);
 }
 
 void program_settle_at_exit(void)

@@ -62,9 +62,10 @@ int program_settle(enum pending_event event, const char *path);
 /* Is any file being written, or waiting to be settled (pending.h)? */
 bool program_has_pending(void);
 
-/* Before and after an open through SQLite. `name` is a path or a URI, and may be NULL. */
+/* Before and after an open through SQLite. `name` is a path or a URI, and may be NULL. The second returns false if the open
+ * is to fail after all. */
 int program_before_sqlite_open(const char *name, void *caller);
-void program_after_sqlite_open(const char *name, void *caller);
+bool program_after_sqlite_open(const char *name, void *caller);
 
 /* Settles every file at the end of the program. */
 void program_settle_at_exit(void);

@@ -143,19 +143,25 @@ static void *before_open(const char *name, const char *file, void *caller, sqlit
     return *rc == SQLITE_OK ? fn : NULL;
 }
 
-static int after_open(int rc, const char *file, void *caller)
+/* Programs take the error from the connection, so a refused one is exchanged for one that has failed to open a directory. */
+static int after_open(int rc, sqlite3 **db, const char *file, void *caller)
 {
-    if (rc == SQLITE_OK) {
-        program_after_sqlite_open(file, caller);
+    int (*open_v2)(const char *, sqlite3 **, int, const char *), (*close_it)(sqlite3 *);
+
+    if (rc != SQLITE_OK || program_after_sqlite_open(file, caller)) {
+        return rc;
     }
-    return rc;
+    open_v2 = (void *)next_of("sqlite3_open_v2");
+    close_it = (void *)next_of("sqlite3_close");
+    close_it(*db);
+    return open_v2("/dev", db, SQLITE_OPEN_READWRITE, "unix");
 }
 
 EXPORT int sqlite3_open(const char *name, sqlite3 **db)
 {
     int rc, (*fn)(const char *, sqlite3 **) = before_open("sqlite3_open", name, CALLER, db, &rc);
 
-    return fn != NULL ? after_open(fn(name, db), name, CALLER) : rc;
+    return fn != NULL ? after_open(fn(name, db), db, name, CALLER) : rc;
 }
 
 EXPORT int sqlite3_open16(const void *name, sqlite3 **db)
@@ -169,7 +175,7 @@ EXPORT int sqlite3_open_v2(const char *name, sqlite3 **db, int flags, const char
 {
     int rc, (*fn)(const char *, sqlite3 **, int, const char *) = before_open("sqlite3_open_v2", name, CALLER, db, &rc);
 
-    return fn != NULL ? after_open(fn(name, db, flags, vfs), name, CALLER) : rc;
+    return fn != NULL ? after_open(fn(name, db, flags, vfs), db, name, CALLER) : rc;
 }
 
 EXPORT int sqlite3_shutdown(void)

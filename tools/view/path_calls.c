@@ -175,8 +175,11 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
     if (is_new) {
         caller_take_ownership(c, path);
     }
-    late_arrivals_note_use(list->settings.rules.member, list->settings.rules.run, path);
-    answer = shown_lend(list, s, c, VIEW_DATABASE, flags);
+    if (late_arrivals_allow_open(list->settings.rules.member, list->settings.rules.run, path)) {
+        answer = shown_lend(list, s, c, VIEW_DATABASE, flags);
+    } else {
+        answer = -EISDIR;
+    }
     shown_put(s);
     return answer;
 }
