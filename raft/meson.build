@@ -147,6 +147,7 @@ dustraft_sources = files(
   'databases/folder_claims.c',
   'databases/former_file.c',
   'databases/import.c',
+  'databases/last_stop.c',
   'databases/member_wait.c',
   'databases/name_wait.c',
   'databases/old_directory.c',

@@ -29,6 +29,7 @@
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/belonging.h"
+#include "raft/databases/last_stop.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "raft/node/forked.h"
@@ -276,6 +277,7 @@ __attribute__((destructor)) static void at_exit(void)
             node_checkpoint(h->db, &e);
             if (root_is_fixed(h->db->path)) {
                 node_settle_databases(node, SETTLE_MS);
+                last_stop_save(node);
             }
             node_halt(node); /* the libraries that it uses are finalized next */
         }

@@ -7,6 +7,7 @@
 #include "raft/core/state.h"
 #include "raft/databases/backup_copy.h"
 #include "raft/databases/folder_claims.h"
+#include "raft/databases/last_stop.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
@@ -103,6 +104,7 @@ static int open_once(struct task *t)
 void task_open(struct task *t)
 {
     t->written = (struct vid){{0}};
+    t->stopped = last_stop_version(t->place.first->path, t->place.listing.id);
     t->rv = open_once(t);
     if (t->rv == DUST_EXISTS && !t->place.is_stand_in) {
         t->place.avoids_own_path = true;
@@ -110,6 +112,7 @@ void task_open(struct task *t)
     }
     if (t->rv == DUST_REPLACED) {
         (void)sums_stored_version(DATA_DIR(t->place.path), &t->written);
+        t->written = vid_equal(&t->stopped, &t->place.listing.head) ? t->stopped : t->written;
     }
     if (t->rv == DUST_EXISTS) {
         t->rv = err_set(&t->e, DUST_CORRUPT, "%s is corrupt: delete it, and it is fetched again", t->place.path);

@@ -19,7 +19,8 @@
  *   - A database cannot be opened or checkpointed: the row keeps the reason, and it is tried again after RETRY_MS.
  *   - The log does not lead on from its file: if this member has written the file, or it is empty, the pages are fetched
  *     (health/repair.c). Any other file is left alone, and a stand-in is fetched (placement.h).
- *   - Its file is older than its page checksums: a backup was put back, which the log must not undo. It is left alone too.
+ *   - Its file is older than its page checksums, or than at the last stop: a backup was put back, which the log must not
+ *     undo. It is left alone too.
  *   - In a cluster of one, such a database fails instead, until an open starts over with the file (start_over.c).
  *   - Its file is deleted or replaced while it is awake: it is opened again. In a cluster of one it stays awake, because
  *     its pages are nowhere else, and refuses writes until the file is back or its connections are closed.
@@ -281,16 +282,24 @@ static int attach(struct task *t, raft_index holds_until)
 
 static void open_done(struct work *work);
 
+static bool is_later(const struct task *t, const struct vid *version, raft_index index)
+{
+    return !vid_none(version) && log_start_locate(t->node, t->row, t->place.label.note, version) > index;
+}
+
 /* The page checksums follow the file, so a crash can leave them behind it, but never ahead. */
 static bool is_another_file(const struct task *t, raft_index holds_until)
 {
     if (t->place.is_stand_in || t->content.n_pages == 0) {
         return false;
     }
+    if (!vid_equal(&t->content.id, &t->row->listing.head) && is_later(t, &t->stopped, holds_until)) {
+        return true;
+    }
     if (holds_until == 0) {
         return !t->is_own || t->place.is_alone;
     }
-    return !vid_none(&t->written) && log_start_locate(t->node, t->row, t->place.label.note, &t->written) > holds_until;
+    return is_later(t, &t->written, holds_until);
 }
 
 static bool open_again(struct task *t)

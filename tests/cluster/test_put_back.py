@@ -302,3 +302,37 @@ def test_the_command_works_if_the_backup_was_put_back_on_every_member(box):
     run("refetch", b.file("x.db"))
     agree(a, b)
     assert values(a, "x.db") == values(b, "x.db") == ["saved"]
+
+
+# ---- with its data directory, as `cp -r backup/* data/` puts it back ----
+
+@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_a_backup_comes_with_its_checksums(box, size, is_compacted):
+    a, *others = sites(box, size)
+    add(a, "x.db", "saved")
+    assert a.end() == 0
+    shutil.copy(a.file("x.db"), box.path("backup"))
+    copy_folder(a.file("x.db-dust"), box.path("backup-dust"))
+    add(a.restart(), "x.db", "mistake")
+    if is_compacted:
+        a.compact()
+    assert a.end() == 0
+    remove_and_copy(box.path("backup"), a.file("x.db"))
+    copy_folder(box.path("backup-dust"), a.file("x.db-dust"))
+    run("databases", a.file("first.db"))  # a start and a stop that leave the file alone
+    a.restart()
+    if others:
+        run_advice(run("sql", "SELECT x FROM t", a.file("x.db"), code=None))
+    assert values(a, "x.db") == ["saved"]
+
+
+def test_a_garbled_record_of_the_last_stop_has_no_effect(box):
+    a, = sites(box, 1)
+    add(a, "x.db", "saved")
+    assert a.end() == 0
+    a.restart().use("x.db", conn="x").sql("INSERT INTO t VALUES ('only in the log')", conn="x")
+    a.kill9()
+    record = Path(a.file("first.db-dust/last-stop"))
+    record.write_bytes(record.read_bytes()[:12] + b"garbled" * 3)
+    assert values(a.restart(), "x.db") == ["saved", "only in the log"]

@@ -24,6 +24,7 @@
 #define DATA_DELETED "deleted"               /* the program has deleted this first database, which is empty */
 #define DATA_FOLDER_DELETED "folder-deleted" /* … or the directory that it is in */
 #define DATA_WRITES "writes"
+#define DATA_LAST_STOP "last-stop"
 #define DATA_LATE_ARRIVALS "late-arrivals"
 
 /* These return `out`, which is cut if it is too small: see path_check. */
