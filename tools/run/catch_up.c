@@ -33,20 +33,27 @@ struct waiting {
     bool has_logged;
 };
 
-/* A host process of an older release cannot be asked, and has caught up if it is ready. */
-static bool has_names(const char *first, bool asks_leader, struct name_status *status)
+/* The host has logged why a member cannot be opened. */
+static bool open_quietly(struct member_file *m, const char *first)
 {
-    struct member_file m = {.f = NULL};
+    char ignored[HOST_LOG_ERROR_SIZE];
+    struct err e;
+    int rv;
+
+    host_log_divert(ignored);
+    rv = member_file_open(m, first, &e);
+    host_log_divert(NULL);
+    return rv == DUST_OK;
+}
+
+/* A host process of an older release cannot be asked, and has caught up if it is ready. */
+static bool has_names(struct dfile *f, const char *first, bool asks_leader, struct name_status *status)
+{
     char why[READY_TEXT_MAX];
     struct err e;
-    int rv = member_file_open(&m, first, &e);
-    bool is_current;
+    int rv = member_api->await_names(f, asks_leader, asks_leader ? ASK_MS : LOOK_MS, status, &e);
+    bool is_current = rv == DUST_VERSION ? ready_probe(first, ASK_MS, why) : rv == DUST_OK && status->is_current;
 
-    if (rv == DUST_OK) {
-        rv = member_api->await_names(m.f, asks_leader, asks_leader ? ASK_MS : LOOK_MS, status, &e);
-    }
-    member_file_close(&m);
-    is_current = rv == DUST_VERSION ? ready_probe(first, ASK_MS, why) : rv == DUST_OK && status->is_current;
     if (is_current) {
         (void)hosting_awaits_data(first);
     }
@@ -111,33 +118,42 @@ void catch_up_fetch_deleted(const struct launch_plan *plan)
     sqlite3_close(db);
 }
 
+static bool await_names(struct waiting *w, struct dfile *f, bool asks_leader, bool (*goes_on)(void *ctx), void *ctx)
+{
+    for (uint64_t progress = 0; !has_names(f, w->first, asks_leader, &w->status); progress = w->status.progress) {
+        if (w->status.progress != progress) {
+            w->moved_ms = clock_ms();
+        }
+        if (!goes_on(ctx)) {
+            return false;
+        }
+        if (!is_worth_waiting(w)) {
+            complain(EXIT_OK, "starting the program, although the member has not caught up with its cluster");
+            return false;
+        }
+        poll(NULL, 0, RETRY_MS);
+    }
+    return true;
+}
+
 void catch_up_await(const struct launch_plan *plan, bool has_committed, bool (*goes_on)(void *ctx), void *ctx)
 {
     struct waiting w = {.began_ms = clock_ms(), .moved_ms = clock_ms(), .leader_ms = clock_ms()};
+    struct member_file m = {.f = NULL};
+    bool is_current = true;
 
     if (plan->member == NULL) {
         return;
     }
-    late_arrivals_remove(first_database(plan->member, w.first), plan->pid);
-    if (!launch_plan_needs_names(plan)) {
-        return;
-    }
-    member_state_init(&w.state, w.first);
-    for (uint64_t progress = 0; !has_names(w.first, !has_committed, &w.status); progress = w.status.progress) {
-        if (w.status.progress != progress) {
-            w.moved_ms = clock_ms();
-        }
-        if (!goes_on(ctx)) {
-            return;
-        }
-        if (!is_worth_waiting(&w)) {
-            complain(EXIT_OK, "starting the program, although the member has not caught up with its cluster");
-            late_arrivals_set_behind(w.first, plan->pid);
-            return;
-        }
-        poll(NULL, 0, RETRY_MS);
+    member_state_init(&w.state, first_database(plan->member, w.first));
+    if (launch_plan_needs_names(plan)) {
+        is_current = open_quietly(&m, w.first) && await_names(&w, m.f, !has_committed, goes_on, ctx);
+        member_file_close(&m);
     }
     late_arrivals_remove(w.first, plan->pid);
+    if (!is_current) {
+        late_arrivals_set_behind(w.first, plan->pid);
+    }
 }
 
 void catch_up_skip(const struct launch_plan *plan)
@@ -152,7 +168,9 @@ void catch_up_skip(const struct launch_plan *plan)
 bool catch_up_follow(const struct launch_plan *plan, const char *path, const struct member_state *state)
 {
     char first[REAL_PATH_SIZE];
+    struct member_file m = {.f = NULL};
     struct name_status status;
+    bool is_current;
 
     first_database(path, first);
     if (state->cut_off_ms != 0 && clock_ms() - state->cut_off_ms >= CUT_OFF_MS && launch_plan_needs_names(plan)) {
@@ -161,11 +179,15 @@ bool catch_up_follow(const struct launch_plan *plan, const char *path, const str
     if (!late_arrivals_is_behind(first, plan->pid)) {
         return false;
     }
-    if (!member_state_is_ready(state) || state->cut_off_ms != 0 || !has_names(first, true, &status)) {
+    if (!member_state_is_ready(state) || state->cut_off_ms != 0) {
         return true;
     }
-    late_arrivals_set_caught_up(first, plan->pid);
-    return false;
+    is_current = open_quietly(&m, first) && has_names(m.f, first, true, &status);
+    member_file_close(&m);
+    if (is_current) {
+        late_arrivals_set_caught_up(first, plan->pid);
+    }
+    return !is_current;
 }
 
 void catch_up_end(const struct launch_plan *plan, const char *path)
