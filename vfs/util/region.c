@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define FOLIO_MAX ((size_t)8 << 20)
 #define REGION_RESERVE_MIN ((size_t)64 << 20)
 
 static size_t round_up_to_page(size_t offset)
@@ -16,11 +17,12 @@ static size_t round_up_to_page(size_t offset)
     return (offset + page - 1) / page * page;
 }
 
-/* The largest folio is what one page table maps: 2 MiB with pages of 4 KiB. */
+/* The largest folio is what one page table maps: 2 MiB with pages of 4 KiB. With larger pages, ext4 stops at 2,048 blocks. */
 static size_t round_up_to_folio(size_t offset)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE), folio = page / sizeof(uint64_t) * page;
 
+    folio = folio < FOLIO_MAX ? folio : FOLIO_MAX;
     return (offset + folio - 1) / folio * folio;
 }
 
