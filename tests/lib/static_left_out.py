@@ -41,6 +41,9 @@ LEFT_OUT = {
         "run/test_absent.py::test_a_process_that_keeps_its_hold_fails_the_open",
         "run/test_shared_folder.py::test_otherwise_it_is_refused_the_first_database_there",
     ],
+    "It kills the process that watches a written file. With a view, that is a thread of `dust run`.": [
+        "run/test_file_order.py::test_the_watcher_dies",
+    ],
     "It gives the program an old lock token in a variable. A view has the token itself.": [
         "run/test_file_calls.py::test_a_program_that_has_lost_its_lock_changes_nothing",
         "run/test_several.py::test_a_lost_lock_fences_every_file",
