@@ -41,6 +41,8 @@ def skip_drops(member):
 @MODES
 def test_a_drop_that_is_skipped_is_found(box, mode):
     def ends_with_a_drop(operations):
+        if operations[-1].beside or any(each.name == "delete" for each in operations[:-1]):
+            return False  # another check would find the fault first
         return operations[-1].name == "delete" and operations[-2].name == "write" and \
             operations[-1].args["path"] == operations[-2].args["path"] and not any(each.kill for each in operations)
 
