@@ -44,8 +44,10 @@ static void note_if_missing(int result, int dirfd, const char *path, void *calle
 {
     char file[PATH_SIZE];
 
-    if (result == 0 || errno != ENOENT || !program_knows_name(path) || path[names_without_journal(path)] != '\0' ||
-        !program_enter(caller)) {
+    if (result == 0 || errno != ENOENT || path == NULL || !program_knows_name(path)) {
+        return;
+    }
+    if (path[names_without_journal(path)] != '\0' || !program_enter(caller)) {
         return;
     }
     if (late_arrivals_are_recorded(program.member) && program_resolve(dirfd, path, false, file)) {
