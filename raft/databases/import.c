@@ -201,6 +201,7 @@ static int take_file(
     rv = rv == DUST_OK ? database_prepare(&db, n->db->base, p->path, &n->db->options, e) : rv;
     if (rv == DUST_OK) {
         database_belong_to(db, n->db, listing->id);
+        db->alone = atomic_load(&n->db->alone); /* for the header marker */
         rv = seal_and_mark(db, p, out, e);
     }
     database_free(db);

@@ -336,3 +336,12 @@ def test_a_garbled_record_of_the_last_stop_has_no_effect(box):
     record = Path(a.file("first.db-dust/last-stop"))
     record.write_bytes(record.read_bytes()[:12] + b"garbled" * 3)
     assert values(a.restart(), "x.db") == ["saved", "only in the log"]
+
+
+def test_an_import_leaves_no_checkpoint_to_come(box):
+    """One that corrects the header marker would change the directory afterwards, which makes tar fail."""
+    a, _ = sites(box, 2)
+    for name in "w.db", "x.db", "y.db", "z.db":
+        plain(a.file(name), "CREATE TABLE t(x)")
+        a.use(name, conn=name)
+        assert Path(a.file(name)).read_bytes()[72:76] == b"dus\1"  # a single member's ends with 129

@@ -557,7 +557,7 @@ static int fold_marks(
         .id = *id,
         .any_page_size = true,
         .marked = marked,
-        .alone = true,
+        .alone = db->id == 0 || db->alone,
         .next = next_first,
         .rewind = rewind_first,
         .in_place = first_in_place,
@@ -602,7 +602,7 @@ int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, 
     rv = database_first_page(db, f.page, e);
     if (rv == DUST_OK) {
         rv = fold_marks(db, &f, true, id, n_pages, e);
-        db->alone = db->marked_alone = true;
+        db->alone = db->marked_alone = db->id == 0 || db->alone;
     }
     free(f.page);
     return rv;
