@@ -5,7 +5,7 @@
  * Invariants
  *   - Only a cluster of one starts over, and only with a database that is closed and has no stand-in.
  *   - The database is dropped only after SQLite has read the new file.
- *   - The label stays until the import replaces it, so no other process takes the file for one that is not replicated.
+ *   - The label stays until the import replaces it, so no other process takes the file for a plain database.
  *
  * Failure cases
  *   - Two connections open the file at once: one gets the reservation, and the other waits for the import.

@@ -45,7 +45,7 @@ static struct file_rules read_rules(void)
     return rules;
 }
 
-/* *version is the one that is copied, or an earlier one. */
+/* The copy is at least as new as *version. */
 static int copy_newest(const struct file_rules *rules, const char *path, int fd, struct vid *version)
 {
     struct head_facts facts = {.n_pages = 0};

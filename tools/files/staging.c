@@ -317,7 +317,7 @@ static void rest(struct watcher *w)
     }
 }
 
-/* The file stays for the older descriptor, so one that is refused becomes a hole again. */
+/* An older descriptor still needs the file, so refused content is replaced by a hole. */
 static void settle_beside_older(struct watcher *w, enum pending_event event)
 {
     bool is_final = event == PENDING_CLOSE || quiet_ms(w) >= NEXT_PIECE_MS;
