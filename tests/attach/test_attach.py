@@ -534,13 +534,12 @@ def test_what_a_host_has_left_on_disk(box):
 def held_up(path):
     """Whoever opens the file meanwhile waits. Gives a function that says whether somebody does."""
     fd = os.open(path, os.O_RDWR)
-    before = signal.signal(signal.SIGIO, signal.SIG_IGN)
+    fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, whereas SIGIO would end this process
     fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
     try:
         yield lambda: fcntl.fcntl(fd, fcntl.F_GETLEASE) != fcntl.F_WRLCK
     finally:
         os.close(fd)
-        signal.signal(signal.SIGIO, before)
 
 
 def test_turn_given_up_while_it_takes_over(box):

@@ -1,4 +1,5 @@
 """SIGHUP, and the keys that it reloads. tests/http/test_reload.py has the users and the certificates."""
+import ctypes
 import os
 import signal
 from pathlib import Path
@@ -12,12 +13,15 @@ from tool import run, sql, status
 
 @pytest.fixture(autouse=True)
 def default_hangup():
-    """Under nohup the children would inherit an ignored SIGHUP, which a command for a terminal leaves ignored."""
-    inherited = signal.getsignal(signal.SIGHUP)
-    if inherited == signal.SIG_IGN:
-        signal.signal(signal.SIGHUP, lambda *_: None)  # exec resets a handler to the default
+    """Under nohup the children would inherit an ignored SIGHUP, which a command for a terminal leaves ignored.
+
+    This calls the C library, because Python changes signals only in the main thread and pytest-xdist may use another.
+    """
+    set_action = ctypes.CDLL(None).signal
+    set_action.argtypes, set_action.restype = [ctypes.c_int, ctypes.c_void_p], ctypes.c_void_p
+    inherited = set_action(signal.SIGHUP, int(signal.SIG_DFL))
     yield
-    signal.signal(signal.SIGHUP, inherited)
+    set_action(signal.SIGHUP, inherited)
 
 
 def write_keys(path, *keys):
