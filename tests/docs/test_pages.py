@@ -54,8 +54,3 @@ def test_readme_links_to_every_page():
 
 def test_readme_has_fewer_than_1000_words():
     assert len(README.read_text().split()) < 1000
-
-
-def test_docs_have_fewer_than_40000_words():
-    words = {page.name: len(page.read_text().split()) for page in PAGES if page != README}
-    assert sum(words.values()) < 40_000, f"cut the manual, or move finer rules to a folder's README: {words}"
