@@ -60,6 +60,7 @@ static int read_header(struct content *c, struct err *e)
     if (rv == DUST_OK) {
         c->counter = header_change_counter(header);
         c->is_blank = header_n_pages(header) == 1;
+        c->is_empty = header_is_empty(header);
     }
     return rv;
 }

@@ -22,6 +22,7 @@ struct content {
     struct member_file member;
     bool is_locked;
     bool is_blank;    /* the version that was last seen has only its first page */
+    bool is_empty;    /* that page stands for a file of size 0 */
     uint32_t counter; /* the change counter of that version */
 };
 

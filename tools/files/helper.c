@@ -57,6 +57,9 @@ static int copy_newest(const struct file_rules *rules, const char *path, int fd,
         *version = facts.version;
         error = content_copy(&c, fd);
     }
+    if (error == 0 && c.is_empty && ftruncate(fd, 0) != 0) {
+        error = errno;
+    }
     content_close(&c);
     return error;
 }

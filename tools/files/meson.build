@@ -6,7 +6,8 @@ files_sources = files(
 files_preload_sources = files(
   'helper_client.c', 'look_calls.c', 'names.c', 'open_calls.c', 'opened.c', 'owner_calls.c', 'pending.c',
   'late_arrivals.c', 'program.c', 'system_calls.c', 'watcher_socket.c',
-  '../../raft/identity/database_name.c', '../../vfs/format/mark.c', '../../vfs/store/head_facts.c',
+  '../../raft/identity/database_name.c', '../../vfs/format/mark.c', '../../vfs/format/new_header.c',
+  '../../vfs/store/head_facts.c',
   '../../vfs/util/acl.c', '../../vfs/util/data_dir.c', '../../vfs/util/err.c', '../../vfs/util/fd.c',
   '../../vfs/util/off_stack.c', '../../vfs/util/ownership.c', '../../vfs/util/path.c', '../../vfs/util/patterns.c',
   '../../vfs/util/placeholder.c', '../../vfs/util/tree.c', '../../vfs/util/typed.c', '../../vfs/util/wildcard.c',

@@ -476,6 +476,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
         }
         if (rv == DUST_OK) {
             rv = writing_fold(db, &src, false, e);
+            writing_set_time(db);
             db->half_folded = rv != DUST_OK;
             if (db->sums != NULL && sums_end(db->sums, rv == DUST_OK, &why) != DUST_OK) {
                 report_err(&db->report, &why);

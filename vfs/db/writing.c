@@ -1,6 +1,9 @@
 #include "vfs/db/writing.h"
 
+#include <fcntl.h>
+
 #include "vfs/format/new_header.h"
+#include "vfs/store/last_change.h"
 #include "vfs/util/placeholder.h"
 
 static struct applock *lock_of(struct database *db, const char *name)
@@ -48,8 +51,22 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
     return rv;
 }
 
+static void set_time(const struct database *db, struct timespec time)
+{
+    (void)futimens(db->app_lock.fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, time});
+}
+
+void writing_set_time(struct database *db)
+{
+    struct timespec time = {.tv_nsec = UTIME_OMIT};
+
+    last_change_time(db->store, &time);
+    set_time(db, time);
+}
+
 int writing_marker(struct database *db, struct fold_source *src, struct err *e)
 {
+    struct stat before = {.st_mtim.tv_nsec = UTIME_OMIT};
     struct placeholder_hold hold;
     int rv = placeholder_hold(db->path, &hold, e);
 
@@ -57,7 +74,9 @@ int writing_marker(struct database *db, struct fold_source *src, struct err *e)
         return rv;
     }
     src->lock = lock_of(db, hold.name);
+    (void)stat(hold.name, &before);
     rv = checkpoint_marker(db->base, db->file, hold.name, *src, e);
+    set_time(db, before.st_mtim);
     placeholder_release(&hold);
     return rv;
 }

@@ -16,4 +16,7 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
 int writing_marker(struct database *db, struct fold_source *src, struct err *e);
 int writing_settle(struct database *db, struct err *e);
 
+/* Gives the file the time of the last commit, if the process is its owner or root. */
+void writing_set_time(struct database *db);
+
 #endif

@@ -6,6 +6,7 @@
 #include "vfs/util/bytes.h"
 
 enum { OFF_PAGE_SIZE = 16, OFF_RESERVED = 20, OFF_COUNTER = 24, OFF_N_PAGES = 28, OFF_VALID_FOR = 92 };
+enum { OFF_COOKIE = 40, OFF_SQLITE_VERSION = 96 };
 enum { TABLE_LEAF = 13, OFF_CONTENT = HEADER_SIZE + 5 };
 
 #define COUNTER_DEFAULT_SIZE UINT32_MAX /* not 0 yet, because the checkpoint that adds the marker has to change it */
@@ -24,6 +25,19 @@ static bool has_only_defaults(const uint8_t *header)
 bool header_is_placeholder(const uint8_t *header)
 {
     return header_change_counter(header) == 0 && has_only_defaults(header);
+}
+
+bool header_is_empty(const uint8_t *header)
+{
+    uint8_t without_cookie[HEADER_SIZE];
+
+    if (get_be32(header + OFF_SQLITE_VERSION) != 0) {
+        return header_is_placeholder(header);
+    }
+    memcpy(without_cookie, header, HEADER_SIZE);
+    put_be32(without_cookie + OFF_COOKIE, 0);
+    without_cookie[OFF_RESERVED] = 0;
+    return has_only_defaults(without_cookie);
 }
 
 /* The fields are described in https://www.sqlite.org/fileformat2.html, sections 1.3 and 1.6. */

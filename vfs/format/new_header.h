@@ -14,7 +14,13 @@
 
 #define DEFAULT_PAGE_SIZE 4096 /* in most builds of SQLite */
 
+#define EMPTY_BYTES_MAX 65536U /* an empty database has one page */
+
 bool header_is_placeholder(const uint8_t *header);
+
+/* Does it stand for a file of size 0? That is a placeholder, or the page that is left when a program truncates or deletes the file
+ * (tools/files/content.c). The latter has only its counters, and lacks the version number that SQLite writes with each commit. */
+bool header_is_empty(const uint8_t *header);
 
 /* Writes a whole placeholder page of this size. */
 void header_write_placeholder(uint8_t *page, uint32_t page_size);

@@ -1,16 +1,29 @@
 #include "vfs/store/head_facts.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 #include "vfs/store/store_impl.h"
 #include "vfs/util/data_dir.h"
 
 #define ATTEMPTS 100
-#define HEAD_BYTES offsetof(struct store_head, applied)
+#define HEAD_BYTES sizeof(struct store_head)
+
+/* In the view, a signal can interrupt an open. */
+static int open_to_read(int dirfd, const char *path)
+{
+    int fd;
+
+    do {
+        fd = (int)syscall(SYS_openat, dirfd, path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    } while (fd < 0 && errno == EINTR);
+    return fd;
+}
 
 /* What was told stays as it is until the host has told the next. */
 static bool read_head(int fd, struct store_head *head)
@@ -31,9 +44,7 @@ static bool read_head(int fd, struct store_head *head)
 
 bool head_facts_read(int dirfd, const char *path, struct head_facts *out)
 {
-    int fd = strlen(path) <= DATABASE_PATH_MAX
-                 ? (int)syscall(SYS_openat, dirfd, DATA_FILE(path, DATA_PAGES), O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-                 : -1;
+    int fd = strlen(path) <= DATABASE_PATH_MAX ? open_to_read(dirfd, DATA_FILE(path, DATA_PAGES)) : -1;
     struct store_head head;
     bool is_read = fd >= 0 && read_head(fd, &head);
 
@@ -46,36 +57,76 @@ bool head_facts_read(int dirfd, const char *path, struct head_facts *out)
         *out = (struct head_facts){.version = told->agreed.id,
             .page_size = head.page_size,
             .n_pages = told->agreed.n_pages,
-            .is_in_file = told->agreed.seq == told->base.seq};
+            .is_in_file = told->agreed.seq == told->base.seq,
+            .changed_ns = head.last_change.time_ns,
+            .is_empty = head.last_change.is_empty != 0};
+    }
+    return is_read;
+}
+
+static bool read_header(int dirfd, const char *path, uint8_t header[HEADER_SIZE])
+{
+    int fd = open_to_read(dirfd, path);
+    bool is_read = fd >= 0 && pread(fd, header, HEADER_SIZE, 0) == HEADER_SIZE;
+
+    if (fd >= 0) {
+        syscall(SYS_close, fd);
     }
     return is_read;
 }
 
 bool head_facts_is_blank(const char *path)
 {
-    int fd = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     uint8_t header[HEADER_SIZE];
     struct head_facts facts;
-    bool is_read = fd >= 0 && pread(fd, header, sizeof header, 0) == sizeof header;
 
-    if (fd >= 0) {
-        syscall(SYS_close, fd);
-    }
-    return is_read && header_n_pages(header) == 1 &&
+    return read_header(AT_FDCWD, path, header) && header_n_pages(header) == 1 &&
            (!head_facts_read(AT_FDCWD, path, &facts) || facts.n_pages == 1 ||
                (uint64_t)facts.n_pages * facts.page_size == header_page_size(header));
 }
 
+/* A plain file is not opened, because the close would end the process's locks on it. */
+static bool is_empty_file(int dirfd, const char *path, off_t size)
+{
+    bool may_be_one_page = size > 0 && size <= EMPTY_BYTES_MAX && (size & (size - 1)) == 0;
+    uint8_t header[HEADER_SIZE];
+
+    if (!may_be_one_page || strlen(path) > DATABASE_PATH_MAX || faccessat(dirfd, DATA_DIR(path), F_OK, 0) != 0) {
+        return false;
+    }
+    return read_header(dirfd, path, header) && mark_read(header, NULL) == MARK_DUST && header_is_empty(header);
+}
+
+static void adjust_time(int dirfd, const char *path, const struct head_facts *facts, struct stat *st)
+{
+    struct stat again;
+
+    if (facts->is_in_file) {
+        if (fstatat(dirfd, path, &again, 0) == 0) { /* the first look may have met a checkpoint */
+            st->st_mtim = again.st_mtim;
+        }
+    } else if (facts->changed_ns != 0) {
+        st->st_mtim = last_change_timespec(facts->changed_ns);
+    } else { /* the host is of an older release */
+        clock_gettime(CLOCK_REALTIME, &st->st_mtim);
+    }
+}
+
 void head_facts_adjust(int dirfd, const char *path, struct stat *st)
 {
-    struct head_facts facts;
+    struct head_facts facts = {.is_in_file = true};
 
-    if (!head_facts_read(dirfd, path, &facts) || facts.n_pages == 0) {
-        return;
+    if (head_facts_read(dirfd, path, &facts) && facts.n_pages != 0) {
+        st->st_size = (off_t)facts.n_pages * facts.page_size;
+        adjust_time(dirfd, path, &facts, st);
     }
-    st->st_size = (off_t)facts.n_pages * facts.page_size;
-    if (!facts.is_in_file) {
+    if (facts.changed_ns == 0) {
+        facts.is_empty = facts.is_in_file && is_empty_file(dirfd, path, st->st_size);
+    }
+    if (facts.is_empty) {
+        st->st_size = 0;
+    }
+    if (facts.is_empty || !facts.is_in_file) {
         st->st_blocks = st->st_size / 512;
-        clock_gettime(CLOCK_REALTIME, &st->st_mtim);
     }
 }

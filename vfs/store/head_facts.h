@@ -12,7 +12,9 @@
 struct head_facts {
     struct vid version;
     uint32_t page_size, n_pages;
-    bool is_in_file; /* the database's own file has that version */
+    bool is_in_file;     /* the database's own file has that version */
+    uint64_t changed_ns; /* see last_change.h. If it is 0, is_empty is unknown too */
+    bool is_empty;
 };
 
 /* False: the database has no page store, because it is asleep or its member has stopped. Its file is complete then. */
@@ -21,7 +23,8 @@ bool head_facts_read(int dirfd, const char *path, struct head_facts *out);
 /* Has the database only its first page? This opens and closes its file. */
 bool head_facts_is_blank(const char *path);
 
-/* Gives the result of stat() the newest version's size, and the present time if the file lacks that version. */
+/* Gives the result of stat() the newest version's size and time. An empty database has size 0 (new_header.h). To tell that,
+ * it may open and close a small file. */
 void head_facts_adjust(int dirfd, const char *path, struct stat *st);
 
 #endif

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 
 #include "vfs/store/conflicts.h"
+#include "vfs/store/last_change.h"
 #include "vfs/store/locals.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/store/lock_tokens.h"
@@ -70,6 +71,7 @@ struct store_head {
     _Atomic uint32_t awaits_mirrors; /* likewise */
     _Atomic uint32_t mirrors_noticed, mirrors_elsewhere; /* likewise */
     _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
+    struct last_change last_change;
 };
 
 struct store_readers {

@@ -134,6 +134,7 @@ static void publish(struct store *s, struct version *v, uint64_t index)
     v->index = index;
     v->state = VERSION_AGREED;
     s->agreed = v;
+    last_change_note(s, v);
     store_tell(s); /* first, as above */
     atomic_store(&s->head->agreed, v->seq);
     if (s->applied < index) {
@@ -312,6 +313,7 @@ void store_rebase(struct store *s, const struct head_info *head)
     pthread_mutex_lock(&s->mutex);
     assert(s->newest == NULL);
     gen_open(s);
+    s->head->last_change.time_ns = 0;
     s->base = *head;
     s->base.seq = new_seq(s);
     atomic_store(&s->newest_foreign, s->base.seq);

@@ -1,0 +1,35 @@
+/* last_change - when this member last applied a commit, and whether that left the database empty. The host process keeps it in the
+ * head of the page store, so that stat() can describe a version that the file lacks (head_facts.h).
+ *
+ * It is written under the store's mutex, before the version is told. So a reader may get it one version early, but never late.
+ * It is unknown until the store's first commit, and with a host of an older release. The file has the answer then. */
+#ifndef DUST_VFS_STORE_LAST_CHANGE_H
+#define DUST_VFS_STORE_LAST_CHANGE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <time.h>
+
+#define LAST_CHANGE_NS_PER_S 1000000000U
+
+struct store;
+struct version;
+
+struct last_change {
+    _Atomic uint64_t time_ns; /* by this machine's wall clock; 0: unknown */
+    _Atomic uint32_t is_empty;
+};
+
+/* `v` is about to become the newest committed version. */
+void last_change_note(struct store *s, const struct version *v);
+
+/* The modification time that the database's file is to have. *out stays as it is if that is unknown. Any thread. */
+void last_change_time(const struct store *s, struct timespec *out);
+
+static inline struct timespec last_change_timespec(uint64_t time_ns)
+{
+    return (struct timespec){
+        .tv_sec = (time_t)(time_ns / LAST_CHANGE_NS_PER_S), .tv_nsec = (long)(time_ns % LAST_CHANGE_NS_PER_S)};
+}
+
+#endif
