@@ -38,6 +38,9 @@ static enum tree_step move_set_aside(void *first, const char *path, enum tree_ki
     const char *suffix = kind == TREE_FILE ? names_set_aside_suffix(patterns_file_name(path)) : NULL;
     char name[REAL_PATH_SIZE + NAME_MAX + 16];
 
+    if (kind == TREE_DIRECTORY) { /* a crash can leave an empty data directory, which the program does not see */
+        rmdir(path);
+    }
     for (unsigned i = 1; suffix != NULL && i < NAMES_MAX; i++) {
         snprintf(name, sizeof name, i == 1 ? "%s%s" : "%s%s.%u", (const char *)first, suffix, i);
         if (access(name, F_OK) != 0) {

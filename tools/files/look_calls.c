@@ -1,12 +1,10 @@
-/* look_calls - what a program learns of a database's file without reading it: whether it exists, its size, and what else is in
- * its directory. These do not ask the member, because programs make such calls on every request. */
+/* look_calls - what a program learns of a database's file without reading it: whether it exists, its size and its time.
+ * These do not ask the member, because programs make such calls on every request. */
 #undef _FORTIFY_SOURCE
 #undef _FILE_OFFSET_BITS
 #include "tools/files/look_calls.h"
 
-#include <dirent.h>
 #include <fcntl.h>
-#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -25,8 +23,7 @@
 
 /* ---- one file ---- */
 
-/* Only the member's first database can be there although it was deleted. */
-static bool may_be_deleted(const char *path)
+bool look_may_be_deleted(const char *path)
 {
     return program.member == NULL || strcmp(patterns_file_name(path), patterns_file_name(program.member)) == 0;
 }
@@ -35,7 +32,7 @@ static bool is_deleted(int dirfd, const char *path)
 {
     char file[PATH_SIZE];
 
-    return may_be_deleted(path) && strlen(path) <= DATABASE_PATH_MAX &&
+    return look_may_be_deleted(path) && strlen(path) <= DATABASE_PATH_MAX &&
            faccessat(dirfd, DATA_FILE(path, DATA_DELETED), F_OK, 0) == 0 && program_resolve(dirfd, path, false, file) &&
            names_is_deleted(file);
 }
@@ -56,8 +53,18 @@ static void note_if_missing(int result, int dirfd, const char *path, void *calle
     program_leave(0, ENOENT);
 }
 
-/* Takes the result of a call, and returns the one for the program. An empty path stands for the descriptor. */
-static int describe(int result, int dirfd, const char *path, struct stat *st, void *caller)
+/* A symbolic link is followed only if it has a database's name, because a look at each file would be slow. */
+static void adjust(int dirfd, const char *path, struct stat *st)
+{
+    char file[PATH_SIZE];
+
+    if (readlinkat(dirfd, path, file, 1) > 0 && program_resolve(dirfd, path, true, file)) {
+        path = file;
+    }
+    head_facts_adjust(dirfd, path, st);
+}
+
+int look_at_stat(int result, int dirfd, const char *path, struct stat *st, void *caller)
 {
     bool is_descriptor = path == NULL || path[0] == '\0', is_gone = false;
     int saved = errno;
@@ -78,7 +85,7 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
             (void)program_settle(PENDING_POLL, NULL);
             (void)fstatat(dirfd, path, st, 0);
         }
-        head_facts_adjust(dirfd, path, st);
+        adjust(dirfd, path, st);
         is_gone = is_deleted(dirfd, path);
     }
     return program_leave(is_gone ? -1 : 0, is_gone ? ENOENT : saved);
@@ -92,7 +99,7 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
         int result =                                                                                                   \
             next_##name() != NULL ? next_##name() arguments : (int)syscall(SYS_newfstatat, dirfd, path, st, flags);    \
                                                                                                                        \
-        return describe(result, dirfd, path, st, CALLER);                                                              \
+        return look_at_stat(result, dirfd, path, st, CALLER);                                                          \
     }
 #define STATS(suffix)                                                                                                  \
     STAT(stat##suffix, (const char *path, struct stat *st), (path, st), AT_FDCWD, path, 0)                             \
@@ -140,7 +147,7 @@ int look_at_statx(int result, int dirfd, const char *path, struct statx *x, void
         .st_blocks = (blkcnt_t)x->stx_blocks,
         .st_mtim = from_statx(x->stx_mtime),
         .st_ctim = from_statx(x->stx_ctime)};
-    result = describe(result, dirfd, path, &st, caller);
+    result = look_at_stat(result, dirfd, path, &st, caller);
     x->stx_ino = st.st_ino;
     x->stx_mode = (uint16_t)st.st_mode;
     x->stx_nlink = (uint32_t)st.st_nlink;
@@ -164,7 +171,7 @@ static int hide_if_deleted(int result, int dirfd, const char *path, void *caller
     bool is_gone;
 
     note_if_missing(result, dirfd, path, caller);
-    if (result != 0 || !may_be_deleted(path) || !program_knows_name(path) || !program_enter(caller)) {
+    if (result != 0 || !look_may_be_deleted(path) || !program_knows_name(path) || !program_enter(caller)) {
         return result;
     }
     is_gone = is_deleted(dirfd, path);
@@ -206,76 +213,3 @@ INTERPOSE(int, mkdirat, (int dirfd, const char *path, mode_t mode))
 {
     return create_folder_again(next_mkdirat()(dirfd, path, mode), dirfd, path, CALLER);
 }
-
-/* `dir` may be NULL. */
-static bool is_hidden(int dirfd, const char *dir, const char *path, void *caller)
-{
-    const char *name = patterns_file_name(path);
-    char joined[PATH_SIZE], file[PATH_SIZE];
-    int saved = errno;
-
-    if (program.changes_permissions ||
-        !(names_may_be_hidden(name) || (may_be_deleted(name) && program_knows_name(name))) || !program_enter(caller)) {
-        return false;
-    }
-    snprintf(joined, sizeof joined, "%s%s%s", dir != NULL ? dir : "", dir != NULL ? "/" : "", path);
-    return program_leave(program_resolve(dirfd, joined, false, file) && names_is_hidden(program.patterns, file), saved);
-}
-
-/* With 64 bits, the two forms of each structure are the same. */
-#define LISTINGS(suffix)                                                                                               \
-    INTERPOSE(struct dirent *, readdir##suffix, (DIR * stream))                                                        \
-    {                                                                                                                  \
-        struct dirent *d;                                                                                              \
-                                                                                                                       \
-        while ((d = next_readdir##suffix()(stream)) != NULL && is_hidden(dirfd(stream), NULL, d->d_name, CALLER)) {    \
-        }                                                                                                              \
-        return d;                                                                                                      \
-    }                                                                                                                  \
-    INTERPOSE(int, scandir##suffix, (const char *dir, struct dirent ***list, void *filter, void *order))               \
-    {                                                                                                                  \
-        return keep_entries(next_scandir##suffix()(dir, list, filter, order), dir, list, CALLER);                      \
-    }                                                                                                                  \
-    INTERPOSE(int, glob##suffix, (const char *pattern, int flags, void *on_error, glob_t *found))                      \
-    {                                                                                                                  \
-        return keep_paths(next_glob##suffix()(pattern, flags, on_error, found), flags, found, CALLER);                 \
-    }
-
-static int keep_entries(int n, const char *dir, struct dirent ***list, void *caller)
-{
-    int kept = 0;
-
-    for (int i = 0; i < n; i++) {
-        if (is_hidden(AT_FDCWD, dir, (*list)[i]->d_name, caller)) {
-            free((*list)[i]);
-        } else {
-            (*list)[kept++] = (*list)[i];
-        }
-    }
-    return n < 0 ? n : kept;
-}
-
-static int keep_paths(int result, int flags, glob_t *found, void *caller)
-{
-    char **paths = result == 0 ? found->gl_pathv + ((flags & GLOB_DOOFFS) != 0 ? found->gl_offs : 0) : NULL;
-    size_t kept = 0;
-
-    if (paths == NULL || (flags & (GLOB_NOCHECK | GLOB_NOMAGIC | GLOB_ALTDIRFUNC)) != 0) {
-        return result;
-    }
-    for (size_t i = 0; i < found->gl_pathc; i++) {
-        if (is_hidden(AT_FDCWD, NULL, paths[i], caller)) {
-            free(paths[i]);
-        } else {
-            paths[kept++] = paths[i];
-        }
-    }
-    paths[kept] = NULL;
-    found->gl_pathc = kept;
-    return kept != 0 ? 0 : GLOB_NOMATCH;
-}
-
-/* clang-format off */
-LISTINGS()
-LISTINGS(64)
-/* clang-format on */

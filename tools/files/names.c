@@ -134,19 +134,56 @@ static bool is_set_aside(const char *patterns, const char *path)
     return names_is_member(stem) || (patterns != NULL && patterns_match_name(patterns, patterns_file_name(stem)));
 }
 
-bool names_is_hidden(const char *patterns, const char *path)
+/* A data directory is empty just before it is removed, and has only its unfinished label just after it is made. With a pattern that
+ * matches any name, it cannot be told from a directory of the program's. */
+static bool is_bare_data_directory(const char *patterns, const char *path, size_t len)
+{
+    const struct dirent *d;
+    char stem[PATH_SIZE];
+    bool is_bare = true;
+    DIR *stream;
+
+    snprintf(stem, sizeof stem, "%.*s", (int)len, path);
+    if (!names_is_wanted(patterns, stem) || patterns_match_name(patterns, patterns_file_name(path))) {
+        return false;
+    }
+    stream = opendir(path);
+    if (stream == NULL) {
+        return false;
+    }
+    while (is_bare && (d = readdir(stream)) != NULL) {
+        is_bare =
+            strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0 || strcmp(d->d_name, DATA_LABEL ".new") == 0;
+    }
+    closedir(stream);
+    return is_bare || has_data_directory(path, len); /* it may have been finished meanwhile */
+}
+
+static bool is_own_file(const char *patterns, const char *path)
 {
     size_t n = without_suffix(path, DATA_SUFFIX);
     struct stat st;
 
     if (path[n] != '\0') {
-        return strcmp(patterns_file_name(path), FOLDER_CLAIM) == 0 || has_data_directory(path, n);
+        return strcmp(patterns_file_name(path), FOLDER_CLAIM) == 0 || has_data_directory(path, n) ||
+               is_bare_data_directory(patterns, path, n);
     }
     if (is_directory_member(path)) {
         return names_is_member(path) || (lstat(path, &st) == 0 && S_ISLNK(st.st_mode));
     }
     n = without_suffix(path, "-journal");
     return path[n] != '\0' ? has_data_directory(path, n) : is_set_aside(patterns, path) || names_is_deleted(path);
+}
+
+/* The C library reads names ahead, so a listing can have one whose database has been dropped since. */
+bool names_is_hidden(const char *patterns, const char *path)
+{
+    struct stat st;
+
+    if (is_own_file(patterns, path)) {
+        return true;
+    }
+    return names_may_be_hidden(patterns_file_name(path)) && lstat(path, &st) != 0 && errno == ENOENT;
 }
 
 /* Returns -1 if it has another file too. */

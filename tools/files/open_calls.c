@@ -3,8 +3,6 @@
 #undef _FILE_OFFSET_BITS
 #include <fcntl.h>
 #include <stdio.h>
-#include <sys/mman.h>
-#include <sys/uio.h>
 #include <unistd.h>
 
 #include "tools/files/helper.h"
@@ -13,14 +11,13 @@
 #include "tools/files/opened.h"
 #include "tools/files/pending.h"
 #include "tools/files/program.h"
+#include "tools/files/read_calls.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/placeholder.h"
 
 #define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
 #define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_TRUNC | O_APPEND | O_NOCTTY | O_EXCL)
-#define NOT_SQLITES O_NOCTTY    /* for the view, which now gets an absolute path */
-#define CLONE_FILE 0x40049409UL /* FICLONE */
-#define ALL_BYTES ((size_t)-1)
+#define NOT_SQLITES O_NOCTTY /* for the view, which now gets an absolute path */
 
 /* ---- opening ---- */
 
@@ -183,8 +180,12 @@ static bool open_stream(const char *path, const char *mode, void *caller, FILE *
     if (!is_looked_at(AT_FDCWD, path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, &fd)) {
         return false;
     }
-    *stream = fd >= 0 ? fdopen(fd, pending_is_due(flags) ? mode : "r") : NULL;
-    if (fd >= 0 && *stream == NULL) {
+    if (fd < 0) {
+        *stream = NULL;
+        return true;
+    }
+    *stream = pending_is_due(flags) ? fdopen(fd, mode) : read_open_stream(fd);
+    if (*stream == NULL) {
         fail(fd, errno);
     }
     return true;
@@ -220,106 +221,7 @@ static FILE *reopen(FILE *(*next)(const char *, const char *, FILE *), FILE *oth
 OPEN_STREAM(fopen, freopen)
 OPEN_STREAM(fopen64, freopen64)
 
-/* ---- reading ---- */
-
-/* False, with errno, if the read is to fail. */
-static bool may_read(int fd, off_t offset, size_t n, off_t *patch_at)
-{
-    int saved = errno, error;
-    off_t unused;
-
-    if (!opened_has(fd) || !program_enter(NULL)) {
-        return true;
-    }
-    error = opened_before_read(fd, offset, n, patch_at != NULL, patch_at != NULL ? patch_at : &unused);
-    return program_leave(error, error != 0 ? error : saved) == 0;
-}
-
-static ssize_t patch(int fd, void *bytes, ssize_t n, off_t offset)
-{
-    int saved = errno;
-
-    if (offset >= 0 && n > 0 && program_enter(NULL)) {
-        opened_after_read(fd, bytes, (size_t)n, offset);
-        program_leave(0, saved);
-    }
-    return n;
-}
-
-/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
-#define READ(name, parameters, arguments, offset)                                                                      \
-    INTERPOSE(ssize_t, name, parameters)                                                                               \
-    {                                                                                                                  \
-        off_t at = -1;                                                                                                 \
-        ssize_t done;                                                                                                  \
-                                                                                                                       \
-        if (!opened_has(fd)) {                                                                                         \
-            return next_##name() arguments;                                                                            \
-        }                                                                                                              \
-        done = may_read(fd, offset, n, &at) ? next_##name() arguments : -1;                                            \
-        return patch(fd, out, done, at);                                                                               \
-    }
-#define READ_ANY(type, failure, name, parameters, arguments, offset)                                                   \
-    INTERPOSE(type, name, parameters)                                                                                  \
-    {                                                                                                                  \
-        return !opened_has(fd) || may_read(fd, offset, ALL_BYTES, NULL) ? next_##name() arguments : (failure);         \
-    }
-#define AT(pointer) ((pointer) != NULL ? *(pointer) : -1)
-/* NOLINTEND(bugprone-macro-parentheses) */
-
-/* clang-format off */
-READ(read, (int fd, void *out, size_t n), (fd, out, n), -1)
-READ(__read_chk, (int fd, void *out, size_t n, size_t a), (fd, out, n, a), -1)
-READ(pread, (int fd, void *out, size_t n, off_t a), (fd, out, n, a), a)
-READ(pread64, (int fd, void *out, size_t n, off_t a), (fd, out, n, a), a)
-READ_ANY(ssize_t, -1, readv, (int fd, const void *a, int b), (fd, a, b), -1)
-READ_ANY(ssize_t, -1, preadv, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
-READ_ANY(ssize_t, -1, preadv64, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
-READ_ANY(ssize_t, -1, sendfile, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b))
-READ_ANY(ssize_t, -1, sendfile64, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b))
-READ_ANY(ssize_t, -1, splice, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a))
-READ_ANY(ssize_t, -1, copy_file_range, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a))
-READ_ANY(void *, MAP_FAILED, mmap, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
-READ_ANY(void *, MAP_FAILED, mmap64, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
-
-INTERPOSE(int, ioctl, (int fd, unsigned long request, long argument))
-/* clang-format on */
-{
-    return request != CLONE_FILE || may_read((int)argument, 0, ALL_BYTES, NULL) ? next_ioctl()(fd, request, argument)
-                                                                                : -1;
-}
-
-/* The C library reads a stream's descriptor itself, and keeps a part in its buffer. So a snapshot is not renewed. */
-static bool may_read_stream(FILE *stream, size_t n, off_t *patch_at)
-{
-    int saved = errno;
-
-    return !program_enter(NULL) || !program_leave(opened_is_real(stream->_fileno), saved) ||
-           may_read(stream->_fileno, ftello(stream), n, patch_at);
-}
-
-/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
-#define READ_STREAM(name, parameters, arguments)                                                                       \
-    INTERPOSE(size_t, name, parameters)                                                                                \
-    {                                                                                                                  \
-        off_t at = -1;                                                                                                 \
-                                                                                                                       \
-        if (opened_bits == 0 || !opened_has(stream->_fileno)) {                                                        \
-            return next_##name() arguments;                                                                            \
-        }                                                                                                              \
-        if (!may_read_stream(stream, size * n, &at)) {                                                                 \
-            stream->_flags |= _IO_ERR_SEEN;                                                                            \
-            return 0;                                                                                                  \
-        }                                                                                                              \
-        n = next_##name() arguments;                                                                                   \
-        patch(stream->_fileno, out, (ssize_t)(size * n), at);                                                          \
-        return n;                                                                                                      \
-    }
-/* NOLINTEND(bugprone-macro-parentheses) */
-#undef fread_unlocked
-READ_STREAM(fread, (void *out, size_t size, size_t n, FILE *stream), (out, size, n, stream))
-READ_STREAM(fread_unlocked, (void *out, size_t size, size_t n, FILE *stream), (out, size, n, stream))
-READ_STREAM(__fread_chk, (void *out, size_t a, size_t size, size_t n, FILE *stream), (out, a, size, n, stream))
+/* ---- locking and truncating ---- */
 
 INTERPOSE(int, flock, (int fd, int operation))
 {
@@ -384,7 +286,7 @@ INTERPOSE(int, close, (int fd))
 
 INTERPOSE(int, fclose, (FILE * stream))
 {
-    int fd = opened_bits != 0 && stream != NULL ? stream->_fileno : -1;
+    int fd = read_descriptor_of(stream);
 
     return opened_has(fd) && program_enter(NULL) ? finish(fd, close_stream, stream) : next_fclose()(stream);
 }
@@ -400,7 +302,7 @@ INTERPOSE(int, dup2, (int fd, int other))
 {
     int saved = errno, error;
 
-    if (!may_read(fd, -1, ALL_BYTES, NULL)) {
+    if (!read_may_pass_on(fd)) {
         return -1;
     }
     if (fd == other || !(opened_has(fd) || opened_has(other)) || !program_enter(NULL)) {

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -15,6 +16,7 @@
 #define ENTRIES 64
 #define LARGE_BYTES ((uint64_t)4 << 20)
 #define FIRST_BYTES 131072 /* the largest buffer with which a language's library looks at a header */
+#define TAG SIGURG         /* for F_SETSIG, which has no effect without a lease */
 
 enum state { FREE, CLAIMED, SNAPSHOT, REAL, WRITING };
 
@@ -26,7 +28,7 @@ static struct entry {
     struct stat shown;
     struct vid version;          /* of a snapshot */
     uint8_t header[HEADER_SIZE]; /* as it was read from the real file */
-    bool may_write, stays_real;
+    bool may_write, stays_real, has_tag, is_inherited;
     int lock_fd; /* the real file, for flock(); -1 until then */
     char path[PATH_SIZE];
 } entries[ENTRIES];
@@ -39,13 +41,28 @@ static bool is_valid(const struct entry *e)
 {
     struct stat st;
 
-    return fstat(e->fd, &st) == 0 && st.st_dev == e->device && st.st_ino == e->inode;
+    if (fstat(e->fd, &st) != 0) {
+        return false;
+    }
+    if (!e->has_tag || st.st_dev != e->shown.st_dev || st.st_ino != e->shown.st_ino) {
+        return st.st_dev == e->device && st.st_ino == e->inode;
+    }
+    return fcntl(e->fd, F_GETSIG) == TAG;
+}
+
+/* See "a child of vfork()" in opened.h. */
+static void recover_real_file(struct entry *e)
+{
+    if (e->state == SNAPSHOT && e->has_tag && fcntl(e->fd, F_GETSIG) == TAG) {
+        e->state = REAL;
+    }
 }
 
 static struct entry *find(int fd)
 {
     for (struct entry *e = entries; e < entries + ENTRIES; e++) {
         if (e->state > CLAIMED && e->fd == fd && is_valid(e)) {
+            recover_real_file(e);
             return e;
         }
     }
@@ -92,7 +109,7 @@ static struct entry *claim(int fd)
             if (is_free && atomic_compare_exchange_strong(&e->state, &state, CLAIMED)) {
                 e->fd = fd;
                 close_lock(e, state);
-                e->stays_real = e->may_write = false;
+                e->stays_real = e->has_tag = e->is_inherited = e->may_write = false;
                 memset(e->header, 0, sizeof e->header);
                 return e;
             }
@@ -109,6 +126,9 @@ static void publish(struct entry *e, enum state state)
     e->device = st.st_dev;
     e->inode = st.st_ino;
     e->shown.st_size = state == SNAPSHOT ? st.st_size : e->shown.st_size;
+    if (state == REAL) {
+        e->has_tag = fcntl(e->fd, F_SETSIG, TAG) == 0;
+    }
     e->state = state;
     opened_bits |= bit_of(e->fd);
 }
@@ -141,6 +161,16 @@ static bool is_up_to_date(const char *path)
     return !head_facts_read(AT_FDCWD, path, &facts) || facts.is_in_file;
 }
 
+static void renew_time(struct entry *e)
+{
+    struct stat st;
+
+    if (stat(e->path, &st) == 0) {
+        head_facts_adjust(AT_FDCWD, e->path, &st);
+        e->shown.st_mtim = st.st_mtim;
+    }
+}
+
 /* The program has read up to `offset` already. */
 static int take_snapshot(struct entry *e, off_t offset)
 {
@@ -158,6 +188,7 @@ static int take_snapshot(struct entry *e, off_t offset)
     }
     answer.error = replace(e->fd, answer.fd);
     e->version = answer.version;
+    renew_time(e);
     publish(e, answer.error == 0 ? SNAPSHOT : REAL);
     return answer.error;
 }
@@ -188,6 +219,32 @@ int opened_for_reading(int fd, const char *path, int flags)
         release(e);
     }
     return error;
+}
+
+void opened_inherit(int fd, const char *path)
+{
+    struct entry *e = claim(fd);
+
+    if (e != NULL) {
+        snprintf(e->path, sizeof e->path, "%s", path);
+        (void)fstat(fd, &e->shown);
+        e->is_inherited = true;
+        publish(e, REAL);
+    }
+}
+
+void opened_duplicate(int fd, int other)
+{
+    const struct entry *e = find(fd);
+    struct entry *twin = e != NULL && e->state != WRITING ? claim(other) : NULL;
+
+    if (twin != NULL) {
+        memcpy(twin->path, e->path, sizeof twin->path);
+        twin->shown = e->shown;
+        twin->version = e->version;
+        twin->stays_real = e->stays_real;
+        publish(twin, e->state);
+    }
 }
 
 static bool has_newer_version(const struct entry *e)
@@ -253,6 +310,9 @@ int opened_for_lock(int fd)
     if (e == NULL || e->state == WRITING) {
         return fd;
     }
+    if (e->state == REAL && e->is_inherited) { /* as with `flock 3`, the lock is for the parent */
+        return fd;
+    }
     if (e->lock_fd < 0) {
         e->lock_fd = open(e->path, O_RDONLY | ((fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0));
     }
@@ -293,7 +353,6 @@ void opened_describe(int fd, struct stat *st)
         e->shown.st_size = st->st_size;
         *st = e->shown;
         head_facts_adjust(AT_FDCWD, e->path, st);
-        st->st_mtim = e->shown.st_mtim;
         return;
     }
     if (lseek(fd, 0, SEEK_CUR) == 0 && has_newer_version(e)) {

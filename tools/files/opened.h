@@ -13,6 +13,8 @@
  *   - The member cannot be asked, or the disk has no room: the reader gets the real file if that is up to date, and else an error.
  *   - The database changes between its first bytes and the rest: the read fails with EIO.
  *   - The descriptor is closed where this library does not see it: an entry counts only while its inode is the same.
+ *     dust opens the real file too, so the program's descriptor of that has a tag.
+ *   - A child of vfork() takes the snapshot, and so changes its parent's entry: the parent finds the tag, and has the real file again.
  *
  * The functions run between program_enter and program_leave, except opened_has. Results are 0 or an errno value. Any thread. */
 #ifndef DUST_TOOLS_FILES_OPENED_H
@@ -33,6 +35,12 @@ static inline bool opened_has(int fd)
 
 /* `fd` is the member's real file at `path`, and is replaced. */
 int opened_for_reading(int fd, const char *path, int flags);
+
+/* The same for one that was inherited. It may only be there for its lock, so it stays until it is read. */
+void opened_inherit(int fd, const char *path);
+
+/* `other` is a new duplicate of `fd`. */
+void opened_duplicate(int fd, int other);
 
 /* `path` is the database's if the open has not truncated its staging file, and otherwise NULL. */
 void opened_for_writing(int fd, const char *path);

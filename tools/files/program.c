@@ -109,6 +109,7 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
     if (program.patterns != NULL) {
         patterns_visit(program.patterns, note_ending, NULL);
     }
+    program.has_glibc = confstr(_CS_GNU_LIBC_VERSION, NULL, 0) > 1;
     program.has_view = &program_has_view != NULL;
     text = value_of(FENCING_VARIABLE);
     program.token = text != NULL ? strtoull(text, NULL, 10) : 0;

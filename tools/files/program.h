@@ -18,6 +18,7 @@ struct program_facts {
     uint64_t token;
     pid_t run;                /* see rules.h */
     bool has_view;            /* then the view sees the calls that change a file */
+    bool has_glibc;           /* the static command's library also runs with musl */
     _Atomic bool has_dust;    /* libdust is loaded */
     bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
     dev_t device;             /* of the member's directory */

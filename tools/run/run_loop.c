@@ -12,6 +12,7 @@
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
 #include "tools/dust/ready.h"
+#include "tools/files/handover.h"
 #include "tools/files/settle.h"
 #include "tools/run/catch_up.h"
 #include "tools/run/health_check.h"
@@ -390,6 +391,7 @@ static struct server *launch(struct loop *l, struct run *run)
     int listener;
 
     l->settings.tick(l->settings.ctx); /* the program has to find data that came while it waited for the lock */
+    handover_if_changed();
     listener = launcher_run_program(l->settings.launcher, l->claim.token, deadline, &run->first);
     server = listener >= 0 ? server_start(listener, settings) : NULL;
     if (listener >= 0 && server == NULL) {
@@ -612,6 +614,7 @@ int run_loop(struct run_loop_settings settings)
         member_file_open(&l.claim.file, first_database(plan->member, l.first), &e) != DUST_OK) {
         return W_EXITCODE(complain(EXIT_NO_MEMBER, "%s", e.text), 0);
     }
+    handover_watch(plan->patterns, rules_of(&l).member);
     status = run_until_done(&l);
     if (l.report.state != PROGRAM_FINISHED) {
         report(&l, PROGRAM_GONE);

@@ -320,10 +320,13 @@ static int lock_and_watch(fcntl_fn real, const char *name, int fd, int command, 
     return real(fd, command, va_arg(args, void *));
 }
 
-EXPORT int watch_fcntl(int fd, int command, ...) __asm__("fcntl");
-EXPORT int watch_fcntl64(int fd, int command, ...) __asm__("fcntl64");
+/* Called by tools/files/read_calls.c. */
+int inner_fcntl(int fd, int command, ...);
+int inner_fcntl64(int fd, int command, ...);
+INTERPOSE_INNER(fcntl)
+INTERPOSE_INNER(fcntl64)
 
-int watch_fcntl(int fd, int command, ...)
+int inner_fcntl(int fd, int command, ...)
 {
     va_list args;
     int result;
@@ -334,7 +337,7 @@ int watch_fcntl(int fd, int command, ...)
     return result;
 }
 
-int watch_fcntl64(int fd, int command, ...)
+int inner_fcntl64(int fd, int command, ...)
 {
     va_list args;
     int result;

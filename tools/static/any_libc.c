@@ -35,6 +35,11 @@ DIRECT(statx)
 DIRECT(renameat2)
 DIRECT(copy_file_range)
 
+static long direct_preadv2(long fd, long parts, long n, long offset, long flags)
+{
+    return next_syscall(SYS_preadv2, fd, parts, n, offset, 0L, flags);
+}
+
 /* musl's close() reports success after a signal, but an interrupted call on a view has closed nothing. */
 static int close_with_eintr(int fd)
 {
@@ -51,6 +56,12 @@ static void *find_substitute(const char *name)
         memcpy(shorter, name, n - 2);
         shorter[n - 2] = '\0';
         return real_dlsym(RTLD_NEXT, shorter);
+    }
+    if (interpose_is_named(name, "preadv2") || interpose_is_named(name, "preadv64v2")) {
+        return (void *)direct_preadv2;
+    }
+    if (interpose_is_named(name, "readdir64_r")) {
+        return real_dlsym(RTLD_NEXT, "readdir_r");
     }
     return interpose_is_named(name, "statx")             ? (void *)direct_statx
            : interpose_is_named(name, "renameat2")       ? (void *)direct_renameat2
