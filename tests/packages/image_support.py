@@ -26,6 +26,7 @@ def copy_checkout(static, folder):
     (folder / "tools/dev").mkdir()
     shutil.copy(ROOT / "tools/dev/lib.sh", folder / "tools/dev")
     shutil.copy(ROOT / "VERSION", folder)
+    shutil.copy(ROOT / ".dockerignore", folder)
     (folder / "dist").mkdir()
     for file in static.parent.glob("dust-*-static*"):
         (folder / "dist" / file.name).symlink_to(file)

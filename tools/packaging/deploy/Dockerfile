@@ -5,10 +5,11 @@
 #     tools/packaging/deploy/prepare-image
 #     docker build -f tools/packaging/deploy/Dockerfile -t dust -t dust:local .
 #
-# Add --platform linux/arm64 for Arm. See docs/containers.md.
+# To build for Arm on another machine, add --platform linux/arm64 --build-arg TARGETARCH=arm64. See docs/containers.md.
 FROM scratch
+# Docker without BuildKit leaves this empty.
 ARG TARGETARCH
-ADD dist/image/$TARGETARCH.tar /
+ADD dist/image/${TARGETARCH:-native}.tar /
 # /data is the one place that is writable if the root is read-only.
 ENV PATH=/usr/local/bin TMPDIR=/data
 USER 65532:65532

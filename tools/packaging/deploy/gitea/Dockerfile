@@ -4,6 +4,7 @@ FROM $GITEA_IMAGE
 
 COPY --from=dust /dust /usr/local/bin/dust
 ENTRYPOINT ["dust", "run", "--db", "/data/*.db", "--lock", "app", "--"]
+HEALTHCHECK CMD ["dust", "ready", "/data"]
 
 # A new volume gets the owner of the folder that it covers.
 COPY --from=dust --chown=1000:1000 /data /data
