@@ -24,6 +24,7 @@
 #include "ext/util/folder.h"
 #include "vfs/file/lib.h"
 #include "vfs/format/lineage.h"
+#include "vfs/util/own_fds.h"
 #include "vfs/util/path.h"
 
 #define BUSY_MS 5000
@@ -64,7 +65,7 @@ int founding_record_origin(
     bool done;
 
     origin_encode(bytes, origin, part_name);
-    done = file != NULL && base->xOpen(base, path, file, flags, &flags) == SQLITE_OK &&
+    done = file != NULL && own_fds_open_file(base, path, file, flags, &flags) == SQLITE_OK &&
            file->pMethods->xWrite(file, bytes, sizeof bytes, ORIGIN_OFFSET) == SQLITE_OK &&
            file->pMethods->xSync(file, SQLITE_SYNC_NORMAL) == SQLITE_OK;
     if (file != NULL && file->pMethods != NULL) {

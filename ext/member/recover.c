@@ -33,6 +33,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/own_fds.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
@@ -158,7 +159,7 @@ static int copy_named(struct recovery *r, const char *name, struct err *e)
     if (in.db == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    if (base->xOpen(base, name, in.db, flags, &flags) != SQLITE_OK ||
+    if (own_fds_open_file(base, name, in.db, flags, &flags) != SQLITE_OK ||
         in.db->pMethods->xFileSize(in.db, &in.size) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot read %s", r->src);
     } else if ((rv = hold(r, in.db, e)) == DUST_OK) {

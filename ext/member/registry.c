@@ -21,6 +21,7 @@
 
 #include "ext/member/added.h"
 #include "ext/member/begin.h"
+#include "ext/member/close_guard.h"
 #include "ext/member/departure.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/leave.h"
@@ -202,6 +203,7 @@ static void after_fork(void)
 
 static void begin_opening(void)
 {
+    close_guard_start();
     pthread_mutex_lock(&registry.opening);
     if (!registry.at_fork) { /* before there is anything that a child must not have */
         registry.at_fork = true;

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "vfs/util/own_fds.h"
 #include "vfs/util/thread.h"
 
 struct work_list {
@@ -111,6 +112,31 @@ static bool libuv_is_compatible(void)
            uv_handle_size(UV_PREPARE) <= sizeof(uv_prepare_t) && uv_handle_size(UV_TIMER) <= sizeof(uv_timer_t);
 }
 
+static void enter_in_children(void)
+{
+    pthread_atfork(NULL, NULL, own_fds_enter);
+}
+
+static void leave_in_children(void)
+{
+    pthread_atfork(NULL, NULL, own_fds_leave);
+}
+
+/* With the first loop, libuv also makes a pipe, and registers a handler that replaces it in each forked child. Such
+ * handlers run in the order of their registration, so that pipe is dust's too. */
+static int init_own_loop(uv_loop_t *loop)
+{
+    static pthread_once_t before = PTHREAD_ONCE_INIT, after = PTHREAD_ONCE_INIT;
+    int rv;
+
+    pthread_once(&before, enter_in_children);
+    own_fds_enter();
+    rv = uv_loop_init(loop);
+    own_fds_leave();
+    pthread_once(&after, leave_in_children);
+    return rv;
+}
+
 int work_loop_init(uv_loop_t *loop, struct err *e)
 {
     struct workers *w;
@@ -125,7 +151,7 @@ int work_loop_init(uv_loop_t *loop, struct err *e)
     if (w == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    if (uv_loop_init(loop) != 0) {
+    if (init_own_loop(loop) != 0) {
         free(w);
         return err_set(e, DUST_NOMEM, "cannot create an event loop");
     }
@@ -160,7 +186,9 @@ void work_loop_close(uv_loop_t *loop)
     for (unsigned i = 0; i < w->n_threads; i++) {
         pthread_join(w->threads[i], NULL);
     }
+    own_fds_enter();
     uv_loop_close(loop);
+    own_fds_leave();
     pthread_cond_destroy(&w->changed);
     pthread_mutex_destroy(&w->mutex);
     free(w);

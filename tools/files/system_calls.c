@@ -22,6 +22,11 @@ INTERPOSE(long, syscall, (long number, void *a, void *b, void *c, void *d, void 
         program_leave(0, errno);
         return close(fd);
     }
+#ifdef __GLIBC__
+    if (number == SYS_close_range && program.has_dust) { /* ext/member/close_guard.h */
+        return close_range((unsigned)fd, (unsigned)(long)b, (int)(long)c);
+    }
+#endif
     if (number == SYS_copy_file_range && opened_has(fd)) {
         return copy_file_range(fd, b, (int)(long)c, d, (size_t)e, (unsigned)(long)f);
     }

@@ -19,6 +19,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/own_fds.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
@@ -300,7 +301,7 @@ static int open_file(struct database *db, const char *name, struct err *e)
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     db->file_name = memcpy((char *)db->file + db->base->szOsFile + 4, name, strlen(name));
-    if (db->base->xOpen(db->base, db->file_name, db->file, flags, &flags) != SQLITE_OK) {
+    if (own_fds_open_file(db->base, db->file_name, db->file, flags, &flags) != SQLITE_OK) {
         return err_set(e, DUST_IO, "cannot open %s for reading and writing", db->path);
     }
     if ((flags & SQLITE_OPEN_READONLY) != 0) {

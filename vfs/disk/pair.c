@@ -1,5 +1,6 @@
 #include "vfs/disk/pair.h"
 #include "vfs/util/bug.h"
+#include "vfs/util/own_fds.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -117,7 +118,7 @@ int pair_open(
     const struct pair *p, sqlite3_file *file, const char *path, int flags, const char *what, struct err *e)
 {
     int out = flags;
-    int rc = p->base->xOpen(p->base, path, file, flags, &out);
+    int rc = own_fds_open_file(p->base, path, file, flags, &out);
 
     if (rc != SQLITE_OK) {
         rc = rc == SQLITE_CANTOPEN && (flags & SQLITE_OPEN_CREATE) && errno == ENOENT

@@ -6,6 +6,7 @@
 
 #include "vfs/disk/checkpoint.h"
 #include "vfs/format/new_header.h"
+#include "vfs/util/own_fds.h"
 
 static void close_file(sqlite3_file *file)
 {
@@ -21,7 +22,7 @@ static sqlite3_file *open_file(sqlite3_vfs *base, const char *path, int flags, u
     sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
     int got = 0;
 
-    if (file != NULL && base->xOpen(base, path, file, flags | SQLITE_OPEN_MAIN_DB, &got) == SQLITE_OK &&
+    if (file != NULL && own_fds_open_file(base, path, file, flags | SQLITE_OPEN_MAIN_DB, &got) == SQLITE_OK &&
         (got & flags) != 0 && file->pMethods->xRead(file, header, HEADER_SIZE, 0) == SQLITE_OK) {
         return file;
     }
@@ -102,8 +103,8 @@ int unmark_empty(sqlite3_vfs *base, const char *path, struct err *e)
 {
     sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
     int got = 0;
-    bool is_empty =
-        file != NULL && base->xOpen(base, path, file, SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_DB, &got) == SQLITE_OK;
+    bool is_empty = file != NULL &&
+                    own_fds_open_file(base, path, file, SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_DB, &got) == SQLITE_OK;
 
     is_empty = is_empty && file->pMethods->xTruncate(file, 0) == SQLITE_OK;
     is_empty = is_empty && file->pMethods->xSync(file, SQLITE_SYNC_NORMAL) == SQLITE_OK;

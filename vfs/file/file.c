@@ -13,6 +13,7 @@
 #include "vfs/file/fencing.h"
 #include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/own_fds.h"
 #include "vfs/util/placeholder.h"
 
 #define NAME_PREFIX_SIZE 4 /* zeros, by which SQLite finds the beginning of a file's name */
@@ -551,9 +552,9 @@ static int open_placeholder(struct dfile *f, int flags)
 
     flags &= ~(SQLITE_OPEN_CREATE | SQLITE_OPEN_URI);
     f->placeholder = (char *)f->real + base->szOsFile + NAME_PREFIX_SIZE;
-    rc = base->xOpen(base, placeholder_name(f->db->path, f->placeholder), f->real, flags, NULL);
+    rc = own_fds_open_file(base, placeholder_name(f->db->path, f->placeholder), f->real, flags, NULL);
     if (rc != SQLITE_OK && f->real->pMethods == NULL && placeholder_follow(f->placeholder)) {
-        rc = base->xOpen(base, f->placeholder, f->real, flags, NULL);
+        rc = own_fds_open_file(base, f->placeholder, f->real, flags, NULL);
     }
     return rc;
 }
@@ -572,7 +573,7 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
     /* A file that cannot be opened for writing just now is opened for reading only. That is enough here: it is the member
      * that writes to it, and that has made it. */
     rc = is_placeholder ? open_placeholder(f, flags)
-                        : lib->base->xOpen(lib->base, name, f->real, flags & ~SQLITE_OPEN_CREATE, NULL);
+                        : own_fds_open_file(lib->base, name, f->real, flags & ~SQLITE_OPEN_CREATE, NULL);
     if (rc != SQLITE_OK) {
         if (f->real->pMethods != NULL) {
             f->real->pMethods->xClose(f->real);

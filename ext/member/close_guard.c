@@ -1,0 +1,165 @@
+/* See close_guard.h. The stand-ins run wherever the program closes a descriptor, so they take no lock and allocate nothing. */
+#include "ext/member/close_guard.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <linux/close_range.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "ext/member/fd_marking.h"
+#include "ext/member/opener.h"
+#include "vfs/util/own_fds.h"
+#include "vfs/util/rebind.h"
+
+#define OPENED_MEANWHILE_MAX 64u /* by dust's threads, above the highest marked descriptor */
+
+static struct {
+    int (*_Atomic close)(int fd);
+    int (*_Atomic close_range)(unsigned first, unsigned last, int flags);
+    void (*_Atomic closefrom)(int first);
+    int (*_Atomic dup2)(int fd, int onto);
+    int (*_Atomic dup3)(int fd, int onto, int flags);
+    long (*_Atomic syscall)(long number, ...);
+} real;
+
+static _Atomic pid_t guarded_pid; /* this process, unless it is a child of vfork or clone */
+static _Atomic pid_t member_pid;  /* the last process that has opened a member */
+
+static int guard_close(int fd)
+{
+    enum fd_owner owner = fd > STDERR_FILENO ? own_fds_owner(fd) : FD_OWNER_PROGRAM;
+
+    if (owner == FD_OWNER_NONE) { /* not passed on, because dust may get this number at any moment */
+        errno = EBADF;
+        return -1;
+    }
+    if (owner == FD_OWNER_DUST && !own_fds_is_inside() && getpid() == guarded_pid) {
+        return 0;
+    }
+    return real.close(fd);
+}
+
+/* For the calls that are no cancellation points, as close() is. */
+static int close_uncancelled(int fd)
+{
+    int state, result;
+
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    result = guard_close(fd);
+    pthread_setcancelstate(state, NULL);
+    return result;
+}
+
+/* Closes the program's descriptors in the part of a range where dust has some. Returns where the rest begins. */
+static unsigned close_shared_part(unsigned first, unsigned last)
+{
+    int saved = errno;
+
+    for (; first <= last && first <= (unsigned)own_fds_highest() + OPENED_MEANWHILE_MAX; first++) {
+        close_uncancelled((int)first);
+    }
+    errno = saved;
+    return first;
+}
+
+static int guard_close_range(unsigned first, unsigned last, int flags)
+{
+    if (first > last || ((unsigned)flags & CLOSE_RANGE_CLOEXEC) != 0 || getpid() != guarded_pid) {
+        return real.close_range(first, last, flags);
+    }
+    if (real.close_range(UINT_MAX, UINT_MAX, flags) != 0) { /* the kernel checks the flags, and unshares if asked to */
+        return -1;
+    }
+    first = close_shared_part(first, last);
+    return first <= last ? real.close_range(first, last, 0) : 0;
+}
+
+static void guard_closefrom(int first)
+{
+    if (getpid() == guarded_pid) {
+        first = (int)close_shared_part(first > 0 ? (unsigned)first : 0, INT_MAX);
+    }
+    real.closefrom(first);
+}
+
+static bool may_replace(int fd, int onto)
+{
+    if (onto <= STDERR_FILENO || onto == fd || getpid() != member_pid || own_fds_owner(onto) != FD_OWNER_DUST) {
+        return true;
+    }
+    errno = EBUSY;
+    return false;
+}
+
+static int guard_dup2(int fd, int onto)
+{
+    return may_replace(fd, onto) ? real.dup2(fd, onto) : -1;
+}
+
+static int guard_dup3(int fd, int onto, int flags)
+{
+    return may_replace(fd, onto) ? real.dup3(fd, onto, flags) : -1;
+}
+
+/* Every argument is passed on as the register that it came in. */
+static long guard_syscall(long number, long a, long b, long c, long d, long e, long f)
+{
+    if (number == SYS_close) {
+        return close_uncancelled((int)a);
+    }
+    if (number == SYS_close_range && real.close_range != NULL) {
+        return guard_close_range((unsigned)a, (unsigned)b, (int)c);
+    }
+    return real.syscall(number, a, b, c, d, e, f);
+}
+
+/* A preloaded syscall() stays in front, because that of `dust run` has to see who calls it. And a preloaded close() may be
+ * written with syscall(), which would lead back to it. */
+static bool can_guard_syscall(void)
+{
+    int libc = rebind_object_number(rebind_find("gnu_get_libc_version"));
+
+    return rebind_object_number((void *)real.syscall) == libc && rebind_object_number((void *)real.close) == libc;
+}
+
+static void note_process(void)
+{
+    guarded_pid = getpid();
+}
+
+static void install(void)
+{
+    if (&dust_opener != NULL) { /* the command knows what it closes */
+        return;
+    }
+    real.close = rebind_find("close");
+    real.close_range = rebind_find("close_range");
+    real.closefrom = rebind_find("closefrom");
+    real.dup2 = rebind_find("dup2");
+    real.dup3 = rebind_find("dup3");
+    real.syscall = rebind_find("syscall");
+    if (real.close == NULL || !fd_marking_start(real.close)) {
+        return;
+    }
+    note_process();
+    pthread_atfork(NULL, NULL, note_process);
+    rebind_everywhere("close", (void *)guard_close);
+    rebind_everywhere("close_range", (void *)guard_close_range);
+    rebind_everywhere("closefrom", (void *)guard_closefrom);
+    rebind_everywhere("dup2", (void *)guard_dup2);
+    rebind_everywhere("dup3", (void *)guard_dup3);
+    if (can_guard_syscall()) {
+        rebind_everywhere("syscall", (void *)guard_syscall);
+    }
+}
+
+void close_guard_start(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    pthread_once(&once, install);
+    member_pid = getpid();
+}

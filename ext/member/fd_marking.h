@@ -1,0 +1,12 @@
+/* fd_marking - have every descriptor marked (vfs/util/own_fds.h) that libdust or nanomsg opens, and those of dust's
+ * event loops. The libraries do not tell what they open, so their calls of the C library are redirected. libdust's own are
+ * treated alike, so that no open can be forgotten. */
+#ifndef DUST_EXT_FD_MARKING_H
+#define DUST_EXT_FD_MARKING_H
+
+#include <stdbool.h>
+
+/* Call once. libdust and nanomsg go on closing with `real_close`. False if nothing will be marked. */
+bool fd_marking_start(int (*real_close)(int));
+
+#endif
