@@ -12,6 +12,7 @@ BY_SUITE = {
     "packages": ["debootstrap", "lintian", "man-db", "qemu-user"],
     "clients": ["libdbd-sqlite3-perl"],
     "changes": ["e2fsprogs"],
+    "deploy": ["ca-certificates"],
     "faults": ["python3-dev"],
     "run": ["restic"],
 }
@@ -19,7 +20,7 @@ BY_SUITE = {
 # For the tests of the suite "clients" that are not in the smoke list.
 HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "ruby-activerecord", "golang-go", "golang-github-mattn-go-sqlite3-dev",
                  "default-jdk-headless", "libxerial-sqlite-jdbc-java", "g++", "make", "python3-django",
-                 "python3-sqlalchemy", "python3-gunicorn"]
+                 "python3-sqlalchemy", "python3-gunicorn", "uwsgi-core", "uwsgi-plugin-python3", "curl", "iproute2"]
 
 # For the tests of the wheel and the npm package in the suite "packages".
 LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git",
@@ -77,7 +78,7 @@ def needed(plan: Plan) -> list[str]:
     if is_whole and "archive" in suites:
         packages += ["libfaketime", "openssl"]
     if is_whole and "run" in suites:
-        packages += ["curl", "git", "iproute2", "jq", *RAILS]
+        packages += ["curl", "git", "iproute2", "jq", "s6", *RAILS]
     if is_whole and ("http" in suites or "changes" in suites):
         packages += BROWSER
     if "packages" in suites:
