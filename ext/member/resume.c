@@ -25,8 +25,10 @@
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/format/mark.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/store/last_change.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
@@ -142,6 +144,17 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
     return rv;
 }
 
+static void resume_last_change(struct database *db)
+{
+    uint8_t header[HEADER_SIZE];
+    struct stat st;
+
+    if (db->file->pMethods->xRead(db->file, header, sizeof header, 0) == SQLITE_OK &&
+        mark_read(header, NULL) == MARK_DUST && placeholder_stat(db->path, &st) == 0) {
+        last_change_resume(db->store, header, st.st_mtim);
+    }
+}
+
 /* The lock is this process's, if it is on the folder that is there now. On failure nothing is left but the database
  * object. */
 static int host(
@@ -196,6 +209,7 @@ static int host(
         rv = database_sums_open(db, &content.id, 0, e); /* made when the marks are */
     }
     if (rv == DUST_OK) {
+        resume_last_change(db);
         atomic_store(&db->caught_up, false);
         (void)sums_stored_version(db->dir, &opt->checkpointed);
         rv = node_start(node, db, opt, e);

@@ -412,7 +412,7 @@ def test_a_program_whose_library_calls_are_not_seen(box, mode):
 
 LISTER = """
 import ctypes, os, struct
-libc, room = ctypes.CDLL(None), ctypes.create_string_buffer(256)
+libc, room = ctypes.CDLL("libc.so.6"), ctypes.create_string_buffer(256)
 fd, names = os.open("data", os.O_RDONLY), []
 while (n := libc.getdents64(fd, room, len(room))) > 0:
     at = 0

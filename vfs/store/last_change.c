@@ -1,38 +1,68 @@
 #include "vfs/store/last_change.h"
 
+#include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/store/store_impl.h"
 
 #define TICK_MAX_NS 10000000U
 #define STEP_NS 1000U /* many languages show no less */
 
-static bool is_empty(const struct store *s, const struct version *v)
+static uint64_t to_ns(struct timespec time)
 {
-    if ((uint64_t)v->n_pages * s->page_size > EMPTY_BYTES_MAX) {
-        return false;
-    }
-    for (uint32_t n = v->nodes; n != 0; n = node_at(s, n)->sibling) {
-        if (node_at(s, n)->pgno == 1) {
-            return header_is_empty(frame_at(s, n));
-        }
-    }
-    return false;
+    return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
 }
 
 /* The kernel stamps files with the coarse clock. With the precise one, a file that is written after a commit could seem older. */
+static uint64_t time_after(uint64_t last_ns)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_REALTIME_COARSE, &now);
+    if (last_ns >= to_ns(now) && last_ns - to_ns(now) < TICK_MAX_NS) {
+        return last_ns + STEP_NS;
+    }
+    return to_ns(now);
+}
+
+/* `header` is NULL if it has not changed. */
+static void record(struct last_change *last, const uint8_t *header, uint64_t time_ns)
+{
+    if (header != NULL) {
+        last->counter = header_change_counter(header);
+    }
+    atomic_store_explicit(&last->is_empty, header != NULL && header_is_empty(header), memory_order_relaxed);
+    atomic_store_explicit(&last->time_ns, time_ns, memory_order_release);
+}
+
+void last_change_resume(struct store *s, const uint8_t *header, struct timespec time)
+{
+    record(&s->head->last_change, header, to_ns(time));
+}
+
+static bool has_new_header(const struct last_change *last, const uint8_t *header)
+{
+    if (header == NULL) {
+        return false;
+    }
+    return header_change_counter(header) != last->counter || header_is_empty(header) != (last->is_empty != 0);
+}
+
 void last_change_note(struct store *s, const struct version *v)
 {
     struct last_change *last = &s->head->last_change;
-    struct timespec now;
-    uint64_t now_ns;
+    bool has_other_pages = false;
+    const uint8_t *header = NULL;
 
-    clock_gettime(CLOCK_REALTIME_COARSE, &now);
-    now_ns = (uint64_t)now.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)now.tv_nsec;
-    if (last->time_ns >= now_ns && last->time_ns - now_ns < TICK_MAX_NS) { /* each commit changes the time */
-        now_ns = last->time_ns + STEP_NS;
+    for (uint32_t n = v->nodes; n != 0; n = node_at(s, n)->sibling) {
+        if (node_at(s, n)->pgno == 1) {
+            header = frame_at(s, n);
+        } else {
+            has_other_pages = true;
+        }
     }
-    atomic_store_explicit(&last->is_empty, is_empty(s, v), memory_order_relaxed);
-    atomic_store_explicit(&last->time_ns, now_ns, memory_order_release);
+    if (has_other_pages || last->time_ns == 0 || has_new_header(last, header)) {
+        record(last, header, time_after(last->time_ns));
+    }
 }
 
 void last_change_time(const struct store *s, struct timespec *out)

@@ -2,7 +2,7 @@
  * head of the page store, so that stat() can describe a version that the file lacks (head_facts.h).
  *
  * It is written under the store's mutex, before the version is told. So a reader may get it one version early, but never late.
- * It is unknown until the store's first commit, and with a host of an older release. The file has the answer then. */
+ * It may be unknown until the store's first commit, and is with a host of an older release. The file has the answer then. */
 #ifndef DUST_VFS_STORE_LAST_CHANGE_H
 #define DUST_VFS_STORE_LAST_CHANGE_H
 
@@ -18,9 +18,13 @@ struct version;
 struct last_change {
     _Atomic uint64_t time_ns; /* by this machine's wall clock; 0: unknown */
     _Atomic uint32_t is_empty;
+    uint32_t counter; /* SQLite's change counter; only for the host */
 };
 
-/* `v` is about to become the newest committed version. */
+/* Before the first commit: takes it from the database's file, which has this header and time. */
+void last_change_resume(struct store *s, const uint8_t *header, struct timespec time);
+
+/* `v` is about to become the newest committed version. One that only grants or releases a named lock does not count. */
 void last_change_note(struct store *s, const struct version *v);
 
 /* The modification time that the database's file is to have. *out stays as it is if that is unknown. Any thread. */
