@@ -39,6 +39,9 @@ BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
 # For tests/run/test_applications.py.
 RAILS = ["puma", "ruby-activerecord", "ruby-railties", "ruby-sqlite3"]
 
+# For tests/run/test_roundcube.py. They bring Apache's programs, but not its service.
+ROUNDCUBE = ["roundcube-sqlite3", "roundcube-core", "libapache2-mod-php"]
+
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]
 
@@ -78,7 +81,7 @@ def needed(plan: Plan) -> list[str]:
     if is_whole and "archive" in suites:
         packages += ["libfaketime", "openssl"]
     if is_whole and "run" in suites:
-        packages += ["curl", "git", "iproute2", "jq", "s6", *RAILS]
+        packages += ["curl", "git", "iproute2", "jq", "s6", *RAILS, *ROUNDCUBE]
     if is_whole and ("http" in suites or "changes" in suites):
         packages += BROWSER
     if "packages" in suites:

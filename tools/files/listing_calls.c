@@ -227,7 +227,7 @@ static _Thread_local struct walk {
     void *caller;
     const char *start; /* the working directory, which FTW_CHDIR leaves */
     sigset_t *signals;
-} walk;
+} walk __attribute__((tls_model("initial-exec")));
 
 /* The visitor may begin another walk. */
 static int visit_if_shown(const char *path, const struct stat *st, int kind, struct FTW *place)

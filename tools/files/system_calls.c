@@ -10,6 +10,9 @@
 #include "tools/files/opened.h"
 #include "tools/files/program.h"
 
+/* The static command's library has to load with C libraries that lack this. libdust does not run with those. */
+#pragma weak close_range
+
 /* Every argument is passed on as the register that it came in. */
 INTERPOSE(long, syscall, (long number, void *a, void *b, void *c, void *d, void *e, void *f))
 {
