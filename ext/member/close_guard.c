@@ -25,6 +25,8 @@ static struct {
     long (*_Atomic syscall)(long number, ...);
 } real;
 
+static _Atomic bool is_close_preloaded; /* it may then use syscall(), which must not lead back to it */
+
 static _Atomic pid_t guarded_pid; /* this process, unless it is a child of vfork or clone */
 static _Atomic pid_t member_pid;  /* the last process that has opened a member */
 
@@ -107,7 +109,7 @@ static int guard_dup3(int fd, int onto, int flags)
 /* Every argument is passed on as the register that it came in. */
 static long guard_syscall(long number, long a, long b, long c, long d, long e, long f)
 {
-    if (number == SYS_close) {
+    if (number == SYS_close && !is_close_preloaded) {
         return close_uncancelled((int)a);
     }
     if (number == SYS_close_range && real.close_range != NULL) {
@@ -116,13 +118,9 @@ static long guard_syscall(long number, long a, long b, long c, long d, long e, l
     return real.syscall(number, a, b, c, d, e, f);
 }
 
-/* A preloaded syscall() stays in front, because that of `dust run` has to see who calls it. And a preloaded close() may be
- * written with syscall(), which would lead back to it. */
-static bool can_guard_syscall(void)
+static bool is_in_libc(void *function)
 {
-    int libc = rebind_object_number(rebind_find("gnu_get_libc_version"));
-
-    return rebind_object_number((void *)real.syscall) == libc && rebind_object_number((void *)real.close) == libc;
+    return rebind_object_number(function) == rebind_object_number(rebind_find("gnu_get_libc_version"));
 }
 
 static void note_process(void)
@@ -132,7 +130,9 @@ static void note_process(void)
 
 static void install(void)
 {
-    if (&dust_opener != NULL) { /* the command knows what it closes */
+    bool is_library = rebind_object_number(&real) > 0;
+
+    if (&dust_opener != NULL || !is_library) { /* the command knows what it closes */
         return;
     }
     real.close = rebind_find("close");
@@ -141,7 +141,7 @@ static void install(void)
     real.dup2 = rebind_find("dup2");
     real.dup3 = rebind_find("dup3");
     real.syscall = rebind_find("syscall");
-    if (real.close == NULL || !fd_marking_start(real.close)) {
+    if (real.close == NULL || !own_fds_start(real.close)) {
         return;
     }
     note_process();
@@ -151,9 +151,11 @@ static void install(void)
     rebind_everywhere("closefrom", (void *)guard_closefrom);
     rebind_everywhere("dup2", (void *)guard_dup2);
     rebind_everywhere("dup3", (void *)guard_dup3);
-    if (can_guard_syscall()) {
+    is_close_preloaded = !is_in_libc((void *)real.close);
+    if (is_in_libc((void *)real.syscall)) { /* that of `dust run` stays in front, because it looks at who calls it */
         rebind_everywhere("syscall", (void *)guard_syscall);
     }
+    fd_marking_start(real.close);
 }
 
 void close_guard_start(void)

@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <nanomsg/nn.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <unistd.h>
 #include <uv.h>
@@ -39,13 +40,6 @@ struct call {
     _Atomic open_fn *real;
     open_fn replacement;
 };
-
-static int (*_Atomic close_any)(int fd);
-
-static int close_own(int fd)
-{
-    return close_any(fd);
-}
 
 /* Returns the descriptor's final number. */
 static int mark_descriptor(int fd)
@@ -110,30 +104,20 @@ static void redirect(const void *address, const struct call *calls)
     }
 }
 
-/* What is linked into the executable makes its calls through the same slots as the program. */
-static bool is_in_library(const void *address)
+static void mark_all_of(const void *address, int (*real_close)(int))
 {
-    return rebind_object_number(address) > 0;
-}
-
-static void mark_all_of(const void *address)
-{
-    rebind_in(address, "close", (void *)close_own);
+    if (rebind_object_number(address) <= 0) { /* it makes its calls through the same slots as the program */
+        return;
+    }
+    rebind_in(address, "close", (void *)real_close);
     redirect(address, all_calls);
 }
 
-bool fd_marking_start(int (*real_close)(int))
+void fd_marking_start(int (*real_close)(int))
 {
     const void *libdust = all_calls;
 
-    if (!is_in_library(libdust) || !own_fds_start(real_close)) {
-        return false;
-    }
-    close_any = real_close;
     redirect((void *)uv_loop_init, loop_calls);
-    if (is_in_library((void *)nn_socket)) {
-        mark_all_of((void *)nn_socket);
-    }
-    mark_all_of(libdust); /* last, because the self-contained library contains the other two */
-    return true;
+    mark_all_of((void *)nn_socket, real_close);
+    mark_all_of(libdust, real_close); /* last, because the self-contained library contains the other two */
 }

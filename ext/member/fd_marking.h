@@ -4,9 +4,7 @@
 #ifndef DUST_EXT_FD_MARKING_H
 #define DUST_EXT_FD_MARKING_H
 
-#include <stdbool.h>
-
-/* Call once. libdust and nanomsg go on closing with `real_close`. False if nothing will be marked. */
-bool fd_marking_start(int (*real_close)(int));
+/* Call once, after close() has been redirected. libdust and nanomsg get `real_close` back. */
+void fd_marking_start(int (*real_close)(int));
 
 #endif

@@ -160,3 +160,24 @@ for _ in range(30):
     os.close(os.open("own", os.O_PATH))
 assert len(os.listdir("/proc/self/fd")) < before + 20
 """, rows=31)
+
+
+@pytest.mark.parametrize("site", ["host"], indirect=True)
+def test_another_thread_commits_meanwhile(site):
+    site.run("""
+import threading
+def write():
+    own_db = connect()
+    is_connected.set()
+    for _ in range(20):
+        insert(own_db)
+is_connected = threading.Event()
+writer = threading.Thread(target=write)
+writer.start()
+is_connected.wait()
+open_own()
+while writer.is_alive():
+    os.closerange(3, 1024)
+    open_own()
+    writer.join(0.002)
+""", rows=21)

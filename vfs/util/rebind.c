@@ -227,7 +227,8 @@ void rebind_everywhere(const char *name, void *replacement)
     struct search s = {.name = name, .replacement = (uintptr_t)replacement};
     Dl_info unused;
 
-    if (dl_iterate_phdr(visit_definition, &s) == 0) {
+    dl_iterate_phdr(visit_definition, &s);
+    if (rebind_find(name) != replacement) {
         return;
     }
     /* This waits for a dlopen() in another thread, whose pages must stay writable. A later one finds the replacement. */
