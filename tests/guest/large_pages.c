@@ -67,8 +67,14 @@ int madvise(void *at, size_t n, int advice)
     return is_refused("madvise", (uintptr_t)at) ? -1 : (int)syscall(SYS_madvise, at, n, advice);
 }
 
+/* The program and its libraries were mapped with the real page size, which getauxval() still gives. */
 int mprotect(void *at, size_t n, int protection)
 {
+    Dl_info object;
+
+    if (dladdr(at, &object) != 0 || dladdr((char *)at + n - 1, &object) != 0) {
+        return (int)syscall(SYS_mprotect, at, n, protection);
+    }
     return is_refused("mprotect", (uintptr_t)at) ? -1 : (int)syscall(SYS_mprotect, at, n, protection);
 }
 

@@ -6,8 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
-#include <unistd.h>
 
 #if defined(__x86_64__)
 #define IS_SLOT(type) ((type) == R_X86_64_JUMP_SLOT || (type) == R_X86_64_GLOB_DAT)
@@ -71,7 +71,7 @@ static const void *dynamic_table(const struct dl_phdr_info *object, long tag)
 __attribute__((no_sanitize("thread"))) static void store(
     const struct dl_phdr_info *object, uintptr_t address, uintptr_t value)
 {
-    uintptr_t page_bytes = (uintptr_t)sysconf(_SC_PAGESIZE), page = address & ~(page_bytes - 1);
+    uintptr_t page_bytes = getauxval(AT_PAGESZ), page = address & ~(page_bytes - 1);
     const ElfW(Phdr) *segment = segment_at(object, PT_LOAD, address);
     bool is_relro = segment_at(object, PT_GNU_RELRO, page + page_bytes - 1) != NULL;
     int protection = PROT_READ;
