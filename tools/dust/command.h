@@ -19,7 +19,7 @@ struct request {
     bool join_is_flag;
     bool may_bootstrap; /* it has bootstrap_expect */
     bool join_is_empty; /* DUST_JOIN is set, but empty */
-    const char *db, *clients, *lock, *health, *log_format;
+    const char *db, *clients, *lock, *health, *trap, *log_format;
     const char *new_role; /* of `dust demote` */
     bool json, follow, force, stale, refetch, builtin_sqlite, no_wait, restart;
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */

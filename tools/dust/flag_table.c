@@ -121,6 +121,9 @@ static const struct flag own_flags[] = {
         .help = "the program has a copy of SQLite of its own",
         .more = "It is [chosen by itself](applications.md#programs-with-their-own-sqlite) if the program's file contains "
                 "SQLite."},
+    {"--trap", "OPENS", "run", COMMAND(TEXT, trap), .initial = "all", .variable = "DUST_TRAP",
+        .help = "which opens the view looks at: all or sqlite",
+        .more = "With `sqlite`, the program may use io_uring, but [a copy can be stale](files.md#go-and-static-programs)."},
     {"--lock", "NAME", "run", COMMAND(TEXT, lock), .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
                 "`.`, `_` and `-`."},

@@ -349,6 +349,16 @@ static void warn_of_options_without_effect(const struct launch_plan *plan)
     member_options_warn_unless(r, "statements", "off", OWN_SQLITE "dust does not see its SQL, and records none");
 }
 
+static int find_program(struct launch_plan *plan, const struct request *r)
+{
+    bool traps_all = r->trap == NULL || strcmp(r->trap, "all") == 0;
+
+    if (!traps_all && strcmp(r->trap, "sqlite") != 0) {
+        return complain(EXIT_USAGE, "invalid value '%s' for --trap (DUST_TRAP): use all or sqlite", r->trap);
+    }
+    return program_find(&plan->program, r->args, r->builtin_sqlite, traps_all ? FILTER_ALL : FILTER_SQLITE);
+}
+
 int launch_plan_make(struct launch_plan *plan, const struct request *r)
 {
     int rv;
@@ -370,7 +380,7 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
         rv = check_member(plan);
     }
     if (rv == EXIT_OK) {
-        rv = program_find(&plan->program, r->args, r->builtin_sqlite);
+        rv = find_program(plan, r);
     }
     if (rv != EXIT_OK) {
         return rv;

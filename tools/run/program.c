@@ -99,7 +99,7 @@ static int choose_preload(struct program *program, struct program_traits traits)
 }
 
 /* A program that was not said to need the view may also load dust itself, so it still runs where there is none. */
-static int choose_way(struct program *program, bool has_own_sqlite)
+static int choose_way(struct program *program, bool has_own_sqlite, enum filter_scope scope)
 {
     static struct filter filter;
     struct program_traits traits = has_own_sqlite ? (struct program_traits){0} : program_traits_of(program->path);
@@ -107,7 +107,7 @@ static int choose_way(struct program *program, bool has_own_sqlite)
     struct err e;
 
     if ((fit != FIT_GOOD || traits.has_own_sqlite) && !is_privileged(program->path)) {
-        if (filter_make(&filter, &e) == DUST_OK && filter_try(&filter, &e) == DUST_OK) {
+        if (filter_make(&filter, scope, &e) == DUST_OK && filter_try(&filter, &e) == DUST_OK) {
             char first[16];
 
             snprintf(first, sizeof first, "%d", filter.first);
@@ -139,12 +139,12 @@ static int choose_way(struct program *program, bool has_own_sqlite)
     return choose_preload(program, traits);
 }
 
-int program_find(struct program *program, char **args, bool has_own_sqlite)
+int program_find(struct program *program, char **args, bool has_own_sqlite, enum filter_scope scope)
 {
     int rv = find_program(args[0], program->path);
 
     program->args = args;
-    return rv == EXIT_OK ? choose_way(program, has_own_sqlite) : rv;
+    return rv == EXIT_OK ? choose_way(program, has_own_sqlite, scope) : rv;
 }
 
 int program_execute(const struct program *program)

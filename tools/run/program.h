@@ -25,7 +25,7 @@ struct program {
 };
 
 /* Returns an exit code. */
-int program_find(struct program *program, char **args, bool has_own_sqlite);
+int program_find(struct program *program, char **args, bool has_own_sqlite, enum filter_scope scope);
 
 /* Replaces this process with it. Returns an exit code if that fails. */
 int program_execute(const struct program *program);

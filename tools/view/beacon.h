@@ -39,7 +39,8 @@ enum {
 enum { SHARED_BEACON, SHARED_STORE };
 
 /* The filter lets a call through if it has this in the upper half of one of its 32-bit arguments, which the kernel ignores:
- * the command of fcntl, or the flags of newfstatat or preadv2. Every call sets that argument, so none has it by accident. */
+ * the command of fcntl, the directory of openat, or the flags of newfstatat or preadv2. Every call sets that argument, so none has
+ * it by accident. */
 #define UNTRAPPED ((uint64_t)0x64757374 << 32)
 
 /* The number of the lowest descriptor that can be a view's. */

@@ -124,18 +124,28 @@ bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MA
 
 /* ---- files ---- */
 
+int caller_open_descriptor(const struct caller *c, int fd, int flags)
+{
+    char name[PROC_PATH_SIZE];
+
+    snprintf(name, sizeof name, "fd/%d", fd);
+    return identity_open_proc(c->thread, name, flags);
+}
+
+int caller_open_base(const struct caller *c, int dirfd, bool is_absolute)
+{
+    if (!is_absolute && dirfd != AT_FDCWD) {
+        return caller_open_descriptor(c, dirfd, O_PATH | O_DIRECTORY);
+    }
+    return identity_open_proc(c->thread, is_absolute ? "root" : "cwd", O_PATH | O_DIRECTORY);
+}
+
 /* The directory in which the caller's path ends. `length` is that of its directories, with the last slash. */
 static int open_directory(const struct caller *c, int dirfd, const char *path, int length)
 {
-    char start[PROC_PATH_SIZE], relative[PATH_MAX + 4];
-    int base, directory;
+    int base = caller_open_base(c, dirfd, path[0] == '/'), directory;
+    char relative[PATH_MAX + 4];
 
-    if (path[0] != '/' && dirfd != AT_FDCWD) {
-        snprintf(start, sizeof start, "fd/%d", dirfd);
-    } else {
-        snprintf(start, sizeof start, "%s", path[0] == '/' ? "root" : "cwd");
-    }
-    base = identity_open_proc(c->thread, start, O_PATH | O_DIRECTORY);
     if (base < 0) {
         return -1;
     }
@@ -146,15 +156,15 @@ static int open_directory(const struct caller *c, int dirfd, const char *path, i
 }
 
 /* Below another root directory or in another mount namespace, a path may lead elsewhere. */
-static bool name_directory(int directory, char out[PATH_MAX])
+bool descriptor_path(int fd, char out[PATH_MAX])
 {
     char link[PROC_PATH_SIZE];
     struct stat theirs, own;
     ssize_t n;
 
-    snprintf(link, sizeof link, "/proc/self/fd/%d", directory);
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     n = readlink(link, out, PATH_MAX - 1);
-    if (n < 0 || fstat(directory, &theirs) != 0) {
+    if (n < 0 || fstat(fd, &theirs) != 0) {
         return false;
     }
     out[n] = '\0';
@@ -176,7 +186,7 @@ bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX])
     if (directory < 0) {
         return false;
     }
-    is_named = name_directory(directory, real);
+    is_named = descriptor_path(directory, real);
     close_quietly(directory);
     if (!is_named) {
         return false;
@@ -205,8 +215,7 @@ bool caller_stat(const struct caller *c, int fd, struct stat *out)
     if (errno != EACCES) {
         return false;
     }
-    snprintf(path, sizeof path, "fd/%d", fd);
-    file = identity_open_proc(c->thread, path, O_PATH); /* closing such a descriptor releases no locks */
+    file = caller_open_descriptor(c, fd, O_PATH); /* closing such a descriptor releases no locks */
     if (file < 0) {
         return false;
     }
@@ -266,6 +275,18 @@ bool caller_has_lock(const struct caller *c, int fd)
     char *line = find_descriptor_line(c, fd, "lock:");
     bool has_lock = line != NULL;
 
+    free(line);
+    return has_lock;
+}
+
+bool caller_has_record_lock(const struct caller *c, int fd, off_t start)
+{
+    char field[PROC_PATH_SIZE], *line;
+    bool has_lock;
+
+    snprintf(field, sizeof field, " %lld ", (long long)start); /* only the lines of locks have spaces */
+    line = find_descriptor_line(c, fd, field);
+    has_lock = line != NULL;
     free(line);
     return has_lock;
 }

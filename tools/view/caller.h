@@ -44,6 +44,14 @@ bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MA
  * openat. Returns false with errno; EXDEV if this process has no such path, as with a mount of the caller's own. */
 bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX]);
 
+/* These open the file behind a descriptor of the caller's, and the directory where a path of the caller's starts, the latter with
+ * O_PATH. They return -1 with errno. */
+int caller_open_descriptor(const struct caller *c, int fd, int flags);
+int caller_open_base(const struct caller *c, int dirfd, bool is_absolute);
+
+/* The path of one of this process's descriptors. It fails as caller_resolve does. */
+bool descriptor_path(int fd, char out[PATH_MAX]);
+
 /* The file that a descriptor of the caller's leads to, and its offset. False, with errno; ENOENT if it is not open. */
 bool caller_stat(const struct caller *c, int fd, struct stat *out);
 bool caller_offset(const struct caller *c, int fd, uint64_t *out);
@@ -51,6 +59,9 @@ bool caller_offset(const struct caller *c, int fd, uint64_t *out);
 /* Has the caller locked any part of the file through this descriptor? May it write through it? */
 bool caller_has_lock(const struct caller *c, int fd);
 bool caller_may_write_through(const struct caller *c, int fd);
+
+/* Has it locked a range that begins at this byte? */
+bool caller_has_record_lock(const struct caller *c, int fd, off_t start);
 
 /* The flags that it was opened with, and O_CLOEXEC; or -1. */
 int caller_flags(const struct caller *c, int fd);

@@ -2,7 +2,9 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #define PROBES 4
 #define GAP_MAX 16 /* free numbers in a row, after which a search leaves a block */
@@ -82,6 +84,19 @@ int64_t descriptors_give(const struct filter *f, const struct caller *c, int own
     pthread_mutex_lock(&mutex);
     answer = give(f, c, own, range);
     pthread_mutex_unlock(&mutex);
+    return answer;
+}
+
+int64_t descriptors_reserve(const struct filter *f, const struct caller *c, enum range range)
+{
+    int own = eventfd(0, EFD_CLOEXEC);
+    int64_t answer;
+
+    if (own < 0) {
+        return -errno;
+    }
+    answer = descriptors_give(f, c, own, range);
+    close(own);
     return answer;
 }
 

@@ -11,6 +11,9 @@
 /* Gives the caller a copy of `own`. Returns an answer. */
 int64_t descriptors_give(const struct filter *f, const struct caller *c, int own, enum range range);
 
+/* Takes a number in the caller, for a file that caller_give puts there later. Returns an answer. */
+int64_t descriptors_reserve(const struct filter *f, const struct caller *c, enum range range);
+
 /* Only the program can close a descriptor. This puts an empty file in its place, and the number then counts as free. */
 bool descriptors_vacate(const struct caller *c, int fd);
 

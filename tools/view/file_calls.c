@@ -7,6 +7,8 @@
 
 #include "tools/view/beacon.h"
 #include "tools/view/fail_closed.h"
+#include "tools/view/path_calls.h"
+#include "tools/view/readers.h"
 #include "tools/view/real_file.h"
 #include "tools/view/sqlite_file.h"
 
@@ -97,6 +99,20 @@ static int64_t take_lock(const struct caller *c, struct target t, const struct f
     return error == 0 ? view_lock(t.shown->view, c, t.file, lock) : -error;
 }
 
+/* SQLite's read lock on a descriptor that is not a view's. If it becomes one, the result is as that of `identify`. */
+static int64_t lock_other_file(struct shown_list *list, const struct caller *c, struct target *t)
+{
+    struct reader reader;
+
+    if (!reader_identify(list, c, (int)c->args[0], &reader)) {
+        return ANSWER_PASS;
+    }
+    if (!reader_may_be_sqlite(&reader)) {
+        return reader_lock(&reader);
+    }
+    return path_open_view_at(list, c, reader.path, reader.fd) >= 0 ? identify(list, c, reader.fd, t) : -EIO;
+}
+
 static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_test)
 {
     struct flock lock;
@@ -110,6 +126,9 @@ static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_
         return ANSWER_PASS;
     }
     answer = identify(list, c, (int)c->args[0], &t);
+    if (t.shown == NULL && answer == ANSWER_PASS && !is_test && lock_begins_read(&lock)) {
+        answer = lock_other_file(list, c, &t);
+    }
     if (t.shown == NULL) {
         return answer;
     }
@@ -124,7 +143,8 @@ static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_
 static bool hand_back(const struct caller *c, const struct shown *s)
 {
     return caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
-           view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 && real_file_give(c, s->path, (int)c->args[0], true) >= 0;
+           view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 &&
+           real_file_give(c, s->path, (int)c->args[0], O_CLOEXEC) >= 0;
 }
 
 static bool find_offset(const struct caller *c, uint64_t *offset)
@@ -194,31 +214,37 @@ static int64_t on_map(const struct caller *c, const struct shown *s)
     return !may_write && view_has_range(s->view, 0, ALL_BYTES, false) ? ANSWER_PASS : -ENODEV;
 }
 
-/* The real file's, with the copy's size. SQLite compares it with what it finds at the path. For the device, see
- * confirmed.h. */
-static int64_t describe(struct shown_list *list, const struct caller *c, const struct shown *s)
+/* Answers with the status of the real file, which programs compare with what they find at the path, and with this size. */
+static int64_t describe_as(struct shown_list *list, const struct caller *c, const char *path, off_t size, dev_t added)
 {
     struct statx extended;
-    struct stat st, copy;
+    struct stat st;
+
+    if (c->call == SYS_statx) {
+        if (statx(AT_FDCWD, path, 0, (unsigned)c->args[3], &extended) != 0) {
+            return -errno;
+        }
+        extended.stx_size = (uint64_t)size;
+        return reply(list, c, c->args[4], &extended, sizeof extended);
+    }
+    if (stat(path, &st) != 0) {
+        return -errno;
+    }
+    st.st_size = size;
+    st.st_dev += added;
+    return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
+}
+
+/* For the device, see confirmed.h. */
+static int64_t describe(struct shown_list *list, const struct caller *c, const struct shown *s)
+{
+    bool has_own_device = view_confirms_reads(s->view) && !view_knows_locker(s->view, c);
+    struct stat copy;
 
     if (fstat(view_descriptor(s->view, VIEW_DATABASE), &copy) != 0) {
         return -errno;
     }
-    if (c->call == SYS_statx) {
-        if (statx(AT_FDCWD, s->path, 0, (unsigned)c->args[3], &extended) != 0) {
-            return -errno;
-        }
-        extended.stx_size = (uint64_t)copy.st_size;
-        return reply(list, c, c->args[4], &extended, sizeof extended);
-    }
-    if (stat(s->path, &st) != 0) {
-        return -errno;
-    }
-    st.st_size = copy.st_size;
-    if (view_confirms_reads(s->view) && !view_knows_locker(s->view, c)) {
-        st.st_dev += (dev_t)(uint32_t)c->args[0] << 32;
-    }
-    return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
+    return describe_as(list, c, s->path, copy.st_size, has_own_device ? (dev_t)(uint32_t)c->args[0] << 32 : 0);
 }
 
 static int64_t on_truncate(const struct caller *c, struct target t)
@@ -278,6 +304,31 @@ static int64_t on_data(struct shown_list *list, const struct caller *c, struct t
     }
 }
 
+/* For a descriptor that is not a view's. */
+static int64_t on_other_file(struct shown_list *list, const struct caller *c, int fd)
+{
+    struct reader reader;
+
+    switch (c->call) {
+    case SYS_close:
+    case SYS_write:
+    case SYS_pwrite64:
+    case SYS_writev:
+    case SYS_fsync:
+    case SYS_fdatasync:
+        return ANSWER_PASS;
+    case SYS_fstat:
+    case SYS_newfstatat:
+    case SYS_statx:
+        if (reader_identify(list, c, fd, &reader) && reader.is_snapshot) {
+            return describe_as(list, c, reader.path, reader.size, 0);
+        }
+        return ANSWER_PASS;
+    default:
+        return reader_identify(list, c, fd, &reader) ? reader_read(&reader) : ANSWER_PASS;
+    }
+}
+
 static int64_t on_copy(struct shown_list *list, const struct caller *c, int from, int to)
 {
     struct target t;
@@ -285,8 +336,8 @@ static int64_t on_copy(struct shown_list *list, const struct caller *c, int from
 
     if (t.shown != NULL) {
         answer = -EPERM;
-    } else if (answer == ANSWER_PASS && (answer = identify(list, c, from, &t)) == ANSWER_PASS && t.shown != NULL) {
-        answer = pass_when_whole(t.shown);
+    } else if (answer == ANSWER_PASS && (answer = identify(list, c, from, &t)) == ANSWER_PASS) {
+        answer = t.shown != NULL ? pass_when_whole(t.shown) : on_other_file(list, c, from);
     }
     shown_put(t.shown);
     return answer;
@@ -295,6 +346,7 @@ static int64_t on_copy(struct shown_list *list, const struct caller *c, int from
 int64_t file_call(struct shown_list *list, const struct caller *c)
 {
     int command = c->call == SYS_fcntl ? (int)c->args[1] : F_DUPFD;
+    int fd = (int)c->args[c->call == SYS_mmap ? 4 : 0];
     struct target t;
     int64_t answer;
 
@@ -314,9 +366,9 @@ int64_t file_call(struct shown_list *list, const struct caller *c)
     if (c->call == SYS_splice || c->call == SYS_copy_file_range) {
         return on_copy(list, c, (int)c->args[0], (int)c->args[2]);
     }
-    answer = identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t);
+    answer = identify(list, c, fd, &t);
     if (t.shown == NULL) {
-        return answer;
+        return answer == ANSWER_PASS && command != F_GET_SHARED ? on_other_file(list, c, fd) : answer;
     }
     answer = on_data(list, c, t);
     shown_put(t.shown);

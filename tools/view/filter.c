@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <linux/seccomp.h>
 #include <signal.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -31,6 +32,7 @@
 #define MIDDLE_END 65536
 #define LIMIT_MAX 1048576 /* the kernel's table of descriptors grows with the highest number */
 #define DATABASES RANGES  /* for trap_range: both ranges of them */
+#define UPPER_HALF (__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__ ? 4 : 0) /* its offset in an argument */
 
 #if defined(__x86_64__)
 #define ARCH_32_BIT SCMP_ARCH_X86
@@ -42,6 +44,7 @@
 struct compiler {
     const struct seccomp_library *lib;
     scmp_filter_ctx ctx;
+    enum filter_scope scope;
     int error;
 };
 
@@ -104,12 +107,23 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     trap_range(c, f, SYS_fcntl, 0, RANGE_INDEX, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
 }
 
-/* Those for writing, and SQLite's. */
 static void trap_opens(struct compiler *c, long call, unsigned flags)
 {
     trap(c, call, flags, O_WRONLY, O_WRONLY);
     trap(c, call, flags, O_RDWR, O_RDWR);
-    trap(c, call, flags, O_NOFOLLOW | O_CLOEXEC | O_DIRECTORY | O_NONBLOCK | O_PATH, O_NOFOLLOW | O_CLOEXEC);
+    if (c->scope == FILTER_ALL) {
+        trap(c, call, flags, O_DIRECTORY | O_PATH, 0);
+    } else {
+        trap(c, call, flags, O_NOFOLLOW | O_DIRECTORY | O_NONBLOCK | O_PATH, O_NOFOLLOW);
+    }
+}
+
+/* A filter sees nothing of what goes through a ring. Programs fall back on the usual calls, as they must in a container. */
+static void disable(struct compiler *c, long call)
+{
+    if (c->error == 0 && c->scope == FILTER_ALL) {
+        c->error = -c->lib->rule_add_array(c->ctx, SCMP_ACT_ERRNO(ENOSYS), (int)call, 0, NULL);
+    }
 }
 
 static void trap_paths(struct compiler *c)
@@ -127,6 +141,10 @@ static void trap_paths(struct compiler *c)
 #endif
     trap(c, SYS_renameat2, 0, 0, 0);
     trap_opens(c, SYS_openat, 2);
+    if (c->scope == FILTER_ALL) {
+        trap(c, SYS_openat2, 0, 0, 0);
+    }
+    disable(c, SYS_io_uring_setup);
     trap(c, SYS_unlinkat, 0, 0, 0);
     trap(c, SYS_linkat, 0, 0, 0);
     trap(c, SYS_truncate, 0, 0, 0);
@@ -149,9 +167,11 @@ static void trap_32_bit_opens(struct compiler *c)
         other.error = EINVAL;
     }
 #ifdef OPEN_32_BIT
-    trap(&other, SYS_open, 1, O_RDWR, O_RDWR);
+    trap_opens(&other, SYS_open, 1);
 #endif
-    trap(&other, SYS_openat, 2, O_RDWR, O_RDWR);
+    trap_opens(&other, SYS_openat, 2);
+    disable(&other, SYS_openat2);
+    disable(&other, SYS_io_uring_setup);
     c->error = other.error != 0 ? other.error : -c->lib->merge(c->ctx, other.ctx);
     if (c->error != 0) {
         c->lib->release(other.ctx);
@@ -182,11 +202,21 @@ bool filter_translate(uint32_t architecture, long *call)
 #endif
 }
 
+/* This comes before libseccomp's program, whose rules cannot test that a part of an argument differs from a value. */
+static const struct sock_filter pass_marked_opens[] = {
+    BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_openat, 0, 3),
+    BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args) + UPPER_HALF),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, UNTRAPPED >> 32, 0, 1),
+    BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+};
+
 /* Returns 0 or an errno value. */
 static int export_program(struct compiler *c, struct sock_fprog *out)
 {
     int fd = memfd_create("dust-filter", MFD_CLOEXEC);
-    int error = fd < 0 ? errno : -c->lib->export_bpf(c->ctx, fd);
+    bool has_begun = fd >= 0 && write(fd, pass_marked_opens, sizeof pass_marked_opens) > 0;
+    int error = has_begun ? -c->lib->export_bpf(c->ctx, fd) : errno;
     off_t size = fd >= 0 && error == 0 ? lseek(fd, 0, SEEK_END) : 0;
 
     out->len = (unsigned short)((size_t)size / sizeof *out->filter);
@@ -266,9 +296,9 @@ static bool choose_blocks(struct filter *f)
     return f->block_size >= BLOCK_MIN;
 }
 
-int filter_make(struct filter *f, struct err *e)
+int filter_make(struct filter *f, enum filter_scope scope, struct err *e)
 {
-    struct compiler c = {.error = 0};
+    struct compiler c = {.scope = scope};
     int error;
 
     if (!choose_blocks(f)) {

@@ -17,6 +17,12 @@
 
 #define FILTER_LISTING_BYTES 16384 /* a listing with a smaller buffer is trapped (listing.h) */
 
+/* The values of --trap. */
+enum filter_scope {
+    FILTER_ALL, /* every open of a file, unless the preloaded library has marked it (beacon.h). There is no io_uring */
+    FILTER_SQLITE, /* opens for writing, and those with SQLite's flags */
+};
+
 struct filter {
     int blocks[FILTER_BLOCKS_MAX]; /* the first descriptor of each, in the order in which they are used */
     int n_blocks, block_size;
@@ -25,7 +31,7 @@ struct filter {
 };
 
 /* Returns one of dust's codes. */
-int filter_make(struct filter *f, struct err *e);
+int filter_make(struct filter *f, enum filter_scope scope, struct err *e);
 
 /* Puts the calling process, which has one thread, under the filter. Returns the listener, or -1 with errno. */
 int filter_install(const struct filter *f);

@@ -123,6 +123,32 @@ int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, i
     return answer;
 }
 
+int64_t view_lend_at(struct view *v, const struct caller *c, int number)
+{
+    int fd = reopen(v->fds[VIEW_DATABASE], O_RDONLY);
+    int64_t answer;
+
+    if (fd < 0) {
+        return -errno;
+    }
+    answer = byte_lock(fd, F_RDLCK, LOCK_BYTE_LENT, 1) ? caller_give(c, fd, number, true) : -errno;
+    close(fd);
+    if (answer >= 0 && v->confirmed != NULL) {
+        confirmed_forget(v->confirmed, c, number);
+    }
+    return answer;
+}
+
+bool view_complete_file(struct view *v)
+{
+    bool is_complete;
+
+    pthread_mutex_lock(&v->mutex);
+    is_complete = view_refresh(v) && (!v->form.is_wal || wal_checkpoint(v));
+    view_unlock(v);
+    return is_complete;
+}
+
 bool view_is_lent(const struct view *v)
 {
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);

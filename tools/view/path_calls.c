@@ -14,16 +14,18 @@
 #include "tools/files/names.h"
 #include "tools/files/overwrite.h"
 #include "tools/files/settle.h"
+#include "tools/files/sqlite_opens.h"
 #include "tools/view/fail_closed.h"
+#include "tools/view/links.h"
+#include "tools/view/readers.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
+#include "tools/view/super_journal.h"
 #include "tools/view/uri_parameters.h"
-#include "vfs/store/head_facts.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 
-#define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
-#define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_DIRECTORY | O_PATH | O_TRUNC | O_APPEND | O_NOCTTY)
+#define LIBRARY_FLAGS (O_RDWR | O_NOCTTY) /* the preloaded library's open of a file that it replaces by a snapshot */
 
 /* Cuts the suffix of a database's other files off the path. */
 static enum view_file split_suffix(char *path)
@@ -144,7 +146,8 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
     return -EACCES;
 }
 
-static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
+/* The file takes the place of the descriptor `at`, unless that is -1. */
+static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags, int at)
 {
     int error = settle_for_use(list, c, path);
     bool is_new = access(path, F_OK) != 0 && (list->settings.awaits_data(path) || access(path, F_OK) != 0);
@@ -176,12 +179,18 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
         caller_take_ownership(c, path);
     }
     if (late_arrivals_allow_open(list->settings.rules.member, list->settings.rules.run, path)) {
-        answer = shown_lend(list, s, c, VIEW_DATABASE, flags);
+        answer = at < 0 ? shown_lend(list, s, c, VIEW_DATABASE, flags) : view_lend_at(s->view, c, at);
     } else {
         answer = -EISDIR;
     }
     shown_put(s);
     return answer;
+}
+
+int64_t path_open_view_at(struct shown_list *list, const struct caller *c, const char *path, int fd)
+{
+    list->known_by_flags = caller_process(c);
+    return open_database(list, c, path, O_RDONLY, fd);
 }
 
 /* The caller has the database's real file, or a plain one. With a WAL or a journal beside it, it could commit there. */
@@ -191,7 +200,7 @@ static int64_t open_beside_real_file(struct shown_list *list, const struct calle
         return ANSWER_PASS;
     }
     if (!is_wanted(list, path)) {
-        if ((flags & (SQLITE_FLAGS | O_CREAT)) == (SQLITE_FLAGS | O_CREAT) && shown_is_new_warning(list, path)) {
+        if ((flags & (O_NOFOLLOW | O_CREAT)) == (O_NOFOLLOW | O_CREAT) && shown_is_new_warning(list, path)) {
             complain(EXIT_OK, OTHER_DATABASE, path);
         }
         return ANSWER_PASS;
@@ -262,24 +271,27 @@ static int64_t open_to_overwrite(
     return answer;
 }
 
-/* For reading, or for changing a part. It is the last chance to bring the file up to date for a static program. */
-static int64_t open_for_others(struct shown_list *list, const struct caller *c, const char *path, int flags)
+/* For reading, or for changing a part. */
+static int64_t open_for_others(
+    struct shown_list *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
 {
-    struct head_facts facts;
+    bool only_reads = (flags & O_ACCMODE) == O_RDONLY;
+    struct stat st;
     int error;
 
-    if (!is_members_file(path) || caller_has_dust(c)) {
+    if (!is_members_file(path) || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || caller_has_dust(c) ||
+        caller_is_command(c)) {
         return ANSWER_PASS;
     }
-    if (!caller_may_write(c, path, false)) {
+    if (only_reads ? !caller_may_read(c, path) : !caller_may_write(c, path, false)) {
         return refuse_writing(list, c, path, flags);
     }
     error = settle_for_use(list, c, path);
-    if (error == 0 && head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file) {
-        error = content_checkpoint(&list->settings.rules, path);
+    if (error != 0) {
+        return -error;
     }
-    if (error != 0 || (flags & O_ACCMODE) == O_RDONLY) {
-        return error != 0 ? -error : ANSWER_PASS;
+    if ((flags & O_CREAT) == 0 && names_is_deleted(path)) {
+        return -ENOENT;
     }
     if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && shown_is_new_warning(list, path)) {
         complain(EXIT_OK,
@@ -287,15 +299,19 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
             "it will fail",
             path);
     }
-    return real_file_give(c, path, -1, (flags & O_CLOEXEC) != 0);
+    if (!c->is_32_bit && (flags & LIBRARY_FLAGS) != LIBRARY_FLAGS) {
+        return reader_open(list, c, path, flags, may_be_sqlite);
+    }
+    error = reader_update_file(list, path);
+    return error != 0 ? -error : real_file_give(c, path, -1, flags & O_CLOEXEC);
 }
 
 /* Only the flags are known. Those that no SQLite uses cannot lead to a commit, and helpers such as sudo need them. */
 static int64_t open_unknown(struct shown_list *list, const struct caller *c, int flags, int error)
 {
-    bool is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS | O_EXCL)) == SQLITE_FLAGS;
-    bool may_be_older =
-        (flags & (O_RDWR | O_CREAT | O_CLOEXEC | NOT_SQLITE_FLAGS | O_EXCL)) == (O_RDWR | O_CREAT | O_CLOEXEC);
+    int signs = (flags & (NOT_SQLITE_FLAGS | O_EXCL)) == 0 ? flags & (O_NOFOLLOW | O_CLOEXEC) : 0;
+    bool is_sqlites = signs == (O_NOFOLLOW | O_CLOEXEC);
+    bool may_be_other_build = signs != 0 && (flags & (O_RDWR | O_CREAT)) == (O_RDWR | O_CREAT);
 
     if (error == EFAULT || error == ENAMETOOLONG) {
         return -error;
@@ -303,7 +319,7 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
     if (is_sqlites && (flags & O_RDWR) != 0) {
         return fail_closed(list, c, error);
     }
-    if (!is_sqlites && !may_be_older) {
+    if (!is_sqlites && !may_be_other_build) {
         return ANSWER_PASS;
     }
     if (caller_is_waiting(c) && shown_is_new_warning(list, "")) {
@@ -313,68 +329,164 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
     return -EACCES;
 }
 
-/* Makes the path that of a member's database, if it is a symbolic link to one. */
-static bool follows_link(const struct caller *c, int dirfd, char path[PATH_MAX], bool is_resolved)
+/* Without a pattern, any file may be a member's. */
+static bool may_be_database(struct shown_list *list, const char *path)
 {
-    char real[PATH_MAX];
-    struct stat st;
-
-    if (!(is_resolved || caller_resolve(c, dirfd, path)) || lstat(path, &st) != 0 || !S_ISLNK(st.st_mode) ||
-        realpath(path, real) == NULL || !names_is_member(real)) {
-        return false;
-    }
-    memcpy(path, real, strlen(real) + 1);
-    return true;
+    return list->settings.rules.patterns == NULL || path_has_known_name(list, path);
 }
 
-int64_t path_call_open(
-    struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode)
+/* For a path that this process lacks. */
+static bool has_data_directory(const struct caller *c, int dirfd, const char *path)
 {
-    char text[PATH_MAX];
+    int base = caller_open_base(c, dirfd, path[0] == '/');
+    bool exists = base >= 0 && faccessat(base, DATA_DIR(path + strspn(path, "/")), F_OK, 0) == 0;
+
+    if (base >= 0) {
+        close(base);
+    }
+    return exists;
+}
+
+/* As path_resolve_for, for the file that the open would reach. With a pattern that ends in a wildcard, every name is known, so a
+ * reader is refused only if its file is a member's. */
+static int64_t resolve_open(
+    struct shown_list *list, const struct caller *c, struct open_call call, enum opener opener, char path[PATH_MAX])
+{
+    if (call.resolve != 0) {
+        return links_resolve_restricted(c, call.dirfd, path, call.flags, call.resolve) ? 0 : ANSWER_PASS;
+    }
+    if ((call.flags & (O_NOFOLLOW | O_EXCL)) == 0 && links_follow(c, call.dirfd, path)) {
+        return caller_resolve(c, call.dirfd, path) && is_wanted(list, path) ? 0 : ANSWER_PASS;
+    }
+    if (opener == OPENER_OTHER && !may_be_database(list, path)) {
+        return ANSWER_PASS;
+    }
+    if (opener != OPENER_OTHER || (call.flags & (O_ACCMODE | O_CREAT | O_TRUNC)) != O_RDONLY ||
+        has_data_directory(c, call.dirfd, path)) {
+        return path_resolve_for(list, c, call.dirfd, path);
+    }
+    return ANSWER_PASS;
+}
+
+/* Before version 3.31, nothing marks SQLite's open of a journal, a WAL or an index. */
+static bool is_old_sqlites_part(struct shown_list *list, const struct caller *c, const char *database, int flags)
+{
+    struct shown *s = (flags & (O_RDWR | NOT_SQLITE_FLAGS)) == O_RDWR ? shown_at(list, database) : NULL;
+    bool has_database = s != NULL && view_count_open(s->view, c, VIEW_DATABASE, 1) != 0;
+
+    shown_put(s);
+    return has_database;
+}
+
+/* A reader's descriptor would do, but it costs a checkpoint of the member's file and a trap for each page. */
+static bool can_skip_reader(struct shown_list *list, const struct caller *c, const char *path)
+{
+    struct shown *s = list->known_by_flags == caller_process(c) ? shown_at(list, path) : NULL;
+    bool is_complete = s != NULL && view_complete_file(s->view);
+
+    shown_put(s);
+    return is_complete;
+}
+
+static int64_t open_like_sqlite(
+    struct shown_list *list, const struct caller *c, struct open_call call, enum opener opener, const char *path)
+{
+    if (!is_wanted(list, path)) {
+        if ((call.flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(path) && !caller_has_dust(c) &&
+            caller_may_write(c, path, false)) {
+            content_unmark_copy(path);
+        }
+        return ANSWER_PASS;
+    }
+    if (caller_has_dust(c)) {
+        return ANSWER_PASS;
+    }
+    if ((call.flags & O_ACCMODE) == O_RDONLY && is_members_file(path)) {
+        bool may_use_view = caller_may_write(c, path, false);
+
+        if (!may_use_view || (opener == OPENER_UNCERTAIN && !can_skip_reader(list, c, path))) {
+            return open_for_others(list, c, path, call.flags, may_use_view);
+        }
+    }
+    if (opener == OPENER_SQLITE_BY_FLAGS) {
+        list->known_by_flags = caller_process(c);
+    }
+    uri_parameters_warn(list, c, call.path);
+    return open_database(list, c, path, call.flags, -1);
+}
+
+/* The filter traps none of such a process's later calls, so it can only copy the member's file. */
+static int64_t open_in_32_bit(
+    struct shown_list *list, const struct caller *c, char *path, int flags, enum opener opener)
+{
+    if ((flags & O_ACCMODE) == O_RDWR || opener == OPENER_SQLITE) {
+        split_suffix(path);
+        return is_wanted(list, path) ? fail_closed(list, c, ENOEXEC) : ANSWER_PASS;
+    }
+    if (pending_is_due(flags)) {
+        return is_members_file(path) ? fail_closed(list, c, ENOEXEC) : ANSWER_PASS;
+    }
+    return open_for_others(list, c, path, flags, false);
+}
+
+static int64_t open_resolved(
+    struct shown_list *list, const struct caller *c, struct open_call call, enum opener opener, char *path)
+{
+    bool overwrites = opener == OPENER_OTHER && pending_is_due(call.flags);
+    int64_t answer = ANSWER_PASS;
     enum view_file file;
-    bool is_sqlites;
+
+    if (overwrites && strlen(path) <= DATABASE_PATH_MAX) {
+        answer = open_to_overwrite(list, c, path, call.flags, call.mode);
+    }
+    if (answer != ANSWER_PASS) {
+        return answer;
+    }
+    file = split_suffix(path);
+    if (file != VIEW_DATABASE && (opener != OPENER_OTHER || is_old_sqlites_part(list, c, path, call.flags))) {
+        return open_part(list, c, path, file, call.flags);
+    }
+    if (file != VIEW_DATABASE) {
+        return open_beside_real_file(list, c, path, call.flags);
+    }
+    if (opener != OPENER_OTHER) {
+        return open_like_sqlite(list, c, call, opener, path);
+    }
+    return overwrites ? ANSWER_PASS : open_for_others(list, c, path, call.flags, false);
+}
+
+static bool read_memory(const void *caller, uint64_t address, void *out, size_t n)
+{
+    return caller_read(caller, address, out, n);
+}
+
+int64_t path_call_open(struct shown_list *list, const struct caller *c, struct open_call call)
+{
+    char path[PATH_MAX];
+    enum opener opener;
     int64_t answer;
 
-    if (!caller_read_text(c, path, text)) {
-        return open_unknown(list, c, flags, errno);
+    if ((call.flags & (O_DIRECTORY | O_PATH)) != 0) {
+        return ANSWER_PASS;
     }
-    if ((flags & O_ACCMODE) != O_RDONLY && (flags & O_TMPFILE) != O_TMPFILE) {
-        note_if_local(list, c, dirfd, text, flags);
+    if (!caller_read_text(c, call.path, path)) {
+        return open_unknown(list, c, call.flags, errno);
     }
-    is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) == SQLITE_FLAGS && text[0] == '/';
-    answer = is_sqlites || path_has_known_name(list, text) ? path_resolve_for(list, c, dirfd, text) : ANSWER_PASS;
-    if ((flags & (O_TRUNC | O_NOFOLLOW)) == O_TRUNC && !c->is_32_bit && follows_link(c, dirfd, text, answer == 0)) {
-        answer = 0;
+    if (super_journal_note_open(list, path, call.flags)) {
+        return ANSWER_PASS;
     }
+    if ((call.flags & O_ACCMODE) != O_RDONLY) {
+        note_if_local(list, c, call.dirfd, path, call.flags);
+    }
+    opener = opener_of((struct opener_memory){read_memory, c}, call.path, path, call.flags);
+    answer = resolve_open(list, c, call, opener, path);
     if (answer != 0) {
         return answer;
     }
-    if (!is_sqlites && !c->is_32_bit && pending_is_due(flags) && strlen(text) <= DATABASE_PATH_MAX &&
-        (answer = open_to_overwrite(list, c, text, flags, mode)) != ANSWER_PASS) {
-        return answer;
-    }
-    file = split_suffix(text);
     if (c->is_32_bit) {
-        return is_wanted(list, text) ? fail_closed(list, c, ENOEXEC) : ANSWER_PASS;
+        return open_in_32_bit(list, c, path, call.flags, opener);
     }
-    if (file != VIEW_DATABASE) {
-        return is_sqlites ? open_part(list, c, text, file, flags) : open_beside_real_file(list, c, text, flags);
-    }
-    if (!is_sqlites) {
-        return pending_is_due(flags) ? ANSWER_PASS : open_for_others(list, c, text, flags);
-    }
-    if (is_wanted(list, text)) {
-        if (caller_has_dust(c)) {
-            return ANSWER_PASS;
-        }
-        uri_parameters_warn(list, c, path);
-        return open_database(list, c, text, flags);
-    }
-    if ((flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(text) && !caller_has_dust(c) &&
-        caller_may_write(c, text, false)) {
-        content_unmark_copy(text);
-    }
-    return ANSWER_PASS;
+    return open_resolved(list, c, call, opener, path);
 }
 
 /* ---- unlink ---- */

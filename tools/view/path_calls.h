@@ -1,9 +1,11 @@
 /* path_calls - answers the program's opens.
  *
- * SQLite's opens are told from others by their flags, which include O_NOFOLLOW since its version 3.31. They get the
- * view's private files. One that gives the file a new content goes to tools/files/overwrite.h. Any other open of a member's
- * file gets a descriptor for reading only. SQLite's opens in a process that has loaded dust itself are left to the kernel, and
- * a process that may not write to the member's file can at most read the real one.
+ * Invariant: a process that dust may inspect opens a database only after a decision here, or in the preloaded library. No decision
+ * depends on that library.
+ *
+ * SQLite's opens (tools/files/sqlite_opens.h) get the view's private files. One that gives the file a new content goes to
+ * tools/files/overwrite.h. Any other open of a member's file gets a descriptor for reading only (readers.h), as does a process
+ * that may not write to it. SQLite's opens in a process that has loaded dust itself are left to the kernel.
  *
  * While the member's file is a placeholder (vfs/util/placeholder.h), its path is the program's own until SQLite opens it.
  *
@@ -15,9 +17,20 @@
 #include "tools/view/caller.h"
 #include "tools/view/shown.h"
 
-/* Returns an answer. `dirfd` and `path` are as for openat. */
-int64_t path_call_open(
-    struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode);
+/* The arguments of openat2. */
+struct open_call {
+    int dirfd;
+    uint64_t path;
+    int flags;
+    mode_t mode;
+    uint64_t resolve;
+};
+
+/* Returns an answer. */
+int64_t path_call_open(struct shown_list *list, const struct caller *c, struct open_call call);
+
+/* A reader has turned out to be SQLite: puts the view in the place of its descriptor. Returns an answer. */
+int64_t path_open_view_at(struct shown_list *list, const struct caller *c, const char *path, int fd);
 
 /* ---- for name_calls.c ---- */
 

@@ -12,7 +12,7 @@ struct gift {
     const struct caller *caller;
     const char *path;
     int fd;
-    bool closes_on_exec;
+    int flags;
     int64_t answer;
 };
 
@@ -21,16 +21,16 @@ static void *give(void *arg)
 {
     struct gift *g = arg;
     int own = syscall(SYS_close_range, ~0U, ~0U, CLOSE_RANGE_UNSHARE) == 0
-                  ? (int)syscall(SYS_openat, AT_FDCWD, g->path, O_RDONLY | O_CLOEXEC)
+                  ? (int)syscall(SYS_openat, AT_FDCWD, g->path, O_RDONLY | O_CLOEXEC | g->flags)
                   : -1;
 
-    g->answer = own < 0 ? -errno : caller_give(g->caller, own, g->fd, g->closes_on_exec);
+    g->answer = own < 0 ? -errno : caller_give(g->caller, own, g->fd, (g->flags & O_CLOEXEC) != 0);
     return NULL;
 }
 
-int64_t real_file_give(const struct caller *c, const char *path, int fd, bool closes_on_exec)
+int64_t real_file_give(const struct caller *c, const char *path, int fd, int flags)
 {
-    struct gift gift = {c, path, fd, closes_on_exec, -ENOMEM};
+    struct gift gift = {c, path, fd, flags, -ENOMEM};
     pthread_t thread;
 
     if (thread_begin(&thread, give, &gift) == 0) {

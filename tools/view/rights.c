@@ -12,7 +12,8 @@
 struct question {
     struct identity who;
     const char *path;
-    bool by_file, by_directory, is_allowed;
+    int by_file; /* the access to the file that is enough; 0: none is */
+    bool by_directory, is_allowed;
 };
 
 static const char *directory_of(const char *path, char room[PATH_MAX])
@@ -32,7 +33,7 @@ static void *ask(void *arg)
     char room[PATH_MAX];
 
     if (identity_assume(&q->who)) {
-        q->is_allowed = (q->by_file && has_access(q->path, R_OK | W_OK)) ||
+        q->is_allowed = (q->by_file != 0 && has_access(q->path, q->by_file)) ||
                         (q->by_directory && has_access(directory_of(q->path, room), W_OK | X_OK));
     }
     return NULL;
@@ -53,7 +54,12 @@ static bool is_allowed(const struct caller *c, struct question q)
 
 bool caller_may_write(const struct caller *c, const char *path, bool is_new)
 {
-    return is_allowed(c, (struct question){.path = path, .by_file = true, .by_directory = is_new});
+    return is_allowed(c, (struct question){.path = path, .by_file = R_OK | W_OK, .by_directory = is_new});
+}
+
+bool caller_may_read(const struct caller *c, const char *path)
+{
+    return is_allowed(c, (struct question){.path = path, .by_file = R_OK});
 }
 
 bool caller_may_change_directory(const struct caller *c, const char *path)

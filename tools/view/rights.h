@@ -8,6 +8,7 @@
 /* May it read and write this file, or create it if it `is_new`? Always, if it has the user of this process. False also if
  * that cannot be found out. */
 bool caller_may_write(const struct caller *c, const char *path, bool is_new);
+bool caller_may_read(const struct caller *c, const char *path);
 
 /* May it create and remove names in the directory of this path? */
 bool caller_may_change_directory(const struct caller *c, const char *path);

@@ -1,6 +1,7 @@
 #include "tools/view/server.h"
 
 #include <errno.h>
+#include <linux/openat2.h>
 #include <linux/seccomp.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -47,10 +48,22 @@ static struct given_path in_directory(const struct caller *c, int argument)
 static int64_t open_path(
     struct shown_list *list, const struct caller *c, struct given_path path, int flags, mode_t mode)
 {
-    if (super_journal_note_open(list, c, path.address, flags)) {
-        return ANSWER_PASS;
+    return path_call_open(list, c, (struct open_call){path.dirfd, path.address, flags, mode, 0});
+}
+
+/* The filter cannot see the flags of openat2. A program that gets ENOSYS uses openat instead. */
+static int64_t open_restricted(struct shown_list *list, const struct caller *c)
+{
+    struct open_how how;
+
+    if (c->args[3] < sizeof how) {
+        return -EINVAL;
     }
-    return path_call_open(list, c, path.dirfd, path.address, flags, mode);
+    if (!caller_read(c, c->args[2], &how, sizeof how)) {
+        return errno == EFAULT ? -EFAULT : -ENOSYS;
+    }
+    return path_call_open(
+        list, c, (struct open_call){(int)c->args[0], c->args[1], (int)how.flags, (mode_t)how.mode, how.resolve});
 }
 
 static int64_t unlink_path(struct shown_list *list, const struct caller *c, struct given_path path)
@@ -80,6 +93,8 @@ static int64_t dispatch(struct shown_list *list, const struct caller *c, bool *i
 #endif
     case SYS_openat:
         return open_path(list, c, in_directory(c, 0), (int)c->args[2], (mode_t)c->args[3]);
+    case SYS_openat2:
+        return open_restricted(list, c);
     case SYS_unlinkat:
         return ((c->args[2] & AT_REMOVEDIR) != 0 ? name_call_rmdir : unlink_path)(list, c, in_directory(c, 0));
     case SYS_getdents64:

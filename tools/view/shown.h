@@ -43,7 +43,8 @@ struct shown_list {
     atomic_bool has_failed;          /* see fail_closed.h */
     atomic_bool has_confirmed_reads; /* a view has had them */
     atomic_bool has_had_too_many;
-    struct named *named; /* under `warning`: the files that a warning was printed for */
+    _Atomic pid_t known_by_flags; /* the last process whose SQLite has shown no names (sqlite_opens.h) */
+    struct named *named;          /* under `warning`: the files that a warning was printed for */
 };
 
 void shown_init(struct shown_list *list, struct view_settings settings);

@@ -35,6 +35,12 @@ static inline bool lock_covers(const struct flock *lock, off_t byte)
     return lock->l_start <= byte && (lock->l_len == 0 || byte < lock->l_start + lock->l_len);
 }
 
+/* Is it one of the two locks on the database file with which SQLite begins to read? */
+static inline bool lock_begins_read(const struct flock *lock)
+{
+    return lock->l_type == F_RDLCK && (lock->l_start == LOCK_BYTE_PENDING || lock->l_start == LOCK_BYTE_SHARED);
+}
+
 /* Is this call on the WAL index about nothing but the marks of readers? */
 static inline bool lock_is_on_read_marks(const struct flock *lock)
 {

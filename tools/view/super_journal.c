@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fnmatch.h>
 
+#include "tools/files/sqlite_opens.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
 
@@ -29,17 +30,16 @@ static void put_all(const struct waiting *w)
     }
 }
 
-bool super_journal_note_open(struct shown_list *list, const struct caller *c, uint64_t path, int flags)
+bool super_journal_note_open(struct shown_list *list, const char *path, int flags)
 {
-    char text[PATH_MAX];
     struct waiting w;
 
-    if ((flags & O_NOFOLLOW) == 0 || !caller_read_text(c, path, text) || fnmatch(SUPER_JOURNAL_PATTERN, text, 0) != 0) {
+    if ((flags & NOT_SQLITE_FLAGS) != 0 || path[0] != '/' || fnmatch(SUPER_JOURNAL_PATTERN, path, 0) != 0) {
         return false;
     }
     find_waiting(list, &w);
     for (size_t i = 0; i < w.n; i++) {
-        view_abort_part(w.views[i]->view, patterns_file_name(text));
+        view_abort_part(w.views[i]->view, patterns_file_name(path));
     }
     put_all(&w);
     return true;

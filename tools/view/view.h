@@ -72,6 +72,12 @@ bool view_is_cut_off(struct view *v);
 /* Answers the program's open of one of the files. A database of up to `eager_bytes` is copied first. */
 int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes);
 
+/* Puts the database's file, for reading, in the place of a descriptor whose reads are trapped. Returns an answer. */
+int64_t view_lend_at(struct view *v, const struct caller *c, int number);
+
+/* Brings the database's file up to date, as far as the program's readers allow. Returns whether it has every commit. */
+bool view_complete_file(struct view *v);
+
 /* Does a process of the program still have the database open? */
 bool view_is_lent(const struct view *v);
 
