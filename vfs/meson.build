@@ -51,6 +51,7 @@ dustvfs_sources = files(
   'disk/applock.c',
   'disk/checkpoint.c',
   'disk/hostlock.c',
+  'disk/lengthening.c',
   'disk/pagecache.c',
   'disk/pair.c',
   'disk/playback.c',

@@ -15,6 +15,7 @@
 #include "raft/core/state.h"
 #include "raft/replication/applier_impl.h"
 #include "raft/replication/retention.h"
+#include "vfs/db/writing.h"
 #include "vfs/util/bug.h"
 
 static void drop_assembly(struct replica *r)
@@ -136,6 +137,9 @@ static int apply_part(struct replica *r, const struct entry *entry, raft_index i
         return rv;
     }
     a->next_part = entry->part + 1;
+    if (entry->last) {
+        writing_note_commit(r->db, entry->n_pages_after);
+    }
     return entry->last ? take_effect(r, index, e) : DUST_OK;
 }
 

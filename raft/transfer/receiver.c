@@ -502,6 +502,7 @@ static int adopt_version(struct node *n, struct err *e)
             nodes[i] = pages[i].node;
         }
         store_agreed(db->store, &own);
+        writing_note_commit(db, t->head.n_pages);
         rv = store_agree(db->store, &t->head.id, &own.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
         if (rv == DUST_EXISTS) {
             /* The version is a transaction that was staged here. The fetched pages still go on top of it, because pages

@@ -77,6 +77,7 @@ int database_prepare(
     ticket_init(&db->reserved);
     db->reserved.told = reserved_told;
     pthread_mutex_init(&db->fold_mutex, NULL);
+    lengthening_init(&db->lengthening);
     users_init(&db->users);
     *out = db;
     return DUST_OK;
@@ -182,6 +183,7 @@ void database_free(struct database *db)
     turn_deinit(&db->turn);
     report_deinit(&db->report);
     pthread_mutex_destroy(&db->fold_mutex);
+    lengthening_deinit(&db->lengthening);
     free(db->path);
     free(db->dir);
     free(db);
@@ -467,6 +469,8 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     src.repeat_ok = db->repairing;
     src.is_new = fold.n_pages_before == 0;
     src.alone = db->alone;
+    src.lengthening = &db->lengthening;
+    src.n_pages_before = db->half_folded ? 0 : fold.n_pages_before;
     if (!fold.empty && store_wait_durable(db->store, &fold.target, DURABLE_WAIT_MS) != DUST_OK) {
         rv = err_set(e, DUST_BUSY,
             "checkpoint postponed: this member's log has not been flushed up to the latest committed version yet");
@@ -476,8 +480,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
             rv = begin_sums(db, &fold, e);
         }
         if (rv == DUST_OK) {
-            rv = writing_fold(db, &src, false, e);
-            writing_set_time(db);
+            rv = writing_checkpoint(db, &src, fold.n_pages_before, e);
             db->half_folded = rv != DUST_OK;
             if (db->sums != NULL && sums_end(db->sums, rv == DUST_OK, &why) != DUST_OK) {
                 report_err(&db->report, &why);

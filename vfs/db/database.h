@@ -88,6 +88,8 @@ struct database {
     _Atomic bool left;      /* no member any more: connections that are open are refused */
     _Atomic int n_files;    /* open files on it, and those being opened: while there are any, it is not released */
     struct users users;
+    struct lengthening lengthening;
+    _Atomic uint64_t stamp_ns, stamped_ms; /* the time that the file was last given (writing.h), and when */
     _Atomic bool alone;        /* the cluster has one member */
     _Atomic bool marked_alone; /* what the header marker says about that; the next checkpoint makes it agree */
 };

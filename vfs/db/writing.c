@@ -4,7 +4,11 @@
 
 #include "vfs/format/new_header.h"
 #include "vfs/store/last_change.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
+
+#define STAMP_MS 4U /* the usual step of the kernel's own times */
+#define STAMP_STEP_NS 1000U
 
 static struct applock *lock_of(struct database *db, const char *name)
 {
@@ -46,7 +50,11 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
         return rv;
     }
     src->lock = is_reserved ? NULL : lock_of(db, hold.name);
+    if (src->lengthening == NULL) {
+        lengthening_pause(&db->lengthening);
+    }
     rv = checkpoint_fold(db->base, db->file, hold.name, src, e);
+    lengthening_resume(&db->lengthening, db->file);
     placeholder_release(&hold);
     return rv;
 }
@@ -56,12 +64,59 @@ static void set_time(const struct database *db, struct timespec time)
     (void)futimens(db->app_lock.fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, time});
 }
 
-void writing_set_time(struct database *db)
+static uint64_t nanoseconds(struct timespec time)
 {
-    struct timespec time = {.tv_nsec = UTIME_OMIT};
+    return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
+}
 
+/* A file that lacks the last commit is dated up to a second before it. Otherwise the checkpoint would change neither its size nor its
+ * time, and a tool such as rsync that has copied it meanwhile, outside `dust run`, would never copy it again. */
+static struct timespec provisional(struct database *db, struct timespec commit)
+{
+    uint64_t time_ns = nanoseconds(commit) - LAST_CHANGE_NS_PER_S, last_ns = db->stamp_ns;
+
+    if (last_ns >= time_ns && last_ns <= nanoseconds(commit)) { /* the time does not go back */
+        time_ns = last_ns + STAMP_STEP_NS;
+    }
+    db->stamp_ns = time_ns;
+    return last_change_timespec(time_ns);
+}
+
+int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_pages_before, struct err *e)
+{
+    uint32_t most = n_pages_before > src->n_pages_after ? n_pages_before : src->n_pages_after; /* a hot journal's too */
+    struct timespec time = {.tv_nsec = UTIME_OMIT};
+    struct head_info newest;
+    int rv;
+
+    lengthening_begin_checkpoint(&db->lengthening, (int64_t)most * src->page_size);
+    rv = writing_fold(db, src, false, e);
     last_change_time(db->store, &time);
+    store_agreed(db->store, &newest);
+    if (time.tv_nsec == UTIME_OMIT) {
+        return rv;
+    }
+    if (rv == DUST_OK && vid_equal(&newest.id, &src->id)) {
+        db->stamp_ns = nanoseconds(time);
+        db->stamped_ms = 0;
+    } else {
+        time = provisional(db, time);
+    }
     set_time(db, time);
+    return rv;
+}
+
+void writing_note_commit(struct database *db, uint32_t n_pages)
+{
+    bool has_grown = lengthening_commit(&db->lengthening, db->file, (int64_t)n_pages * db->page_size);
+    uint64_t now_ms = clock_ms();
+    struct timespec now;
+
+    if ((has_grown || now_ms - db->stamped_ms >= STAMP_MS) && place_is(&db->app_place, db->path)) {
+        db->stamped_ms = now_ms;
+        clock_gettime(CLOCK_REALTIME, &now);
+        (void)utimensat(AT_FDCWD, db->path, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, provisional(db, now)}, 0);
+    }
 }
 
 int writing_marker(struct database *db, struct fold_source *src, struct err *e)
@@ -76,6 +131,7 @@ int writing_marker(struct database *db, struct fold_source *src, struct err *e)
     src->lock = lock_of(db, hold.name);
     (void)stat(hold.name, &before);
     rv = checkpoint_marker(db->base, db->file, hold.name, *src, e);
+    lengthening_resume(&db->lengthening, db->file);
     set_time(db, before.st_mtim);
     placeholder_release(&hold);
     return rv;

@@ -16,7 +16,11 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
 int writing_marker(struct database *db, struct fold_source *src, struct err *e);
 int writing_settle(struct database *db, struct err *e);
 
-/* Gives the file the time of the last commit, if the process is its owner or root. */
-void writing_set_time(struct database *db);
+/* writing_fold for a committed version. The file then has the time of the last commit, if the process is its owner or root. */
+int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_pages_before, struct err *e);
+
+/* Before a committed version of this size becomes visible: gives the file its length, and another time. That is all that stat()
+ * shows to a program without dust's library. It is called by the thread that applies commits, and without the fold mutex. */
+void writing_note_commit(struct database *db, uint32_t n_pages);
 
 #endif

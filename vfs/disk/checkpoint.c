@@ -147,6 +147,9 @@ static int survey(struct folding *f, struct err *e)
         return err_set(e, DUST_VERSION,
             "%s was written by a newer version of dust: upgrade dust to open it", f->p.path);
     }
+    if (src->n_pages_before != 0 && size > (int64_t)src->n_pages_before * src->page_size) {
+        size = (int64_t)src->n_pages_before * src->page_size; /* the journal need not save a hole */
+    }
     unit = size > 0 && header_valid(f->header) ? header_page_size(f->header) : src->page_size;
     n = (size + unit - 1) / unit;
     if (n >= UINT32_MAX) {
@@ -249,6 +252,11 @@ static int check_versions(struct folding *f, uint32_t pgno, const uint8_t *page,
     }
     if (pgno == 1) {
         memcpy(f->scratch + 72, page + 72, 20);
+    }
+    if (mark_read(f->header, NULL) == MARK_DUST && header_change_counter(f->header) == header_valid_for(f->header) &&
+        (int64_t)header_n_pages(f->header) * f->old_page_size <= (int64_t)src->n_pages_after * src->page_size &&
+        size > (int64_t)src->n_pages_after * src->page_size) {
+        size = (int64_t)src->n_pages_after * src->page_size; /* see lengthening.h */
     }
     if (size == (int64_t)src->n_pages_after * src->page_size &&
         memcmp(f->scratch, page, src->page_size) == 0) {
@@ -422,6 +430,27 @@ static int write_page(struct folding *f, uint32_t pgno, const uint8_t *page, str
     return pair_write(&f->p, page, f->src->page_size, (int64_t)(pgno - 1) * f->src->page_size, e);
 }
 
+/* A hole that later commits have added stays. */
+static int set_size(struct folding *f, struct err *e)
+{
+    const struct fold_source *src = f->src;
+    int64_t after = (int64_t)src->n_pages_after * src->page_size, size;
+    bool drops_pages = (int64_t)f->n_old * f->old_page_size > after;
+    int rv;
+
+    if (src->lengthening == NULL) {
+        return pair_resize(&f->p, src->n_pages_after, src->page_size, f->scratch, e);
+    }
+    rv = pair_size(&f->p, &size, e);
+    if (rv != DUST_OK || size == after || (!drops_pages && size > after && size <= src->lengthening->wanted_bytes)) {
+        return rv;
+    }
+    lengthening_pause(src->lengthening);
+    rv = pair_resize(&f->p, src->n_pages_after, src->page_size, f->scratch, e);
+    lengthening_resume(src->lengthening, f->p.db);
+    return rv;
+}
+
 /* Steps 7 and 8: the second pass. */
 static int write_all(struct folding *f, struct err *e)
 {
@@ -451,7 +480,7 @@ static int write_all(struct folding *f, struct err *e)
         rv = err_set(e, DUST_CORRUPT, "the pages to be written to %s changed during the checkpoint", f->p.path);
     }
     if (rv == DUST_OK) {
-        rv = pair_resize(&f->p, src->n_pages_after, src->page_size, f->scratch, e);
+        rv = set_size(f, e);
     }
     return rv == DUST_OK ? pair_sync(&f->p, e) : rv;
 }
@@ -464,6 +493,9 @@ static void undo(struct folding *f, struct err *e)
     uint32_t n_played = 0;
     int rv = DUST_OK;
 
+    if (f->src->lengthening != NULL) {
+        lengthening_pause(f->src->lengthening);
+    }
     if (f->p.jrnl->pMethods == NULL) {
         rv = pair_open(&f->p, f->p.jrnl, f->p.jrnl_path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_JOURNAL,
             "open the journal", &second);

@@ -31,6 +31,7 @@
 #define DUST_VFS_CHECKPOINT_H
 
 #include "vfs/disk/applock.h"
+#include "vfs/disk/lengthening.h"
 #include "vfs/format/vid.h"
 #include "vfs/util/err.h"
 #include <sqlite3.h>
@@ -65,6 +66,10 @@ struct fold_source {
     /* Go back to before the first page. Returns DUST_OK or a code with *e. Called once, before the second
      * pass. */
     int (*rewind)(void *ctx, struct err *e);
+
+    /* Optional: commits lengthen the file, also meanwhile, so it may stay longer than n_pages_after. */
+    struct lengthening *lengthening;
+    uint32_t n_pages_before; /* with that: the size of the version in the file, beyond which it has only zeros; 0: unknown */
 
     /* Optional: by which the database is locked, instead of by db, which holds no lock then. */
     struct applock *lock;
