@@ -3,30 +3,35 @@
 #undef _FILE_OFFSET_BITS
 #include <fcntl.h>
 #include <stdio.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "tools/files/helper.h"
 #include "tools/files/interpose.h"
+#include "tools/files/lock_calls.h"
+#include "tools/files/marked_opens.h"
 #include "tools/files/names.h"
 #include "tools/files/opened.h"
 #include "tools/files/pending.h"
 #include "tools/files/program.h"
 #include "tools/files/read_calls.h"
-#include "vfs/store/head_facts.h"
+#include "tools/files/sqlite_opens.h"
 #include "vfs/util/placeholder.h"
 
-#define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
-#define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_TRUNC | O_APPEND | O_NOCTTY | O_EXCL)
 #define NOT_SQLITES O_NOCTTY /* for the view, which now gets an absolute path */
 
 /* ---- opening ---- */
 
-static bool is_looked_at(int dirfd, const char *path, int flags, void *caller)
+enum outcome {
+    OPEN_PASSED_ON, /* to the C library, and so to the view */
+    OPEN_DATABASE,
+    OPEN_OTHER_FILE,
+};
+
+static bool may_be_database(int dirfd, const char *path, int flags)
 {
-    return (flags & (O_PATH | O_DIRECTORY)) == 0 &&
-           (program_knows_file(dirfd, path) ||
-               ((flags & (O_NOFOLLOW | O_EXCL)) == 0 && program_is_link(dirfd, path))) &&
-           program_enter(caller);
+    return program_knows_file(dirfd, path) || ((flags & O_NOFOLLOW) == 0 && program_is_link(dirfd, path));
 }
 
 static int fail(int fd, int error)
@@ -78,39 +83,72 @@ static int open_to_read(const char *file, int flags, int mode)
     return error == 0 ? fd : fail(fd, error);
 }
 
-/* It may come from a SQLite without dust, which needs the real file. The view takes it for SQLite's. */
+/* The memory after a path need not be mapped. Only the view has made sure that a sandbox allows this call. */
+static bool read_memory(const void *unused, uint64_t address, void *out, size_t n)
+{
+    struct iovec to = {out, n}, from = {(void *)(uintptr_t)address, n}; /* NOLINT(performance-no-int-to-ptr) */
+
+    (void)unused;
+    return program.has_view && syscall(SYS_process_vm_readv, (long)getpid(), &to, 1L, &from, 1L, 0L) == (long)n;
+}
+
+/* It may come from a SQLite without dust, which needs the real file or the view. */
 static bool is_like_sqlites(const char *path, const char *file, int flags)
 {
-    struct head_facts facts;
+    const struct opener_memory memory = {.read = read_memory};
 
-    if ((flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) != SQLITE_FLAGS || path[0] != '/') {
+    if ((flags & O_EXCL) != 0 || opener_of(memory, (uintptr_t)path, path, flags) == OPENER_OTHER) {
         return false;
     }
-    if (!program.has_view && (flags & O_ACCMODE) == O_RDONLY && program_settle(PENDING_POLL, file) == 0 &&
-        head_facts_read(AT_FDCWD, file, &facts) && !facts.is_in_file) {
-        helper_ask(HELPER_CHECKPOINT, file, NULL, 0);
+    if (!program.has_view && (flags & O_ACCMODE) == O_RDONLY && program_settle(PENDING_POLL, file) == 0) {
+        (void)lock_prepare_real_file(file);
     }
     return true;
 }
 
-/* Returns false if the open is an ordinary one. */
-static bool open_database(int dirfd, const char *path, int flags, int mode, int *fd)
+static enum outcome open_database(int dirfd, const char *path, int flags, int mode, int *fd)
 {
-    int saved = errno;
     char file[PATH_SIZE];
-    bool is_done =
-        program_resolve(dirfd, path, (flags & (O_NOFOLLOW | O_EXCL)) == 0, file) && !is_like_sqlites(path, file, flags);
 
-    if (is_done && pending_is_due(flags) &&
+    if (!program_resolve(dirfd, path, (flags & (O_NOFOLLOW | O_EXCL)) == 0, file) ||
+        is_like_sqlites(path, file, flags)) {
+        return OPEN_PASSED_ON;
+    }
+    if (pending_is_due(flags) &&
         (names_is_member(file) || names_is_journal(file) || names_is_wanted(program.patterns, file))) {
         *fd = open_to_write(file, flags, mode);
-    } else if (is_done && !pending_is_due(flags) && names_is_member(file)) {
-        *fd = open_to_read(file, flags, mode);
-    } else {
-        is_done = false;
+        return OPEN_DATABASE;
     }
-    program_leave(0, is_done && *fd < 0 ? errno : saved);
-    return is_done;
+    if (!pending_is_due(flags) && names_is_member(file)) {
+        *fd = open_to_read(file, flags, mode);
+        return OPEN_DATABASE;
+    }
+    return OPEN_OTHER_FILE;
+}
+
+/* *fd is set for OPEN_DATABASE. */
+static enum outcome look_at_open(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
+{
+    enum outcome outcome;
+    int saved = errno;
+
+    if ((flags & (O_PATH | O_DIRECTORY)) != 0 || !may_be_database(dirfd, path, flags)) {
+        return OPEN_OTHER_FILE;
+    }
+    if (!program_enter(caller)) {
+        return OPEN_PASSED_ON;
+    }
+    outcome = open_database(dirfd, path, flags, mode, fd);
+    program_leave(0, outcome == OPEN_DATABASE && *fd < 0 ? errno : saved);
+    return outcome;
+}
+
+/* Returns false if the C library is to open it. */
+static bool open_here(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
+{
+    enum outcome outcome = look_at_open(dirfd, path, flags, mode, caller, fd);
+
+    return outcome == OPEN_DATABASE || (outcome == OPEN_OTHER_FILE && marked_open(dirfd, path, flags, fd));
 }
 
 /* `mv` and `cp` open their target to learn whether it is a directory. */
@@ -135,7 +173,7 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
         int fd;                                                                                                        \
                                                                                                                        \
         caller = CALLER;                                                                                               \
-        return is_looked_at(AT_FDCWD, path, flags, caller) && open_database(AT_FDCWD, path, flags, mode, &fd)          \
+        return open_here(AT_FDCWD, path, flags, mode, caller, &fd)                                                     \
                    ? fd                                                                                                \
                    : hide_folder(next_##name()(path, flags, mode, caller), path, flags, caller);                       \
     }
@@ -144,7 +182,7 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
     {                                                                                                                  \
         int fd;                                                                                                        \
                                                                                                                        \
-        return is_looked_at(dirfd, path, flags, CALLER) && open_database(dirfd, path, flags, mode, &fd)                \
+        return open_here(dirfd, path, flags, mode, CALLER, &fd)                                                        \
                    ? fd                                                                                                \
                    : hide_folder(next_##name()(dirfd, path, flags, mode), path, flags, CALLER);                        \
     }
@@ -153,9 +191,7 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
     {                                                                                                                  \
         int flags = O_WRONLY | O_CREAT | O_TRUNC, fd;                                                                  \
                                                                                                                        \
-        return is_looked_at(AT_FDCWD, path, flags, CALLER) && open_database(AT_FDCWD, path, flags, mode, &fd)          \
-                   ? fd                                                                                                \
-                   : next_##name()(path, mode);                                                                        \
+        return open_here(AT_FDCWD, path, flags, mode, CALLER, &fd) ? fd : next_##name()(path, mode);                   \
     }
 /* clang-format off */
 OPEN(open) OPEN(open64) OPEN(__open_2) OPEN(__open64_2)
@@ -173,11 +209,19 @@ static int flags_of(const char *mode)
     return flags;
 }
 
-static bool open_stream(const char *path, const char *mode, void *caller, FILE **stream)
+/* Does fdopen() do the same for this mode as fopen()? */
+static bool is_usual_mode(const char *mode)
 {
-    int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd;
+    return mode != NULL && mode[strspn(mode, "rbte")] == '\0';
+}
 
-    if (!is_looked_at(AT_FDCWD, path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, &fd)) {
+static bool open_stream(const char *path, const char *mode, bool may_mark, void *caller, FILE **stream)
+{
+    int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd = -1;
+    enum outcome outcome = look_at_open(AT_FDCWD, path, flags, 0666, caller, &fd);
+
+    if (outcome != OPEN_DATABASE &&
+        !(outcome == OPEN_OTHER_FILE && may_mark && marked_open(AT_FDCWD, path, flags, &fd))) {
         return false;
     }
     if (fd < 0) {
@@ -209,14 +253,14 @@ static FILE *reopen(FILE *(*next)(const char *, const char *, FILE *), FILE *oth
     {                                                                                                                  \
         FILE *stream;                                                                                                  \
                                                                                                                        \
-        return open_stream(path, mode, CALLER, &stream) ? stream : next_##name()(path, mode);                          \
+        return open_stream(path, mode, is_usual_mode(mode), CALLER, &stream) ? stream : next_##name()(path, mode);     \
     }                                                                                                                  \
     INTERPOSE(FILE *, again, (const char *path, const char *mode, FILE *stream))                                       \
     {                                                                                                                  \
         FILE *other;                                                                                                   \
                                                                                                                        \
-        return open_stream(path, mode, CALLER, &other) ? reopen(next_##again(), other, mode, stream)                   \
-                                                       : next_##again()(path, mode, stream);                           \
+        return open_stream(path, mode, false, CALLER, &other) ? reopen(next_##again(), other, mode, stream)            \
+                                                              : next_##again()(path, mode, stream);                    \
     }
 OPEN_STREAM(fopen, freopen)
 OPEN_STREAM(fopen64, freopen64)

@@ -18,6 +18,10 @@
 #define FIRST_BYTES 131072 /* the largest buffer with which a language's library looks at a header */
 #define TAG SIGURG         /* for F_SETSIG, which has no effect without a lease */
 
+/* A SQLite begins a transaction with this read. It takes no lock first if another of its connections has one. */
+#define COUNTER_AT 24
+#define COUNTER_READ_BYTES 16
+
 enum state { FREE, CLAIMED, SNAPSHOT, REAL, WRITING };
 
 static struct entry {
@@ -286,7 +290,9 @@ int opened_before_read(int fd, off_t offset, size_t n, bool may_patch, off_t *pa
     }
     offset = offset >= 0 ? offset : lseek(fd, 0, SEEK_CUR);
     if (e->state == SNAPSHOT) {
-        return offset == 0 && has_newer_version(e) ? take_snapshot(e, 0) : 0;
+        bool begins = offset == 0 || (offset == COUNTER_AT && n == COUNTER_READ_BYTES);
+
+        return begins && has_newer_version(e) ? take_snapshot(e, 0) : 0;
     }
     error = prepare_real_read(e, offset, n, may_patch);
     *patch_at = e->state == REAL && offset < HEADER_SIZE ? offset : -1;
@@ -317,6 +323,13 @@ int opened_for_lock(int fd)
         e->lock_fd = open(e->path, O_RDONLY | ((fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0));
     }
     return e->lock_fd;
+}
+
+const char *opened_path_to_read(int fd)
+{
+    const struct entry *e = find(fd);
+
+    return e != NULL && e->state != WRITING ? e->path : NULL;
 }
 
 const char *opened_path_to_change(int fd)

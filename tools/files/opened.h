@@ -55,6 +55,9 @@ void opened_after_read(int fd, void *bytes, size_t n, off_t offset);
 /* The descriptor that flock() is to use, because the lock has to be on the file that other processes open; or -1. */
 int opened_for_lock(int fd);
 
+/* The database's path if this is a reader's descriptor, and otherwise NULL. */
+const char *opened_path_to_read(int fd);
+
 /* The database's path if ftruncate() to 0 has to be treated as an open with O_TRUNC, and otherwise NULL. */
 const char *opened_path_to_change(int fd);
 

@@ -246,6 +246,11 @@ bool program_enter(void *caller)
     return true;
 }
 
+bool program_is_inside(void)
+{
+    return is_inside;
+}
+
 int program_leave(int result, int error)
 {
     is_inside = false;

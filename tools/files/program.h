@@ -47,6 +47,9 @@ bool program_is_folder_deleted(void);
 /* Begins to look at a call that returns to `caller`. False if it comes from dust or from SQLite, or while another is looked at. */
 bool program_enter(void *caller);
 
+/* Is this thread looking at one? */
+bool program_is_inside(void);
+
 /* Ends that, and returns `result`. It sets errno to `error`. */
 int program_leave(int result, int error);
 

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "tools/files/interpose.h"
+#include "tools/files/lock_calls.h"
 #include "tools/files/names.h"
 #include "tools/files/opened.h"
 #include "tools/files/program.h"
@@ -219,7 +220,7 @@ INTERPOSE(int, dup3, (int fd, int other, int flags))
 static int control(int (*next)(int, int, long), int fd, int command, long argument)
 {
     if (command != F_DUPFD && command != F_DUPFD_CLOEXEC) {
-        return next(fd, command, argument);
+        return lock_is_allowed(fd, command, argument) ? next(fd, command, argument) : -1;
     }
     return read_may_pass_on(fd) ? note_duplicate(fd, next(fd, command, argument)) : -1;
 }

@@ -200,13 +200,13 @@ static void start_watching(const char *path, int flags, int fd)
     }
 }
 
-/* SQLite opens its files by short absolute paths, for reading and writing, and with O_CLOEXEC. */
+/* SQLite opens its files by short absolute paths, for reading and writing, and with O_CLOEXEC or O_NOFOLLOW. */
 static void opened(const char *path, int flags, int fd, void *caller)
 {
     const char *suffix;
     struct watched *w;
 
-    if ((flags & O_ACCMODE) != O_RDWR || (flags & O_CLOEXEC) == 0 || path[0] != '/' ||
+    if ((flags & O_ACCMODE) != O_RDWR || (flags & (O_CLOEXEC | O_NOFOLLOW)) == 0 || path[0] != '/' ||
         strlen(path) > DATABASE_PATH_MAX) {
         return;
     }
@@ -250,7 +250,7 @@ __attribute__((constructor)) static void resolve_early(void)
  * after the open. dust's VFS opens only a file that exists. */
 static void use_if_placeholder(const char *path, int flags)
 {
-    const int sqlites = O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
+    const int sqlites = O_RDWR | O_CREAT | O_NOFOLLOW;
     int saved = errno;
 
     if ((flags & (sqlites | O_EXCL | O_TRUNC)) == sqlites && path != NULL && path[0] == '/' &&

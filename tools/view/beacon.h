@@ -19,6 +19,8 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
+#include "vfs/util/untrapped.h"
+
 struct beacon {
     _Atomic uint64_t shown;
     _Atomic uint32_t epoch;
@@ -37,11 +39,6 @@ enum {
 /* A command of fcntl, which returns a new descriptor of one of these. */
 #define F_GET_SHARED 0x64757374
 enum { SHARED_BEACON, SHARED_STORE };
-
-/* The filter lets a call through if it has this in the upper half of one of its 32-bit arguments, which the kernel ignores:
- * the command of fcntl, the directory of openat, or the flags of newfstatat or preadv2. Every call sets that argument, so none has
- * it by accident. */
-#define UNTRAPPED ((uint64_t)0x64757374 << 32)
 
 /* The number of the lowest descriptor that can be a view's. */
 #define FIRST_DESCRIPTOR_VARIABLE "LIBDUST_RUN_FIRST_DESCRIPTOR"

@@ -1,6 +1,5 @@
 #include "vfs/store/head_facts.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -10,19 +9,14 @@
 #include "vfs/format/new_header.h"
 #include "vfs/store/store_impl.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/untrapped.h"
 
 #define ATTEMPTS 100
 #define HEAD_BYTES sizeof(struct store_head)
 
-/* In the view, a signal can interrupt an open. */
 static int open_to_read(int dirfd, const char *path)
 {
-    int fd;
-
-    do {
-        fd = (int)syscall(SYS_openat, dirfd, path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    } while (fd < 0 && errno == EINTR);
-    return fd;
+    return (int)syscall(SYS_openat, untrapped_directory(dirfd), path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 }
 
 /* What was told stays as it is until the host has told the next. */

@@ -1,0 +1,70 @@
+#include "tools/files/marked_opens.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "tools/files/program.h"
+#include "tools/files/sqlite_opens.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/untrapped.h"
+
+/* A direct system call would bypass a library that comes between this one and the C library, such as fakechroot. */
+static bool is_next_to_libc;
+
+static void *library_with(const char *name)
+{
+    Dl_info info;
+
+    return dladdr(dlsym(RTLD_NEXT, name), &info) != 0 ? info.dli_fbase : NULL;
+}
+
+__attribute__((constructor)) static void look_for_wrappers(void)
+{
+    void *libc = program.has_view ? library_with("getdtablesize") : NULL;
+    void *opener = libc != NULL ? library_with("open") : NULL;
+
+    if (libc != NULL) { /* before glibc 2.34, libpthread has open() too */
+        is_next_to_libc = (opener == libc || opener == library_with("pthread_barrierattr_init")) &&
+                          library_with("openat") == libc && library_with("fopen") == libc;
+        dlerror();
+    }
+}
+
+/* The view also serves members outside the patterns, and has to see a super-journal. */
+static bool may_be_sqlites(const char *path, int flags)
+{
+    int saved = errno;
+    bool is_member;
+
+    if ((flags & (O_NOFOLLOW | NOT_SQLITE_FLAGS)) != O_NOFOLLOW || path[0] != '/') {
+        return false;
+    }
+    if ((flags & O_CLOEXEC) != 0) {
+        return true;
+    }
+    is_member = access(DATA_DIR(path), F_OK) == 0;
+    errno = saved;
+    return is_member;
+}
+
+bool marked_open(int dirfd, const char *path, int flags, int *fd)
+{
+    bool only_reads = (flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_DIRECTORY | O_PATH)) == O_RDONLY;
+    int type;
+
+    if (!program.has_view || !only_reads || path == NULL) {
+        return false;
+    }
+    if (!program_is_inside() && (!is_next_to_libc || may_be_sqlites(path, flags) || strstr(path, "-mj") != NULL)) {
+        return false;
+    }
+    /* NOLINTNEXTLINE(cert-pos47-c): as in the C library, a thread that waits for a pipe here can be cancelled */
+    pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, &type);
+    *fd = (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, 0L);
+    pthread_setcanceltype(type, NULL);
+    return true;
+}
