@@ -30,6 +30,7 @@ LEFT_OUT = {
         "command/test_run.py::test_shell",
         "command/test_run.py::test_made_members_by_the_environment",
         "command/test_run.py::test_program_that_loads_another_file_of_the_library",
+        "run/test_children.py",
         "run/test_matrix.py::test_cell[preloaded]",
         "run/test_other_user.py::test_an_entrypoint_that_empties_the_environment",
         "run/test_patterns.py::test_an_older_cluster_goes_on_under_the_same_line[a cluster for each file]",

@@ -45,10 +45,6 @@ def test_an_entrypoint_that_empties_the_environment(data, dust, entrypoint, flag
     assert sql(data + "/app.db", "SELECT x FROM t") == [[1]]
 
 
-def test_the_same_user_can_still_empty_it(data):
-    assert run("run", "--db", data + "/*.db", "--", "env", "-i", "env", code=0).count("LD_PRELOAD") == 0
-
-
 @pytest.mark.parametrize("how", ["terminate", "kill"])
 def test_root_without_cap_kill_stops_the_program(box, data, dust, how):
     running = Process(box, ["setpriv", "--bounding-set=-kill", "--inh-caps=-kill", dust, "run", "--lock", "app",

@@ -1,5 +1,5 @@
 # `dust run`: libdust-run.so, which is loaded into the program, and the subcommand with its processes.
-preload_sources = files_preload_sources + files('monitor_client.c', 'preload.c', 'user_change.c', 'watch.c',
+preload_sources = files_preload_sources + files('child_environment.c', 'exec_calls.c', 'monitor_client.c', 'preload.c', 'watch.c',
   'version_mark.c', 'write_calls.c', 'writes.c', '../common/local_files.c', '../files/name_calls.c')
 run_sources = files('catch_up.c', 'foreground.c', 'health_check.c', 'host_process.c', 'hosting.c', 'launch_plan.c', 'launcher.c',
   'monitor.c', 'other_programs.c', 'own_sqlite.c', 'program.c', 'run.c', 'run_loop.c', 'signals.c',

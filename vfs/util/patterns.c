@@ -237,7 +237,9 @@ bool patterns_add_absolute(const char *list, char *out, size_t size)
     struct cursor c;
 
     for (cursor_init(&c, list, SEPARATORS); usable && n < size && cursor_next(&c);) {
-        if (c.pattern[0] == '/' || c.pattern[0] == '*') {
+        bool is_in_home = c.pattern[0] == '/' && strstr(list, c.pattern) == NULL; /* it was written with ~/ */
+
+        if ((c.pattern[0] == '/' && !is_in_home) || c.pattern[0] == '*') {
             continue;
         }
         if (n == strlen(list)) { /* quotes around the whole list would no longer be at its ends */
@@ -245,7 +247,11 @@ bool patterns_add_absolute(const char *list, char *out, size_t size)
 
             snprintf(out, size, "%.*s", (int)n, trimmed);
         }
-        n += (size_t)snprintf(out + n, size - n, ":%s/%s", cwd, c.pattern);
+        if (is_in_home) {
+            n += (size_t)snprintf(out + n, size - n, ":%s", c.pattern);
+        } else {
+            n += (size_t)snprintf(out + n, size - n, ":%s/%s", cwd, c.pattern);
+        }
     }
     return n < size;
 }

@@ -32,7 +32,7 @@ bool patterns_match_anywhere(const char *list);
 bool patterns_have_one_name(const char *list);
 
 /* Copies the list, and adds an absolute form of each relative pattern, so that it still matches after a change of the
- * current directory. Returns false if `size` is too small. */
+ * current directory or of HOME. Returns false if `size` is too small. */
 bool patterns_add_absolute(const char *list, char *out, size_t size);
 
 /* Calls `visit` for each pattern that does not begin with a wildcard, until it returns true. `stem` is the pattern with
