@@ -8,6 +8,8 @@
 
 #include "tools/common/container_layer.h"
 #include "tools/common/local_files.h"
+#include "tools/common/plain_files.h"
+#include "tools/common/shell_word.h"
 #include "vfs/util/report.h"
 
 /* docs/operations.md lists these limits. */
@@ -26,7 +28,6 @@
 #define DISK_FULL_BYTES (1LL << 30)
 
 #define NO_ROW SIZE_MAX
-#define SAFE_IN_SHELL "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+,:@="
 #define say sqlite3_mprintf
 
 struct member {
@@ -127,19 +128,6 @@ static void add(struct exam *x, struct finding f)
     list[at] = f;
     all->list = list;
     all->n++;
-}
-
-static char *shell_word(const char *word)
-{
-    sqlite3_str *s = sqlite3_str_new(NULL);
-    const char *quote = word[strspn(word, SAFE_IN_SHELL)] != '\0' ? "'" : "";
-
-    sqlite3_str_appendall(s, quote);
-    for (; *word != '\0'; word++) {
-        sqlite3_str_appendf(s, *word == '\'' ? "'\\''" : "%.1s", word);
-    }
-    sqlite3_str_appendall(s, quote);
-    return sqlite3_str_finish(s);
 }
 
 /* ---- this member ---- */
@@ -530,6 +518,12 @@ static void check_local_databases(struct exam *x, const struct local_files *file
     sqlite3_free(sqlite3_str_finish(names));
 }
 
+static void add_plain_file(void *x, struct plain_file file)
+{
+    add(x, (struct finding){FINDING_CRITICAL, "plain_database", 0, say(PLAIN_FILE_PROBLEM, file.path),
+               say(PLAIN_FILE_CAUSE ". %s", plain_files_remedy(file.path)), say("%s", file.command)});
+}
+
 /* It is only advice, because tests run in such containers too. */
 static void check_volume(struct exam *x, const char *first)
 {
@@ -548,6 +542,7 @@ void findings_of_local_files(const char *path, const char *first, bool has_data,
     struct local_files files;
 
     local_files_list(first, &files);
+    plain_files_visit(first, add_plain_file, &x);
     check_volume(&x, first);
     check_local_databases(&x, &files, has_data);
     check_local_directories(&x, files.directories, files.n_directories);

@@ -20,6 +20,7 @@
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
 #include "tools/run/monitor.h"
+#include "tools/run/plain_watch.h"
 #include "tools/run/run_loop.h"
 #include "tools/run/signals.h"
 #include "vfs/ipc/takeover.h"
@@ -152,6 +153,7 @@ static void tick(void *ctx)
 
     reload_after_sighup(s);
     monitor_name_other_databases();
+    plain_watch_tick_without_member(s->plan);
     stop_reap_orphans();
     if (s->absent[0] != '\0' && !hosting_awaits_data(s->absent)) {
         s->absent[0] = '\0';

@@ -19,6 +19,7 @@
 #include "tools/dust/stop.h"
 #include "tools/files/settle.h"
 #include "tools/run/catch_up.h"
+#include "tools/run/plain_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
 
@@ -161,6 +162,9 @@ int hosting_run(const struct launch_plan *plan, const char *path, pid_t program,
         settle_files(path);
         news = host_tick();
         is_behind = news == HOST_RUNS && catch_up_follow(plan, path, host_member());
+        if (news == HOST_RUNS && member_state_is_ready(host_member())) { /* until then, files wait for their import */
+            plain_watch_tick_in_host(plan, path);
+        }
         if (news == HOST_MUST_NOT_RUN && program != 0) { /* it would serve the wrong data */
             kill(program, SIGTERM);
         }

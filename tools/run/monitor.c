@@ -23,6 +23,7 @@
 #include "tools/run/catch_up.h"
 #include "tools/run/host_process.h"
 #include "tools/run/hosting.h"
+#include "tools/run/plain_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
@@ -249,6 +250,7 @@ static void watch(struct monitor *m)
             first_search = false;
             check_ms = clock_ms() + SEARCH_MS;
         }
+        plain_watch_tick_without_member(m->plan);
         if (hung_up) {
             hung_up = 0;
             signal_hosts(m, SIGHUP);

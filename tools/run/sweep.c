@@ -1,0 +1,117 @@
+#include "tools/run/sweep.h"
+
+#include <search.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "vfs/util/clock.h"
+
+#define ROUND_MS 1000U
+#define STEP_MS 100U
+#define SHARE UINT64_C(50)
+#define CREDIT_US 1000000U
+#define COARSEST_TIME_S 2 /* a second change this soon may leave a file's time as it is */
+
+static int by_path(const void *a, const void *b)
+{
+    return strcmp(((const struct sweep_entry *)a)->path, ((const struct sweep_entry *)b)->path);
+}
+
+struct sweep_entry *sweep_add(struct sweep *s, const char *path)
+{
+    void *known = tfind(&(struct sweep_entry){.path = path}, &s->by_path, by_path);
+    size_t path_bytes = strlen(path) + 1;
+    struct sweep_entry *entry;
+
+    if (known != NULL) {
+        return *(struct sweep_entry **)known;
+    }
+    entry = calloc(1, s->entry_bytes + path_bytes);
+    if (entry == NULL) {
+        return NULL;
+    }
+    entry->path = memcpy((char *)entry + s->entry_bytes, path, path_bytes);
+    if (tsearch(entry, &s->by_path, by_path) == NULL) {
+        free(entry);
+        return NULL;
+    }
+    if (s->last != NULL) {
+        s->last->next = entry;
+    } else {
+        s->first = entry;
+    }
+    s->last = entry;
+    return entry;
+}
+
+/* Returns false if the round has no further entry. */
+static bool visit_next(struct sweep *s)
+{
+    struct sweep_entry **link = s->visited != NULL ? &s->visited->next : &s->first;
+    struct sweep_entry *entry = *link;
+
+    if (entry == NULL) {
+        return false;
+    }
+    if (s->visit(entry)) {
+        s->visited = entry;
+        return true;
+    }
+    *link = entry->next;
+    if (s->last == entry) {
+        s->last = s->visited;
+    }
+    tdelete(entry, &s->by_path, by_path);
+    free(entry);
+    return true;
+}
+
+static uint64_t processor_us(void)
+{
+    struct timespec t = {0};
+
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
+bool sweep_step(struct sweep *s)
+{
+    uint64_t now_us = clock_us(), now_ms = now_us / 1000, before_us;
+    bool is_due = s->is_in_round || now_ms >= s->next_round_ms;
+
+    if (!is_due || s->paid_us > now_us + CREDIT_US * SHARE) {
+        return false;
+    }
+    if (!s->is_in_round) {
+        s->visited = NULL;
+        s->next_round_ms = now_ms + ROUND_MS;
+    }
+    before_us = processor_us();
+    do {
+        s->is_in_round = visit_next(s);
+    } while (s->is_in_round && clock_ms() - now_ms < STEP_MS);
+    if (s->paid_us < now_us) {
+        s->paid_us = now_us;
+    }
+    s->paid_us += (processor_us() - before_us) * SHARE;
+    return !s->is_in_round;
+}
+
+bool sweep_has_changed(struct sweep_entry *entry, const struct stat *st)
+{
+    bool is_same = entry->inode == st->st_ino && entry->changed.tv_sec == st->st_ctim.tv_sec &&
+                   entry->changed.tv_nsec == st->st_ctim.tv_nsec;
+
+    entry->inode = st->st_ino;
+    entry->changed = st->st_ctim;
+    if (llabs((long long)(time(NULL) - st->st_ctime)) <= COARSEST_TIME_S) {
+        sweep_forget(entry);
+    }
+    return !is_same;
+}
+
+void sweep_forget(struct sweep_entry *entry)
+{
+    entry->changed = (struct timespec){.tv_nsec = -1};
+}
