@@ -104,6 +104,7 @@ def fetch(plan: Plan) -> None:
     commands = [FETCHED[suite] for suite in suites if suite in FETCHED]
     if "run" in suites:
         commands.append(["tools/dev/install-mediawiki"])
+        commands.append(["tools/dev/install-mailman"])
     if _needs_static_sqlite(plan):  # its tests fail without it
         commands.append(["tools/dev/fetch-sqlite", "old", "current"])
     if not OLD_RELEASES.isdisjoint(suites):

@@ -1,0 +1,120 @@
+"""Mailman 3 runs by the lines of docs/applications.md. Its master gives each runner an environment of its own.
+
+A write is a post by a stranger, which the runner `in` holds for the moderator. Only the runners that this needs are
+started."""
+import contextlib
+import os
+import shutil
+import smtplib
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import tool
+from cluster import SLOW, Process, address, child_env, free_port, wait_until
+from manual import blocks
+from programs import is_running, signal_all, tree
+from test_recipes import PAGE
+
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users,
+              pytest.mark.skipif(not shutil.which("mailman"), reason="needs tools/dev/install-mailman")]
+
+LIST = "notes@example.com"
+UNUSED = "archive bounces command digest nntp out pipeline rest retry task virgin".split()
+SETTINGS = """\
+[mailman]
+layout: here
+[paths.here]
+var_dir: {folder}
+bin_dir: /usr/lib/mailman3/bin
+[mta]
+incoming: mailman.mta.null.NullMTA
+lmtp_port: {port}
+""" + "".join(f"[runner.{name}]\nstart: no\n" for name in UNUSED)
+
+
+class Machine:
+    def __init__(self, box, name, bind, everyone):
+        self.box, self.folder, self.port = box, Path(box.path(name)), free_port()
+        self.path = str(self.folder / "data/mailman.db")
+        self.env = {"DUST_BIND": bind, "DUST_JOIN": everyone, "DUST_BOOTSTRAP_EXPECT": "3",
+                    "DUST_KEYFILE": box.path("key"), "MAILMAN_CONFIG_FILE": str(self.folder / "mailman.cfg"),
+                    "PATH": box.path("bin") + ":/usr/bin:/bin"}
+        self.folder.mkdir()
+        (self.folder / "mailman.cfg").write_text(SETTINGS.format(folder=self.folder, port=self.port))
+        self.service, self.reload = [block.text for block in blocks(PAGE) if block.heading == "Mailman 3"]
+
+    def command(self, lines):
+        lines = lines.replace("/var/lib/mailman3", str(self.folder)).replace("dust run", "exec dust run")
+        return ["setpriv", "--reuid", "list", "--regid", "list", "--clear-groups", "env", "--chdir", str(self.folder),
+                "sh", "-ec", lines]
+
+    def start(self):
+        self.run = Process(self.box, self.command(self.service), self.env, self.folder.name)
+
+    def run_beside(self, line):
+        subprocess.run(self.command(line), env=child_env(self.env), check=True, timeout=120 * SLOW)
+
+    def processes(self):
+        while self.run.alive():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
+                return tree(self.run.pid)
+        return []
+
+    def runners(self):
+        return [pid for pid in self.processes() if b"--runner=" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+
+    def answers(self):
+        with contextlib.suppress(OSError), smtplib.LMTP("127.0.0.1", self.port, "localhost", timeout=60 * SLOW):
+            return True
+
+    def held(self):
+        return [row["message_id"].strip("<>") for row in tool.as_json(
+            "sql", "--consistency", "linearizable", "SELECT message_id FROM message ORDER BY id", self.path)]
+
+    def post(self, name):
+        with smtplib.LMTP("127.0.0.1", self.port, "localhost", timeout=60 * SLOW) as server:
+            server.sendmail("ann@example.org", LIST, f"From: ann@example.org\nTo: {LIST}\nMessage-ID: <{name}>\n\nHi")
+        wait_until("the post is held", lambda: name in self.held(), 120, 0.3)
+
+
+@pytest.fixture
+def machines(box, only_loopback):
+    os.mkdir(box.path("bin"))  # the user may be unable to reach the build
+    for file in [tool.DUST, *Path(tool.DUST).parent.glob("libdust*.so")]:
+        shutil.copy(file, box.path("bin"))
+    tool.run("key", box.path("key"))
+    binds = [address() for _ in range(3)]
+    machines = [Machine(box, name, bind, ",".join(binds)) for name, bind in zip("abc", binds)]
+    subprocess.run(["chown", "-R", "list:list", box.dir], check=True)
+    for machine in machines:
+        machine.start()
+    yield machines
+    for machine in machines:
+        signal_all(machine.processes())
+
+
+def await_holder(machines):
+    return wait_until("Mailman answers", lambda: [each for each in machines if each.answers()], 180, 0.2)[0]
+
+
+def test_it_survives_a_kill_and_a_reload(machines):
+    first = await_holder(machines)
+    first.run_beside(first.reload.replace("restart", "create " + LIST))
+    first.post("first")
+
+    signal_all(first.processes())
+    second = await_holder([each for each in machines if each is not first])
+    second.post("killed")
+    first.start()
+
+    runners = second.runners()
+    assert len(runners) == 2
+    second.run_beside(second.reload)
+    wait_until("the former runners have gone", lambda: not any(map(is_running, runners)), 120)
+    await_holder([second]).post("reloaded")
+
+    for machine in machines:
+        assert machine.held() == ["first", "killed", "reloaded"]
+        assert tool.sql(machine.path, "PRAGMA integrity_check") == [["ok"]]
