@@ -14,7 +14,7 @@ BY_SUITE = {
     "changes": ["e2fsprogs"],
     "deploy": ["ca-certificates"],
     "faults": ["python3-dev"],
-    "run": ["restic"],
+    "run": ["busybox-static", "rsync", "restic"],
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.

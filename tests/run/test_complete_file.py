@@ -1,5 +1,5 @@
 """Under `dust run`, the real file has every commit when a checkpoint or the last close returns. This process reads it,
-so that dust cannot see the read, as with a static program."""
+so that dust cannot see the read, as with a backup job outside `dust run`."""
 import contextlib
 import os
 import sqlite3

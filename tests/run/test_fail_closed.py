@@ -131,7 +131,7 @@ def test_a_process_with_a_mount_of_its_own(box, data):
 
 
 def test_a_sqlite_that_opens_files_in_another_way_cannot_commit(data):
-    """As versions before 3.31 do, and rewrites in other languages."""
+    """As rewrites in other languages may."""
     code = """if True:
         import os, sys
         for suffix in "", "-journal":

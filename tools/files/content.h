@@ -56,7 +56,7 @@ bool content_has_changed(const struct stat *before, const struct stat *after);
 /* The change counter in a plain file's header, or 0. */
 uint32_t content_counter_in(int fd);
 
-/* A static program's copy is of the member's own file, whose header marker makes it read-only. Is this such a file, which has a
+/* A copy that dust has not seen is of the member's own file, whose header marker makes it read-only. Is this such a file, which has a
  * marker but no data directory? The second function removes the marker. */
 bool content_is_marked_copy(const char *path);
 void content_unmark_copy(const char *path);

@@ -1,4 +1,4 @@
-/* When the member's own file gets all commits before a call of the program returns. A static program's reads of that file
+/* When the member's own file gets all commits before a call of the program returns. Reads from outside `dust run`
  * cannot be seen, so it has to be complete wherever plain SQLite's would be: after a checkpoint, and after the last close.
  *
  * SQLite's automatic checkpoints make the same calls as the program's. They are rare, because the view's own keep the WAL
