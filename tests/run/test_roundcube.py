@@ -1,6 +1,6 @@
 """Debian's Roundcube under Apache, by the line in docs/applications.md. Each visit of its login page stores a session.
 
-As in Roundcube's image, the entrypoint is root and gives only the directory away, and Apache's workers change their user."""
+As in its image, the entrypoint is root and gives only the directory away, and Apache's workers change their user."""
 import http.client
 import os
 import re
