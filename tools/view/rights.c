@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "tools/files/handover.h"
 #include "tools/view/identity.h"
 #include "vfs/util/thread.h"
 
@@ -49,6 +50,7 @@ static bool is_allowed(const struct caller *c, struct question q)
     if (q.who.user == geteuid()) {
         return true;
     }
+    handover_if_changed();
     return thread_begin(&thread, ask, &q) == 0 && pthread_join(thread, NULL) == 0 && q.is_allowed;
 }
 
