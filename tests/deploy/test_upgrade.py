@@ -1,4 +1,4 @@
-"""Members of version 0.1.0 are upgraded one by one, and work beside those of this version."""
+"""Members of earlier versions are upgraded one by one, and work beside those of this version."""
 import contextlib
 import os
 import sqlite3
@@ -16,6 +16,13 @@ with open(os.path.join(ROOT, "VERSION")) as version_file:
 @pytest.fixture(scope="module")
 def old_library():
     return old_release.library()
+
+
+@pytest.fixture(scope="module", params=[OLD, "0.4.0"])
+def release(request):
+    """The version and the library of the first release, and of the last."""
+    version = request.param
+    return version, old_release.library() if version == OLD else old_release.built(version, "libdust.so")
 
 
 def old_member(box, name, library, **args):
@@ -48,14 +55,15 @@ def wait_for_commits(writers):
 
 
 @pytest.mark.parametrize("key, order", [(False, "bca"), (True, "abc")], ids=["leader last", "key, leader first"])
-def test_a_cluster_is_upgraded_under_writes(box, old_library, key, order):
+def test_a_cluster_is_upgraded_under_writes(box, release, key, order):
+    version, old_library = release
     if key:
         box.make_key()
     members = old_cluster(box, old_library)
     members[0].sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who, seq)")
     box.settle(*members)
     writers = {m: m.writer("old-" + m.name) for m in members}
-    expected, upgraded = {m.address: OLD for m in members}, []
+    expected, upgraded = {m.address: version for m in members}, []
     for m in sorted(members, key=lambda m: order.index(m.name)):
         wait_for_commits(writers)
         assert m.writer_stop(writers.pop(m))["errors"] == []
@@ -79,7 +87,8 @@ def test_a_cluster_is_upgraded_under_writes(box, old_library, key, order):
 
 
 @pytest.mark.parametrize("how", ["end", "kill9"])
-def test_an_old_single_member_is_opened(box, old_library, how):
+def test_an_old_single_member_is_opened(box, release, how):
+    _, old_library = release
     a = old_member(box, "a", old_library).create()
     a.sql("CREATE TABLE t(x)")
     a.many("INSERT INTO t VALUES(?)", [(i,) for i in range(100)])
@@ -90,12 +99,13 @@ def test_an_old_single_member_is_opened(box, old_library, how):
     assert versions(a) == {a.address: NEW}
 
 
-def test_an_old_member_joins_a_new_one(box, old_library):
+def test_an_old_member_joins_a_new_one(box, release):
+    version, old_library = release
     a = box.member("a").create()
     a.sql("CREATE TABLE t AS SELECT randomblob(1000000) AS x")
     b = old_member(box, "b", old_library).join(a)
     box.same_files(a, b)
-    assert versions(a) == {a.address: NEW, b.address: OLD}
+    assert versions(a) == {a.address: NEW, b.address: version}
     assert logged(a) == logged(b) == []
 
 
