@@ -4,7 +4,7 @@
  *
  * Invariants
  *   - Only a cluster of one starts over, and only with a database that is closed and has no stand-in.
- *   - The database is dropped only after SQLite has read the new file.
+ *   - The database is dropped only after SQLite has read the new file, and only if that has its full length.
  *   - The label stays until the import replaces it, so no other process takes the file for a plain database.
  *
  * Failure cases
@@ -47,6 +47,23 @@ static void reserve_run(struct node *n, struct job *job)
     call_answer(call, DUST_OK, NULL, 0, NULL);
 }
 
+/* SQLite itself takes the missing end of a last page for zeros. */
+static int check_length(const struct node *n, const char *path, struct err *e)
+{
+    if (!unmark_inspect(n->db->base, path).is_cut_short) {
+        return DUST_OK;
+    }
+    return err_set(e, DUST_REFUSED, "%s is cut short, so it was not taken. Put a complete file in its place", path);
+}
+
+/* Removing the marker rewrites the page count. */
+static int unmark_if_whole(const struct node *n, const char *path, struct err *e)
+{
+    int rv = check_length(n, path, e);
+
+    return rv == DUST_OK ? unmark_copy(n->db->base, path, e) : rv;
+}
+
 static int make_plain(const struct node *n, const struct import_hook *hook, const char *path, struct err *e)
 {
     enum file_kind kind = unmark_inspect(n->db->base, path).kind;
@@ -55,7 +72,7 @@ static int make_plain(const struct node *n, const struct import_hook *hook, cons
     if (kind == FILE_MISSING || kind == FILE_EMPTY) {
         return DUST_OK;
     }
-    rv = kind == FILE_MARKED ? unmark_copy(n->db->base, path, e) : DUST_OK;
+    rv = kind == FILE_MARKED ? unmark_if_whole(n, path, e) : DUST_OK;
     return rv == DUST_OK ? hook->prepare(hook->ctx, path, e) : rv;
 }
 
@@ -83,6 +100,9 @@ int start_over_run(struct node *n, const struct import_hook *hook, const char *p
 
     if (rv == DUST_OK) {
         rv = make_plain(n, hook, path, e);
+    }
+    if (rv == DUST_OK) {
+        rv = check_length(n, path, e);
     }
     if (rv == DUST_OK) {
         rv = requests_propose_drop(n, l, hook->token, timeout_ms, e);

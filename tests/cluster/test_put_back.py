@@ -135,6 +135,28 @@ def test_a_single_member_starts_over_with_a_deleted_or_emptied_file(box):
         assert values(a, name) == ["new"]
 
 
+@pytest.mark.parametrize("way", ["cp", "vacuum"])
+@pytest.mark.parametrize("missing", [100, 8192])
+def test_a_single_member_gives_nothing_up_for_a_backup_that_is_cut_short(box, way, missing):
+    a, = sites(box, 1)
+    add(a, "x.db", "saved" * 5000)
+    assert a.end() == 0
+    BACKUPS[way](a.file("x.db"), box.path("backup"))
+    os.truncate(box.path("backup"), os.path.getsize(box.path("backup")) - missing)
+    add(a.restart(), "x.db", "later")
+    listed = a.once("first.db", "SELECT id, name FROM dust_databases")
+    assert a.end() == 0
+    shutil.copyfile(a.file("x.db"), box.path("right"))
+    shutil.copyfile(box.path("backup"), a.file("x.db"))
+    error = a.restart().open_error(a.file("x.db"))
+    assert a.once("first.db", "SELECT id, name FROM dust_databases") == listed
+    assert re.search("cut short|malformed|not the cluster's database", str(error))
+    assert Path(a.file("x.db")).read_bytes() == Path(box.path("backup")).read_bytes()
+    assert a.end() == 0
+    shutil.copyfile(box.path("right"), a.file("x.db"))
+    assert values(a.restart(), "x.db") == ["saved" * 5000, "later"]
+
+
 def test_a_deleted_file_that_nobody_opens_does_not_make_the_log_grow(box):
     a, = sites(box, 1)
     add(a, "x.db", "kept")

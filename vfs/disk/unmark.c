@@ -30,6 +30,13 @@ static sqlite3_file *open_file(sqlite3_vfs *base, const char *path, int flags, u
     return NULL;
 }
 
+static bool is_cut_short(const uint8_t header[HEADER_SIZE], uint64_t size)
+{
+    bool has_page_count = header_change_counter(header) == header_valid_for(header);
+
+    return has_page_count && size < (uint64_t)header_n_pages(header) * header_page_size(header);
+}
+
 struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
 {
     struct file_facts facts = {.kind = FILE_OTHER};
@@ -48,6 +55,7 @@ struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
                      : mark == MARK_NONE && header_valid(header) ? FILE_PLAIN
                                                                  : FILE_OTHER;
         facts.alone = mark == MARK_DUST && mark_is_alone(header);
+        facts.is_cut_short = facts.kind != FILE_OTHER && is_cut_short(header, (uint64_t)st.st_size);
         mark_clear(header);
         facts.is_blank =
             facts.kind != FILE_OTHER && st.st_size == header_page_size(header) && header_make_placeholder(header);

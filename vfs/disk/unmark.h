@@ -19,9 +19,10 @@ enum file_kind {
 
 struct file_facts {
     enum file_kind kind;
-    struct vid id; /* FILE_MARKED: the version that it holds */
-    bool alone;    /* FILE_MARKED: it was written by a single-member cluster */
-    bool is_blank; /* it has only a first page, with no table and no setting */
+    struct vid id;     /* FILE_MARKED: the version that it holds */
+    bool alone;        /* FILE_MARKED: it was written by a single-member cluster */
+    bool is_blank;     /* it has only a first page, with no table and no setting */
+    bool is_cut_short; /* it is shorter than its header says */
 };
 
 /* What is at this path? It has to end with two NULs, as SQLite's file names do. */
