@@ -86,6 +86,7 @@ dustvfs_sources = files(
   'file/direct.c',
   'file/failure.c',
   'file/fencing.c',
+  'file/stuck_sign.c',
   'file/file.c',
   'file/forked.c',
   'file/journals.c',

@@ -435,7 +435,7 @@ static void check_program(struct exam *x, const struct member *m, size_t row)
     }
     if (is(state, "failing")) {
         f.check = "program_failing";
-        what = say("fails its health check");
+        what = say("fails its health check, or cannot write");
     } else if (is(state, "starting")) {
         f.check = "program_starting";
         what = say("has not passed its health check yet");

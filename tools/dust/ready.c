@@ -166,7 +166,9 @@ static int check_program(struct link *link, const char *name, uint64_t until, st
 
         if (is_text(&row[NAME], name) && row[STATE].type == CELL_TEXT) {
             is_running = is_running || is_text(&row[STATE], "running");
-            unhealthy = cell_get_int(&row[HAS_CHECK]) != 0 ? row : unhealthy;
+            if (cell_get_int(&row[HAS_CHECK]) != 0 || is_text(&row[STATE], "failing")) {
+                unhealthy = row;
+            }
         }
     }
     if (unhealthy != NULL && !is_running) {

@@ -12,7 +12,10 @@
 #include "tools/run/own_sqlite.h"
 #include "tools/run/preloading.h"
 #include "tools/view/beacon.h"
+#include "vfs/file/stuck_sign.h"
+#include "vfs/util/clock.h"
 
+#define PID_BITS 22
 #define LINK_INSTEAD                                                                                                   \
     "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
 
@@ -144,11 +147,18 @@ int program_find(struct program *program, char **args, bool has_own_sqlite, enum
     int rv = find_program(args[0], program->path);
 
     program->args = args;
+    program->stuck_byte = (int64_t)(uint32_t)clock_us() << PID_BITS | getpid(); /* containers repeat pids */
     return rv == EXIT_OK ? choose_way(program, has_own_sqlite, scope) : rv;
 }
 
 int program_execute(const struct program *program)
 {
+    if (program->is_supervised) {
+        char byte[24];
+
+        snprintf(byte, sizeof byte, "%lld", (long long)program->stuck_byte);
+        setenv(STUCK_SIGN_VARIABLE, byte, 1);
+    }
     execv(program->path, program->args);
     return complain(
         errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program->path, strerror(errno));

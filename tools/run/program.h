@@ -8,6 +8,7 @@
 #define DUST_TOOLS_RUN_PROGRAM_H
 
 #include <limits.h>
+#include <stdint.h>
 
 #include "tools/view/filter.h"
 
@@ -22,6 +23,7 @@ struct program {
     const char *locked_path;              /* the member that has the named lock; NULL: none */
     bool is_supervised;                   /* with --lock, --health or --restart: it ends with its first process */
     bool restarts;
+    int64_t stuck_byte; /* see vfs/file/stuck_sign.h */
 };
 
 /* Returns an exit code. */

@@ -20,7 +20,9 @@
 #include "tools/run/other_programs.h"
 #include "tools/run/signals.h"
 #include "tools/view/server.h"
+#include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/thread.h"
 
@@ -231,6 +233,8 @@ static int await_turn(struct loop *l)
 
 struct run {
     pid_t first;
+    struct server *server; /* NULL without the view */
+    enum stuck_cause stuck;
     uint64_t began_ms, looked_ms;
     uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
     enum verdict verdict;
@@ -242,6 +246,35 @@ static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
     run->kill_ms = clock_ms() + grace_ms;
     launcher_signal(l->settings.launcher, SIGTERM);
     launcher_signal(l->settings.launcher, SIGCONT);
+}
+
+static enum stuck_cause find_stuck_cause(const struct loop *l, const struct run *run)
+{
+    const struct program *program = &l->settings.plan->program;
+
+    if (program->is_supervised && stuck_sign_is_raised(DATA_DIR(l->first), program->stuck_byte)) {
+        return STUCK_OLD_CONNECTION;
+    }
+    return server_stuck_cause(run->server);
+}
+
+static const char *describe_stuck(enum stuck_cause cause)
+{
+    if (cause == STUCK_KEEPS_LOCK) {
+        return "it cannot write without a restart: another program has committed while it keeps SQLite's lock, as "
+               "with locking_mode=EXCLUSIVE";
+    }
+    return "it cannot write without a restart: it keeps using a connection to a database that has been replaced";
+}
+
+static void log_change_of_stuck(const struct loop *l, enum stuck_cause cause)
+{
+    if (cause == STUCK_NOT) {
+        complain(EXIT_OK, "the program no longer needs a restart");
+    } else if (!l->supervision.restarts) {
+        complain_warning(EXIT_OK, "the program is failing, because %s. With --restart, dust would restart it",
+            describe_stuck(cause));
+    }
 }
 
 static void log_change_of_health(const struct loop *l, enum program_state before)
@@ -263,6 +296,10 @@ static void act_on_verdict(struct loop *l, struct run *run)
         complain_warning(EXIT_OK, "stopping the program and passing the lock %s on, because %s on this member",
             l->claim.name, obstacles[l->advice.obstacle]);
         stop_with_grace(l, run, MOVE_GRACE_MS);
+    } else if (run->verdict == VERDICT_STUCK) {
+        snprintf(l->last_ending, sizeof l->last_ending, "%s", describe_stuck(run->stuck));
+        complain_warning(EXIT_OK, "stopping the program, because %s", l->last_ending);
+        stop_with_grace(l, run, HUNG_GRACE_MS);
     } else if (run->verdict != VERDICT_KEEP) {
         snprintf(l->last_ending, sizeof l->last_ending, "it %s its health check: %.*s",
             run->verdict == VERDICT_HUNG ? "kept failing" : "never passed", (int)PROBLEM_SIZE, l->report.problem);
@@ -278,17 +315,26 @@ static void judge(struct loop *l, struct run *run)
         .is_kept_waiting = l->advice.writer != 0 && !process_descends_from((pid_t)l->advice.writer, getpid()),
         .advice = l->advice};
     enum program_state before = l->supervision.state;
+    enum stuck_cause stuck_before = run->stuck;
 
+    run->stuck = find_stuck_cause(l, run);
+    o.is_stuck = run->stuck != STUCK_NOT;
     run->looked_ms += o.elapsed_ms;
     o.advice.has_successor = o.advice.has_successor && l->claim.waits;
     health_check_latest(&o.check);
     run->verdict = supervision_judge(&l->supervision, &o);
     if (l->supervision.state == PROGRAM_RUNNING) {
         set_problem(l, l->last_ending);
+    } else if (o.is_stuck) {
+        set_problem(l, describe_stuck(run->stuck));
     } else {
         set_problem(l, o.is_stopped ? "its process is stopped" : o.check.why);
     }
-    log_change_of_health(l, before);
+    if (run->stuck != stuck_before) {
+        log_change_of_stuck(l, run->stuck);
+    } else {
+        log_change_of_health(l, before);
+    }
     act_on_verdict(l, run);
 }
 
@@ -437,7 +483,7 @@ static bool is_cut_short(const struct run *run, const struct program_end *end)
 /* Returns whether it is to run again. */
 static bool plan_next_run(struct loop *l, const struct run *run, const struct program_end *end)
 {
-    bool is_unhealthy = run->verdict == VERDICT_HUNG || run->verdict == VERDICT_NEVER_STARTED;
+    bool is_unhealthy = run->verdict != VERDICT_KEEP && run->verdict != VERDICT_OBSTRUCTED;
     char ending[ENDING_SIZE];
 
     if (is_to_end(l) || !l->claim.waits || (l->was_stopped && !l->request->restart)) {
@@ -463,12 +509,11 @@ static bool run_program(struct loop *l, struct program_end *end)
 {
     struct run run = {.began_ms = clock_ms(), .looked_ms = clock_ms()};
     struct file_rules rules;
-    struct server *server;
     bool runs_again;
 
     l->was_stopped = false;
     supervision_begin_run(&l->supervision);
-    server = launch(l, &run);
+    run.server = launch(l, &run);
     health_check_begin();
     report(l, l->supervision.state);
     while (!launcher_await_end(l->settings.launcher, CLAIM_RENEW_MS, end)) {
@@ -482,7 +527,7 @@ static bool run_program(struct loop *l, struct program_end *end)
     health_check_end();
     report(l, PROGRAM_STOPPING);
     log_end(l, &run, end);
-    server_stop(server);
+    server_stop(run.server);
     rules = rules_of(l);
     settle_at_exit(&rules); /* while the lock is still held */
     if (l->was_stopped || is_cut_short(&run, end)) {
@@ -603,7 +648,7 @@ int run_loop(struct run_loop_settings settings)
     l = (struct loop){.settings = settings,
         .request = r,
         .claim = {.name = r->lock, .waits = !r->no_wait},
-        .supervision = {.has_check = r->health != NULL},
+        .supervision = {.has_check = r->health != NULL, .restarts = r->restart},
         .report = {.id = clock_us() << 22 | (uint64_t)getpid(),
             .has_lock = r->lock != NULL,
             .has_check = r->health != NULL},

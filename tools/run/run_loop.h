@@ -3,6 +3,7 @@
  *   waiting ──the back-off is over, and the lock, if any, is taken──▶ running ──the program has ended──▶ finished
  *   running ──the lock lapses, is lost or is to move; an obstacle──▶ the program is stopped ──▶ waiting
  *   running ──it fails its health check──▶ the program is stopped ──▶ waiting, with a back-off
+ *   running ──it cannot write again, with --restart──▶ the program is stopped ──▶ waiting, with a back-off
  *   running ──it ends, with --restart──▶ waiting, with a back-off
  *
  * A member that this process hosts goes with it. So after a job has ended, or has been left to another member, the process

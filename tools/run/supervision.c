@@ -28,6 +28,7 @@ static uint64_t least(uint64_t a, uint64_t b)
 void supervision_begin_run(struct supervision *s)
 {
     *s = (struct supervision){.has_check = s->has_check,
+        .restarts = s->restarts,
         .short_runs = s->short_runs,
         .failed_starts = s->failed_starts,
         .state = s->has_check ? PROGRAM_STARTING : PROGRAM_RUNNING};
@@ -68,6 +69,24 @@ static enum verdict judge_health(struct supervision *s, const struct observation
     return s->failing_ms >= FAILING_MS ? VERDICT_HUNG : VERDICT_KEEP;
 }
 
+static enum verdict judge_program(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
+{
+    enum verdict verdict = VERDICT_KEEP;
+
+    if (s->has_check) {
+        verdict = judge_health(s, o, elapsed_ms);
+    } else {
+        s->state = PROGRAM_RUNNING;
+    }
+    if (!o->is_stuck) {
+        s->stuck_ms = 0;
+        return verdict;
+    }
+    s->state = PROGRAM_FAILING;
+    s->stuck_ms += elapsed_ms;
+    return s->restarts && s->stuck_ms >= STUCK_MS ? VERDICT_STUCK : verdict;
+}
+
 /* A large transaction makes any disk slow, also while it is checkpointed afterwards. */
 static enum verdict judge_member(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
@@ -99,7 +118,7 @@ enum verdict supervision_judge(struct supervision *s, const struct observation *
 
     follow_load(&s->finishing_ms, 1, o, elapsed_ms);
     follow_load(&s->settling_ms, SETTLING_FACTOR, o, elapsed_ms);
-    verdict = s->has_check ? judge_health(s, o, elapsed_ms) : VERDICT_KEEP;
+    verdict = judge_program(s, o, elapsed_ms);
     s->running_ms += s->state == PROGRAM_RUNNING ? elapsed_ms : 0;
     if (s->running_ms >= STEADY_MS) {
         s->short_runs = 0;

@@ -4,7 +4,8 @@
  *   starting ──the check passes──▶ running ◀──▶ failing ──for FAILING_MS──▶ hung
  *   starting ──the limit for a start passes──▶ hung
  *
- * A program whose first process is stopped, as by SIGSTOP, is failing in any state.
+ * A program whose first process is stopped, as by SIGSTOP, is failing in any state. So is one that is stuck, which means that
+ * it cannot write until it closes a connection. If it has not done so after STUCK_MS, and may be restarted, it is stopped.
  *
  * Invariants
  *   - The time in which the program may be waiting for dust does not count.
@@ -16,6 +17,7 @@
 
 #define CHECK_TIMEOUT_MS 5000U
 #define FAILING_MS 8000U
+#define STUCK_MS 3000U
 #define START_MS 300000U
 #define PROBLEM_SIZE 200U
 #define ENDING_SIZE 48U
@@ -30,22 +32,22 @@ struct check_result {
 struct observation {
     uint64_t elapsed_ms; /* since the last one */
     struct check_result check;
-    bool is_stopped;
+    bool is_stopped, is_stuck;
     bool is_kept_waiting; /* another program on this member has a long transaction */
     struct program_advice advice;
 };
 
-enum verdict { VERDICT_KEEP, VERDICT_HUNG, VERDICT_NEVER_STARTED, VERDICT_OBSTRUCTED };
+enum verdict { VERDICT_KEEP, VERDICT_HUNG, VERDICT_NEVER_STARTED, VERDICT_OBSTRUCTED, VERDICT_STUCK };
 
-/* It begins as zeros, except for the first field. */
+/* It begins as zeros, except for the first two fields. */
 struct supervision {
-    bool has_check;
+    bool has_check, restarts;
     unsigned short_runs, failed_starts; /* in a row */
 
     /* Of the present run. */
     enum program_state state;
     bool has_passed;
-    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms;
+    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms, stuck_ms;
     uint64_t finishing_ms, settling_ms; /* what is left, after a large transaction, for the program and for the disk */
 };
 

@@ -241,6 +241,9 @@ static int64_t describe(struct shown_list *list, const struct caller *c, const s
     bool has_own_device = view_confirms_reads(s->view) && !view_knows_locker(s->view, c);
     struct stat copy;
 
+    if (view_is_cut_off(s->view)) {
+        return -ESTALE; /* the path may lead to another database */
+    }
     if (fstat(view_descriptor(s->view, VIEW_DATABASE), &copy) != 0) {
         return -errno;
     }

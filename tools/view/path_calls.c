@@ -224,7 +224,7 @@ static bool uses_view(const struct caller *c, const struct shown *s)
 static int64_t open_part(
     struct shown_list *list, const struct caller *c, const char *path, enum view_file file, int flags)
 {
-    struct shown *s = shown_at(list, path);
+    struct shown *s = shown_for_part(list, c, path, file, false);
     int64_t answer;
 
     if (!uses_view(c, s)) {
@@ -502,7 +502,7 @@ int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *
     if (file == VIEW_DATABASE || !is_members_file(path)) {
         return ANSWER_PASS;
     }
-    s = shown_at(list, path);
+    s = shown_for_part(list, c, path, file, true);
     if (uses_view(c, s)) {
         answer = caller_may_write(c, path, false) ? -view_remove(s->view, c, file) : -EACCES;
     } else if (caller_has_dust(c) || file != VIEW_JOURNAL) {

@@ -281,6 +281,7 @@ static int begin_writing(struct view *v, const struct caller *c)
 
     if (error == 0 && v->facts.counter != v->txn.parent_counter) {
         view_end(v, !v->txn.was_kept);
+        view_note_stale_writer(v, c);
         return EAGAIN;
     }
     if (error == 0) {
@@ -306,7 +307,7 @@ static int lock_shared(struct view *v, const struct caller *c)
     view_move(v, false);
     view_keep_quiet(v);
     if (v->is_cut_off) {
-        return EIO;
+        return view_refuse_cut_off(v);
     }
     return v->state == VIEW_COMMITTING || copy_is_stale(&v->copy) ? EAGAIN : 0;
 }
@@ -315,6 +316,17 @@ int rollback_mode_lock(struct view *v, const struct caller *c, const struct floc
 {
     if (!rollback_mode_settle(v) && lock->l_type != F_UNLCK) {
         return EAGAIN;
+    }
+    if (lock->l_type == F_WRLCK && v->is_cut_off) {
+        return view_refuse_cut_off(v);
+    }
+    if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_PENDING) {
+        early_lock_take(v, c);
+        return 0;
+    }
+    if (lock->l_type == F_UNLCK && lock_covers(lock, LOCK_BYTE_SHARED)) {
+        early_lock_release(v, c);
+        view_note_unlock(v, c);
     }
     if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_SHARED) {
         return lock_shared(v, c);

@@ -202,6 +202,11 @@ struct server *server_start(int listener, struct view_settings settings)
     return s;
 }
 
+enum stuck_cause server_stuck_cause(struct server *s)
+{
+    return s != NULL ? shown_stuck_cause(&s->list) : STUCK_NOT;
+}
+
 void server_stop(struct server *s)
 {
     if (s == NULL) {

@@ -25,6 +25,9 @@ struct server;
 /* Takes over the listener. NULL: out of memory or threads. */
 struct server *server_start(int listener, struct view_settings settings);
 
+/* Why the program cannot write to one of its databases until it has closed it. NULL is fine. */
+enum stuck_cause server_stuck_cause(struct server *s);
+
 /* The program has gone. Waits for the calls that are under way, and closes the views. NULL is fine. */
 void server_stop(struct server *s);
 

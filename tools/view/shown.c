@@ -77,9 +77,60 @@ struct shown *shown_at(struct shown_list *list, const char *path)
     struct shown *s;
 
     pthread_mutex_lock(&list->finding);
-    for (s = list->first; s != NULL && strcmp(s->path, path) != 0; s = s->next) {
+    for (s = list->first; s != NULL && (s->is_retired || strcmp(s->path, path) != 0); s = s->next) {
     }
     return take(list, s);
+}
+
+static bool is_open_in(const struct shown *s, const struct caller *c)
+{
+    return view_count_open(s->view, c, VIEW_DATABASE, 1) != 0;
+}
+
+static struct shown *find_retired(struct shown_list *list, const struct caller *c, const char *path)
+{
+    pthread_mutex_lock(&list->finding);
+    for (struct shown *s = list->first; s != NULL; s = s->next) {
+        if (s->is_retired && strcmp(s->path, path) == 0 && is_open_in(s, c)) {
+            return take(list, s);
+        }
+    }
+    return take(list, NULL);
+}
+
+/* An old connection never gets as far as opening a WAL or its index, because its fstat of the database fails. */
+struct shown *shown_for_part(
+    struct shown_list *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion)
+{
+    struct shown *current = shown_at(list, path);
+    struct shown *retired = find_retired(list, c, path);
+    bool means_current;
+
+    if (retired == NULL) {
+        return current;
+    }
+    means_current = current != NULL && is_open_in(current, c);
+    if (means_current && file == VIEW_JOURNAL) {
+        means_current = view_expects_journal_call(current->view, c, is_deletion);
+    }
+    if (means_current) {
+        shown_put(retired);
+        return current;
+    }
+    shown_put(current);
+    return retired;
+}
+
+enum stuck_cause shown_stuck_cause(struct shown_list *list)
+{
+    enum stuck_cause cause = STUCK_NOT;
+
+    pthread_mutex_lock(&list->finding);
+    for (const struct shown *s = list->first; s != NULL && cause == STUCK_NOT; s = s->next) {
+        cause = view_stuck_cause(s->view);
+    }
+    pthread_mutex_unlock(&list->finding);
+    return cause;
 }
 
 struct shown *shown_only(struct shown_list *list)
@@ -141,6 +192,15 @@ static bool is_at_or_below(const struct shown *s, const char *path)
     return strncmp(s->path, path, n) == 0 && (s->path[n] == '\0' || s->path[n] == '/');
 }
 
+static void move_to(struct shown **to, struct shown **from)
+{
+    struct shown *s = *from;
+
+    *from = s->next;
+    s->next = *to;
+    *to = s;
+}
+
 /* Closes the unused ones at or below `path`. If that is NULL, it closes all unused ones, provided that there are too many. */
 static void close_unused(struct shown_list *list, const char *path)
 {
@@ -154,9 +214,23 @@ static void close_unused(struct shown_list *list, const char *path)
     list->has_had_too_many = list->has_had_too_many || n_unused >= UNUSED_MAX;
     for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
         if ((path != NULL ? is_at_or_below(s, path) : n_unused >= UNUSED_MAX) && is_unused(s)) {
-            *at = s->next;
-            s->next = closing;
-            closing = s;
+            move_to(&closing, at);
+        } else {
+            at = &s->next;
+        }
+    }
+    pthread_mutex_unlock(&list->finding);
+    close_all(closing);
+}
+
+static void close_retired(struct shown_list *list)
+{
+    struct shown *closing = NULL;
+
+    pthread_mutex_lock(&list->finding);
+    for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
+        if (s->is_retired && is_unused(s)) {
+            move_to(&closing, at);
         } else {
             at = &s->next;
         }
@@ -167,6 +241,12 @@ static void close_unused(struct shown_list *list, const char *path)
 
 void shown_forget(struct shown_list *list, const char *path)
 {
+    struct shown *s = shown_at(list, path);
+
+    if (s != NULL) {
+        view_expect_replacement(s->view);
+    }
+    shown_put(s);
     close_unused(list, path);
 }
 
@@ -177,19 +257,42 @@ static ino_t inode_of(const char *path)
     return stat(path, &st) == 0 ? st.st_ino : 0;
 }
 
+/* Does the program use another view of the same inode? */
+static bool has_twin(struct shown_list *list, const struct shown *of)
+{
+    const struct shown *s;
+
+    pthread_mutex_lock(&list->finding);
+    for (s = list->first; s != NULL; s = s->next) {
+        if (s != of && s->real_inode == of->real_inode && view_is_lent(s->view)) {
+            break;
+        }
+    }
+    pthread_mutex_unlock(&list->finding);
+    return s != NULL;
+}
+
+/* A view that keeps its connections apart is slower, so it also goes when its twin has. */
 void shown_forget_if_gone(struct shown_list *list, const char *path)
 {
     struct shown *s = shown_at(list, path);
-    bool is_gone = s != NULL && (s->real_inode != inode_of(path) || view_is_cut_off(s->view));
+    bool is_outdated = false;
 
+    if (s != NULL && view_retire_if_obsolete(s->view)) {
+        s->is_retired = true;
+    } else if (s != NULL) {
+        is_outdated = s->real_inode != inode_of(path) || (s->has_twin && !has_twin(list, s));
+    }
     shown_put(s);
-    if (is_gone) {
+    if (is_outdated) {
         close_unused(list, path);
     }
+    close_retired(list);
 }
 
-static struct shown *make(const struct view_settings *settings, const char *path)
+static struct shown *make(struct shown_list *list, const char *path)
 {
+    const struct view_settings *settings = &list->settings;
     char first[REAL_PATH_SIZE];
     bool is_locked =
         settings->rules.locked_path != NULL && strcmp(settings->rules.locked_path, first_database(path, first)) == 0;
@@ -205,6 +308,12 @@ static struct shown *make(const struct view_settings *settings, const char *path
     }
     memcpy(s->path, path, strlen(path) + 1);
     s->real_inode = inode_of(path);
+    s->has_twin = has_twin(list, s);
+    if (s->has_twin && view_keep_connections_apart(s->view, &e) != DUST_OK) {
+        complain(EXIT_OK, "%s: %s", path, e.text);
+        close_all(s);
+        return NULL;
+    }
     for (enum view_file file = 0; file < VIEW_FILES; file++) {
         fstat(view_descriptor(s->view, file), &s->files[file]);
     }
@@ -220,7 +329,7 @@ struct shown *shown_add(struct shown_list *list, const char *path, bool may_crea
     if (s == NULL) {
         close_unused(list, NULL);
     }
-    if (s == NULL && list->settings.open_member(path, may_create) && (s = make(&list->settings, path)) != NULL) {
+    if (s == NULL && list->settings.open_member(path, may_create) && (s = make(list, path)) != NULL) {
         pthread_mutex_lock(&list->finding);
         list->has_confirmed_reads = list->has_confirmed_reads || view_confirms_reads(s->view);
         s->next = list->first;

@@ -4,6 +4,14 @@
  * unused are closed, if there are more than a few. One is unused if no call has it and the program has closed the file. It
  * then holds nothing that the member lacks.
  *
+ * A view that cannot follow its database is retired when that is opened again (stuck.c). It stays for its old connections, which
+ * fail, and a new view takes its path.
+ *
+ * Invariants
+ *   - Of the views at one path, at most one is not retired.
+ *   - An old connection shares nothing with a new one. SQLite shares locks and the WAL index by inode, which a rename keeps, so
+ *     the new view then keeps its connections apart. SQLite also finds its journal by name: see shown_for_part.
+ *
  * Any thread. What a function returns has to be given back with shown_put. */
 #ifndef DUST_TOOLS_VIEW_SHOWN_H
 #define DUST_TOOLS_VIEW_SHOWN_H
@@ -22,6 +30,8 @@ struct shown {
     struct stat files[VIEW_FILES];
     ino_t real_inode;  /* another one means that the database was dropped or fetched again */
     atomic_uint users; /* calls that have it. It grows only under the list's `finding` */
+    atomic_bool is_retired;
+    bool has_twin; /* an older view of the same inode was in use when this one was made */
     char path[];
 };
 
@@ -55,7 +65,15 @@ void shown_free(struct shown_list *list);
 /* NULL is fine. */
 void shown_put(struct shown *s);
 
+/* Never a retired one. */
 struct shown *shown_at(struct shown_list *list, const char *path);
+
+/* The one that the caller means with an open or a deletion of this file beside the database. It may be a retired one. */
+struct shown *shown_for_part(
+    struct shown_list *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion);
+
+/* The cause of any that is stuck. It never waits for a view. */
+enum stuck_cause shown_stuck_cause(struct shown_list *list);
 
 /* NULL unless there is exactly one. */
 struct shown *shown_only(struct shown_list *list);
@@ -66,7 +84,7 @@ size_t shown_select(struct shown_list *list, bool (*test)(const struct view *v),
 /* Does one have this file name, in any directory? */
 bool shown_has_name(struct shown_list *list, const char *name);
 
-/* Closes the view at this path if it is unused and shows a file that is no longer there. */
+/* Retires the view at this path if it is of no use to a new connection, and closes the retired ones that are unused. */
 void shown_forget_if_gone(struct shown_list *list, const char *path);
 
 /* Closes the unused views at or below this path, whose databases are about to go or to get another content. */

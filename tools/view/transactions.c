@@ -34,7 +34,7 @@ static const bool transitions[VIEW_STATES][VIEW_STATES] = {
     [VIEW_IDLE] = {[VIEW_ACQUIRING] = true, [VIEW_IDLE] = true},
     [VIEW_QUEUED] = {[VIEW_ACQUIRING] = true, [VIEW_IDLE] = true},
     [VIEW_KEPT] = {[VIEW_WRITING] = true, [VIEW_IDLE] = true},
-    [VIEW_ACQUIRING] = {[VIEW_WRITING] = true, [VIEW_QUEUED] = true, [VIEW_IDLE] = true},
+    [VIEW_ACQUIRING] = {[VIEW_WRITING] = true, [VIEW_QUEUED] = true, [VIEW_KEPT] = true, [VIEW_IDLE] = true},
     [VIEW_WRITING] = {[VIEW_COMMITTING] = true, [VIEW_FAILED] = true, [VIEW_KEPT] = true, [VIEW_IDLE] = true},
     [VIEW_COMMITTING] = {[VIEW_COMMITTED] = true, [VIEW_FAILED] = true},
     [VIEW_COMMITTED] = {[VIEW_IDLE] = true},
@@ -48,6 +48,7 @@ void view_set_state(struct view *v, enum view_state to)
     assert(to == VIEW_IDLE ? v->writer == NULL : v->writer != NULL && v->writer != v->shown);
     assert(to != VIEW_KEPT || (!v->txn.has_written && !v->txn.was_kept));
     v->state = to;
+    v->early.holder = 0;
 }
 
 int view_refuse_unlocked_write(struct view *v)
@@ -151,19 +152,48 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
     }
 }
 
-static int acquire(struct view *v, const struct caller *c)
+/* To ACQUIRING. Returns one of dust's codes. */
+static int ask_cluster(struct view *v, const struct caller *c, bool is_retry, struct err *e)
 {
-    bool is_retry = c != NULL && clock_ms() - v->refused_ms < RETRY_WITHIN_MS;
     struct dfile *f = v->writer = v->state == VIEW_QUEUED ? v->writer : view_spare_file(v);
-    struct err e;
     int rv;
 
     v->queued_ms = v->state == VIEW_QUEUED ? v->queued_ms : clock_ms();
     view_set_state(v, VIEW_ACQUIRING);
     view_unlock(v);
-    rv = await_lock(v, f, c, is_retry, &e);
+    rv = await_lock(v, f, c, is_retry, e);
     pthread_mutex_lock(&v->mutex);
     assert(v->state == VIEW_ACQUIRING && v->writer == f);
+    return rv;
+}
+
+static void keep_place(struct view *v, const struct err *refusal)
+{
+    v->refusal = *refusal;
+    v->kept_until_ms = clock_ms() + QUEUED_MS;
+    view_set_state(v, VIEW_QUEUED);
+}
+
+int view_try_to_keep(struct view *v)
+{
+    struct err e;
+    int rv = ask_cluster(v, NULL, true, &e);
+
+    if (rv == DUST_BUSY) {
+        keep_place(v, &e);
+        return rv;
+    }
+    v->txn = (struct view_transaction){0};
+    view_end(v, rv == DUST_OK);
+    return rv;
+}
+
+static int acquire(struct view *v, const struct caller *c)
+{
+    bool is_retry = c != NULL && clock_ms() - v->refused_ms < RETRY_WITHIN_MS;
+    struct err e;
+    int rv = ask_cluster(v, c, is_retry, &e);
+
     if (rv == DUST_OK) {
         return 0;
     }
@@ -172,9 +202,7 @@ static int acquire(struct view *v, const struct caller *c)
         view_end(v, false);
         return view_complain(v, EIO, e.text);
     }
-    v->refusal = e;
-    v->kept_until_ms = clock_ms() + QUEUED_MS;
-    view_set_state(v, VIEW_QUEUED);
+    keep_place(v, &e);
     return clock_ms() - v->queued_ms >= QUIET_WAIT_MS ? view_complain(v, EAGAIN, e.text) : EAGAIN;
 }
 

@@ -11,7 +11,6 @@
 #include "vfs/util/clock.h"
 
 #define QUIET_MS 20U
-#define STUCK_MS 2000U
 
 int view_complain(struct view *v, int error, const char *text)
 {
@@ -25,6 +24,9 @@ int view_complain(struct view *v, int error, const char *text)
 /* With a rollback journal, the view has to see a writer's end, and the first reader after one that has died. */
 static bool must_see_readers(struct view *v)
 {
+    if (v->is_cut_off || v->early.holder != 0 || early_lock_is_due(v)) {
+        return true;
+    }
     if (v->form.is_wal) {
         return v->is_exclusive;
     }
@@ -44,16 +46,6 @@ void view_unlock(struct view *v)
 bool view_is_locked_exclusively(const struct view *v)
 {
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
-}
-
-void view_cut_off(struct view *v, const char *why)
-{
-    view_complain(v, 0, why);
-    v->is_cut_off = true;
-    if (v->form.is_wal && wal_index_lock(&v->index)) {
-        wal_index_bar(&v->index);
-        wal_index_unlock(&v->index);
-    }
 }
 
 void view_keep_quiet(struct view *v)
@@ -115,9 +107,12 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
         v->beacon->epoch++;
     }
     v->shown = f;
+    if (facts.counter != v->facts.counter) {
+        v->expects_replacement = false;
+    }
     v->facts = facts;
-    v->stuck_since_ms = 0;
-    v->is_cut_off = false;
+    v->stuck = (struct stuck){0};
+    v->is_cut_off = v->is_retired;
     member_api->set_shown(f, true);
     copy_set_source(&v->copy, f, facts.size);
     member_api->set_shown(before, false);
@@ -131,19 +126,6 @@ void view_set_form(struct view *v, struct header_form form)
 }
 
 /* ---- moving on ---- */
-
-static void note_if_stuck(struct view *v)
-{
-    if (!view_is_locked_exclusively(v)) {
-        v->stuck_since_ms = 0;
-    } else if (v->stuck_since_ms == 0) {
-        v->stuck_since_ms = clock_ms();
-    } else if (clock_ms() - v->stuck_since_ms >= STUCK_MS && v->state == VIEW_IDLE) {
-        view_complain(v, 0,
-            "another program has written to the database, but this one holds SQLite's EXCLUSIVE lock, as with PRAGMA "
-            "locking_mode=EXCLUSIVE. It neither sees that commit nor can write until it has closed the database");
-    }
-}
 
 static bool show(struct view *v, struct dfile *newest, bool may_change)
 {
@@ -161,17 +143,17 @@ static bool show(struct view *v, struct dfile *newest, bool may_change)
         v->behind_ms = clock_ms();
         return true;
     }
-    note_if_stuck(v);
+    view_note_held_back(v);
     return false;
 }
 
 /* A dropped database is reported once, and only if the program has it open. */
 static bool has_ended_quietly(struct view *v)
 {
-    if (!member_api->has_left(v->shown)) {
+    if (!v->is_retired && !member_api->has_left(v->shown)) {
         return false;
     }
-    if (v->is_cut_off) {
+    if (v->is_cut_off || v->is_retired) {
         view_cut_off(v, v->reported); /* a lock may have been in the way */
     }
     return v->is_cut_off || !view_is_lent(v);

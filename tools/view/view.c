@@ -61,6 +61,7 @@ static void *follow(void *arg)
         } else if (view_refresh(v) && v->form.is_wal && index == before) {
             wal_tidy(v);
         }
+        view_tick_stuck(v);
         view_unlock(v);
     }
     return NULL;
@@ -83,6 +84,15 @@ void view_catch_up(struct view *v, pid_t thread)
 
 /* ---- life ---- */
 
+static int open_confirmed(struct view *v, struct err *e)
+{
+    struct confirmed *confirmed = NULL;
+    int rv = confirmed_open(&confirmed, v->path, e);
+
+    v->confirmed = confirmed;
+    return rv;
+}
+
 static int open_member(struct view *v, uint64_t token, struct err *e)
 {
     int rv = member_file_open(&v->watcher, v->path, e);
@@ -94,7 +104,7 @@ static int open_member(struct view *v, uint64_t token, struct err *e)
         }
     }
     if (rv == DUST_OK && member_api->confirms_reads(v->watcher.f)) {
-        rv = confirmed_open(&v->confirmed, v->path, e);
+        rv = open_confirmed(v, e);
     }
     rv = rv == DUST_OK ? member_api->pin(v->pins[0].f, e) : rv;
     if (rv != DUST_OK) {
@@ -157,6 +167,7 @@ static int start(struct view *v, struct err *e)
     }
     pthread_mutex_lock(&v->mutex);
     wal_reset(v);
+    early_lock_init(v);
     view_unlock(v);
     v->has_follower = thread_begin(&v->follower, follow, v) == 0;
     return v->has_follower ? DUST_OK : err_set(e, DUST_NOMEM, "cannot start a thread");
@@ -239,14 +250,16 @@ int view_descriptor(const struct view *v, enum view_file file)
     return v->fds[file];
 }
 
-bool view_is_cut_off(struct view *v)
+int view_keep_connections_apart(struct view *v, struct err *e)
 {
-    bool is_cut_off;
+    int rv = DUST_OK;
 
     pthread_mutex_lock(&v->mutex);
-    is_cut_off = v->is_cut_off || member_api->has_left(v->shown);
+    if (v->confirmed == NULL) {
+        rv = open_confirmed(v, e);
+    }
     view_unlock(v);
-    return is_cut_off;
+    return rv;
 }
 
 /* ---- the program's calls ---- */
@@ -282,6 +295,36 @@ int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, c
     }
     error = view_prepare_lock(v, c, file, lock);
     return error == 0 ? ANSWER_PASS : -error;
+}
+
+/* The writer's thread may have ended. */
+static bool may_share_process(const struct caller *writer, const struct caller *c)
+{
+    pid_t process = caller_process(writer);
+
+    return process == 0 || process == caller_process(c);
+}
+
+/* A transaction has one descriptor of its journal, and closes that before it deletes the file. */
+bool view_expects_journal_call(struct view *v, const struct caller *c, bool is_deletion)
+{
+    bool is_expected;
+
+    if (view_count_open(v, c, VIEW_JOURNAL, 1) != 0) {
+        return false;
+    }
+    pthread_mutex_lock(&v->mutex);
+    if (v->state == VIEW_WRITING) {
+        struct caller writer = *c;
+
+        writer.thread = v->txn.thread;
+        is_expected = rollback_mode_is_writing(v, c) || may_share_process(&writer, c);
+    } else {
+        is_expected = view_is_locked_exclusively(v);
+    }
+    is_expected = is_expected && (v->has_journal || !is_deletion);
+    view_unlock(v);
+    return is_expected;
 }
 
 static int end_journal(struct view *v, const struct caller *c)
@@ -329,6 +372,8 @@ int view_write(
     }
     if (is_answered(v, c)) {
         error = v->answered.error;
+    } else if (v->is_cut_off && v->state != VIEW_COMMITTED) {
+        error = view_refuse_cut_off(v);
     } else if (file == VIEW_JOURNAL) {
         error = write_journal(v, c, bytes, n, offset);
     } else if (v->form.is_wal) {

@@ -10,6 +10,7 @@
  *   WRITING ──the program's commit──▶ COMMITTING ──▶ COMMITTED, or FAILED ──the program is done──▶ IDLE
  *   WRITING ──it unlocks without a commit──▶ IDLE, or KEPT if its snapshot was out of date
  *   KEPT ──it asks again──▶ WRITING;  KEPT ──a moment later──▶ IDLE
+ *   ACQUIRING ──the grant is for one of the first reads of a new database (early_lock.c)──▶ KEPT
  *
  * A program may also write without a grant: with locking_mode=EXCLUSIVE it asks for no lock, and one that stalls just after
  * a grant is taken for dead. It holds the kernel's lock, so the view cannot have moved. The cluster is asked then.
@@ -64,8 +65,28 @@ void view_close(struct view *v);
 /* The view's own descriptor, from which the program's are made. */
 int view_descriptor(const struct view *v, enum view_file file);
 
-/* Can it follow its database no longer, for example after a drop or a rename? */
-bool view_is_cut_off(struct view *v);
+/* Makes each connection share nothing with the others of its process, as confirmed reads do (confirmed.h). It is for a view that
+ * has not been lent yet. Returns one of dust's codes. */
+int view_keep_connections_apart(struct view *v, struct err *e);
+
+/* Can the caller's open or deletion of the journal be for a transaction in this view? */
+bool view_expects_journal_call(struct view *v, const struct caller *c, bool is_deletion);
+
+/* ---- stuck.c ---- */
+
+enum stuck_cause { STUCK_NOT, STUCK_KEEPS_LOCK, STUCK_OLD_CONNECTION };
+
+/* Why the program cannot write until it has closed the database. It takes no mutex. */
+enum stuck_cause view_stuck_cause(const struct view *v);
+
+/* Has it found that it cannot follow its database, for example after a drop or a rename? It takes no mutex. */
+bool view_is_cut_off(const struct view *v);
+
+/* The program is about to delete or replace the database. It takes no mutex. */
+void view_expect_replacement(struct view *v);
+
+/* Cuts it off for good if it is of no use to a new connection. Returns whether it is retired. */
+bool view_retire_if_obsolete(struct view *v);
 
 /* ---- lending.c ---- */
 

@@ -70,13 +70,27 @@ struct super_journal {
     uint64_t magic_at; /* the offset of the journal's last field */
 };
 
+/* What has kept the program from the newest version (stuck.c). All zeros once that is shown. */
+struct stuck {
+    uint64_t held_back_ms; /* since when a lock that the program keeps is in the way */
+    pid_t stale_writer;    /* a process that was refused the write lock for its old version, and has not unlocked */
+    bool is_logged;
+    uint64_t first_refused_ms, last_refused_ms; /* the program's calls while the view is cut off */
+};
+
+struct early_lock {
+    unsigned reads_left;
+    uint64_t until_ms; /* 0 while the database is empty */
+    pid_t holder;      /* the process for whose read the view is KEPT, or 0 */
+};
+
 struct view {
     char *path;
     const struct filter *filter;
     int fds[VIEW_FILES];
     struct copy copy;
     struct wal_index index;
-    struct confirmed *confirmed; /* NULL: reads are local */
+    struct confirmed *_Atomic confirmed; /* NULL: reads are local, and connections share their locks */
     struct beacon *beacon;
     int beacon_fd;
     struct member_file pins[VIEW_PINS], watcher;
@@ -94,18 +108,23 @@ struct view {
     struct dfile *shown;  /* the database file with the WAL on top of it */
     struct version_facts facts;
     struct header_form form;
-    uint64_t refused_ms;     /* when the write lock was last not to be had */
-    uint64_t behind_ms;      /* when another's commit was last shown */
-    uint64_t stuck_since_ms; /* the program's EXCLUSIVE lock has kept one from being shown; 0: it does not */
-    uint64_t kept_until_ms;  /* in QUEUED and KEPT */
+    uint64_t refused_ms;    /* when the write lock was last not to be had */
+    uint64_t behind_ms;     /* when another's commit was last shown */
+    uint64_t kept_until_ms; /* in QUEUED and KEPT */
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
     uint64_t queued_ms;
     struct err refusal;           /* why the view is QUEUED */
     pthread_mutex_t spares_mutex; /* it may be taken under `mutex` */
     struct spare *spares;         /* closing.c */
-    bool is_cut_off;              /* it cannot follow the member, so the program must not read */
+    atomic_bool is_cut_off;       /* it cannot follow the member, so the program must not read */
     char reported[ERR_TEXT_MAX];
+
+    /* stuck.c */
+    struct stuck stuck;
+    _Atomic enum stuck_cause stuck_cause;
+    atomic_bool expects_replacement; /* until the next change is shown */
+    bool is_retired;
 
     /* WAL mode. */
     pid_t catching_up; /* the thread for which the view has just moved, and which will try again */
@@ -122,6 +141,7 @@ struct view {
     bool has_unused_grant; /* one was given up since the last commit */
     bool is_undoing;       /* a transaction has failed, and SQLite may put the old pages back */
     struct super_journal super_journal;
+    struct early_lock early;
 };
 
 /* ---- versions.c ---- */
@@ -148,14 +168,38 @@ void view_set_form(struct view *v, struct header_form form);
  * program does not have its lock yet. */
 bool view_move(struct view *v, bool is_granting);
 
-/* Makes the program's next reads fail, for this reason. */
-void view_cut_off(struct view *v, const char *why);
-
 /* Does the program hold SQLite's EXCLUSIVE lock? */
 bool view_is_locked_exclusively(const struct view *v);
 
 /* The kernel is about to give the program a lock that the view's own would be in the way of. */
 void view_keep_quiet(struct view *v);
+
+/* ---- stuck.c ---- */
+
+/* Makes the program's next reads fail, for this reason. */
+void view_cut_off(struct view *v, const char *why);
+
+/* The program has used a view that is cut off. Returns EIO. */
+int view_refuse_cut_off(struct view *v);
+
+/* A newer version could not be shown. */
+void view_note_held_back(struct view *v);
+
+/* With a rollback journal: the caller cannot write until it has released all its locks; and it does so. */
+void view_note_stale_writer(struct view *v, const struct caller *c);
+void view_note_unlock(struct view *v, const struct caller *c);
+
+/* Updates `stuck_cause`. */
+void view_tick_stuck(struct view *v);
+
+/* ---- early_lock.c ---- */
+
+void early_lock_init(struct view *v);
+bool early_lock_is_due(struct view *v);
+
+/* For a reader's first lock, where it may release the mutex, and for its last unlock. */
+void early_lock_take(struct view *v, const struct caller *c);
+void early_lock_release(struct view *v, const struct caller *c);
 
 /* ---- transactions.c ---- */
 
@@ -167,6 +211,9 @@ int view_begin(struct view *v, const struct caller *c);
 
 /* The same for a write without a grant. It fails, in IDLE, if another transaction has committed. */
 int view_resume(struct view *v, const struct caller *c);
+
+/* From IDLE or QUEUED to KEPT, if the write lock comes within a moment. It releases the mutex. Returns one of dust's codes. */
+int view_try_to_keep(struct view *v);
 
 /* From COMMITTING to COMMITTED or FAILED, with this size in SQLite's pages. It releases the mutex meanwhile. */
 int view_commit(struct view *v, uint32_t n_pages);

@@ -158,6 +158,11 @@ void wal_index_bar(struct wal_index *w)
     change_header(w, h);
 }
 
+void wal_index_tear(struct wal_index *w)
+{
+    top_of(w)->copies[1].changes++;
+}
+
 uint32_t wal_index_frames(const struct wal_index *w)
 {
     atomic_thread_fence(memory_order_seq_cst);

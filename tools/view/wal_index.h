@@ -26,6 +26,9 @@ void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages);
 /* With the write lock: until the next reset, every read fails at once with SQLITE_CANTOPEN. */
 void wal_index_bar(struct wal_index *w);
 
+/* With the write lock: makes the header look half written, so that the next reader asks for that lock. */
+void wal_index_tear(struct wal_index *w);
+
 /* The last committed frame, and the last one that the database file has too. */
 uint32_t wal_index_frames(const struct wal_index *w);
 uint32_t wal_index_checkpointed(const struct wal_index *w);

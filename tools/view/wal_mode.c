@@ -111,9 +111,25 @@ bool wal_mode_is_checkpointer(const struct view *v, const struct caller *c)
     return v->checkpointer.thread == c->thread && v->checkpointer.fd == (int)c->args[0] && has_checkpointer(v);
 }
 
+/* The caller has found the index torn. With the lock it looks again, and finds it barred. */
+static int lock_to_fail(struct view *v)
+{
+    (void)view_refuse_cut_off(v);
+    if (!wal_index_lock(&v->index)) {
+        return EAGAIN;
+    }
+    wal_index_bar(&v->index);
+    wal_index_unlock(&v->index);
+    view_keep_quiet(v);
+    return 0;
+}
+
 /* Go may have given the checkpoint's thread to a writer, which then writes without a grant. */
 static int lock_to_write(struct view *v, const struct caller *c)
 {
+    if (v->is_cut_off) {
+        return lock_to_fail(v);
+    }
     if (!wal_mode_is_checkpointer(v, c)) {
         return view_renew_grant(v, c) ? 0 : begin_writing(v, c);
     }

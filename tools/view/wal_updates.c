@@ -124,8 +124,9 @@ static bool change_page_size(struct view *v, struct dfile *newest, struct versio
     if (v->state != VIEW_WRITING && rollback_mode_show(v, newest, facts)) {
         return true;
     }
-    view_cut_off(v, "the database's page size has changed, so the program cannot use it until it has closed all its "
-                    "connections. Restart it");
+    view_cut_off(v,
+        "the database's page size has changed, so the connections that the program has open fail. It has to "
+        "open new ones, or be restarted");
     return false;
 }
 

@@ -62,6 +62,7 @@ void file_bind(struct dfile *f)
 
 int file_refuse_left(struct dfile *f)
 {
+    stuck_sign_note_refusal(&f->stuck_sign, f->db);
     return file_refuse(f, DUST_CLOSED, database_left_text(f->db));
 }
 
@@ -94,6 +95,7 @@ int file_pin(struct dfile *f)
             return file_fail(f, &e, false);
         }
         if (rv == DUST_EXISTS && !store_attached(f->store)) {
+            stuck_sign_note_refusal(&f->stuck_sign, f->db);
             return file_refuse(f, DUST_CLOSED, "another process now hosts this member: restart this program");
         }
         if (rv == DUST_OK && clock_ms() >= until) {

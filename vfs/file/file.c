@@ -466,6 +466,7 @@ static void release(sqlite3_file *file, struct dfile *f)
     remote_close(f);
     txn_deinit(&f->txn);
     sums_peek_free(f->peek);
+    stuck_sign_lower(&f->stuck_sign);
     file_unbind(f);
     sqltext_deinit(&f->sql);
     file->pMethods = f->adopted ? f->real_methods : NULL;

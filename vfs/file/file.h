@@ -20,6 +20,7 @@
 #include "vfs/file/lib.h"
 #include "vfs/file/remote.h"
 #include "vfs/file/speculation.h"
+#include "vfs/file/stuck_sign.h"
 #include "vfs/file/upgrade.h"
 #include "vfs/file/waiting.h"
 #include "vfs/file/sqltext.h"
@@ -113,6 +114,7 @@ struct dfile {
     bool waits; /* it has one that waits */
     struct waiting waiting;
     uint64_t token;       /* of the named lock that its commits need (fencing.h); 0: none */
+    struct stuck_sign stuck_sign;
     const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */
     size_t locks_len;
 

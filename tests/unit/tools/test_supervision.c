@@ -135,6 +135,21 @@ static void test_the_back_off_doubles_until_a_run_lasts(void **state)
     assert_int_equal(supervision_back_off_ms(&s, &alone), 1000);
 }
 
+static void test_a_stuck_program_is_stopped_only_to_be_restarted(void **state)
+{
+    struct supervision s = running();
+    struct observation stuck = passing;
+
+    (void)state;
+    stuck.is_stuck = true;
+    assert_int_equal(until(&s, stuck, HOUR_MS, VERDICT_KEEP), 0);
+    assert_int_equal(s.state, PROGRAM_FAILING);
+    s.restarts = true;
+    assert_int_equal(until(&s, passing, STEP_MS, VERDICT_KEEP), 0);
+    assert_int_equal(s.state, PROGRAM_RUNNING);
+    assert_int_equal(until(&s, stuck, HOUR_MS, VERDICT_STUCK), STUCK_MS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -145,6 +160,7 @@ int main(void)
         cmocka_unit_test(test_it_has_as_long_again_after_a_large_transaction),
         cmocka_unit_test(test_an_obstacle_needs_a_successor_and_no_load),
         cmocka_unit_test(test_the_back_off_doubles_until_a_run_lasts),
+        cmocka_unit_test(test_a_stuck_program_is_stopped_only_to_be_restarted),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

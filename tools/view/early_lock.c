@@ -1,0 +1,104 @@
+/* The first reads of a new database take the cluster's write lock.
+ *
+ * PRAGMA journal_mode=WAL reads, and then asks for the write lock without a busy handler. It fails if another commit comes in
+ * between, which is likely when copies of a program start together. Nothing tells its read from any other. So while the
+ * program may still be choosing its journal mode, a read begins by waiting for the write lock.
+ *
+ *   IDLE ──a reader's first lock──▶ ACQUIRING ──▶ KEPT ──it asks for the write lock──▶ WRITING
+ *   KEPT ──it unlocks, or HOLD_MS pass──▶ IDLE
+ *
+ * That ends with WAL mode, after READS_MAX reads, or CHOOSING_MS after the database got its content.
+ *
+ * Invariant: a reader waits before it has any lock of SQLite's, so it is in no writer's way.
+ *
+ * Failure case: the lock does not come within WAIT_MS, as without a majority. The read goes on, and no later one waits. */
+#include <poll.h>
+
+#include "tools/view/view_impl.h"
+#include "vfs/util/clock.h"
+
+#define READS_MAX 32U
+#define CHOOSING_MS 2000U
+#define WAIT_MS 2000U
+#define HOLD_MS 500U
+
+void early_lock_init(struct view *v)
+{
+    v->early.reads_left = v->facts.size == 0 ? READS_MAX : 0;
+}
+
+bool early_lock_is_due(struct view *v)
+{
+    if (v->early.reads_left == 0 || v->form.is_wal || v->is_cut_off) {
+        return false;
+    }
+    if (v->facts.size == 0) {
+        return true;
+    }
+    if (v->early.until_ms == 0) {
+        v->early.until_ms = clock_ms() + CHOOSING_MS;
+    }
+    return clock_ms() < v->early.until_ms;
+}
+
+/* Returns one of dust's codes. */
+static int try_to_take(struct view *v)
+{
+    if (v->early.holder != 0 || v->state >= VIEW_ACQUIRING || view_is_locked_exclusively(v)) {
+        return DUST_BUSY;
+    }
+    return v->state == VIEW_KEPT ? DUST_OK : view_try_to_keep(v);
+}
+
+static void hold(struct view *v, pid_t process)
+{
+    view_move(v, false);
+    if (!early_lock_is_due(v)) {
+        view_end(v, false);
+        return;
+    }
+    v->early.reads_left--;
+    v->early.holder = process;
+    v->kept_until_ms = clock_ms() + HOLD_MS;
+}
+
+/* Another connection of the same thread cannot go on while this one waits. */
+static bool has_lock_already(const struct view *v, const struct caller *c, pid_t process)
+{
+    return v->early.holder == process || rollback_mode_is_writing(v, c);
+}
+
+void early_lock_take(struct view *v, const struct caller *c)
+{
+    uint64_t until_ms = clock_ms() + WAIT_MS;
+    pid_t process;
+
+    if (!early_lock_is_due(v) || !caller_may_write_through(c, (int)c->args[0])) {
+        return;
+    }
+    process = caller_process(c);
+    while (early_lock_is_due(v) && !has_lock_already(v, c, process)) {
+        int rv = try_to_take(v);
+
+        if (rv == DUST_OK) {
+            hold(v, process);
+            return;
+        }
+        if (rv != DUST_BUSY || clock_ms() >= until_ms) {
+            v->early.reads_left = 0;
+        }
+        view_unlock(v);
+        poll(NULL, 0, 1);
+        pthread_mutex_lock(&v->mutex);
+    }
+    if (v->state == VIEW_QUEUED) {
+        view_end(v, false);
+    }
+}
+
+void early_lock_release(struct view *v, const struct caller *c)
+{
+    if (v->early.holder != 0 && v->early.holder == caller_process(c)) {
+        view_end(v, false);
+    }
+}
