@@ -17,6 +17,7 @@
 #include "tools/run/catch_up.h"
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
+#include "tools/run/init_hint.h"
 #include "tools/run/other_programs.h"
 #include "tools/run/signals.h"
 #include "tools/view/server.h"
@@ -471,6 +472,9 @@ static void log_end(const struct loop *l, const struct run *run, const struct pr
     } else if (end->left_processes && run->kill_ms == 0 && signals_stop_signal() == 0) {
         complain(EXIT_OK, "stopped the processes that the program left behind%s",
             end->status == 0 ? ". With --lock, --health or --restart, run it in the foreground" : "");
+    }
+    if (!end->has_lapsed && run->kill_ms == 0 && signals_stop_signal() == 0) {
+        init_hint_print(l->settings.plan->program.path, end->status);
     }
 }
 

@@ -1,0 +1,45 @@
+/* See init_hint.h. */
+#include "tools/run/init_hint.h"
+
+#include <stdbool.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "vfs/util/patterns.h"
+
+#define S6_REFUSAL 100
+
+static bool has_name_of_init(const char *path)
+{
+    static const char *const names[] = {"init", "systemd", "openrc-init", "runit", "runit-init", "s6-linux-init"};
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(patterns_file_name(path), names[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void init_hint_print(const char *path, int status)
+{
+    static bool is_printed;
+    int n_signs;
+
+    if (is_printed || !WIFEXITED(status) || WEXITSTATUS(status) == 0) {
+        return;
+    }
+    /* None is certain: a script can hide the name, and `docker run --init` takes the number 1. */
+    n_signs = has_name_of_init(path) + (WEXITSTATUS(status) == S6_REFUSAL) + (getpid() == 1);
+    if (n_signs < 2) {
+        return;
+    }
+    is_printed = true;
+    complain(EXIT_OK,
+        "the program exited with %d. If it is an init that must be process 1, such as s6-overlay, keep it as the "
+        "entrypoint, and put `dust run` into the application's service: see \"An init that must be process 1\" in "
+        "docs/containers.md",
+        WEXITSTATUS(status));
+}
