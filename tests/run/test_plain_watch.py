@@ -111,6 +111,7 @@ def test_files_that_another_process_imports_are_not_reported(box):
 def test_a_link_in_the_place_of_a_wildcard(box):
     run = start(box, [], "data/*/app.db")
     write(box, "elsewhere/app.db")
+    os.mkdir(box.path("elsewhere/app.db-dust"))  # an empty one makes no member
     os.symlink("../elsewhere", box.path("data/tenant"))
     await_report(run, "elsewhere/app.db")
 

@@ -6,14 +6,14 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "tools/common/member_path.h"
+#include "tools/common/first_database.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
 bool plain_files_is_plain(const char *path)
 {
-    return access(path, F_OK) == 0 && (!is_member(path) || placeholder_exists(path));
+    return access(path, F_OK) == 0 && (!is_data_directory(DATA_DIR(path)) || placeholder_exists(path));
 }
 
 const char *plain_files_remedy(const char *path)

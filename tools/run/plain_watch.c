@@ -234,9 +234,14 @@ static bool visit_file(struct sweep_entry *entry)
 {
     struct file *f = (struct file *)entry;
     struct stat st;
+    bool has_changed;
 
     if (lstat(entry->path, &st) != 0 || !S_ISREG(st.st_mode)) {
         return false;
+    }
+    has_changed = sweep_has_changed(entry, &st);
+    if (!has_changed && f->state == OTHER) {
+        return true;
     }
     if (is_replicated(entry->path)) {
         if (f->state == PLAIN) {
@@ -244,7 +249,7 @@ static bool visit_file(struct sweep_entry *entry)
         }
         return false;
     }
-    if (sweep_has_changed(entry, &st)) {
+    if (has_changed) {
         examine(f);
     }
     return true;
