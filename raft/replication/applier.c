@@ -137,7 +137,7 @@ static int apply_part(struct replica *r, const struct entry *entry, raft_index i
         return rv;
     }
     a->next_part = entry->part + 1;
-    if (entry->last) {
+    if (entry->last && entry->locks_len == 0) { /* a change of the named locks changes no data */
         writing_note_commit(r->db, entry->n_pages_after);
     }
     return entry->last ? take_effect(r, index, e) : DUST_OK;
