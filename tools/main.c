@@ -32,6 +32,7 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_ARCHIVE] = run_archive, [COMMAND_HISTORY] = run_history, [COMMAND_VERIFY] = run_verify,
     [COMMAND_RESTORE] = run_restore, [COMMAND_RECOVER] = run_recover, [COMMAND_REFETCH] = run_refetch,
     [COMMAND_ADOPT] = run_adopt,
+    [COMMAND_FILES] = run_files,
     [COMMAND_DIFF] = run_diff, [COMMAND_UNDO] = run_undo,
     [COMMAND_DOCTOR] = run_doctor, [COMMAND_DATABASES] = run_databases, [COMMAND_DROP] = run_drop,
     [COMMAND_RENAME] = run_rename,

@@ -5,6 +5,7 @@ subdir('changes')
 subdir('http')
 subdir('files')
 subdir('view')
+subdir('sync')
 subdir('run')
 subdir('dust')
 if static

@@ -62,6 +62,7 @@ dustvfs_sources = files(
   'write/turn.c',
 
   'db/assembly.c',
+  'db/barrier.c',
   'db/damage.c',
   'db/database.c',
   'db/fence.c',

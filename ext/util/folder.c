@@ -16,6 +16,7 @@
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/sync_names.h"
 
 /* Make the folder in which a file lies know durably what is in it. */
 int folder_flush_parent(const char *path, struct err *e)
@@ -45,6 +46,21 @@ static int remove_one(const char *path, const struct stat *st, int kind, struct 
     (void)st, (void)kind, (void)where;
     remove(path);
     return 0;
+}
+
+static void remove_by_prefix(const char *path, const char *prefix)
+{
+    DIR *dir = opendir(path);
+
+    if (dir == NULL) {
+        return;
+    }
+    for (const struct dirent *d; (d = readdir(dir)) != NULL;) {
+        if (strncmp(d->d_name, prefix, strlen(prefix)) == 0) {
+            unlinkat(dirfd(dir), d->d_name, 0);
+        }
+    }
+    closedir(dir);
 }
 
 /* Only what dust makes is removed. `member` goes first: without it what a crash leaves of the rest is nobody's. `has_been`: there was a
@@ -87,6 +103,7 @@ static int remove_content(const char *path, bool has_been, struct err *e)
     data_file(name, PATH_SIZE + 300, path, DATA_OTHERS); /* the stand-ins of a join that has failed */
     nftw(name, remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     nftw(data_file(name, PATH_SIZE + 300, path, DATA_LATE_ARRIVALS), remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    remove_by_prefix(data_dir(name, PATH_SIZE + 300, path), SYNC_FILE_PREFIX);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         unlink(data_file(name, PATH_SIZE + 300, path, "%s", names[i]));
     }

@@ -5,9 +5,16 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FLAGS_MAX 120
+#define FLAGS_MAX 128
+#define PATHS_MAX 64
 #define URLS_MAX 8
 #define TABLES_MAX 64
+
+struct path_list {
+    const char *items[PATHS_MAX];
+    unsigned n;
+    char *memory; /* of a variable's items; it lives as long as the process */
+};
 
 struct request {
     const struct command *command;
@@ -25,6 +32,8 @@ struct request {
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
+    struct path_list files, files_exclude;
+    uint64_t files_max;
     bool changes;
     uint64_t changes_keep;
     const char *webhook;
@@ -44,6 +53,7 @@ enum command_id {
     COMMAND_DIFF, COMMAND_UNDO,
     COMMAND_VERIFY, COMMAND_RESTORE, COMMAND_RECOVER, COMMAND_REFETCH, COMMAND_LOG, COMMAND_KEY, COMMAND_SQL, COMMAND_RUN,
     COMMAND_BENCH, COMMAND_DOCTOR, COMMAND_DATABASES, COMMAND_DROP, COMMAND_RENAME, COMMAND_CHANGES, COMMAND_ADOPT,
+    COMMAND_FILES,
     COMMANDS
 };
 

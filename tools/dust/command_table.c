@@ -143,6 +143,10 @@ const struct command command_table[COMMANDS] = {
         "make a file that blocks a database its content on all members",
         "Use it after copying a backup over an added database. It needs a majority of the\n"
         "members. The former content is kept as FILE-replaced."},
+    {COMMAND_FILES, "files", "use|forget FILE|DIR", 2, 2, NULL,
+        "decide about the files of `dust run --files`",
+        "`use` chooses this machine's files and flags if the members differ. `forget` ends\n"
+        "the reports of large files that a former holder of the lock never stored."},
 };
 /* clang-format on */
 

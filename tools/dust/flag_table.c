@@ -127,6 +127,16 @@ static const struct flag own_flags[] = {
     {"--lock", "NAME", "run", COMMAND(TEXT, lock), .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
                 "`.`, `_` and `-`."},
+    {"--files", "DIR", "run", COMMAND(PATHS, files), .variable = "DUST_FILES",
+        .help = "replicate the other files in DIR too; may be repeated",
+        .more = "It needs `--lock`. A commit [waits for the files](uploads.md) that were written before it. The variable "
+                "has `:` between directories."},
+    {"--files-exclude", "PATTERN", "run", COMMAND(PATHS, files_exclude), .variable = "DUST_FILES_EXCLUDE",
+        .help = "leave out this name or path; may be repeated",
+        .more = "It may have wildcards. The variable has `:` between patterns."},
+    {"--files-max", "SIZE", "run", COMMAND(SIZE, files_max), .min = 1, .max = (uint64_t)32 << 30, .initial = "64M",
+        .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger file",
+        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files)."},
     {"--health", "CHECK", "run", COMMAND(TEXT, health), .help = "replace the program if this URL or command keeps failing",
         .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "
                 "[The manual](applications.md#hangs-and-crashes) has the times."},

@@ -28,6 +28,7 @@ enum flag_kind {
     FLAG_OPTION, /* the library parses it */
     FLAG_URL,    /* may be repeated; it goes into request.urls */
     FLAG_TABLE,  /* likewise, into request.tables */
+    FLAG_PATHS,  /* likewise, into a struct path_list. The variable has ':' between them */
     FLAG_TEXT,   /* the field is a `const char *` */
     FLAG_SWITCH, /* a bool */
     FLAG_NUMBER, /* from here on a uint64_t */

@@ -68,6 +68,37 @@ static int read_number(const struct flag *flag, const char *name, const char *te
         is_size ? " bytes. It may end in KB, MB or GB" : "");
 }
 
+static int add_path(const char *name, struct path_list *list, const char *path)
+{
+    if (list->n == PATHS_MAX) {
+        return complain(EXIT_USAGE, "%s: at most %d can be given", name, PATHS_MAX);
+    }
+    list->items[list->n++] = path;
+    return EXIT_OK;
+}
+
+/* The command line's are in the list already. */
+static int read_path_variable(const char *name, const char *text, struct path_list *list)
+{
+    size_t n = strlen(text);
+    char *rest = NULL;
+    int rv = EXIT_OK;
+
+    if (list->n != 0) {
+        return EXIT_OK;
+    }
+    text = typed_trim(text, &n);
+    list->memory = strndup(text, n);
+    if (list->memory == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    for (char *path = strtok_r(list->memory, ":\r\n", &rest); rv == EXIT_OK && path != NULL;
+         path = strtok_r(NULL, ":\r\n", &rest)) {
+        rv = add_path(name, list, path);
+    }
+    return rv;
+}
+
 static int read_value(const struct flag *flag, const char *name, const char *text, void *fields)
 {
     void *field = (char *)fields + flag->offset;
@@ -76,6 +107,8 @@ static int read_value(const struct flag *flag, const char *name, const char *tex
     case FLAG_TEXT:
         *(const char **)field = utf8_after_mark(text);
         return EXIT_OK;
+    case FLAG_PATHS:
+        return read_path_variable(name, text, field);
     case FLAG_SWITCH:
         return quantity_switch(text, field) ? EXIT_OK : complain(EXIT_USAGE, "%s: \"%s\" is not 0 or 1", name, text);
     case FLAG_NUMBER:
@@ -248,6 +281,9 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
     r->given[flag_number(flag)] = value;
     if (flag->kind == FLAG_OPTION) {
         return member_options_set(r, flag->option, value);
+    }
+    if (flag->kind == FLAG_PATHS) {
+        return add_path(flag->name, (void *)((char *)r + flag->offset), value);
     }
     if (flag->kind == FLAG_TABLE) {
         return add_table(r, value);

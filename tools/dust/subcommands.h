@@ -32,6 +32,7 @@ int run_verify(struct request *r);
 int run_recover(struct request *r);
 int run_refetch(struct request *r);
 int run_adopt(struct request *r);
+int run_files(struct request *r);
 int run_log(struct request *r);
 int run_key(struct request *r);
 int run_sql(struct request *r);

@@ -20,6 +20,7 @@
 #include "tools/dust/restored.h"
 #include "tools/files/helper.h"
 #include "tools/files/names.h"
+#include "tools/run/file_settings.h"
 #include "tools/run/health_check.h"
 #include "tools/run/monitor.h"
 #include "vfs/ipc/takeover.h"
@@ -378,6 +379,9 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     }
     if (rv == EXIT_OK) {
         rv = check_member(plan);
+    }
+    if (rv == EXIT_OK) {
+        rv = file_settings_make(plan);
     }
     if (rv == EXIT_OK) {
         rv = find_program(plan, r);

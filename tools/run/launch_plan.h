@@ -12,11 +12,13 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/plan.h"
 #include "tools/run/program.h"
+#include "tools/sync/settings.h"
 
 struct launch_plan {
     struct plan host; /* its `patterns` are set if the member holds several files */
     struct program program;
-    bool stays; /* this process remains as an ancestor of the program, for a view or to supervise it */
+    struct sync_settings *files; /* NULL without a lock */
+    bool stays;                  /* this process remains as an ancestor of the program, for a view or to supervise it */
 
     pid_t pid;            /* of `dust run` */
     const char *patterns; /* NULL: none */

@@ -20,6 +20,7 @@
 #include "tools/run/init_hint.h"
 #include "tools/run/other_programs.h"
 #include "tools/run/signals.h"
+#include "tools/sync/sync.h"
 #include "tools/view/server.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
@@ -30,6 +31,7 @@
 #define MOVE_GRACE_MS 10000U /* between SIGTERM and SIGKILL, when the lock moves */
 #define HUNG_GRACE_MS 2000U
 #define LOST_GRACE_MS 250U
+#define LAST_FILES_MS 5000U  /* after a signal to stop */
 #define LEAD_AFTER_MS 2000U  /* a short job is not worth an election */
 #define NO_WAIT_MS 15000U    /* for a leader, or for a dead holder's lease */
 #define QUIET_MS 3000U       /* a reason for waiting that passes sooner is not logged */
@@ -76,7 +78,8 @@ static void report(struct loop *l, enum program_state state)
     }
     l->report.state = state;
     l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
-    l->report.is_candidate = l->claim.waits && supervision_is_candidate(&l->supervision, l->report.restart_age_s);
+    l->report.is_candidate =
+        l->claim.waits && sync_may_take_lock() && supervision_is_candidate(&l->supervision, l->report.restart_age_s);
     rv = member_api->report_program(l->claim.file.f, &l->report, &l->advice);
     l->reported_ms = clock_ms();
     l->has_left = l->has_left || (rv == DUST_CLOSED && keeps_serving(l) && !is_member(l->first));
@@ -142,13 +145,20 @@ static bool tend_while_waiting(void *ctx)
 
 static int try_lock(struct loop *l, struct err *e)
 {
+    bool has_files = sync_may_take_lock();
+
     (void)tend_while_waiting(l);
     l->claim.keeps_waiting = tend_while_waiting;
     l->claim.ctx = l;
-    l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE;
-    l->claim.not_before_ms = l->next_start_ms;
+    l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE || !has_files;
+    l->claim.not_before_ms = has_files ? l->next_start_ms : UINT64_MAX;
     l->claim.reluctance_ms = l->claim.waits ? supervision_reluctance_ms(&l->supervision, &l->advice) : 0;
     return claim_try(&l->claim, e);
+}
+
+static const char *why_not_taken(void)
+{
+    return sync_may_take_lock() ? "a majority of the voters does not answer" : "the files of --files are not ready";
 }
 
 /* Returns an exit code. EXIT_OK without a token: this process is to end. */
@@ -170,9 +180,12 @@ static int await_lock(struct loop *l)
         if (rv == DUST_EXISTS) {
             return complain(EXIT_BUSY, "another process holds the lock %s, so the program was not started", h->name);
         }
+        if (sync_is_refused() && !l->request->restart) {
+            return complain(EXIT_FAILED, "the program was not started, because its files cannot be replicated");
+        }
         if (is_hopeless(rv, now - failing_ms) || (!h->waits && now - began_ms >= NO_WAIT_MS)) {
-            return complain(EXIT_FAILED, "cannot take the lock %s: %s", h->name,
-                rv == DUST_AGAIN ? "a majority of the voters does not answer" : e.text);
+            return complain(
+                EXIT_FAILED, "cannot take the lock %s: %s", h->name, rv == DUST_AGAIN ? why_not_taken() : e.text);
         }
         if (rv == DUST_AGAIN && h->waits && holder_of(h) != named && holder_of(h) != 0) {
             named = holder_of(h);
@@ -199,6 +212,21 @@ static bool tend_with_lock(void *ctx)
     return tend_while_waiting(l) && l->claim.token != 0;
 }
 
+/* The lock is given up unless the files of --files are ready. */
+static void settle_files(struct loop *l)
+{
+    sync_take(l->claim.token);
+    while (sync_await(SYNC_SETTLING, CLAIM_RENEW_MS) && tend_with_lock(l)) {
+    }
+    if (l->claim.token != 0 && sync_phase() == SYNC_FAILED) {
+        claim_release(&l->claim);
+        l->claim.token = 0;
+    }
+    if (l->claim.token == 0) {
+        sync_release();
+    }
+}
+
 /* The member has applied the log up to the grant of the lock, but may not have all the files yet. */
 static int await_lock_and_names(struct loop *l)
 {
@@ -209,6 +237,9 @@ static int await_lock_and_names(struct loop *l)
             return rv;
         }
         catch_up_await(l->settings.plan, true, tend_with_lock, l);
+        if (l->claim.token != 0) {
+            settle_files(l);
+        }
         if (l->claim.token != 0) {
             return EXIT_OK;
         }
@@ -313,7 +344,8 @@ static void judge(struct loop *l, struct run *run)
 {
     struct observation o = {.elapsed_ms = clock_ms() - run->looked_ms,
         .is_stopped = l->supervision.has_check && process_is_stopped(run->first),
-        .is_kept_waiting = l->advice.writer != 0 && !process_descends_from((pid_t)l->advice.writer, getpid()),
+        .is_kept_waiting = sync_delays_commits() ||
+                           (l->advice.writer != 0 && !process_descends_from((pid_t)l->advice.writer, getpid())),
         .advice = l->advice};
     enum program_state before = l->supervision.state;
     enum stuck_cause stuck_before = run->stuck;
@@ -370,6 +402,11 @@ static void watch(struct loop *l, struct run *run)
     l->settings.tick(l->settings.ctx);
     if (run->kill_ms != 0 && clock_ms() >= run->kill_ms) {
         launcher_signal(l->settings.launcher, SIGKILL);
+    }
+    if (run->kill_ms == 0 && sync_phase() == SYNC_FAILED && !l->has_left) {
+        complain_warning(EXIT_OK, "stopping the program, because its files can no longer be stored");
+        run->verdict = VERDICT_OBSTRUCTED;
+        stop_with_grace(l, run, HUNG_GRACE_MS);
     }
     if (run->kill_ms == 0 && l->has_left) {
         stop_with_grace(l, run, MOVE_GRACE_MS);
@@ -508,6 +545,25 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     return true;
 }
 
+/* What the program has written since its last commit, and its large files. */
+static void store_last_files(struct loop *l)
+{
+    uint64_t began_ms = clock_ms();
+
+    sync_finish();
+    while (sync_await(SYNC_WATCHING, CLAIM_RENEW_MS)) {
+        bool is_hurried = signals_stop_is_repeated() || (is_to_end(l) && clock_ms() - began_ms >= LAST_FILES_MS);
+
+        if (is_hurried || claim_renew(&l->claim) == CLAIM_LOST ||
+            clock_boot_ms() >= claim_deadline(&l->claim).stop_ms) {
+            complain_warning(EXIT_OK, "the program's last changes to its files may not be stored");
+            return;
+        }
+        signals_limit_next_step();
+        report(l, PROGRAM_STOPPING);
+    }
+}
+
 /* Returns whether it is to run again. */
 static bool run_program(struct loop *l, struct program_end *end)
 {
@@ -534,6 +590,9 @@ static bool run_program(struct loop *l, struct program_end *end)
     server_stop(run.server);
     rules = rules_of(l);
     settle_at_exit(&rules); /* while the lock is still held */
+    if (!end->has_lapsed) {
+        store_last_files(l);
+    }
     if (l->was_stopped || is_cut_short(&run, end)) {
         end->status = W_EXITCODE(EXIT_FAILED, 0);
     }
@@ -624,6 +683,7 @@ static int run_until_done(struct loop *l)
             runs_again = false;
             end = (struct program_end){.status = signals_stop_signal()};
         }
+        sync_release();
         if (l->claim.token != 0 && (!end.has_lapsed || runs_again)) {
             signals_limit_next_step();
             claim_release(&l->claim);
@@ -664,7 +724,9 @@ int run_loop(struct run_loop_settings settings)
         return W_EXITCODE(complain(EXIT_NO_MEMBER, "%s", e.text), 0);
     }
     handover_watch(plan->patterns, rules_of(&l).member);
+    sync_start(plan->files, l.first);
     status = run_until_done(&l);
+    sync_stop();
     if (l.report.state != PROGRAM_FINISHED) {
         report(&l, PROGRAM_GONE);
     }

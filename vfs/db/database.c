@@ -78,6 +78,7 @@ int database_prepare(
     db->reserved.told = reserved_told;
     pthread_mutex_init(&db->fold_mutex, NULL);
     lengthening_init(&db->lengthening);
+    barrier_init(&db->barrier);
     users_init(&db->users);
     *out = db;
     return DUST_OK;
@@ -168,6 +169,7 @@ void database_release(struct database *db)
     hostlock_close(&db->lock);
     applock_close(&db->app_lock);
     users_close(&db->users);
+    barrier_close(&db->barrier);
     pagecache_deinit(&db->cache);
     if (db->id != 0) {
         applock_close_spares(db->path); /* a member may have thousands of these */

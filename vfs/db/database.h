@@ -10,6 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "vfs/db/barrier.h"
 #include "vfs/db/replicator.h"
 #include "vfs/db/users.h"
 #include "vfs/disk/checkpoint.h"
@@ -89,6 +90,7 @@ struct database {
     _Atomic int n_files;    /* open files on it, and those being opened: while there are any, it is not released */
     struct users users;
     struct lengthening lengthening;
+    struct barrier barrier; /* that of the first database serves all */
     _Atomic uint64_t stamp_ns, stamped_ms; /* the time that the file was last given (writing.h), and when */
     _Atomic bool alone;        /* the cluster has one member */
     _Atomic bool marked_alone; /* what the header marker says about that; the next checkpoint makes it agree */

@@ -33,6 +33,21 @@ static bool await_tokens(struct dfile *f)
     return true;
 }
 
+int fencing_await_files(struct dfile *f, struct err *e)
+{
+    struct database *first = f->db->first != NULL ? f->db->first : f->db;
+    int rv;
+
+    if (f->token == 0 || is_file_store(f->db->path) || BUG(BARRIER)) {
+        return DUST_OK;
+    }
+    rv = barrier_await(&first->barrier, first->dir, f->token, f->db->options.timeout_ms, f->store, e);
+    if (rv != DUST_OK && fencing_check(f, NULL) == DUST_REFUSED) {
+        return fencing_check(f, e); /* that is the cause */
+    }
+    return rv;
+}
+
 int fencing_check(struct dfile *f, struct err *e)
 {
     if (f->token == 0 || BUG(FENCE)) {

@@ -323,6 +323,9 @@ int file_commit(struct dfile *f)
     if (!yes) {
         return SQLITE_OK;
     }
+    if (fencing_await_files(f, &e) != DUST_OK) {
+        return file_fail(f, &e, true);
+    }
     if (store_attached(f->store) &&
         store_state(f->store) >= STORE_CLOSED) { /* what it was made on was not there to read */
         return file_refuse(

@@ -13,6 +13,9 @@
 #define BUG_UPGRADE 8 /* transactions=auto does not compare the pages that a transaction has read */
 #define BUG_FENCE 9   /* a program commits without checking that it still holds its named lock */
 #define BUG_PASS 10   /* the view passes a call that it cannot inspect on to the kernel */
+#define BUG_BARRIER 11 /* a commit does not wait for the files of --files */
+#define BUG_CLOSES 12  /* it waits only for files that have been closed */
+#define BUG_DRAIN 13   /* the files are published without a second look at the queue of events */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

@@ -16,6 +16,7 @@
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 /* The database file, which everything is modelled on. */
 struct model {
@@ -45,7 +46,8 @@ static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
         return m->has_others && (strcmp(name, DATA_LOG) == 0 || strcmp(name, DATA_OTHERS) == 0) ? KIND_SHARED_DIRECTORY
                                                                                                 : KIND_DIRECTORY;
     }
-    if (S_ISSOCK(mode) || strncmp(name, FEED_FILE, strlen(FEED_FILE)) == 0) {
+    if (S_ISSOCK(mode) || strncmp(name, FEED_FILE, strlen(FEED_FILE)) == 0 ||
+        strncmp(name, SYNC_FILE_PREFIX, strlen(SYNC_FILE_PREFIX)) == 0) {
         return KIND_FOR_WRITERS;
     }
     return strncmp(name, "key", 3) == 0 ? KIND_KEY : KIND_DATA;
@@ -141,7 +143,7 @@ static DIR *update_entries(const struct model *m, int parent, const char *name)
         close(fd);
     }
     while (dir != NULL && (entry = readdir(dir)) != NULL) {
-        if (entry->d_name[0] != '.') {
+        if (entry->d_name[0] != '.' && strstr(entry->d_name, SYNC_MANIFEST_SUFFIX) == NULL) { /* that is private */
             update(m, fd, entry->d_name, entry->d_name);
         }
     }

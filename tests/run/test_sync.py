@@ -1,0 +1,345 @@
+"""`dust run --files`: what is replicated, what is never destroyed, and who may take the lock."""
+import os
+import signal
+import subprocess
+
+import pytest
+
+import tool
+from cluster import PYTHON, SqlError, address, wait_until
+from programs import signal_all
+from sync_machines import FILES, Machine, Machines, describe
+
+AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+NO_OVERRIDE = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+STEPS = [
+    "mkdir -p a/b/c empty; echo 1 > a/b/c/f; head -c 700001 /dev/urandom > big; ln -s /etc/passwd link; : > zero",
+    "echo 2 > \"$(printf 'line\\nbreak \\377')\"; echo no > Thumbs.db; mkdir star-dust2; echo 3 > notes-wal",
+    "mv a z; echo 4 >> z/b/c/f; chmod 600 big; touch -d 1960-01-01 zero; ln z/b/c/f twin",
+    "echo 5 >> twin; rm link; mkdir link; rmdir empty; echo 6 > empty; truncate -s 300000 big",
+    "mkdir ../outside; echo 7 > ../outside/f; mv ../outside inside; mv z/b ../gone; chmod 555 inside",
+    "echo 8 >> inside/f; echo 9 > ../gone/f; head -c 5000000 /dev/urandom > large; mkfifo pipe",
+    "mv large larger; echo 10 >> larger; mkdir t; sqlite3 t/x.db 'CREATE TABLE t(x)'; echo 11 > t/f",
+    "mv t u; rm -r z; ln -s inside z",
+]
+
+
+def in_store(machine, query):
+    return tool.sql(str(machine.data / ".dust.app.files"), query)
+
+
+@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+def test_the_next_copy_finds_every_kind_of_change(box, way):
+    machines = Machines(box)
+    holder = machines.start(*FILES, *way, prefix=NO_OVERRIDE)
+    for step in STEPS:
+        machines.besides(holder)[0].await_files_of(holder)
+        holder.shell(step)
+        holder.commit()
+    holder.kill()
+    successor = machines.next_holder()
+    assert describe(successor.data) == describe(holder.data)
+    assert [m.set_aside() for m in machines] == [{}] * 3
+    successor.shell("chmod 755 inside; find . -type f ! -name '*.db' -delete; rm Thumbs.db")
+    wait_until("the chunks are deleted", lambda: in_store(successor, "SELECT count(*) FROM chunk_data") == [[0]])
+
+
+@AS_ROOT
+def test_owners_are_kept_and_setuid_is_not(box):
+    machines = Machines(box, 2)
+    holder = machines.start(*FILES)
+    holder.shell("mkdir d; echo 1 > d/f; ln -s f d/l; chown -hR 1234:2345 d; chmod 2750 d")
+    standby, = machines.besides(holder)
+    standby.await_files_of(holder)
+    holder.shell("echo 1 > ../s; chmod 6755 ../s; mv ../s s")
+    wait_until("it arrives", (standby.data / "s").exists)
+    assert (standby.data / "s").stat().st_mode & 0o7777 == 0o755
+
+
+def test_several_directories_and_exclusions_from_variables(box):
+    machines = Machines(box, 2, db="data/app.db")
+    holder = machines.start(env={"DUST_FILES": "data/up:more/", "DUST_FILES_EXCLUDE": "*.log:data/up/cache/:x/tmp"})
+    holder.shell("mkdir -p up/cache up/x/tmp ../more/cache; touch other up/a.log up/cache/f up/x/tmp/f ../more/cache/f")
+    holder.commit()
+    holder.shell("touch up/last")
+    standby, = machines.besides(holder)
+    wait_until("they arrive", lambda: (standby.data / "up/last").exists() and (standby.folder / "more/cache/f").exists())
+    assert sorted(path.name for path in (standby.data / "up").rglob("*")) == ["last", "x"]
+    assert not (standby.data / "other").exists()
+
+
+def test_edits_on_a_standby_and_a_returning_holder_are_set_aside(box):
+    machines = Machines(box)
+    holder = machines.start(*FILES)
+    holder.shell("mkdir d; echo 1 > d/f; echo 2 > g")
+    standby = machines.besides(holder)[0]
+    standby.await_files_of(holder)
+    subprocess.run("echo edit > g; echo new > h; rm -r d; ln -s .. d", shell=True, cwd=standby.data, check=True)
+    holder.shell("echo 3 > d/e")
+    standby.await_files_of(holder)
+    assert standby.set_aside() == {"g": "edit\n", "h": "new\n"} and os.listdir(standby.folder) == ["data"]
+    holder.kill()
+    subprocess.run("echo last > g; rm d/f", shell=True, cwd=holder.data, check=True)
+    successor = machines.next_holder()
+    holder.start(*FILES)
+    holder.await_files_of(successor)
+    assert holder.set_aside() == {"g": "last\n"} and (holder.data / "d/f").read_text() == "1\n"
+
+
+def test_an_edit_while_the_only_member_is_stopped_is_kept(box):
+    machines = Machines(box, 1)
+    holder = machines.start(*FILES)
+    holder.shell("echo 1 > settings; echo 2 > upload")
+    holder.stop()
+    subprocess.run("echo edited > settings; rm upload", shell=True, cwd=holder.data, check=True)
+    machines.start(*FILES)
+    assert [(holder.data / name).read_text() for name in ("settings", "upload")] == ["edited\n", "2\n"]
+    assert in_store(holder, "SELECT files, bytes FROM state") == [[2, 9]]
+
+
+@pytest.mark.parametrize("damage", ["echo nonsense > .member-dust/files-app.manifest", "rm .member-dust/files-app.man*"])
+def test_a_lost_manifest_loses_nothing(box, damage):
+    machines = Machines(box, 1)
+    holder = machines.start(*FILES)
+    holder.shell("echo 1 > f")
+    holder.stop()
+    subprocess.run(damage, shell=True, cwd=holder.data, check=True)
+    machines.start(*FILES)
+    assert (holder.data / "f").read_text() == "1\n" and holder.set_aside() == {}
+
+
+def test_a_file_that_a_power_loss_has_emptied_comes_back(box):
+    machines = Machines(box, 1)
+    holder = machines.start(*FILES)
+    holder.shell("echo 1 > f")
+    holder.stop()
+    subprocess.run(": > f; sqlite3 .member-dust/files-app.manifest 'UPDATE state SET boot = 0'", shell=True,
+                   cwd=holder.data, check=True)
+    machines.start(*FILES)
+    assert (holder.data / "f").read_text() == "1\n"
+
+
+def test_no_row_leads_outside(box):
+    machines = Machines(box, 2)
+    holder = machines.start(*FILES, "--files-exclude", "private")
+    holder.shell("ln -s .. up; echo 1 > f")
+    holder.commit()
+    standby, = machines.besides(holder)
+    for path in ["../escaped", "up/escaped", "/escaped", "./escaped", "private", "app.db", ".member-dust/escaped", "last"]:
+        in_store(holder, f"""INSERT INTO entry SELECT CAST(substr(path, 1, 9) || '{path}' AS BLOB), (SELECT seq + 1 FROM state),
+            mode, uid, gid, mtime, size, content FROM entry WHERE CAST(path AS TEXT) GLOB '*/f'""")
+    in_store(holder, "UPDATE state SET seq = seq + 1")
+    wait_until("the rows are followed", (standby.data / "last").exists)
+    holder.shell("touch after")
+    wait_until("a later one is", (standby.data / "after").exists)
+    assert [name for _, _, names in os.walk(standby.folder) for name in names if name in ("escaped", "private")] == []
+    assert tool.sql(str(standby.data / "app.db"), "SELECT count(*) FROM t") == [[1]]
+
+
+# ---- the first start, and other flags ----
+
+def test_the_machine_with_files_goes_first(box):
+    machines = Machines(box)
+    (machines[2].data / "f").write_text("mine")
+    assert machines.start(*FILES) is machines[2]
+    machines[0].await_files_of(machines[2])
+
+
+def test_differing_machines_wait_for_a_choice(box):
+    machines = Machines(box)
+    for machine in machines:
+        (machine.data / "same").write_text("same")
+        (machine.data / "f").write_text(machine.name)
+        machine.start(*FILES)
+    advice = machines[1].says("the machines have different files").split("`")[1].split()
+    assert not any(m.starts() for m in machines)
+    tool.run(*advice[1:])
+    assert machines.next_holder() is machines[1]
+    machines[0].await_files_of(machines[1])
+    assert machines[0].set_aside() == {"f": "m0"}
+    assert "nothing to choose" in tool.run(*advice[1:], code=1)
+
+
+def test_a_full_machine_that_joins_an_empty_one_wins(box):
+    machines = Machines(box, 1)
+    first = machines.start(*FILES)
+    machines.append(Machine(box, "full", ["--db", "data/*.db", "--bind", address(), "--join", machines.addresses[0]]))
+    (machines[1].data / "f").write_text("mine")
+    machines[1].start(*FILES)
+    assert machines.next_holder() is machines[1]
+    first.await_files_of(machines[1])
+    assert (first.data / "f").read_text() == "mine"
+
+
+def roll(machines, holder, *flags):
+    for machine in [*machines.besides(holder), holder]:
+        machine.stop()
+        machine.start(*flags)
+        if machine is not holder:
+            machine.says("waiting for the lock app, which")
+            holder.shell(f"echo {machine.name} >> history")
+            holder.commit()
+    return machines.next_holder()
+
+
+def test_the_flags_are_switched_one_member_at_a_time(box):
+    machines = Machines(box)
+    holder = machines.start()
+    for n, flags in enumerate([FILES, (*FILES, "--files-exclude", "*.log"), (), FILES], 1):
+        holder.shell(f"rm -f old*; touch old{n} kept{n} x.log")
+        holder = roll(machines, holder, *flags)
+        assert len((holder.data / "history").read_text().split()) == 2 * n
+        assert {*describe(holder.data)} - {"x.log"} == {"history", f"old{n}", *(f"kept{i + 1}" for i in range(n))}
+    for machine in machines:
+        machine.await_files_of(holder)
+
+
+def test_a_member_without_the_flag_does_not_get_the_lock(box):
+    machines = Machines(box)
+    holder = machines.start(*FILES)
+    forgetful, other = machines.besides(holder)
+    forgetful.stop()
+    forgetful.start()
+    forgetful.says("the cluster has other --files")
+    holder.kill()
+    assert machines.next_holder() is other
+
+
+def test_a_member_that_runs_no_program_is_not_waited_for(box):
+    machines = Machines(box, 1)
+    holder = machines.start()
+    holder.shell("touch f")
+    os.mkdir(box.path("witness"))
+    tool.Serve(box, box.path("witness"), "--bind", address(), "--join", machines.addresses[0])
+    wait_until("it has joined", lambda: len(tool.as_json("members", str(holder.data))) == 2)
+    holder.stop()
+    assert in_store(machines.start(*FILES), "SELECT files FROM state") == [[1]]
+
+
+@pytest.mark.parametrize("flags, text", [
+    (["--files", "data"], "needs --lock"),
+    (["--lock", "a", "--files-exclude", "x"], "no effect without --files"),
+    (["--lock", "a", "--files", "/"], "cannot take /"),
+    (["--lock", "a", "--files", "/etc/passwd"], "Name a directory"),
+    (["--lock", "a", "--files", ""], "empty"),
+    (["--lock", "a", "--files", "data", "--files", "data/x"], "only the outer one"),
+    (["--lock", "a", "--files", "data", "--files-exclude", "./data"], "names nothing below"),
+])
+def test_bad_flags(box, flags, text):
+    assert text in tool.run("run", "--db", "app.db", "--bind", address(), *flags, "--", "true", cwd=box.dir, code=2)
+    assert not os.path.exists(box.path("app.db-dust"))
+
+
+# ---- failures ----
+
+def test_an_unreadable_file_fails_the_commit_and_the_first_start(box):
+    machines = Machines(box, 1)
+    holder = machines[0]
+    (holder.data / "secret").touch(0)
+    holder.start(*FILES, prefix=NO_OVERRIDE)
+    assert holder.run.p.wait(60) == 1 and "--files-exclude" in holder.says("secret: Permission denied")
+    (holder.data / "secret").unlink()
+    machines.start(*FILES, prefix=NO_OVERRIDE)
+    holder.shell("echo 1 > other; umask 777; echo 2 > secret")
+    with pytest.raises(SqlError):
+        holder.commit()
+    holder.says("secret: Permission denied")
+    holder.shell("chmod 600 secret")
+    holder.commit()
+    assert holder.run.sql("SELECT count(*) FROM t") == [(1,)] and in_store(holder, "SELECT bytes FROM state") == [[4]]
+
+
+def test_a_directory_that_is_moved_away_is_written_again(box):
+    machines = Machines(box, 1)
+    holder = machines.start("--files", "data/up")
+    holder.shell("echo 1 > up/f")
+    holder.commit()
+    (holder.data / "up").rename(holder.data / "away")
+    holder.says("was moved, deleted or unmounted")
+    machines.next_holder()
+    assert (holder.data / "up/f").read_text() == "1\n"
+
+
+def test_a_dropped_store_is_filled_again(box):
+    machines = Machines(box, 2)
+    holder = machines.start(*FILES)
+    holder.shell("echo 1 > f")
+    machines.besides(holder)[0].await_files_of(holder)
+    tool.run("drop", str(holder.data / ".dust.app.files"))
+    holder = machines.next_holder()
+    assert [(m.data / "f").read_text() for m in machines] == ["1\n"] * 2
+    assert in_store(holder, "SELECT files FROM state") == [[1]]
+
+
+def test_a_second_lock_cannot_have_the_same_directory(box):
+    holder = Machines(box, 1).start(*FILES)
+    said = tool.run("run", "--db", "data/*.db", "--lock", "job", *FILES, "--", "true", cwd=holder.folder, code=1)
+    assert "replicates the files in" in said
+
+
+def test_an_overflow_of_the_queue(box):
+    machines = Machines(box, 2)
+    holder = machines.start(*FILES, "--election", "5000")
+    holder.shell("mkdir d; echo 1 > d/f; echo 2 > g")
+    holder.commit()
+    holder.run.freeze()
+    with open(holder.data / "a", "wb", 0) as a, open(holder.data / "b", "wb", 0) as b:
+        with open("/proc/sys/fs/inotify/max_queued_events") as limit:
+            for _ in range(int(limit.read()) // 2 + 1):
+                a.write(b"a"), b.write(b"b")
+    subprocess.run("mv d e; echo 3 > e/f; rm g", shell=True, cwd=holder.data, check=True)
+    signal_all([holder.run.pid], signal.SIGCONT)
+    holder.commit()
+    holder.shell("echo 4 > e/later")
+    machines.besides(holder)[0].await_files_of(holder)
+
+
+# ---- large and busy files ----
+
+BUSY = {
+    "log": "log.write(b'line\\n')",
+    "two logs": "log.write(b'line\\n'); os.pwrite(state, b'%d' % i, 0)",
+    "rewritten": "open('status', 'w').write(str(i))",
+    "renamed": "open(f'tmp{i}', 'w').write(str(i)); os.rename(f'tmp{i}', 'status')",
+    "cache": "open(f'c{i}', 'w').write(str(i)); i > 20 and os.unlink(f'c{i - 20}')",
+}
+
+
+@pytest.mark.parametrize("kind", BUSY)
+def test_a_file_that_is_written_without_pause_fails_no_commit(box, kind):
+    holder = Machines(box, 1).start(*FILES)
+    code = f"import os\nlog = open('log', 'ab', 0); state = os.open('state', 66)\nfor i in range(10 ** 7): {BUSY[kind]}"
+    with subprocess.Popen([PYTHON, "-c", code], cwd=holder.data) as writer:
+        try:
+            wait_until("it writes", (holder.data / "state").exists)
+            for n in range(1, 11):
+                holder.shell(f"mkdir up{n}; echo {n} > up{n}/file")
+                holder.commit()
+                assert in_store(holder, "SELECT count(*) FROM entry WHERE CAST(path AS TEXT) GLOB '*/file'") == [[n]]
+        finally:
+            writer.kill()
+
+
+def test_a_large_file_that_is_still_open_is_waited_for(box):
+    holder = Machines(box, 1).start(*FILES)
+    with open(holder.data / "video", "wb", 0) as file:
+        for n in range(1, 4):
+            file.write(os.urandom(4_500_000))
+            holder.commit()
+            assert in_store(holder, "SELECT bytes FROM state") == [[n * 4_500_000]]
+
+
+def test_a_file_over_the_limit_is_stored_meanwhile_or_named(box):
+    machines = Machines(box)
+    holder = machines.start(*FILES, "--files-max", "100K")
+    holder.shell("head -c 3000000 /dev/urandom > video")
+    machines.besides(holder)[0].await_files_of(holder)
+    holder.shell("mv video film; truncate -s 40G ../huge; mv ../huge huge")
+    holder.commit()
+    holder.kill()
+    successor = machines.next_holder()
+    assert "--files-max" in successor.says("huge is missing or incomplete")
+    assert (successor.data / "film").read_bytes() == (holder.data / "film").read_bytes()
+    tool.run("files", "forget", str(successor.data))
+    assert in_store(successor, "SELECT * FROM unstored") == []
+    (holder.data / "huge").unlink()

@@ -1,0 +1,75 @@
+#include "tools/common/sync_status.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <unistd.h>
+
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/sync_names.h"
+
+#define SUFFIX ".status"
+
+static const char *path_of(const char *first, const char *lock, char out[DATA_PATH_SIZE])
+{
+    return data_file(out, DATA_PATH_SIZE, first, SYNC_FILE_PREFIX "%s" SUFFIX, lock);
+}
+
+void sync_status_write(struct sync_status_file *file, const char *first, const struct sync_status *status)
+{
+    char path[DATA_PATH_SIZE];
+
+    if (!file->is_open) {
+        file->fd = ownership_open(path_of(first, status->lock, path), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+        file->is_open = file->fd >= 0 && fcntl(file->fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) == 0;
+        if (file->fd >= 0 && !file->is_open) {
+            close(file->fd);
+        }
+    }
+    if (file->is_open && memcmp(&file->written, status, sizeof *status) != 0 &&
+        pwrite(file->fd, status, sizeof *status, 0) == sizeof *status) {
+        file->written = *status;
+    }
+}
+
+void sync_status_remove(struct sync_status_file *file, const char *first, const char *lock)
+{
+    if (file->is_open) {
+        unlink(path_of(first, lock, (char[DATA_PATH_SIZE]){0}));
+        close(file->fd);
+        *file = (struct sync_status_file){.is_open = false};
+    }
+}
+
+static bool read_status(int directory, const char *name, struct sync_status *out)
+{
+    int fd = openat(directory, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    struct flock lock = {.l_type = F_RDLCK};
+    bool is_read;
+
+    if (fd < 0) {
+        return false;
+    }
+    is_read = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && read(fd, out, sizeof *out) == sizeof *out;
+    close(fd);
+    out->lock[sizeof out->lock - 1] = out->problem[sizeof out->problem - 1] = '\0';
+    out->costliest[sizeof out->costliest - 1] = out->set_aside[sizeof out->set_aside - 1] = '\0';
+    return is_read;
+}
+
+void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx)
+{
+    DIR *stream = opendir(DATA_DIR(first));
+    struct sync_status status;
+
+    if (stream == NULL) {
+        return;
+    }
+    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
+        if (fnmatch(SYNC_FILE_PREFIX "*" SUFFIX, d->d_name, 0) == 0 && read_status(dirfd(stream), d->d_name, &status)) {
+            visit(ctx, &status);
+        }
+    }
+    closedir(stream);
+}

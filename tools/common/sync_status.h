@@ -1,0 +1,49 @@
+/* sync_status - how `dust run --files` tells this machine's other commands of its state, also when the store cannot be written.
+ *
+ * There is a file for each lock in the member's data directory. Its writer keeps it locked, so that of a dead process does not count.
+ * A reader that meets a write may get a mixture of two states, which only garbles a message. */
+#ifndef DUST_TOOLS_COMMON_SYNC_STATUS_H
+#define DUST_TOOLS_COMMON_SYNC_STATUS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "vfs/format/lock_table.h"
+#include "vfs/util/err.h"
+
+#define SYNC_STATUS_PATH_SIZE 1024
+
+/* Why a member does not take the lock (tools/sync/agreement.h). The holder has only the first two. */
+enum sync_wait {
+    SYNC_WAIT_NONE,
+    SYNC_WAIT_FAILURE,
+    SYNC_WAIT_SETTINGS, /* the cluster has others */
+    SYNC_WAIT_OFFER,    /* for another member's */
+    SYNC_WAIT_CHOICE,   /* the machines have different files */
+    SYNC_WAIT_SEEDER,   /* another member is to store its files first */
+};
+
+struct sync_status {
+    char lock[LOCK_NAME_SIZE];
+    uint32_t is_holder, wait;
+    uint64_t n_files, bytes;    /* in the store */
+    uint64_t behind_since_ms;   /* by clock_ms(): since when a change is not stored, or not written out; 0: none is */
+    char problem[ERR_TEXT_MAX]; /* with its remedy. Empty while a wait may still pass by itself */
+    char costliest[SYNC_STATUS_PATH_SIZE]; /* of the files that are stored again and again, or empty */
+    char set_aside[SYNC_STATUS_PATH_SIZE]; /* one such file, at its new path, or empty */
+};
+
+/* All zeros: closed. */
+struct sync_status_file {
+    bool is_open;
+    int fd;
+    struct sync_status written;
+};
+
+/* `first` is the member's first database. Failures are ignored. */
+void sync_status_write(struct sync_status_file *file, const char *first, const struct sync_status *status);
+void sync_status_remove(struct sync_status_file *file, const char *first, const char *lock);
+
+void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx);
+
+#endif

@@ -1,0 +1,84 @@
+#include "tools/run/file_settings.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/shell_word.h"
+#include "tools/dust/flags.h"
+#include "tools/files/names.h"
+
+#define LOCAL_ARCHIVE "file://"
+
+/* The variables may be meant for another `dust run` in the same container. */
+static int check_flags(const struct request *r)
+{
+    const char *other = flags_given(r, "--files-exclude") != NULL ? "--files-exclude" : "--files-max";
+
+    if (r->files.n == 0 && flags_given(r, other) != NULL) {
+        return complain(EXIT_USAGE, "%s has no effect without --files. Add --files DIR", other);
+    }
+    if (r->files.n == 0 || r->lock != NULL) {
+        return EXIT_OK;
+    }
+    if (flags_given(r, "--files") != NULL) {
+        return complain(
+            EXIT_USAGE, "--files needs --lock NAME, because only one copy of the program may write the files");
+    }
+    return complain_warning(
+        EXIT_OK, "DUST_FILES has no effect without --lock NAME: this `dust run` replicates no files");
+}
+
+/* Keys must not reach an archive, and an archive must not be stored in itself. */
+static void add_local_paths(struct sync_settings *settings, const struct plan *host)
+{
+    const struct request *r = host->request;
+    const char *const paths[] = {r->keyfile, flags_given(r, "--archive-key"), getenv("DUST_ARCHIVE_KEY"),
+        host->http.auth, host->http.cert, host->http.key};
+
+    for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
+        sync_settings_add_local_path(settings, paths[i]);
+    }
+    for (unsigned i = 0; i < r->n_urls; i++) {
+        if (strncasecmp(r->urls[i], LOCAL_ARCHIVE, strlen(LOCAL_ARCHIVE)) == 0) {
+            sync_settings_add_local_path(settings, r->urls[i] + strlen(LOCAL_ARCHIVE));
+        }
+    }
+}
+
+static void name_member(struct sync_settings *settings, const char *member)
+{
+    char first[REAL_PATH_SIZE], *word;
+
+    snprintf(settings->first, sizeof settings->first, "%s", first_database(member, first));
+    names_directory_of(settings->first, settings->base);
+    word = shell_word(is_directory_member(settings->first) ? settings->base : settings->first);
+    snprintf(settings->shown, sizeof settings->shown, "%s", word != NULL ? word : "DIR");
+    sqlite3_free(word);
+}
+
+int file_settings_make(struct launch_plan *plan)
+{
+    static struct sync_settings settings;
+    const struct request *r = plan->host.request;
+    struct err e = {.code = DUST_OK};
+    int rv = check_flags(r);
+
+    if (rv != EXIT_OK || r->lock == NULL) {
+        return rv;
+    }
+    settings = (struct sync_settings){.lock = r->lock, .patterns = plan->patterns, .max_bytes = r->files_max};
+    name_member(&settings, plan->member);
+    for (unsigned i = 0; i < r->files.n && e.code == DUST_OK; i++) {
+        sync_settings_add_directory(&settings, r->files.items[i], &e);
+    }
+    for (unsigned i = 0; r->files.n != 0 && i < r->files_exclude.n && e.code == DUST_OK; i++) {
+        sync_settings_add_exclusion(&settings, r->files_exclude.items[i], &e);
+    }
+    add_local_paths(&settings, &plan->host);
+    plan->files = &settings;
+    unsetenv("DUST_FILES"); /* the program may start a `dust run` of its own */
+    return e.code == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "%s", e.text);
+}

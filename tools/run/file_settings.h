@@ -1,0 +1,10 @@
+/* file_settings - turns --files and its flags into the settings of tools/sync/. */
+#ifndef DUST_TOOLS_RUN_FILE_SETTINGS_H
+#define DUST_TOOLS_RUN_FILE_SETTINGS_H
+
+#include "tools/run/launch_plan.h"
+
+/* Sets plan->files, if there is a lock. The process must have one thread. Returns an exit code. */
+int file_settings_make(struct launch_plan *plan);
+
+#endif

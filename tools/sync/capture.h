@@ -1,0 +1,27 @@
+/* capture - reads a changed path on the holder: its new chunks go to the store, and its entry becomes a dirty record of the
+ * manifest. */
+#ifndef DUST_TOOLS_SYNC_CAPTURE_H
+#define DUST_TOOLS_SYNC_CAPTURE_H
+
+#include "tools/sync/large_files.h"
+
+#define COSTLY_FILES_MAX 16
+
+/* A file that is stored again and again. */
+struct costly_file {
+    char key[KEY_SIZE];
+    uint64_t times, cost;
+};
+
+struct capture {
+    struct watcher watcher;
+    struct large_files large;
+    struct costly_file costly[COSTLY_FILES_MAX];
+    bool has_listed; /* a directory, since the caller has cleared this */
+    int64_t n_unchanged;
+};
+
+/* `mask` has the events on it. Returns whether it exists. */
+bool capture_path(struct sync *s, struct capture *c, const char *key, uint32_t mask);
+
+#endif

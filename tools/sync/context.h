@@ -1,0 +1,92 @@
+/* context - what the files of this folder share: the directories, the two databases, and the first failure.
+ *
+ * A function that fails sets `error`, and the others then change nothing until it is cleared. Its code is DUST_AGAIN if the cluster
+ * may answer later. One thread. */
+#ifndef DUST_TOOLS_SYNC_CONTEXT_H
+#define DUST_TOOLS_SYNC_CONTEXT_H
+
+#include <sys/stat.h>
+
+#include "tools/sync/settings.h"
+#include "tools/sync/sql.h"
+
+#define SYNC_ENTRIES_MAX 1000000
+#define TOO_MANY_FILES "--files takes at most %d files and directories. Leave some out with --files-exclude"
+#define SYNC_FILE_MAX ((int64_t)32 << 30)
+#define BLOCK_BYTES (256 << 10)
+#define HASH_BYTES 32U
+#define NS_PER_S INT64_C(1000000000)
+
+/* A file, a directory or a symbolic link. All zeros: there is none. */
+struct file_entry {
+    int64_t mode, uid, gid, mtime_ns, size;
+    uint8_t *content; /* the hashes of a file's chunks, or a link's target. It is allocated */
+    size_t content_bytes;
+};
+
+struct sync_directory {
+    char name[PATH_MAX], path[PATH_MAX], key[ROOT_KEY_LENGTH + 1];
+    int fd;
+    struct stat st;
+    bool is_given;   /* by --files. Otherwise it was, at an earlier start */
+    bool is_seeded;  /* the store has its content */
+    bool is_known;   /* the manifest describes it */
+    bool is_offered; /* it had files when this member made its offer */
+};
+
+/* The store's table `state` (store.c). */
+struct store_state {
+    int64_t id, seq, pruned_seq, epoch, holder, token, n_entries, n_files, bytes;
+    char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];
+};
+
+/* The manifest's (manifest.c). */
+struct manifest_state {
+    int64_t store_id;
+    int64_t seq;         /* the directories have had this version of the store */
+    int64_t token;       /* under which this machine has last watched them */
+    int64_t is_complete; /* that has ended with a last cut */
+    int64_t trusted_ns;  /* while they are watched: a file that was last changed before this time has been read since */
+    int64_t flushed_ns;  /* such a file is on the disk */
+};
+
+struct sync {
+    const struct sync_settings *settings;
+    struct sync_directory directories[2 * SYNC_DIRECTORIES_MAX];
+    unsigned n_directories;
+    struct sql store, manifest;
+    struct store_state stored;
+    struct manifest_state local;
+    int64_t member;
+    size_t uncommitted_bytes; /* of chunks */
+    struct err error;
+
+    void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */
+    uint8_t block[BLOCK_BYTES];
+};
+
+static inline bool sync_ok(const struct sync *s)
+{
+    return s->error.code == DUST_OK;
+}
+
+/* For a failure. NULL if there has been one already. */
+static inline struct err *sync_error(struct sync *s)
+{
+    return sync_ok(s) ? &s->error : NULL;
+}
+
+static inline bool sync_tend(struct sync *s)
+{
+    if (s->tend != NULL) {
+        s->tend(s);
+    }
+    return sync_ok(s);
+}
+
+static inline int64_t nanoseconds_of(struct timespec time)
+{
+    return (int64_t)((uint64_t)time.tv_sec * NS_PER_S + (uint64_t)time.tv_nsec);
+}
+
+#endif

@@ -1,0 +1,233 @@
+#include "tools/sync/cut.h"
+
+#include <time.h>
+
+#include "tools/files/names.h"
+#include "tools/sync/manifest.h"
+#include "tools/sync/store.h"
+#include "vfs/util/bug.h"
+#include "vfs/util/clock.h"
+
+#define STRICT_ROUNDS 3U /* they end only with an empty queue, because a write is visible a moment before its event */
+#define BUSY_ROUNDS 8U
+#define BUSY_AFTER_MS 100U
+#define BUSY_FOR_MS 2000U
+#define RESTLESS_AFTER_MS 1000U
+#define GIVE_UP_ROUNDS 30U
+#define GIVE_UP_MS 5000U
+#define TIME_STEP_NS (2 * NS_PER_S) /* the coarsest of a file system */
+#define REMOVALS (IN_DELETE | IN_MOVED_FROM)
+#define WRITES_IN_PLACE (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB)
+
+/* ---- busy paths ---- */
+
+static bool is_busy(const struct cut *c, const struct change *change)
+{
+    uint64_t hash = names_hash(change->key), now_ms = clock_ms();
+
+    for (size_t i = 0; i < BUSY_PATHS_MAX; i++) {
+        if (c->busy[i].hash == hash) {
+            return now_ms < c->busy[i].until_ms;
+        }
+    }
+    return false;
+}
+
+static void note_if_busy(struct cut *c, const struct change *change)
+{
+    bool has_become_busy = change->streak >= BUSY_ROUNDS && clock_ms() - c->began_ms >= BUSY_AFTER_MS;
+    uint64_t hash = names_hash(change->key);
+    size_t slot = 0;
+
+    if ((change->mask & CHANGE_BELOW) != 0 || change->round != c->round || !(has_become_busy || is_busy(c, change))) {
+        return;
+    }
+    for (size_t i = 0; i < BUSY_PATHS_MAX && c->busy[slot].hash != hash; i++) {
+        if (c->busy[i].hash == hash || c->busy[i].until_ms < c->busy[slot].until_ms) {
+            slot = i;
+        }
+    }
+    c->busy[slot].hash = hash;
+    c->busy[slot].until_ms = clock_ms() + BUSY_FOR_MS;
+}
+
+/* ---- rounds ---- */
+
+/* What a round has listed. The changes in a directory before it is watched have no events, so any other may be older. */
+enum listing { LISTED_NOTHING, LISTED_NEW, LISTED_OLD };
+
+static enum listing read_round(struct sync *s, struct cut *c)
+{
+    struct watcher *w = &c->capture.watcher;
+    enum listing listing = LISTED_NOTHING;
+
+    c->round++;
+    for (struct change *change = watcher_take(w); change != NULL; change = change->next_taken) {
+        uint32_t mask = change->taken_mask;
+
+        if (change->round == 0) {
+            change->is_new = c->round > 1 && (mask & IN_CREATE) != 0;
+        }
+        change->is_new = change->is_new && (mask & IN_MOVED_TO) == 0;
+        change->streak = change->round == c->round - 1 ? change->streak + 1 : 1;
+        change->round = c->round;
+        if (mask == (IN_MODIFY | IN_CLOSE_WRITE) && is_busy(c, change)) {
+            mask = IN_MODIFY; /* some programs open their log for each line */
+        }
+        c->capture.has_listed = false;
+        change->was_found = sync_tend(s) && capture_path(s, &c->capture, change->key, mask);
+        if (c->capture.has_listed && listing != LISTED_OLD) {
+            listing = change->is_new ? LISTED_NEW : LISTED_OLD;
+        }
+        if (!sync_ok(s)) {
+            watcher_mark(s, w, change->key, mask | (c->capture.has_listed ? CHANGE_BELOW : 0));
+        }
+    }
+    return listing;
+}
+
+static bool is_not_waited_for(const struct cut *c, const struct change *change)
+{
+    const struct large_file *f = large_files_find(&c->capture.large, change->key);
+
+    return f != NULL && f->is_over_max && (change->mask & ~(uint32_t)WRITES_IN_PLACE) == 0;
+}
+
+/* Do its events say that the round may have read a later state? A directory that has moved takes other paths with it. */
+static bool conflicts(const struct cut *c, const struct change *change)
+{
+    uint32_t harmless = IN_CLOSE_WRITE | (change->was_found ? REMOVALS : 0);
+    bool is_mkdir_or_rmdir = (change->mask & IN_ISDIR) != 0 && (change->mask & IN_MOVE) == 0;
+
+    if ((change->mask & CHANGE_BY_LINK) != 0 || ((change->mask & CHANGE_BELOW) != 0 && !is_mkdir_or_rmdir)) {
+        return true;
+    }
+    return change->round == c->round && (change->mask & ~harmless) != 0;
+}
+
+struct verdict {
+    uint64_t first_other, last_conflict; /* the numbers of events; the first is of a path that is not busy */
+    bool has_new_conflict;               /* of a new path */
+    const struct change *obstacle;       /* a conflict that is never accepted beside other changes */
+};
+
+static struct verdict judge_round(struct cut *c, enum listing listing)
+{
+    struct verdict v = {.first_other = UINT64_MAX, .has_new_conflict = listing == LISTED_NEW};
+
+    for (const struct change *change = c->capture.watcher.pending; change != NULL; change = change->next) {
+        bool is_busy_path;
+
+        if (is_not_waited_for(c, change)) {
+            continue;
+        }
+        note_if_busy(c, change);
+        is_busy_path = is_busy(c, change) || (change->renamed_to != NULL && is_busy(c, change->renamed_to));
+        if (!is_busy_path && change->first_event < v.first_other) {
+            v.first_other = change->first_event;
+        }
+        if ((listing != LISTED_NOTHING || conflicts(c, change)) && change->last_event > v.last_conflict) {
+            v.last_conflict = change->last_event;
+        }
+        if (listing != LISTED_OLD && !conflicts(c, change)) {
+            continue;
+        }
+        if (listing != LISTED_OLD && change->is_new && (change->mask & IN_MOVED_TO) == 0) {
+            v.has_new_conflict = true;
+        } else if (!is_busy_path || (change->mask & ~(uint32_t)WRITES_IN_PLACE) != 0) {
+            v.obstacle = change;
+        }
+    }
+    return v;
+}
+
+static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
+{
+    struct verdict v = judge_round(c, listing);
+    uint64_t now_ms = clock_ms();
+    bool is_restless = now_ms - c->began_ms >= RESTLESS_AFTER_MS || now_ms < c->restless_until_ms;
+    bool is_urgent = c->is_awaited && c->round >= BUSY_ROUNDS;
+    char path[FULL_PATH_SIZE];
+
+    if (v.first_other == UINT64_MAX || (c->round >= STRICT_ROUNDS && v.last_conflict < v.first_other)) {
+        return true;
+    }
+    if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || is_restless)) {
+        c->restless_until_ms = v.has_new_conflict ? now_ms + BUSY_FOR_MS : c->restless_until_ms;
+        return true;
+    }
+    if (c->is_awaited && v.obstacle != NULL && c->round >= GIVE_UP_ROUNDS && now_ms - c->awaited_ms >= GIVE_UP_MS) {
+        err_set(sync_error(s), DUST_BUSY,
+            "files such as %s change faster than they can be read. Leave them out with --files-exclude",
+            paths_full(s, v.obstacle->key, path));
+    }
+    return false;
+}
+
+bool cut_read(struct sync *s, struct cut *c)
+{
+    struct watcher *w = &c->capture.watcher;
+    bool is_done;
+
+    c->round = 0;
+    c->began_ms = clock_ms();
+    clock_gettime(CLOCK_REALTIME, &c->began);
+    watcher_drain(s, w);
+    is_done = w->pending == NULL;
+    while (!is_done && sync_ok(s)) {
+        enum listing listing = read_round(s, c);
+
+        if (BUG(DRAIN)) {
+            break;
+        }
+        watcher_drain(s, w);
+        is_done = is_last_round(s, c, listing);
+    }
+    watcher_reset(s, w);
+    return c->round == 0 ? sync_ok(s) : paths_are_in_place(s);
+}
+
+/* ---- publishing ---- */
+
+bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
+{
+    sqlite3_stmt *row =
+        sql_query(&s->manifest, "SELECT " ENTRY_COLUMNS ", is_gone, path FROM record WHERE is_dirty", "");
+    int64_t trusted_ns = nanoseconds_of(c->began) - TIME_STEP_NS;
+
+    if (row == NULL && !is_forced && !c->capture.large.has_news) {
+        return sql_end(&s->store);
+    }
+    sync_store_begin_version(s);
+    for (; row != NULL; row = sql_next(&s->manifest, row)) {
+        struct file_entry e = file_entry_from_row(s, sqlite3_column_int(row, ENTRY_N_COLUMNS) ? NULL : row);
+
+        sync_store_put(s, sql_text(row, ENTRY_N_COLUMNS + 1), &e);
+        file_entry_clear(&e);
+        sync_tend(s);
+    }
+    large_files_publish(s, &c->capture.large);
+    if (!sync_store_commit_version(s)) {
+        return false;
+    }
+    c->capture.large.has_news = false;
+    sql_run(&s->manifest, "DELETE FROM record WHERE is_dirty AND is_gone", "");
+    sql_run(&s->manifest, "UPDATE record SET is_dirty = 0 WHERE is_dirty", "");
+    s->local.seq = s->stored.seq;
+    if (trusted_ns > s->local.trusted_ns || nanoseconds_of(c->began) < s->local.trusted_ns) {
+        s->local.trusted_ns = trusted_ns;
+    }
+    return sync_ok(s);
+}
+
+/* The chunks of a dirty record may have been rolled back. */
+void cut_recover(struct sync *s, struct cut *c)
+{
+    sqlite3_stmt *row = sql_query(&s->manifest, "SELECT path FROM record WHERE is_dirty AND NOT is_gone", "");
+
+    for (; row != NULL; row = sql_next(&s->manifest, row)) {
+        watcher_mark(s, &c->capture.watcher, sql_text(row, 0), CHANGE_DUE);
+    }
+    sql_run(&s->manifest, "UPDATE record SET fingerprint = 0, inode = 0 WHERE is_dirty", "");
+    large_files_restart(&c->capture.large);
+}

@@ -1,0 +1,54 @@
+/* manifest - this machine's record of each file as dust last stored it or wrote it out. It is a plain SQLite file in the member's
+ * data directory.
+ *
+ * A record has the file's entry, and a *fingerprint* of its status. A file with that fingerprint has that content, and need not be
+ * read. On the holder, a record is *dirty* until the store has it.
+ *
+ * Failure cases
+ *   - It is lost, corrupt or behind: the files are read, and those that differ from the store are set aside.
+ *   - The machine has lost power: the fingerprints of files that may not have been flushed are forgotten.
+ *   - The holder was killed: so are those of its last moments, when a change need not have changed a file's time.
+ *   - The store or a directory is another than before: the records say nothing about it, and are deleted.
+ *   - A second `dust run` on this member has the same lock: it cannot open the manifest, and waits. */
+#ifndef DUST_TOOLS_SYNC_MANIFEST_H
+#define DUST_TOOLS_SYNC_MANIFEST_H
+
+#include "tools/sync/entry.h"
+
+/* The condition for the keys below ?1. */
+#define BELOW_KEY "path > CAST(?1 || '/' AS BLOB) AND path < CAST(?1 || '0' AS BLOB)"
+
+struct file_record {
+    struct file_entry entry;
+    int64_t fingerprint; /* 0: the file has to be read */
+    int64_t inode;
+};
+
+/* After the store. It opens the directories too: those of --files, and those that were given at an earlier start. */
+bool manifest_open(struct sync *s);
+void manifest_close(struct sync *s);
+
+/* For writing a store out once. */
+bool manifest_open_temporary(struct sync *s);
+
+/* Commits the records and s->local, also after a failure elsewhere. */
+void manifest_save(struct sync *s);
+
+void manifest_add_directory(struct sync *s, struct sync_directory *d);
+
+int64_t fingerprint_of(const struct stat *st);
+
+struct file_record manifest_get(struct sync *s, const char *key);
+bool manifest_has_fingerprint(struct sync *s, const struct location *at);
+
+/* `is_exact`: the file had this content when at->st was taken. */
+void manifest_put(struct sync *s, const struct location *at, const struct file_entry *e, bool is_exact, bool is_dirty);
+void manifest_delete(struct sync *s, const char *key);
+
+int64_t manifest_count_below(struct sync *s, const char *key);
+
+/* Visits the keys below this one, parents first. `visit` may change the manifest. */
+void manifest_visit_below(
+    struct sync *s, const char *key, void (*visit)(struct sync *s, const char *key, void *ctx), void *ctx);
+
+#endif

@@ -1,0 +1,350 @@
+#include "tools/sync/paths.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "raft/databases/folder_claims.h"
+#include "raft/identity/database_name.h"
+#include "tools/files/names.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
+
+#define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+#define DEPTH_MAX 100U
+#define CLAIM_BYTE 0x66696c65
+
+/* ---- the directories ---- */
+
+static void create_directories(char *path)
+{
+    for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        mkdir(path, ACCESSPERMS);
+        *slash = '/';
+    }
+    mkdir(path, ACCESSPERMS);
+}
+
+/* A directory can have only read locks. The program's flock() does not meet this one. */
+static bool is_claimed_by_another(int fd)
+{
+    struct flock own = {.l_type = F_RDLCK, .l_start = CLAIM_BYTE, .l_len = 1}, other = own;
+
+    other.l_type = F_WRLCK;
+    return fcntl(fd, F_OFD_SETLK, &own) == 0 && fcntl(fd, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;
+}
+
+struct sync_directory *paths_open_directory(struct sync *s, const char *name, const char *path)
+{
+    struct sync_directory *d = &s->directories[s->n_directories];
+
+    if (s->n_directories == sizeof s->directories / sizeof *d) {
+        err_set(sync_error(s), DUST_TOOBIG, "there are too many directories of files. Give fewer to --files");
+        return NULL;
+    }
+    *d = (struct sync_directory){.is_given = false};
+    snprintf(d->name, sizeof d->name, "%s", name);
+    snprintf(d->path, sizeof d->path, "%s", path);
+    sync_directory_key(name, d->key);
+    create_directories(d->path);
+    d->fd = open(path, DIRECTORY_FLAGS);
+    if (d->fd < 0 || fstat(d->fd, &d->st) != 0) {
+        err_sys(sync_error(s), errno, "cannot open or create the directory %s", path);
+        return NULL;
+    }
+    s->n_directories++;
+    if (is_claimed_by_another(d->fd)) {
+        err_set(sync_error(s), DUST_MISUSE,
+            "another `dust run` replicates the files in %s already. Leave out --files "
+            "and DUST_FILES here, or give this member a directory of its own",
+            path);
+    }
+    return d;
+}
+
+void paths_close_directories(struct sync *s)
+{
+    while (s->n_directories > 0) {
+        close(s->directories[--s->n_directories].fd);
+    }
+}
+
+bool paths_are_in_place(struct sync *s)
+{
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        struct stat st;
+
+        if (stat(d->path, &st) != 0 || st.st_dev != d->st.st_dev || st.st_ino != d->st.st_ino) {
+            err_set(sync_error(s), DUST_MOVED, "%s was moved, deleted or unmounted. Its files are written there again",
+                d->path);
+        }
+    }
+    return sync_ok(s);
+}
+
+/* ---- keys ---- */
+
+static bool is_well_formed(const char *below)
+{
+    while (*below == '/') {
+        size_t n = strcspn(++below, "/");
+
+        if (n > NAME_MAX || (n <= 2 && strspn(below, ".") == n)) {
+            return false;
+        }
+        below += n;
+    }
+    return true;
+}
+
+struct sync_directory *paths_directory_of(struct sync *s, const char *key)
+{
+    for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        const char *below = path_below(d->key, key);
+
+        if (below != NULL && strlen(key) < KEY_SIZE && is_well_formed(below)) {
+            return d;
+        }
+    }
+    return NULL;
+}
+
+const char *paths_full(struct sync *s, const char *key, char out[FULL_PATH_SIZE])
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+
+    snprintf(out, FULL_PATH_SIZE, "%s%s", d != NULL ? d->path : "", key + strcspn(key, "/"));
+    return out;
+}
+
+bool paths_fail(struct sync *s, const char *action, const char *key)
+{
+    struct err *e = sync_error(s);
+    char path[FULL_PATH_SIZE];
+    int error = errno;
+
+    if (err_sys(e, error, "cannot %s %s", action, paths_full(s, key, path)) == DUST_FULL) {
+        err_add(e, ". Free some space");
+    } else {
+        err_add(e, ". Correct that, or leave it out with --files-exclude");
+    }
+    return false;
+}
+
+/* ---- what is left out ---- */
+
+static bool matches_any(const char *list, const char *key)
+{
+    char pattern[PATH_MAX];
+
+    while (list_next(&list, pattern)) {
+        if (fnmatch(pattern, key, FNM_LEADING_DIR) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_part(const char *key, const char *part)
+{
+    for (const char *slash = strchr(key, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        if (path_below(part, slash + 1) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool paths_is_excluded(const struct sync *s, const char *key)
+{
+    const char *own = s->settings->exclusions, *holders = s->stored.exclusions;
+
+    if (has_part(key, SET_ASIDE_NAME) || has_part(key, FOLDER_CLAIM) || has_part(key, "lost+found")) {
+        return true;
+    }
+    return matches_any(own, key) || (strcmp(own, holders) != 0 && matches_any(holders, key));
+}
+
+static bool is_wanted(const char *patterns, const char *path)
+{
+    return patterns != NULL && patterns_match_name(patterns, patterns_file_name(path)) &&
+           names_is_wanted(patterns, path);
+}
+
+/* A file that matches --db need not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
+static bool is_database(const struct sync_settings *settings, const char *path, bool may_be_missing)
+{
+    struct stat st;
+
+    if (is_directory_member(path) || is_file_store(path) || names_is_member(path)) {
+        return true;
+    }
+    if (!is_wanted(settings->patterns, path)) {
+        return false;
+    }
+    if (lstat(path, &st) == 0 ? S_ISREG(st.st_mode) && st.st_size == 0 : may_be_missing) {
+        return !patterns_match_name(settings->patterns, patterns_file_name(DATA_DIR(path)));
+    }
+    return names_is_plain_database(path);
+}
+
+/* Does the name continue as those do that SQLite and dust put beside a database? */
+static bool is_companion_suffix(const char *suffix)
+{
+    static const char *const forms[] = {DATA_SUFFIX, (DATA_SUFFIX ".*"), "-journal", "-wal", "-shm", "-mj?????????",
+        "-replaced*", "-restoring*", (DROPPED_SUFFIX "[0-9]*"), (RESTORED_SUFFIX "*")};
+
+    for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
+        if (forms[i][1] == suffix[1] && fnmatch(forms[i], suffix, FNM_LEADING_DIR) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool paths_is_dusts(struct sync *s, const char *key)
+{
+    char path[FULL_PATH_SIZE];
+    char *below = path + strlen(paths_full(s, key, path)) - strlen(key + strcspn(key, "/"));
+
+    for (unsigned i = 0; i < s->settings->n_local_paths; i++) {
+        if (path_below(s->settings->local_paths[i], path) != NULL) {
+            return true;
+        }
+    }
+    for (char *dash = strchr(below, '-'); dash != NULL; dash = strchr(dash + 1, '-')) {
+        if (is_companion_suffix(dash)) {
+            *dash = '\0';
+            if (is_database(s->settings, path, true)) {
+                return true;
+            }
+            *dash = '-';
+        }
+    }
+    return has_part(key, PARTIAL_NAME) || is_database(s->settings, path, false);
+}
+
+/* ---- finding files ---- */
+
+static bool means_missing(int error)
+{
+    return error == ENOENT || error == ENOTDIR || error == ELOOP;
+}
+
+bool paths_look(struct sync *s, struct location *at)
+{
+    if (fstatat(at->parent, at->name, &at->st, AT_SYMLINK_NOFOLLOW) != 0) {
+        at->st = (struct stat){.st_mode = 0};
+        return errno == ENOENT ? sync_ok(s) : paths_fail(s, "examine", at->key);
+    }
+    return sync_ok(s);
+}
+
+bool paths_locate(struct sync *s, const char *key, struct location *out)
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+    char part[NAME_MAX + 1];
+    const char *name;
+    int parent;
+
+    if (d == NULL || !sync_ok(s)) {
+        return false;
+    }
+    name = key[ROOT_KEY_LENGTH] != '\0' ? key + ROOT_KEY_LENGTH + 1 : ".";
+    parent = openat(d->fd, ".", DIRECTORY_FLAGS);
+    for (; parent >= 0 && strchr(name, '/') != NULL; name = strchr(name, '/') + 1) {
+        int above = parent;
+
+        snprintf(part, sizeof part, "%.*s", (int)strcspn(name, "/"), name);
+        parent = openat(above, part, DIRECTORY_FLAGS);
+        close(above);
+    }
+    if (parent < 0) {
+        return !means_missing(errno) && paths_fail(s, "reach", key);
+    }
+    *out = (struct location){.key = key, .name = name, .parent = parent};
+    if (!paths_look(s, out)) {
+        close(parent);
+    }
+    return sync_ok(s);
+}
+
+/* A file that is set aside cannot be moved across file systems, and a missing mount would look like a deletion. */
+static DIR *open_to_list(struct sync *s, const struct location *at)
+{
+    char path[FULL_PATH_SIZE];
+    unsigned depth = 0;
+    DIR *stream;
+    int fd;
+
+    for (const char *c = at->key; *c != '\0'; c++) {
+        depth += *c == '/';
+    }
+    if (at->st.st_dev != paths_directory_of(s, at->key)->st.st_dev) {
+        err_set(sync_error(s), DUST_MISUSE,
+            "%s is another file system than its directory of --files. Leave it out with --files-exclude",
+            paths_full(s, at->key, path));
+        return NULL;
+    }
+    errno = ENAMETOOLONG;
+    fd = depth < DEPTH_MAX && strlen(at->key) + NAME_MAX + 1 < KEY_SIZE ? openat(at->parent, at->name, DIRECTORY_FLAGS)
+                                                                        : -1;
+    stream = fd >= 0 ? fdopendir(fd) : NULL;
+    if (stream == NULL && !means_missing(errno)) {
+        paths_fail(s, "list", at->key);
+    }
+    if (stream == NULL && fd >= 0) {
+        close(fd);
+    }
+    return stream;
+}
+
+static const char *next_name(struct sync *s, DIR *stream, const char *key)
+{
+    const struct dirent *d;
+
+    do {
+        errno = 0;
+        d = readdir(stream);
+    } while (d != NULL && (strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0));
+    if (d == NULL && errno != 0) {
+        paths_fail(s, "list", key);
+    }
+    return d != NULL ? d->d_name : NULL;
+}
+
+void paths_walk(struct sync *s, const struct location *directory, location_fn visit, void *ctx)
+{
+    DIR *stream = open_to_list(s, directory);
+    char key[KEY_SIZE];
+    struct location at = {.key = key};
+
+    if (stream == NULL) {
+        return;
+    }
+    at.parent = dirfd(stream);
+    while (sync_tend(s) && (at.name = next_name(s, stream, directory->key)) != NULL) {
+        snprintf(key, sizeof key, "%s/%s", directory->key, at.name);
+        if (paths_is_excluded(s, key) || !paths_look(s, &at) || !is_replicated_type(at.st.st_mode)) {
+            continue;
+        }
+        if (visit(s, &at, ctx) && S_ISDIR(at.st.st_mode)) {
+            paths_walk(s, &at, visit, ctx);
+        }
+    }
+    closedir(stream);
+}
+
+void paths_walk_root(struct sync *s, const struct sync_directory *d, location_fn visit, void *ctx)
+{
+    struct location at = {.key = d->key, .name = ".", .parent = d->fd};
+
+    if (paths_look(s, &at) && visit(s, &at, ctx)) {
+        paths_walk(s, &at, visit, ctx);
+    }
+}

@@ -1,0 +1,152 @@
+#include "tools/sync/reporting.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/common/complain.h"
+#include "tools/sync/write_out.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/tree.h"
+
+#define QUIET_MS 3000U /* a problem that may pass by itself is not told sooner */
+#define REPORT_MS 500U
+#define COSTS_HALVE_MS 60000U
+#define COSTLY_TIMES 30U
+#define SET_ASIDE_DEPTH 32U
+
+static void copy_path(char out[SYNC_STATUS_PATH_SIZE], const char *path)
+{
+    snprintf(out, SYNC_STATUS_PATH_SIZE, "%.*s", SYNC_STATUS_PATH_SIZE - 1, path);
+}
+
+static enum tree_step find_file(void *out, const char *path, enum tree_kind kind)
+{
+    if (kind == TREE_FILE || kind == TREE_LINK) {
+        copy_path(out, path);
+        return TREE_STOP;
+    }
+    return TREE_ENTER;
+}
+
+/* A failure here is none of the files'. */
+static void tell_members(struct sync *s, const struct sync_status *now)
+{
+    struct err before = s->error;
+
+    if (s->store.db == NULL || before.code == DUST_AGAIN) {
+        return;
+    }
+    s->error.code = DUST_OK;
+    if (sql_run(&s->store, "SELECT (problem, set_aside) != (?, ?) FROM member WHERE id = ?", "tti", now->problem,
+            now->set_aside, s->member)) {
+        sql_run(&s->store, "UPDATE member SET problem = ?, set_aside = ? WHERE id = ?", "tti", now->problem,
+            now->set_aside, s->member);
+    }
+    s->error = before;
+}
+
+static void write_status(struct sync *s, struct reporting *r)
+{
+    snprintf(r->status.lock, sizeof r->status.lock, "%s", s->settings->lock);
+    r->status.n_files = (uint64_t)s->stored.n_files;
+    r->status.bytes = (uint64_t)s->stored.bytes;
+    sync_status_write(&r->file, s->settings->first, &r->status);
+}
+
+static void report(struct sync *s, struct reporting *r, enum sync_wait wait, const char *problem, bool may_pass)
+{
+    char path[FULL_PATH_SIZE];
+    uint64_t now_ms = clock_ms();
+
+    if (wait == SYNC_WAIT_NONE || r->problem_ms == 0) {
+        r->problem_ms = now_ms;
+    }
+    if (wait == SYNC_WAIT_NONE || (may_pass && now_ms - r->problem_ms < QUIET_MS)) {
+        problem = "";
+    }
+    if (problem[0] != '\0' && strcmp(problem, r->logged) != 0) {
+        complain_warning(EXIT_OK, "%s: %s",
+            r->status.is_holder ? "cannot store the program's files"
+                                : "this member leaves the lock to others because of its files",
+            problem);
+        snprintf(r->logged, sizeof r->logged, "%s", problem);
+    }
+    r->status.wait = wait;
+    snprintf(r->status.problem, sizeof r->status.problem, "%s", problem);
+    if (now_ms - r->written_ms >= REPORT_MS || problem[0] != '\0') {
+        r->written_ms = now_ms;
+        r->status.set_aside[0] = '\0';
+        for (unsigned i = 0; i < s->n_directories && r->status.set_aside[0] == '\0'; i++) {
+            tree_walk(set_aside_path(s, &s->directories[i], path), SET_ASIDE_DEPTH, find_file, r->status.set_aside);
+        }
+        if (!(r->status.is_holder && may_pass)) {
+            tell_members(s, &r->status);
+        }
+        write_status(s, r);
+    }
+}
+
+void reporting_begin_following(struct sync *s, struct reporting *r)
+{
+    if (r->status.behind_since_ms == 0 && s->local.seq != s->stored.seq) {
+        r->status.behind_since_ms = clock_ms();
+        write_status(s, r);
+    }
+}
+
+void reporting_follower(struct sync *s, struct reporting *r, enum sync_wait wait, const char *reason)
+{
+    if (s->error.code == DUST_CLOSED) {
+        return;
+    }
+    r->status.is_holder = false;
+    r->status.costliest[0] = '\0';
+    if (wait == SYNC_WAIT_FAILURE) {
+        report(s, r, wait, s->error.text, s->error.code == DUST_AGAIN);
+    } else {
+        r->status.behind_since_ms = 0;
+        report(s, r, wait, reason, wait != SYNC_WAIT_CHOICE);
+    }
+    write_status(s, r);
+}
+
+static void find_costliest(struct sync *s, struct reporting *r, struct costly_file all[COSTLY_FILES_MAX])
+{
+    unsigned halves = clock_ms() - r->costs_ms >= COSTS_HALVE_MS;
+    char path[FULL_PATH_SIZE];
+    uint64_t highest = 0;
+
+    r->status.costliest[0] = '\0';
+    for (struct costly_file *f = all; f < all + COSTLY_FILES_MAX; f++) {
+        if (f->times >= COSTLY_TIMES && f->cost > highest) {
+            highest = f->cost;
+            copy_path(r->status.costliest, paths_full(s, f->key, path));
+        }
+        f->times >>= halves;
+        f->cost >>= halves;
+    }
+    if (halves) {
+        r->costs_ms = clock_ms();
+    }
+}
+
+void reporting_holder(struct sync *s, struct reporting *r, struct holder *h)
+{
+    bool has_failed = h->failure.code != DUST_OK && h->failure.code != DUST_CLOSED;
+
+    r->status.is_holder = true;
+    r->status.behind_since_ms = h->pending_ms;
+    for (const struct large_file *f = h->cut.capture.large.first; f != NULL; f = f->next) {
+        if (f->is_over_max) {
+            r->status.behind_since_ms = f->since_ms; /* the last is the oldest */
+        }
+    }
+    find_costliest(s, r, h->cut.capture.costly);
+    report(s, r, has_failed ? SYNC_WAIT_FAILURE : SYNC_WAIT_NONE, h->failure.text,
+        h->failure.code == DUST_AGAIN && !h->is_broken);
+}
+
+void reporting_end(struct sync *s, struct reporting *r)
+{
+    sync_status_remove(&r->file, s->settings->first, s->settings->lock);
+}

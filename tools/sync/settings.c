@@ -1,0 +1,218 @@
+#include "tools/sync/settings.h"
+
+#include <linux/magic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "tools/files/names.h"
+#include "vfs/util/typed.h"
+
+#define ANY_ROOT_KEY "????????"
+
+bool list_next(const char **list, char out[PATH_MAX])
+{
+    size_t n = strcspn(*list, "\n");
+
+    if ((*list)[n] == '\0' || n >= PATH_MAX) {
+        return false;
+    }
+    memcpy(out, *list, n);
+    out[n] = '\0';
+    *list += n + 1;
+    return true;
+}
+
+static int list_add(char list[SYNC_LIST_SIZE], const char *item, struct err *e)
+{
+    size_t n = strlen(item), at = 0;
+    char line[PATH_MAX];
+
+    if (strlen(list) + n + 2 > SYNC_LIST_SIZE || n >= PATH_MAX || strchr(item, '\n') != NULL) {
+        return err_set(e, DUST_TOOBIG,
+            "--files and --files-exclude take %u bytes each, without line breaks. Give fewer", SYNC_LIST_SIZE);
+    }
+    for (const char *rest = list; list_next(&rest, line) && strcmp(line, item) <= 0; at = (size_t)(rest - list)) {
+        if (strcmp(line, item) == 0) {
+            return DUST_OK;
+        }
+    }
+    memmove(list + at + n + 1, list + at, strlen(list + at) + 1);
+    memcpy(list + at, item, n + 1);
+    list[at + n] = '\n';
+    return DUST_OK;
+}
+
+const char *path_below(const char *directory, const char *path)
+{
+    size_t n = strlen(directory);
+
+    return strncmp(directory, path, n) == 0 && (path[n] == '\0' || path[n] == '/') ? path + n : NULL;
+}
+
+/* The path need not exist. A link at its end is followed only with `follows`. The root directory becomes an empty text. */
+static void resolve(const char *base, const char *path, bool follows, char out[PATH_MAX])
+{
+    char real[PATH_MAX];
+
+    snprintf(out, PATH_MAX, "%s", path[0] == '/' || strcmp(base, "/") == 0 ? "" : base);
+    for (path += strspn(path, "/"); *path != '\0';) {
+        size_t n = strcspn(path, "/"), length = strlen(out);
+
+        if (n == 2 && strncmp(path, "..", n) == 0) {
+            *(length != 0 ? strrchr(out, '/') : out) = '\0';
+        } else if (n != 1 || path[0] != '.') {
+            snprintf(out + length, PATH_MAX - length, "/%.*s", (int)n, path);
+        }
+        path += n + strspn(path + n, "/");
+        if ((follows || *path != '\0') && realpath(out, real) != NULL) {
+            snprintf(out, PATH_MAX, "%s", real[1] != '\0' ? real : "");
+        }
+    }
+}
+
+static bool resolve_given(const char *given, bool follows, char out[PATH_MAX])
+{
+    char here[PATH_MAX], typed[PATH_SIZE];
+
+    if (!typed_path(given, strlen(given), typed) || typed[0] == '\0' || getcwd(here, sizeof here) == NULL) {
+        return false;
+    }
+    resolve(here, typed, follows, out);
+    return true;
+}
+
+void sync_directory_path(const struct sync_settings *settings, const char *name, char out[PATH_MAX])
+{
+    resolve(settings->base, name, true, out);
+}
+
+void sync_directory_key(const char *name, char out[ROOT_KEY_LENGTH + 1])
+{
+    snprintf(out, ROOT_KEY_LENGTH + 1, "%08x", (uint32_t)names_hash(name));
+}
+
+static void name_of(const struct sync_settings *settings, const char *path, char out[PATH_MAX])
+{
+    char base[PATH_MAX];
+    size_t n = (size_t)snprintf(out, PATH_MAX, ".");
+
+    sync_directory_path(settings, ".", base);
+    while (path_below(base, path) == NULL) {
+        *strrchr(base, '/') = '\0';
+        n += (size_t)snprintf(out + n, PATH_MAX - n, "/..");
+    }
+    snprintf(out + n, PATH_MAX - n, "%s", path_below(base, path));
+}
+
+/* The kernel reports no change that another machine makes there. */
+static bool is_shared(const char *path)
+{
+    static const uint32_t types[] = {NFS_SUPER_MAGIC, V9FS_MAGIC, 0x65735546 /* FUSE */, 0xff534d42 /* CIFS */,
+        0xfe534d42 /* SMB 2 */, 0x00c36400 /* Ceph */};
+    struct statfs fs;
+
+    for (size_t i = 0; i < sizeof types / sizeof types[0]; i++) {
+        if (statfs(path, &fs) == 0 && (uint32_t)fs.f_type == types[i]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int check_directory(const struct sync_settings *settings, const char *path, struct err *e)
+{
+    char name[PATH_MAX], other[PATH_MAX];
+    struct stat st;
+    unsigned n = 0;
+
+    if (path[0] == '\0' || names_is_internal(path) || (stat(path, &st) == 0 && !S_ISDIR(st.st_mode))) {
+        return err_set(e, DUST_MISUSE, "--files cannot take %s/. Name a directory with the program's data", path);
+    }
+    if (is_shared(path)) {
+        return err_set(e, DUST_MISUSE,
+            "%s is on a network or FUSE file system, where dust cannot see every change. Shared storage needs no "
+            "--files. Otherwise, move the directory to a local disk",
+            path);
+    }
+    for (const char *rest = settings->names; list_next(&rest, name); n++) {
+        sync_directory_path(settings, name, other);
+        if (path_below(other, path) != NULL || path_below(path, other) != NULL) {
+            return err_set(e, DUST_MISUSE, "--files has both %s and %s. Give only the outer one, once", other, path);
+        }
+    }
+    if (n == SYNC_DIRECTORIES_MAX) {
+        return err_set(e, DUST_TOOBIG, "--files takes at most %u directories. Give one that holds several", n);
+    }
+    return DUST_OK;
+}
+
+/* A link may lead to another disk on each machine, so it keeps its own name, unless the databases are behind it. */
+int sync_settings_add_directory(struct sync_settings *settings, const char *given, struct err *e)
+{
+    char link[PATH_MAX], real[PATH_MAX], name[PATH_MAX];
+    int rv;
+
+    if (!resolve_given(given, false, link) || !resolve_given(given, true, real)) {
+        return err_set(e, DUST_MISUSE, "the path for --files is empty or too long. Name a directory");
+    }
+    rv = check_directory(settings, real, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    name_of(settings, path_below(real, settings->base) != NULL ? real : link, name);
+    return list_add(settings->names, name, e);
+}
+
+/* For a pattern that begins with one of the directories. */
+static bool anchor_in_directory(const struct sync_settings *settings, const char *given, char out[2 * PATH_MAX])
+{
+    char path[PATH_MAX], name[PATH_MAX], directory[PATH_MAX];
+
+    for (const char *rest = settings->names; resolve_given(given, false, path) && list_next(&rest, name);) {
+        sync_directory_path(settings, name, directory);
+        if (path_below(directory, path) != NULL) {
+            sync_directory_key(name, out);
+            snprintf(out + ROOT_KEY_LENGTH, PATH_MAX, "%s", path_below(directory, path));
+            return true;
+        }
+    }
+    return false;
+}
+
+int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e)
+{
+    char typed[PATH_SIZE] = "", pattern[2 * PATH_MAX];
+    size_t n = typed_path(given, strlen(given), typed) ? strlen(typed) : 0;
+
+    while (n > 0 && typed[n - 1] == '/') {
+        typed[--n] = '\0';
+    }
+    if (strchr(typed, '/') == NULL) {
+        snprintf(pattern, sizeof pattern, "*/%s", typed);
+    } else if (!anchor_in_directory(settings, typed, pattern)) {
+        const char *below = typed + (strncmp(typed, "./", 2) == 0);
+
+        snprintf(pattern, sizeof pattern, ANY_ROOT_KEY "/%s", below + strspn(below, "/"));
+    }
+    if (n == 0 || strchr(pattern, '/') == NULL) {
+        return err_set(e, DUST_MISUSE,
+            "--files-exclude '%s' names nothing below a directory of --files. Give a name "
+            "such as '*.log', or a path",
+            given);
+    }
+    return list_add(settings->exclusions, pattern, e);
+}
+
+void sync_settings_add_local_path(struct sync_settings *settings, const char *given)
+{
+    char path[PATH_MAX];
+
+    if (given != NULL && settings->n_local_paths < SYNC_LOCAL_PATHS_MAX && resolve_given(given, true, path)) {
+        settings->local_paths[settings->n_local_paths] = strdup(path);
+        settings->n_local_paths += settings->local_paths[settings->n_local_paths] != NULL;
+    }
+}

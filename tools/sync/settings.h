@@ -1,0 +1,52 @@
+/* settings - the directories and exclusions of --files, in a form that is the same on every machine.
+ *
+ * A directory's *name* is its path relative to the directory of the member. A file's *key* is a hash of that name,
+ * a slash, and its path below the directory. An exclusion is a pattern for keys. Results are dust's codes. */
+#ifndef DUST_TOOLS_SYNC_SETTINGS_H
+#define DUST_TOOLS_SYNC_SETTINGS_H
+
+#include <limits.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "vfs/util/err.h"
+#include "vfs/util/path.h"
+
+#define SYNC_DIRECTORIES_MAX 16U
+#define SYNC_LOCAL_PATHS_MAX 16U
+#define SYNC_LIST_SIZE 8192U
+#define ROOT_KEY_LENGTH 8
+#define KEY_SIZE PATH_MAX
+
+struct sync_settings {
+    char first[PATH_SIZE]; /* the member's first database, without symbolic links */
+    char base[PATH_SIZE];  /* the directory of the member */
+    char shown[256];       /* the member as a word for a command */
+    const char *lock;
+    const char *patterns; /* of --db, or NULL */
+    uint64_t max_bytes;   /* a larger file is not waited for */
+
+    /* Sorted, with a line break after each. Both are empty without --files. */
+    char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];
+
+    /* dust's own, such as the key file and an archive. They are skipped. */
+    char *local_paths[SYNC_LOCAL_PATHS_MAX];
+    unsigned n_local_paths;
+};
+
+/* Call them in this order, after `base` is set. They create nothing. */
+int sync_settings_add_directory(struct sync_settings *settings, const char *given, struct err *e);
+int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e);
+void sync_settings_add_local_path(struct sync_settings *settings, const char *given);
+
+/* Where a directory of this name is on this machine, without symbolic links. */
+void sync_directory_path(const struct sync_settings *settings, const char *name, char out[PATH_MAX]);
+void sync_directory_key(const char *name, char out[ROOT_KEY_LENGTH + 1]);
+
+/* Copies the first line of *list, and moves on. False at the end. */
+bool list_next(const char **list, char out[PATH_MAX]);
+
+/* Returns what follows `directory` in `path`, which is empty or begins with a slash; or NULL. */
+const char *path_below(const char *directory, const char *path);
+
+#endif

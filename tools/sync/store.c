@@ -1,0 +1,238 @@
+#include "tools/sync/store.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/common/member_file.h"
+#include "vfs/util/sync_names.h"
+
+#define FORMAT 1
+#define BUSY_MS 2000
+#define TRANSACTION_BYTES (1U << 20)
+#define TOMBSTONE_VERSIONS 10000 /* a member that is further behind compares all entries */
+
+/* README.md explains the tables. A chunk's count is apart from its bytes, because SQLite rewrites a whole row. */
+static const char schema[] =
+    "CREATE TABLE state(id, seq, pruned_seq, epoch, holder, token, entries, files, bytes, names, exclusions, format);"
+    "INSERT INTO state VALUES(random(), 0, 0, 1, 0, 0, 0, 0, 0, '', '', 1);"
+    "CREATE TABLE seeded(name PRIMARY KEY) WITHOUT ROWID;"
+    "CREATE TABLE entry(path BLOB PRIMARY KEY, seq, " ENTRY_COLUMNS ");"
+    "CREATE INDEX entry_by_seq ON entry(seq);"
+    "CREATE INDEX tombstone ON entry(seq) WHERE mode = 0;"
+    "CREATE TABLE chunk(hash BLOB PRIMARY KEY, refs, size, data) WITHOUT ROWID;"
+    "CREATE INDEX garbage ON chunk(size) WHERE refs = 0;"
+    "CREATE TABLE chunk_data(id INTEGER PRIMARY KEY, bytes BLOB);"
+    "CREATE TABLE unstored(path BLOB PRIMARY KEY, full_path, member, token);"
+    "CREATE TABLE member(id INTEGER PRIMARY KEY, names, exclusions, epoch, digest, files, is_chosen DEFAULT 0,"
+    " problem DEFAULT '', set_aside DEFAULT '');";
+
+const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%.*s" FILE_STORE_PREFIX "%s" FILE_STORE_SUFFIX,
+        (int)(patterns_file_name(settings->first) - settings->first), settings->first, settings->lock);
+    return out;
+}
+
+static void append_escaped(sqlite3_str *uri, const char *prefix, const char *text)
+{
+    sqlite3_str_appendall(uri, prefix);
+    for (; *text != '\0'; text++) {
+        sqlite3_str_appendf(uri, "%%%02x", (unsigned char)*text);
+    }
+}
+
+static struct dfile *file_of(struct sync *s)
+{
+    sqlite3_file *file = NULL;
+
+    sqlite3_file_control(s->store.db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    return member_api->file_of(file);
+}
+
+static bool has_schema(struct sync *s)
+{
+    return sql_run(&s->store, "SELECT count(*) FROM sqlite_master", "") != 0;
+}
+
+bool sync_store_open(struct sync *s)
+{
+    int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | (s->settings->names[0] != '\0' ? SQLITE_OPEN_CREATE : 0);
+    sqlite3_str *text = sqlite3_str_new(NULL);
+    char path[PATH_MAX], *uri;
+
+    append_escaped(text, "file:", sync_store_path(s->settings, path));
+    append_escaped(text, "?member=", s->settings->first);
+    uri = sqlite3_str_finish(text);
+    if (uri == NULL || !sql_open(&s->store, uri, flags, "dust", &s->error) || file_of(s) == NULL) {
+        err_set(sync_error(s), DUST_AGAIN, "%s cannot be opened as a database of the member", path);
+    }
+    sqlite3_free(uri);
+    if (!sync_ok(s)) {
+        return false;
+    }
+    sync_store_set_token(s, 0);
+    sqlite3_busy_timeout(s->store.db, BUSY_MS);
+    sql_script(&s->store, "PRAGMA dust_consistency = local; PRAGMA secure_delete = OFF; PRAGMA temp_store = MEMORY");
+    if (!has_schema(s)) {
+        sql_begin_write(&s->store);
+        sql_script(&s->store, has_schema(s) ? "" : schema);
+    }
+    sql_end(&s->store);
+    s->member = sql_run(&s->store, "SELECT dust_id()", "");
+    return sync_store_read_state(s);
+}
+
+void sync_store_set_token(struct sync *s, uint64_t token)
+{
+    member_api->set_token(file_of(s), token);
+}
+
+bool sync_store_was_dropped(struct sync *s)
+{
+    return member_api->has_left(file_of(s));
+}
+
+bool sync_store_read_state(struct sync *s)
+{
+    struct store_state *to = &s->stored;
+    int64_t *const numbers[] = {&to->id, &to->seq, &to->pruned_seq, &to->epoch, &to->holder, &to->token, &to->n_entries,
+        &to->n_files, &to->bytes};
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT * FROM state WHERE format = ?", "i", (int64_t)FORMAT);
+    int i = 0;
+
+    if (row == NULL) {
+        err_set(sync_error(s), DUST_VERSION, "the files were stored by a newer version of dust. Upgrade this member");
+        return false;
+    }
+    for (; i < (int)(sizeof numbers / sizeof numbers[0]); i++) {
+        *numbers[i] = sqlite3_column_int64(row, i);
+    }
+    snprintf(to->names, sizeof to->names, "%s", sql_text(row, i));
+    snprintf(to->exclusions, sizeof to->exclusions, "%s", sql_text(row, i + 1));
+    for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        d->is_seeded = sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", d->name);
+    }
+    sqlite3_reset(row);
+    return sync_ok(s);
+}
+
+struct file_entry sync_store_get(struct sync *s, const char *key)
+{
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT " ENTRY_COLUMNS " FROM entry WHERE path = ?", "k", key);
+    struct file_entry e = file_entry_from_row(s, row);
+
+    sqlite3_reset(row);
+    return e;
+}
+
+/* dust checks every page, so the hash is not computed again. */
+bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n)
+{
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT bytes FROM chunk JOIN chunk_data ON id = data WHERE hash = ?", "b",
+        hash, (size_t)HASH_BYTES);
+    const void *bytes = row != NULL ? sqlite3_column_blob(row, 0) : NULL;
+
+    if (bytes != NULL && (size_t)sqlite3_column_bytes(row, 0) == n) {
+        memcpy(s->block, bytes, n);
+    } else {
+        err_set(sync_error(s), DUST_CORRUPT, "%s lacks a part of a file. Drop it, and the files are stored again",
+            sqlite3_db_filename(s->store.db, "main"));
+    }
+    sqlite3_reset(row);
+    return sync_ok(s);
+}
+
+/* ---- writing ---- */
+
+void sync_store_put_chunk(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n)
+{
+    if (sql_run(&s->store, "SELECT 1 FROM chunk WHERE hash = ?", "b", hash, (size_t)HASH_BYTES)) {
+        return;
+    }
+    sql_begin_write(&s->store);
+    sql_run(&s->store, "INSERT INTO chunk_data(bytes) VALUES(?)", "b", bytes, n);
+    sql_run(&s->store, "INSERT INTO chunk VALUES(?, 0, ?, last_insert_rowid())", "bi", hash, (size_t)HASH_BYTES,
+        (int64_t)n);
+    s->uncommitted_bytes += n;
+    if (s->uncommitted_bytes >= TRANSACTION_BYTES) {
+        s->uncommitted_bytes = 0;
+        sql_end(&s->store);
+    }
+}
+
+void sync_store_begin_version(struct sync *s)
+{
+    sql_begin_write(&s->store);
+    if (sync_store_read_state(s) && s->stored.token != s->local.token) {
+        err_set(&s->error, DUST_MOVED, "another member has files, and this one had none. They are compared again");
+    }
+    s->stored.seq++;
+}
+
+/* Counts the chunks of `e` that `other` does not have in the same place. */
+static void count_references(struct sync *s, const struct file_entry *e, const struct file_entry *other, int64_t step)
+{
+    for (size_t i = 0; i < file_entry_n_chunks(e); i++) {
+        const uint8_t *hash = e->content + i * HASH_BYTES;
+
+        if (i < file_entry_n_chunks(other) && memcmp(hash, other->content + i * HASH_BYTES, HASH_BYTES) == 0) {
+            continue;
+        }
+        sql_run(&s->store, "UPDATE chunk SET refs = refs + ? WHERE hash = ?", "ib", step, hash, (size_t)HASH_BYTES);
+        if (step > 0 && sqlite3_changes(s->store.db) != 1) {
+            err_set(sync_error(s), DUST_AGAIN, "a part of a file has to be stored again");
+        }
+    }
+    s->stored.n_entries += step * (e->mode != 0);
+    s->stored.n_files += step * (e->mode != 0 && !S_ISDIR(e->mode));
+    s->stored.bytes += step * e->size;
+}
+
+void sync_store_put(struct sync *s, const char *key, const struct file_entry *e)
+{
+    struct file_entry before = sync_store_get(s, key);
+
+    if (!file_entry_is_equal(&before, e)) {
+        count_references(s, e, &before, 1);
+        count_references(s, &before, e, -1);
+        sql_run(&s->store, "REPLACE INTO entry VALUES(?, ?, ?, ?, ?, ?, ?, ?)", "ki" ENTRY_TYPES, key, s->stored.seq,
+            ENTRY_VALUES(e));
+        sql_run(&s->store, "DELETE FROM unstored WHERE path = ? AND token != ?", "ki", key, s->local.token);
+    }
+    file_entry_clear(&before);
+}
+
+bool sync_store_commit_version(struct sync *s)
+{
+    const struct store_state *now = &s->stored;
+
+    if (now->n_entries > SYNC_ENTRIES_MAX) {
+        err_set(sync_error(s), DUST_TOOBIG, TOO_MANY_FILES, SYNC_ENTRIES_MAX);
+    }
+    sql_run(&s->store, "UPDATE state SET seq = ?, entries = ?, files = ?, bytes = ?", "iiii", now->seq, now->n_entries,
+        now->n_files, now->bytes);
+    s->uncommitted_bytes = 0;
+    return sql_end(&s->store);
+}
+
+#define SOME_GARBAGE "FROM chunk WHERE refs = 0 AND size <= ? ORDER BY size, hash LIMIT 64"
+#define SOME_TOMBSTONES "FROM entry INDEXED BY tombstone WHERE mode = 0 AND seq <= ? LIMIT 1000"
+
+bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
+{
+    int64_t largest = keeps_blocks ? BLOCK_BYTES - 1 : BLOCK_BYTES, old = s->stored.seq - TOMBSTONE_VERSIONS;
+    bool has_chunks = sql_run(&s->store, "SELECT 1 " SOME_GARBAGE, "i", largest);
+    bool has_tombstones = sql_run(&s->store, "SELECT 1 " SOME_TOMBSTONES, "i", old);
+
+    if (has_chunks) {
+        sql_begin_write(&s->store);
+        sql_run(&s->store, "DELETE FROM chunk_data WHERE id IN (SELECT data " SOME_GARBAGE ")", "i", largest);
+        sql_run(&s->store, "DELETE FROM chunk WHERE hash IN (SELECT hash " SOME_GARBAGE ")", "i", largest);
+    }
+    if (has_tombstones) {
+        sql_begin_write(&s->store);
+        sql_run(&s->store, "DELETE FROM entry WHERE rowid IN (SELECT rowid " SOME_TOMBSTONES ")", "i", old);
+        sql_run(&s->store, "UPDATE state SET pruned_seq = ?", "i", old);
+    }
+    return sql_end(&s->store) && (has_chunks || has_tombstones);
+}

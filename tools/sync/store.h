@@ -1,0 +1,43 @@
+/* store - the replicated database that holds the files of one lock.
+ *
+ * Invariants
+ *   - Only the holder of the lock changes entries and chunks, and its token fences that.
+ *   - Every chunk of an entry exists. Chunks go ahead in transactions of their own, and one last transaction has the entries.
+ *
+ * Failure case: the holder dies between the two. The next one deletes the chunks without references. */
+#ifndef DUST_TOOLS_SYNC_STORE_H
+#define DUST_TOOLS_SYNC_STORE_H
+
+#include "tools/sync/entry.h"
+
+const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX]);
+
+/* It is created if --files is given. */
+bool sync_store_open(struct sync *s);
+
+/* From now on its commits need the lock with this token, unless that is 0. */
+void sync_store_set_token(struct sync *s, uint64_t token);
+bool sync_store_was_dropped(struct sync *s);
+
+/* Reads s->stored, and which directories are seeded. */
+bool sync_store_read_state(struct sync *s);
+
+struct file_entry sync_store_get(struct sync *s, const char *key);
+
+/* Reads a chunk into s->block. */
+bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n);
+
+/* ---- for the holder ---- */
+
+/* A chunk_fn. It may commit. */
+void sync_store_put_chunk(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n);
+
+/* A new version: begin, put each entry, and commit. The first fails with DUST_MOVED if the directories are to be seeded again. */
+void sync_store_begin_version(struct sync *s);
+void sync_store_put(struct sync *s, const char *key, const struct file_entry *e);
+bool sync_store_commit_version(struct sync *s);
+
+/* Deletes some old tombstones, and some chunks without references. Returns whether there were any. */
+bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks);
+
+#endif
