@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 import tool
-from cluster import PYTHON, SqlError, address, wait_until
+from cluster import PYTHON, Process, SqlError, address, wait_until
 from programs import signal_all
 from sync_machines import FILES, Machine, Machines, describe
 
@@ -145,6 +145,16 @@ def test_the_machine_with_files_goes_first(box):
     machines[0].await_files_of(machines[2])
 
 
+def test_equal_machines_set_nothing_aside(box):
+    machines = Machines(box, 2)
+    for machine in machines:
+        (machine.data / "small").write_text("same")
+        (machine.data / "large").write_text("".join(map(str, range(2_000_000))))
+    holder = machines.start(*FILES, "--files-max", "1K")
+    machines.besides(holder)[0].await_files_of(holder)
+    assert not any(m.set_aside() for m in machines)
+
+
 def test_differing_machines_wait_for_a_choice(box):
     machines = Machines(box)
     for machine in machines:
@@ -210,8 +220,8 @@ def test_a_member_that_runs_no_program_is_not_waited_for(box):
     holder = machines.start()
     holder.shell("touch f")
     os.mkdir(box.path("witness"))
-    tool.Serve(box, box.path("witness"), "--bind", address(), "--join", machines.addresses[0])
-    wait_until("it has joined", lambda: len(tool.as_json("members", str(holder.data))) == 2)
+    Process(box, [tool.DUST, "serve", "witness", "--bind", address(), "--join", machines.addresses[0]])
+    wait_until("it has joined", lambda: os.path.exists(box.path("witness/app.db")))
     holder.stop()
     assert in_store(machines.start(*FILES), "SELECT files FROM state") == [[1]]
 

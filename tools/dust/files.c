@@ -28,7 +28,7 @@ static const struct action actions[] = {
 static int act_on_store(const struct request *r, const struct action *action, const char *path, bool *has_acted)
 {
     sqlite3 *db;
-    int rv = connect_member(r, path, &db);
+    int rv = open_to_read(r, path, false, &db);
 
     if (rv != EXIT_OK) {
         return rv;

@@ -178,6 +178,17 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
     return clock_ms() - a->heard_ms < patience_ms;
 }
 
+/* When --files is switched on again, this machine has what the program saw last. */
+static bool has_run_last_on_stored_files(const struct sync *s)
+{
+    for (unsigned i = 0; i < s->n_directories; i++) {
+        if (!s->directories[i].is_known) {
+            return false;
+        }
+    }
+    return s->stored.holder == s->member;
+}
+
 static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
 {
     int64_t n_digests =
@@ -185,6 +196,10 @@ static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
 
     if (lacks_offer(s, a, n_digests != 0 ? IDLE_MEMBER_MS : IDLE_MEMBER_EMPTY_MS)) {
         return SYNC_WAIT_OFFER;
+    }
+    if (n_digests > 1 && a->has_digest && has_run_last_on_stored_files(s)) {
+        sql_run(&s->store, "UPDATE member SET is_chosen = 1 WHERE id = ?", "i", s->member);
+        return SYNC_WAIT_SEEDER;
     }
     if (n_digests > 1) {
         snprintf(a->reason, sizeof a->reason,

@@ -5,7 +5,8 @@
  *
  * A directory that the store does not have yet is *seeded* from one machine. The lock must not choose that, because an empty machine
  * can win it. So each member first offers a digest of its files, or none if it has nothing that the store lacks. If the digests are
- * equal, a member that has one may take the lock. Otherwise all wait until `dust files use` chooses one.
+ * equal, a member that has one may take the lock. Otherwise all wait until `dust files use` chooses one, unless
+ * the last holder had the directories from the store.
  *
  * Failure cases
  *   - A voter is down, or runs the program with other settings: the rest wait for its offer, and say so.

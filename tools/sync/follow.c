@@ -54,11 +54,11 @@ static void correct(struct sync *s, struct follow *f, const char *key)
     file_entry_clear(&wanted);
 }
 
+/* A standby may have the same large file that the holder is still storing. */
 static bool is_kept(struct sync *s, const struct follow *f, const char *key)
 {
-    return f->out.keeps_local ||
-           (f->keeps_unstored &&
-               sql_run(&s->store, "SELECT member = ? FROM unstored WHERE path = ?", "ik", s->member, key));
+    return f->out.keeps_local || sql_run(&s->store, "SELECT member = ? OR token = ? FROM unstored WHERE path = ?",
+                                     "iik", f->keeps_unstored ? s->member : 0, s->stored.token, key);
 }
 
 static bool scan_file(struct sync *s, struct location *at, void *ctx)

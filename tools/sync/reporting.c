@@ -105,7 +105,7 @@ void reporting_follower(struct sync *s, struct reporting *r, enum sync_wait wait
         report(s, r, wait, s->error.text, s->error.code == DUST_AGAIN);
     } else {
         r->status.behind_since_ms = 0;
-        report(s, r, wait, reason, wait != SYNC_WAIT_CHOICE);
+        report(s, r, wait, reason, true);
     }
     write_status(s, r);
 }

@@ -18,6 +18,7 @@ groups (default: transactions and reads):
   builtin       a program under `dust run --builtin-sqlite`: commits, memory, reads, Node requests and restarts
   databases     the cost of 100 and 1,000 databases in a member; 16 writers on 16 databases and on one
   changes       the change feed: its rate, delay and memory, and what it costs the writers
+  uploads       `dust run --files`: commits, a file of twice --megabytes, a takeover with 100 times --databases files
   all           all of the above, in about 30 minutes; with --page, those that the page shows
   against       writers on the leader and on all members, and point reads, compared with what --against names
   static        commits through the static command that --static names, compared with the ordinary command
@@ -44,6 +45,7 @@ import over_http
 import recovery
 import static_command
 import transactions
+import uploads
 import vacuum
 import web
 from flushes import measured_flush_ms
@@ -83,6 +85,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "builtin": builtin.measure,
     "databases": databases.measure,
     "changes": change_feed.measure,
+    "uploads": uploads.measure,
     "against": against.measure,
     "static": static_command.measure,
 }

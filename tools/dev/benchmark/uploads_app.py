@@ -1,0 +1,82 @@
+"""The program of the group `uploads`. Each line of its input calls a function here, and it prints the result."""
+import itertools
+import os
+import sqlite3
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+NAMES = itertools.count()
+MIB = 1 << 20
+
+
+def commit() -> None:
+    db.execute("INSERT INTO t VALUES(1)")
+
+
+def upload() -> None:
+    with open(f"data/upload-{next(NAMES)}", "wb") as file:
+        file.write(os.urandom(10000))
+    commit()
+
+
+def mean_seconds(step: Callable[[], None], seconds: float) -> float:
+    began, count = time.monotonic(), 0
+    while count == 0 or time.monotonic() - began < seconds:
+        step()
+        count += 1
+    return (time.monotonic() - began) / count
+
+
+def write_log(seconds: float) -> None:
+    began = time.monotonic()
+    with open("data/app.log", "ab", buffering=0) as log:
+        for i in range(round(seconds * 1000)):
+            log.write(b"%099d\n" % i)
+            time.sleep(max(began + i / 1000 - time.monotonic(), 0))
+
+
+def beside_log(seconds: float) -> float:
+    writer = threading.Thread(target=write_log, args=[seconds])
+    writer.start()
+    result = mean_seconds(commit, seconds)
+    writer.join()
+    return result
+
+
+def write_large(mebibytes: float) -> float:
+    """Returns the time of the slowest commit meanwhile."""
+    slowest = 0.0
+    with open("data/large", "wb") as file:
+        for _ in range(int(mebibytes)):
+            file.write(os.urandom(MIB))
+            slowest = max(slowest, mean_seconds(commit, 0))
+    return slowest
+
+
+def write_many(count: float) -> float:
+    for i in range(int(count)):
+        os.makedirs(f"data/{i // 100}", exist_ok=True)
+        with open(f"data/{i // 100}/{i}", "wb") as file:
+            file.write(os.urandom(100))
+        if i % 1000 == 0:
+            commit()
+    with open("data/last", "wb"):
+        return mean_seconds(commit, 0)
+
+
+ACTIONS: dict[str, Callable[[float], float]] = {
+    "commit": lambda seconds: mean_seconds(commit, seconds),
+    "upload": lambda seconds: mean_seconds(upload, seconds),
+    "log": beside_log,
+    "large": write_large,
+    "many": write_many,
+}
+
+print("started", flush=True)
+db = sqlite3.connect("data/app.db", timeout=30, isolation_level=None)
+db.execute("CREATE TABLE IF NOT EXISTS t(x)")
+for line in sys.stdin:
+    action, argument = line.split()
+    print(ACTIONS[action](float(argument)), flush=True)
