@@ -10,6 +10,7 @@
 #include "tools/common/local_files.h"
 #include "tools/common/plain_files.h"
 #include "tools/common/shell_word.h"
+#include "tools/common/sync_status.h"
 #include "vfs/util/report.h"
 
 /* docs/operations.md lists these limits. */
@@ -109,11 +110,9 @@ static void finding_free(struct finding *f)
     sqlite3_free(f->command);
 }
 
-/* Takes over the texts. Findings of one level stay in the order in which they were added. */
-static void add(struct exam *x, struct finding f)
+void findings_add(struct findings *all, struct finding f)
 {
-    struct findings *all = x->out;
-    bool is_whole = f.problem != NULL && f.advice != NULL && f.command != NULL && x->db != NULL;
+    bool is_whole = f.problem != NULL && f.advice != NULL && f.command != NULL;
     struct finding *list = is_whole ? realloc(all->list, (all->n + 1) * sizeof *list) : NULL;
     size_t at = all->n;
 
@@ -128,6 +127,14 @@ static void add(struct exam *x, struct finding f)
     list[at] = f;
     all->list = list;
     all->n++;
+}
+
+static void add(struct exam *x, struct finding f)
+{
+    findings_add(x->out, f);
+    if (x->db == NULL) {
+        x->out->is_incomplete = true;
+    }
 }
 
 /* ---- this member ---- */
@@ -478,25 +485,41 @@ static void check_programs(struct exam *x, const struct member *m)
 
 /* ---- this machine's files ---- */
 
+/* --files refuses the root, and a directory within another. */
+static bool needs_own_flag(const char *path, const struct local_directory *list, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        if (local_files_is_covered(list[i].path, path)) {
+            return false;
+        }
+    }
+    return !is(path, "/");
+}
+
 static void check_local_directories(struct exam *x, const struct local_directory *list, unsigned n)
 {
-    sqlite3_str *names = sqlite3_str_new(NULL), *words = sqlite3_str_new(NULL);
+    sqlite3_str *names = sqlite3_str_new(NULL), *words = sqlite3_str_new(NULL), *flags = sqlite3_str_new(NULL);
 
     for (unsigned i = 0; i < n; i++) {
         sqlite3_str_appendf(names, "%s%s (such as %s)", i != 0 ? ", " : "", list[i].path,
             list[i].example + strnlen(list[i].example, strlen(list[i].path) + 1));
         sqlite3_str_appendf(words, " %z", shell_word(list[i].path));
+        if (needs_own_flag(list[i].path, list, n)) {
+            sqlite3_str_appendf(flags, " --files %z", shell_word(list[i].path));
+        }
     }
     if (n != 0) {
-        add(x,
-            (struct finding){FINDING_ADVICE, "local_files", 0,
-                say("The program writes files that are not replicated, in %s", sqlite3_str_value(names)),
-                say("After a failover, the next copy will not find them. Put what it needs on shared storage, or copy "
-                    "it to each machine, and rehearse with `dust transfer --lock`. To see what is there:"),
-                say("ls -lt%s", sqlite3_str_value(words))});
+        add(x, (struct finding){FINDING_ADVICE, "local_files", 0,
+                   say("The program writes files that are not replicated, in %s", sqlite3_str_value(names)),
+                   say("After a failover, the next copy will not find them. If it needs them, add%s to `dust run "
+                       "--lock` on every member, in place of any directory below. Then rehearse with `dust transfer "
+                       "--lock`. To see what is there:",
+                       sqlite3_str_length(flags) != 0 ? sqlite3_str_value(flags) : " --files DIR"),
+                   say("ls -lt%s", sqlite3_str_value(words))});
     }
     sqlite3_free(sqlite3_str_finish(names));
     sqlite3_free(sqlite3_str_finish(words));
+    sqlite3_free(sqlite3_str_finish(flags));
 }
 
 static void check_local_databases(struct exam *x, const struct local_files *files, bool has_data)
@@ -540,8 +563,9 @@ void findings_of_local_files(const char *path, const char *first, bool has_data,
 {
     struct exam x = {.out = out, .db = shell_word(path)};
     struct local_files files;
+    struct sync_summary replicated = sync_status_sum(first);
 
-    local_files_list(first, &files);
+    local_files_list(first, replicated.directories, &files);
     plain_files_visit(first, add_plain_file, &x);
     check_volume(&x, first);
     check_local_databases(&x, &files, has_data);

@@ -59,6 +59,9 @@ void findings_of_silent_member(const char *path, enum silence why, struct findin
  * member's file system. `has_data`: the member has a database that is not empty. */
 void findings_of_local_files(const char *path, const char *first, bool has_data, struct findings *out);
 
+/* Takes over the texts. Findings of one level stay in the order in which they were added. */
+void findings_add(struct findings *all, struct finding f);
+
 void findings_free(struct findings *all);
 
 const char *finding_level_name(enum finding_level level);

@@ -38,6 +38,19 @@ static bool is_below(const char *path, const char *directory, size_t length)
     return strncmp(path, directory, length) == 0 && path[length] == '/';
 }
 
+bool local_files_is_covered(const char *covered, const char *path)
+{
+    while (covered != NULL && *covered != '\0') {
+        size_t n = strcspn(covered, "\n");
+
+        if (is_below(path, covered, n)) {
+            return true;
+        }
+        covered += n + strspn(covered + n, "\n");
+    }
+    return false;
+}
+
 bool local_files_ignores_name(const char *path)
 {
     static const char *const roots[] = {"/dev", "/proc", "/sys"};
@@ -211,7 +224,9 @@ static bool add_record(const char *member, const struct local_directory *new)
         return false;
     }
     for (; !is_listed && read_record(fd, count, &old); count++) {
-        is_listed = strcmp(old.path, new->path) == 0 && !is_replicated(NULL, old.example);
+        is_listed =
+            strcmp(old.path, new->path) == 0 && !is_replicated(NULL, old.example) &&
+            (strcmp(old.example, new->example) == 0 || !local_files_is_covered(getenv(COVERED_VARIABLE), old.example));
     }
     if (!is_listed && count < LOCAL_FILES_MAX) {
         (void)!write(fd, new, sizeof *new);
@@ -237,6 +252,9 @@ void local_files_note(const char *member, const char *patterns, const char *path
     uint64_t hash = hash_of(path, length);
     struct local_directory record = {.path = ""};
 
+    if (!is_database && local_files_is_covered(getenv(COVERED_VARIABLE), path)) {
+        return;
+    }
     if (noted[hash % CACHE_SIZE] == hash || length >= LOCAL_PATH_SIZE || local_files_ignores_name(path) ||
         (!is_database && has_passing_directory(path + common)) || is_temporary(member, path, "/tmp") ||
         is_temporary(member, path, getenv("TMPDIR")) || is_replicated(patterns, path)) {
@@ -314,7 +332,7 @@ static bool widen_to_directory(const char *member, struct local_directory *recor
     return true;
 }
 
-void local_files_list(const char *member, struct local_files *out)
+void local_files_list(const char *member, const char *covered, struct local_files *out)
 {
     int fd = open_list(member, O_RDONLY);
     struct local_directory record;
@@ -331,7 +349,8 @@ void local_files_list(const char *member, struct local_files *out)
         }
         if (has_sqlite_header(record.example)) {
             list_database(out, record.example);
-        } else if ((!is_file || widen_to_directory(member, &record)) &&
+        } else if (!local_files_is_covered(covered, record.example) &&
+                   (!is_file || widen_to_directory(member, &record)) &&
                    !is_among(out->directories, out->n_directories, record.path) && !is_on_shared_storage(record.path) &&
                    !is_empty_or_gone(record.path)) {
             out->directories[out->n_directories++] = record;

@@ -16,6 +16,7 @@
 #include <stdbool.h>
 
 #define LOCAL_FILES_VARIABLE "LIBDUST_RUN_LOCAL_FILES" /* the member's first database */
+#define COVERED_VARIABLE "LIBDUST_RUN_COVERED"         /* the directories of --files, whose files are not noted */
 #define LOCAL_FILES_MAX 32U
 #define LOCAL_PATH_SIZE 256U
 
@@ -37,7 +38,10 @@ bool local_files_ignores_name(const char *path);
  * `patterns` is DUST_DB, or NULL. It takes no lock and allocates nothing, so it may run in a signal handler. */
 void local_files_note(const char *member, const char *patterns, const char *path, int flags);
 
-void local_files_list(const char *member, struct local_files *out);
+/* Is the path below one of the directories? Each is a line of `covered`, which may be NULL. */
+bool local_files_is_covered(const char *covered, const char *path);
+
+void local_files_list(const char *member, const char *covered, struct local_files *out);
 
 void local_files_reset_if_full(const char *member);
 

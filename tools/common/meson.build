@@ -2,7 +2,7 @@
 dustcommon = static_library('dustcommon',
   'complain.c', 'container_layer.c', 'findings.c', 'first_database.c', 'importable.c', 'json.c', 'json_log.c', 'literal.c',
   'local_files.c', 'lock_claim.c', 'member_file.c', 'member_path.c', 'plain_files.c', 'processes.c', 'shell_word.c', 'soundness.c',
-  'sync_status.c', 'text.c', 'times.c', 'unnamed_file.c', 'utf8.c',
+  'sync_findings.c', 'sync_status.c', 'text.c', 'times.c', 'unnamed_file.c', 'utf8.c',
   include_directories: root,
   dependencies: [sqlite3_headers, raft.partial_dependency(includes: true), libsodium],
   gnu_symbol_visibility: 'hidden',

@@ -3,8 +3,10 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <stdio.h>
 #include <unistd.h>
 
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/sync_names.h"
@@ -55,6 +57,7 @@ static bool read_status(int directory, const char *name, struct sync_status *out
     close(fd);
     out->lock[sizeof out->lock - 1] = out->problem[sizeof out->problem - 1] = '\0';
     out->costliest[sizeof out->costliest - 1] = out->set_aside[sizeof out->set_aside - 1] = '\0';
+    out->directories[sizeof out->directories - 1] = '\0';
     return is_read;
 }
 
@@ -72,4 +75,27 @@ void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct 
         }
     }
     closedir(stream);
+}
+
+static void add_to_summary(void *ctx, const struct sync_status *status)
+{
+    struct sync_summary *sum = ctx;
+    long long lag_ms = (long long)(clock_ms() - status->behind_since_ms);
+    size_t n = strlen(sum->directories);
+
+    sum->n_locks++;
+    sum->n_files += (long long)status->n_files;
+    sum->bytes += (long long)status->bytes;
+    if (status->behind_since_ms != 0 && lag_ms > sum->lag_ms) {
+        sum->lag_ms = lag_ms;
+    }
+    snprintf(sum->directories + n, sizeof sum->directories - n, "%s", status->directories);
+}
+
+struct sync_summary sync_status_sum(const char *first)
+{
+    struct sync_summary sum = {.n_locks = 0};
+
+    sync_status_visit(first, add_to_summary, &sum);
+    return sum;
 }

@@ -12,6 +12,7 @@
 #include "vfs/util/err.h"
 
 #define SYNC_STATUS_PATH_SIZE 1024
+#define SYNC_STATUS_LIST_SIZE 8192
 
 /* Why a member does not take the lock (tools/sync/agreement.h). The holder has only the first two. */
 enum sync_wait {
@@ -29,8 +30,16 @@ struct sync_status {
     uint64_t n_files, bytes;    /* in the store */
     uint64_t behind_since_ms;   /* by clock_ms(): since when a change is not stored, or not written out; 0: none is */
     char problem[ERR_TEXT_MAX]; /* with its remedy. Empty while a wait may still pass by itself */
-    char costliest[SYNC_STATUS_PATH_SIZE]; /* of the files that are stored again and again, or empty */
-    char set_aside[SYNC_STATUS_PATH_SIZE]; /* one such file, at its new path, or empty */
+    char costliest[SYNC_STATUS_PATH_SIZE];   /* of the files that are stored again and again, or empty */
+    char set_aside[SYNC_STATUS_PATH_SIZE];   /* one such file, at its new path, or empty */
+    char directories[SYNC_STATUS_LIST_SIZE]; /* of --files, with a line break after each */
+};
+
+/* Of all locks. */
+struct sync_summary {
+    unsigned n_locks;
+    long long n_files, bytes, lag_ms;
+    char directories[SYNC_STATUS_LIST_SIZE];
 };
 
 /* All zeros: closed. */
@@ -45,5 +54,6 @@ void sync_status_write(struct sync_status_file *file, const char *first, const s
 void sync_status_remove(struct sync_status_file *file, const char *first, const char *lock);
 
 void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx);
+struct sync_summary sync_status_sum(const char *first);
 
 #endif

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -9,6 +10,7 @@
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/sync_findings.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
@@ -18,6 +20,7 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
 
 #define DOCTOR_TIMEOUT_MS 5000
 #define HELLO_MIN_MS 200
@@ -57,6 +60,27 @@ static const char *value(void *tables, enum fact_table which, size_t row, const 
     return NULL;
 }
 
+/* A store with an error has a finding as a database. */
+static void examine_files(const struct request *r, const char *path, struct table *tables, struct findings *found)
+{
+    const char *id = value(tables, FACTS_STATUS, 0, "id");
+    char first[REAL_PATH_SIZE];
+
+    sync_findings_of_machine(path, first_database_named(path, first), id != NULL ? strtoll(id, NULL, 10) : 0, found);
+    for (size_t i = 0; i < (size_t)tables[FACTS_DATABASES].rows; i++) {
+        const char *store = value(tables, FACTS_DATABASES, i, "path");
+        bool is_usable = store != NULL && is_file_store(store) && value(tables, FACTS_DATABASES, i, "error") == NULL;
+        sqlite3 *db;
+
+        if (is_usable && open_running(r, store, &db) == EXIT_OK) {
+            deadline_begin(r, path, "the member's host process does not answer");
+            sync_findings_of_store(path, db, found);
+            deadline_end();
+            sqlite3_close(db);
+        }
+    }
+}
+
 /* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
 static int examine(const struct request *r, const char *path, struct findings *found)
 {
@@ -91,6 +115,7 @@ static int examine(const struct request *r, const char *path, struct findings *f
     if (rv == EXIT_OK) {
         findings_examine(&(struct facts){.path = path, .value = value, .tables = tables}, found);
         findings_of_local_files(path, first_database_named(path, first), has_data, found);
+        examine_files(r, path, tables, found);
     }
     for (int i = 0; i < FACT_TABLES; i++) {
         sqlite3_free_table(tables[i].cells);

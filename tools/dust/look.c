@@ -9,6 +9,7 @@
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/sync_status.h"
 #include "tools/dust/behind_log.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
@@ -64,8 +65,16 @@ static int print_table(const struct request *r, const char *path, const char *sq
 
 int run_status(struct request *r)
 {
+    char first[REAL_PATH_SIZE], sql[256] = "SELECT * FROM temp.dust_status";
+    struct sync_summary files = sync_status_sum(first_database_named(r->args[0], first));
+
+    if (files.n_locks != 0) {
+        snprintf(sql + strlen(sql), sizeof sql - strlen(sql),
+            " UNION ALL VALUES('files', %lld), ('files_bytes', %lld), ('files_lag_ms', %lld)", files.n_files,
+            files.bytes, files.lag_ms);
+    }
     r->only_reads = true;
-    return print_table(r, r->args[0], "SELECT * FROM temp.dust_status");
+    return print_table(r, r->args[0], sql);
 }
 
 int run_members(struct request *r)

@@ -6,6 +6,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/local_files.h"
 #include "tools/common/shell_word.h"
 #include "tools/dust/flags.h"
 #include "tools/files/names.h"
@@ -79,6 +80,9 @@ int file_settings_make(struct launch_plan *plan)
     }
     add_local_paths(&settings, &plan->host);
     plan->files = &settings;
+    if (r->files.n != 0) {
+        setenv(COVERED_VARIABLE, settings.paths, 1);
+    }
     unsetenv("DUST_FILES"); /* the program may start a `dust run` of its own */
     return e.code == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "%s", e.text);
 }

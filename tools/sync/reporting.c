@@ -48,6 +48,7 @@ static void tell_members(struct sync *s, const struct sync_status *now)
 static void write_status(struct sync *s, struct reporting *r)
 {
     snprintf(r->status.lock, sizeof r->status.lock, "%s", s->settings->lock);
+    snprintf(r->status.directories, sizeof r->status.directories, "%s", s->settings->paths);
     r->status.n_files = (uint64_t)s->stored.n_files;
     r->status.bytes = (uint64_t)s->stored.bytes;
     sync_status_write(&r->file, s->settings->first, &r->status);

@@ -160,6 +160,9 @@ int sync_settings_add_directory(struct sync_settings *settings, const char *give
         return err_set(e, DUST_MISUSE, "the path for --files is empty or too long. Name a directory");
     }
     rv = check_directory(settings, real, e);
+    if (rv == DUST_OK) {
+        rv = list_add(settings->paths, real, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

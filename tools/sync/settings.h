@@ -28,6 +28,7 @@ struct sync_settings {
 
     /* Sorted, with a line break after each. Both are empty without --files. */
     char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];
+    char paths[SYNC_LIST_SIZE]; /* of the directories on this machine, in the same form */
 
     /* dust's own, such as the key file and an archive. They are skipped. */
     char *local_paths[SYNC_LOCAL_PATHS_MAX];

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/sync_status.h"
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/core/reply.h"
 
@@ -300,6 +301,18 @@ static void write_locks(FILE *f, const json_object *locks)
     }
 }
 
+static void write_files(FILE *f, const char *first)
+{
+    struct sync_summary files = sync_status_sum(first);
+
+    if (files.n_locks != 0) {
+        single(f, "dust_files", "gauge", "The files that --files has stored.", files.n_files, UNIT_BASE);
+        single(f, "dust_files_bytes", "gauge", "The size of the stored files.", files.bytes, UNIT_BASE);
+        single(f, "dust_files_lag_seconds", "gauge",
+            "The age of the oldest change that this member has not stored or written out.", files.lag_ms, UNIT_MS);
+    }
+}
+
 /* ---- this member's programs ---- */
 
 /* Programs of the same name are added up, because a name may have only one sample. */
@@ -474,6 +487,7 @@ static void write_page(FILE *f, const struct server *server, const struct view *
     }
     write_archives(f, v->archives);
     write_locks(f, v->locks);
+    write_files(f, server->path);
     write_programs(f, v->programs);
     write_feed(f, v);
     write_webhook(f, v->feeds);

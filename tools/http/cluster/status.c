@@ -9,6 +9,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "tools/common/sync_status.h"
 #include "tools/http/cluster/cluster.h"
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/cluster/view_findings.h"
@@ -223,6 +224,13 @@ static void add_starting(json_object *root, struct server *server)
 
 static void add_dust(json_object *dust, const struct server *server, struct view *v)
 {
+    struct sync_summary files = sync_status_sum(server->path);
+
+    if (files.n_locks != 0) {
+        put_int(v->status, "files", files.n_files);
+        put_int(v->status, "files_bytes", files.bytes);
+        put_int(v->status, "files_lag_ms", files.lag_ms);
+    }
     put_text(dust, "version", field_text(v->status, "version"));
     put(dust, "status", json_object_get(v->status));
     put(dust, "metrics", json_object_get(v->metrics));

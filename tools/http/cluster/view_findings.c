@@ -1,6 +1,8 @@
 #include "tools/http/cluster/view_findings.h"
 
 #include "tools/common/findings.h"
+#include "tools/common/sync_findings.h"
+#include "vfs/util/err.h"
 
 static const char *value(void *view, enum fact_table table, size_t row, const char *column)
 {
@@ -22,11 +24,15 @@ json_object *view_findings(struct view *v, const char *path)
     json_object *array;
 
     findings_examine(&(struct facts){.path = path, .value = value, .tables = v}, &found);
+    sync_findings_of_machine(path, path, field_int(v->status, "id"), &found);
     array = found.is_incomplete ? NULL : json_object_new_array();
     for (size_t i = 0; i < found.n; i++) {
         const struct finding *f = &found.list[i];
         json_object *object = append(array, json_object_new_object());
 
+        text_mend(f->problem); /* a file's name can be in any encoding */
+        text_mend(f->advice);
+        text_mend(f->command);
         put_text(object, "level", finding_level_name(f->level));
         put_text(object, "check", f->check);
         put(object, "member", f->member != 0 ? json_object_new_int64(f->member) : NULL);

@@ -52,6 +52,12 @@ function showFigures({status, members}) {
         figures.size = chosen.row ? size(chosen.row.bytes || 0) : '–';
         figures.pages = `${plural(status.databases, 'database')}, ${count(status.databases_awake)} awake`;
     }
+    byId('files').hidden = !('files' in status);
+    if ('files' in status) {
+        const lag = status.files_lag_ms > 0 ? `${duration(status.files_lag_ms)} behind` : 'no lag';
+        figures.files = size(status.files_bytes);
+        figures['files-lag'] = `${plural(status.files, 'file')}, ${lag}`;
+    }
     Object.entries(figures).forEach(([name, text]) => update(byId(`tile-${name}`), text));
     byId('tile-leader').className = status.leader ? '' : 'bad';
     byId('tile-voters').classList.toggle('warn', voters.up < voters.all);
