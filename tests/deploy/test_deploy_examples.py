@@ -26,7 +26,7 @@ DATABASE = HEALTHCHECK[-1]
 MANIFEST = Manifest(yaml.safe_load_all((EXAMPLES / "statefulset.yaml").read_text()))
 GITEA_DATABASE = re.search(r"^PATH = (.*)", (EXAMPLES / "gitea/app.ini").read_text(), re.M)[1]
 
-# It passes the health check, and `POST /N` inserts the row N.
+# It passes the health check, and `POST /N` writes the file N and inserts the row N.
 GITEA = """#!%s
 import socketserver, sqlite3
 from http.server import BaseHTTPRequestHandler
@@ -40,6 +40,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 
     def do_POST(self):
+        open("/data" + self.path, "w").close()
         db.execute("INSERT INTO t VALUES(?)", (int(self.path[1:]),))
         self.do_GET()
 
@@ -272,4 +273,6 @@ def test_life_of_the_statefulset(box, network):
         assert members.is_live(i) and pod.run(members.probe).returncode == 0
         wait_until(pod.name + " has every acknowledged row",
                    lambda: acknowledged <= {row for row, in query(pod, "SELECT id FROM t", GITEA_DATABASE)}, 10, 0.2)
+        wait_until(pod.name + " has their files",
+                   lambda: set(map(str, acknowledged)) <= set(os.listdir(members.volume("data", i))))
         assert query(pod, "PRAGMA integrity_check", GITEA_DATABASE) == [("ok",)]

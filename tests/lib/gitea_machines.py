@@ -86,8 +86,7 @@ class Machines:
                        stdout=subprocess.DEVNULL)
         for name in NAMES[1:]:
             shutil.copytree(first, self.folder / name)
-        (self.folder / "shared").mkdir()
-        subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", "shared", *NAMES], cwd=self.folder, check=True)
+        subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", *NAMES], cwd=self.folder, check=True)
         for name in NAMES:
             self.running[name] = self._boot(name)
         self.network.publish([(machine.ip, name) for name, machine in self.running.items()])
@@ -95,7 +94,7 @@ class Machines:
     def _boot(self, name: str) -> Container:
         named = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name]
         env = {"HOME": "/srv/app", "TMPDIR": "/srv/app", "USER": "git", "LD_LIBRARY_PATH": str(self.network.programs)}
-        mounts = [Mount(self.folder / name, "/srv/app"), Mount(self.folder / "shared", "/mnt/shared"),
+        mounts = [Mount(self.folder / name, "/srv/app"),
                   Mount(self.gitea, f"{self.network.programs}/gitea", read_only=True)]
         return self.network.start(name, Spec([*named, *AS_NOBODY, "sh", "-c", readme_command()], env, mounts))
 

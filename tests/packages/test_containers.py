@@ -279,7 +279,7 @@ def test_the_pods_of_the_statefulset_in_a_rolling_update(podman, images, deploy,
 
     def start(pod):
         group = pod.spec["securityContext"]["fsGroup"]
-        volumes = {"data": group_volume(tmp_path / pod.name, group), "shared": group_volume(tmp_path / "shared", group),
+        volumes = {"data": group_volume(tmp_path / pod.name, group),
                    "tmp": group_volume(tmp_path / f"{pod.name}-tmp", group), "secrets": deploy / "gitea/secrets"}
         start_pod(podman, pod, pod.container["image"], volumes,
                   *(f"--network-alias={name}" for name in manifest.host_names(pod)))

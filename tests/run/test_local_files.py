@@ -113,7 +113,7 @@ def test_a_cluster_that_lacks_the_only_database_is_not_healthy(box, way, before,
     text, found = examine_outside(box, way, before, mode, db)
     assert found["local_databases"]["level"] == "warning" and "Change --db" in found["local_databases"]["advice"]
     assert found["local_databases"]["problem"].count(box.path("lib/chat/chat.sqlite")) == 1
-    assert "is healthy" not in text and "shared storage" not in text
+    assert "is healthy" not in text and "--files" not in text
 
 
 @WAYS

@@ -24,6 +24,8 @@ db = sqlite3.connect("/data/app.db", isolation_level=None, timeout=30)
 db.execute("CREATE TABLE IF NOT EXISTS notes(name)")
 for n in itertools.count():
     name = f"{MACHINE}-{n}"
+    with open(f"/data/{name}.txt", "w") as file:
+        file.write(name)
     db.execute("INSERT INTO notes VALUES(?)", [name])
     print("stored", name, flush=True)
     time.sleep(0.05)"""
@@ -78,7 +80,7 @@ def variables(name):
     """The flags of the first example that the ENTRYPOINT lacks."""
     flags = re.findall(r'--([\w-]+) "?([^\s"]+)', readme_command().partition(" -- ")[0])
     return {"DUST_" + flag.upper().replace("-", "_"): value.replace("$(hostname)", name)
-            for flag, value in flags if flag not in ("db", "lock")}
+            for flag, value in flags if flag not in ("db", "files", "files-exclude", "lock")}
 
 
 def test_the_entrypoint_keeps_an_application_running(box, bridge):
@@ -106,6 +108,8 @@ def test_the_entrypoint_keeps_an_application_running(box, bridge):
         second, = wait_until("another copy writes", lambda: [m for m in machines if stored(m)], 60)
 
         acknowledged = {*stored(first), *stored(second)}
+        for name in acknowledged:
+            assert Path(box.path(second.name), name + ".txt").read_text() == name
         for machine in machines:
             found = machine.run(["dust", "sql", "--json", "--consistency", "linearizable", "SELECT name FROM notes",
                                  "/data/app.db"])

@@ -64,7 +64,7 @@ spec:
           image: dust-gitea:local
           imagePullPolicy: IfNotPresent
           # The image's entrypoint, with a check of Gitea. A probe cannot do that, because most pods do not run it.
-          command: [dust, run, --db, "/data/*.db", --lock, app,
+          command: [dust, run, --db, "/data/*.db", --files, /data, --lock, app,
                     --health, "http://127.0.0.1:3000/api/healthz", --restart, "--"]
           args: [gitea, --config, /etc/gitea.ini, web]
           env:
@@ -110,17 +110,12 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
-            - name: shared
-              mountPath: /var/lib/gitea
             - name: tmp
               mountPath: /tmp
             - name: secrets
               mountPath: /run/secrets
               readOnly: true
       volumes:
-        - name: shared
-          persistentVolumeClaim:
-            claimName: gitea-shared
         - name: tmp
           emptyDir: {}
         - name: secrets
@@ -133,18 +128,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 10Gi
----
-# Repositories and uploads, which dust does not replicate. The storage class must be one that all nodes can mount.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: gitea-shared
-spec:
-  accessModes: [ReadWriteMany]
-  resources:
-    requests:
-      storage: 10Gi
+            storage: 30Gi
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -43,19 +43,19 @@ services:
     environment:
       <<: *cluster
       DUST_ADVERTISE: gitea1:4001
-    volumes: ["data1:/data", "shared:/var/lib/gitea"]
+    volumes: ["data1:/data"]
   gitea2:
     <<: *member
     environment:
       <<: *cluster
       DUST_ADVERTISE: gitea2:4001
-    volumes: ["data2:/data", "shared:/var/lib/gitea"]
+    volumes: ["data2:/data"]
   gitea3:
     <<: *member
     environment:
       <<: *cluster
       DUST_ADVERTISE: gitea3:4001
-    volumes: ["data3:/data", "shared:/var/lib/gitea"]
+    volumes: ["data3:/data"]
   haproxy:
     image: ${HAPROXY_IMAGE:-haproxy:lts}
     command: [haproxy, -W, -db, -f, /etc/haproxy.cfg]
@@ -80,4 +80,3 @@ volumes:
   data1:
   data2:
   data3:
-  shared:
