@@ -23,6 +23,7 @@
 
 #include "tools/files/interpose.h"
 #include "tools/files/program.h"
+#include "tools/run/old_sqlite.h"
 #include "tools/run/watch.h"
 #include "vfs/file/fencing.h"
 
@@ -89,6 +90,9 @@ static int register_once(void)
     int rc = SQLITE_OK;
 
     pthread_mutex_lock(&mutex);
+    if (!atomic_load(&registered) && old_sqlite_restrict()) {
+        atomic_store(&registered, 1);
+    }
     if (!atomic_load(&registered)) {
         restore_variables();
         program.has_dust = true;
