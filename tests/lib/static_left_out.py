@@ -52,6 +52,7 @@ LEFT_OUT = {
     "It tests what dust says of a program that libdust-run.so cannot reach. The view reaches it.": [
         "command/test_run.py::test_what_cannot_be_run",
         "run/test_foreground.py::test_behind_a_script_it_is_told_the_flag",
+        "run/test_without_library.py::test_an_old_sqlite_opens_only_other_files",
     ],
     "It needs `dust run` to become the program and leave a monitor, which it does only without a view.": [
         "archive/test_restore_if_empty.py::test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm",

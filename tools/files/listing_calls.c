@@ -1,7 +1,7 @@
 /* listing_calls - a program's listings of directories leave out dust's own files (names.h).
  *
- * The view traps musl's reads of a directory (tools/view/listing.h), so a signal can fail them with EINTR, which programs take for the
- * end. A single read is repeated. Signals wait for the functions that make many. */
+ * The view traps some opens and reads of a directory (tools/view/listing.h), so a signal can fail them with EINTR, which programs take
+ * for the end. A single call is repeated. Signals wait for the functions that make many. */
 #undef _FORTIFY_SOURCE
 #undef _FILE_OFFSET_BITS
 #include <dirent.h>
@@ -16,6 +16,7 @@
 
 #include "tools/files/interpose.h"
 #include "tools/files/look_calls.h"
+#include "tools/files/marked_opens.h"
 #include "tools/files/names.h"
 #include "tools/files/program.h"
 #include "vfs/util/data_dir.h"
@@ -53,16 +54,11 @@ static bool has_hidden_part(const char *path, void *caller)
     return is_hidden(AT_FDCWD, NULL, dir, caller);
 }
 
-static bool is_trapped(void)
-{
-    return program.has_view && !program.has_glibc;
-}
-
 static void block_signals(sigset_t *before)
 {
     sigset_t all;
 
-    if (is_trapped()) {
+    if (program.has_view) {
         sigfillset(&all);
         sigprocmask(SIG_BLOCK, &all, before);
     }
@@ -72,13 +68,39 @@ static void restore_signals(const sigset_t *before)
 {
     int saved = errno;
 
-    if (is_trapped()) {
+    if (program.has_view) {
         sigprocmask(SIG_SETMASK, before, NULL);
     }
     errno = saved;
 }
 
 /* ---- entry by entry ---- */
+
+static DIR *stream_of(int fd)
+{
+    DIR *stream = fdopendir(fd);
+    int saved = errno;
+
+    if (stream == NULL) {
+        close(fd);
+    }
+    errno = saved;
+    return stream;
+}
+
+INTERPOSE(DIR *, opendir, (const char *path))
+{
+    DIR *stream;
+    int fd;
+
+    if (marked_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY | O_NONBLOCK | O_CLOEXEC, &fd)) {
+        return fd >= 0 ? stream_of(fd) : NULL;
+    }
+    do {
+        stream = next_opendir()(path);
+    } while (stream == NULL && errno == EINTR);
+    return stream;
+}
 
 static struct dirent *read_entry(struct dirent *(*next)(DIR *), DIR *stream, void *caller)
 {
@@ -294,7 +316,13 @@ static int walk_tree(nftw_fn next, const char *dir, visit_fn visit, int n_fds, i
     }                                                                                                                  \
     INTERPOSE(int, scandirat##suffix, (int fd, const char *dir, struct dirent ***list, void *filter, void *order))     \
     {                                                                                                                  \
-        return keep_entries(next_scandirat##suffix()(fd, dir, list, filter, order), fd, dir, list, CALLER);            \
+        sigset_t before;                                                                                               \
+        int n;                                                                                                         \
+                                                                                                                       \
+        block_signals(&before);                                                                                        \
+        n = next_scandirat##suffix()(fd, dir, list, filter, order);                                                    \
+        restore_signals(&before);                                                                                      \
+        return keep_entries(n, fd, dir, list, CALLER);                                                                 \
     }                                                                                                                  \
     INTERPOSE(int, glob##suffix, (const char *pattern, int flags, void *on_error, glob_t *found))                      \
     {                                                                                                                  \

@@ -29,7 +29,8 @@ __attribute__((constructor)) static void look_for_wrappers(void)
 
     if (libc != NULL) { /* before glibc 2.34, libpthread has open() too */
         is_next_to_libc = (opener == libc || opener == library_with("pthread_barrierattr_init")) &&
-                          library_with("openat") == libc && library_with("fopen") == libc;
+                          library_with("openat") == libc && library_with("fopen") == libc &&
+                          library_with("opendir") == libc;
         dlerror();
     }
 }
@@ -53,7 +54,7 @@ static bool may_be_sqlites(const char *path, int flags)
 
 bool marked_open(int dirfd, const char *path, int flags, int *fd)
 {
-    bool only_reads = (flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_DIRECTORY | O_PATH)) == O_RDONLY;
+    bool only_reads = (flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_PATH)) == O_RDONLY;
     int type;
 
     if (!program.has_view || !only_reads || path == NULL) {

@@ -81,6 +81,19 @@ bool names_is_internal(const char *path)
     return false;
 }
 
+bool names_may_create_reserved(const char *path, int flags)
+{
+    bool creates = path != NULL && (flags & (O_ACCMODE | O_CREAT | O_EXCL)) == (O_WRONLY | O_CREAT | O_EXCL);
+
+    return creates &&
+           (strstr(path, DATA_SUFFIX "/") != NULL || strcmp(patterns_file_name(path), DIRECTORY_MEMBER) == 0);
+}
+
+bool names_is_reserved(const char *path)
+{
+    return names_is_internal(path) || (is_directory_member(path) && names_is_member(path));
+}
+
 size_t names_without_journal(const char *name)
 {
     size_t n = without_suffix(name, "-journal");

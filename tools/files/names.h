@@ -24,6 +24,12 @@ bool names_is_deleted(const char *path);
 /* Is it a data directory, or below one? */
 bool names_is_internal(const char *path);
 
+/* Deleting a file of dust's does nothing, so an archiver that got EEXIST for one would try for ever. It gets EPERM and this message.
+ * The first function is a cheap test of an open, before its path is resolved. */
+#define RESERVED_NAME "cannot create %s, because that name is dust's. Put back only the databases"
+bool names_may_create_reserved(const char *path, int flags);
+bool names_is_reserved(const char *path);
+
 /* Is it the -journal or the -wal file of a member? */
 bool names_is_journal(const char *path);
 

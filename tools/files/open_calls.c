@@ -143,12 +143,20 @@ static enum outcome look_at_open(int dirfd, const char *path, int flags, int mod
     return outcome;
 }
 
-/* Returns false if the C library is to open it. */
-static bool open_here(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
+/* The view refuses this itself. */
+static bool refuses_to_create(int dirfd, const char *path, int flags, void *caller)
 {
-    enum outcome outcome = look_at_open(dirfd, path, flags, mode, caller, fd);
+    char file[PATH_SIZE];
+    int saved = errno;
 
-    return outcome == OPEN_DATABASE || (outcome == OPEN_OTHER_FILE && marked_open(dirfd, path, flags, fd));
+    if (program.has_view || program.has_dust || !names_may_create_reserved(path, flags) || !program_enter(caller)) {
+        return false;
+    }
+    if (!program_resolve(dirfd, path, false, file) || !names_is_reserved(file)) {
+        return program_leave(false, saved);
+    }
+    dprintf(STDERR_FILENO, "dust: " RESERVED_NAME "\n", file);
+    return program_leave(true, saved);
 }
 
 /* `mv` and `cp` open their target to learn whether it is a directory. */
@@ -164,6 +172,23 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
         return program_leave(fail(fd, ENOENT), ENOENT);
     }
     return program_leave(fd, saved);
+}
+
+/* Returns false if the C library is to open it. */
+static bool open_here(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
+{
+    enum outcome outcome;
+
+    if (refuses_to_create(dirfd, path, flags, caller)) {
+        *fd = fail(-1, EPERM);
+        return true;
+    }
+    outcome = look_at_open(dirfd, path, flags, mode, caller, fd);
+    if (outcome == OPEN_OTHER_FILE && marked_open(dirfd, path, flags, fd)) {
+        *fd = hide_folder(*fd, path, flags, caller);
+        return true;
+    }
+    return outcome == OPEN_DATABASE;
 }
 
 /* The mode is passed on as the register that it came in. watch.c takes the caller from the one after it. */

@@ -44,6 +44,7 @@ enum pending_event {
     PENDING_CLOSE,   /* a descriptor of it has been closed, by a call that can report a failure */
     PENDING_RELEASE, /* the database is about to be renamed or deleted, or to have a file renamed over it */
     PENDING_EXIT,    /* the program is ending */
+    PENDING_FLUSH,   /* a descriptor of it is about to be closed, by a call that can report a failure */
 };
 
 struct pending_message {

@@ -450,11 +450,29 @@ static void on_event_while_held(struct watcher *w, const struct pending_message 
     }
 }
 
+/* The descriptor may have copies, so only a complete file is decided on. */
+static int on_flush(struct watcher *w)
+{
+    w->error = 0;
+    examine(w);
+    if (w->state == COMPLETE || w->state == REFUSED) {
+        put_back(w);
+    }
+    if (w->error == 0 || w->error == EAGAIN) {
+        return 0;
+    }
+    end(w, REMOVED, w->error);
+    return w->error;
+}
+
 /* Only the closer is told of a refusal. Others fail if the database still waits for its new content. */
 static int answer(struct watcher *w, const struct pending_message *m)
 {
     if (m->event == PENDING_OPEN) {
         return on_open(w, m);
+    }
+    if (m->event == PENDING_FLUSH) {
+        return on_flush(w);
     }
     if (m->event == PENDING_CLOSE && w->is_held && !w->has_writer_closed) {
         return 0; /* it was one of several copies of the descriptor */

@@ -175,6 +175,24 @@ bool descriptor_path(int fd, char out[PATH_MAX])
     return true;
 }
 
+bool caller_path_of(const struct caller *c, int fd, char out[PATH_MAX])
+{
+    int own = caller_open_descriptor(c, fd, O_PATH);
+    char link[PROC_PATH_SIZE];
+    ssize_t n;
+
+    if (own < 0) {
+        return false;
+    }
+    snprintf(link, sizeof link, "/proc/self/fd/%d", own);
+    n = readlink(link, out, PATH_MAX - 1);
+    close(own);
+    if (n > 0) {
+        out[n] = '\0';
+    }
+    return n > 0;
+}
+
 bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX])
 {
     const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
@@ -346,13 +364,46 @@ pid_t caller_process(const struct caller *c)
     return process;
 }
 
-bool caller_has_dust(const struct caller *c)
+static bool has_mapped(const struct caller *c, const char *name)
 {
-    char *line = find_line(c, "maps", "/libdust.so");
-    bool has_dust = line != NULL;
+    char *line = find_line(c, "maps", name);
+    bool is_mapped = line != NULL;
 
     free(line);
-    return has_dust;
+    return is_mapped;
+}
+
+bool caller_has_dust(const struct caller *c)
+{
+    return has_mapped(c, "/libdust.so");
+}
+
+bool caller_has_retry_library(const struct caller *c)
+{
+    return has_mapped(c, "libdust-retry");
+}
+
+static void read_start(const struct caller *c, const char *name, char *out, size_t n)
+{
+    int fd = identity_open_proc(c->thread, name, O_RDONLY);
+
+    if (fd >= 0) {
+        (void)!read(fd, out, n);
+        close(fd);
+    }
+}
+
+void caller_program_name(const struct caller *c, char out[NAME_MAX])
+{
+    char arguments[PATH_MAX] = "";
+
+    memset(out, 0, NAME_MAX);
+    read_start(c, "comm", out, NAME_MAX - 1);
+    out[strcspn(out, "\n")] = '\0';
+    if (strcmp(out, "busybox") == 0) {
+        read_start(c, "cmdline", arguments, sizeof arguments - 2);
+        snprintf(out, NAME_MAX, "%.*s", NAME_MAX - 1, arguments + strlen(arguments) + 1);
+    }
 }
 
 bool caller_is_command(const struct caller *c)

@@ -52,6 +52,9 @@ int caller_open_base(const struct caller *c, int dirfd, bool is_absolute);
 /* The path of one of this process's descriptors. It fails as caller_resolve does. */
 bool descriptor_path(int fd, char out[PATH_MAX]);
 
+/* What /proc shows as the path of a descriptor of the caller's. The file may have been deleted. */
+bool caller_path_of(const struct caller *c, int fd, char out[PATH_MAX]);
+
 /* The file that a descriptor of the caller's leads to, and its offset. False, with errno; ENOENT if it is not open. */
 bool caller_stat(const struct caller *c, int fd, struct stat *out);
 bool caller_offset(const struct caller *c, int fd, uint64_t *out);
@@ -75,6 +78,12 @@ pid_t caller_process(const struct caller *c);
 
 /* Has its process loaded libdust.so? */
 bool caller_has_dust(const struct caller *c);
+
+/* Has it loaded libdust-retry.so? */
+bool caller_has_retry_library(const struct caller *c);
+
+/* For BusyBox, this is the name of the applet. */
+void caller_program_name(const struct caller *c, char out[NAME_MAX]);
 
 /* Is its process the command `dust`? */
 bool caller_is_command(const struct caller *c);

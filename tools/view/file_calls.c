@@ -7,10 +7,12 @@
 
 #include "tools/view/beacon.h"
 #include "tools/view/fail_closed.h"
+#include "tools/view/listing.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/readers.h"
 #include "tools/view/real_file.h"
 #include "tools/view/sqlite_file.h"
+#include "tools/view/writers.h"
 
 #define ALL_BYTES ((uint64_t)INT64_MAX)
 
@@ -312,8 +314,12 @@ static int64_t on_other_file(struct shown_list *list, const struct caller *c, in
 {
     struct reader reader;
 
+    if ((c->call == SYS_dup || c->call == SYS_fcntl) && range_by_number(fd) == RANGE_DIRECTORY) {
+        return listing_duplicate(list, c);
+    }
     switch (c->call) {
     case SYS_close:
+        return writer_close(c, fd);
     case SYS_write:
     case SYS_pwrite64:
     case SYS_writev:

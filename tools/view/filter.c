@@ -105,6 +105,10 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     trap_range(c, f, SYS_newfstatat, 0, DATABASES, &SCMP_A3(SCMP_CMP_NE, UNTRAPPED | AT_EMPTY_PATH));
     trap_range(c, f, SYS_fcntl, 0, DATABASES, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
     trap_range(c, f, SYS_fcntl, 0, RANGE_INDEX, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
+    if (c->scope == FILTER_ALL) {
+        trap_range(c, f, SYS_getdents64, 0, RANGE_DIRECTORY, NULL);
+        trap_range(c, f, SYS_dup, 0, RANGE_DIRECTORY, NULL);
+    }
 }
 
 static void trap_opens(struct compiler *c, long call, unsigned flags)
@@ -112,7 +116,7 @@ static void trap_opens(struct compiler *c, long call, unsigned flags)
     trap(c, call, flags, O_WRONLY, O_WRONLY);
     trap(c, call, flags, O_RDWR, O_RDWR);
     if (c->scope == FILTER_ALL) {
-        trap(c, call, flags, O_DIRECTORY | O_PATH, 0);
+        trap(c, call, flags, O_PATH, 0);
     } else {
         trap(c, call, flags, O_NOFOLLOW | O_DIRECTORY | O_NONBLOCK | O_PATH, O_NOFOLLOW);
     }

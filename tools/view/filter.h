@@ -19,7 +19,7 @@
 
 /* The values of --trap. */
 enum filter_scope {
-    FILTER_ALL, /* every open of a file, unless the preloaded library has marked it (untrapped.h). There is no io_uring */
+    FILTER_ALL,    /* every open, unless the preloaded library has marked it (untrapped.h). There is no io_uring */
     FILTER_SQLITE, /* opens for writing, and those with SQLite's flags */
 };
 

@@ -1,11 +1,16 @@
 #include "tools/view/listing.h"
 
 #include <dirent.h>
+#include <errno.h>
+#include <linux/openat2.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "tools/files/names.h"
+#include "tools/view/descriptors.h"
+#include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
 
 static bool is_at_or_below(const char *dir, const char *top, size_t n)
@@ -49,19 +54,155 @@ static size_t keep_visible(const char *patterns, const char *dir, char *entries,
     return kept;
 }
 
+/* dust does, and so does `chown -R`. */
+static bool needs_all_names(const struct caller *c)
+{
+    static const char *const permission_tools[] = {"chown", "chgrp", "chmod", "setfacl"};
+    char name[NAME_MAX];
+
+    caller_program_name(c, name);
+    for (size_t i = 0; i < sizeof permission_tools / sizeof permission_tools[0]; i++) {
+        if (strcmp(name, permission_tools[i]) == 0) {
+            return true;
+        }
+    }
+    return caller_is_command(c) || caller_has_dust(c);
+}
+
+/* ---- opening ---- */
+
+static bool has_hidden_entry(const char *patterns, const char *dir, int own)
+{
+    _Alignas(struct dirent64) char entries[FILTER_LISTING_BYTES];
+    ssize_t n;
+
+    while ((n = getdents64(own, entries, sizeof entries)) > 0) {
+        if (keep_visible(patterns, dir, entries, (size_t)n) != (size_t)n) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_same_root(const struct caller *c)
+{
+    int root = caller_open_base(c, AT_FDCWD, true);
+    struct statx its, ours;
+    bool is_known;
+
+    if (root < 0) {
+        return false;
+    }
+    is_known = statx(root, "", AT_EMPTY_PATH, STATX_INO | STATX_MNT_ID, &its) == 0 &&
+               statx(AT_FDCWD, "/", 0, STATX_INO | STATX_MNT_ID, &ours) == 0;
+    close(root);
+    return is_known && its.stx_mnt_id == ours.stx_mnt_id && its.stx_ino == ours.stx_ino;
+}
+
+static int open_from(int base, const char *path, int flags, uint64_t resolve)
+{
+    struct open_how how = {.flags = O_DIRECTORY | O_CLOEXEC | ((unsigned)flags & (O_NOFOLLOW | O_NONBLOCK)),
+        .resolve = resolve | RESOLVE_NO_MAGICLINKS};
+
+    return (int)syscall(SYS_openat2, base, path, &how, sizeof how);
+}
+
+/* Opens the directory that the call would reach, and never one outside the caller's root. Returns -1 if it cannot. */
+static int open_directory(const struct caller *c, struct open_call call, const char *path)
+{
+    bool is_confined = (call.resolve & (RESOLVE_BENEATH | RESOLVE_IN_ROOT)) != 0;
+    int base = caller_open_base(c, call.dirfd, path[0] == '/' && !is_confined), own;
+    uint64_t limit = path[0] == '/' ? RESOLVE_IN_ROOT : RESOLVE_BENEATH;
+
+    if (base < 0) {
+        return -1;
+    }
+    own = open_from(base, path, call.flags, is_confined ? call.resolve : call.resolve | limit);
+    if (own < 0 && (errno == EXDEV || errno == EAGAIN) && has_same_root(c)) {
+        own = open_from(base, path, call.flags, call.resolve);
+    }
+    close(base);
+    return own;
+}
+
+/* Gives the caller `own` at this offset if the directory has something to hide from it. */
+static int64_t give_trapped(struct shown_list *list, const struct caller *c, int own, off_t offset, bool closes_on_exec)
+{
+    const struct file_rules *rules = &list->settings.rules;
+    char dir[PATH_MAX];
+    int64_t number;
+
+    if (!descriptor_path(own, dir) || strlen(dir) > DATABASE_PATH_MAX) {
+        return ANSWER_PASS;
+    }
+    if (!may_have_databases(rules, strcmp(dir, "/") != 0 ? dir : "") || !has_hidden_entry(rules->patterns, dir, own)) {
+        return ANSWER_PASS;
+    }
+    if (needs_all_names(c) || !caller_may_read(c, dir) || lseek(own, offset, SEEK_SET) < 0) {
+        return ANSWER_PASS;
+    }
+    number = descriptors_reserve(list->settings.filter, c, RANGE_DIRECTORY);
+    return number >= 0 ? caller_give(c, own, (int)number, closes_on_exec) : ANSWER_PASS;
+}
+
+/* GNU tar opens a directory as it does a file, with O_NONBLOCK. SQLite's opens of one, for a flush, have neither flag. */
+int64_t listing_open(struct shown_list *list, const struct caller *c, struct open_call call)
+{
+    bool only_reads = (call.flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_PATH)) == O_RDONLY;
+    bool may_list = only_reads && (call.flags & (O_DIRECTORY | O_NONBLOCK)) != 0;
+    char path[PATH_MAX];
+    int64_t answer;
+    int own;
+
+    if (!may_list || c->is_32_bit || !caller_read_text(c, call.path, path)) {
+        return ANSWER_PASS;
+    }
+    own = open_directory(c, call, path);
+    if (own < 0) {
+        return ANSWER_PASS;
+    }
+    answer = give_trapped(list, c, own, 0, (call.flags & O_CLOEXEC) != 0);
+    close(own);
+    return answer;
+}
+
+int64_t listing_duplicate(struct shown_list *list, const struct caller *c)
+{
+    bool closes_on_exec = c->call == SYS_fcntl && (int)c->args[1] == F_DUPFD_CLOEXEC;
+    bool wants_high_number = c->call == SYS_fcntl && (int)c->args[2] > list->settings.filter->first;
+    int fd = (int)c->args[0], own = caller_open_descriptor(c, fd, O_RDONLY | O_DIRECTORY);
+    int64_t answer = ANSWER_PASS;
+    uint64_t offset;
+
+    if (own < 0) {
+        return ANSWER_PASS;
+    }
+    if (!wants_high_number && !caller_has_lock(c, fd) && caller_offset(c, fd, &offset)) {
+        answer = give_trapped(list, c, own, (off_t)offset, closes_on_exec);
+    }
+    close(own);
+    return answer;
+}
+
+/* ---- reading ---- */
+
 static int64_t read_visible(const char *patterns, const struct caller *c, const char *dir, int own)
 {
     _Alignas(struct dirent64) char entries[FILTER_LISTING_BYTES];
     int fd = (int)c->args[0], flags;
+    bool is_large = (uint32_t)c->args[2] > sizeof entries; /* the kernel would read further than this does */
+    size_t room = is_large ? sizeof entries : (uint32_t)c->args[2], kept = 0;
     bool has_hidden = false;
-    size_t kept = 0;
     ssize_t n = 1;
 
-    while (kept == 0 && n > 0 && (n = getdents64(own, entries, (uint32_t)c->args[2] % sizeof entries)) > 0) {
+    while (kept == 0 && n > 0 && (n = getdents64(own, entries, room)) > 0) {
         kept = keep_visible(patterns, dir, entries, (size_t)n);
         has_hidden = has_hidden || kept != (size_t)n;
     }
-    if (n < 0 || !has_hidden || caller_has_lock(c, fd) || (flags = caller_flags(c, fd)) < 0 || (flags & O_PATH) != 0 ||
+    if (n < 0 || !(has_hidden || is_large) || (is_large && needs_all_names(c))) {
+        return ANSWER_PASS;
+    }
+    if (caller_has_lock(c, fd) || (flags = caller_flags(c, fd)) < 0 || (flags & O_PATH) != 0 ||
         (kept != 0 && !caller_write(c, c->args[1], entries, kept)) ||
         caller_give(c, own, fd, (flags & O_CLOEXEC) != 0) < 0) {
         return ANSWER_PASS;

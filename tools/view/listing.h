@@ -1,13 +1,18 @@
-/* listing - hides dust's own files from a directory listing that no preloaded library sees. The filter traps getdents64 only with a
- * buffer smaller than glibc's, as Go and musl have them.
+/* listing - hides dust's own files from a directory listing that no preloaded library sees. The filter traps getdents64 with a
+ * buffer smaller than glibc's, as Go and musl have them. For glibc, the open of a directory that has such files gives a descriptor
+ * whose reads are trapped. So no signal interrupts its reads of other directories.
  *
  * Only the kernel can advance a descriptor's offset. So when there is something to hide, this process reads the directory from
  * that offset, and puts its own descriptor in the place of the caller's. If anything fails, the kernel answers. Any thread. */
 #ifndef DUST_TOOLS_VIEW_LISTING_H
 #define DUST_TOOLS_VIEW_LISTING_H
 
+#include "tools/view/path_calls.h"
 #include "tools/view/shown.h"
 
+/* These answer any open, dup or F_DUPFD in RANGE_DIRECTORY, and getdents64. */
+int64_t listing_open(struct shown_list *list, const struct caller *c, struct open_call call);
+int64_t listing_duplicate(struct shown_list *list, const struct caller *c);
 int64_t listing_call(struct shown_list *list, const struct caller *c);
 
 #endif

@@ -17,11 +17,13 @@
 #include "tools/files/sqlite_opens.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/links.h"
+#include "tools/view/listing.h"
 #include "tools/view/readers.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "tools/view/super_journal.h"
 #include "tools/view/uri_parameters.h"
+#include "tools/view/writers.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 
@@ -266,7 +268,7 @@ static int64_t open_to_overwrite(
     if (is_new) {
         caller_take_ownership(c, path);
     }
-    answer = caller_give(c, fd, -1, (flags & O_CLOEXEC) != 0);
+    answer = writer_give(list, c, fd, flags);
     close(fd);
     return answer;
 }
@@ -455,6 +457,22 @@ static int64_t open_resolved(
     return overwrites ? ANSWER_PASS : open_for_others(list, c, path, call.flags, false);
 }
 
+static bool refuses_to_create(const struct caller *c, struct open_call call, const char *name)
+{
+    char path[PATH_MAX];
+
+    if (!names_may_create_reserved(name, call.flags)) {
+        return false;
+    }
+    snprintf(path, sizeof path, "%s", name);
+    if (!caller_resolve(c, call.dirfd, path) || !names_is_reserved(path) || caller_has_dust(c) ||
+        caller_is_command(c)) {
+        return false;
+    }
+    complain(EXIT_OK, RESERVED_NAME, path);
+    return true;
+}
+
 static bool read_memory(const void *caller, uint64_t address, void *out, size_t n)
 {
     return caller_read(caller, address, out, n);
@@ -466,11 +484,15 @@ int64_t path_call_open(struct shown_list *list, const struct caller *c, struct o
     enum opener opener;
     int64_t answer;
 
-    if ((call.flags & (O_DIRECTORY | O_PATH)) != 0) {
-        return ANSWER_PASS;
+    answer = listing_open(list, c, call);
+    if (answer != ANSWER_PASS || (call.flags & (O_DIRECTORY | O_PATH)) != 0) {
+        return answer;
     }
     if (!caller_read_text(c, call.path, path)) {
         return open_unknown(list, c, call.flags, errno);
+    }
+    if (refuses_to_create(c, call, path)) {
+        return -EPERM;
     }
     if (super_journal_note_open(list, path, call.flags)) {
         return ANSWER_PASS;

@@ -11,6 +11,7 @@ enum range {
     RANGE_INDEX,
     RANGES,
     RANGE_NONE = RANGES,
+    RANGE_DIRECTORY = RANGE_INDEX, /* one with files of dust's (listing.h). This range has the fewest other traps */
 };
 
 /* If the descriptor is a view's. */

@@ -152,24 +152,6 @@ static bool cut_to_database(char *path)
     return true;
 }
 
-static bool read_path(const struct caller *c, int fd, char out[PATH_MAX])
-{
-    int own = caller_open_descriptor(c, fd, O_PATH);
-    char link[PROC_PATH_SIZE];
-    ssize_t n;
-
-    if (own < 0) {
-        return false;
-    }
-    snprintf(link, sizeof link, "/proc/self/fd/%d", own);
-    n = readlink(link, out, PATH_MAX - 1);
-    close(own);
-    if (n > 0) {
-        out[n] = '\0';
-    }
-    return n > 0;
-}
-
 bool reader_identify(struct shown_list *list, const struct caller *c, int fd, struct reader *out)
 {
     struct stat st, real;
@@ -180,7 +162,7 @@ bool reader_identify(struct shown_list *list, const struct caller *c, int fd, st
     }
     *out = (struct reader){.list = list, .caller = c, .fd = fd, .size = st.st_size};
     out->is_snapshot = st.st_nlink == 0 && (st.st_mode & SNAPSHOT_MARK) != 0;
-    if (!read_path(c, fd, out->path) || (out->is_snapshot && !cut_to_database(out->path))) {
+    if (!caller_path_of(c, fd, out->path) || (out->is_snapshot && !cut_to_database(out->path))) {
         return false;
     }
     if (strlen(out->path) > DATABASE_PATH_MAX || !names_is_database(out->path) || stat(out->path, &real) != 0) {

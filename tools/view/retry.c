@@ -29,6 +29,7 @@ static bool opens_at_once(int dirfd, const char *path)
     int saved = errno;
     struct stat st;
     bool is_special = syscall(SYS_newfstatat, dirfd, path, &st, 0) == 0 && !S_ISREG(st.st_mode) &&
+                      !S_ISDIR(st.st_mode) &&
                       !(S_ISCHR(st.st_mode) && st.st_rdev >> 8 == 1); /* /dev/null and its like */
 
     errno = saved;
