@@ -19,6 +19,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 #define SET_ASIDE_MAX 1000000U
 
@@ -130,7 +131,7 @@ int files_unlink(const struct file_rules *rules, const char *path)
 {
     int error;
 
-    if (names_is_internal(path) || (is_directory_member(path) && names_is_hidden(NULL, path))) {
+    if (names_is_internal(path) || is_file_store(path) || (is_directory_member(path) && names_is_hidden(NULL, path))) {
         return 0;
     }
     if (names_is_journal(path)) {
@@ -161,6 +162,10 @@ int files_truncate(const struct file_rules *rules, const char *path, int64_t siz
     }
     if (late_arrivals_has(rules->member, rules->run, path)) {
         return cluster_refuse_unknown(path);
+    }
+    if (is_file_store(path)) {
+        complain(EXIT_OK, STORE_IS_DUSTS, path);
+        return EPERM;
     }
     if (size != 0) {
         complain(EXIT_OK, "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path,
@@ -374,7 +379,8 @@ int files_rename(const struct file_rules *rules, const char *from, const char *t
     if (names_is_journal(to) || names_is_journal(from)) {
         return names_is_journal(from) ? ENOENT : (complain(EXIT_OK, NO_JOURNAL_BESIDE, to), EPERM);
     }
-    if (names_is_internal(from) || names_is_internal(to) || is_directory_member(from) || is_directory_member(to)) {
+    if (names_is_internal(from) || names_is_internal(to) || is_directory_member(from) || is_directory_member(to) ||
+        is_file_store(from) || is_file_store(to)) {
         complain(EXIT_OK, "cannot rename %s to %s, because dust is using that. Stop the member first", from, to);
         return EBUSY;
     }

@@ -16,6 +16,7 @@
 #include "tools/files/staging.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 #define ATTEMPTS 8
 #define OPEN_AGAIN (-2)
@@ -217,6 +218,10 @@ int overwrite_open(const struct file_rules *rules, const char *path, int flags, 
     *fd = -1;
     if (names_is_journal(path)) {
         complain(EXIT_OK, NO_JOURNAL_BESIDE, path);
+        return EPERM;
+    }
+    if (is_file_store(path) && names_is_member(path)) {
+        complain(EXIT_OK, STORE_IS_DUSTS, path);
         return EPERM;
     }
     if (!names_is_member(path) && !names_is_wanted(rules->patterns, path)) {

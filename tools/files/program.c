@@ -19,6 +19,7 @@
 #include "tools/files/pending.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 
 #define CALLERS 128U
 #define FIRST_CONSTRUCTOR 101
@@ -139,7 +140,7 @@ bool program_knows_name(const char *path)
     }
     memcpy(name, file, n);
     name[n] = '\0';
-    return (program.member != NULL && strcmp(name, patterns_file_name(program.member)) == 0) ||
+    return (program.member != NULL && strcmp(name, patterns_file_name(program.member)) == 0) || is_file_store(name) ||
            (endings[(unsigned char)name[n - 1]] && patterns_match_name(program.patterns, name));
 }
 

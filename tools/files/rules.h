@@ -16,6 +16,8 @@
     "with "                                                                                                            \
     "SQLite, which merges the two files, and put back only the database"
 
+#define STORE_IS_DUSTS "cannot change %s, because dust keeps the files of --files in it. Change those files instead"
+
 struct file_rules {
     const char *patterns;    /* DUST_DB; may be NULL */
     const char *member;      /* the real path of the planned member's first database; may be NULL */

@@ -6,8 +6,8 @@
 #define DUST_TOOLS_SYNC_PATHS_H
 
 #include "tools/sync/context.h"
+#include "vfs/util/sync_names.h"
 
-#define PARTIAL_NAME ".partial-dust" /* a file that is being written out */
 #define FULL_PATH_SIZE (2 * PATH_MAX)
 
 /* A name in an open directory. For one of the directories of --files, the name is ".". */

@@ -12,6 +12,7 @@
 #define FILE_STORE_SUFFIX ".files"
 
 #define SET_ASIDE_NAME ".set-aside-dust"
+#define PARTIAL_NAME ".partial-dust" /* a file that is being written out */
 
 /* In the data directory of the first database. */
 #define SYNC_FILE_PREFIX "files-"
