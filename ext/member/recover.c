@@ -594,12 +594,12 @@ int recover_run(
             r->log_lost ? "could not be read completely; the readable part ended at" : "ended at",
             (unsigned long long)r->found.last_index, (unsigned long long)r->found.last_term,
             (unsigned long long)r->found.entries);
-        if (r->found.n_added != 0) {
+        if (r->found.n_added != r->found.n_file_stores) {
             snprintf(said, ERR_TEXT_MAX,
                 "%.150s is a plain database, at version %s. The member has %u more databases, which were NOT "
                 "recovered: "
                 "give its directory as the source to get all of them",
-                r->dest, hex, r->found.n_added);
+                r->dest, hex, r->found.n_added - r->found.n_file_stores);
         }
         text_mend(said);
     }

@@ -13,6 +13,7 @@
 #include "vfs/file/fencing.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 
 #define OPEN_CALL "added databases"
 
@@ -150,6 +151,9 @@ static int rename_all(struct hosted *h, const struct cell *args, uint64_t token,
     if (args[0].type != CELL_TEXT || args[1].type != CELL_TEXT) {
         return err_set(e, DUST_MISUSE,
             "dust_rename(from, to): expected the name of a database or directory (see dust_databases), and a new one");
+    }
+    if (is_file_store(request.from) || is_file_store(request.to)) {
+        return err_set(e, DUST_REFUSED, "nothing was renamed, because `dust run --files` finds its files by that name");
     }
     rv = check_target(h, request.to, e);
     if (rv == DUST_OK) {

@@ -38,6 +38,8 @@
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 #define OWN_PATH_SIZE (PATH_SIZE + 32)
 #define LONG_PATH_SIZE (OWN_PATH_SIZE + 64)
@@ -415,7 +417,11 @@ static int make_file(const struct placement *p, struct err *e)
     if (fd < 0) {
         return errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", p->path);
     }
-    ownership_copy(p->first->path, fd);
+    if (is_file_store(p->path)) { /* it has files that are more private than the databases */
+        ownership_give(placeholder_model(p->first->path, (char[DATA_PATH_SIZE]){0}), p->path);
+    } else {
+        ownership_copy(p->first->path, fd);
+    }
     close(fd);
     unlink(suffixed(p->path, "-journal", journal)); /* of a file that was deleted */
     return DUST_OK;

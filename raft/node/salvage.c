@@ -16,6 +16,7 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/storage.h"
 #include "raft/util/work.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/thread.h"
 
 /* ---- who the others are ---- */
@@ -103,6 +104,10 @@ static int replay(struct node *n, struct salvage *out, struct err *e)
     out->last_term = usable != 0 ? entries[usable - 1].term : snapshot != NULL ? snapshot->term : 0;
     note_configuration(out, n->self.id, snapshot, entries, count);
     out->n_added = catalog_count(n);
+    out->n_file_stores = 0;
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        out->n_file_stores += catalog_at(n, i)->dropped_at == 0 && is_file_store(catalog_at(n, i)->listing.name);
+    }
     if (n->opt.salvage == SALVAGE_REPLAYS) {
         rv = fsm_replay(n, start, entries, usable, &out->entries, e);
         store_agreed(n->replicas->db->store, &out->head);

@@ -23,6 +23,7 @@ struct salvage {
     bool unreadable;  /* the log, or a part of it */
     bool has_gap;     /* a forgiving read has skipped a corrupt part of the log */
     unsigned n_added; /* databases that the log ends with, besides the first */
+    unsigned n_file_stores; /* among those */
     unsigned n_others;
     char others[SALVAGE_OTHERS_MAX][ADDRESS_TEXT_MAX]; /* the addresses of the other voters */
 };

@@ -7,6 +7,7 @@
 #include "ext/util/folder.h"
 #include "raft/util/address_input.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
@@ -14,9 +15,12 @@
 #include "tools/dust/archive_settings.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/restored.h"
+#include "tools/dust/saved_files.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/table_history.h"
+#include "tools/sync/export.h"
+#include "vfs/util/sync_names.h"
 
 static const struct archive_module *restoring; /* for abandon() */
 static char work[RESTORED_PATH_SIZE];
@@ -120,6 +124,47 @@ static int place(const struct request *r, const struct restore_request *request,
     return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
 }
 
+/* Without its stores, would the member have a single database? */
+static bool is_one_with_files(const struct restored *restored)
+{
+    size_t n_stores = 0;
+
+    for (size_t i = 1; i < restored->n; i++) {
+        n_stores += is_file_store(restored->files[i].name);
+    }
+    return n_stores != 0 && n_stores + 1 == restored->n && !is_directory_member(restored->files[0].name);
+}
+
+static int place_with_companion(const struct restored *restored, const char *path)
+{
+    char companion[RESTORED_PATH_SIZE];
+    int rv = saved_files_create_companion(path, companion);
+    struct err e;
+
+    if (rv == EXIT_OK && (restored_to_companion(restored, work, companion, &e) != DUST_OK ||
+                             restored_to_file(restored, work, path, &e) != DUST_OK)) {
+        rv = complain(EXIT_FAILED, "%s", e.text);
+    }
+    restored_discard(work);
+    return rv == EXIT_OK ? saved_files_export(companion) : rv;
+}
+
+/* The directory may have had other stores before. */
+static int export_stores(const struct restored *restored, const char *dir)
+{
+    char store[RESTORED_PATH_SIZE], real[REAL_PATH_SIZE];
+    const char *top = real_path(dir, real);
+    int rv = EXIT_OK;
+
+    for (size_t i = 0; rv == EXIT_OK && i < restored->n; i++) {
+        if (is_file_store(restored->files[i].name)) {
+            snprintf(store, sizeof store, "%s/%s", top, restored->files[i].name);
+            rv = export_files(store, top);
+        }
+    }
+    return rv;
+}
+
 int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out)
 {
     struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = warn};
@@ -153,7 +198,14 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     if (rv != DUST_OK) {
         return archive_complain(r->args[0], &e);
     }
-    rv = restored.n != 0 ? place(r, &request, &restored, path, out) : EXIT_OK;
+    if (is_one_with_files(&restored) && !names_directory(r->args[1])) {
+        rv = place_with_companion(&restored, path);
+    } else {
+        rv = restored.n != 0 ? place(r, &request, &restored, path, out) : EXIT_OK;
+    }
+    if (out->is_directory) {
+        out->files_status = export_stores(&restored, path);
+    }
     free(restored.files);
     return rv;
 }

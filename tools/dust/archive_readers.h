@@ -16,6 +16,7 @@ int restore_keep_programs_away(const char *path, bool is_restoring);
 struct restore_outcome {
     bool is_directory; /* the archive has several databases. Only then is the rest set */
     size_t databases;
+    int files_status; /* the exit code of writing out the files of --files */
     char first[RESTORED_PATH_SIZE];
 };
 

@@ -14,12 +14,21 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/dust/backup_point.h"
 #include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/query.h"
+#include "tools/dust/saved_files.h"
 #include "tools/dust/subcommands.h"
+#include "tools/files/names.h"
+#include "vfs/util/sync_names.h"
+
+#define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
+#define LISTED "FROM temp.dust_databases WHERE state != 'importing'"
+
+static const char list[] = "SELECT name, path, state " LISTED " ORDER BY " IS_STORE ", 1";
 
 /* Opens it, and waits until it is up to date. */
 static int open_current(const struct request *r, const char *path, sqlite3 **db)
@@ -54,8 +63,43 @@ static bool is_copied(int rv)
     return rv == EXIT_OK || rv == EXIT_INCOMPLETE;
 }
 
-/* `row` has the name, the path and the state. */
-static int back_up_row(const struct request *r, char **row, const char *partial)
+static bool has_store(char **cells, int n)
+{
+    return n != 0 && is_file_store(cells[(size_t)n * 3]);
+}
+
+/* Holds the rows of the list from `first` to `n`. After a failure it holds none. */
+static int hold_rows(const struct request *r, char **cells, int first, int n, struct backup_point *point)
+{
+    int rv = EXIT_OK;
+
+    for (int i = first; i <= n && rv == EXIT_OK; i++) {
+        char **row = cells + (size_t)i * 3;
+
+        if (strcmp(row[2], "blocked") == 0) {
+            rv = complain(EXIT_FAILED, "%s is blocked here. Make the backup on another member", row[0]);
+        } else {
+            rv = open_current(r, row[1], &point->dbs[point->n++]);
+        }
+    }
+    if (rv == EXIT_OK) {
+        rv = backup_point_hold(point);
+    }
+    if (rv != EXIT_OK) {
+        backup_point_close(point);
+    }
+    return rv;
+}
+
+static int back_up_held(sqlite3 *db, const char *path, const char *dest)
+{
+    int rv = backup_point_copy(db, dest);
+
+    return rv == EXIT_OK ? behind_log_warn(db, path) : rv;
+}
+
+/* `row` has the name, the path and the state. `held` may be NULL. */
+static int back_up_row(const struct request *r, char **row, sqlite3 *held, const char *partial)
 {
     char dest[REAL_PATH_SIZE];
     struct err e;
@@ -69,7 +113,7 @@ static int back_up_row(const struct request *r, char **row, const char *partial)
         return complain(EXIT_FAILED, "the path for the copy of %s is too long. Choose a shorter destination", row[0]);
     }
     directory_make_parents(dest);
-    rv = back_up_one(r, row[1], dest, false);
+    rv = held != NULL ? back_up_held(held, row[1], dest) : back_up_one(r, row[1], dest, false);
     for (char *slash; is_copied(rv) && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
         *slash = '\0';
         rv = folder_flush_parent(dest, &e) == DUST_OK ? rv : complain(EXIT_FAILED, "%s", e.text);
@@ -77,23 +121,45 @@ static int back_up_row(const struct request *r, char **row, const char *partial)
     return rv;
 }
 
+/* The databases that a point has no room for are copied before it. */
+static int copy_rows(const struct request *r, char **cells, int n, const char *partial, int *copied)
+{
+    int first_held = n > BACKUP_POINT_MAX ? n - BACKUP_POINT_MAX + 1 : 1;
+    struct backup_point point = {.n = 0};
+    int rv = EXIT_OK;
+
+    if (first_held > 1 && has_store(cells, n)) {
+        complain_warning(EXIT_OK,
+            "the files are copied later than %d of the databases, so one that is deleted meanwhile "
+            "is missing. An archive has one moment for all",
+            first_held - 1);
+    }
+    for (int i = 1; i <= n && rv != EXIT_BUSY; i++) {
+        int one;
+
+        if (i == first_held && has_store(cells, n) && (one = hold_rows(r, cells, i, n, &point)) != EXIT_OK) {
+            rv = one;
+        }
+        one = back_up_row(r, cells + (size_t)i * 3, point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
+        *copied += is_copied(one);
+        rv = !is_copied(one) || rv == EXIT_OK ? one : rv;
+    }
+    backup_point_close(&point);
+    return rv;
+}
+
 static int copy_listed(const struct request *r, char **cells, int n, const char *dest)
 {
     char partial[REAL_PATH_SIZE + 16];
-    int rv = EXIT_OK, copied = 0;
+    int rv, exported, copied = 0;
     struct err e;
 
     snprintf(partial, sizeof partial, "%s.partial", dest);
-    if (mkdir(partial, 0777) != 0) {
+    if (mkdir(partial, has_store(cells, n) ? 0700 : 0777) != 0) {
         return complain(EXIT_FAILED, "cannot create %s: %s. %s", partial, strerror(errno),
             errno == EEXIST ? "Remove it, if it is left from an earlier backup" : "Choose another destination");
     }
-    for (int i = 1; i <= n && rv != EXIT_BUSY; i++) {
-        int one = back_up_row(r, cells + (size_t)i * 3, partial);
-
-        copied += is_copied(one);
-        rv = !is_copied(one) || rv == EXIT_OK ? one : rv;
-    }
+    rv = copy_rows(r, cells, n, partial, &copied);
     if (!is_copied(rv) && rmdir(partial) == 0) {
         return rv;
     }
@@ -107,13 +173,12 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
         return complain(EXIT_FAILED, "%s", e.text);
     }
     print_line("%s: %d database%s", dest, n, n == 1 ? "" : "s");
-    return rv;
+    exported = saved_files_export(dest);
+    return exported != EXIT_OK ? exported : rv;
 }
 
 static int back_up_all(const struct request *r, const char *dir, const char *given)
 {
-    static const char list[] =
-        "SELECT name, path, state FROM temp.dust_databases WHERE state != 'importing' ORDER BY 1";
     char dest[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
     char **cells = NULL;
     sqlite3 *db = NULL;
@@ -141,10 +206,75 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     return rv == EXIT_OK ? completeness : rv;
 }
 
+/* The first row is the database, and the others are stores. It gets its name last. */
+static int copy_with_files(const struct request *r, char **cells, int n, const char *dest)
+{
+    char companion[RESTORED_PATH_SIZE], copy[2 * RESTORED_PATH_SIZE];
+    struct backup_point point = {.n = 0};
+    struct err e;
+    int rv;
+
+    if (folder_check_new(dest, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    rv = hold_rows(r, cells, 1, n, &point);
+    if (rv == EXIT_OK) {
+        rv = saved_files_create_companion(dest, companion);
+    }
+    for (int i = n; i >= 1 && rv == EXIT_OK; i--) {
+        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
+        rv = backup_point_copy(point.dbs[i - 1], copy);
+    }
+    backup_point_close(&point);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (restored_move(copy, dest, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    print_line("%s: 1 database", dest);
+    return saved_files_export(companion);
+}
+
+static int is_live_store(const char *store, void *unused)
+{
+    (void)unused;
+    return is_member(store);
+}
+
+/* A member's only database takes the files along. */
+static int back_up_beside_store(const struct request *r, const char *path, const char *dest)
+{
+    char **cells = NULL;
+    sqlite3 *db = NULL;
+    int rv = open_current(r, path, &db), n = 0;
+    bool is_listed = rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) == SQLITE_OK;
+    bool is_alone = is_listed && n >= 2 && n <= BACKUP_POINT_MAX && has_store(cells, 2);
+
+    if (is_alone && access(cells[(size_t)n * 3 + 1], W_OK) == 0) {
+        rv = copy_with_files(r, cells, n, dest);
+        rv = rv == EXIT_OK ? behind_log_warn(db, path) : rv;
+    } else if (rv == EXIT_OK) {
+        complain_warning(EXIT_OK, "this copy lacks the files of --files. Back up the member's directory as its owner");
+        rv = back_up_one(r, path, dest, true);
+    }
+    sqlite3_free_table(cells);
+    sqlite3_close(db);
+    return rv;
+}
+
 int run_backup(struct request *r)
 {
     int at = database_argument(r);
     const char *path = r->args[at], *dest = r->args[1 - at];
+    char first[REAL_PATH_SIZE], dir[PATH_SIZE];
 
-    return names_directory(path) ? back_up_all(r, path, dest) : back_up_one(r, path, dest, true);
+    if (names_directory(path)) {
+        return back_up_all(r, path, dest);
+    }
+    names_directory_of(first_database(path, first), dir);
+    if (!is_file_store(path) && saved_files_visit_stores(dir, 1, is_live_store, NULL)) {
+        return back_up_beside_store(r, path, dest);
+    }
+    return back_up_one(r, path, dest, true);
 }

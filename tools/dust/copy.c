@@ -8,6 +8,7 @@
 #include "ext/dust.h"
 #include "ext/member/opener.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/archive_readers.h"
@@ -15,9 +16,13 @@
 #include "tools/dust/flags.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
+#include "tools/dust/recovered.h"
+#include "tools/dust/saved_files.h"
 #include "tools/dust/subcommands.h"
+#include "tools/files/names.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
 
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
 {
@@ -56,7 +61,7 @@ static int copied(const struct request *r, const char *from, const char *to)
     return rv;
 }
 
-static int recovered(const char *from, const char *to, bool force)
+static int recovered(const char *from, const char *to, bool force, bool say)
 {
     sqlite3 *db = NULL;
     sqlite3_stmt *stmt = NULL;
@@ -70,14 +75,50 @@ static int recovered(const char *from, const char *to, bool force)
         sqlite3_bind_text(stmt, 2, to, -1, SQLITE_STATIC);
         rc = sqlite3_step(stmt);
     }
-    if (rc == SQLITE_ROW) {
-        print_line("%s", sqlite3_column_text(stmt, 0));
-    } else {
+    if (rc != SQLITE_ROW) {
         rv = complain_sql(db, NULL);
+    } else if (say) {
+        print_line("%s", sqlite3_column_text(stmt, 0));
     }
     sqlite3_finalize(stmt);
     sqlite3_close(db);
     return rv;
+}
+
+struct store_copies {
+    const struct request *request;
+    char companion[RESTORED_PATH_SIZE]; /* empty until it is created */
+    bool recovers;
+};
+
+static int copy_store(const char *store, void *ctx)
+{
+    char to[2 * RESTORED_PATH_SIZE], first[REAL_PATH_SIZE], source[REAL_PATH_SIZE];
+    struct store_copies *c = ctx;
+    const struct request *r = c->request;
+
+    if (c->recovers && strcmp(first_database(store, first), first_database(r->args[0], source)) != 0) {
+        return EXIT_OK; /* it is another member's */
+    }
+    if (c->companion[0] == '\0' && saved_files_create_companion(r->args[1], c->companion) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+    snprintf(to, sizeof to, "%s/%s", c->companion, patterns_file_name(store));
+    return c->recovers ? recovered(store, to, r->force, false) : copied(r, store, to);
+}
+
+/* Gives the new database the files of the stores in `dir`. */
+static int copy_files(const struct request *r, const char *dir, bool recovers)
+{
+    struct store_copies c = {.request = r, .recovers = recovers};
+    int rv = saved_files_visit_stores(dir, 1, copy_store, &c);
+
+    return rv == EXIT_OK && c.companion[0] != '\0' ? saved_files_export(c.companion) : rv;
+}
+
+static void say_nothing(const char *line)
+{
+    (void)line;
 }
 
 static int check_file_to_restore(const struct request *r, const char *from)
@@ -108,16 +149,22 @@ static int check_file_to_restore(const struct request *r, const char *from)
 static int begin_cluster(struct request *r, const char *path, const char *first, bool has_others)
 {
     char real[REAL_PATH_SIZE];
+    char companion[RESTORED_PATH_SIZE];
+    bool has_files = access(saved_files_companion(first, companion), F_OK) == 0;
     sqlite3 *db;
-    int rv = open_new(r, first, &db);
+    int rv;
 
+    if (has_files && recovered_prepare(r, first, NULL, say_nothing) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+    rv = open_new(r, first, &db);
     if (rv != EXIT_OK) {
-        if (!is_member(first) && !has_others) {
+        if (!is_member(first) && !has_others && !has_files) {
             unlink(real_path(first, real));
         }
         return rv;
     }
-    rv = has_others ? restore_add_databases(first) : EXIT_OK;
+    rv = has_others || has_files ? restore_add_databases(real_path(first, real)) : EXIT_OK;
     if (rv == EXIT_OK) {
         print_line("%s is the first member of a new cluster, with the contents of %s.", path, r->args[0]);
         print_stays(has_others && strcmp(strrchr(first, '/') + 1, DIRECTORY_MEMBER) == 0 ? path : first);
@@ -150,12 +197,16 @@ int run_restore(struct request *r)
         return rv;
     }
     rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real), beside, &outcome)
-         : has_marks(from, false) && !is_member(from) ? recovered(from, path, false)
+         : has_marks(from, false) && !is_member(from) ? recovered(from, path, false, true)
                                                         : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
     }
     restore_keep_programs_away(beside, false);
+    rv = is_archive_url(from) ? outcome.files_status : copy_files(r, saved_files_companion(from, beside), false);
+    if (rv != EXIT_OK && rv != EXIT_INCOMPLETE) {
+        return rv;
+    }
     if (r->bind != NULL) {
         return begin_cluster(r, path, outcome.is_directory ? outcome.first : path, outcome.is_directory);
     }
@@ -165,13 +216,23 @@ int run_restore(struct request *r)
     } else {
         print_line("%s is a plain SQLite database with the contents at that point.", path);
     }
-    return EXIT_OK;
+    return rv;
 }
 
 int run_recover(struct request *r)
 {
+    char real[REAL_PATH_SIZE], dir[PATH_SIZE];
+    int rv;
+
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
-    return recovered(r->args[0], r->args[1], r->force);
+    rv = recovered(r->args[0], r->args[1], r->force, true);
+    if (rv != EXIT_OK || is_file_store(r->args[0])) {
+        return rv;
+    }
+    if (names_directory(r->args[0])) {
+        return saved_files_export(r->args[1]);
+    }
+    return copy_files(r, names_directory_of(first_database(r->args[0], real), dir), true);
 }

@@ -1,5 +1,6 @@
 /* `dust diff`: what one transaction of an archive changed, or a range of them. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "tools/changes/diff/listing.h"
@@ -28,6 +29,17 @@ static int read_flags(struct diff *d)
     return versions_read_since(&d->versions);
 }
 
+/* The store of --files does not count, so a single database needs no name beside it. */
+static bool is_range_of_first(const struct versions *v)
+{
+    struct span span;
+    struct err e;
+    bool is_read = v->module->survey(&v->request, v->since, v->since_value, &span, &e) == DUST_OK;
+
+    free(span.undos);
+    return is_read && v->found.transaction.database == 0 && span.first.database == 0 && span.stranger.index == 0;
+}
+
 static int restore_versions(struct diff *d)
 {
     struct versions *v = &d->versions;
@@ -37,7 +49,7 @@ static int restore_versions(struct diff *d)
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (d->is_range && t->is_shared && d->flags->database == NULL) {
+    if (d->is_range && t->is_shared && d->flags->database == NULL && !is_range_of_first(v)) {
         return complain(
             EXIT_USAGE, "the archive has several databases. Choose one with --database, such as %s", t->name);
     }

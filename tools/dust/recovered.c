@@ -32,6 +32,8 @@
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/restored.h"
+#include "tools/dust/saved_files.h"
+#include "tools/files/names.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
@@ -179,6 +181,18 @@ static int find(struct search *s, bool is_likely, struct err *e)
     return s->is_out_of_memory ? out_of_memory(e) : DUST_OK;
 }
 
+/* A store of --files matches no pattern, and one from a backup has no origin. */
+static int add_store(const char *path, void *ctx)
+{
+    static const uint8_t no_origin[ORIGIN_SIZE];
+    struct search *s = ctx;
+
+    if (is_importable(path)) {
+        add(s, path + strlen(s->root), no_origin);
+    }
+    return s->is_out_of_memory;
+}
+
 /* ---- deciding ---- */
 
 /* A directory member's first database only stands for the others. It must not count as data once they are gone, and it is
@@ -207,7 +221,7 @@ static int remove_if_useless(const struct search *s, bool was_listed, struct err
 static int prepare(struct search *s, bool only_joins, void (*log)(const char *line), struct err *e)
 {
     bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
-    char line[NAME_SIZE + 160];
+    char line[NAME_SIZE + 160], dir[PATH_SIZE];
     uint8_t origin[ORIGIN_SIZE];
     int rv = find(s, is_part || was_listed || s->takes_all, e);
 
@@ -219,11 +233,17 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
         return rv;
     }
     rv = restored_forget_found(s->first, e);
-    if (rv != DUST_OK || s->found.n == 0 || only_joins) {
+    if (rv != DUST_OK || only_joins) {
         return rv;
     }
     if (!restored_read_origin(s->first, origin) && (!is_directory_member(s->first) || access(s->first, F_OK) == 0)) {
-        return DUST_OK; /* the cluster begins with other data */
+        s->found.n = 0; /* the cluster begins with other data */
+    }
+    if (access(s->first, F_OK) == 0 && saved_files_visit_stores(names_directory_of(s->first, dir), 1, add_store, s)) {
+        return out_of_memory(e);
+    }
+    if (s->found.n == 0) {
+        return DUST_OK;
     }
     snprintf(line, sizeof line,
         "%s has recovered or restored databases, so a new cluster begins with them. To join a cluster instead, move "
@@ -236,6 +256,7 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
 int recovered_prepare(const struct request *r, const char *path, const char *patterns, void (*log)(const char *line))
 {
     static struct search s;
+    bool only_joins = r->join != NULL && !r->may_bootstrap;
     char real[REAL_PATH_SIZE];
     struct err e;
     int rv;
@@ -245,7 +266,10 @@ int recovered_prepare(const struct request *r, const char *path, const char *pat
     if (r->bind == NULL || has_begun(s.first) || (root_awaits_restored(s.first) && !restored_were_found(s.first))) {
         return EXIT_OK;
     }
-    rv = prepare(&s, r->join != NULL && !r->may_bootstrap, log, &e);
+    if (!only_joins && access(s.first, F_OK) == 0 && saved_files_take_stores(s.first) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+    rv = prepare(&s, only_joins, log, &e);
     free(s.found.files);
     return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
 }

@@ -33,7 +33,9 @@
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
+#include "tools/sync/export.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 #define SIZE RESTORED_PATH_SIZE
 #define IMPORT_BUSY_MS 30000
@@ -114,7 +116,7 @@ static int check_is_free(const char *root, const char *name, struct err *e)
 }
 
 /* Some file systems have no rename that replaces nothing. */
-static int move(const char *from, const char *to, struct err *e)
+int restored_move(const char *from, const char *to, struct err *e)
 {
     if (renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) != 0 &&
         (errno == EEXIST || link(from, to) != 0 || unlink(from) != 0)) {
@@ -128,8 +130,11 @@ static int put_in_place(const char *from, const char *root, const char *name, st
     char path[SIZE];
     int rv = check_is_free(root, name, e);
 
+    if (is_file_store(name)) {
+        (void)chmod(from, S_IRUSR | S_IWUSR);
+    }
     rv = rv == DUST_OK ? check_parents(root, name, true, e) : rv;
-    return rv == DUST_OK ? move(from, join(root, name, path), e) : rv;
+    return rv == DUST_OK ? restored_move(from, join(root, name, path), e) : rv;
 }
 
 static int record_origin(const char *path, const struct vid *cluster, const char *part_name, struct err *e)
@@ -232,7 +237,18 @@ int restored_to_file(const struct restored *r, const char *work, const char *pat
 {
     char from[SIZE];
 
-    return move(file_of(work, r->files[0].id, from), path, e);
+    return restored_move(file_of(work, r->files[0].id, from), path, e);
+}
+
+int restored_to_companion(const struct restored *r, const char *work, const char *dir, struct err *e)
+{
+    char from[SIZE];
+    int rv = record_origin(file_of(work, r->files[0].id, from), &r->cluster, NULL, e);
+
+    for (size_t i = 1; rv == DUST_OK && i < r->n; i++) {
+        rv = put_in_place(file_of(work, r->files[i].id, from), dir, patterns_file_name(r->files[i].name), e);
+    }
+    return rv;
 }
 
 static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
@@ -254,7 +270,7 @@ static int fill_directory(const struct restored *r, const char *work, const char
         rv = check_parents(dir, r->files[0].name, true, e);
         rv = rv == DUST_OK ? write_list(r, r->files, levels_of(r->files[0].name), work, e) : rv;
         rv = rv == DUST_OK && mkdir(waiting, 0700) != 0 ? err_sys(e, errno, "cannot create %s", waiting) : rv;
-        rv = rv == DUST_OK ? move(join(work, "names", from), join(waiting, "names", first), e) : rv;
+        rv = rv == DUST_OK ? restored_move(join(work, "names", from), join(waiting, "names", first), e) : rv;
     }
     return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
 }
@@ -337,7 +353,7 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
     rv = rv == DUST_OK && first == NULL ? create_empty(file, e) : rv;
     rv = rv == DUST_OK ? record_origin(file, &r->cluster, NULL, e) : rv;
     rv = rv == DUST_OK ? write_list(r, first, levels, work, e) : rv;
-    rv = rv == DUST_OK ? move(file, to, e) : rv;
+    rv = rv == DUST_OK ? restored_move(file, to, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
@@ -367,6 +383,7 @@ void restored_drop_if_stale(const char *path)
     char waiting[SIZE];
 
     if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !restored_read_origin(path, origin) &&
+        !(restored_were_found(path) && access(path, F_OK) == 0) &&
         !(is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0)) {
         remove_waiting(path, NULL);
     }
@@ -401,7 +418,7 @@ static int create_first(const struct restored *r, const char *work, const char *
         (void)!lchown(file, parent.st_uid, parent.st_gid);
     }
     rv = record_origin(file, &r->cluster, DIRECTORY_MEMBER, e);
-    return rv == DUST_OK ? move(file, path, e) : rv;
+    return rv == DUST_OK ? restored_move(file, path, e) : rv;
 }
 
 static int fill_found(const struct restored *r, const char *work, const char *path, unsigned levels, struct err *e)
@@ -504,6 +521,9 @@ static int go_through(FILE *list, const char *first, bool imports, struct err *e
     rv = root_raise(first, root, e);
     while (rv == DUST_OK && read_line(list, line, &number, &name)) {
         rv = database_name_check(name, strlen(name), e);
+        if (rv == DUST_OK && imports && is_file_store(name) && !is_member(join(root, name, path))) {
+            rv = export_reset_store(path, e);
+        }
         if (rv == DUST_OK && imports) {
             rv = import_file(join(root, name, path), first, e);
         } else if (rv == DUST_OK && access(file_of(waiting_of(first, waiting), number, path), F_OK) == 0) {

@@ -14,7 +14,13 @@ void restored_choose_work(const char *path, char work[RESTORED_PATH_SIZE]);
 /* Deletes a work directory. Any thread. */
 void restored_discard(const char *work);
 
-/* Gives the only database the name `path`. */
+/* Renames a file, without replacing one. */
+int restored_move(const char *from, const char *to, struct err *e);
+
+/* Puts the databases after the first, which are stores of --files, directly into `dir`. */
+int restored_to_companion(const struct restored *r, const char *work, const char *dir, struct err *e);
+
+/* Gives the first database the name `path`. */
 int restored_to_file(const struct restored *r, const char *work, const char *path, struct err *e);
 
 /* Puts all of them below `dir`, which is created if it is missing. With `for_member`, restored_import can follow once the

@@ -15,6 +15,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wall_clock.h"
 
@@ -56,6 +57,14 @@ static int read_flags(struct session *s)
 
 /* ---- the live database ---- */
 
+static int refuse_store(const char *name)
+{
+    return complain(EXIT_FAILED,
+        "%s holds the files of --files, whose changes cannot be undone. Get them from `dust restore` with --at or "
+        "--index, and copy them to the machine that runs the program",
+        name);
+}
+
 /* A linearizable read makes sure that the member has the transaction, wherever that was written. */
 static int read_head(struct session *s)
 {
@@ -80,7 +89,7 @@ static int read_head(struct session *s)
     }
     sqlite3_free(s->name);
     s->name = one_text(s->db, "SELECT dust_status('database')", NULL);
-    return EXIT_OK;
+    return s->name != NULL && is_file_store(s->name) ? refuse_store(s->name) : EXIT_OK;
 }
 
 /* The previous connection is closed afterwards, because it may be the one that keeps the member running. */
@@ -205,6 +214,9 @@ static int find_one(struct session *s)
     struct restore_request exact = s->versions.request;
     int rv = versions_find(&s->versions, true);
 
+    if (rv == EXIT_OK && is_file_store(t->name)) {
+        return refuse_store(t->name);
+    }
     if (rv == EXIT_OK && s->is_any && t->database != s->live.database) {
         rv = open_database_of(s, t);
     }

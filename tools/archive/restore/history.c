@@ -14,6 +14,7 @@
 #include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
 #include "tools/common/text.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 struct history {
@@ -283,6 +284,9 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     }
     if (effect == EFFECT_RENAME) {
         return print_transaction(h, step, step->record.index, step->renaming.to, e);
+    }
+    if (h->request->database == NULL && is_file_store(a->name)) {
+        return DUST_OK;
     }
     if (a->name[0] == '\0') {
         snprintf(number, sizeof number, "database %" PRIu64, a->id);

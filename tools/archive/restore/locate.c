@@ -321,7 +321,7 @@ void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX])
 static bool is_of_chosen_database(const struct restore_request *r, const struct step *step)
 {
     if (r->database == NULL) {
-        return true;
+        return !recorded_for_files(step);
     }
     if (r->database_id != NULL && step->is_shared) {
         return step->kind != ENVELOPE_RENAME && step->database == *r->database_id;

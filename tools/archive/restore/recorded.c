@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "vfs/file/sqltext.h"
+#include "vfs/util/sync_names.h"
 
 #define CUT_MARK " /* cut */" /* ends SQL text that is not complete (vfs/file/sqltext.c) */
 
@@ -35,6 +36,16 @@ unsigned recorded_requests(const struct entry *first)
 static bool has_statements(const struct step *step)
 {
     return step->kind == ENVELOPE_CHUNK && step->is_dated;
+}
+
+bool recorded_for_files(const struct step *step)
+{
+    char name[DATABASE_NAME_MAX + 1] = "";
+
+    if (step->name_len != 0 && step->name_len < sizeof name) {
+        memcpy(name, step->name, step->name_len);
+    }
+    return is_file_store(name);
 }
 
 bool recorded_nothing(const struct step *step)

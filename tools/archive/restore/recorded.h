@@ -17,4 +17,7 @@ unsigned recorded_requests(const struct entry *first);
 bool recorded_nothing(const struct step *step);
 bool recorded_in_part(const struct step *step);
 
+/* Is it about the store of `dust run --files`? That is listed and searched only if it is named. */
+bool recorded_for_files(const struct step *step);
+
 #endif

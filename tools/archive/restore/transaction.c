@@ -11,6 +11,7 @@
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
+#include "vfs/util/sync_names.h"
 
 #define OBJECTS_BEFORE_POINT 4
 #define OBJECTS_BEFORE_MATCH 500 /* in which earlier matches are counted */
@@ -78,6 +79,9 @@ static bool is_candidate(const struct lookup *l, const struct beginning *b)
     if (l->is_exact) {
         return t->index <= l->limit;
     }
+    if (r->database == NULL && is_file_store(t->name)) {
+        return false;
+    }
     if (r->database_id != NULL ? t->database != *r->database_id
                                : r->database != NULL && strcmp(t->name, r->database) != 0) {
         return false;
@@ -112,7 +116,7 @@ static int add_to_span(struct lookup *l, const struct beginning *b, struct err *
     const uint64_t *only = l->request->database_id;
     struct span *s = l->span;
 
-    if (t->index <= s->after || b->is_empty || (only != NULL && t->database != *only)) {
+    if (t->index <= s->after || b->is_empty || is_file_store(t->name) || (only != NULL && t->database != *only)) {
         return DUST_OK;
     }
     if (t->index <= s->up_to) {

@@ -13,6 +13,7 @@
 
 #include "tools/archive/upload/outset.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/sync_names.h"
 
 #define READ_SIZE ((size_t)512 << 10)
 #define COMMIT_EVERY 32u /* reads, in a first start */
@@ -108,7 +109,7 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
         return rv;
     }
     memcpy(a->name, wanted->name, sizeof a->name);
-    if (vid_none(&wanted->head) || vid_equal(&wanted->head, &a->head)) {
+    if (vid_none(&wanted->head) || vid_equal(&wanted->head, &a->head) || is_file_store(a->name)) {
         const struct vid head = vid_none(&wanted->head) ? chain_seed(&r->f->ledger.cluster, a->id) : wanted->head;
 
         keep_account(r, a, &head, vid_none(&wanted->head) ? 0 : wanted->index);
@@ -235,7 +236,7 @@ static int merge(const struct round *r, uint64_t since, struct err *e)
         }
     }
     for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
-        rv = a->dropped_at == 0 ? follower_report_changes(f, a, e) : DUST_OK;
+        rv = a->dropped_at == 0 && !is_file_store(a->name) ? follower_report_changes(f, a, e) : DUST_OK;
     }
     return rv == DUST_OK ? events_end(&f->events, e) : rv;
 }

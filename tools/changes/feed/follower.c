@@ -7,6 +7,7 @@
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 #define KEEP_US ((uint64_t)7 * 24 * 3600 * 1000000)
@@ -347,6 +348,9 @@ static int follow(struct follower *f, const struct step *step, struct err *e)
     rv = follower_shadow(f, a, &s, e);
     if (rv != DUST_OK || effect == EFFECT_CREATE) {
         return rv;
+    }
+    if (is_file_store(a->name) && (effect == EFFECT_CHUNK || effect == EFFECT_COMMIT)) {
+        return DUST_OK; /* its copy stays empty, so it is in no event */
     }
     if (effect == EFFECT_NONE) { /* it may have ended a transaction that was under way */
         return vid_none(&a->stream.id) ? shadow_drop_chunks(s, e) : DUST_OK;

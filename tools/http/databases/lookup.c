@@ -4,6 +4,7 @@
 
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/member.h"
+#include "vfs/util/sync_names.h"
 
 static void copy_column(char *out, size_t size, sqlite3_stmt *stmt, int column)
 {
@@ -15,10 +16,16 @@ static void copy_column(char *out, size_t size, sqlite3_stmt *stmt, int column)
 bool lookup_here(struct http_request *r, struct found *out)
 {
     static const char sql[] = "SELECT id, path, state, error FROM temp.dust_databases WHERE name = ?";
-    struct session *s = session_take_of(r, &r->server->first, SESSION_OWN, LEVEL_STALE);
+    struct session *s;
     sqlite3_stmt *stmt = NULL;
     int rc;
 
+    if (is_file_store(r->database)) {
+        reply_error(
+            r, 403, "\"%s\" is for the files of `dust run --files`, which are not served over HTTP", r->database);
+        return false;
+    }
+    s = session_take_of(r, &r->server->first, SESSION_OWN, LEVEL_STALE);
     if (s == NULL) {
         return false;
     }

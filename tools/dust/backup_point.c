@@ -1,0 +1,108 @@
+#include "tools/dust/backup_point.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "tools/common/complain.h"
+#include "tools/dust/progress.h"
+#include "tools/dust/query.h"
+#include "vfs/util/sync_names.h"
+
+#define ATTEMPTS 200
+
+static uint64_t sum_of_store_versions(const struct backup_point *p)
+{
+    uint64_t sum = 0;
+
+    for (int i = 0; i < p->n; i++) {
+        if (is_file_store(sqlite3_db_filename(p->dbs[i], "main"))) {
+            sum += (uint64_t)one_int(p->dbs[i], "SELECT seq FROM state", 0);
+        }
+    }
+    return sum;
+}
+
+/* An unfinished statement holds the version. BEGIN might take the write lock. */
+static int begin_reads(struct backup_point *p)
+{
+    for (int i = 0; i < p->n; i++) {
+        if (sqlite3_prepare_v2(p->dbs[i], "SELECT count(*) FROM sqlite_master", -1, &p->reads[i], NULL) != SQLITE_OK ||
+            sqlite3_step(p->reads[i]) != SQLITE_ROW) {
+            return complain_sql(p->dbs[i], sqlite3_db_filename(p->dbs[i], "main"));
+        }
+    }
+    return EXIT_OK;
+}
+
+static void end_reads(struct backup_point *p)
+{
+    for (int i = 0; i < p->n; i++) {
+        sqlite3_finalize(p->reads[i]);
+        p->reads[i] = NULL;
+    }
+}
+
+int backup_point_hold(struct backup_point *p)
+{
+    for (int i = 0; i < ATTEMPTS; i++) {
+        uint64_t before;
+        int rv;
+
+        end_reads(p);
+        before = sum_of_store_versions(p);
+        rv = begin_reads(p);
+        if (rv != EXIT_OK || sum_of_store_versions(p) == before) {
+            return rv;
+        }
+    }
+    return complain_warning(EXIT_OK, "the files change without pause, so they are a moment newer than the databases");
+}
+
+static int copy_pages(sqlite3 *db, const char *dest)
+{
+    sqlite3_backup *backup = NULL;
+    sqlite3 *to = NULL;
+    bool is_done;
+    int rv = EXIT_OK;
+
+    if (sqlite3_open_v2(dest, &to, SQLITE_OPEN_READWRITE, "unix") == SQLITE_OK) {
+        backup = sqlite3_backup_init(to, "main", db, "main");
+    }
+    is_done = backup != NULL && sqlite3_backup_step(backup, -1) == SQLITE_DONE;
+    if (sqlite3_backup_finish(backup) != SQLITE_OK || !is_done) {
+        rv = complain(EXIT_FAILED, "cannot write %s: %s", dest, sqlite3_errmsg(to));
+    }
+    sqlite3_close(to);
+    return rv;
+}
+
+int backup_point_copy(sqlite3 *db, const char *dest)
+{
+    int fd = open(dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR), rv;
+    struct progress *progress;
+    struct err e;
+
+    if (fd < 0) {
+        return complain(EXIT_FAILED, "cannot create %s: %s", dest, strerror(errno));
+    }
+    close(fd);
+    progress = progress_begin("backing up", dest, 0);
+    rv = copy_pages(db, dest);
+    progress_end(progress);
+    if (rv != EXIT_OK) {
+        unlink(dest);
+        return rv;
+    }
+    return folder_flush_parent(dest, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+}
+
+void backup_point_close(struct backup_point *p)
+{
+    end_reads(p);
+    while (p->n > 0) {
+        sqlite3_close(p->dbs[--p->n]);
+    }
+}

@@ -1,0 +1,113 @@
+#include "tools/dust/saved_files.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/files/names.h"
+#include "tools/sync/export.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
+
+/* --files leaves such a name out (tools/sync/paths.c). */
+#define COMPANION_SUFFIX DATA_SUFFIX ".files"
+
+struct store_search {
+    int (*visit)(const char *store, void *ctx);
+    void *ctx;
+    int result;
+};
+
+const char *saved_files_companion(const char *database, char out[RESTORED_PATH_SIZE])
+{
+    snprintf(out, RESTORED_PATH_SIZE, "%s" COMPANION_SUFFIX, database);
+    return out;
+}
+
+static enum tree_step visit_if_store(void *ctx, const char *path, enum tree_kind kind)
+{
+    struct store_search *search = ctx;
+
+    if (kind == TREE_DIRECTORY) {
+        return TREE_ENTER;
+    }
+    if (kind == TREE_FILE && is_file_store(path)) {
+        search->result = search->visit(path, search->ctx);
+    }
+    return search->result == 0 ? TREE_NEXT : TREE_STOP;
+}
+
+int saved_files_visit_stores(const char *dir, unsigned depth, int (*visit)(const char *store, void *ctx), void *ctx)
+{
+    struct store_search search = {visit, ctx, 0};
+
+    tree_walk(dir, depth, visit_if_store, &search);
+    return search.result;
+}
+
+static int move(const char *from, const char *to)
+{
+    if (rename(from, to) != 0) {
+        return complain(EXIT_FAILED, "cannot rename %s to %s: %s", from, to, strerror(errno));
+    }
+    return EXIT_OK;
+}
+
+int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SIZE])
+{
+    char earlier[RESTORED_PATH_SIZE + 16];
+    unsigned n = 0;
+
+    if (access(saved_files_companion(database, out), F_OK) == 0) {
+        do {
+            snprintf(earlier, sizeof earlier, "%s.%u", out, ++n);
+        } while (access(earlier, F_OK) == 0);
+        if (move(out, earlier) != EXIT_OK) {
+            return EXIT_FAILED;
+        }
+        complain_warning(EXIT_OK, "the earlier %s is kept as %s. Delete it if it is not needed", out, earlier);
+    }
+    if (mkdir(out, S_IRWXU) != 0) {
+        return complain(EXIT_FAILED, "cannot create %s: %s", out, strerror(errno));
+    }
+    ownership_give(database, out);
+    return EXIT_OK;
+}
+
+static int export_store(const char *store, void *top)
+{
+    return export_files(store, top);
+}
+
+int saved_files_export(const char *dir)
+{
+    char real[REAL_PATH_SIZE];
+    const char *top = real_path(dir, real);
+
+    return saved_files_visit_stores(top, DATABASE_DEPTH_MAX, export_store, (void *)top);
+}
+
+static int take_store(const char *store, void *dir)
+{
+    char path[RESTORED_PATH_SIZE];
+
+    snprintf(path, sizeof path, "%s/%s", (const char *)dir, patterns_file_name(store));
+    if (access(path, F_OK) == 0 || is_member(path)) {
+        return complain(
+            EXIT_FAILED, "the new cluster begins with the files in %s. Move the former one's %s* away", store, path);
+    }
+    return move(store, path);
+}
+
+int saved_files_take_stores(const char *first)
+{
+    char companion[RESTORED_PATH_SIZE], dir[PATH_SIZE];
+
+    names_directory_of(first, dir);
+    return saved_files_visit_stores(saved_files_companion(first, companion), 1, take_store, dir);
+}

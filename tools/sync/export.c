@@ -1,0 +1,135 @@
+#include "tools/sync/export.h"
+
+#include <errno.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+#include "tools/files/names.h"
+#include "tools/sync/follow.h"
+#include "tools/sync/manifest.h"
+#include "tools/sync/store.h"
+
+/* With another id, no machine's manifest is taken to describe it. False without a failure: it has no tables yet. */
+static bool open_and_reset(struct sql *store, const char *path, struct err *e)
+{
+    if (!sql_open(store, path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, "unix", e) ||
+        sql_run(store, "SELECT count(*) FROM sqlite_master", "") == 0) {
+        return false;
+    }
+    return sql_script(store, "BEGIN; DELETE FROM member; UPDATE unstored SET token = -1;"
+                             "UPDATE state SET id = random(), holder = 0, token = 0; COMMIT");
+}
+
+int export_reset_store(const char *path, struct err *e)
+{
+    struct sql store;
+
+    e->code = DUST_OK;
+    open_and_reset(&store, path, e);
+    sql_close(&store);
+    return e->code;
+}
+
+static bool choose_path(struct sync *s, const char *name, const char *top, char path[PATH_MAX])
+{
+    char inside[PATH_MAX];
+    sqlite3_stmt *row;
+
+    sync_directory_path(s->settings, name, path);
+    if (path_below(top, path) != NULL) {
+        return true;
+    }
+    row = sql_query(&s->manifest, "SELECT replace('./' || ?, '/..', '/parent')", "t", name);
+    if (row == NULL) {
+        return false;
+    }
+    snprintf(inside, sizeof inside, "%s", sql_text(row, 0));
+    sqlite3_reset(row);
+    sync_directory_path(s->settings, inside, path);
+    if (path_below(top, path) == NULL) {
+        err_set(&s->error, DUST_REFUSED, "the directory %s leads outside %s. Choose a new destination", name, top);
+    }
+    return sync_ok(s);
+}
+
+static void open_directory(struct sync *s, const char *name, const char *top)
+{
+    const struct sync_directory *d;
+    char path[PATH_MAX];
+
+    if (!choose_path(s, name, top, path)) {
+        return;
+    }
+    d = paths_open_directory(s, name, path);
+    if (d != NULL && strcmp(path, top) == 0) { /* the destination keeps its own owner and mode */
+        struct file_entry root = sync_store_get(s, d->key);
+
+        manifest_put(s, &(struct location){.key = d->key, .st = d->st}, &root, true, false);
+        file_entry_clear(&root);
+    }
+}
+
+/* All are opened before the first symbolic link is written. */
+static void write_directories(struct sync *s, const char *top)
+{
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT name FROM seeded", "");
+
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        open_directory(s, sql_text(row, 0), top);
+    }
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        follow_all(s, d, &(struct follow){.out.keeps_local = true});
+        if (sync_ok(s) && syncfs(d->fd) != 0) {
+            err_sys(&s->error, errno, "cannot flush %s", d->path);
+        }
+        if (sync_ok(s)) {
+            print_line("%s has the files of %s (relative to the member's directory).", d->path, d->name);
+        }
+    }
+}
+
+/* Returns whether the query has found a key. */
+static bool name_files(struct sync *s, struct sql *db, const char *query, const char *problem)
+{
+    char path[FULL_PATH_SIZE];
+    bool has_any = false;
+
+    for (sqlite3_stmt *row = sql_query(db, query, ""); row != NULL; row = sql_next(db, row)) {
+        complain_warning(EXIT_OK, "%s %s", paths_full(s, sql_text(row, 0), path), problem);
+        has_any = true;
+    }
+    return has_any;
+}
+
+int export_files(const char *store, const char *top)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct sync *s = sodium_init() >= 0 ? calloc(1, sizeof *s) : NULL;
+    int rv = EXIT_OK;
+
+    if (s == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    s->settings = &settings;
+    names_directory_of(store, settings.base);
+    if (open_and_reset(&s->store, store, &s->error) && manifest_open_temporary(s) && sync_store_read_state(s)) {
+        write_directories(s, top);
+        name_files(s, &s->store, "SELECT path FROM unstored",
+            "is missing or out of date: it is larger than --files-max, and was not stored yet");
+        if (name_files(s, &s->manifest, "SELECT path FROM record WHERE fingerprint = 0",
+                "already exists with other content, and was not overwritten. `dust run --files` sets it aside")) {
+            rv = EXIT_INCOMPLETE;
+        }
+    }
+    if (!sync_ok(s)) {
+        rv = complain(EXIT_FAILED, "the databases are complete, but not the files: %s", s->error.text);
+    }
+    manifest_close(s);
+    sql_close(&s->store);
+    free(s);
+    return rv;
+}
