@@ -13,6 +13,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define SQLITE_MAGIC "SQLite format 3"
@@ -132,7 +133,7 @@ const char *names_set_aside_suffix(const char *name)
 bool names_may_be_hidden(const char *name)
 {
     return name[without_suffix(name, DATA_SUFFIX)] != '\0' || name[without_suffix(name, "-journal")] != '\0' ||
-           strcmp(name, DIRECTORY_MEMBER) == 0 || names_set_aside_suffix(name) != NULL;
+           strcmp(name, DIRECTORY_MEMBER) == 0 || is_file_store(name) || names_set_aside_suffix(name) != NULL;
 }
 
 static bool is_set_aside(const char *patterns, const char *path)
@@ -144,7 +145,8 @@ static bool is_set_aside(const char *patterns, const char *path)
         return false;
     }
     snprintf(stem, sizeof stem, "%.*s", (int)(suffix - path), path);
-    return names_is_member(stem) || (patterns != NULL && patterns_match_name(patterns, patterns_file_name(stem)));
+    return names_is_member(stem) || is_file_store(stem) ||
+           (patterns != NULL && patterns_match_name(patterns, patterns_file_name(stem)));
 }
 
 /* A data directory is empty just before it is removed, and has only its unfinished label just after it is made. With a pattern that
@@ -172,6 +174,14 @@ static bool is_bare_data_directory(const char *patterns, const char *path, size_
     return is_bare || has_data_directory(path, len); /* it may have been finished meanwhile */
 }
 
+static bool is_of_sync(const char *path)
+{
+    const char *name = patterns_file_name(path);
+
+    return strcmp(name, SET_ASIDE_NAME) == 0 || strcmp(name, PARTIAL_NAME) == 0 ||
+           (is_file_store(name) && names_is_member(path));
+}
+
 static bool is_own_file(const char *patterns, const char *path)
 {
     size_t n = without_suffix(path, DATA_SUFFIX);
@@ -193,7 +203,7 @@ bool names_is_hidden(const char *patterns, const char *path)
 {
     struct stat st;
 
-    if (is_own_file(patterns, path)) {
+    if (is_of_sync(path) || is_own_file(patterns, path)) {
         return true;
     }
     return names_may_be_hidden(patterns_file_name(path)) && lstat(path, &st) != 0 && errno == ENOENT;

@@ -26,6 +26,7 @@
 #include "tools/view/writers.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 #define LIBRARY_FLAGS (O_RDWR | O_NOCTTY) /* the preloaded library's open of a file that it replaces by a snapshot */
 
@@ -51,7 +52,7 @@ bool path_has_known_name(struct shown_list *list, const char *path)
 
     snprintf(name, sizeof name, "%s", patterns_file_name(path));
     split_suffix(name);
-    return shown_has_name(list, name) ||
+    return shown_has_name(list, name) || is_file_store(name) ||
            (list->settings.rules.patterns != NULL && patterns_match_name(list->settings.rules.patterns, name));
 }
 
