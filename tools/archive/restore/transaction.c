@@ -21,7 +21,7 @@
 struct beginning {
     struct archived_transaction transaction;
     bool is_undo, matches;
-    bool is_empty; /* it changes no page, like one for a named lock */
+    bool is_empty; /* it changes no page, or only a named lock */
 };
 
 struct lookup {
@@ -63,7 +63,7 @@ static void begin(struct lookup *l, const struct step *step, struct beginning *o
         .is_shared = step->is_shared};
     shorten_sql(chunk, t->sql);
     out->is_undo = strncmp(t->sql, UNDO_MARK, strlen(UNDO_MARK)) == 0;
-    out->is_empty = chunk->last && chunk->n_records == 0;
+    out->is_empty = chunk->last && (chunk->n_records == 0 || chunk->locks_len != 0);
 
     /* The text that has chosen a transaction for an undo must not choose that undo the next time. */
     out->matches = l->span == NULL && l->request->wanted == WANTED_BEFORE &&
