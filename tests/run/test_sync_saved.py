@@ -67,6 +67,8 @@ def test_a_directory_has_the_files_and_starts(box, db, command):
     dust(command, *{"backup": [out, lost.m.data], "restore": [lost.url, f"{out}/"], "recover": [lost.m.data, out]}[command])
     lost.check(out)
     assert rows(out / "app.db") == [1]
+    with closing(sqlite3.connect(out / STORE)) as store:
+        assert store.execute("SELECT holder, token, (SELECT count(*) FROM member) FROM state").fetchall() == [(0, 0, 0)]
     lost.wipe()
     out.rename(lost.m.data)
     lost.start_again(*([] if command == "backup" else ["--archive", lost.url]))
@@ -165,3 +167,14 @@ def test_a_backup_has_the_file_of_each_row_while_both_are_replaced(box, db):
         dust("backup", out, m.data / "app.db")
         assert (m.folder / f"backup.db-dust.files/{rows(out)[0]}").exists()
         out.unlink()
+
+
+@EACH_DB
+def test_three_machines_begin_with_a_backup_on_one(box, db):
+    lost = Lost(box, db)
+    dust("backup", box.path("out"), lost.m.data)
+    lost.m.stop()
+    shutil.rmtree(lost.m.folder)
+    lost.machines = Machines(box, 3, db)
+    shutil.copytree(box.path("out"), lost.machines[2].data, symlinks=True, dirs_exist_ok=True)
+    lost.start_again()
