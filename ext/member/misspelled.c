@@ -33,7 +33,8 @@ static bool has_another_use(const char *name)
         "HTTP_CERT", "HTTP_FOREIGN_KEYS", "HTTP_IDLE_TIMEOUT", "HTTP_KEY", "HTTP_MAX_BODY", "HTTP_MAX_CONNECTIONS",
         "HTTP_MAX_DEPTH", "HTTP_MAX_HEADER", "HTTP_MAX_LOAD", "HTTP_STATEMENT_TIMEOUT", "AUTOEXT", "BUILD",
         "CHECK_JOBS", "DIST", "FAULTS", "KEEP", "LIB", "LOCK_TOKEN", "LOG_FORMAT", "OTHER_LIB", "PRELOAD", "SCALE",
-        "SEED", "SLOW", "TESTING", "TMP", "VERSION", "CHANGES", "CHANGES_KEEP", "WEBHOOK"};
+        "SEED", "SLOW", "TESTING", "TMP", "VERSION", "CHANGES", "CHANGES_KEEP", "WEBHOOK", "TRAP", "FILES",
+        "FILES_EXCLUDE", "FILES_MAX"};
 
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         if (strncmp(name, PREFIX, strlen(PREFIX)) == 0 && strcmp(name + strlen(PREFIX), others[i]) == 0) {

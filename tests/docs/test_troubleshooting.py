@@ -70,7 +70,7 @@ SECTIONS = {
 }
 
 FILLED_IN = r"\bapp\b|\b1\b|…|(?<=^waiting to) form a|(?<=^the program) |(?<=^kept failing) |(?<=^the cursor is from) "
-SQLITES_OWN = {"locking protocol"}
+NOT_DUSTS = {"locking protocol", "Interrupted system call"}  # SQLite's, and the C library's
 
 
 def test_every_command_is_run():
@@ -95,4 +95,4 @@ def test_the_quoted_messages_are_in_the_source(heading):
     source = re.sub(r'"[\s\\]+"', "", "".join(path.read_text() for path in files))
     quoted = re.findall(r'"([^"]+)"', " ".join(section(PAGE, heading).split()))
     parts = [part.strip() for text in quoted for part in re.split(FILLED_IN, text)]
-    assert parts and [part for part in parts if part not in source and part not in SQLITES_OWN] == []
+    assert parts and [part for part in parts if part not in source and part not in NOT_DUSTS] == []

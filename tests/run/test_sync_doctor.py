@@ -90,6 +90,11 @@ def test_a_large_file_that_is_not_stored_yet_and_then_never(box):
     finding(successor, "no_leader")  # it does not wait for the store
 
 
+def test_the_variables_are_not_reported_as_unknown(box):
+    holder = Machines(box, 1).start(env={"DUST_FILES": "data", "DUST_FILES_EXCLUDE": "log", "DUST_FILES_MAX": "1M"})
+    assert [line for line in holder.run.stderr if "has no effect" in line] == []
+
+
 def test_a_holder_that_cannot_store_a_file(box):
     holder = Machines(box, 1).start(*FILES, prefix=NO_OVERRIDE)
     holder.shell("umask 777; echo 1 > secret")
