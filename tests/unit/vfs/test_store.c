@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "vfs/disk/ahead.h"
+#include "vfs/store/mirror.h"
 #include "vfs/store/store_impl.h"
 #include "vfs/util/clock.h"
 
@@ -786,6 +787,23 @@ static void a_host_that_stands_still(void **state)
 }
 
 /* However many connections there are, app.db is brought up to date. */
+static void the_next_reader_in_a_mirrors_slot_is_none(void **state)
+{
+    struct snap snap;
+    uint32_t slot;
+
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(store_slot_take(store, &slot, NULL), DUST_OK);
+        store_pin(store, slot, &snap);
+        assert_false(mirrors_exist(store));
+        mirror_mark(store, &snap, true);
+        assert_true(mirrors_exist(store));
+        store_unpin(store, &snap);
+        store_slot_give(store, slot);
+    }
+}
+
 static void no_slot_left(void **state)
 {
     struct head_info at;
@@ -870,6 +888,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_host_that_was_stopped_at_work, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_host_from_elsewhere, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_host_that_stands_still, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_next_reader_in_a_mirrors_slot_is_none, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_slot_left, set_up, tear_down),
         cmocka_unit_test_setup_teardown(not_there_yet, set_up, tear_down),
     };
