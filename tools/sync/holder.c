@@ -16,6 +16,8 @@
 #define CHECK_MS 1000U
 #define DRAIN_MS 5 /* between two reads of the queue, so that a writer's events are merged */
 #define IDLE_MS 250
+#define HASTY_US 500U
+#define HASTY_STEPS 2U
 #define TEND_US 2000U
 
 /* ---- settling ---- */
@@ -218,15 +220,18 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
 }
 
-static void await_work(const struct holder *h, int wake, bool hurries)
+/* A checkpoint of a database in the same directory has an event for each page. */
+static void await_work(struct holder *h, int wake, bool hurries)
 {
+    bool gathers = h->waiters.is_busy || h->n_hasty_steps >= HASTY_STEPS;
     struct pollfd fds[] = {{wake, POLLIN, 0}, {h->waiters.listener, POLLIN, 0}, {h->waiters.events, POLLIN, 0}};
 
     if (h->failure.code != DUST_OK) {
         poll(fds, 1, DRAIN_MS);
     } else if (!hurries && !h->has_work && !h->has_garbage && h->waiters.n == 0) {
-        poll(fds, h->waiters.is_busy ? 2 : 3, h->waiters.is_busy ? DRAIN_MS : IDLE_MS);
+        poll(fds, gathers ? 2 : 3, gathers ? DRAIN_MS : IDLE_MS);
     }
+    h->n_hasty_steps = fds[2].revents != 0 && clock_us() - h->tended_us < HASTY_US ? h->n_hasty_steps + 1 : 0;
 }
 
 bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)

@@ -26,7 +26,8 @@ struct holder {
     bool is_broken;     /* no cut can succeed any more */
     bool has_work;      /* between cuts */
     bool has_garbage;
-    uint64_t pending_ms; /* since when a change is not stored; 0: none is */
+    unsigned n_hasty_steps; /* in a row, for events that came just after the last */
+    uint64_t pending_ms;    /* since when a change is not stored; 0: none is */
     uint64_t next_cut_ms, checked_ms, tended_us;
 };
 
