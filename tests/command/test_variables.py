@@ -28,7 +28,7 @@ ARGUMENTS = {
 # What a flag needs beside it, by the beginning of its name.
 COMPANIONS = {"--archive-": "--archive", "--keep": "--archive", "--snapshot": "--archive", "--http-": "--http",
               "--auth": "--http", "--changes-": "--changes"}
-# These take any text, or none, so no value is refused. The tests below and in tests/run/test_sync.py watch what they do.
+# These take any text, or none, so no value is refused. Other tests watch what they do.
 WATCHED = {"--db", "--member", "--refetch", "--speculative-reads", "--restore-if-empty", "--changes",
            "--http-foreign-keys", "--http-allow-origin", "--files", "--files-exclude"}
 
