@@ -22,6 +22,8 @@ LEFT_OUT = {
         "archive/test_restore_if_empty.py::test_the_wait_for_a_thread_does_not_depend_on_the_wall_clock",
         "command/test_doctor.py::test_a_wrong_clock",
         "run/test_supervision.py::test_the_lock_leaves_a_slow_disk",
+        "run/test_sync_barrier.py",
+        "run/test_sync_sequences.py::test_each_copy_finds_a_state_that_the_promise_allows",
     ],
     "It makes the command load another version of a shared library.": [
         "archive/test_s3_protocol.py::test_the_oldest_libcurl_works",

@@ -1,8 +1,11 @@
-"""Machines with nothing shared, each with `dust run --lock app --files data`. The program runs the Python that it is sent."""
+"""Machines with nothing shared, each with `dust run --lock app --files data`. The program runs the Python that it is
+sent."""
+import contextlib
 import hashlib
 import os
 import signal
 import stat
+import subprocess
 from pathlib import Path
 
 from cluster import Worker, address, wait_until
@@ -35,6 +38,25 @@ def describe(folder):
     return found
 
 
+def slow_watcher(box):
+    """The environment for a `dust run` with slow_watcher.c."""
+    library = box.path("slow_watcher.so")
+    subprocess.run(["cc", "-shared", "-fPIC", Path(__file__).with_name("slow_watcher.c"), "-o", library], check=True)
+    return {"LD_PRELOAD": f"{os.environ.get('DUST_PRELOAD', '')} {library}".strip()}
+
+
+def kill_tree(process):
+    """At one instant, as a machine's failure does."""
+    pids, found = None, set()
+    while found != pids and process.alive():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
+            pids, found = found, found | set(tree(process.pid))
+            signal_all(found, signal.SIGSTOP)
+    signal_all(found)
+    process.p.wait()
+    wait_until("its processes have gone", lambda: not any(map(is_running, found)))
+
+
 class Machine:
     def __init__(self, box, name, flags):
         self.box, self.name, self.flags = box, name, flags
@@ -63,11 +85,7 @@ class Machine:
         self.run.sql("INSERT INTO t VALUES(1)")
 
     def kill(self):
-        pids = tree(self.run.pid)
-        signal_all(pids, signal.SIGSTOP)
-        signal_all(pids)
-        self.run.p.wait()
-        wait_until("its processes have gone", lambda: not any(map(is_running, pids)))
+        kill_tree(self.run)
         self.run = None
 
     def stop(self):
@@ -78,7 +96,8 @@ class Machine:
     def set_aside(self):
         """The contents by path."""
         top = self.data / ".set-aside-dust"
-        return {"/".join(path.relative_to(top).parts[2:]): path.read_text() for path in top.rglob("*") if path.is_file()}
+        return {"/".join(path.relative_to(top).parts[2:]): path.read_text()
+                for path in top.rglob("*") if path.is_file()}
 
     def await_files_of(self, other):
         def is_equal():
@@ -104,7 +123,8 @@ class Machines(list):
 
     def next_holder(self):
         """Waits for the next start of the program, and opens data/app.db in it."""
-        holder = wait_until("the program starts", lambda: [m for m in self if m.run and m.starts() > m.starts_seen], 90)[0]
+        holder = wait_until("the program starts",
+                            lambda: [m for m in self if m.run and m.starts() > m.starts_seen], 90)[0]
         holder.starts_seen += 1
         holder.run.open(str(holder.data / "app.db"))
         holder.run.sql("CREATE TABLE IF NOT EXISTS t(x)")

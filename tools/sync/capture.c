@@ -264,7 +264,9 @@ bool capture_path(struct sync *s, struct capture *c, const char *key, uint32_t m
     if (is_new_directory || (S_ISDIR(at.st.st_mode) && (mask & CHANGE_BELOW) != 0)) {
         capture_below(s, c, &at);
     }
+    paths_look(s, &at); /* an open file can lose its name, or get another, and then be written */
+    c->has_read_link = S_ISREG(at.st.st_mode) && at.st.st_nlink > 1;
     await_events_in(at.parent);
     close(at.parent);
-    return sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key);
+    return at.st.st_mode != 0 && sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key);
 }

@@ -17,11 +17,12 @@ struct capture {
     struct watcher watcher;
     struct large_files large;
     struct costly_file costly[COSTLY_FILES_MAX];
-    bool has_listed; /* a directory, since the caller has cleared this */
+    bool has_listed;    /* a directory, since the caller has cleared this */
+    bool has_read_link; /* a file with several names, since the caller has cleared this */
     int64_t n_unchanged;
 };
 
-/* `mask` has the events on it. Returns whether it exists. */
+/* `mask` has the events on it. Returns whether it existed both before and after it was read. */
 bool capture_path(struct sync *s, struct capture *c, const char *key, uint32_t mask);
 
 #endif

@@ -53,7 +53,8 @@ static void note_if_busy(struct cut *c, const struct change *change)
 
 /* ---- rounds ---- */
 
-/* What a round has listed. The changes in a directory before it is watched have no events, so any other may be older. */
+/* What a round has listed. The changes in a directory before it is watched have no events, so any other may be older. A
+ * file with hard links counts too, because any event may be about it. */
 enum listing { LISTED_NOTHING, LISTED_NEW, LISTED_OLD };
 
 static enum listing read_round(struct sync *s, struct cut *c)
@@ -64,6 +65,7 @@ static enum listing read_round(struct sync *s, struct cut *c)
     c->round++;
     for (struct change *change = watcher_take(w); change != NULL; change = change->next_taken) {
         uint32_t mask = change->taken_mask;
+        bool counts_as_listing;
 
         if (change->round == 0) {
             change->is_new = c->round > 1 && (mask & IN_CREATE) != 0;
@@ -74,9 +76,10 @@ static enum listing read_round(struct sync *s, struct cut *c)
         if (mask == (IN_MODIFY | IN_CLOSE_WRITE) && is_busy(c, change)) {
             mask = IN_MODIFY; /* some programs open their log for each line */
         }
-        c->capture.has_listed = false;
+        c->capture.has_listed = c->capture.has_read_link = false;
         change->was_found = sync_tend(s) && capture_path(s, &c->capture, change->key, mask);
-        if (c->capture.has_listed && listing != LISTED_OLD) {
+        counts_as_listing = c->capture.has_listed || (c->capture.has_read_link && !is_busy(c, change));
+        if (counts_as_listing && listing != LISTED_OLD) {
             listing = change->is_new ? LISTED_NEW : LISTED_OLD;
         }
         if (!sync_ok(s)) {

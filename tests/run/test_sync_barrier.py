@@ -1,0 +1,169 @@
+"""The barrier of `dust run --files` (vfs/db/barrier.h), and races with a watcher that slow_watcher.c holds up."""
+import contextlib
+import fcntl
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+import tool
+from cluster import wait_until
+from sync_machines import FILES, Machines, slow_watcher
+
+WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+INSERT = "INSERT INTO t VALUES(1);"
+SIZES = "SELECT substr(CAST(path AS TEXT), 10) AS name, size FROM entry WHERE mode & 32768"
+
+
+def start(box, *flags):
+    return Machines(box, 1).start(*FILES, *flags, env=slow_watcher(box))
+
+
+def stored(holder):
+    """The sizes by name."""
+    return dict(tool.sql(str(holder.data / ".dust.app.files"), SIZES))
+
+
+def n_rows(holder):
+    return tool.sql(str(holder.data / "app.db"), "SELECT count(*) FROM t")[0][0]
+
+
+def slow_down(holder, ms):
+    (holder.folder / "slow").write_bytes(bytes(ms))
+
+
+@contextlib.contextmanager
+def paused(holder):
+    with open(holder.folder / "pause") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
+def descriptors(pid):
+    for fd in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(OSError):
+            yield os.readlink(fd)
+
+
+def await_reading(holder, name):
+    path = os.path.realpath(holder.data / name)
+    wait_until(f"the watcher has opened {name}", lambda: path in descriptors(holder.run.pid) or name in stored(holder),
+               every=0.1)
+
+
+def client(box, holder, timeout_ms=10000):
+    """It has the lock's token, but does not end with `dust run`."""
+    token = holder.run.py("import os; result = os.environ['LIBDUST_FENCE']")
+    shell = box.shell(env={"LIBDUST_FENCE": token, "DUST_TIMEOUT": str(timeout_ms)})
+    shell.run(f".open {holder.data / 'app.db'}\n.timeout 30000\nSELECT * FROM t;\n.log stderr")
+    return shell
+
+
+def said(shell, text):
+    """SQLite's log gets a long message in parts."""
+    wait_until(text, lambda: text in re.sub(r"\[\.{3}\]\n.*?\[\.{3}\]", "", "".join(shell.stderr)))
+
+
+def expect_refusal(shell, reason):
+    shell.run(INSERT, check=False)
+    said(shell, reason)
+
+
+def test_a_watcher_that_stands_still_fails_the_commit(box):
+    holder = start(box)
+    shell = client(box, holder, 500)
+    with paused(holder):
+        holder.shell("echo 1 > f")
+        expect_refusal(shell, "taking too long")
+    holder.commit()
+    assert n_rows(holder) == 1 and stored(holder) == {"f": 2}
+
+
+def test_progress_prolongs_the_wait_but_not_for_ever(box):
+    holder = start(box)
+    patient, hasty = client(box, holder, 3000), client(box, holder, 500)
+    slow_down(holder, 50)
+    holder.shell("touch $(seq 80)")
+    patient.run(INSERT)
+    assert len(stored(holder)) == 80
+    holder.shell("touch $(seq 2000)")
+    expect_refusal(hasty, "taking too long")
+    assert n_rows(holder) == 1
+
+
+@pytest.mark.parametrize("moment", ["before the first commit", "between commits", "during a commit"])
+def test_no_commit_passes_once_dust_run_has_died(box, moment):
+    holder = start(box)
+    shell = client(box, holder)
+    if moment == "between commits":
+        shell.run(INSERT)
+    before = n_rows(holder)
+    if moment == "during a commit":
+        slow_down(holder, 100_000)
+        holder.shell("echo 1 > f")
+        shell.send(INSERT)
+        wait_until("it has connected", lambda: any(
+            line.split()[4] == "0005" and f"socket:[{line.split()[6]}]" in descriptors(shell.pid)
+            for line in Path("/proc/net/unix").read_text().splitlines()))
+        holder.kill()
+        said(shell, "has stopped watching")
+    else:
+        holder.kill()
+    expect_refusal(shell, "`dust run` cannot be reached")
+    assert n_rows(holder) == before
+
+
+IN_A_CHILD = """
+    import os, sqlite3, traceback
+    if os.fork() == 0:
+        try:
+            exec(arg)
+            db = sqlite3.connect("data/app.db", isolation_level=None)
+            for name in "fg":
+                os.write(os.open("data/" + name, os.O_WRONLY | os.O_CREAT), b"1")
+                db.execute("INSERT INTO t VALUES(1)")
+            os._exit(0)
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+    result = os.wait()[1]"""
+
+
+@WAYS
+@pytest.mark.parametrize("prelude", ["", "os.closerange(3, 65536); quiet = [os.eventfd(0) for _ in range(200)]"],
+                         ids=["plain", "daemon"])
+def test_a_forked_child_waits_for_its_files(box, way, prelude):
+    holder = start(box, *way)
+    slow_down(holder, 500)
+    assert holder.run.py(IN_A_CHILD, prelude) == 0
+    assert stored(holder) == {"f": 1, "g": 1}
+    holder.shell("echo 1 > h")
+    holder.commit()
+    assert "h" in stored(holder)
+
+
+@WAYS
+@pytest.mark.other_users
+@pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
+@pytest.mark.parametrize("grant", ["chown -R 65534 .", "chown 65534 . app.db", "chmod a+w . app.db .member"])
+def test_a_program_that_has_changed_its_user_waits_for_its_files(box, way, grant):
+    os.chmod(box.dir, 0o755)
+    holder = start(box, *way)
+    holder.run.close()
+    holder.shell(grant)
+    slow_down(holder, 500)
+    assert holder.run.py(IN_A_CHILD, "os.setgroups([]); os.setgid(65534); os.setuid(65534)") == 0
+    assert stored(holder) == {"f": 1, "g": 1}
+
+
+@pytest.mark.parametrize("command", ["mv", "ln"])
+def test_a_file_that_is_written_under_a_new_name_while_it_is_read(box, command):
+    holder = start(box)
+    slow_down(holder, 1000)
+    for name in "round1", "round2", "f":
+        (holder.data / name).touch()
+        await_reading(holder, name)
+    holder.shell(f"{command} f g; echo 1 >> g")
+    first = wait_until("a version has it", lambda: [v for v in [stored(holder)] if v.keys() & {"f", "g"}], every=0.2)[0]
+    assert (first.get("f"), first.get("g")) != (2, None)
