@@ -105,6 +105,7 @@ def fetch(plan: Plan) -> None:
     if "run" in suites:
         commands.append(["tools/dev/install-mediawiki"])
         commands.append(["tools/dev/install-mailman"])
+        commands.append(["tools/dev/install-orthanc"])
     if _needs_static_sqlite(plan):  # its tests fail without it
         commands.append(["tools/dev/fetch-sqlite", "old", "current"])
     if not OLD_RELEASES.isdisjoint(suites):
