@@ -16,6 +16,11 @@ from concurrent import futures
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
+FILE_BUGS = {  # for ../run/sync_sequences.py
+    "barrier": "a commit does not wait for the files of --files",
+    "closes": "a commit waits only for files that have been closed",
+    "drain": "files are published without a second look at the queue of events",
+}
 BUGS = {
     "ack": "a commit is acknowledged before a majority has it",
     "parent": "an entry takes effect whatever it was made on",
@@ -24,6 +29,7 @@ BUGS = {
     "resend": "what is sent again gets a new id",
     "row": "a read does not wait for the uncommitted version that changed its pages",
     "upgrade": "with transactions=auto, the pages that a transaction has read are not compared",
+    **FILE_BUGS,
 }
 
 
@@ -33,7 +39,8 @@ def build(bug):
         if not os.path.exists(os.path.join(path, "build.ninja")):
             subprocess.run(["meson", "setup", "-Dbench=false", "-Dbug=" + bug, path, ROOT], stdin=nothing, check=True,
                            stdout=subprocess.DEVNULL)
-        subprocess.run(["ninja", "-C", path, "libdust.so", "tests/faults_proxy", "tests/libfaults_preload.so"],
+        subprocess.run(["ninja", "-C", path, "libdust.so", "tests/faults_proxy", "tests/libfaults_preload.so",
+                        *(["product"] if bug in FILE_BUGS else [])],
                        stdin=nothing, check=True, stdout=subprocess.DEVNULL)
     return os.path.join(path, "libdust.so")
 
@@ -42,7 +49,9 @@ def run(bug, lib, seed, args):
     """One run: when it ended, its seed, what it has found, its last line."""
     argv = [sys.executable, os.path.join(HERE, "faults.py"), "--quiet", "--seed", str(seed), "--seconds", str(args.seconds),
             "--members", str(args.members)]
-    if args.keep:
+    if bug in FILE_BUGS:
+        argv = [sys.executable, os.path.join(ROOT, "tests/run/sync_sequences.py"), "--seed", str(seed), "--seconds", "0"]
+    elif args.keep:
         argv += ["--keep", os.path.join(args.keep, "%s-%d" % (bug, seed))]
     p = subprocess.run(argv, capture_output=True, text=True, stdin=subprocess.DEVNULL, env=dict(os.environ, DUST_LIB=lib))
     lines = p.stdout.splitlines()
