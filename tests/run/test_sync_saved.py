@@ -64,7 +64,8 @@ def test_a_directory_has_the_files_and_starts(box, db, command):
     lost = Lost(box, db)
     lost.m.stop()
     out = lost.m.folder / "out"
-    dust(command, *{"backup": [out, lost.m.data], "restore": [lost.url, f"{out}/"], "recover": [lost.m.data, out]}[command])
+    args = {"backup": [out, lost.m.data], "restore": [lost.url, f"{out}/"], "recover": [lost.m.data, out]}
+    dust(command, *args[command])
     lost.check(out)
     assert rows(out / "app.db") == [1]
     with closing(sqlite3.connect(out / STORE)) as store:
@@ -99,7 +100,8 @@ def test_a_recovery_in_place_that_moves_only_the_database(box):
     lost = Lost(box, "data/app.db")
     lost.m.kill()
     dust("recover", lost.m.data / "app.db", lost.m.folder / "recovered.db")
-    subprocess.run("mkdir lost; mv data/app.db* lost; mv recovered.db data/app.db", shell=True, cwd=lost.m.folder, check=True)
+    subprocess.run("mkdir lost; mv data/app.db* lost; mv recovered.db data/app.db",
+                   shell=True, cwd=lost.m.folder, check=True)
     lost.start_again()
 
 

@@ -24,7 +24,8 @@ def test_the_program_neither_sees_nor_changes_the_store(box, db, way):
         (holder.data / name).write_text("x")
     holder.shell(f"""ls -A > ../listed; find . -type f ! -name 'app.db*' -delete; rm -f {STORE}; unlink {STORE}
         sqlite3 ../other 'CREATE TABLE other(x)'
-        for change in 'mv {STORE} moved' 'mv ../other {STORE}' 'cp ../other {STORE}' ': > {STORE}' 'truncate -s 0 {STORE}'; do
+        for change in 'mv {STORE} moved' 'mv ../other {STORE}' 'cp ../other {STORE}' \
+                ': > {STORE}' 'truncate -s 0 {STORE}'; do
             if sh -c "$change"; then echo "$change"; fi
         done > ../allowed
         echo 1 > new""")
@@ -42,7 +43,8 @@ def test_the_feed_and_http_leave_the_store_out(box, db):
     holder.shell("head -c 2000000 /dev/urandom > before")
     holder.stop()
     machines.start(*FILES, "--changes", "--http", web)
-    wait_until("the feed runs", lambda: holder.commit() or '"insert"' in tool.run("changes", str(holder.data), code=None))
+    wait_until("the feed runs",
+               lambda: holder.commit() or '"insert"' in tool.run("changes", str(holder.data), code=None))
     holder.shell("head -c 2000000 /dev/urandom > after")
     holder.run.sql("INSERT INTO t VALUES('the last')")
     wait_until("the feed has the row", lambda: "the last" in tool.run("changes", str(holder.data)))
