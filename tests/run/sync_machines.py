@@ -1,4 +1,4 @@
-"""Machines with nothing shared, each with `dust run --lock app --files data`. The program runs the Python that it is
+"""Machines with nothing shared, each with `dust run --lock app`. The program runs the Python that it is
 sent."""
 import contextlib
 import hashlib
