@@ -172,7 +172,7 @@ def test_the_file_has_the_size_of_each_commit_and_survives_a_kill(member):
         before = os.stat(member.path)
         member.sql(GROW)
         after = os.stat(member.path)
-        assert [(after.st_size,)] == member.sql("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
+        assert after.st_size == member.one("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
         assert after.st_mtime_ns != before.st_mtime_ns
         member.kill9()
         member.restart()

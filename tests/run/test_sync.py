@@ -15,6 +15,7 @@ NO_OVERRIDE = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if
 STEPS = [
     "mkdir -p a/b/c empty; echo 1 > a/b/c/f; head -c 700001 /dev/urandom > big; ln -s /etc/passwd link; : > zero",
     "echo 2 > \"$(printf 'line\\nbreak \\377')\"; echo no > Thumbs.db; mkdir star-dust2; echo 3 > notes-wal",
+    "echo 1 > a/x.db-wal; echo 2 > a/.member; ln notes-wal g; echo 3 >> g; rm g",
     "mv a z; echo 4 >> z/b/c/f; chmod 600 big; touch -d 1960-01-01 zero; ln z/b/c/f twin",
     "echo 5 >> twin; rm link; mkdir link; rmdir empty; echo 6 > empty; truncate -s 300000 big",
     "mkdir ../outside; echo 7 > ../outside/f; mv ../outside inside; mv z/b ../gone; chmod 555 inside",
@@ -63,7 +64,8 @@ def test_several_directories_and_exclusions_from_variables(box):
     holder.commit()
     holder.shell("touch up/last")
     standby, = machines.besides(holder)
-    wait_until("they arrive", lambda: (standby.data / "up/last").exists() and (standby.folder / "more/cache/f").exists())
+    wait_until("they arrive",
+               lambda: (standby.data / "up/last").exists() and (standby.folder / "more/cache/f").exists())
     assert sorted(path.name for path in (standby.data / "up").rglob("*")) == ["last", "x"]
     assert not (standby.data / "other").exists()
 
@@ -97,7 +99,7 @@ def test_an_edit_while_the_only_member_is_stopped_is_kept(box):
     assert in_store(holder, "SELECT files, bytes FROM state") == [[2, 9]]
 
 
-@pytest.mark.parametrize("damage", ["echo nonsense > .member-dust/files-app.manifest", "rm .member-dust/files-app.man*"])
+@pytest.mark.parametrize("damage", ["echo junk > .member-dust/files-app.manifest", "rm .member-dust/files-app.man*"])
 def test_a_lost_manifest_loses_nothing(box, damage):
     machines = Machines(box, 1)
     holder = machines.start(*FILES)
@@ -125,9 +127,11 @@ def test_no_row_leads_outside(box):
     holder.shell("ln -s .. up; echo 1 > f")
     holder.commit()
     standby, = machines.besides(holder)
-    for path in ["../escaped", "up/escaped", "/escaped", "./escaped", "private", "app.db", ".member-dust/escaped", "last"]:
-        in_store(holder, f"""INSERT INTO entry SELECT CAST(substr(path, 1, 9) || '{path}' AS BLOB), (SELECT seq + 1 FROM state),
-            mode, uid, gid, mtime, size, content FROM entry WHERE CAST(path AS TEXT) GLOB '*/f'""")
+    for path in ["../escaped", "up/escaped", "/escaped", "./escaped", "private", "app.db",
+                 ".member-dust/escaped", "last"]:
+        in_store(holder, f"""INSERT INTO entry SELECT CAST(substr(path, 1, 9) || '{path}' AS BLOB),
+            (SELECT seq + 1 FROM state), mode, uid, gid, mtime, size, content
+            FROM entry WHERE CAST(path AS TEXT) GLOB '*/f'""")
     in_store(holder, "UPDATE state SET seq = seq + 1")
     wait_until("the rows are followed", (standby.data / "last").exists)
     holder.shell("touch after")
@@ -179,6 +183,18 @@ def test_a_full_machine_that_joins_an_empty_one_wins(box):
     assert machines.next_holder() is machines[1]
     first.await_files_of(machines[1])
     assert (first.data / "f").read_text() == "mine"
+
+
+@pytest.mark.parametrize("db", ["data/*.db", "data/app.db"])
+def test_the_store_of_a_former_cluster_undoes_nothing(box, db):
+    machines = Machines(box, 1, db)
+    holder = machines.start(*FILES)
+    holder.shell("echo 1 > edited; echo 2 > deleted")
+    holder.stop()
+    tool.run("leave", str(holder.data))
+    subprocess.run("echo 3 > edited; echo 4 > new; rm deleted", shell=True, cwd=holder.data, check=True)
+    machines.start(*FILES)
+    assert {name: (holder.data / name).read_text() for name in describe(holder.data)} == {"edited": "3\n", "new": "4\n"}
 
 
 def roll(machines, holder, *flags):
@@ -275,7 +291,8 @@ def test_a_dropped_store_is_filled_again(box):
     holder = machines.start(*FILES)
     holder.shell("echo 1 > f")
     machines.besides(holder)[0].await_files_of(holder)
-    tool.run("drop", str(holder.data / ".dust.app.files"))
+    assert "without --files first" in tool.run("drop", str(holder.data / ".dust.app.files"), code=1)
+    tool.sql(str(holder.data), "SELECT dust_drop('.dust.app.files')")
     holder = machines.next_holder()
     assert [(m.data / "f").read_text() for m in machines] == ["1\n"] * 2
     assert in_store(holder, "SELECT files FROM state") == [[1]]

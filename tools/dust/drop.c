@@ -5,18 +5,51 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/sync_names.h"
+
+struct store_use {
+    const char *name;
+    bool is_used;
+};
+
+/* A store that fails may be dropped, because it is then filled again. */
+static void note_use(void *ctx, const struct sync_status *status)
+{
+    struct store_use *use = ctx;
+    char name[PATH_SIZE];
+
+    snprintf(name, sizeof name, FILE_STORE_PREFIX "%s" FILE_STORE_SUFFIX, status->lock);
+    if (strcmp(name, use->name) == 0 && status->wait != SYNC_WAIT_FAILURE) {
+        use->is_used = status->directories[0] != '\0' || status->wait == SYNC_WAIT_SETTINGS;
+    }
+}
+
+static bool is_store_in_use(const char *member, const char *name)
+{
+    struct store_use use = {.name = patterns_file_name(name)};
+    char first[REAL_PATH_SIZE];
+
+    sync_status_visit(first_database_named(member, first), note_use, &use);
+    return use.is_used;
+}
 
 static int drop(const struct request *r, const char *member, const char *name)
 {
     char *id = NULL;
     sqlite3 *db;
-    int rv = connect_member(r, member, &db);
+    int rv;
 
+    if (is_store_in_use(member, name)) {
+        return complain(
+            EXIT_FAILED, "%s holds the files of a running program. Restart every member without --files first", name);
+    }
+    rv = connect_member(r, member, &db);
     if (rv != EXIT_OK) {
         return rv;
     }

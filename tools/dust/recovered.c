@@ -34,6 +34,7 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/saved_files.h"
 #include "tools/files/names.h"
+#include "tools/sync/store.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
@@ -187,7 +188,7 @@ static int add_store(const char *path, void *ctx)
     static const uint8_t no_origin[ORIGIN_SIZE];
     struct search *s = ctx;
 
-    if (is_importable(path)) {
+    if (!sync_store_discard_leftover(path) && is_importable(path)) {
         add(s, path + strlen(s->root), no_origin);
     }
     return s->is_out_of_memory;

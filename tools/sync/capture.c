@@ -9,6 +9,7 @@
 #include "tools/sync/store.h"
 
 #define WRITES (IN_MODIFY | IN_CLOSE_WRITE)
+#define SHORT_LIFE (IN_CREATE | IN_MODIFY | IN_DELETE)
 #define COMMIT_COST (1U << 20) /* as the bytes that could be read in that time */
 
 /* A newcomer replaces the cheapest. */
@@ -188,6 +189,9 @@ static bool capture_at(struct sync *s, struct capture *c, struct location *at, u
     bool is_same = known.inode == (int64_t)at->st.st_ino && (known.entry.mode & S_IFMT) == (at->st.st_mode & S_IFMT);
     bool is_changed_itself = (mask & (WRITES | IN_ATTRIB | IN_MOVED_TO)) != 0;
 
+    if ((mask & SHORT_LIFE) == SHORT_LIFE) {
+        c->may_have_missed = true;
+    }
     if (at->st.st_mode != 0 && paths_is_dusts(s, at->key)) {
         at->st.st_mode = 0;
     }

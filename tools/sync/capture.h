@@ -17,8 +17,9 @@ struct capture {
     struct watcher watcher;
     struct large_files large;
     struct costly_file costly[COSTLY_FILES_MAX];
-    bool has_listed;    /* a directory, since the caller has cleared this */
-    bool has_read_link; /* a file with several names, since the caller has cleared this */
+    bool has_listed;      /* a directory, since the caller has cleared this */
+    bool has_read_link;   /* a file with several names, since the caller has cleared this */
+    bool may_have_missed; /* a name was created, written and deleted unseen. It may have been a hard link */
     int64_t n_unchanged;
 };
 

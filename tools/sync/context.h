@@ -58,7 +58,8 @@ struct sync {
     struct store_state stored;
     struct manifest_state local;
     int64_t member;
-    size_t uncommitted_bytes; /* of chunks */
+    uint64_t unopened_ms, unready_ms; /* since when there is no store, and when another member was last starting */
+    size_t uncommitted_bytes;         /* of chunks */
     struct err error;
 
     void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */

@@ -16,6 +16,7 @@
 #define CHECK_MS 1000U
 #define DRAIN_MS 5 /* between two reads of the queue, so that a writer's events are merged */
 #define IDLE_MS 250
+#define LISTING_REST_MS 3U /* for each entry */
 #define HASTY_US 500U
 #define HASTY_STEPS 2U
 #define TEND_US 2000U
@@ -201,6 +202,21 @@ static void make_cut(struct sync *s, struct holder *h)
     h->cut.is_awaited = false;
 }
 
+/* Most such names are temporary files, so the more entries there are, the rarer this is. A listing would restart a large file. */
+static void look_for_missed_writes(struct sync *s, struct holder *h, bool hurries)
+{
+    struct capture *c = &h->cut.capture;
+
+    if (!c->may_have_missed || c->large.first != NULL || (!hurries && clock_ms() < h->next_listing_ms)) {
+        return;
+    }
+    c->may_have_missed = false;
+    h->next_listing_ms = clock_ms() + CHECK_MS + LISTING_REST_MS * (uint64_t)s->stored.n_entries;
+    for (unsigned i = 0; i < s->n_directories; i++) {
+        watcher_mark(s, &c->watcher, s->directories[i].key, CHANGE_BELOW);
+    }
+}
+
 /* Saving the manifest only spares a returning holder from setting aside what the store had. */
 static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
 {
@@ -217,6 +233,7 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     if (h->has_garbage && !hurries) {
         h->has_garbage = sync_store_collect_garbage(s, large_files_have_chunks(&c->large));
     }
+    look_for_missed_writes(s, h, hurries);
     h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
 }
 

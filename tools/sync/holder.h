@@ -28,7 +28,7 @@ struct holder {
     bool has_garbage;
     unsigned n_hasty_steps; /* in a row, for events that came just after the last */
     uint64_t pending_ms;    /* since when a change is not stored; 0: none is */
-    uint64_t next_cut_ms, checked_ms, tended_us;
+    uint64_t next_cut_ms, next_listing_ms, checked_ms, tended_us;
 };
 
 /* With `compares_all`, the manifest may be behind in any way. holder_end follows, also after a failure. */

@@ -179,9 +179,12 @@ static bool is_wanted(const char *patterns, const char *path)
 /* A file that matches --db need not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
 static bool is_database(const struct sync_settings *settings, const char *path, bool may_be_missing)
 {
+    bool has_own_name = is_directory_member(path) || is_file_store(path);
+    char directory[PATH_SIZE];
     struct stat st;
 
-    if (is_directory_member(path) || is_file_store(path) || names_is_member(path)) {
+    if (names_is_member(path) ||
+        (has_own_name && path_below(names_directory_of(path, directory), settings->base) != NULL)) {
         return true;
     }
     if (!is_wanted(settings->patterns, path)) {
@@ -193,18 +196,17 @@ static bool is_database(const struct sync_settings *settings, const char *path, 
     return names_is_plain_database(path);
 }
 
-/* Does the name continue as those do that SQLite and dust put beside a database? */
-static bool is_companion_suffix(const char *suffix)
-{
-    static const char *const forms[] = {DATA_SUFFIX, (DATA_SUFFIX ".*"), "-journal", "-wal", "-shm", "-mj?????????",
-        "-replaced*", "-restoring*", (DROPPED_SUFFIX "[0-9]*"), (RESTORED_SUFFIX "*")};
+/* What SQLite puts beside a database. dust's own files can be there without it. */
+static const char *const sqlite_suffixes[] = {"-journal", "-wal", "-shm", "-mj?????????", NULL};
+static const char *const dust_suffixes[] = {DATA_SUFFIX, (DATA_SUFFIX ".*"), "-replaced*", "-restoring*",
+    (DROPPED_SUFFIX "[0-9]*"), (RESTORED_SUFFIX "*"), NULL};
 
-    for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
-        if (forms[i][1] == suffix[1] && fnmatch(forms[i], suffix, FNM_LEADING_DIR) == 0) {
-            return true;
-        }
+static bool is_one_of(const char *suffix, const char *const *forms)
+{
+    while (*forms != NULL && ((*forms)[1] != suffix[1] || fnmatch(*forms, suffix, FNM_LEADING_DIR) != 0)) {
+        forms++;
     }
-    return false;
+    return *forms != NULL;
 }
 
 bool paths_is_dusts(struct sync *s, const char *key)
@@ -218,9 +220,11 @@ bool paths_is_dusts(struct sync *s, const char *key)
         }
     }
     for (char *dash = strchr(below, '-'); dash != NULL; dash = strchr(dash + 1, '-')) {
-        if (is_companion_suffix(dash)) {
+        bool is_sqlites = is_one_of(dash, sqlite_suffixes);
+
+        if (is_sqlites || is_one_of(dash, dust_suffixes)) {
             *dash = '\0';
-            if (is_database(s->settings, path, true)) {
+            if (is_database(s->settings, path, !is_sqlites)) {
                 return true;
             }
             *dash = '-';

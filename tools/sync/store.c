@@ -2,11 +2,18 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "raft/identity/database_name.h"
+#include "tools/common/complain.h"
 #include "tools/common/member_file.h"
+#include "tools/files/names.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 
 #define FORMAT 1
+#define HEAD_START_MS 1000U
+#define OTHERS_START_MS 10000U
 #define BUSY_MS 2000
 #define TRANSACTION_BYTES (1U << 20)
 #define TOMBSTONE_VERSIONS 10000 /* a member that is further behind compares all entries */
@@ -54,14 +61,70 @@ static bool has_schema(struct sync *s)
     return sql_run(&s->store, "SELECT count(*) FROM sqlite_master", "") != 0;
 }
 
+/* A member that has a saved store imports it when its `dust run` begins to wait for the lock. An empty one would block that. */
+static bool may_create(struct sync *s)
+{
+    uint64_t now_ms = clock_ms();
+    bool is_alone = false;
+    struct sql first;
+
+    if (s->unopened_ms == 0) {
+        s->unopened_ms = s->unready_ms = now_ms;
+    }
+    if (sql_open(&first, s->settings->first, SQLITE_OPEN_READWRITE, "dust", &s->error)) {
+        is_alone = sql_run(&first, "SELECT count(*) = 1 FROM temp.dust_members", "");
+        if (sql_run(&first, "SELECT 1 FROM temp.dust_databases WHERE state = 'importing'", "")) {
+            s->unopened_ms = s->unready_ms = now_ms;
+        }
+        if (sql_run(&first, "SELECT 1 FROM temp.dust_members WHERE id NOT IN (SELECT member FROM temp.dust_programs)",
+                "")) {
+            s->unready_ms = now_ms;
+        }
+        sql_close(&first);
+    }
+    if (!is_alone && now_ms - s->unready_ms < HEAD_START_MS && now_ms - s->unopened_ms < OTHERS_START_MS) {
+        err_set(sync_error(s), DUST_AGAIN, "another member is still starting, and may bring them from a backup");
+    }
+    return sync_ok(s);
+}
+
+bool sync_store_discard_leftover(const char *path)
+{
+    struct err e = {.code = DUST_OK};
+    char to[PATH_MAX];
+    struct sql store;
+    bool is_leftover;
+    unsigned n = 0;
+
+    if (!names_is_plain_database(path) || !sql_open(&store, path, SQLITE_OPEN_READONLY, "unix", &e)) {
+        return false;
+    }
+    is_leftover = sql_run(&store, "SELECT holder != 0 FROM state", "");
+    sql_close(&store);
+    do {
+        snprintf(to, sizeof to, "%s" DROPPED_SUFFIX "0.%u", path, ++n);
+    } while (access(to, F_OK) == 0);
+    if (is_leftover && rename(path, to) == 0) {
+        complain(EXIT_OK,
+            "%s is left over from a former cluster, and the files may be newer. It is now %s, which you can delete",
+            path, to);
+    }
+    return is_leftover;
+}
+
 bool sync_store_open(struct sync *s)
 {
     int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | (s->settings->names[0] != '\0' ? SQLITE_OPEN_CREATE : 0);
-    sqlite3_str *text = sqlite3_str_new(NULL);
     char path[PATH_MAX], *uri;
+    sqlite3_str *text;
 
-    append_escaped(text, "file:", sync_store_path(s->settings, path));
-    append_escaped(text, "?member=", s->settings->first);
+    sync_store_discard_leftover(sync_store_path(s->settings, path));
+    if (access(path, F_OK) != 0 && !names_is_member(path) && !may_create(s)) {
+        return false;
+    }
+    text = sqlite3_str_new(NULL);
+    append_escaped(text, "file:", path);
+    append_escaped(text, "?statements=off&member=", s->settings->first);
     uri = sqlite3_str_finish(text);
     if (uri == NULL || !sql_open(&s->store, uri, flags, "dust", &s->error) || file_of(s) == NULL) {
         err_set(sync_error(s), DUST_AGAIN, "%s cannot be opened as a database of the member", path);

@@ -12,6 +12,10 @@
 
 const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX]);
 
+/* `dust leave` makes the store a plain file, which still names a holder, unlike a saved store (export.h). This gives such a file
+ * the name of a dropped one, and returns whether it was one. */
+bool sync_store_discard_leftover(const char *path);
+
 /* It is created if --files is given. */
 bool sync_store_open(struct sync *s);
 

@@ -106,7 +106,7 @@ int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_
     return rv;
 }
 
-void writing_note_commit(struct database *db, uint32_t n_pages)
+static void lengthen_and_stamp(struct database *db, uint32_t n_pages)
 {
     bool has_grown = lengthening_commit(&db->lengthening, db->file, (int64_t)n_pages * db->page_size);
     uint64_t now_ms = clock_ms();
@@ -116,6 +116,14 @@ void writing_note_commit(struct database *db, uint32_t n_pages)
         db->stamped_ms = now_ms;
         clock_gettime(CLOCK_REALTIME, &now);
         (void)utimensat(AT_FDCWD, db->path, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, provisional(db, now)}, 0);
+    }
+}
+
+/* No program sees the store of --files. */
+void writing_note_commit(struct database *db, uint32_t n_pages)
+{
+    if (!is_file_store(db->path)) {
+        lengthen_and_stamp(db, n_pages);
     }
 }
 

@@ -1,4 +1,4 @@
-"""The group `uploads`: what `dust run --files` costs a Python program on three members. A failed commit ends the run."""
+"""The group `uploads`: what `dust run --files` costs a Python program on three members. A failed commit ends it."""
 import argparse
 import contextlib
 import filecmp
@@ -105,8 +105,9 @@ def large_file(mebibytes: int, folder: str) -> str:
         seconds = time.monotonic() - began
         if holder.status("term") != term or not all(filecmp.cmp(paths[0], path, shallow=False) for path in paths[1:]):
             raise Failed("the large file has cost an election, or a copy of it differs")
-    return (f"A file of {mebibytes:,} MiB is on all members after {number(seconds)} s. Meanwhile `dust run` has at most "
-            f"{number(memory_mb)} MB of memory besides mapped files, and the slowest commit takes {number(slowest)} s.")
+    return (f"A file of {mebibytes:,} MiB is on all members after {number(seconds)} s. `dust run` has at most "
+            f"{number(memory_mb)} MB of memory besides mapped files, and the slowest commit takes "
+            f"{number(slowest)} s.")
 
 
 def takeover(count: int, folder: str) -> list[str]:
