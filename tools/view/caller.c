@@ -14,6 +14,7 @@
 #include "tools/view/identity.h"
 
 #define SMALLEST_PAGE 4096U
+#define USUAL_PATH_BYTES 256U
 #define PROC_PATH_SIZE 64
 
 bool caller_receive(struct caller *c, int listener)
@@ -110,6 +111,7 @@ bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MA
         size_t part = SMALLEST_PAGE - (address + have) % SMALLEST_PAGE;
 
         part = part < PATH_MAX - have ? part : PATH_MAX - have;
+        part = have == 0 && part > USUAL_PATH_BYTES ? USUAL_PATH_BYTES : part;
         if (!caller_read(c, address + have, out + have, part)) {
             return false;
         }

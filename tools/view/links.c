@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <linux/openat2.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,6 +19,9 @@ static bool may_be_link(const struct caller *c, int dirfd, const char *path)
 {
     char through[PATH_MAX + PROC_PATH_SIZE];
 
+    if (fnmatch("lib*.so.[0-9]*", patterns_file_name(path), 0) == 0) {
+        return false; /* the dynamic linker tries dozens of these for each new process */
+    }
     if (strstr(path, "/fd/") != NULL) {
         return true; /* see read_link */
     }

@@ -1,5 +1,5 @@
-/* links - finds the file that a caller's open would reach through symbolic links. A link to a database can have any name. Any
- * thread. */
+/* links - finds the file that a caller's open would reach through symbolic links. A link to a database can have any name but
+ * that of a shared library. Any thread. */
 #ifndef DUST_TOOLS_VIEW_LINKS_H
 #define DUST_TOOLS_VIEW_LINKS_H
 
