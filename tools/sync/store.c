@@ -278,24 +278,28 @@ bool sync_store_commit_version(struct sync *s)
     return sql_end(&s->store);
 }
 
+#define BATCH 64 /* the limit of both */
 #define SOME_GARBAGE "FROM chunk WHERE refs = 0 AND size <= ? ORDER BY size, hash LIMIT 64"
-#define SOME_TOMBSTONES "FROM entry INDEXED BY tombstone WHERE mode = 0 AND seq <= ? LIMIT 1000"
+#define SOME_TOMBSTONES "FROM entry INDEXED BY tombstone WHERE mode = 0 AND seq <= ? LIMIT 64"
 
 bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
 {
     int64_t largest = keeps_blocks ? BLOCK_BYTES - 1 : BLOCK_BYTES, old = s->stored.seq - TOMBSTONE_VERSIONS;
     bool has_chunks = sql_run(&s->store, "SELECT 1 " SOME_GARBAGE, "i", largest);
     bool has_tombstones = sql_run(&s->store, "SELECT 1 " SOME_TOMBSTONES, "i", old);
+    bool has_more = false;
 
     if (has_chunks) {
         sql_begin_write(&s->store);
         sql_run(&s->store, "DELETE FROM chunk_data WHERE id IN (SELECT data " SOME_GARBAGE ")", "i", largest);
         sql_run(&s->store, "DELETE FROM chunk WHERE hash IN (SELECT hash " SOME_GARBAGE ")", "i", largest);
+        has_more = sqlite3_changes(s->store.db) == BATCH;
     }
     if (has_tombstones) {
         sql_begin_write(&s->store);
         sql_run(&s->store, "DELETE FROM entry WHERE rowid IN (SELECT rowid " SOME_TOMBSTONES ")", "i", old);
+        has_more = has_more || sqlite3_changes(s->store.db) == BATCH;
         sql_run(&s->store, "UPDATE state SET pruned_seq = ?", "i", old);
     }
-    return sql_end(&s->store) && (has_chunks || has_tombstones);
+    return sql_end(&s->store) && has_more;
 }

@@ -41,7 +41,7 @@ void sync_store_begin_version(struct sync *s);
 void sync_store_put(struct sync *s, const char *key, const struct file_entry *e);
 bool sync_store_commit_version(struct sync *s);
 
-/* Deletes some old tombstones, and some chunks without references. Returns whether there were any. */
+/* Deletes some old tombstones, and some chunks without references. Returns whether more may be left. */
 bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks);
 
 #endif

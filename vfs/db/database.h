@@ -91,7 +91,8 @@ struct database {
     struct users users;
     struct lengthening lengthening;
     struct barrier barrier; /* that of the first database serves all */
-    _Atomic uint64_t stamp_ns, stamped_ms; /* the time that the file was last given (writing.h), and when */
+    _Atomic uint64_t stamp_ns; /* the time that the file was last given (writing.h) */
+    uint64_t stamped_ms;       /* limits how often that happens */
     _Atomic bool alone;        /* the cluster has one member */
     _Atomic bool marked_alone; /* what the header marker says about that; the next checkpoint makes it agree */
 };

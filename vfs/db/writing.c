@@ -7,7 +7,8 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
 
-#define STAMP_MS 4U /* the usual step of the kernel's own times */
+#define STAMP_MS 100U        /* between two changes of the file's time, in a steady stream of commits */
+#define STAMP_BURST_MS 3000U /* so much of that may be spent ahead */
 #define STAMP_STEP_NS 1000U
 
 static struct applock *lock_of(struct database *db, const char *name)
@@ -98,7 +99,6 @@ int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_
     }
     if (rv == DUST_OK && vid_equal(&newest.id, &src->id)) {
         db->stamp_ns = nanoseconds(time);
-        db->stamped_ms = 0;
     } else {
         time = provisional(db, time);
     }
@@ -110,10 +110,13 @@ static void lengthen_and_stamp(struct database *db, uint32_t n_pages)
 {
     bool has_grown = lengthening_commit(&db->lengthening, db->file, (int64_t)n_pages * db->page_size);
     uint64_t now_ms = clock_ms();
+    bool is_due = db->stamped_ms <= now_ms + STAMP_BURST_MS;
     struct timespec now;
 
-    if ((has_grown || now_ms - db->stamped_ms >= STAMP_MS) && place_is(&db->app_place, db->path)) {
-        db->stamped_ms = now_ms;
+    if (is_due) {
+        db->stamped_ms = (db->stamped_ms > now_ms ? db->stamped_ms : now_ms) + STAMP_MS;
+    }
+    if ((has_grown || is_due) && place_is(&db->app_place, db->path)) {
         clock_gettime(CLOCK_REALTIME, &now);
         (void)utimensat(AT_FDCWD, db->path, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, provisional(db, now)}, 0);
     }
