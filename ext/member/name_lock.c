@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
@@ -31,7 +32,10 @@ static bool is_locked_at(int directory, const char *path, enum name_purpose purp
 {
     struct flock lock = lock_for(path, purpose, F_WRLCK);
 
-    return directory >= 0 && fcntl(directory, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && lock.l_len != 0;
+    if (directory < 0 || fcntl(directory, F_OFD_GETLK, &lock) != 0 || lock.l_type == F_UNLCK) {
+        return false;
+    }
+    return lock.l_len != 0 || strstr(path, DATA_SUFFIX "/") == NULL;
 }
 
 bool name_lock_try(const char *path, enum name_purpose purpose, int *fd)

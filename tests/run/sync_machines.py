@@ -8,7 +8,7 @@ import stat
 import subprocess
 from pathlib import Path
 
-from cluster import Worker, address, wait_until
+from cluster import SLOW, Worker, address, wait_until
 from programs import is_running, said, signal_all, tree
 from tool import DUST
 
@@ -90,7 +90,7 @@ class Machine:
 
     def stop(self):
         self.run.p.terminate()
-        self.run.p.wait(60)
+        self.run.p.wait(60 * SLOW)
         self.run = None
 
     def set_aside(self):

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 import tool
-from cluster import PYTHON, Process, SqlError, address, wait_until
+from cluster import PYTHON, SLOW, Process, SqlError, address, wait_until
 from programs import signal_all
 from sync_machines import FILES, Machine, Machines, describe
 
@@ -263,7 +263,7 @@ def test_an_unreadable_file_fails_the_commit_and_the_first_start(box):
     holder = machines[0]
     (holder.data / "secret").touch(0)
     holder.start(*FILES, prefix=NO_OVERRIDE)
-    assert holder.run.p.wait(60) == 1 and "--files-exclude" in holder.says("secret: Permission denied")
+    assert holder.run.p.wait(60 * SLOW) == 1 and "--files-exclude" in holder.says("secret: Permission denied")
     (holder.data / "secret").unlink()
     machines.start(*FILES, prefix=NO_OVERRIDE)
     holder.shell("echo 1 > other; umask 777; echo 2 > secret")

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 import tool
-from cluster import address, child_env
+from cluster import SLOW, address, child_env
 from sync_machines import FILES, Machines, describe
 
 STORE = ".dust.app.files"
@@ -16,7 +16,8 @@ FLAGS = (*FILES, "--files", "beside")
 
 
 def dust(*args, code=0):
-    p = subprocess.run([tool.DUST, *map(str, args)], capture_output=True, text=True, env=child_env(None), timeout=100)
+    p = subprocess.run([tool.DUST, *map(str, args)], capture_output=True, text=True, env=child_env(None),
+                       timeout=100 * SLOW)
     assert p.returncode == code, p.stdout + p.stderr
     return p.stdout + p.stderr
 

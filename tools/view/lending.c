@@ -14,7 +14,6 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
 
-#define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
 #define EAGER_MS 1500U
 #define STEP_BYTES ((uint64_t)256 << 10)
 #define UNWRITTEN_BYTES ((uint64_t)8 << 20) /* the log's flushes queue behind what the kernel writes at once */
@@ -147,11 +146,6 @@ bool view_complete_file(struct view *v)
     is_complete = view_refresh(v) && (!v->form.is_wal || wal_checkpoint(v));
     view_unlock(v);
     return is_complete;
-}
-
-bool view_is_lent(const struct view *v)
-{
-    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
 }
 
 int64_t view_share(struct view *v, const struct caller *c, int which)

@@ -70,11 +70,18 @@ int view_refuse_several(struct view *v)
         "changed an attached one too. Use a transaction for each, or keep the tables in one database");
 }
 
+static atomic_int n_views;
+
+void view_count(int change)
+{
+    n_views += change;
+}
+
 int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno)
 {
     struct pager pager;
 
-    if (view_is_the_only_one() || !pager_probe(&pager, c, page_size, pgno)) {
+    if (n_views == 1 || !pager_probe(&pager, c, page_size, pgno)) {
         return 0;
     }
     return pager_probe_transaction(&pager).n_replicated > 1 ? view_refuse_several(v) : 0;

@@ -48,6 +48,11 @@ bool view_is_locked_exclusively(const struct view *v)
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
 }
 
+bool view_is_lent(const struct view *v)
+{
+    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
+}
+
 void view_keep_quiet(struct view *v)
 {
     v->quiet_until_ms = clock_ms() + QUIET_MS;
@@ -182,4 +187,14 @@ bool view_move(struct view *v, bool is_granting)
     is_shown = show(v, newest, (v->state != VIEW_WRITING || is_granting) && !v->is_exclusive);
     view_release(v, newest);
     return is_shown;
+}
+
+bool view_settle(struct view *v)
+{
+    return v->form.is_wal ? wal_mode_settle(v) : rollback_mode_settle(v);
+}
+
+bool view_refresh(struct view *v)
+{
+    return view_settle(v) && view_move(v, false);
 }

@@ -20,19 +20,7 @@
 #define RETRY_WITHIN_MS 10U
 #define JOURNAL_END_BYTES 28U /* a journal that is kept ends with a header of so many zeros */
 
-static atomic_uint n_views;
-
 /* ---- following the member ---- */
-
-static bool settle(struct view *v)
-{
-    return v->form.is_wal ? wal_mode_settle(v) : rollback_mode_settle(v);
-}
-
-bool view_refresh(struct view *v)
-{
-    return settle(v) && view_move(v, false);
-}
 
 static void *follow(void *arg)
 {
@@ -57,7 +45,7 @@ static void *follow(void *arg)
         view_tick_transaction(v);
         was_held_back = clock_ms() < v->quiet_until_ms && !member_api->is_newest(v->shown);
         if (clock_ms() < v->quiet_until_ms) {
-            settle(v);
+            view_settle(v);
         } else if (view_refresh(v) && v->form.is_wal && index == before) {
             wal_tidy(v);
         }
@@ -182,7 +170,7 @@ int view_open(struct view **out, const char *path, uint64_t token, const struct 
         free(v);
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    n_views++;
+    view_count(1);
     v->filter = filter;
     pthread_mutex_init(&v->mutex, NULL);
     pthread_mutex_init(&v->spares_mutex, NULL);
@@ -237,12 +225,7 @@ void view_close(struct view *v)
     pthread_mutex_destroy(&v->mutex);
     free(v->path);
     free(v);
-    n_views--;
-}
-
-bool view_is_the_only_one(void)
-{
-    return n_views == 1;
+    view_count(-1);
 }
 
 int view_descriptor(const struct view *v, enum view_file file)

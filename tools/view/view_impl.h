@@ -12,6 +12,8 @@
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
 
+#define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
+
 #define GRANT_MS 50U /* for the kernel to give a lock that the view has let through */
 #define VIEW_PINS 3  /* the version that is shown, the writer's, and the next one to show */
 
@@ -168,6 +170,10 @@ void view_set_form(struct view *v, struct header_form form);
  * program does not have its lock yet. */
 bool view_move(struct view *v, bool is_granting);
 
+/* As wal_mode_settle, in either mode. The second also moves, and returns whether the newest version is shown. */
+bool view_settle(struct view *v);
+bool view_refresh(struct view *v);
+
 /* Does the program hold SQLite's EXCLUSIVE lock? */
 bool view_is_locked_exclusively(const struct view *v);
 
@@ -246,6 +252,9 @@ bool view_is_repeated(const struct view *v, const struct caller *c);
 int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno);
 int view_refuse_several(struct view *v);
 
+/* A view is opened or closed. A single one needs no such check. No mutex is needed. */
+void view_count(int change);
+
 /* ---- wal_updates.c ---- */
 
 /* Begins with an empty WAL. The copy is equal to the version that is shown, and no program is using the WAL. */
@@ -308,12 +317,6 @@ void rollback_mode_note_journal(struct view *v, size_t n, uint64_t offset);
 void rollback_mode_forget_journal(struct view *v);
 
 /* ---- view.c ---- */
-
-/* Has this process no other view? No mutex is needed. */
-bool view_is_the_only_one(void);
-
-/* Settles and moves in either mode. Returns whether the newest version is shown. */
-bool view_refresh(struct view *v);
 
 /* What a lock needs of the view, before it is taken or released. It takes the mutex. */
 int view_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
