@@ -40,7 +40,7 @@ BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
 RAILS = ["puma", "ruby-activerecord", "ruby-railties", "ruby-sqlite3"]
 
 # For tests/run/test_roundcube.py. They bring Apache's programs, but not its service.
-ROUNDCUBE = ["roundcube-sqlite3", "roundcube-core", "libapache2-mod-php"]
+ROUNDCUBE = ["roundcube-sqlite3", "roundcube-core", "libapache2-mod-php", "dbconfig-no-thanks"]
 
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]

@@ -10,7 +10,7 @@ from cluster import PYTHON, SLOW, Process, SqlError, address, wait_until
 from programs import signal_all
 from sync_machines import FILES, Machine, Machines, describe
 
-AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
 NO_OVERRIDE = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
 STEPS = [
     "mkdir -p a/b/c empty; echo 1 > a/b/c/f; head -c 700001 /dev/urandom > big; ln -s /etc/passwd link; : > zero",
@@ -284,6 +284,19 @@ def test_a_directory_that_is_moved_away_is_written_again(box):
     holder.says("was moved, deleted or unmounted")
     machines.next_holder()
     assert (holder.data / "up/f").read_text() == "1\n"
+
+
+@AS_ROOT
+def test_root_does_not_follow_a_users_link_in_place_of_the_directory(box):
+    holder = Machines(box, 1).start("--files", "data/up")
+    holder.run.freeze()
+    subprocess.run("mkdir ../private; touch ../private/f; rmdir up; ln -s ../private up; chown -h 1234 up",
+                   shell=True, cwd=holder.data, check=True)
+    holder.run.thaw()
+    holder.says("is another user's link")
+    holder.stop()
+    holder.start("--files", "data/up")
+    assert holder.run.p.wait(60 * SLOW) == 2 and os.listdir(holder.folder / "private") == ["f"]
 
 
 def test_a_dropped_store_is_filled_again(box):

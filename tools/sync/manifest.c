@@ -90,7 +90,7 @@ static void end_watch(struct sync *s)
 static void open_directory(struct sync *s, const char *name, bool is_given)
 {
     int64_t inode = sql_run(&s->manifest, "SELECT inode FROM directory WHERE name = ?", "t", name);
-    char path[PATH_MAX], key[ROOT_KEY_LENGTH + 1];
+    char path[PATH_MAX], unresolved[FULL_PATH_SIZE], key[ROOT_KEY_LENGTH + 1];
     struct sync_directory *d;
     struct stat st;
     bool is_known;
@@ -101,7 +101,14 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
     if (paths_directory_of(s, key) != NULL || !(is_given || is_known)) {
         return;
     }
+    snprintf(unresolved, sizeof unresolved, "%s/%s", s->settings->base, name);
+    if (sync_check_links(unresolved, sync_error(s)) != DUST_OK) {
+        return;
+    }
     d = paths_open_directory(s, name, path);
+    if (d != NULL && (stat(unresolved, &st) != 0 || st.st_dev != d->st.st_dev || st.st_ino != d->st.st_ino)) {
+        err_set(sync_error(s), DUST_MOVED, "%s has changed while it was opened", path);
+    }
     if (d != NULL) {
         d->is_given = is_given;
         d->is_known = is_known;

@@ -76,7 +76,9 @@ static void report(struct sync *s, struct reporting *r, enum sync_wait wait, con
     snprintf(r->status.problem, sizeof r->status.problem, "%s", problem);
     if (now_ms - r->written_ms >= REPORT_MS || problem[0] != '\0') {
         r->written_ms = now_ms;
-        r->status.set_aside[0] = '\0';
+        if (lstat(r->status.set_aside, &(struct stat){0}) != 0) {
+            r->status.set_aside[0] = '\0';
+        }
         for (unsigned i = 0; i < s->n_directories && r->status.set_aside[0] == '\0'; i++) {
             tree_walk(set_aside_path(s, &s->directories[i], path), SET_ASIDE_DEPTH, find_file, r->status.set_aside);
         }

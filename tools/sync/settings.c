@@ -123,6 +123,27 @@ static bool is_shared(const char *path)
     return false;
 }
 
+int sync_check_links(const char *path, struct err *e)
+{
+    char part[2 * PATH_MAX];
+    struct stat link, target;
+
+    for (size_t n = 0; geteuid() == 0 && path[n] != '\0';) {
+        n += 1 + strcspn(path + n + 1, "/");
+        snprintf(part, sizeof part, "%.*s", (int)n, path);
+        if (lstat(part, &link) != 0 || !S_ISLNK(link.st_mode) || link.st_uid == 0) {
+            continue;
+        }
+        if (stat(part, &target) != 0 || target.st_uid != link.st_uid) {
+            return err_set(e, DUST_MISUSE,
+                "%s is another user's link to a directory that is not theirs. If that is meant, give --files its "
+                "target",
+                part);
+        }
+    }
+    return DUST_OK;
+}
+
 static int check_directory(const struct sync_settings *settings, const char *path, struct err *e)
 {
     char name[PATH_MAX], other[PATH_MAX];
@@ -159,7 +180,10 @@ int sync_settings_add_directory(struct sync_settings *settings, const char *give
     if (!resolve_given(given, false, link) || !resolve_given(given, true, real)) {
         return err_set(e, DUST_MISUSE, "the path for --files is empty or too long. Name a directory");
     }
-    rv = check_directory(settings, real, e);
+    rv = sync_check_links(given, e);
+    if (rv == DUST_OK) {
+        rv = check_directory(settings, real, e);
+    }
     if (rv == DUST_OK) {
         rv = list_add(settings->paths, real, e);
     }

@@ -40,6 +40,9 @@ int sync_settings_add_directory(struct sync_settings *settings, const char *give
 int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e);
 void sync_settings_add_local_path(struct sync_settings *settings, const char *given);
 
+/* Root must not be led to read or replace files by a link that the program's user has made. */
+int sync_check_links(const char *path, struct err *e);
+
 /* Where a directory of this name is on this machine, without symbolic links. */
 void sync_directory_path(const struct sync_settings *settings, const char *name, char out[PATH_MAX]);
 void sync_directory_key(const char *name, char out[ROOT_KEY_LENGTH + 1]);
