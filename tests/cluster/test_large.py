@@ -1,4 +1,5 @@
 """Large transactions take little memory in every process, and give back memory and scratch files afterwards."""
+import concurrent.futures
 import os
 import sqlite3
 import threading
@@ -155,6 +156,31 @@ def test_the_host_process_dies_during_the_commit(box):
         w.get(commit, LONG)
         box.same_files(w, b, c, timeout=LONG)
     assert c.one("SELECT count(*) FROM t") == (SIZE_MB + 1) * 1024
+
+
+def test_the_timeout_counts_from_the_last_progress_before_the_host_process_died(box):
+    """The followers stall, and later the takeover. Only the two stalls together are longer than the timeout."""
+    def stall(processes, action):
+        for p in processes:
+            p.freeze()
+        action()
+        assert not concurrent.futures.wait(commits, timeout * 0.55).done
+        for p in processes:
+            p.thaw()
+
+    timeout, mb, commits = 30 * SLOW, 64, []
+    a, b, c = three(box, 1)
+    w = box.member("a-client", path=a.path)
+    w.open(f"file:{a.path}?timeout={int(timeout * 1000)}", uri=True)
+    w.sql("BEGIN")
+    w.sql(FILL % (mb * 1024))
+    start = a.index()
+    stall([b, c], lambda: commits.append(w.start("sql", conn="main", sql="COMMIT", params=[])))
+    wait_until("some chunks are applied", lambda: a.index() > start + 4, LONG)
+    stall([w], a.kill9)
+    w.get(commits[0], LONG)
+    box.same_files(w, b, c, timeout=LONG)
+    assert c.one("SELECT count(*) FROM t") == (mb + 1) * 1024
 
 
 def test_a_new_leader_gets_the_chunks_that_have_left_their_scratch_files(box):

@@ -113,11 +113,19 @@ static int commit_once(struct dfile *f, const struct sealed *sealed, bool *again
     *again = true;
     if (rv == DUST_OK) {
         uint64_t since = clock_ms();
+        bool extended;
 
-        while ((rv = wait_done(f, known, after, *until, e)) == DUST_BUSY && !*known && clock_ms() >= *until &&
-               store_patience(of, since, f->db->options.timeout_ms) > *until) {
-            *until = store_patience(of, since, f->db->options.timeout_ms);
-        }
+        /* Progress under a host that has ended counts too: the next host gets the rest of the time. */
+        do {
+            bool timed_out;
+            uint64_t later;
+
+            rv = wait_done(f, known, after, *until, e);
+            timed_out = rv == DUST_BUSY && !*known && clock_ms() >= *until;
+            later = store_patience(of, timed_out ? since : 0, f->db->options.timeout_ms);
+            extended = timed_out && later > *until;
+            *until = later > *until ? later : *until;
+        } while (extended);
     }
     if (rv == DUST_BUSY && !*known) {
         f->remote.link.number++;
