@@ -130,6 +130,25 @@ int folder_clear(const char *path, struct err *e)
     return rv == DUST_OK ? folder_flush(dir, e) : rv;
 }
 
+/* Like rmdir. A running program creates these files without the host's lock, so they may have come back meanwhile. */
+static int remove_emptied(const char *path)
+{
+    enum { ATTEMPTS = 5 };
+    OFF_STACK(char, name, DATA_PATH_SIZE);
+
+    for (unsigned attempt = 1; rmdir(data_dir(name, DATA_PATH_SIZE, path)) != 0; attempt++) {
+        if (errno != ENOTEMPTY || attempt == ATTEMPTS) {
+            return -1;
+        }
+        if (!folder_in_use(name)) {
+            unlink(data_file(name, DATA_PATH_SIZE, path, DATA_HOST));
+        }
+        unlink(data_file(name, DATA_PATH_SIZE, path, DATA_LOCAL_FILES));
+        unlink(data_file(name, DATA_PATH_SIZE, path, DATA_PLAIN_FILES));
+    }
+    return 0;
+}
+
 static int remove_all(const char *path, bool has_been, struct err *e)
 {
     static const char *const last[] = {"bootstrap", "abandoned", DATA_HOST};
@@ -142,7 +161,7 @@ static int remove_all(const char *path, bool has_been, struct err *e)
     for (size_t i = 0; i < sizeof last / sizeof last[0]; i++) {
         unlink(data_file(name, sizeof name, path, "%s", last[i]));
     }
-    if (rmdir(data_dir(name, sizeof name, path)) != 0 && errno != ENOENT) {
+    if (remove_emptied(path) != 0 && errno != ENOENT) {
         return useless(path, e);
     }
     return folder_flush_parent(path, e);

@@ -1,11 +1,12 @@
 """A member leaves, or is removed, while a program that opens its database for each request is running."""
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
 
 import tool
-from cluster import PYTHON, address, plain, wait_until
+from cluster import PYTHON, SqlError, address, plain, wait_until
 from programs import dust_run
 from services import Service
 
@@ -107,3 +108,32 @@ def test_a_program_that_loads_dust_begins_no_second_cluster(box, is_host):
     tool.run("leave", path)
     assert "has left its cluster" in program.open_error(path).text
     assert not os.path.exists(path + "-dust")
+
+
+# Creates $LATE_FILE just before the first attempt to remove the data directory.
+LATE_FILE = """
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+int rmdir(const char *path) {
+    static int calls;
+    if (strcmp(path + strlen(path) - 5, "-dust") == 0 && calls++ == 0) close(creat(getenv("LATE_FILE"), 0600));
+    return unlinkat(AT_FDCWD, path, AT_REMOVEDIR);
+}
+"""
+
+
+@pytest.mark.parametrize("name", ["host", "local-files", "plain-files", "notes.txt"])
+def test_a_file_appears_while_the_data_directory_is_removed(box, name):
+    path, library = box.path("app.db"), box.path("late.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=LATE_FILE, text=True, check=True)
+    env = {"LD_PRELOAD": f"{os.environ.get('DUST_PRELOAD', '')} {library}", "LATE_FILE": f"{path}-dust/{name}"}
+    member = box.member("a", path=path, env=env).create()
+    if name == "notes.txt":
+        with pytest.raises(SqlError, match="files that dust did not make"):
+            member.sql("SELECT dust_leave()")
+        assert os.listdir(path + "-dust") == [name]
+    else:
+        member.sql("SELECT dust_leave()")
+        assert not os.path.exists(path + "-dust")
