@@ -88,6 +88,19 @@ def test_edits_on_a_standby_and_a_returning_holder_are_set_aside(box):
     assert holder.set_aside() == {"g": "last\n"} and (holder.data / "d/f").read_text() == "1\n"
 
 
+def test_a_directory_that_became_a_file_just_before_a_crash_comes_back_whole(box):
+    machines = Machines(box, 1)
+    holder = machines.start(*FILES)
+    holder.shell("mkdir -p d/e; echo 1 > d/e/f")
+    holder.commit()
+    committed = describe(holder.data)
+    holder.kill()
+    # After a crash the manifest lacks the last second's entries.
+    subprocess.run("rm -r d .*-dust/*.manifest*; echo late > d", shell=True, cwd=holder.data, check=True)
+    machines.start(*FILES)
+    assert describe(holder.data) == committed and holder.set_aside() == {"d": "late\n"}
+
+
 def test_an_edit_while_the_only_member_is_stopped_is_kept(box):
     machines = Machines(box, 1)
     holder = machines.start(*FILES)

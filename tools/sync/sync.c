@@ -94,6 +94,7 @@ static void follow_directories(struct worker *w)
     bool compares_all = w->compared_epoch != s->stored.epoch || s->local.seq < s->stored.pruned_seq;
     bool is_last_holder = s->stored.holder == s->member;
     bool scans = !is_last_holder && (compares_all || clock_ms() >= w->next_scan_ms);
+    bool has_skipped = false; /* entries below a kept file that stands in their directory's place */
     uint64_t scan_ms = 0;
 
     for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
@@ -111,12 +112,13 @@ static void follow_directories(struct worker *w)
             follow_scan(s, d, &f);
             scan_ms += clock_ms() - began_ms;
         }
+        has_skipped = has_skipped || (d->is_seeded && is_last_holder && f.out.lacks_parent);
     }
     if (scans || is_last_holder) {
         w->next_scan_ms = is_last_holder ? 0 : clock_ms() + SCAN_MS + SCAN_SHARE * scan_ms;
     }
     if (sync_ok(s)) {
-        w->compared_epoch = s->stored.epoch;
+        w->compared_epoch = has_skipped ? 0 : s->stored.epoch;
         s->local.seq = s->stored.seq;
     }
     manifest_save(s);
