@@ -130,8 +130,8 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
 
     if (first_held > 1 && has_store(cells, n)) {
         complain_warning(EXIT_OK,
-            "the files are copied later than %d of the databases, so one that is deleted meanwhile "
-            "is missing. An archive has one moment for all",
+            "%d of the databases are copied before the files, so the backup lacks any file that is deleted in between. "
+            "Use an archive to restore both to the same moment",
             first_held - 1);
     }
     for (int i = 1; i <= n && rv != EXIT_BUSY; i++) {

@@ -4,8 +4,8 @@
  *   starting ──the check passes──▶ running ◀──▶ failing ──for FAILING_MS──▶ hung
  *   starting ──the limit for a start passes──▶ hung
  *
- * A program whose first process is stopped, as by SIGSTOP, is failing in any state. So is one that is stuck, which means that
- * it cannot write until it closes a connection. If it has not done so after STUCK_MS, and may be restarted, it is stopped.
+ * A program whose first process is stopped, as by SIGSTOP, is failing in any state. A stuck program is failing too: it
+ * cannot write until it closes a connection. If it is still stuck after STUCK_MS and may be restarted, dust stops it.
  *
  * Invariants
  *   - The time in which the program may be waiting for dust does not count.

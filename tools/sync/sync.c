@@ -86,8 +86,8 @@ static void note_if_refused(const struct sync *s)
 
 /* ---- following ---- */
 
-/* The last holder leaves its files alone until it is known who comes next. A directory that is no longer seeded still gets the last
- * changes. */
+/* The member that last held the lock keeps its local files until the next holder is known. A directory that is no longer
+ * replicated still gets the changes that were stored before. */
 static void follow_directories(struct worker *w)
 {
     struct sync *s = &w->sync;
