@@ -208,7 +208,7 @@ if get_option('b_sanitize') == 'none'
     # sim/posix.c
     'open64', 'close', 'read', 'write', 'pread64', 'pwrite64', 'fstat64', 'stat64', 'ftruncate64', 'truncate64',
     'fallocate64', 'posix_fallocate64', 'fsync', 'fdatasync', 'fchmod', 'fcntl64', 'unlink', 'rename', 'mkdir',
-    'lstat64', 'realpath', 'rmdir', 'access', 'opendir', 'dirfd', 'openat64', 'readdir64', 'rewinddir', 'closedir', 'mmap64',
+    'lstat64', 'fstatat64', 'realpath', 'rmdir', 'access', 'opendir', 'dirfd', 'openat64', 'readdir64', 'rewinddir', 'closedir', 'mmap64',
     # sim/faults.c
     'raft_set_snapshot_threshold', 'raft_set_snapshot_trailing',
     # sim/alone.c

@@ -66,6 +66,7 @@ ssize_t __wrap_pwrite64(int fd, const void *buf, size_t n, off64_t offset);
 int __wrap_fstat64(int fd, struct stat64 *st);
 int __wrap_stat64(const char *path, struct stat64 *st);
 int __wrap_lstat64(const char *path, struct stat64 *st);
+int __wrap_fstatat64(int dir, const char *name, struct stat64 *st, int flags);
 char *__wrap_realpath(const char *path, char *out);
 int __wrap_ftruncate64(int fd, off64_t size);
 int __wrap_truncate64(const char *path, off64_t size);
@@ -318,6 +319,23 @@ int __wrap_stat64(const char *path, struct stat64 *st)
 int __wrap_lstat64(const char *path, struct stat64 *st)
 {
     return __wrap_stat64(path, st);
+}
+
+int __wrap_fstatat64(int dir, const char *name, struct stat64 *st, int flags)
+{
+    const struct descriptor *d = descriptor(dir);
+    char path[2 * FILES_PATH_MAX];
+
+    if (d == NULL || flags != 0) {
+        return fail(EBADF); /* only a plain lookup in an open directory is simulated */
+    }
+    for (unsigned i = 0; i < d->machine->files.n_now; i++) {
+        if (d->machine->files.now[i].file == d->file) {
+            snprintf(path, sizeof path, "%s/%s", d->machine->files.now[i].path, name);
+            return __wrap_stat64(path, st);
+        }
+    }
+    return fail(ENOENT);
 }
 
 char *__wrap_realpath(const char *path, char *out)
