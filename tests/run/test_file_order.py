@@ -2,6 +2,7 @@
 import os
 import shutil
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -151,6 +152,50 @@ for path, command, _ in {steps}:
     for (_, command, result), count in zip(steps, lines, strict=True):
         file = min(Path(box.dir).glob(result), key=os.path.getmtime)
         assert plain(str(file), "SELECT count(*) - 1 FROM t") == [(int(count),)], command
+
+
+AFTER_THE_FLUSH = """
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fdatasync(int fd)
+{
+    struct stat own, named;
+    int result = syscall(SYS_fdatasync, fd);
+
+    if (getenv("COMMAND") && !fstat(fd, &own) && !stat(getenv("DATABASE"), &named) && own.st_ino == named.st_ino) {
+        char *command = strdup(getenv("COMMAND"));
+
+        unsetenv("COMMAND");
+        return system(command) == 0 ? result : -1;
+    }
+    return result;
+}
+int fsync(int fd) { return fdatasync(fd); }
+"""
+
+
+@pytest.mark.parametrize("mode", ["delete", "truncate", "persist"])
+def test_a_commit_succeeds_if_its_database_goes_before_sqlite_has_unlocked_it(box, mode):
+    library = box.path("after.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=AFTER_THE_FLUSH, text=True, check=True)
+    steps = [("data/a.db", "rm data/a.db", "data/a.db-dropped-*"), ("data/b.db", "mv data/b.db out", "out"),
+             ("data/x/c.db", "mv data/x x", "x/c.db")]
+    code = f"""os.mkdir("data/x")
+for path, command, _ in {steps}:
+    put(path, "old")
+    db = connect(path)
+    db.execute("PRAGMA journal_mode = {mode}")
+    os.environ.update(DATABASE=path, COMMAND=command + " && sqlite3 data/a.db .tables")
+    db.execute("INSERT INTO t VALUES('new')")
+    db.close()"""
+    preloading = ["sh", "-c", 'LD_PRELOAD="$0:$LD_PRELOAD" exec "$@"', library]
+    alone(box, ["--builtin-sqlite"], [*preloading, PYTHON, "-c", PRELUDE + code])
+    for _, _, result in steps:
+        file, = Path(box.dir).glob(result)
+        assert plain(str(file), "SELECT x FROM t") == [("old",), ("new",)]
 
 
 @WAYS

@@ -76,10 +76,10 @@ static bool is_surely_other(
            !path_has_known_name(list, text) && !is_directory_member(text) && strstr(text, DATA_SUFFIX) == NULL;
 }
 
-int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path)
+static int64_t unlink_by_name(struct shown_list *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];
-    int64_t answer = is_surely_other(list, c, path, text) ? ANSWER_PASS : read_path(list, c, path, text);
+    int64_t answer = read_path(list, c, path, text);
 
     if (answer != 0) {
         return answer;
@@ -96,6 +96,22 @@ int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct
     }
     shown_forget(list, text);
     return answer_of(files_unlink(&list->settings.rules, text));
+}
+
+int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path)
+{
+    char text[PATH_MAX];
+    int64_t answer, journal_answer;
+
+    if (is_surely_other(list, c, path, text)) {
+        return ANSWER_PASS;
+    }
+    answer = unlink_by_name(list, c, path);
+    if (answer == 0 || !caller_read_text(c, path.address, text)) {
+        return answer;
+    }
+    journal_answer = path_unlink_own_journal(list, c, text);
+    return journal_answer != ANSWER_PASS ? journal_answer : answer;
 }
 
 int64_t name_call_rmdir(struct shown_list *list, const struct caller *c, struct given_path path)

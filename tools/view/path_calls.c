@@ -534,3 +534,21 @@ int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *
     shown_put(s);
     return answer;
 }
+
+int64_t path_unlink_own_journal(struct shown_list *list, const struct caller *c, char *path)
+{
+    int64_t answer = ANSWER_PASS;
+    struct shown *s;
+    bool has_database_open;
+
+    if (split_suffix(path) != VIEW_JOURNAL) {
+        return ANSWER_PASS;
+    }
+    s = shown_for_part(list, c, path, VIEW_JOURNAL, true);
+    has_database_open = s != NULL && view_count_open(s->view, c, VIEW_DATABASE, 1) != 0;
+    if (has_database_open && view_is_last_writer(s->view, c) && view_expects_journal_call(s->view, c, true)) {
+        answer = -view_remove(s->view, c, VIEW_JOURNAL);
+    }
+    shown_put(s);
+    return answer;
+}

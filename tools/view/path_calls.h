@@ -46,4 +46,8 @@ void path_note_if_local(const struct shown_list *list, const char *path);
 /* Answers an unlink of a file that may be a database's journal, WAL or index. It cuts the suffix off the path. */
 int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *path);
 
+/* The same for the journal of the caller's transaction, if the database or its directory has just lost its name. SQLite would
+ * report a missing journal as the failure of a commit that has succeeded. `path` is as the caller gave it. */
+int64_t path_unlink_own_journal(struct shown_list *list, const struct caller *c, char *path);
+
 #endif

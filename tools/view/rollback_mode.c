@@ -292,6 +292,14 @@ static int begin_writing(struct view *v, const struct caller *c)
     return error;
 }
 
+/* SQLite lowers its lock after the commit, and would report a refusal as the failure of that commit. */
+static bool is_ending_transaction(const struct view *v, const struct caller *c)
+{
+    bool is_last_writer = v->txn.has_written && (int)c->args[0] == v->txn.fd && is_writers(v, c);
+
+    return is_last_writer && !v->is_undoing && view_is_locked_exclusively(v);
+}
+
 /* It is a reader's first lock, or the one to which a writer returns. */
 static int lock_shared(struct view *v, const struct caller *c)
 {
@@ -307,7 +315,7 @@ static int lock_shared(struct view *v, const struct caller *c)
     view_move(v, false);
     view_keep_quiet(v);
     if (v->is_cut_off) {
-        return view_refuse_cut_off(v);
+        return is_ending_transaction(v, c) ? 0 : view_refuse_cut_off(v);
     }
     return v->state == VIEW_COMMITTING || copy_is_stale(&v->copy) ? EAGAIN : 0;
 }

@@ -310,6 +310,16 @@ bool view_expects_journal_call(struct view *v, const struct caller *c, bool is_d
     return is_expected;
 }
 
+bool view_is_last_writer(struct view *v, const struct caller *c)
+{
+    bool is_last;
+
+    pthread_mutex_lock(&v->mutex);
+    is_last = v->state == VIEW_IDLE && v->txn.has_written && v->txn.thread == c->thread;
+    view_unlock(v);
+    return is_last;
+}
+
 static int end_journal(struct view *v, const struct caller *c)
 {
     rollback_mode_forget_journal(v);
@@ -341,6 +351,12 @@ static bool is_answered(struct view *v, const struct caller *c)
     return false;
 }
 
+/* With journal_mode=PERSIST, SQLite clears the journal after the commit. Only the program reads that file. */
+static bool may_follow_commit(const struct view *v, enum view_file file)
+{
+    return v->state == VIEW_COMMITTED || (v->state == VIEW_IDLE && file == VIEW_JOURNAL);
+}
+
 int view_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
 {
@@ -355,7 +371,7 @@ int view_write(
     }
     if (is_answered(v, c)) {
         error = v->answered.error;
-    } else if (v->is_cut_off && v->state != VIEW_COMMITTED) {
+    } else if (v->is_cut_off && !may_follow_commit(v, file)) {
         error = view_refuse_cut_off(v);
     } else if (file == VIEW_JOURNAL) {
         error = write_journal(v, c, bytes, n, offset);

@@ -72,6 +72,9 @@ int view_keep_connections_apart(struct view *v, struct err *e);
 /* Can the caller's open or deletion of the journal be for a transaction in this view? */
 bool view_expects_journal_call(struct view *v, const struct caller *c, bool is_deletion);
 
+/* Has a transaction of the calling thread ended, and no other begun? */
+bool view_is_last_writer(struct view *v, const struct caller *c);
+
 /* ---- stuck.c ---- */
 
 enum stuck_cause { STUCK_NOT, STUCK_KEEPS_LOCK, STUCK_OLD_CONNECTION };
