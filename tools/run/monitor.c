@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/shm.h>
 #include <sys/syscall.h>
@@ -134,6 +135,7 @@ static void keep_hosted(void *ctx, const char *path, bool may_create)
     struct monitor *m = ctx;
     struct child *h = m->hosts;
     pid_t monitor = getpid();
+    pid_t program = m->first_has_exited ? 0 : shared->program;
     char first[REAL_PATH_SIZE];
     int status = -1;
 
@@ -157,9 +159,7 @@ static void keep_hosted(void *ctx, const char *path, bool may_create)
     may_create = may_create && !h->was_member;
     h->pid = may_create || (is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0) ? fork_host() : -1;
     if (h->pid == 0) {
-        pid_t program = m->first_has_exited ? 0 : shared->program;
-
-        shmdt(shared);
+        shared = NULL; /* it is not inherited */
         host_process_run((struct host_process){m->plan, path, may_create, monitor, program, m->report_fd});
     }
     h->pid = h->pid > 0 ? h->pid : 0;
@@ -286,6 +286,8 @@ static void run_monitor(struct monitor *m)
     signal(SIGUSR2, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
     close_inherited_files(m);
+    /* A child that had the segment, even for a moment, would be counted as a process of the program. */
+    madvise(shared, sizeof *shared, MADV_DONTFORK);
     watch(m);
     atomic_store(&shared->state, MONITOR_STOPPED);
     _exit(EXIT_OK);
