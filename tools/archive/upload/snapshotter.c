@@ -41,6 +41,7 @@ struct snapshotter {
     struct archive archive;
     uint64_t member, tick;
     struct progress progress; /* a copy */
+    bool is_last_round;       /* `--once` waits for a survey, and that copy has reached its goal */
     uint64_t attachments;     /* the last count that it has reacted to */
     struct upkeep upkeep;
 
@@ -50,16 +51,6 @@ struct snapshotter {
     uint64_t pieces_seen, pieces_seen_ms; /* of unfinished snapshots, and since when there are that many */
     struct snapshot_id failed;            /* its own last snapshot, if that was not finished */
 };
-
-static bool is_thorough(struct snapshotter *s)
-{
-    bool yes;
-
-    destination_lock(s->d);
-    yes = s->d->archiver->is_thorough && destination_has_reached_goal(s->d);
-    destination_unlock(s->d);
-    return yes;
-}
 
 /* While a target is full, no member can upload, so there might be no uploader. Any member whose uploads fail
  * therefore deletes what has expired, to make room. */
@@ -249,7 +240,7 @@ static void remove_abandoned(
 static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_complete, struct err *e)
 {
     struct snapshot_list pieces = {.at = NULL}, complete = {.at = NULL};
-    bool is_ours = s->progress.is_uploader || is_thorough(s) || clock_ms() - s->due_since_ms >= STALLED_MS;
+    bool is_ours = s->progress.is_uploader || s->is_last_round || clock_ms() - s->due_since_ms >= STALLED_MS;
     int rv = archive_list_pieces(&s->archive, 0, &pieces, e);
 
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
@@ -278,7 +269,7 @@ static int check_generation(struct snapshotter *s, struct err *e)
     return rv;
 }
 
-static void rest(struct snapshotter *s, bool is_last_round)
+static void rest(struct snapshotter *s)
 {
     s->due_since_ms = 0;
     s->is_upload_failing = false;
@@ -286,7 +277,7 @@ static void rest(struct snapshotter *s, bool is_last_round)
     s->idle_until_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, false);
     s->surveyed_index = s->progress.tip.to.at.index;
     destination_lock(s->d);
-    s->d->thorough_rounds += is_last_round;
+    s->d->thorough_rounds += s->is_last_round;
     destination_unlock(s->d);
 }
 
@@ -294,7 +285,6 @@ static int survey(struct snapshotter *s, struct err *e)
 {
     struct snapshot_list complete = {.at = NULL};
     const struct snapshot_id *newest;
-    bool is_last_round = is_thorough(s);
     int rv = check_generation(s, e);
 
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
@@ -308,8 +298,8 @@ static int survey(struct snapshotter *s, struct err *e)
     if (newest != NULL) {
         ages_note_newest(&s->upkeep.ages, newest, false);
     }
-    if (s->progress.is_uploader || is_last_round || log_is_failing(s)) {
-        rv = upkeep_expire(&s->upkeep, &complete, is_last_round, e);
+    if (s->progress.is_uploader || s->is_last_round || log_is_failing(s)) {
+        rv = upkeep_expire(&s->upkeep, &complete, s->is_last_round, e);
     }
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
         int taken;
@@ -320,7 +310,7 @@ static int survey(struct snapshotter *s, struct err *e)
         taken = take_snapshot_unless_another_does(s, complete.n, rv == DUST_OK ? e : NULL);
         rv = rv == DUST_OK ? taken : rv;
     } else if (rv == DUST_OK) {
-        rest(s, is_last_round);
+        rest(s);
     }
     snapshot_list_free(&complete);
     return rv;
@@ -339,7 +329,8 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     is_failing = d->failures[JOB_LOG] != 0; /* then the shipper attaches again for each attempt */
     has_changed = (now->attachments != s->attachments && !is_failing) ||
                   now->tip.chain_start != s->progress.tip.chain_start || now->is_uploader != s->progress.is_uploader;
-    is_wanted = d->archiver->is_thorough && destination_has_reached_goal(d) && d->thorough_rounds == 0;
+    s->is_last_round = d->archiver->is_thorough && destination_has_reached_goal(d);
+    is_wanted = s->is_last_round && d->thorough_rounds == 0;
     is_possible = now->has_tip && !d->is_refused && !d->is_looking;
     s->progress = *now;
     s->attachments = is_failing ? s->attachments : now->attachments;
