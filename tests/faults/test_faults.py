@@ -22,7 +22,8 @@ def run(fixed_seed, seconds, members, sqlite, *flags):
                        capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=500 * SLOW)
     print(p.stdout[-12000:])
     print(p.stderr[-4000:])
-    assert p.returncode == 0, p.stdout.splitlines()[-1:]
+    violations = [line for line in p.stdout.splitlines() if line.startswith("VIOLATION")]
+    assert p.returncode == 0, "; ".join(violations + p.stdout.splitlines()[-1:])
     return json.loads(p.stdout.splitlines()[-2])["notes"]
 
 
