@@ -56,6 +56,39 @@ static bool read_zone(const char **text, int *seconds)
     return true;
 }
 
+/* The name that this machine's zone has at that time, such as CET or CEST. It also tells the repeated hour in autumn apart. */
+static bool find_local_zone(const char *name, size_t n, const struct tm *given, int *seconds)
+{
+    for (int is_summer = 0; is_summer <= 1; is_summer++) {
+        struct tm tm = *given;
+
+        tm.tm_isdst = is_summer;
+        if (mktime(&tm) == -1 || tm.tm_hour != given->tm_hour || tm.tm_min != given->tm_min) {
+            continue;
+        }
+        if (strlen(tm.tm_zone) == n && strncasecmp(tm.tm_zone, name, n) == 0) {
+            *seconds = (int)tm.tm_gmtoff;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* AM or PM, if there is one. */
+static bool read_half_of_day(const char **text, struct tm *tm)
+{
+    bool is_afternoon = read_word(text, "PM");
+
+    if (!is_afternoon && !read_word(text, "AM")) {
+        return true;
+    }
+    if (tm->tm_hour < 1 || tm->tm_hour > 12) {
+        return false;
+    }
+    tm->tm_hour = tm->tm_hour % 12 + 12 * is_afternoon;
+    return true;
+}
+
 /* The time of day, with or without seconds and colons. */
 static bool read_clock(const char **text, struct tm *tm, uint64_t *millionths)
 {
@@ -77,7 +110,8 @@ static bool read_clock(const char **text, struct tm *tm, uint64_t *millionths)
 
 static bool read_year(const char **text, struct tm *tm)
 {
-    const char *rest = strptime(*text, " %Y", tm);
+    bool is_number = isdigit((unsigned char)(*text)[strspn(*text, SPACE)]); /* musl takes an offset for a year */
+    const char *rest = is_number ? strptime(*text, " %Y", tm) : NULL;
 
     *text = rest != NULL ? rest : *text;
     return rest != NULL;
@@ -90,14 +124,26 @@ static bool parse_in_format(const char *text, const char *date, uint64_t *time_u
     struct tm tm = {0}, given;
     uint64_t millionths;
     int64_t seconds;
+    const char *zone_name;
+    size_t name_len = 0;
     int zone;
 
     text = strptime(text, date, &tm);
-    if (text == NULL || !read_clock(&text, &tm, &millionths)) {
+    if (text == NULL || !read_clock(&text, &tm, &millionths) || !read_half_of_day(&text, &tm)) {
         return false;
     }
     has_year = has_year || read_year(&text, &tm);
-    if (!read_zone(&text, &zone) || (!has_year && !read_year(&text, &tm)) || tm.tm_year < 0) {
+    zone_name = text + strspn(text, SPACE);
+    if (!read_zone(&text, &zone)) {
+        while (isalpha((unsigned char)zone_name[name_len])) {
+            name_len++;
+        }
+        if (name_len == 0) {
+            return false;
+        }
+        text = zone_name + name_len;
+    }
+    if ((!has_year && !read_year(&text, &tm)) || tm.tm_year < 0) {
         return false;
     }
     if (has_year && isdigit((unsigned char)text[-1]) && *text == ' ') { /* Go adds the zone's name to its offset */
@@ -105,6 +151,9 @@ static bool parse_in_format(const char *text, const char *date, uint64_t *time_u
         text += strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
     }
     tm.tm_sec -= tm.tm_sec == 60; /* a leap second */
+    if (name_len != 0 && !find_local_zone(zone_name, name_len, &tm, &zone)) {
+        return false;
+    }
     given = tm;
     seconds = (int64_t)timegm(&tm) - zone;
     *time_us = seconds < 0 ? 0 : (uint64_t)seconds * 1000000 + millionths;
@@ -135,7 +184,7 @@ static bool parse_absolute(const char *text, uint64_t *time_us)
 {
     /* ISO 8601 and its relatives, systemd, e-mail and HTTP, web servers' logs, and `date` and git. */
     static const char *const formats[] = {"%Y-%m-%dT", "%Y-%m-%dt", "%Y-%m-%d ", "%Y/%m/%d ", "%Y%m%dT", "%a %Y-%m-%d ",
-        "%a, %d %b %Y ", "%a %d %b %Y ", "%d %b %Y ", "%d/%b/%Y:", "%a %b %d "};
+        "%a, %d %b %Y ", "%a %d %b %Y ", "%d %b %Y ", "%d/%b/%Y:", "%a %b %d ", "%a %d %b "};
 
     text += strspn(text, SPACE);
     for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {

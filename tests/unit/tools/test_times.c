@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <stdlib.h>
 
 #include "tools/common/times.h"
 
@@ -34,6 +35,20 @@ static void test_common_forms_name_the_same_time(void **state)
     }
 }
 
+static void test_date_may_name_the_local_zone(void **state)
+{
+    static const char *const texts[] = {"Sat Jan 31 15:05:09 CET 2026", "Sat Jan 31 03:05:09 PM CET 2026\r\n",
+        "Sat 31 Jan 2026 03:05:09 PM CET", "Sat 31 Jan 15:05:09 CET 2026", "Sat 2026-01-31 15:05:09 CET",
+        "Sat Jan 31 11:05:09 -03 2026", "Sun Feb  1 12:05:09 AM +10 2026", "Sat Jan 31 12:05:09 PM -02 2026"};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        assert_time(texts[i], NOW);
+    }
+    assert_time("Sun Oct 26 02:30:00 CEST 2025", 1761438600 * SECOND);
+    assert_time("Sun Oct 26 02:30:00 CET 2025", 1761442200 * SECOND);
+}
+
 static void test_seconds_and_fractions_are_optional(void **state)
 {
     (void)state;
@@ -61,7 +76,8 @@ static void test_what_is_ambiguous_or_impossible_is_refused(void **state)
         "@1769868309000", "2026-01-31", "2026-01-31T14:05:09", "2026-01-31 14:05:09 CST", "2026-01-31 14:05 UTC+1",
         "2026-02-29T00:00Z", "2026-04-31T00:00Z", "2026-13-01T00:00Z", "2026-01-31T24:00Z", "2026-01-31T14:60Z",
         "2026-01-31T14:05:09.Z", "2026-01-31T14:05+24:00", "2026-01-31T14:05Z x", "Sat Jan 31 14:05:09 UTC",
-        "213503982335d ago", "99999999999999999999d ago"};
+        "2026-01-31 15:05 CEST", "2026-03-29 02:30 CET", "2026-01-31 15:05 PM CET", "213503982335d ago",
+        "99999999999999999999d ago"};
     uint64_t time_us;
 
     (void)state;
@@ -76,10 +92,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_common_forms_name_the_same_time),
+        cmocka_unit_test(test_date_may_name_the_local_zone),
         cmocka_unit_test(test_seconds_and_fractions_are_optional),
         cmocka_unit_test(test_durations_count_back_but_not_beyond_1970),
         cmocka_unit_test(test_what_is_ambiguous_or_impossible_is_refused),
     };
 
+    setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
