@@ -1,6 +1,7 @@
 dustraft_sources = files(
   'util/address.c',
   'util/address_input.c',
+  'util/member_name.c',
   'util/bell.c',
   'util/codes.c',
   'util/smallfile.c',

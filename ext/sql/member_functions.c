@@ -10,6 +10,7 @@
 #include "ext/sql/feed_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
+#include "raft/util/member_name.h"
 
 #define CHANGE_TIMEOUT_MS 30000u
 #define OUTCOME_TIMEOUT_MS 5000u
@@ -86,11 +87,35 @@ static int fn_wait(struct hosted *h, const struct cell *args, struct rows *out, 
     return give_int(out, store_wait_applied(h->db->store, (uint64_t)index, (uint32_t)ms) == DUST_OK);
 }
 
+static int search_members(struct hosted *h, struct member_search *search, struct err *e)
+{
+    struct node_member *members;
+    unsigned n;
+    int rv = node_members(h->node, &members, &n, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        member_search_consider(search, members[i].id, members[i].address);
+    }
+    free(members);
+    return member_search_end(search, e);
+}
+
 static int change(struct hosted *h, const struct cell *args, struct rows *out, enum node_change what, struct err *e)
 {
     int64_t id = cell_get_int(&args[0]);
+    struct member_search search;
     int rv;
 
+    if (args[0].type == CELL_TEXT && member_search_begin(&search, args[0].text)) {
+        rv = search_members(h, &search, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        id = (int64_t)search.id;
+    }
     if (id <= 0) {
         return err_set(e, DUST_MISUSE, "expected the id of a member (see SELECT id, address FROM dust_members)");
     }

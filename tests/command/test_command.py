@@ -50,7 +50,7 @@ def test_usage(box):
                        (["status", "--follow", "a.db"], "no option"), (["sql", "SELECT 1", "a.db", "--timeout", "x"], "number"),
                        (["members", "a.db", "--timeout"], "missing"), (["join", "x.db", "--role", "king"], "not one of voter, standby"),
                        (["start", box.path("x.db")], "--bind"), (["join", box.path("x.db"), "--bind", "127.0.0.1:0"], "--join"),
-                       (["remove", "seven", "a.db"], "number"), (["help", "me"], "no subcommand"),
+                       (["remove", "-7", "a.db"], "number"), (["help", "me"], "no subcommand"),
                        (["serve", box.path("x.db")], "--bind"), (["run"], "usage"), (["status"], "too few arguments"),
                        (["status", "a", "b"], "unexpected argument 'b'"), (["status", "a", "--json=1"], "not take a value")):
         assert word in run(*args, code=2), args

@@ -16,6 +16,7 @@
 #include "tools/dust/deadline.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/import.h"
+#include "tools/dust/member_id.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/recovered.h"
@@ -134,25 +135,28 @@ int run_join(struct request *r)
 static int change(const struct request *r, const char *function, const char *more, const char *done)
 {
     int at = database_argument(r);
-    const char *id = r->args[1 - at];
-    char sql[160], *end;
+    char sql[160], id[24];
+    uint64_t member;
     sqlite3 *db;
-    int rv;
+    int rv = member_id_check(r->args[1 - at]);
 
-    if (strtoull(id, &end, 10) == 0 || *end != '\0' || id[0] == '-') {
-        return complain(EXIT_USAGE, "invalid member id '%s': expected a positive number. `dust members` lists the ids", id);
+    if (rv == EXIT_OK) {
+        rv = connect_member(r, r->args[at], &db);
     }
-    rv = connect_member(r, r->args[at], &db);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    rv = member_id_find(db, r->args[1 - at], &member);
     if (rv == EXIT_OK && r->lock != NULL) {
-        rv = move_lock(r, r->args[at], strtoull(id, NULL, 10));
-        sqlite3_close(db);
+        rv = move_lock(r, r->args[at], member);
     } else if (rv == EXIT_OK) {
+        snprintf(id, sizeof id, "%llu", (unsigned long long)member);
         snprintf(sql, sizeof sql, "SELECT printf('Member %%d %s.', %s(CAST(? AS INTEGER)%s))", done, function, more);
         deadline_begin(r, r->args[at], NOT_CONFIRMED);
         rv = print_answer(db, sql, id);
         deadline_end();
-        sqlite3_close(db);
     }
+    sqlite3_close(db);
     return rv;
 }
 

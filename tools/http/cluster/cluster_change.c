@@ -1,4 +1,5 @@
 /* POST /leader, /remove, /snapshot and /reap. Any member serves them, because dust passes a change on to the leader. */
+#include "raft/util/member_name.h"
 #include "tools/http/cluster/cluster.h"
 
 #include <stdlib.h>
@@ -47,17 +48,36 @@ static const struct json_value *id_in(const struct json_value *body)
     return json_is(id, JSON_NULL) ? NULL : id;
 }
 
-/* The member with this id. If there is none, it replies with 404 and returns NULL. */
-static const json_object *named_member(struct http_request *r, const struct view *v, const struct json_value *id)
+/* The id of the only member with this address or host, or 0. */
+static int64_t id_at(const struct view *v, const char *text)
 {
+    struct member_search search;
+
+    if (!member_search_begin(&search, text)) {
+        return 0;
+    }
     for (size_t i = 0; i < json_object_array_length(v->members); i++) {
         const json_object *member = json_object_array_get_idx(v->members, i);
 
-        if (field_is(member, "id", id->text) && strlen(id->text) == id->size) {
+        member_search_consider(&search, (uint64_t)field_int(member, "id"), field_text(member, "address"));
+    }
+    return member_search_end(&search, NULL) == DUST_OK ? (int64_t)search.id : 0;
+}
+
+/* The member with this id, address or host. If there is none, it replies with 404 and returns NULL. */
+static const json_object *named_member(struct http_request *r, const struct view *v, const struct json_value *id)
+{
+    int64_t found = id_at(v, id->text);
+
+    for (size_t i = 0; i < json_object_array_length(v->members); i++) {
+        const json_object *member = json_object_array_get_idx(v->members, i);
+        bool is_named = field_is(member, "id", id->text) || field_int(member, "id") == found;
+
+        if (is_named && strlen(id->text) == id->size) {
             return member;
         }
     }
-    reply_error(r, 404, "no member has this id: /nodes?nonvoters lists the ids");
+    reply_error(r, 404, "no member has this id, or is the only one at this address: /nodes?nonvoters lists the ids");
     return NULL;
 }
 
