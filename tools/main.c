@@ -73,6 +73,7 @@ static int run_command(int argc, char **argv)
         return EXIT_OK;
     }
     if (strcmp(argv[1], HELPER_ARGUMENT) == 0) {
+        complain_with_times();
         return helper_main(argc, argv);
     }
     r.command = command_named(argv[1]);
@@ -86,6 +87,9 @@ static int run_command(int argc, char **argv)
     rv = flags_read_command_line(&r, argc, argv);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (r.command->id == COMMAND_RUN) {
+        complain_with_times();
     }
     temporary_choose(&r);
     if (r.command->id != COMMAND_RUN && !stop_init(manner_of_stopping(&r))) {

@@ -15,8 +15,8 @@ from cluster import SLOW
 END = "--- end of the commands ---"
 EXITED = "--- bash exits ---"  # its output does not end then, because the members that it started hold the pipe
 # What `dust run` logs once its program has run for 3 s, as any example may on a busy machine (docs/operations.md).
-STATUS = re.compile(r"^dust: (\S+: member \d+, at \S+|this process hosts the member|role: (follower|leader|standby)"
-                    r"|leader: member .*|members: .*)\n", re.MULTILINE)
+STATUS = re.compile(r"^(\S+Z )?dust: (\S+: member \d+, at \S+|this process hosts the member"
+                    r"|role: (follower|leader|standby)|leader: member .*|members: .*)\n", re.MULTILINE)
 
 
 class Result(NamedTuple):

@@ -30,6 +30,16 @@ def test_a_long_line_keeps_its_remedy(box, by):
     assert len(line) > 250 and line.endswith("in its data directory\n") and "[...]" not in first.log()
 
 
+@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+@pytest.mark.parametrize("env, time", [({}, r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ "), ({"JOURNAL_STREAM": "1:1"}, "")],
+                         ids=["file", "journal"])
+def test_run_logs_with_times_unless_the_journal_adds_them(box, way, env, time):
+    lines = run("run", "--db", box.path("a.db"), "--bind", address(), "--lock", "app", *way, "--",
+                "sh", "-c", "echo own >&2; exit 9", env=env, code=9).splitlines()
+    assert any("took the lock" in line for line in lines)
+    assert [line for line in lines if not re.match(time + "dust: ", line)] == ["own"]
+
+
 def test_json_has_one_object_a_line(box):
     open(box.path("file"), "w").close()
     member = Served(box, 'a "quoted"\nname', "--log-format", "json", "--http", "127.0.0.1:0",

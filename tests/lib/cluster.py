@@ -115,6 +115,7 @@ def address():
 def child_env(extra=None):
     env = dict(os.environ)
     env.pop("LD_PRELOAD", None)
+    env.pop("JOURNAL_STREAM", None)  # the logs would have no times
     for k in [k for k in env if k.startswith("DUST_") and k not in ("DUST_SCALE", "DUST_SLOW")]:
         del env[k]
     if os.environ.get("DUST_PRELOAD"):

@@ -34,7 +34,7 @@ class Recorder:
     def _new_lines(self, name: str) -> list[str]:
         lines = self.logs[name].read_text().split("\n")[self.lines_read[name]:-1]
         self.lines_read[name] += len(lines)
-        return [text for text in lines if SHOWN.match(text)]
+        return [text[found.start():] for text in lines if (found := SHOWN.search(text))]
 
     def follow_logs(self) -> None:
         while not self.has_ended.wait(0.05):

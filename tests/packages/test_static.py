@@ -260,7 +260,7 @@ def run_ticking(root, ticking, *args, **how):
 
 def assert_committed(root, done, rows, user):
     assert (done.returncode, done.stdout) == (0, f"{rows}\n"), done.stderr
-    assert [line for line in done.stderr.splitlines() if not line.startswith("dust: ") or "warning" in line] == []
+    assert [line for line in done.stderr.splitlines() if "Z dust: " not in line or "warning" in line] == []
     assert root.run("sql", "SELECT count(*) AS n FROM t WHERE dust_role() = 'leader'", "/data/new/app.db", "--json",
                     user=user).count(str(rows)) == 1
 
@@ -281,7 +281,7 @@ def test_without_a_place_for_the_library_the_program_runs_after_a_warning(root):
         root.add(library, library)
     done = root.attempt("run", "--", "/bin/echo", "hello", user=0, dev="noexec")
     assert (done.returncode, done.stdout) == (0, "hello\n")
-    assert re.fullmatch(r"dust: warning: cannot write libdust-retry.so .* Mount a tmpfs .*\n", done.stderr)
+    assert re.fullmatch(r"\S+Z dust: warning: cannot write libdust-retry.so .* Mount a tmpfs .*\n", done.stderr)
 
 
 def test_a_script_may_run_the_command_beside_the_program(box, dust):

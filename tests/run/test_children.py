@@ -33,7 +33,7 @@ def test_every_call_keeps_dust(box):
         ./start $call "cat < 'data/$call.db' > copy; rm data/$call.db; echo \\$0 \\$OWN data/*; exit 7" || echo $?
         put copy writable; show copy
     done 2>&1"""))
-    lines = [line for line in output.splitlines() if not line.startswith("dust: ")]
+    lines = [line for line in output.splitlines() if "dust: " not in line]
     assert lines == [line for call in CALLS for line in ["sh it's mine data/*", "7", call + ",writable"]]
     assert tool.as_json("databases", box.path("data")) == []
 

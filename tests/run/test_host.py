@@ -30,7 +30,7 @@ def test_the_same_events_are_logged(box, form):
     said(first, "members: ")
     other = host(box, "serve", box.path("b.db"), "--bind", address(), "--join", own, "--role", "standby")
     said(first, "standby up")
-    events = [re.sub(r"^(dust:|\S+Z) ", "", line).strip() for line in first.stderr]
+    events = [re.sub(r"^\S+Z (dust: )?", "", line).strip() for line in first.stderr]
     assert {"this process hosts the member", "role: leader", "leader: member 1 (%s)" % own,
             "members: 1 (%s) voter up" % own} <= set(events) and "a.db: member 1, at " + own in "".join(events)
     other.kill9()

@@ -1,6 +1,7 @@
 #include "tools/common/complain.h"
 
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +12,30 @@
 #include "vfs/util/err.h"
 
 static const char *const labels[] = {"", "warning: ", "error: "};
+static bool complaints_have_times;
+
+#define PREFIX_SIZE 48
+
+/* Returns `out`, which has the time and the label. A service manager's journal adds the time itself. */
+static const char *make_prefix(bool wants_time, const char *label, char out[PREFIX_SIZE])
+{
+    size_t n = 0;
+
+    if (wants_time && getenv("JOURNAL_STREAM") == NULL) {
+        time_t now = time(NULL);
+        struct tm tm;
+
+        gmtime_r(&now, &tm);
+        n = strftime(out, PREFIX_SIZE, "%Y-%m-%dT%H:%M:%SZ ", &tm);
+    }
+    snprintf(out + n, PREFIX_SIZE - n, "%s", label);
+    return out;
+}
+
+void complain_with_times(void)
+{
+    complaints_have_times = true;
+}
 
 const char *label_of_failure(int code)
 {
@@ -61,22 +86,25 @@ static __attribute__((format(printf, 3, 0))) void print_to_log(
 
 int complain(int code, const char *fmt, ...)
 {
+    char prefix[PREFIX_SIZE];
     va_list ap;
 
     va_start(ap, fmt);
     fflush(stdout);
-    print_to_log("dust: ", code != EXIT_OK ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO, fmt, ap);
+    make_prefix(complaints_have_times && code != EXIT_USAGE, "dust: ", prefix);
+    print_to_log(prefix, code != EXIT_OK ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO, fmt, ap);
     va_end(ap);
     return code;
 }
 
 int complain_warning(int code, const char *fmt, ...)
 {
+    char prefix[PREFIX_SIZE];
     va_list ap;
 
     va_start(ap, fmt);
     fflush(stdout);
-    print_to_log("dust: warning: ", LOG_LEVEL_WARNING, fmt, ap);
+    print_to_log(make_prefix(complaints_have_times, "dust: warning: ", prefix), LOG_LEVEL_WARNING, fmt, ap);
     va_end(ap);
     return code;
 }
@@ -94,18 +122,11 @@ void strip_extension_prefix(char *text)
 
 void log_event(const char *fmt, ...)
 {
-    char when[32] = "";
+    char prefix[PREFIX_SIZE];
     va_list ap;
 
-    if (getenv("JOURNAL_STREAM") == NULL) {
-        time_t now = time(NULL);
-        struct tm tm;
-
-        gmtime_r(&now, &tm);
-        strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%SZ ", &tm);
-    }
     va_start(ap, fmt);
-    print_to_log(when, LOG_LEVEL_INFO, fmt, ap);
+    print_to_log(make_prefix(true, "", prefix), LOG_LEVEL_INFO, fmt, ap);
     va_end(ap);
 }
 

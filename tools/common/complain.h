@@ -26,6 +26,9 @@ int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)
 /* The same with "warning: " before the text. */
 int complain_warning(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
+/* For `dust run`: makes both begin with the time, as log_event does, except for EXIT_USAGE. Call it before any thread starts. */
+void complain_with_times(void);
+
 /* "warning: " for a code of the member's that passes by itself, as during an election or a restart. Otherwise "error: ". */
 const char *label_of_failure(int code);
 
