@@ -34,9 +34,9 @@ def test_a_long_line_keeps_its_remedy(box, by):
 @pytest.mark.parametrize("env, time", [({}, r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ "), ({"JOURNAL_STREAM": "1:1"}, "")],
                          ids=["file", "journal"])
 def test_run_logs_with_times_unless_the_journal_adds_them(box, way, env, time):
-    lines = run("run", "--db", box.path("a.db"), "--bind", address(), "--lock", "app", *way, "--",
-                "sh", "-c", "echo own >&2; exit 9", env=env, code=9).splitlines()
-    assert any("took the lock" in line for line in lines)
+    service = Service(box, "run", "--db", box.path("a.db"), "--bind", address(), "--lock", "app", *way, "--",
+                      "sh", "-c", "echo own >&2; exec cat", env=env)
+    lines = service.says("own\n").up().log().splitlines()
     assert [line for line in lines if not re.match(time + "dust: ", line)] == ["own"]
 
 
