@@ -10,6 +10,7 @@
 #include "ext/member/opener.h"
 #include "ext/member/option_table.h"
 #include "raft/identity/label.h"
+#include "raft/identity/root.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -200,6 +201,28 @@ static int open_by_uri(const struct request *r, const char *path, const char *ro
     return opened(r, path, level, open_with_parameters(r, path, role, db), db);
 }
 
+/* A file that blocks a database has no data directory, so only the member above it can tell. */
+static bool blocks_database(const char *path)
+{
+    char first[REAL_PATH_SIZE], name[REAL_PATH_SIZE], *id = NULL;
+    sqlite3 *db = NULL;
+    bool is_listed;
+
+    if (access(path, F_OK) != 0 || !member_responsible_for(path, first) || !root_is_fixed(first) ||
+        !name_in_member(first, path, name)) {
+        return false;
+    }
+    connect_only_to_read();
+    if (dust_register() == SQLITE_OK && open_with_parameters(&(struct request){0}, first, "later", &db) == SQLITE_OK) {
+        sqlite3_exec(db, STALE, NULL, NULL, NULL);
+        id = one_text(db, "SELECT id FROM temp.dust_databases WHERE name = ?", name);
+    }
+    is_listed = id != NULL;
+    sqlite3_free(id);
+    sqlite3_close(db);
+    return is_listed;
+}
+
 static int complain_no_member(const struct request *r, const char *path)
 {
     char first[REAL_PATH_SIZE];
@@ -210,6 +233,12 @@ static int complain_no_member(const struct request *r, const char *path)
                 ? "'%s' has members of several clusters. Name one of their databases"
                 : "'%s' is not a member of a cluster. Check the path, or create a member with `dust serve` and --bind",
             path);
+    }
+    if (blocks_database(path)) {
+        return complain(EXIT_NO_MEMBER,
+            "'%s' is blocked: this file is not the cluster's database of that name. To set it aside and use the "
+            "cluster's, run `dust refetch %s`. To make it the content on all members, run `dust adopt %s`",
+            path, path, path);
     }
     if (directory_member_above(path, first)) {
         return complain(EXIT_NO_MEMBER,

@@ -1,6 +1,7 @@
 #include "tools/dust/query.h"
 
 #include <stddef.h>
+#include <string.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
@@ -37,6 +38,17 @@ static char *reason(sqlite3 *db)
     return why;
 }
 
+bool complain_of_key_file(const char *failure)
+{
+    static const char option[] = "keyfile: ";
+
+    if (failure == NULL || strncmp(failure, option, strlen(option)) != 0) {
+        return false;
+    }
+    complain(EXIT_OK, "cannot use the cluster key: %s. Check --keyfile (DUST_KEYFILE)", failure + strlen(option));
+    return true;
+}
+
 int complain_sql(sqlite3 *db, const char *what)
 {
     int rc = sqlite3_extended_errcode(db);
@@ -47,8 +59,10 @@ int complain_sql(sqlite3 *db, const char *what)
     }
     strip_extension_prefix(said);
     strip_extension_prefix(why);
-    complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "",
-        said != NULL ? said : "out of memory", why != NULL ? ": " : "", why != NULL ? why : "");
+    if (what == NULL || !complain_of_key_file(said)) {
+        complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "",
+            said != NULL ? said : "out of memory", why != NULL ? ": " : "", why != NULL ? why : "");
+    }
     if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {
         complain(EXIT_OK, "the transaction may or may not have committed. Before you retry it, run "
                           "`SELECT dust_outcome('ID')` with the id shown above");

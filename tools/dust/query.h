@@ -3,6 +3,7 @@
 #define DUST_TOOLS_DUST_QUERY_H
 
 #include <sqlite3.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #define STALE "PRAGMA dust_consistency = stale"
@@ -19,5 +20,8 @@ int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else);
 
 /* Print the text that this gives, or complain. An exit code. */
 int print_answer(sqlite3 *db, const char *sql, const char *arg);
+
+/* If a member's failure to start is about its key file, this says so without naming the database, and returns true. */
+bool complain_of_key_file(const char *failure);
 
 #endif

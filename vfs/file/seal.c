@@ -264,7 +264,10 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
                                  : "a majority of the cluster did not respond within %u ms",
             f->db->options.timeout_ms);
     }
-    if (e->code == DUST_UNKNOWN) {
+    if (e->code == DUST_UNKNOWN && f->locks != NULL) { /* no user's transaction; the table of locks shows its outcome */
+        file_set_unknown(f, id, after);
+        err_add(e, ". A named lock needs a majority of the voters: check that they are running and reachable");
+    } else if (e->code == DUST_UNKNOWN) {
         struct err why = *e;
 
         file_set_unknown(f, id, after);
