@@ -24,6 +24,7 @@
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
 
 struct several {
     struct recovery *request;
@@ -172,7 +173,7 @@ static void recover_into(struct several *s, const struct listing *l)
 
     snprintf(dest, 2 * PATH_SIZE, "%s/%s", s->request->dest, name);
     rv = rv == DUST_OK ? recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why) : rv;
-    s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0;
+    s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0 && !is_file_store(name);
     if (rv != DUST_OK && s->n_failed++ == 0) {
         s->failure = why;
     }
@@ -199,8 +200,8 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
             s->n_failed, s->failure.text);
     }
     snprintf(said, ERR_TEXT_MAX,
-        "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Run `dust serve` on it to create a "
-        "new cluster%s",
+        "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Start your usual `dust run` or "
+        "`dust serve` on it to create a new cluster%s",
         dest, s->n_done, (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term,
         s->log.found.has_gap ? ". The log could not be read completely, so databases may lack their last transactions. "
                                "If a database is missing, recover its file by itself"

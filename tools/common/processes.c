@@ -57,6 +57,40 @@ bool process_is_stopped(pid_t pid)
     return read_stat(pid, text)[0] == 'T';
 }
 
+/* The signals that a thread waits for do not show as blocked meanwhile. */
+static bool waits_for_signals(pid_t pid)
+{
+    char path[64], function[128] = "";
+    int fd;
+
+    snprintf(path, sizeof path, "/proc/%d/wchan", (int)pid);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!read(fd, function, sizeof function - 1);
+        close(fd);
+    }
+    return strstr(function, "sigtimedwait") != NULL;
+}
+
+bool process_has_default_action(pid_t pid, int number)
+{
+    enum { BLOCKED_FIELD = 29, CAUGHT_FIELD = 31 }; /* counted from the state; the ignored signals are between them */
+    char text[STAT_SIZE];
+    const char *field = read_stat(pid, text);
+
+    for (int i = 1; i <= CAUGHT_FIELD; i++) {
+        field = strchr(field, ' ');
+        if (field == NULL) {
+            return false;
+        }
+        field++;
+        if (i >= BLOCKED_FIELD && (strtoull(field, NULL, 10) >> (number - 1) & 1) != 0) {
+            return false;
+        }
+    }
+    return !waits_for_signals(pid);
+}
+
 static bool read_user(pid_t pid, uid_t *out)
 {
     char path[64], line[256];

@@ -15,6 +15,9 @@ struct pids {
 /* By a signal, and not by a debugger. */
 bool process_is_stopped(pid_t pid);
 
+/* Does it neither catch, ignore, block nor wait for this signal? False if /proc does not say. */
+bool process_has_default_action(pid_t pid, int number);
+
 bool process_descends_from(pid_t pid, pid_t ancestor);
 
 /* It says on stderr, once, if this process may not. */

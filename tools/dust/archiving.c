@@ -209,10 +209,15 @@ static int check_keys_fit(const struct keys *keys, struct err *e)
         if (rv != DUST_OK && rv != DUST_NOTFOUND) {
             return err_set(e, rv, "%s: %s. %s", reader.url, why.text,
                 rv == DUST_REFUSED ? "To change the key, begin a new archive at another URL"
-                                   : "Send SIGHUP again when the target works");
+                                   : "Reload again when the target works");
         }
     }
     return DUST_OK;
+}
+
+const char *archiving_key_path(void)
+{
+    return settings->key_path;
 }
 
 /* The next archiving_tick starts the new archiver if this cannot. */

@@ -33,4 +33,7 @@ void archiving_abandon(void);
  * them. */
 int archiving_stop(void);
 
+/* The file of --archive-key, or NULL. After archiving_configure. */
+const char *archiving_key_path(void);
+
 #endif

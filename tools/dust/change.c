@@ -12,6 +12,7 @@
 #include "tools/common/text.h"
 #include "tools/dust/archive_readers.h"
 #include "tools/dust/archiving.h"
+#include "tools/dust/before_leave.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/directory.h"
@@ -224,6 +225,10 @@ int run_leave(struct request *r)
     sqlite3 *db;
     int rv = connect_member(r, r->args[0], &db);
 
+    if (rv == EXIT_OK && before_leave(r, db) != EXIT_OK) {
+        sqlite3_close(db);
+        return EXIT_FAILED;
+    }
     if (rv == EXIT_OK) {
         int archived = await_archives(r, db);
 

@@ -28,7 +28,7 @@ struct request {
     bool join_is_empty; /* DUST_JOIN is set, but empty */
     const char *db, *clients, *lock, *health, *trap, *log_format;
     const char *new_role; /* of `dust demote` */
-    bool json, follow, force, stale, refetch, builtin_sqlite, no_wait, restart;
+    bool json, follow, force, stale, refetch, builtin_sqlite, no_wait, restart, in_place;
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */

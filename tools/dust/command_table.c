@@ -131,10 +131,12 @@ const struct command command_table[COMMANDS] = {
         "the first member of a new cluster; a file needs that. Without --bind it is a\n"
         "plain database. An archive is restored to its end, unless you choose a point.\n"
         "If it has several databases, app.db is a directory that gets all of them."},
-    {COMMAND_RECOVER, "recover", "SRC DEST", 2, 2, NULL,
+    {COMMAND_RECOVER, "recover", "SRC DEST|--in-place", 1, 2, NULL,
         "salvage a member's data after the majority is lost for good",
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"
-        "database DEST. SRC is not changed. Then run `dust start` on DEST."},
+        "database or directory DEST. SRC is not changed. With --in-place, all the\n"
+        "member's databases become plain where they are, and the old ones are set aside.\n"
+        "Your usual `dust run` or `dust serve` then begins a new cluster with them."},
     {COMMAND_REFETCH, "refetch", "app.db", 1, 1, NULL,
         "fetch a deleted or replaced database from the other members",
         "Stop the programs that use app.db first. The member keeps its id and its log. A\n"

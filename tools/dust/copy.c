@@ -227,6 +227,12 @@ int run_recover(struct request *r)
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
+    if (r->in_place == (r->n == 2)) {
+        return complain(EXIT_USAGE, "`dust recover` needs either a destination or --in-place");
+    }
+    if (r->in_place) {
+        return recover_in_place(r);
+    }
     rv = recovered(r->args[0], r->args[1], r->force, true);
     if (rv != EXIT_OK || is_file_store(r->args[0])) {
         return rv;

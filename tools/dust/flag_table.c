@@ -176,6 +176,8 @@ static const struct flag own_flags[] = {
         .more = "With `--json`, it prints one object per line."},
     {"--force", NULL, "recover", COMMAND(SWITCH, force),
         .help = "recover even if the cluster may be running or data is corrupt"},
+    {"--in-place", NULL, "recover", COMMAND(SWITCH, in_place),
+        .help = "replace the member's databases, instead of writing DEST"},
     {"--force", NULL, "restore", COMMAND(SWITCH, force), .help = "restore without damaged objects that hold no data",
         .more = "The end of the archive is taken as it is found."},
     {"--stale", NULL, "sql backup", COMMAND(SWITCH, stale), .help = "read what this member has, even without a leader",

@@ -168,15 +168,20 @@ static int stop_services(void)
     return result;
 }
 
-static void host_reload(void)
+void host_reload(void)
 {
-    host.plan->log("received SIGHUP, reloading");
     cluster_keys_reload(host.first, host.plan->request->keyfile, host.plan->log);
     for (size_t i = 0; i < SERVICES; i++) {
         if (services[i].reload != NULL) {
             services[i].reload();
         }
     }
+}
+
+static void reload_after_sighup(void)
+{
+    host.plan->log("received SIGHUP, reloading");
+    host_reload();
 }
 
 /* ---- handing over ---- */
@@ -249,7 +254,7 @@ static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
         (void)leaving_listen(DATA_DIR(host.first), departures_segment()); /* until this process ends */
     }
     host_log_watch(host.first);
-    stop_on_sighup(host_reload);
+    stop_on_sighup(reload_after_sighup);
     stop_orderly(host.first);
     return tick_services();
 }

@@ -32,6 +32,9 @@ int host_start(const struct plan *plan, const char *path, host_open_fn open_it, 
 /* Call it about once a second, with stop_wait in between, which calls host_reload after a SIGHUP. */
 enum host_news host_tick(void);
 
+/* Reads the keys, the users and the certificate again. */
+void host_reload(void);
+
 /* What the last tick has seen. */
 const struct member_state *host_member(void);
 

@@ -18,6 +18,7 @@
 #include "tools/dust/query.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 
 __attribute__((format(printf, 2, 3))) static void say(const struct import *im, const char *format, ...)
 {
@@ -95,7 +96,7 @@ static enum tree_step visit_directory(struct import *im, const char *path)
     size_t len = strlen(path);
 
     if (len > strlen(DATA_SUFFIX) && strcmp(path + len - strlen(DATA_SUFFIX), DATA_SUFFIX) == 0 &&
-        !is_data_directory(path)) {
+        !is_data_directory(path) && strcmp(patterns_file_name(path), SET_ASIDE_NAME) != 0) {
         say(im,
             "warning: databases below %s are not replicated, because names that end in -dust are for data directories",
             path);

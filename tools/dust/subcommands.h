@@ -41,6 +41,9 @@ int run_bench(struct request *r);
 /* Copies the database of this connection to a new file. `what` is for the progress line. */
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say);
 
+/* `dust recover --in-place`, once dust is registered. */
+int recover_in_place(const struct request *r);
+
 /* `dust transfer --lock`, once the member is open. */
 int move_lock(const struct request *r, const char *path, uint64_t member);
 

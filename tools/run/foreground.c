@@ -11,7 +11,6 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/dust/cluster_keys.h"
 #include "tools/dust/host.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/ready.h"
@@ -21,6 +20,7 @@
 #include "tools/run/hosting.h"
 #include "tools/run/monitor.h"
 #include "tools/run/plain_watch.h"
+#include "tools/run/reload_watch.h"
 #include "tools/run/run_loop.h"
 #include "tools/run/signals.h"
 #include "vfs/ipc/takeover.h"
@@ -116,26 +116,19 @@ static void open_other(void *ctx, const char *path, bool may_create)
     }
 }
 
-static void reload_keys(void *ctx, const char *path, bool may_create)
-{
-    const struct plan *plan = &((struct foreground *)ctx)->plan->host;
-
-    (void)may_create;
-    cluster_keys_reload(path, plan->request->keyfile, plan->log);
-}
-
 static void *reload_members(void *ctx)
 {
-    launch_plan_visit_members(((struct foreground *)ctx)->plan, REACH_EXPANSION, reload_keys, ctx);
+    hosting_reload_keys(((struct foreground *)ctx)->plan);
     return NULL;
 }
 
 /* On another thread, because a slow disk must not delay the renewal of the lock. */
-static void reload_after_sighup(struct foreground *s)
+static void reload_if_due(struct foreground *s)
 {
+    bool has_change = s->host_result != HOST_RUNNING && reload_watch_is_due(); /* a host watches by itself */
     pthread_t thread;
 
-    if (!signals_take_sighup()) {
+    if (!signals_take_sighup() && !has_change) {
         return;
     }
     if (s->host_result == HOST_RUNNING) {
@@ -151,7 +144,7 @@ static void tick(void *ctx)
 {
     struct foreground *s = ctx;
 
-    reload_after_sighup(s);
+    reload_if_due(s);
     monitor_name_other_databases();
     plain_watch_tick_without_member(s->plan);
     stop_reap_orphans();

@@ -11,6 +11,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/host.h"
@@ -20,6 +21,7 @@
 #include "tools/files/settle.h"
 #include "tools/run/catch_up.h"
 #include "tools/run/plain_watch.h"
+#include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
 
@@ -91,7 +93,9 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
         complain(EXIT_OK, "%s", logged);
     }
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
-        complain(EXIT_OK, tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
+        if (!complain_of_key_file(why)) {
+            complain(EXIT_OK, tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
+        }
         memcpy(reported, why, sizeof reported);
     }
     return rc == SQLITE_OK;
@@ -136,6 +140,34 @@ void hosting_await_databases(const struct launch_plan *plan)
     sqlite3_close(db);
 }
 
+struct key_reloading {
+    const struct plan *plan;
+    bool has_member;
+};
+
+static void reload_keys(void *ctx, const char *path, bool may_create)
+{
+    struct key_reloading *k = ctx;
+
+    (void)may_create;
+    k->has_member = true;
+    cluster_keys_reload(path, k->plan->request->keyfile, k->plan->log);
+}
+
+void hosting_reload_keys(const struct launch_plan *plan)
+{
+    struct key_reloading k = {.plan = &plan->host};
+
+    if (plan->host.request->keyfile == NULL) {
+        return;
+    }
+    launch_plan_visit_members(plan, REACH_NEAR, reload_keys, &k);
+    if (!k.has_member) {
+        complain_warning(EXIT_OK, "no member was found for the cluster keys, because --db names no directory with one. "
+                                  "Run `dust serve --keyfile` on it beside the program, and send that SIGHUP");
+    }
+}
+
 /* For files that the program has written and closed where dust could not see it. */
 static void settle_files(const char *path)
 {
@@ -158,6 +190,9 @@ int hosting_run(const struct launch_plan *plan, const char *path, pid_t program,
         }
         if (news == HOST_MUST_NOT_RUN) {
             continue;
+        }
+        if (reload_watch_is_due()) {
+            host_reload();
         }
         settle_files(path);
         news = host_tick();

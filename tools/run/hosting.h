@@ -32,4 +32,7 @@ void hosting_await_databases(const struct launch_plan *plan);
  * 0, gets SIGTERM if --restore-if-empty forbids the member to run. */
 int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void));
 
+/* Reloads the cluster keys of members that the program has opened, and that have no host (tools/dust/host.h). */
+void hosting_reload_keys(const struct launch_plan *plan);
+
 #endif

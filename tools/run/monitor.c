@@ -25,6 +25,7 @@
 #include "tools/run/host_process.h"
 #include "tools/run/hosting.h"
 #include "tools/run/plain_watch.h"
+#include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
@@ -251,6 +252,9 @@ static void watch(struct monitor *m)
             check_ms = clock_ms() + SEARCH_MS;
         }
         plain_watch_tick_without_member(m->plan);
+        if (m->n_hosts == 0 && reload_watch_is_due()) {
+            hosting_reload_keys(m->plan);
+        }
         if (hung_up) {
             hung_up = 0;
             signal_hosts(m, SIGHUP);

@@ -12,6 +12,7 @@
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/monitor.h"
+#include "tools/run/reload_watch.h"
 
 /* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
 static void make_directory(void *ctx, const char *path, bool may_create)
@@ -31,6 +32,7 @@ int run_run(struct request *r)
     if (rv != EXIT_OK) {
         return rv;
     }
+    reload_watch_begin(&plan.host);
     launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
     if (plan.member != NULL) {
         local_files_reset_if_full(plan.member);

@@ -482,7 +482,7 @@ static struct server *launch(struct loop *l, struct run *run)
         complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
         launcher_signal(l->settings.launcher, SIGKILL);
     }
-    signals_launched();
+    signals_launched(run->first);
     return server;
 }
 

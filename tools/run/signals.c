@@ -9,7 +9,9 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/processes.h"
 #include "tools/dust/stop.h"
+#include "tools/run/reload_watch.h"
 #include "tools/view/server.h"
 #include "vfs/util/clock.h"
 
@@ -23,6 +25,7 @@ static struct {
     sigset_t signals;
     pthread_mutex_t mutex; /* held while the program is being launched */
     bool is_running;
+    pid_t program; /* its first process, while it is running */
     bool hangs_up; /* SIGHUP is likely to mean that a terminal has gone, and not to ask for a reload */
     atomic_bool is_opening, is_finishing, has_sighup, is_repeated;
     atomic_int stop_signal;
@@ -70,10 +73,22 @@ static void note_sigwinch(void)
     state.sigwinch_ms = clock_ms();
 }
 
+/* The mutex is held. */
+static void pass_on(int number, bool asks_for_reload)
+{
+    if (asks_for_reload && process_has_default_action(state.program, number)) {
+        complain(EXIT_OK, "this SIGHUP only reloads dust's changed files, because it would kill the program. The next "
+                          "one is passed on");
+        return;
+    }
+    launcher_pass_on(state.launcher, number);
+}
+
 static void take(const siginfo_t *info)
 {
     int number = info->si_signo;
     bool ends = number == SIGTERM || number == SIGINT || number == SIGQUIT;
+    bool asks_for_reload = number == SIGHUP && info->si_code != SI_KERNEL && reload_watch_explains_sighup();
 
     if (number == SIGHUP) {
         state.has_sighup = true;
@@ -89,7 +104,7 @@ static void take(const siginfo_t *info)
         note_sigwinch();
     }
     if (state.is_running && !program_has_it_too(info)) {
-        launcher_pass_on(state.launcher, number);
+        pass_on(number, asks_for_reload);
     }
     pthread_mutex_unlock(&state.mutex);
 }
@@ -190,8 +205,9 @@ bool signals_launching(void)
     return true;
 }
 
-void signals_launched(void)
+void signals_launched(pid_t program)
 {
+    state.program = program;
     state.is_running = true;
     state.sigwinch_ms = 0;
     pthread_mutex_unlock(&state.mutex);

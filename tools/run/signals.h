@@ -38,12 +38,12 @@ bool signals_stop_is_repeated(void);
 /* If such a signal has come, the process ends in 2 s, unless this is called again or signals_finish is. No program may be running. */
 void signals_limit_next_step(void);
 
-/* Has a SIGHUP come since the last call? The program gets it too. */
+/* Has a SIGHUP come since the last call? The program gets it too, unless it follows a change of dust's files and would kill it. */
 bool signals_take_sighup(void);
 
 /* False: such a signal has come, and no program may start. */
 bool signals_launching(void);
-void signals_launched(void);
+void signals_launched(pid_t program);
 void signals_ended(int status); /* as from waitpid */
 
 /* Returns the exit code for a status from waitpid. If that is a signal, this process dies of it at the very end. */

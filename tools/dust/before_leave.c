@@ -1,0 +1,71 @@
+#include "tools/dust/before_leave.h"
+
+#include "ext/member/opener.h"
+#include "tools/common/complain.h"
+#include "tools/dust/query.h"
+#include "tools/sync/last_write_out.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/sync_names.h"
+
+#define LOOK_MS 100
+#define NEXT_PATH "SELECT min(path) FROM temp.dust_databases WHERE path > ifnull(?, '') AND "
+#define NEXT_BLOCKED NEXT_PATH "state = 'blocked'"
+#define NEXT_STORE NEXT_PATH "path GLOB '*/" FILE_STORE_PREFIX "*" FILE_STORE_SUFFIX "'"
+
+/* It frees `path`. No statement stays open, because that would be a reader of the first database. */
+static char *next_path(sqlite3 *db, const char *query, char *path)
+{
+    char *next = one_text(db, query, path);
+
+    sqlite3_free(path);
+    return next;
+}
+
+/* The last member's own `dust run` soon takes the lock, and has all files then. */
+static int write_files(const struct request *r, sqlite3 *db, const char *store)
+{
+    const char *first = sqlite3_db_filename(db, "main");
+    bool is_last = one_int(db, "SELECT count(*) = 1 AND max(is_self) FROM temp.dust_members", 0) != 0;
+    uint64_t until_ms = clock_ms() + (uint64_t)r->timeout_ms;
+    struct err e;
+
+    dust_opener = OPENER_READER; /* or a directory's member would try to import the manifest */
+    while (last_write_out(first, store, &e) == DUST_AGAIN && is_last && clock_ms() < until_ms) {
+        sqlite3_sleep(LOOK_MS);
+    }
+    dust_opener = OPENER_COMMAND;
+    if (e.code == DUST_OK || (e.code == DUST_AGAIN && !is_last)) {
+        return EXIT_OK;
+    }
+    if (!is_last) {
+        return complain_warning(EXIT_OK, "the files of --files may be out of date here: %s", e.text);
+    }
+    return complain(EXIT_FAILED,
+        "the last member has not left, because the files of --files may be out of date here: %s. Let your `dust run` "
+        "start the program once, and try again. To leave without them, first run `dust drop %s`",
+        e.text, store);
+}
+
+static void name_blocked_databases(sqlite3 *db)
+{
+    for (char *path = NULL; (path = next_path(db, NEXT_BLOCKED, path)) != NULL;) {
+        char *id = one_text(db, "SELECT id FROM temp.dust_databases WHERE path = ?", path);
+
+        complain_warning(EXIT_OK,
+            "%s is blocked, so that file does not have the cluster's data. After the leave, that is in %s-dropped-%s",
+            path, sqlite3_db_filename(db, "main"), id != NULL ? id : "ID");
+        sqlite3_free(id);
+    }
+}
+
+int before_leave(const struct request *r, sqlite3 *db)
+{
+    for (char *path = NULL; (path = next_path(db, NEXT_STORE, path)) != NULL;) {
+        if (is_file_store(path) && write_files(r, db, path) != EXIT_OK) {
+            sqlite3_free(path);
+            return EXIT_FAILED;
+        }
+    }
+    name_blocked_databases(db);
+    return EXIT_OK;
+}
