@@ -24,7 +24,7 @@ RELEASED = {
     "restore": f"{NEW} --force --archive-key=key --at=now --index=9 --before=DROP --generation=1",
     "archive": f"{UPLOADING} --to=file:///a --once --timeout=9",
     "history": "--json --archive-key=key --grep=DROP --since=now", "verify": "--archive-key=key",
-    "backup": "--consistency=local --stale --timeout=9", "recover": "--force",
+    "backup": "--consistency=local --stale --timeout=9", "recover": "--force --in-place",
     "sql": f"{KEPT} --json --stale --timeout=9", "log": "--json --follow --timeout=9",
     "bench": "--clients=1,2 --seconds=1 --json --timeout=9",
     **dict.fromkeys(["status", "members"], "--json --timeout=9"),

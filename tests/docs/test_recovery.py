@@ -19,7 +19,7 @@ from test_examples import inline_commands, read_unindented
 PAGE = read_unindented("operations.md")
 STEPS = PAGE[PAGE.index("## Changing the membership"):]  # to the end of the page
 ENVIRONMENT = {"DUST_ELECTION": f"{int(300 * SLOW)}ms"}
-FOLLOWED = set()
+FOLLOWED = {"Going back to plain SQLite", "Recovering a directory"}  # by tests/run/test_operator_tasks.py
 
 
 def follows(*headings):
