@@ -116,7 +116,9 @@ class Machine:
 def machines(box, n, databases=ONE):
     box.make_key()
     addresses = [address() for _ in range(n)]
-    shared = {"DUST_JOIN": ",".join(addresses), "DUST_BOOTSTRAP_EXPECT": str(n)} if n > 1 else {}
+    shared = {"DUST_ELECTION": "3s"}  # for a lease that a busy machine does not lose
+    if n > 1:
+        shared.update(DUST_JOIN=",".join(addresses), DUST_BOOTSTRAP_EXPECT=str(n))
     return [Machine(box, f"m{i}", {**shared, "DUST_BIND": own, "DATABASES": " ".join(databases)})
             for i, own in enumerate(addresses)]
 
@@ -236,6 +238,8 @@ def test_a_recovery_in_place_that_is_refused_or_interrupted(box):
     assert "either" in m.type("dust recover data", 2) and "either" in m.type("dust recover --in-place data new", 2)
     assert "process" in m.type("! dust recover --in-place data") and not (m.data / ".set-aside-dust").exists()
     m.kill()
+    assert "symbolic link" in m.type("ln -s ../etc data/.set-aside-dust; dust recover --in-place data", 1)
+    (m.data / ".set-aside-dust").unlink()
     m.type("mkdir -p data/.set-aside-dust/recovering/new; touch data/.set-aside-dust/recovering/new/stale.db")
     m.type("rm -r data/sub; ln -s nowhere data/sub")  # the log has more.db, but it cannot be put in its place
     assert "run this command again" in m.type("dust recover --in-place data", 1)

@@ -276,7 +276,7 @@ static void print_result(const char *member, const char *report, const char *kep
 int recover_in_place(const struct request *r)
 {
     static struct in_place p;
-    char kept[NAME_SIZE], *report = NULL;
+    char kept[NAME_SIZE], real[REAL_PATH_SIZE], *report = NULL;
     bool has_begun;
     struct err e;
     int rv = EXIT_OK;
@@ -292,6 +292,9 @@ int recover_in_place(const struct request *r)
     snprintf(p.work, sizeof p.work, "%s" WORK, p.root.dir);
     snprintf(p.old, sizeof p.old, "%s" WORK "/old", p.root.dir);
     snprintf(p.staged, sizeof p.staged, "%s" WORK "/new", p.root.dir);
+    if (strcmp(real_path(p.staged, real), p.staged) != 0 || strcmp(real_path(p.old, real), p.old) != 0) {
+        return complain(EXIT_FAILED, "%s leads through a symbolic link. Remove that", p.work);
+    }
     has_begun = exists(p.old) && !has_marks(p.first, false);
     if (!has_begun) {
         rv = stage(&p, r->force, &report);
