@@ -60,6 +60,7 @@ dustext_sources = files(
   'sql/health_host.c',
   'sql/lock_host.c',
   'sql/program_host.c',
+  'sql/report_host.c',
   'sql/member_functions.c',
   'sql/run_api.c',
   'sql/tables.c',

@@ -24,6 +24,7 @@ dustraft_sources = files(
   'identity/moved_label.c',
   'identity/shape.c',
   'identity/root.c',
+  'identity/start_record.c',
   'identity/starts.c',
 
   'storage/batch.c',
@@ -130,6 +131,7 @@ dustraft_sources = files(
 
   'health/alone.c',
   'health/clocks.c',
+  'health/condition.c',
   'health/fast_election.c',
   'health/key_reload.c',
   'health/moved_files.c',
@@ -142,6 +144,7 @@ dustraft_sources = files(
   'health/slow_disk.c',
   'health/slow_leader.c',
   'health/spares.c',
+  'health/start_table.c',
 
   'databases/backup_copy.c',
   'databases/file_copy.c',

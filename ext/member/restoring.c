@@ -13,6 +13,7 @@
 #include "ext/util/folder.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
@@ -50,6 +51,9 @@ static bool exists(const char *path, const char *suffix)
 
 static int under_way(const char *path, struct err *e)
 {
+    if (exists(path, DATA_SUFFIX "/bootstrap") && !exists(path, DATA_SUFFIX "/" DATA_MEMBER)) {
+        return err_set(e, DUST_BUSY, "this member is waiting to form a cluster. `dust doctor` says what it waits for");
+    }
     return err_set(e, DUST_BUSY, "another process is restoring %s. Try again when it has finished", path);
 }
 

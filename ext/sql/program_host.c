@@ -63,18 +63,12 @@ const struct callable program_report_call = {"dust report program", ARGS, COLUMN
 
 static void add_row(struct rows *r, const struct program_row *row)
 {
-    static const char *const states[PROGRAM_STATES] = {[PROGRAM_FINISHED] = "finished",
-        [PROGRAM_WAITING] = "waiting",
-        [PROGRAM_RUNNING] = "running",
-        [PROGRAM_STOPPING] = "stopping",
-        [PROGRAM_STARTING] = "starting",
-        [PROGRAM_FAILING] = "failing"};
     const struct program_report *report = &row->report;
     struct cell *c = row_new(r);
 
     cell_int(&c[0], row->member);
     cell_int(&c[1], row->is_self);
-    cell_text(r, &c[3], states[report->state]);
+    cell_text(r, &c[3], program_state_name(report->state));
     cell_int(&c[5], report->restarts);
     if (row->is_self) {
         cell_text(r, &c[2], report->name);

@@ -1,6 +1,6 @@
 /* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives, dust_locks,
- * dust_health, dust_programs, dust_feeds, dust_databases: eponymous, read-only. Each scan takes a copy of the state when it
- * begins (xFilter) and hands out its rows.
+ * dust_health, dust_programs, dust_feeds, dust_reports, dust_starts, dust_databases: eponymous, read-only. Each scan takes
+ * a copy of the state when it begins (xFilter) and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -22,6 +22,7 @@
 #include "ext/sql/health_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
+#include "ext/sql/report_host.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
 #include "vfs/store/lock_info.h"
@@ -372,6 +373,8 @@ static const struct table {
     {{"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
     {{"dust_programs", 0, PROGRAMS_COLUMNS, program_fill_table, false}, PROGRAMS_SCHEMA},
     {{"dust_feeds", 0, FEEDS_COLUMNS, feed_fill_table, false}, FEEDS_SCHEMA},
+    {{"dust_reports", 0, REPORTS_COLUMNS, reports_fill_table, false}, REPORTS_SCHEMA},
+    {{"dust_starts", 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
 };
 
 static const struct table *table_named(const char *name)

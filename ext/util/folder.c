@@ -105,6 +105,7 @@ static int remove_content(const char *path, bool has_been, struct err *e)
     nftw(name, remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     nftw(data_file(name, PATH_SIZE + 300, path, DATA_LATE_ARRIVALS), remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     remove_by_prefix(data_dir(name, PATH_SIZE + 300, path), SYNC_FILE_PREFIX);
+    remove_by_prefix(name, DATA_STARTED);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         unlink(data_file(name, PATH_SIZE + 300, path, "%s", names[i]));
     }
@@ -141,6 +142,7 @@ static int remove_emptied(const char *path)
         if (errno != ENOTEMPTY || attempt == ATTEMPTS) {
             return -1;
         }
+        remove_by_prefix(name, DATA_STARTED);
         if (!folder_in_use(name)) {
             unlink(data_file(name, DATA_PATH_SIZE, path, DATA_HOST));
         }

@@ -18,10 +18,10 @@ struct rows {
     struct cell *cells;
     unsigned n, room, columns;
     bool nomem; /* something is missing */
-    struct cell nowhere[16]; /* what is written to when there is no memory for a row */
+    struct cell nowhere[24]; /* what is written to when there is no memory for a row */
 };
 
-/* A new row, of NULLs; never NULL itself. `columns` has been set, at most 16. */
+/* A new row, of NULLs; never NULL itself. `columns` has been set, at most 24. */
 struct cell *row_new(struct rows *r);
 void cell_int(struct cell *c, uint64_t v);
 

@@ -55,6 +55,16 @@ void rpc_send_soon(struct node *n, const char *address, raft_id to, struct note 
     send_with_class(n, address, to, &note, PEER_SOON);
 }
 
+void rpc_send_alone(struct node *n, const char *address, raft_id to, struct note note)
+{
+    size_t size = 0;
+    void *msg = encode(n, address, to, &note, &size);
+
+    if (msg != NULL) {
+        peers_send(n->peers, address, msg, size, PEER_NORMAL, NULL, NULL);
+    }
+}
+
 bool rpc_send_ahead(struct node *n, const char *address, raft_id to, struct note note)
 {
     size_t size = 0;

@@ -24,4 +24,7 @@ void rpc_send_soon(struct node *n, const char *address, raft_id to, struct note 
 /* If much data is on its way to that address, send this past it. False: nothing was sent. */
 bool rpc_send_ahead(struct node *n, const char *address, raft_id to, struct note note);
 
+/* Send it without the entries that were held back for that member, as a member whose log has failed must. */
+void rpc_send_alone(struct node *n, const char *address, raft_id to, struct note note);
+
 #endif

@@ -175,6 +175,7 @@ struct node {
     struct cluster_status *cluster_status;
     struct lock_renewal *lock_renewal;
     struct alone *alone;
+    struct condition *condition;
     struct fast_election *fast_election;
     struct key_reload *key_reload;
     struct moved_files *moved_files;
@@ -185,6 +186,7 @@ struct node {
     struct slow_disk *slow_disk;
     struct slow_leader *slow_leader;
     struct spares *spares;
+    struct start_table *start_table;
     struct roles *roles;
     struct viewers *viewers;
     struct member_wait *member_wait;

@@ -146,6 +146,63 @@ void programs_summarize(struct node *n, struct health_line *line)
     }
 }
 
+const char *program_state_name(enum program_state state)
+{
+    static const char *const states[PROGRAM_STATES] = {[PROGRAM_FINISHED] = "finished",
+        [PROGRAM_WAITING] = "waiting",
+        [PROGRAM_RUNNING] = "running",
+        [PROGRAM_STOPPING] = "stopping",
+        [PROGRAM_STARTING] = "starting",
+        [PROGRAM_FAILING] = "failing"};
+
+    return states[state];
+}
+
+static const char *start_state_of(struct node *n, const struct program_report *r)
+{
+    bool is_ready = r->has_lock && r->is_candidate && r->state == PROGRAM_WAITING && find_obstacle(n) == OBSTACLE_NONE;
+
+    return is_ready ? START_READY : program_state_name(r->state);
+}
+
+static bool is_program_of(const struct start_record *record, const struct program_report *r)
+{
+    return start_record_has(record, START_KIND, r->has_lock ? START_LOCK : START_SERVICE) &&
+           start_record_has(record, START_NAME, r->name);
+}
+
+void programs_describe_starts(struct node *n, const struct start_records *stored, struct start_records *out)
+{
+    const struct program *all = n->programs->all;
+    bool has_record[PROGRAMS_MAX] = {false};
+    struct start_record record;
+
+    out->size = 0;
+    for (size_t offset = 0; start_records_next(stored, &offset, &record);) {
+        enum program_state highest = PROGRAM_GONE;
+
+        for (unsigned i = 0; i < PROGRAMS_MAX; i++) {
+            bool is_match = is_known(n, &all[i]) && is_program_of(&record, &all[i].report);
+
+            has_record[i] |= is_match;
+            if (is_match && all[i].report.state > highest) {
+                highest = all[i].report.state;
+                record.field[START_STATE] = start_state_of(n, &all[i].report);
+            }
+        }
+        (void)start_records_add(out, &record);
+    }
+    for (unsigned i = 0; i < PROGRAMS_MAX; i++) {
+        const struct program_report *r = &all[i].report;
+
+        if (is_known(n, &all[i]) && r->has_lock && !has_record[i]) {
+            record = (struct start_record){
+                {[START_KIND] = START_JOB, [START_NAME] = r->name, [START_STATE] = start_state_of(n, r)}};
+            (void)start_records_add(out, &record);
+        }
+    }
+}
+
 /* ---- the other members ---- */
 
 static void describe_others(struct node *n, const struct program_report *report, struct program_advice *a)

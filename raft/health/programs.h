@@ -16,6 +16,7 @@
 #define DUST_RAFT_HEALTH_PROGRAMS_H
 
 #include "raft/health/program_report.h"
+#include "raft/identity/start_record.h"
 #include "raft/net/health_line.h"
 #include "raft/net/roster.h"
 
@@ -40,6 +41,12 @@ struct program_advice programs_advise(struct node *n, const struct program_repor
 
 /* Fills in the part of this member's line that is about programs. */
 void programs_summarize(struct node *n, struct health_line *line);
+
+/* Copies the records, with the states of their programs. A program that has a lock but no record is added as a job. */
+void programs_describe_starts(struct node *n, const struct start_records *stored, struct start_records *out);
+
+/* As dust_programs has it. */
+const char *program_state_name(enum program_state state);
 
 /* `out` has room for PROGRAM_ROWS_MAX. Returns how many there are. */
 unsigned programs_list(struct node *n, struct program_row *out);

@@ -5,10 +5,12 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
+#include "raft/health/condition.h"
 #include "raft/health/feeds.h"
 #include "raft/health/programs.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/spares.h"
+#include "raft/health/start_table.h"
 #include "raft/membership/features.h"
 #include "raft/replication/archivers.h"
 #include "vfs/util/clock.h"
@@ -25,6 +27,7 @@ struct reports {
     struct health_line own; /* as it was last sent */
     uint64_t due_ms;
     uint64_t audience; /* a checksum of whom it was sent to */
+    raft_id leader;    /* at that time */
     bool has_news;     /* on the leader: of another member */
 };
 
@@ -50,7 +53,8 @@ static bool is_news(const struct health_line *was, const struct health_line *now
     return ((was->flags ^ now->flags) & ACTED_ON) != 0 || after > before * 3 / 2 + NOTABLE_US ||
            before > after * 3 / 2 + NOTABLE_US || was->awaited_locks != now->awaited_locks ||
            was->used_locks != now->used_locks || was->program_state != now->program_state ||
-           was->restarts != now->restarts;
+           was->restarts != now->restarts || was->condition != now->condition || was->starts_hash != now->starts_hash ||
+           was->lacks_starts < now->lacks_starts || was->refuses_key != now->refuses_key;
 }
 
 /* ---- this member's line ---- */
@@ -66,6 +70,8 @@ static struct health_line begin_line(struct node *n)
 
     programs_summarize(n, &line);
     feeds_summarize(n, &line);
+    condition_summarize(n, &line);
+    start_table_summarize(n, &line);
     return line;
 }
 
@@ -129,6 +135,53 @@ static void send_lines(struct node *n)
     }
 }
 
+/* To one member, or with 0 to all receivers. */
+static void send_starts(struct node *n, raft_id of, raft_id to)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct start_records *records = start_table_get(n, of);
+    struct note note = health_encode_starts(of, NULL, 0);
+
+    if (records != NULL) {
+        note = health_encode_starts(of, records->bytes, records->size);
+    }
+    note.term = n->raft.current_term;
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        if (is_receiver(n, s->id) && s->id != of && (to == 0 || s->id == to)) {
+            rpc_send(n, node_address(n, s), s->id, note);
+        }
+    }
+}
+
+/* A leader whose log has failed no longer counts as one here, but the others still take it for one. */
+void reports_going_offline(struct node *n, int code)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct health_line line = n->reports->own;
+    bool has_led = n->reports->leader == n->self.id;
+    uint8_t room[HEALTH_LINE_SIZE];
+    struct note note;
+
+    if (!n->running || n->stopping || line.id == 0) {
+        return;
+    }
+    finish_line(n, &line);
+    line.condition = code == DUST_FULL ? CONDITION_DISK_FULL : CONDITION_OFFLINE;
+    line.awaited_locks = 0;
+    health_table_put(n, &line);
+    n->reports->own = line;
+    line.clock_ms = has_led ? 0 : wall_clock_ms();
+    note = health_encode(&line, 1, room);
+    note.term = n->raft.current_term;
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        bool was_receiver = s->id != n->self.id && (has_led || s->id == n->reports->leader);
+
+        if (was_receiver && features_member_has(n, s->id, FEATURE_HEALTH)) {
+            rpc_send_alone(n, node_address(n, s), s->id, note);
+        }
+    }
+}
+
 void reports_tick(struct node *n)
 {
     struct reports *r = n->reports;
@@ -143,7 +196,11 @@ void reports_tick(struct node *n)
     }
     finish_line(n, &line);
     line.clock_ms = node_is_leader(n) ? 0 : r->own.clock_ms;
-    *r = (struct reports){.own = line, .due_ms = node_now(n) + PERIOD_MS, .audience = audience(n)};
+    if (line.starts_hash != r->own.starts_hash) {
+        send_starts(n, n->self.id, 0);
+    }
+    *r = (struct reports){
+        .own = line, .due_ms = node_now(n) + PERIOD_MS, .audience = audience(n), .leader = node_leader(n, NULL)};
     health_table_put(n, &line);
     send_lines(n);
 }
@@ -158,6 +215,25 @@ static void take_report(struct node *n, struct health_line line)
     line.clock_ms = (int64_t)((uint64_t)line.clock_ms - (uint64_t)wall_clock_ms());
     n->reports->has_news |= !health_table_fresh(n, line.id, &was) || is_news(&was, &line);
     health_table_put(n, &line);
+    for (unsigned i = 0; line.lacks_starts && i < n->raft.configuration.n; i++) {
+        raft_id id = n->raft.configuration.servers[i].id;
+
+        if (health_table_last(n, id, &was) && start_table_is_current(n, &was)) {
+            send_starts(n, id, line.id);
+        }
+    }
+}
+
+static void take_starts(struct node *n, raft_id from, const struct note *note)
+{
+    raft_id of = health_starts_member(note);
+
+    if (node_is_leader(n) && of == from) {
+        start_table_put(n, of, note->data, note->data_len);
+        send_starts(n, of, 0);
+    } else if (from == node_leader(n, NULL) && of != n->self.id) {
+        start_table_put(n, of, note->data, note->data_len);
+    }
 }
 
 static void take_table(struct node *n, const struct note *note)
@@ -165,6 +241,9 @@ static void take_table(struct node *n, const struct note *note)
     struct health_line line, own;
 
     for (unsigned i = 0; i < MAX_MEMBERS && health_decode(note, i, &line); i++) {
+        if (line.id == node_leader(n, NULL) && line.lacks_starts) {
+            send_starts(n, n->self.id, 0);
+        }
         if (line.id != n->self.id) {
             health_table_put(n, &line);
         } else if (health_table_last(n, line.id, &own)) {
@@ -181,7 +260,9 @@ void reports_received(struct node *n, const struct wire_head *from, const struct
     if (!n->running || note->term != n->raft.current_term) {
         return;
     }
-    if (node_is_leader(n) && health_decode(note, 0, &line) && line.id == from->from) {
+    if (health_starts_member(note) != 0) {
+        take_starts(n, from->from, note);
+    } else if (node_is_leader(n) && health_decode(note, 0, &line) && line.id == from->from) {
         take_report(n, line);
     } else if (from->from == node_leader(n, NULL)) {
         take_table(n, note);

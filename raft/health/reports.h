@@ -3,10 +3,13 @@
  * Each member sends its own line to the leader, and the leader sends all lines to every member. Both do so once a second,
  * and sooner when something has changed that others act on.
  *
+ * Start records (start_table.h) go the same way, but only when they change, or when a line says that its member lacks some.
+ *
  * Invariant: a member takes nothing of its own line from another member, except the offset of its clock.
  *
  * Failure cases
  *   - A message is lost: the next one has everything.
+ *   - The last line of a member that goes offline is lost: the others know only how it was a second earlier.
  *   - A member is down, or there is no leader: the lines grow old.
  *   - A member runs an older release: it is sent nothing. If it leads, each member knows only its own line.
  *
@@ -21,6 +24,9 @@
 struct reports *reports_new(void);
 
 void reports_tick(struct node *n);
+
+/* Sends a last line, while the member still has its peers. `code` is what its writers get. */
+void reports_going_offline(struct node *n, int code);
 
 /* RPC_HEALTH has arrived. */
 void reports_received(struct node *n, const struct wire_head *from, const struct note *note);

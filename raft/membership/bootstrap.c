@@ -239,7 +239,8 @@ static void refuse_to_join(struct node *n, const char *member, uint64_t ms)
 {
     err_set(&n->bootstrap->refusal, DUST_REFUSED,
         "%s is not empty, and %s already has a cluster: joining would replace the database's contents. Move the "
-        "database away, and start this member again",
+        "database away, and start this member again. If its data is newer than the cluster's, stop all members "
+        "instead, save their data with `dust recover`, move their files away, and start them all again",
         n->db->path, member);
     n->bootstrap->turned_away = true;
     refuse_in(n, ms);

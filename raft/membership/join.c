@@ -197,7 +197,7 @@ void join_wait(struct node *n, uint64_t waited_ms, const char *reason)
     } else if (node_now(n) - j->logged_ms >= (strcmp(j->logged, reason) != 0 ? LOG_CHANGED_MS : LOG_AGAIN_MS)) {
         j->logged_ms = node_now(n);
         snprintf(j->logged, sizeof j->logged, "%s", reason);
-        report(&n->db->report, DUST_OK, "waiting to %s cluster: %s", verb, reason);
+        report(&n->db->report, DUST_OK, "%s: %s", n->forming ? REPORT_FORMING : REPORT_JOINING, reason);
     }
 }
 

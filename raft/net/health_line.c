@@ -27,6 +27,13 @@ enum {
     OFF_USED_LOCKS = 72,
     OFF_FEED = 76,
     OFF_WEBHOOK = 92,
+    OFF_CONDITION = 108,
+    OFF_REFUSES_KEY = 109,
+    OFF_LACKS_STARTS = 110,
+    OFF_N_KEYS = 111,
+    OFF_KEYS = 112,
+    OFF_DATABASE = 124,
+    OFF_STARTS_HASH = 132,
 };
 
 static void put_feed(uint8_t *p, const struct feed_health *h)
@@ -75,6 +82,13 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         put32(p + OFF_USED_LOCKS, line->used_locks);
         put_feed(p + OFF_FEED, &line->feeds[KIND_FEED]);
         put_feed(p + OFF_WEBHOOK, &line->feeds[KIND_WEBHOOK]);
+        p[OFF_CONDITION] = line->condition;
+        p[OFF_REFUSES_KEY] = line->refuses_key;
+        p[OFF_LACKS_STARTS] = line->lacks_starts;
+        p[OFF_N_KEYS] = line->n_keys;
+        memcpy(p + OFF_KEYS, line->keys, sizeof line->keys);
+        put64(p + OFF_DATABASE, line->database);
+        put64(p + OFF_STARTS_HASH, line->starts_hash);
     }
     return (struct note){
         .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
@@ -103,6 +117,23 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .restarts = get32(p + OFF_RESTARTS),
         .restart_age_s = get32(p + OFF_RESTART_AGE),
         .used_locks = get32(p + OFF_USED_LOCKS),
-        .feeds = {get_feed(p + OFF_FEED), get_feed(p + OFF_WEBHOOK)}};
+        .feeds = {get_feed(p + OFF_FEED), get_feed(p + OFF_WEBHOOK)},
+        .condition = p[OFF_CONDITION],
+        .refuses_key = p[OFF_REFUSES_KEY],
+        .lacks_starts = p[OFF_LACKS_STARTS],
+        .n_keys = p[OFF_N_KEYS],
+        .database = get64(p + OFF_DATABASE),
+        .starts_hash = get64(p + OFF_STARTS_HASH)};
+    memcpy(out->keys, p + OFF_KEYS, sizeof out->keys);
     return true;
+}
+
+struct note health_encode_starts(uint64_t member, const void *bytes, size_t size)
+{
+    return (struct note){.kind = RPC_HEALTH, .num[1] = member, .data = bytes, .data_len = (uint32_t)size};
+}
+
+uint64_t health_starts_member(const struct note *note)
+{
+    return note->num[0] == 0 ? note->num[1] : 0;
 }

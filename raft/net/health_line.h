@@ -10,7 +10,15 @@
  *
  * At 76 for the change feed, and at 92 for the webhook, follow the four numbers of a feed_health, with 4 bytes each.
  *
- * The lines of version 0.3.0 end at 56, also those that it passes on. The rest then counts as zeros.
+ *   108  1  condition              111  1  n_keys                 124  8  database
+ *   109  1  refuses_key            112 12  keys                   132  8  starts_hash
+ *   110  1  lacks_starts
+ *
+ * The lines of version 0.3.0 end at 56, and those of 0.4.0 at 108, also those that they pass on. The rest then counts as zeros.
+ *
+ * If the first number is 0, the second is a member, and the data is its start records (identity/start_record.h). Those two versions
+ * find no line in such a note.
+ *
  * All integers are little-endian. */
 #ifndef DUST_RAFT_NET_HEALTH_LINE_H
 #define DUST_RAFT_NET_HEALTH_LINE_H
@@ -21,7 +29,9 @@
 #include "raft/net/feed_health.h"
 #include "raft/net/wire.h"
 
-#define HEALTH_LINE_SIZE 108U
+#define HEALTH_LINE_SIZE 140U
+#define HEALTH_KEYS_MAX 4
+#define HEALTH_KEY_BYTES 3
 
 /* They are part of the wire format. */
 enum health_flag {
@@ -38,6 +48,19 @@ enum health_flag {
 
 /* The flags that stand for this target. */
 uint32_t health_target_flags(const char *url);
+
+/* They are part of the wire format. Of several, a member names the highest. */
+enum member_condition {
+    CONDITION_UNKNOWN, /* the line has come from an older release, or through one */
+    CONDITION_SOUND,
+    CONDITION_CATCHING_UP,
+    CONDITION_DATABASE_MISSING,
+    CONDITION_DATABASE_BLOCKED,
+    CONDITION_DATABASE_FAILED,
+    CONDITION_OFFLINE, /* these two are in its last line before it goes offline */
+    CONDITION_DISK_FULL,
+    CONDITIONS
+};
 
 struct health_line {
     uint64_t id;
@@ -57,6 +80,17 @@ struct health_line {
     uint32_t restarts, restart_age_s;
 
     struct feed_health feeds[FEED_KINDS];
+
+    /* raft/health/condition.h */
+    uint8_t condition;
+    uint8_t refuses_key; /* it has lately refused a message, because the sender has another key or none */
+    uint8_t n_keys;
+    uint8_t keys[HEALTH_KEYS_MAX][HEALTH_KEY_BYTES]; /* their fingerprints */
+    uint64_t database;                               /* that the condition is about, or 0 */
+
+    /* raft/health/start_table.h */
+    uint64_t starts_hash; /* 0: it has no records */
+    uint8_t lacks_starts; /* it asks for those of other members */
 };
 
 /* `room` has HEALTH_LINE_SIZE bytes for each line. The note points into it. */
@@ -64,5 +98,11 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
 
 /* Reads one line of a note of any origin. False: it has no such line. */
 bool health_decode(const struct note *note, unsigned position, struct health_line *out);
+
+/* The note points at the bytes. */
+struct note health_encode_starts(uint64_t member, const void *bytes, size_t size);
+
+/* The member whose start records the note has. 0: it has none. */
+uint64_t health_starts_member(const struct note *note);
 
 #endif

@@ -215,7 +215,8 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
 
     if (memcmp(h->cluster, n->self.cluster.b, sizeof h->cluster) != 0) {
         report(&n->db->report, DUST_REFUSED,
-            REPORT_IGNORED " from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s",
+            REPORT_IGNORED " from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s. "
+                           "If this member has the newer data, save that with `dust recover` before you replace it",
             (unsigned long long)h->from, h->address, vid_hex((const struct vid *)(const void *)h->cluster, theirs),
             (unsigned long long)n->self.id, vid_hex(&n->self.cluster, ours));
         superseded_check(n, h, b);

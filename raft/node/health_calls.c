@@ -5,6 +5,7 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
+#include "raft/health/start_table.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/log_replay.h"
 
@@ -29,6 +30,50 @@ int node_health(struct node *n, struct health_line **lines, unsigned *count, str
     int rv = jobs_inspect(n, health_run, 0, &r, e);
 
     *lines = r.data;
+    *count = (unsigned)r.num;
+    return rv;
+}
+
+static void describe_member(const struct node *n, raft_id id, struct member_report *out)
+{
+    const struct start_records *starts = start_table_get(n, id);
+
+    out->line = (struct health_line){.id = id};
+    out->is_current = health_table_fresh(n, id, &out->line) && start_table_is_current(n, &out->line);
+    out->is_connected = true;
+    out->starts.size = 0;
+    if (starts != NULL) {
+        out->starts.size = starts->size;
+        memcpy(out->starts.bytes, starts->bytes, starts->size);
+    }
+}
+
+static void reports_run(struct node *n, struct job *job)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    unsigned n_servers = n->running && !n->stopping ? conf->n : 0, count = 1;
+    struct member_report *reports = malloc((n_servers + 1) * sizeof *reports);
+
+    if (reports == NULL) {
+        call_answer((struct call *)job, DUST_NOMEM, NULL, 0, NULL);
+        return;
+    }
+    describe_member(n, n->self.id, &reports[0]);
+    for (unsigned i = 0; i < n_servers; i++) {
+        if (conf->servers[i].id != n->self.id) {
+            describe_member(n, conf->servers[i].id, &reports[count]);
+            reports[count++].is_connected = peers_connected(n->peers, node_address(n, &conf->servers[i]));
+        }
+    }
+    call_answer((struct call *)job, DUST_OK, NULL, count, reports);
+}
+
+int node_reports(struct node *n, struct member_report **reports, unsigned *count, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+    int rv = jobs_inspect(n, reports_run, 0, &r, e);
+
+    *reports = r.data;
     *count = (unsigned)r.num;
     return rv;
 }

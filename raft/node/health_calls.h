@@ -12,6 +12,16 @@ struct node;
 /* The lines that are recent. The caller frees *lines. */
 int node_health(struct node *n, struct health_line **lines, unsigned *count, struct err *e);
 
+struct member_report {
+    struct health_line line; /* its last, of any age. Without one, only the id is set */
+    bool is_current;         /* the line is recent, and `starts` is what it names */
+    bool is_connected;
+    struct start_records starts;
+};
+
+/* Of each member; while this one is offline, only of itself. The caller frees *reports. */
+int node_reports(struct node *n, struct member_report **reports, unsigned *count, struct err *e);
+
 /* Does another member say that it goes on archiving to this target? */
 bool node_others_archive(struct node *n, const char *url);
 

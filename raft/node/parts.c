@@ -12,6 +12,7 @@
 #include "raft/databases/viewers.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
+#include "raft/health/condition.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/feeds.h"
 #include "raft/health/key_reload.h"
@@ -23,6 +24,7 @@
 #include "raft/health/slow_disk.h"
 #include "raft/health/slow_leader.h"
 #include "raft/health/spares.h"
+#include "raft/health/start_table.h"
 #include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
@@ -124,6 +126,7 @@ static const struct node_events events = {
     X(cluster_status, cluster_status_new)                                                                              \
     X(lock_renewal, lock_renewal_new)                                                                                  \
     X(alone, alone_new)                                                                                                \
+    X(condition, condition_new)                                                                                        \
     X(fast_election, fast_election_new)                                                                                \
     X(feeds, feeds_new)                                                                                                \
     X(key_reload, key_reload_new)                                                                                      \
@@ -135,6 +138,7 @@ static const struct node_events events = {
     X(slow_leader, slow_leader_new)                                                                                    \
     X(roles, roles_new)                                                                                                \
     X(spares, spares_new)                                                                                              \
+    X(start_table, start_table_new)                                                                                    \
     X(folder_claims, folder_claims_new)                                                                                \
     X(viewers, viewers_new)                                                                                            \
     X(member_wait, member_wait_new)                                                                                    \
@@ -187,6 +191,7 @@ void parts_destroy(struct node *n)
     folder_claims_release(n);
     replica_destroy(n->replicas);
     proposer_deinit(n);
+    start_table_deinit(n);
     traces_deinit(n);
     catalog_deinit(n);
     promise_close(&n->promise);

@@ -31,6 +31,7 @@
 #include <unistd.h>
 
 #include "raft/health/repair.h"
+#include "raft/health/reports.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/parts.h"
@@ -130,6 +131,7 @@ void restart_later(struct node *n, const struct err *e)
     report_err(&n->db->report, e);
     set_failure(n, e);
     replicas_refuse_writes(n, code);
+    reports_going_offline(n, code);
     n->restart_pending = true;
     schedule_probe(n);
     restart_now(n);

@@ -9,6 +9,11 @@ PATIENCE_S = 90
 PROGRAM_FAULTS = {"hang_program", "crash_program", "kill_program"}
 
 
+def all_have_crashed(run):
+    restarts = run.members[0].sql("SELECT restarts FROM dust_programs WHERE state = 'waiting'")
+    return bool(restarts) and all(count for count, in restarts)
+
+
 def is_true(run, finding):
     """Whether the finding is about something that the harness cannot heal."""
     if finding["check"] == "disk":
@@ -20,6 +25,8 @@ def is_true(run, finding):
         return not PROGRAM_FAULTS.isdisjoint(run.counts)
     if finding["check"] == "cannot_take_over":  # and after two, the lock is not passed to that member for as long
         return "keeps failing" in finding["advice"] and not PROGRAM_FAULTS.isdisjoint(run.counts)
+    if finding["check"] == "no_standby":  # if that has happened to all that wait, or their last start was cut short
+        return not PROGRAM_FAULTS.isdisjoint(run.counts) and all_have_crashed(run)
     return False
 
 

@@ -119,7 +119,7 @@ def test_promtool_accepts_the_metrics(servers, promtool):
 def test_promtool_accepts_the_alert_rules(box, promtool):
     with open(box.path("rules.yml"), "w") as file:
         file.write(alert_rules())
-    assert "SUCCESS: 9 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
+    assert "SUCCESS: 10 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
 
 
 def test_the_alert_rules_use_metrics_that_are_served(box, server):

@@ -8,7 +8,7 @@
 char *shell_word(const char *word)
 {
     sqlite3_str *s = sqlite3_str_new(NULL);
-    const char *quote = word[strspn(word, SAFE_IN_SHELL)] != '\0' ? "'" : "";
+    const char *quote = word[0] == '\0' || word[strspn(word, SAFE_IN_SHELL)] != '\0' ? "'" : "";
 
     sqlite3_str_appendall(s, quote);
     for (; *word != '\0'; word++) {

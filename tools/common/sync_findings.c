@@ -53,7 +53,7 @@ static void check_set_aside(const struct exam *x, const char *directory)
 
     tree_walk(directory, SET_ASIDE_DEPTH, list_file, &files);
     if (files.n != 0) {
-        findings_add(x->out, (struct finding){FINDING_ADVICE, "files_set_aside", x->member,
+        findings_add(x->out, (struct finding){FINDING_ADVICE, CHECK_FILES_SET_ASIDE, x->member,
                                  say("This member has set aside files that differed from the cluster's: %s",
                                      sqlite3_str_value(files.text)),
                                  say("Copy those that you need to the machine that runs the program, and then delete "
@@ -89,7 +89,7 @@ static void check_wait(const struct exam *x, const struct sync_status *status)
         status->wait == SYNC_WAIT_SETTINGS || status->wait == SYNC_WAIT_OFFER || status->wait == SYNC_WAIT_CHOICE;
     const char *cause =
         status->problem[0] != '\0' ? status->problem : "the members do not agree on the files or flags yet";
-    struct finding f = {.level = FINDING_WARNING, .check = "files_blocked", .member = x->member};
+    struct finding f = {.level = FINDING_WARNING, .check = CHECK_FILES_BLOCKED, .member = x->member};
 
     if (status->problem[0] == '\0' && !can_choose) {
         return;
@@ -121,7 +121,7 @@ static void check_status(void *ctx, const struct sync_status *status)
     check_wait(x, status);
     if (status->costliest[0] != '\0') {
         findings_add(
-            x->out, (struct finding){FINDING_ADVICE, "files_busy", x->member,
+            x->out, (struct finding){FINDING_ADVICE, CHECK_FILES_BUSY, x->member,
                         say("%s changes all the time, and is the costliest file to replicate", status->costliest),
                         say("Commits wait for it. If the next copy of the program can do without it, add this to `dust "
                             "run` on every member:"),
@@ -157,25 +157,26 @@ void sync_findings_of_machine(const char *path, const char *first, int64_t membe
 /* Each row of a query is a finding, with its member and its problem. */
 static const struct store_check {
     enum finding_level level;
-    const char *name, *query, *advice, *command;
+    enum finding_check name;
+    const char *query, *advice, *command;
 } store_checks[] = {
-    {FINDING_WARNING, "files_blocked",
+    {FINDING_WARNING, CHECK_FILES_BLOCKED,
         "SELECT id, printf('Member %d at %s is held up by its files: %s', id, address, problem) FROM " OTHERS
         " AND problem != ''",
         "To see the remedy, on that machine:", "doctor"},
-    {FINDING_WARNING, "files_lost",
+    {FINDING_WARNING, CHECK_FILES_LOST,
         "SELECT member, printf('Member %d lost the lock first, so these large files were never stored: %s', "
         "member, " FIRST_PATHS ") FROM " UNSTORED("!="),
         "They are missing or out of date. Copy them from that machine, which sets them aside, to the one that runs the "
         "program. To do without them:",
         "files forget"},
-    {FINDING_WARNING, "files_unstored",
+    {FINDING_WARNING, CHECK_FILES_UNSTORED,
         "SELECT member, printf('Member %d has large files that are not stored yet: %s', member, " FIRST_PATHS
         ") FROM " UNSTORED("="),
         "Commits do not wait for a file over --files-max, so a failover now would lose it. One over 32 GiB is never "
         "stored: leave it out with --files-exclude. To see the lag, on that machine:",
         "status"},
-    {FINDING_ADVICE, "files_set_aside",
+    {FINDING_ADVICE, CHECK_FILES_SET_ASIDE,
         "SELECT id, printf('Member %d at %s has set aside files, such as %s', id, address, set_aside) FROM " OTHERS
         " AND set_aside != ''",
         "They differed from the cluster's. To see them, on that machine:", "doctor"},

@@ -9,7 +9,9 @@
 #include "tools/common/complain.h"
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
+#include "tools/common/local_findings.h"
 #include "tools/common/member_path.h"
+#include "tools/common/silent_findings.h"
 #include "tools/common/sync_findings.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
@@ -90,15 +92,19 @@ static int examine(const struct request *r, const char *path, struct findings *f
         [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives",
         [FACTS_DATABASES] = (ALL_DATABASES " ORDER BY name"),
         [FACTS_PROGRAMS] = "SELECT * FROM temp.dust_programs",
-        [FACTS_FEEDS] = "SELECT * FROM temp.dust_feeds"};
+        [FACTS_FEEDS] = "SELECT * FROM temp.dust_feeds",
+        [FACTS_LOCKS] = "SELECT * FROM temp.dust_locks",
+        [FACTS_REPORTS] = "SELECT * FROM temp.dust_reports",
+        [FACTS_STARTS] = "SELECT * FROM temp.dust_starts"};
     struct table tables[FACT_TABLES] = {{.cells = NULL}};
     char first[REAL_PATH_SIZE];
     bool has_data;
     sqlite3 *db;
     int rv = open_running(r, member_argument(path, first), &db);
 
+    first_database_named(path, first);
     if (rv != EXIT_OK) {
-        findings_of_silent_member(path, SILENCE_CANNOT_OPEN, found);
+        findings_of_silent_member(path, first, SILENCE_CANNOT_OPEN, found);
         return EXIT_OK;
     }
     deadline_begin(r, path, "the member's host process does not answer");
@@ -113,8 +119,8 @@ static int examine(const struct request *r, const char *path, struct findings *f
     has_data = one_int(db, HAS_DATA, 1) != 0;
     deadline_end();
     if (rv == EXIT_OK) {
-        findings_examine(&(struct facts){.path = path, .value = value, .tables = tables}, found);
-        findings_of_local_files(path, first_database_named(path, first), has_data, found);
+        findings_examine(&(struct facts){.path = path, .first = first, .value = value, .tables = tables}, found);
+        findings_of_local_files(path, first, has_data, found);
         examine_files(r, path, tables, found);
     }
     for (int i = 0; i < FACT_TABLES; i++) {
@@ -144,8 +150,7 @@ static int look(const struct request *r, const char *path, struct findings *foun
     rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
     link_close(&link);
     if (rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_BUSY) {
-        findings_of_silent_member(rv == DUST_NOTFOUND || strcmp(first, real_path(path, dir)) == 0 ? path : first,
-            rv == DUST_NOTFOUND ? SILENCE_NOT_RUNNING : SILENCE_STALLED, found);
+        findings_of_silent_member(path, first, rv == DUST_NOTFOUND ? SILENCE_NO_SOCKET : SILENCE_STALLED, found);
         return EXIT_OK;
     }
     return rv == DUST_OK ? examine(r, path, found) : complain(EXIT_FAILED, "cannot examine %s: %s", path, e.text);
@@ -153,12 +158,22 @@ static int look(const struct request *r, const char *path, struct findings *foun
 
 /* ---- saying ---- */
 
+/* A program's argument may have line breaks, and has to stay as it is. */
+static void print_command(const char *command)
+{
+    fputs("    ", stdout);
+    for (const char *end; (end = strchr(command, '\n')) != NULL; command = end + 1) {
+        print_line("%.*s", (int)(end - command), command);
+    }
+    print_line("%s", command);
+}
+
 static void print_text(const struct findings *found)
 {
     for (const struct finding *f = found->list; f < found->list + found->n; f++) {
         print_line("%s: %s.", finding_level_name(f->level), f->problem);
         print_line("  %s", f->advice);
-        print_line("    %s", f->command);
+        print_command(f->command);
         putchar('\n');
     }
     if (found->n == 0 || found->list[0].level == FINDING_ADVICE) {
@@ -180,7 +195,7 @@ static bool print_json(const struct findings *found)
 
         sqlite3_reset(stmt);
         sqlite3_bind_text(stmt, 1, finding_level_name(f->level), -1, SQLITE_STATIC);
-        sqlite3_bind_text(stmt, 2, f->check, -1, SQLITE_STATIC);
+        sqlite3_bind_text(stmt, 2, finding_check_name(f->check), -1, SQLITE_STATIC);
         sqlite3_bind_int64(stmt, 3, f->member);
         sqlite3_bind_text(stmt, 4, f->problem, -1, SQLITE_STATIC);
         sqlite3_bind_text(stmt, 5, f->advice, -1, SQLITE_STATIC);

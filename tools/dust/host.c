@@ -18,6 +18,7 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/http.h"
 #include "tools/dust/import.h"
+#include "tools/dust/own_start.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/recovered.h"
@@ -250,6 +251,7 @@ static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
     }
     first_database(path, host.first);
     member_state_init(&host.now, host.first);
+    own_start_opened(host.first);
     if (host.plan->has_program && departures_segment() >= 0) {            /* another process may host the member */
         (void)leaving_listen(DATA_DIR(host.first), departures_segment()); /* until this process ends */
     }
@@ -267,6 +269,7 @@ int host_start(const struct plan *plan, const char *path, host_open_fn open_it, 
     host.plan = plan;
     host.is_starting = true;
     snprintf(host.first, sizeof host.first, "%s", real_path(path, real));
+    own_start_opening(host.first);
     rv = prepare_services();
     if (rv == EXIT_OK) {
         rv = open_and_attach(path, open_it, ctx);
@@ -295,6 +298,9 @@ enum host_news host_tick(void)
     if (host.now.has_left) {
         return HOST_MEMBER_HAS_LEFT;
     }
+    if (!host.now.is_leaving) {
+        own_start_tick(host.now.host_pid == getpid());
+    }
     if (logs_events()) {
         member_state_log_changes(
             &host.logged, &host.now, host.plan->has_program ? host.first : host.plan->request->args[0]);
@@ -322,6 +328,7 @@ int host_stop(void)
     }
     rv = stop_services();
     if (!host.now.has_left) {
+        own_start_stopping();
         member_state_look(&host.now, host.first, host.db);
     }
     if (host.now.host_pid == getpid()) {

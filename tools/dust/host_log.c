@@ -11,6 +11,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/own_start.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/log_pieces.h"
 #include "vfs/util/report.h"
@@ -125,6 +126,9 @@ static void on_log(void *ctx, int code, const char *text)
         return;
     }
     is_own = strncmp(text, OWN_PREFIX, strlen(OWN_PREFIX)) == 0;
+    if (strstr(text, OWN_PREFIX REPORT_FORMING) == text || strstr(text, OWN_PREFIX REPORT_JOINING) == text) {
+        own_start_waiting(text + strlen(OWN_PREFIX));
+    }
     if (diverted != NULL && is_failure) {
         if (is_own && diverted[0] == '\0') {
             snprintf(diverted, HOST_LOG_ERROR_SIZE, "%s", text + strlen(OWN_PREFIX));

@@ -9,6 +9,7 @@
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/silent_findings.h"
 #include "tools/common/sync_status.h"
 #include "tools/dust/behind_log.h"
 #include "tools/dust/checkpoint_status.h"
@@ -49,9 +50,14 @@ static int name_troubled(void *unused, int n, char **values, char **columns)
 
 static int print_table(const struct request *r, const char *path, const char *sql)
 {
+    char first[REAL_PATH_SIZE], why[ERR_TEXT_MAX];
     sqlite3 *db;
-    int rv = open_to_look(r, path, &db);
+    int rv;
 
+    if (silent_member_waits(first_database_named(path, first), why)) {
+        complain(EXIT_OK, "%s: this member is %s", path, why);
+    }
+    rv = open_to_look(r, path, &db);
     if (rv == EXIT_OK) {
         rv = is_checkpoint_only(db) ? print_checkpoint_status(db, r->json) : print_sql(db, sql, r->json);
         if (rv == EXIT_OK && r->command->id == COMMAND_STATUS) {

@@ -14,6 +14,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/silent_findings.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
@@ -296,11 +297,14 @@ int run_ready(struct request *r)
 {
     const char *path = r->args[0];
     int timeout_ms = r->timeout_given ? r->timeout_ms : READY_TIMEOUT_MS;
-    char why[READY_TEXT_MAX], named[REAL_PATH_SIZE];
+    char why[READY_TEXT_MAX], named[REAL_PATH_SIZE], waiting[ERR_TEXT_MAX];
 
     /* Always status 1: Docker reserves others in a health check. */
     if (!is_member(database_named(path, named))) {
         return complain(EXIT_FAILED, "%s is not ready: it is not a member of a cluster", path);
+    }
+    if (silent_member_waits(first_database_named(path, named), waiting)) {
+        return complain(EXIT_FAILED, "%s is not ready: it is %s", path, waiting);
     }
     if (!probe(path, r->lock, timeout_ms > 2 * REPLY_MS ? timeout_ms : 2 * REPLY_MS, why)) {
         return complain(EXIT_FAILED, "%s is not ready: %s", path, why);

@@ -21,6 +21,7 @@
 #include "tools/dust/host.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/http.h"
+#include "tools/dust/own_start.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 
@@ -109,6 +110,7 @@ static int start(struct request *r)
     if (rv != EXIT_OK) {
         return rv;
     }
+    own_start_describe(&plan, (struct run_description){.name = NULL});
     for (const char *const *name = service_variables; *name != NULL; name++) {
         unsetenv(*name); /* the plan has it, and the library would warn that it has no effect */
     }

@@ -4,15 +4,20 @@
  * needs it to stay (foreground.h). docs/architecture.md draws the processes. */
 #include "tools/run/run.h"
 
+#include <stdio.h>
+
 #include "tools/common/complain.h"
 #include "tools/common/container_layer.h"
 #include "tools/common/first_database.h"
 #include "tools/common/local_files.h"
 #include "tools/dust/directory.h"
+#include "tools/dust/own_start.h"
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/monitor.h"
 #include "tools/run/reload_watch.h"
+#include "vfs/format/lock_table.h"
+#include "vfs/util/patterns.h"
 
 /* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
 static void make_directory(void *ctx, const char *path, bool may_create)
@@ -22,6 +27,19 @@ static void make_directory(void *ctx, const char *path, bool may_create)
     if (may_create && (plan->stays || plan->host.request->join != NULL || is_directory_member(path))) {
         directory_make_parents(path);
     }
+}
+
+static void describe_start(const struct launch_plan *plan)
+{
+    static char name[LOCK_NAME_SIZE];
+    struct run_description run = {.name = name};
+
+    if (plan->files != NULL) {
+        run = (struct run_description){plan->files->lock, plan->files->names, plan->files->exclusions};
+    } else if (plan->program.is_supervised) {
+        snprintf(name, sizeof name, "%.*s", (int)sizeof name - 1, patterns_file_name(plan->program.path));
+    }
+    own_start_describe(&plan->host, run);
 }
 
 int run_run(struct request *r)
@@ -39,6 +57,9 @@ int run_run(struct request *r)
     }
     if (plan.member != NULL && (r->bind != NULL || is_member(plan.member))) {
         container_layer_warn(plan.member, plan.host.log);
+    }
+    if (plan.patterns != NULL) {
+        describe_start(&plan);
     }
     rv = launch_plan_export(&plan, plan.patterns != NULL ? monitor_share() : -1);
     if (rv != EXIT_OK) {

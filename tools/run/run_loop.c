@@ -11,6 +11,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
+#include "tools/dust/own_start.h"
 #include "tools/dust/ready.h"
 #include "tools/files/handover.h"
 #include "tools/files/settle.h"
@@ -75,6 +76,9 @@ static void report(struct loop *l, enum program_state state)
 
     if (l->claim.file.f == NULL || (state == l->report.state && clock_ms() - l->reported_ms < CLAIM_RENEW_MS / 2)) {
         return;
+    }
+    if (state == PROGRAM_RUNNING) {
+        own_start_rehearsed(true);
     }
     l->report.state = state;
     l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
@@ -490,6 +494,9 @@ static void back_off(struct loop *l)
 {
     uint64_t ms = supervision_back_off_ms(&l->supervision, &l->advice);
 
+    if (!supervision_has_worked(&l->supervision)) {
+        own_start_rehearsed(false);
+    }
     l->report.restarts++;
     l->restarted_ms = clock_ms();
     l->next_start_ms = l->restarted_ms + ms;
@@ -692,6 +699,9 @@ static int run_until_done(struct loop *l)
     }
     if (l->has_left) {
         return W_EXITCODE(complain(EXIT_OK, "stopping, because the member has left its cluster"), 0);
+    }
+    if (signals_stop_signal() == 0) {
+        own_start_finished(end.status);
     }
     if (l->claim.name != NULL && signals_stop_signal() != 0 && !end.has_lapsed) {
         stay_while_needed(l, STOP_STAY_MS);

@@ -7,6 +7,7 @@
 #define ELAPSED_MAX_MS 1000U /* more means that this process stood still too */
 #define START_DOUBLINGS_MAX 3U
 #define STEADY_MS 60000U /* a run of this length ends the back-off */
+#define WORKED_MS 5000U
 #define BACK_OFF_MS 1000U
 #define BACK_OFF_MAX_MS 30000U
 #define BACK_OFF_DOUBLINGS_MAX 5U
@@ -132,6 +133,11 @@ uint64_t supervision_back_off_ms(struct supervision *s, const struct program_adv
 
     s->short_runs++;
     return advice->has_successor && ms < PASS_ON_MS ? PASS_ON_MS : ms;
+}
+
+bool supervision_has_worked(const struct supervision *s)
+{
+    return s->has_check ? s->has_passed : s->running_ms >= WORKED_MS;
 }
 
 bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_s)

@@ -57,6 +57,9 @@ enum verdict supervision_judge(struct supervision *s, const struct observation *
 /* The program has exited, or was stopped as unhealthy. Returns how long to wait before it starts here again. */
 uint64_t supervision_back_off_ms(struct supervision *s, const struct program_advice *advice);
 
+/* Has the last run passed its check or, without one, lasted for a few seconds? */
+bool supervision_has_worked(const struct supervision *s);
+
 /* May another member stop a program that works, to pass the lock to this one? */
 bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_s);
 

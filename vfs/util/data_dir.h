@@ -21,6 +21,7 @@
 #define DATA_ROLLBACK_MODE "rollback-mode"
 #define DATA_SHAPE "shape"
 #define DATA_SOCKET "socket"
+#define DATA_STARTED "started" /* the names of the start records begin with it too */
 #define DATA_SUMS "sums"
 #define DATA_DELETED "deleted"               /* the program has deleted this first database, which is empty */
 #define DATA_FOLDER_DELETED "folder-deleted" /* … or the directory that it is in */

@@ -47,6 +47,7 @@ static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
                                                                                                 : KIND_DIRECTORY;
     }
     if (S_ISSOCK(mode) || strncmp(name, FEED_FILE, strlen(FEED_FILE)) == 0 ||
+        strncmp(name, DATA_STARTED, strlen(DATA_STARTED)) == 0 ||
         strncmp(name, SYNC_FILE_PREFIX, strlen(SYNC_FILE_PREFIX)) == 0) {
         return KIND_FOR_WRITERS;
     }

@@ -15,6 +15,10 @@
  * `dust doctor` knows it by these words, also in members of other releases. They must not change. */
 #define REPORT_IGNORED "ignored a message"
 
+/* These begin the report of what a new member waits for. The command passes that on to the doctor. */
+#define REPORT_FORMING "waiting to form a cluster"
+#define REPORT_JOINING "waiting to join the cluster"
+
 struct report_line {
     struct timespec at; /* wall clock */
     int code;

@@ -1,4 +1,4 @@
-/* findings: each rule, at its limit. tests/command/test_doctor.py has real clusters. */
+/* findings: each rule, at its limit. tests/run/test_remedies.py has real clusters. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "raft/identity/start_record.h"
 #include "tools/common/findings.h"
 
 struct fact {
@@ -23,6 +24,16 @@ struct fact {
 #define A(column, value) {FACTS_ARCHIVES, 0, column, value}
 #define VOTER(row, id) M(row, "id", id), M(row, "address", "db" id ":4001"), M(row, "role", "voter"), \
     M(row, "state", "up"), M(row, "version", "0.3.0"), H(row, "id", id)
+#define R(row, column, value) {FACTS_REPORTS, row, column, value}
+#define T(row, column, value) {FACTS_STARTS, row, column, value}
+#define P(column, value) {FACTS_PROGRAMS, 0, column, value}
+#define RUN(row, id, state) R(row, "id", id), R(row, "is_current", "1"), R(row, "condition", "sound"), \
+    R(row, "keys", "none"), T(row, "member", id), T(row, "kind", "lock"), T(row, "name", "app"), \
+    T(row, "state", state), T(row, "rehearsal", "passed"), T(row, "path", "/d"), T(row, "home", "/d"), \
+    T(row, "db", "a.db\n"), T(row, "program", " -- s" id)
+#define APP RUN(0, "1", "running"), RUN(1, "2", "ready"), RUN(2, "3", "ready"), {FACTS_LOCKS, 0, "name", "app"}, \
+    {FACTS_LOCKS, 0, "member", "1"}
+#define WITNESS T(2, "kind", NULL)
 #define END {FACT_TABLES, 0, NULL, NULL}
 /* clang-format on */
 
@@ -50,13 +61,13 @@ static const char *summary(const char *path, struct fact *changes)
     static char text[1000];
     struct findings found = {.n = 0};
 
-    findings_examine(&(struct facts){.path = path, .value = value, .tables = changes}, &found);
+    findings_examine(&(struct facts){.path = path, .first = "/none/a.db", .value = value, .tables = changes}, &found);
     text[0] = '\0';
     for (size_t i = 0; i < found.n; i++) {
         const struct finding *f = &found.list[i];
 
         snprintf(text + strlen(text), sizeof text - strlen(text), "%s%s %s %d: %s", i != 0 ? "; " : "",
-            finding_level_name(f->level), f->check, (int)f->member, f->command);
+            finding_level_name(f->level), finding_check_name(f->check), (int)f->member, f->command);
     }
     findings_free(&found);
     return text;
@@ -69,7 +80,7 @@ static void test_this_member(void **state)
     (void)state;
     EXPECT("", END);
     EXPECT("critical offline 1: dust status a.db", S("role", "recovering"), S("leader_id", "0"));
-    EXPECT("critical no_leader 0: dust serve a.db", S("leader_id", "0"));
+    EXPECT("critical no_leader 0: dust serve a.db", S("leader_id", "0"), M(1, "state", "unknown"));
     EXPECT("critical no_leader 0: dust status a.db", S("leader_id", "0"),
         S("last_error", "ignored a message encrypted with the key 2045c8, which this member does not have"));
     EXPECT("warning catching_up 1: dust ready a.db", S("caught_up", "0"));
@@ -90,13 +101,15 @@ static void test_voters(void **state)
         M(2, "state", "down"));
 }
 
+#define COMPARE "dust sql 'SELECT id, flush_ms, lag FROM dust_health JOIN dust_members USING (id)' a.db"
+
 static void test_speed(void **state)
 {
     (void)state;
     EXPECT("", H(1, "flush_ms", "999"), M(1, "lag", "9999"));
-    EXPECT("warning member_slow 2: iostat -x 1", H(1, "flush_ms", "1000"));
-    EXPECT("warning member_slow 2: iostat -x 1", M(1, "lag", "10000"));
-    EXPECT("warning member_slow 1: dust transfer 3 a.db; warning member_slow 2: iostat -x 1", H(0, "is_slow", "1"),
+    EXPECT("warning member_slow 2: " COMPARE, H(1, "flush_ms", "1000"));
+    EXPECT("warning member_slow 2: " COMPARE, M(1, "lag", "10000"));
+    EXPECT("warning member_slow 1: dust transfer 3 a.db; warning member_slow 2: " COMPARE, H(0, "is_slow", "1"),
         H(1, "is_slow", "1"));
     EXPECT("warning member_slow 2: dust demote 2 a.db", H(1, "is_slow", "1"), VOTER(3, "4"), VOTER(4, "5"));
 }
@@ -106,8 +119,8 @@ static void test_disks(void **state)
     (void)state;
     EXPECT("", H(1, "disk_bytes", "1000000000"), H(1, "disk_free_bytes", "100000000"));
     EXPECT("", H(1, "disk_bytes", "9000000000000"), H(1, "disk_free_bytes", "90000000000"));
-    EXPECT("warning disk 2: df -h a.db", H(1, "disk_bytes", "1000000000"), H(1, "disk_free_bytes", "99999999"));
-    EXPECT("critical disk 2: df -h a.db; warning catching_up 1: dust ready a.db", H(1, "disk_bytes", "1000000000"),
+    EXPECT("warning disk 2: df -h /none", H(1, "disk_bytes", "1000000000"), H(1, "disk_free_bytes", "99999999"));
+    EXPECT("critical disk 2: df -h /none; warning catching_up 1: dust ready a.db", H(1, "disk_bytes", "1000000000"),
         H(1, "disk_free_bytes", "0"), S("caught_up", "0"));
 }
 
@@ -160,9 +173,60 @@ static void test_feeds_and_the_webhook(void **state)
         summary("a.db", (struct fact[]){FEED(0, "2", "webhook", "working"), F(0, "loss_age_s", "600"), END}),
         "advice webhook_loss 2: dust changes a.db");
     assert_string_equal(summary("a.db", (struct fact[]){FEED(0, "2", "feed", "working"), F(0, "lag_s", "30"), END}),
-        "warning feed_behind 2: iostat -x 1");
+        "warning feed_behind 2: dust sql 'SELECT * FROM dust_feeds' a.db");
     assert_string_equal(summary("a.db", (struct fact[]){FEED(0, "3", "feed", "failing"), F(0, "problem", "full"), END}),
         "warning feed_failing 3: dust changes a.db --follow");
+}
+
+static void test_failover(void **state)
+{
+    (void)state;
+    EXPECT("", APP);
+    EXPECT("", WITNESS, APP);
+    EXPECT("advice not_rehearsed 3: dust transfer --lock app 3 a.db", T(2, "rehearsal", ""), APP);
+    EXPECT("warning no_standby 2: dust doctor /d", T(1, "state", "alive"), WITNESS, APP);
+    EXPECT("warning catching_up 2: dust ready /d; warning no_standby 2: dust doctor /d",
+        R(1, "condition", "catching up"), WITNESS, APP);
+    EXPECT("warning no_standby 2: dust run -- s2; warning program_stopped 2: dust run -- s2", T(1, "state", "stopped"),
+        WITNESS, APP);
+    EXPECT("warning no_standby 2: dust promote 2 a.db; advice voters 0: dust promote 2 a.db", M(1, "role", "standby"),
+        M(2, "role", "standby"), APP);
+    EXPECT("critical program_not_running 2: dust doctor /d", T(0, "state", "waiting"), APP);
+    EXPECT("warning member_down 3: dust doctor /d", R(2, "condition", "disk full"), APP);
+}
+
+static void test_a_standby_whose_records_are_not_current(void **state)
+{
+    (void)state;
+    EXPECT("warning no_standby 2: dust doctor /d", R(1, "is_current", "0"), P("member", "2"), P("state", "waiting"),
+        WITNESS, APP);
+    EXPECT("", R(1, "is_current", "0"), R(1, "condition", NULL), P("member", "2"), P("state", "waiting"), WITNESS, APP);
+}
+
+static void test_flags(void **state)
+{
+    (void)state;
+    EXPECT("warning flags_differ 1: dust run --db /d/a.db --lock app -- s1", T(0, "db", "b.db\n"), APP);
+    EXPECT(
+        "warning flags_differ 3: dust run --db /d/a.db --lock app -- s3", T(2, "kind", "run"), T(2, "name", ""), APP);
+    EXPECT("warning flags_differ 3: dust run --db /d/a.db --lock app --files /d/../up -- s3",
+        T(0, "files", "./../up\n"), T(1, "files", "./../up\n"), APP);
+    EXPECT("", T(1, "db", "b.db\n"), M(1, "address", "db1:4002"), WITNESS, APP);
+}
+
+static void test_a_record_that_is_cut_short(void **state)
+{
+    static struct start_records all;
+    struct start_record record = {{[START_PROGRAM] = "last"}};
+
+    (void)state;
+    assert_true(start_records_add(&all, &record));
+    assert_true(start_records_next(&all, &(size_t){0}, &record));
+    assert_string_equal(record.field[START_PROGRAM], "last");
+    while (all.size != 0) {
+        all.size--;
+        assert_false(start_records_next(&all, &(size_t){0}, &record));
+    }
 }
 
 int main(void)
@@ -171,6 +235,10 @@ int main(void)
         cmocka_unit_test(test_feeds_and_the_webhook),
         cmocka_unit_test(test_this_member),
         cmocka_unit_test(test_voters),
+        cmocka_unit_test(test_failover),
+        cmocka_unit_test(test_a_standby_whose_records_are_not_current),
+        cmocka_unit_test(test_flags),
+        cmocka_unit_test(test_a_record_that_is_cut_short),
         cmocka_unit_test(test_speed),
         cmocka_unit_test(test_disks),
         cmocka_unit_test(test_clocks),

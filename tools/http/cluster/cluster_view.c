@@ -175,7 +175,9 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
     }
     if (ok && (parts & VIEW_HEALTH) != 0) { /* nor this one */
         read_table(s, "SELECT * FROM temp.dust_health", SHAPE_ROWS, &v->health, error);
-        ok = v->health != NULL;
+        read_table(s, "SELECT * FROM temp.dust_reports", SHAPE_ROWS, &v->reports, error);
+        read_table(s, "SELECT * FROM temp.dust_starts", SHAPE_ROWS, &v->starts, error);
+        ok = v->health != NULL && v->reports != NULL && v->starts != NULL;
     }
     if (ok && (parts & VIEW_PROGRAMS) != 0) { /* nor this one */
         read_table(s, "SELECT * FROM temp.dust_programs ORDER BY member, name", SHAPE_ROWS, &v->programs, error);
@@ -222,6 +224,8 @@ void view_free(struct view *v)
     json_object_put(v->archives);
     json_object_put(v->locks);
     json_object_put(v->health);
+    json_object_put(v->reports);
+    json_object_put(v->starts);
     json_object_put(v->programs);
     json_object_put(v->feeds);
     json_object_put(v->databases);

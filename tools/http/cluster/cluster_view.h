@@ -29,6 +29,7 @@ struct view {
     json_object *archives, *locks;     /* likewise */
     json_object *health, *databases;   /* likewise */
     json_object *programs, *feeds;     /* likewise */
+    json_object *reports, *starts;     /* likewise, with VIEW_HEALTH */
     json_object *database_sums;        /* likewise, with at most one row */
 };
 

@@ -4,10 +4,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 #include "tools/common/sync_status.h"
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/core/reply.h"
+#include "vfs/util/data_dir.h"
 
 #define TYPE_METRICS "text/plain; version=0.0.4; charset=utf-8"
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -185,6 +187,19 @@ static void write_pairs(FILE *f, const json_object *table, const char *type, con
         int64_t scale = m->unit == UNIT_PAGES ? field_int(table, "page_size") : 1;
 
         single(f, m->name, type, m->help, field_int(table, m->source) * scale, m->unit);
+    }
+}
+
+/* Not from dust_health, which a member with a full disk does not have. */
+static void write_disk(FILE *f, const char *first)
+{
+    struct statvfs disk;
+
+    if (statvfs(DATA_DIR(first), &disk) == 0 && disk.f_blocks != 0) {
+        single(f, "dust_disk_free_bytes", "gauge", "The free space on the file system of the data directory.",
+            (int64_t)disk.f_bavail * (int64_t)disk.f_frsize, UNIT_BASE);
+        single(f, "dust_disk_size_bytes", "gauge", "The size of the file system of the data directory.",
+            (int64_t)disk.f_blocks * (int64_t)disk.f_frsize, UNIT_BASE);
     }
 }
 
@@ -480,6 +495,7 @@ static void write_page(FILE *f, const struct server *server, const struct view *
         write_pairs(
             f, json_object_array_get_idx(v->database_sums, 0), "gauge", database_gauges, COUNT(database_gauges));
     }
+    write_disk(f, server->path);
     write_members(f, v->members);
     write_pairs(f, v->metrics, "counter", counters, COUNT(counters));
     for (size_t i = 0; i < COUNT(timings) && json_object_array_length(v->histograms) != 0; i++) {

@@ -1,30 +1,39 @@
 #include "tools/http/cluster/view_findings.h"
 
 #include "tools/common/findings.h"
+#include "tools/common/first_database.h"
+#include "tools/common/relative_path.h"
 #include "tools/common/sync_findings.h"
 #include "vfs/util/err.h"
 
 static const char *value(void *view, enum fact_table table, size_t row, const char *column)
 {
     const struct view *v = view;
-    const json_object *rows = table == FACTS_MEMBERS    ? v->members
-                              : table == FACTS_HEALTH   ? v->health
-                              : table == FACTS_PROGRAMS ? v->programs
-                              : table == FACTS_FEEDS    ? v->feeds
-                              : table == FACTS_ARCHIVES ? v->archives
-                                                        : v->databases;
+    const json_object *const tables[FACT_TABLES] = {[FACTS_MEMBERS] = v->members,
+        [FACTS_HEALTH] = v->health,
+        [FACTS_ARCHIVES] = v->archives,
+        [FACTS_DATABASES] = v->databases,
+        [FACTS_PROGRAMS] = v->programs,
+        [FACTS_FEEDS] = v->feeds,
+        [FACTS_LOCKS] = v->locks,
+        [FACTS_REPORTS] = v->reports,
+        [FACTS_STARTS] = v->starts};
+    const json_object *rows = tables[table];
     const json_object *object = table == FACTS_STATUS ? v->status : json_object_array_get_idx(rows, row);
 
     return json_object_get_string(json_object_object_get(object, column));
 }
 
-json_object *view_findings(struct view *v, const char *path)
+json_object *view_findings(struct view *v, const char *first)
 {
+    char home[REAL_PATH_SIZE];
+    const char *path = is_directory_member(first) ? parent_path(first, home) : first;
     struct findings found = {.n = 0};
     json_object *array;
 
-    findings_examine(&(struct facts){.path = path, .value = value, .tables = v}, &found);
-    sync_findings_of_machine(path, path, field_int(v->status, "id"), &found);
+    findings_examine(
+        &(struct facts){.path = path, .first = first, .is_public = true, .value = value, .tables = v}, &found);
+    sync_findings_of_machine(path, first, field_int(v->status, "id"), &found);
     array = found.is_incomplete ? NULL : json_object_new_array();
     for (size_t i = 0; i < found.n; i++) {
         const struct finding *f = &found.list[i];
@@ -34,7 +43,7 @@ json_object *view_findings(struct view *v, const char *path)
         text_mend(f->advice);
         text_mend(f->command);
         put_text(object, "level", finding_level_name(f->level));
-        put_text(object, "check", f->check);
+        put_text(object, "check", finding_check_name(f->check));
         put(object, "member", f->member != 0 ? json_object_new_int64(f->member) : NULL);
         put_text(object, "problem", f->problem);
         put_text(object, "advice", f->advice);

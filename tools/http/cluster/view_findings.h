@@ -6,6 +6,6 @@
 
 /* A new array, as `dust doctor --json` prints it. NULL: out of memory. The view needs the members, their health and the
  * archives. `path` is the database. */
-json_object *view_findings(struct view *v, const char *path);
+json_object *view_findings(struct view *v, const char *first);
 
 #endif

@@ -20,6 +20,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Member {{ $labels.member }} is {{ $value }} log entries behind"}
+      - alert: DustDiskLow
+        expr: >
+          (dust_disk_free_bytes < 0.1 * dust_disk_size_bytes and dust_disk_free_bytes < 20 * 2^30)
+          or dust_disk_free_bytes < 32 * 2^20
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The disk of {{ $labels.instance }} is nearly full"}
       - alert: DustDiskFailing
         expr: >
           increase(dust_log_failures_total[10m]) > 0 or increase(dust_checkpoint_failures_total[10m]) > 0

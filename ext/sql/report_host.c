@@ -1,0 +1,90 @@
+#include "ext/sql/report_host.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "raft/node/health_calls.h"
+
+_Static_assert(STARTS_COLUMNS * sizeof(struct cell) <= sizeof(((struct rows *)NULL)->nowhere), "a row fits");
+
+static void put_keys(struct rows *r, struct cell *c, const struct health_line *line)
+{
+    char text[HEALTH_KEYS_MAX * (2 * HEALTH_KEY_BYTES + 1)] = "none";
+    size_t n = 0;
+
+    for (unsigned i = 0; i < line->n_keys && i < HEALTH_KEYS_MAX; i++) {
+        const uint8_t *key = line->keys[i];
+
+        n += (size_t)snprintf(text + n, sizeof text - n, "%s%02x%02x%02x", i != 0 ? " " : "", key[0], key[1], key[2]);
+    }
+    cell_text(r, c, text);
+}
+
+static void add_report(struct rows *r, const struct member_report *report)
+{
+    static const char *const conditions[CONDITIONS] = {[CONDITION_SOUND] = "sound",
+        [CONDITION_CATCHING_UP] = "catching up",
+        [CONDITION_DATABASE_MISSING] = "database missing",
+        [CONDITION_DATABASE_BLOCKED] = "database blocked",
+        [CONDITION_DATABASE_FAILED] = "database failed",
+        [CONDITION_OFFLINE] = "offline",
+        [CONDITION_DISK_FULL] = "disk full"};
+    const struct health_line *line = &report->line;
+    struct cell *c = row_new(r);
+
+    cell_int(&c[0], line->id);
+    cell_int(&c[1], report->is_current);
+    cell_int(&c[2], report->is_connected);
+    if (line->condition != CONDITION_UNKNOWN) {
+        cell_text(r, &c[3], line->condition < CONDITIONS ? conditions[line->condition] : "unknown");
+        put_keys(r, &c[5], line);
+        cell_int(&c[6], line->refuses_key != 0);
+    }
+    if (line->database != 0) {
+        cell_int(&c[4], line->database);
+    }
+    if (line->disk_bytes != 0) {
+        cell_int(&c[7], line->disk_free_bytes);
+        cell_int(&c[8], line->disk_bytes);
+    }
+}
+
+static void add_starts(struct rows *r, const struct member_report *report)
+{
+    struct start_record record;
+
+    for (size_t offset = 0; start_records_next(&report->starts, &offset, &record);) {
+        struct cell *c = row_new(r);
+
+        cell_int(&c[0], report->line.id);
+        for (unsigned i = 0; i < START_FIELDS; i++) {
+            cell_text(r, &c[1 + i], record.field[i]);
+        }
+    }
+}
+
+static int fill(
+    struct hosted *h, void (*add)(struct rows *r, const struct member_report *report), struct rows *r, struct err *e)
+{
+    struct member_report *reports;
+    unsigned count;
+    int rv = node_reports(h->node, &reports, &count, e);
+
+    for (unsigned i = 0; i < count; i++) {
+        add(r, &reports[i]);
+    }
+    free(reports);
+    return rv;
+}
+
+int reports_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
+{
+    (void)args;
+    return fill(h, add_report, r, e);
+}
+
+int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
+{
+    (void)args;
+    return fill(h, add_starts, r, e);
+}

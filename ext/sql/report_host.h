@@ -1,0 +1,20 @@
+/* report_host - the tables dust_reports and dust_starts, which the host process fills. */
+#ifndef DUST_EXT_SQL_REPORT_HOST_H
+#define DUST_EXT_SQL_REPORT_HOST_H
+
+#include "ext/sql/call.h"
+#include "raft/identity/start_record.h"
+
+#define REPORTS_COLUMNS 9
+#define REPORTS_SCHEMA                                                                                                 \
+    "CREATE TABLE x(id INTEGER, is_current INTEGER, is_connected INTEGER, condition TEXT, database INTEGER, "          \
+    "keys TEXT, refuses_key INTEGER, disk_free_bytes INTEGER, disk_bytes INTEGER)"
+
+#define STARTS_COLUMN(constant, column) ", " #column " TEXT"
+#define STARTS_COLUMNS (1 + START_FIELDS)
+#define STARTS_SCHEMA "CREATE TABLE x(member INTEGER" START_FIELD_LIST(STARTS_COLUMN) ")"
+
+int reports_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
+int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
+
+#endif

@@ -1,0 +1,163 @@
+#include "raft/health/start_table.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#include "raft/core/health_table.h"
+#include "raft/health/programs.h"
+#include "raft/util/work.h"
+#include "vfs/util/data_dir.h"
+
+#define PERIOD_MS 1000U
+
+struct start_row {
+    raft_id id;
+    uint64_t hash;
+    struct start_records *records;
+};
+
+struct start_table {
+    struct start_row rows[MAX_MEMBERS];
+    struct start_records stored;  /* as the files were last read */
+    struct start_records reading; /* written in the thread pool while `is_reading` */
+    struct start_records own;     /* `stored`, with the states of the programs */
+    bool is_reading;
+    uint64_t due_ms;
+    struct work work;
+};
+
+struct start_table *start_table_new(void)
+{
+    return calloc(1, sizeof(struct start_table));
+}
+
+void start_table_deinit(struct node *n)
+{
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        free(n->start_table->rows[i].records);
+    }
+}
+
+/* ---- all members ---- */
+
+static uint64_t hash_of(const void *bytes, size_t size)
+{
+    return size != 0 ? XXH3_64bits(bytes, size) : 0;
+}
+
+static struct start_row *find(const struct node *n, raft_id id)
+{
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (n->start_table->rows[i].id == id) {
+            return &n->start_table->rows[i];
+        }
+    }
+    return NULL;
+}
+
+static uint64_t known_hash(const struct node *n, raft_id id)
+{
+    const struct start_row *row = find(n, id);
+
+    return row != NULL ? row->hash : 0;
+}
+
+void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
+{
+    struct start_row *row = find(n, id);
+
+    if (!node_knows(n, id) || size > START_RECORDS_BYTES || hash_of(bytes, size) == known_hash(n, id)) {
+        return;
+    }
+    for (unsigned i = 0; row == NULL && i < MAX_MEMBERS; i++) {
+        row = node_knows(n, n->start_table->rows[i].id) ? NULL : &n->start_table->rows[i];
+    }
+    if (row == NULL) {
+        return;
+    }
+    free(row->records);
+    *row = (struct start_row){.id = id, .records = size != 0 ? malloc(sizeof *row->records) : NULL};
+    if (row->records != NULL) {
+        memcpy(row->records->bytes, bytes, size);
+        row->records->size = size;
+        row->hash = hash_of(bytes, size);
+    }
+}
+
+const struct start_records *start_table_get(const struct node *n, raft_id id)
+{
+    const struct start_row *row = find(n, id);
+
+    return row != NULL ? row->records : NULL;
+}
+
+bool start_table_is_current(const struct node *n, const struct health_line *line)
+{
+    return line->condition != CONDITION_UNKNOWN && line->starts_hash == known_hash(n, line->id);
+}
+
+static bool lacks_any(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct health_line line;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        bool has_said =
+            s->id != n->self.id && health_table_fresh(n, s->id, &line) && line.condition != CONDITION_UNKNOWN;
+
+        if (has_said && !start_table_is_current(n, &line)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- this member ---- */
+
+static void read_run(struct work *work)
+{
+    struct node *n = work->data;
+
+    start_records_load(n->db->dir, &n->start_table->reading);
+}
+
+static void read_done(struct work *work)
+{
+    struct start_table *t = ((struct node *)work->data)->start_table;
+
+    t->is_reading = false;
+    t->stored.size = t->reading.size;
+    memcpy(t->stored.bytes, t->reading.bytes, t->reading.size);
+}
+
+/* A member that no command has ever started opens nothing in its application. */
+static void read_if_due(struct node *n)
+{
+    struct start_table *t = n->start_table;
+
+    if (t->is_reading || n->stopping || node_now(n) < t->due_ms) {
+        return;
+    }
+    t->due_ms = node_now(n) + PERIOD_MS;
+    if (t->stored.size != 0 || access(DATA_IN(n->db->dir, DATA_STARTED), F_OK) == 0) {
+        t->work.data = n;
+        t->is_reading = true;
+        work_queue(&n->loop, &t->work, read_run, read_done);
+    }
+}
+
+void start_table_summarize(struct node *n, struct health_line *line)
+{
+    struct start_table *t = n->start_table;
+
+    programs_describe_starts(n, &t->stored, &t->own);
+    line->starts_hash = hash_of(t->own.bytes, t->own.size);
+    line->lacks_starts = lacks_any(n);
+    if (line->starts_hash != known_hash(n, n->self.id)) {
+        start_table_put(n, n->self.id, t->own.bytes, t->own.size);
+        t->due_ms = 0;
+    }
+    read_if_due(n);
+}

@@ -1,0 +1,79 @@
+/* start_record - how a `dust serve` or a `dust run` was started on a member. The doctor compares the records of all members, and
+ * makes its commands from them. Nothing else depends on them.
+ *
+ * A record is one byte with the number of its fields, and then each field as text with a NUL. A later release may add fields.
+ * Each has a file in the data directory, which its process keeps locked (tools/dust/own_start.h). Any thread. */
+#ifndef DUST_RAFT_IDENTITY_START_RECORD_H
+#define DUST_RAFT_IDENTITY_START_RECORD_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#define START_RECORD_BYTES 16384U
+#define START_RECORDS_BYTES 32768U /* of one member */
+
+/* In the order of the format. They are columns of dust_starts, which docs/reference.md explains. Those from `selection` on are the
+ * parts of the command line: words for a shell, with a space before each. */
+#define START_FIELD_LIST(X)                                                                                            \
+    X(START_KIND, kind)                                                                                                \
+    X(START_NAME, name)                                                                                                \
+    X(START_STATE, state)                                                                                              \
+    X(START_REHEARSAL, rehearsal)                                                                                      \
+    X(START_WAITING, waiting)                                                                                          \
+    X(START_TIME, time)                                                                                                \
+    X(START_USER, user)                                                                                                \
+    X(START_DIRECTORY, directory) /* empty if the command works in any */                                              \
+    X(START_PATH, path)                                                                                                \
+    X(START_HOME, home)                                                                                                \
+    X(START_DB, db) /* sorted and relative to `home`, with a line break after each */                                  \
+    X(START_FILES, files)                                                                                              \
+    X(START_EXCLUSIONS, exclusions)                                                                                    \
+    X(START_SELECTION, selection)             /* --db, --lock and --files */                                           \
+    X(START_EXCLUSION_FLAGS, exclusion_flags) /* --files-exclude */                                                    \
+    X(START_ADDRESS_FLAGS, address_flags)     /* these two differ between machines */                                  \
+    X(START_HTTP_FLAGS, http_flags)                                                                                    \
+    X(START_JOIN_FLAGS, join_flags)                                                                                    \
+    X(START_OTHER_FLAGS, other_flags)                                                                                  \
+    X(START_PRIVATE_FLAGS, private_flags) /* these two may hold a secret */                                            \
+    X(START_PROGRAM, program)
+
+#define START_FIELD_CONSTANT(constant, column) constant,
+enum start_field { START_FIELD_LIST(START_FIELD_CONSTANT) START_FIELDS };
+
+/* The kinds. */
+#define START_SERVE "serve"
+#define START_RUN "run"         /* without --lock, --health and --restart */
+#define START_SERVICE "service" /* with one of the last two */
+#define START_LOCK "lock"
+#define START_JOB "job" /* it has a lock, but no file */
+
+/* The states, besides those of dust_programs. */
+#define START_STOPPED "stopped"
+#define START_ALIVE "alive"
+#define START_READY "ready" /* it waits for its lock, and nothing keeps it from taking it */
+
+#define REHEARSAL_PASSED "passed"
+#define REHEARSAL_FAILED "failed"
+
+struct start_record {
+    const char *field[START_FIELDS]; /* NULL is written as empty, and is never read */
+};
+
+struct start_records {
+    size_t size;
+    char bytes[START_RECORDS_BYTES];
+};
+
+const char *start_field_name(enum start_field field);
+bool start_record_has(const struct start_record *record, enum start_field field, const char *text);
+
+/* Appends the record. False: it does not fit. */
+bool start_records_add(struct start_records *all, const struct start_record *record);
+
+/* Reads the record at *offset, and moves on. The bytes may be of any origin, and *out points into them. False: there is none. */
+bool start_records_next(const struct start_records *all, size_t *offset, struct start_record *out);
+
+/* Those in a data directory, each as START_ALIVE or START_STOPPED. What cannot be read is left out. It blocks. */
+void start_records_load(const char *dir, struct start_records *out);
+
+#endif

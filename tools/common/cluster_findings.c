@@ -1,0 +1,317 @@
+#include "tools/common/cluster_findings.h"
+
+#include "tools/common/remedy.h"
+#include "vfs/util/report.h"
+
+#define IF_LOST "If a majority of the voters is lost for good, `dust recover` saves a survivor's data."
+
+bool cluster_check_online(struct exam *x)
+{
+    const char *role = text(x, FACTS_STATUS, 0, "role"), *why = text(x, FACTS_STATUS, 0, "failure");
+    size_t report = exam_find(x, FACTS_REPORTS, "id", x->self);
+    struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_OFFLINE, .member = x->self};
+
+    if (why == NULL && !is(role, "recovering") && !is(role, "failed") && !is(role, "stopped")) {
+        return true;
+    }
+    why = why != NULL ? why : text(x, FACTS_STATUS, 0, "slow");
+    if (is(role, "recovering") && is(text(x, FACTS_REPORTS, report, "condition"), "disk full")) {
+        why = "its disk is full. It comes back by itself once it can write 10 MB";
+    }
+    f.problem = say("This member is offline");
+    f.advice =
+        say("The cause: %s. To see its recent errors:", why != NULL ? why : "it is stopping, or does not answer");
+    f.command = say("dust status %s", x->db);
+    findings_add(x->out, f);
+    return false;
+}
+
+/* ---- keys ---- */
+
+static bool is_key_refused(const struct exam *x)
+{
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+
+        if (m.is_current && is(reported(x, &m, "refuses_key"), "1")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A message that cannot be decrypted names no sender. So it is taken for that of a member that listens, but is not heard. */
+static bool may_have_other_key(const struct exam *x, const struct listed_member *m)
+{
+    return !m->is_self && !m->is_up && is(reported(x, m, "is_connected"), "1") && is_key_refused(x);
+}
+
+static void add_wrong_key(struct exam *x, enum finding_level level, long long member, char *problem)
+{
+    findings_add(x->out, (struct finding){level, CHECK_WRONG_KEY, member, problem,
+                             say("`dust status` shows each member's key. Stop the member, put the cluster's key into "
+                                 "its key file, and start it again%z:",
+                                 remedy_place(x, member)),
+                             remedy_restart_with_key(x, member)});
+}
+
+static void check_wrong_keys(struct exam *x)
+{
+    size_t before = x->out->n;
+
+    if (!is_key_refused(x)) {
+        return;
+    }
+    if (!exam_has_leader(x)) {
+        add_wrong_key(x, FINDING_CRITICAL, x->self,
+            say("This member's key (%s) differs from that of the members that contact it",
+                text(x, FACTS_STATUS, 0, "key")));
+        return;
+    }
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+
+        if (may_have_other_key(x, &m)) {
+            add_wrong_key(x, FINDING_WARNING, m.id,
+                say("Member %lld at %s is running, but seems to have a wrong key", m.id, m.address));
+        }
+    }
+    if (x->out->n == before) {
+        findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_WRONG_KEY, 0,
+                                 say("A process with a wrong key contacts the cluster"),
+                                 say("If it is a new member, start it again with the cluster's key file. To see the "
+                                     "fingerprints of both keys:"),
+                                 say("dust status %s", x->db)});
+    }
+}
+
+static const char *usual_keys(const struct exam *x)
+{
+    const char *best = NULL;
+    unsigned most = 0;
+
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+        const char *keys = m.is_current ? reported(x, &m, "keys") : NULL;
+        unsigned count = 0;
+
+        for (size_t k = 0; keys != NULL && text(x, FACTS_REPORTS, k, "id") != NULL; k++) {
+            count += is(text(x, FACTS_REPORTS, k, "keys"), keys);
+        }
+        if (count > most) {
+            most = count;
+            best = keys;
+        }
+    }
+    return best;
+}
+
+static void check_same_keys(struct exam *x, const struct listed_member *m, const char *usual)
+{
+    if (m->is_current && usual != NULL && !is(reported(x, m, "keys"), usual)) {
+        findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_KEYS_DIFFER, m->id,
+                                 say("The keys of member %lld at %s (%s) differ from the others' (%s)", m->id,
+                                     m->address, reported(x, m, "keys"), usual),
+                                 say("If a rotation is under way, finish this round on every member. Otherwise stop "
+                                     "the member, give it the others' key file, and start it again%z:",
+                                     remedy_place(x, m->id)),
+                                 remedy_restart_with_key(x, m->id)});
+    }
+}
+
+/* ---- the leader, and members that are down ---- */
+
+/* NULL: it is not known. */
+static const char *why_down(const struct exam *x, const struct listed_member *m)
+{
+    if (is(reported(x, m, "condition"), "disk full")) {
+        return "went offline, because its disk is full";
+    }
+    if (is(reported(x, m, "condition"), "offline")) {
+        return "went offline, because its disk fails or its files were moved";
+    }
+    return may_have_other_key(x, m) ? "seems to have another key than this member" : NULL;
+}
+
+/* Another voter that is not known to be up; if possible, one whose cause is known. */
+static struct listed_member silent_voter(const struct exam *x)
+{
+    struct listed_member found = exam_member_at(x, NO_ROW);
+
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+        bool is_better = found.id == 0 || why_down(x, &m) != NULL;
+
+        if (m.is_voter && !m.is_self && !m.is_up && is_better) {
+            found = m;
+        }
+    }
+    return found;
+}
+
+static void explain_no_leader(const struct exam *x, struct finding *f)
+{
+    const char *error = text(x, FACTS_STATUS, 0, "last_error");
+    struct listed_member silent = silent_voter(x);
+
+    if (error != NULL && strstr(error, REPORT_IGNORED) != NULL) {
+        f->problem = say("This member knows no leader");
+        f->advice = say("It has refused messages from others: %s. " IF_LOST " To see its recent errors:", error);
+        f->command = say("dust status %s", x->db);
+        return;
+    }
+    f->problem = say("The cluster has no leader");
+    f->advice =
+        say("This member reaches none, and cannot write until a majority of the voters (%u of %u) elects one. " IF_LOST,
+            x->voters / 2 + 1, x->voters);
+    if (why_down(x, &silent) != NULL) {
+        f->advice = say("%z Member %lld at %s %s. To see the remedy, on its machine:", f->advice, silent.id,
+            silent.address, why_down(x, &silent));
+        f->command = remedy_doctor(x, silent.id);
+    } else if (silent.id != 0) {
+        f->advice =
+            say("%z Otherwise check the network, and start each member that is not running. For member %lld at %s%z:",
+                f->advice, silent.id, silent.address, remedy_place(x, silent.id));
+        f->command = remedy_restart(x, silent.id);
+    } else {
+        f->advice = say("%z An election may be under way. To see who is up:", f->advice);
+        f->command = say("dust members %s", x->db);
+    }
+}
+
+static void check_leader(struct exam *x)
+{
+    struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_NO_LEADER};
+
+    if (exam_has_leader(x)) {
+        return;
+    }
+    if (number(x, FACTS_STATUS, 0, "leader_id") == 0) {
+        explain_no_leader(x, &f);
+    } else {
+        f.problem = say("This member cannot reach the leader or a majority of the voters");
+        f.advice = say("It cannot write. " IF_LOST
+                       " Otherwise check that they are running, and that the network works in both directions:");
+        f.command = say("dust members %s", x->db);
+    }
+    findings_add(x->out, f);
+}
+
+static void check_down(struct exam *x, const struct listed_member *m)
+{
+    unsigned majority = x->voters / 2 + 1;
+    struct finding f = {.level = FINDING_WARNING, .check = CHECK_MEMBER_DOWN, .member = m->id};
+
+    if (!m->is_down) {
+        return;
+    }
+    f.problem = say("Member %lld at %s is down", m->id, m->address);
+    f.advice = say("Voters up: %u of %u, and writes need %u.", x->voters_up, x->voters, majority);
+    if (x->voters_up < majority) { /* nobody can be removed */
+        f.level = FINDING_CRITICAL;
+        f.advice = say("%z " IF_LOST, f.advice);
+    } else {
+        f.advice = say("%z If it is lost for good, run `dust remove %lld %s`.", f.advice, m->id, x->db);
+    }
+    if (why_down(x, m) != NULL) {
+        f.problem = say("%z: it %s", f.problem, why_down(x, m));
+        f.advice = say("%z To see the remedy, on its machine:", f.advice);
+        f.command = remedy_doctor(x, m->id);
+    } else {
+        f.advice =
+            say("%z If it is running, `dust doctor` there says what keeps it away. Otherwise start it%z:", f.advice,
+                remedy_place(x, m->id));
+        f.command = remedy_restart(x, m->id);
+    }
+    findings_add(x->out, f);
+}
+
+/* ---- voters and versions ---- */
+
+/* One that is down, or else the newest that does not lead. */
+static long long surplus_voter(const struct exam *x)
+{
+    long long id = 0;
+
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+
+        if (m.is_voter && m.is_down) {
+            return m.id;
+        }
+        id = m.is_voter && !m.is_leader ? m.id : id;
+    }
+    return id;
+}
+
+static void check_voters(struct exam *x)
+{
+    long long standby = exam_sound_member(x, false, 0);
+    struct finding f = {.level = FINDING_ADVICE, .check = CHECK_VOTERS};
+    const char *risk;
+
+    if (x->voters == 1) {
+        f.problem = say("The cluster has only one voter");
+        risk = "If its machine fails, the cluster stops. Three voters survive that.";
+    } else if (x->voters == 2) {
+        f.level = FINDING_WARNING;
+        f.problem = say("The cluster has two voters");
+        risk = "If either fails, writes stop. Three voters survive that.";
+    } else if (x->voters != 0 && x->voters % 2 == 0) {
+        f.problem = say("The cluster has an even number of voters, %u", x->voters);
+        risk = "They survive no more failures than one fewer would.";
+    } else {
+        return;
+    }
+    if (standby == 0 && x->voters > 2 && surplus_voter(x) != 0) {
+        f.advice = say("%s Add a member, or make member %lld a spare:", risk, surplus_voter(x));
+        f.command = say("dust demote %lld --role spare %s", surplus_voter(x), x->db);
+    } else if (standby != 0) {
+        f.advice = say("%s Make member %lld a voter:", risk, standby);
+        f.command = say("dust promote %lld %s", standby, x->db);
+    } else {
+        f.advice = say("%s Add a member, on another machine:", risk);
+        f.command = remedy_add_member(x, remedy_main_start(x, x->self));
+    }
+    findings_add(x->out, f);
+}
+
+static void check_versions(struct exam *x)
+{
+    struct listed_member oldest = {.version = NULL};
+    const char *newest = NULL;
+
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+
+        if (m.version != NULL) {
+            oldest = oldest.version == NULL || strverscmp(m.version, oldest.version) < 0 ? m : oldest;
+            newest = newest == NULL || strverscmp(m.version, newest) > 0 ? m.version : newest;
+        }
+    }
+    if (newest != NULL && !is(newest, oldest.version)) {
+        findings_add(
+            x->out, (struct finding){FINDING_WARNING, CHECK_VERSIONS, oldest.id,
+                        say("The members run different versions of dust, from %s to %s", oldest.version, newest),
+                        say("Some features work only when all have them. Upgrade one member at a time. Begin with %s: "
+                            "install %s there, stop the programs that use the database, and start it again:",
+                            oldest.address, newest),
+                        remedy_restart(x, oldest.id)});
+    }
+}
+
+void cluster_check(struct exam *x)
+{
+    const char *keys = usual_keys(x);
+
+    check_wrong_keys(x);
+    check_leader(x);
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+
+        check_down(x, &m);
+        check_same_keys(x, &m, keys);
+    }
+    check_voters(x);
+    check_versions(x);
+}

@@ -1,0 +1,295 @@
+#include "tools/common/failover_findings.h"
+
+#include "tools/common/first_database.h"
+#include "tools/common/lock_claim.h"
+#include "tools/common/remedy.h"
+#include "tools/common/shell_word.h"
+#include "vfs/util/data_dir.h"
+
+/* What a member does for a lock. The later in this list, the less it lacks to run the program. */
+enum part {
+    PART_NONE,
+    PART_UNINVOLVED,
+    PART_DOWN,
+    PART_HINDERED,
+    PART_FAILED,
+    PART_STOPPED,
+    PART_READY,
+    PART_RUNS,
+    PARTS
+};
+
+struct lock_facts {
+    const char *name;
+    size_t model;            /* a record with its command, or NO_ROW */
+    long long holder;        /* as dust_locks has it, or 0 */
+    long long member[PARTS]; /* one with each part, or 0 */
+};
+
+static bool has_lock(const struct exam *x, size_t row, const char *name)
+{
+    const char *kind = started(x, row, START_KIND);
+
+    return (is(kind, START_LOCK) || is(kind, START_JOB)) && is(started(x, row, START_NAME), name);
+}
+
+static size_t record_on(const struct exam *x, long long member, const char *name)
+{
+    for (size_t i = 0; i < x->n_starts; i++) {
+        if (started_on(x, i) == member && has_lock(x, i, name)) {
+            return i;
+        }
+    }
+    return NO_ROW;
+}
+
+static enum part guess_part(const struct exam *x, const struct listed_member *m, const struct lock_facts *lock)
+{
+    size_t row = exam_find(x, FACTS_PROGRAMS, "member", m->id);
+    bool waits = is(text(x, FACTS_PROGRAMS, row, "state"), "waiting");
+    bool is_older = m->health != NO_ROW && reported(x, m, "condition") == NULL;
+
+    if (m->id == lock->holder && !waits) {
+        return PART_RUNS;
+    }
+    if (row == NO_ROW) {
+        return PART_NONE;
+    }
+    return is_older && waits && text(x, FACTS_PROGRAMS, row, "problem") == NULL ? PART_READY : PART_HINDERED;
+}
+
+/* It is a moment ahead of this member's records. */
+static bool has_own_program(const struct exam *x, const char *name)
+{
+    for (size_t i = 0; text(x, FACTS_PROGRAMS, i, "member") != NULL; i++) {
+        if (is(text(x, FACTS_PROGRAMS, i, "name"), name) && !is(text(x, FACTS_PROGRAMS, i, "state"), "waiting")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum part part_of(const struct exam *x, const struct listed_member *m, const struct lock_facts *lock)
+{
+    size_t row = record_on(x, m->id, lock->name);
+    const char *state = started(x, row, START_STATE);
+
+    if (m->is_down) {
+        return row != NO_ROW ? PART_DOWN : PART_NONE;
+    }
+    if (!m->is_current) {
+        return guess_part(x, m, lock);
+    }
+    if (m->id == lock->holder && m->is_self && has_own_program(x, lock->name)) {
+        return PART_RUNS;
+    }
+    if (row == NO_ROW) {
+        return PART_UNINVOLVED;
+    }
+    if (m->id == lock->holder && (is(state, "running") || is(state, "starting") || is(state, "failing"))) {
+        return PART_RUNS;
+    }
+    if (is(state, START_STOPPED)) {
+        return PART_STOPPED;
+    }
+    if (is(started(x, row, START_REHEARSAL), REHEARSAL_FAILED)) {
+        return PART_FAILED;
+    }
+    return is(state, START_READY) && is(reported(x, m, "condition"), "sound") ? PART_READY : PART_HINDERED;
+}
+
+static size_t first_record_of(const struct exam *x, const char *name)
+{
+    for (size_t i = 0; i < x->n_starts; i++) {
+        if (is(started(x, i, START_KIND), START_LOCK) && has_lock(x, i, name)) {
+            return i;
+        }
+    }
+    return NO_ROW;
+}
+
+static struct lock_facts gather(const struct exam *x, const char *name)
+{
+    struct lock_facts lock = {.name = name, .model = first_record_of(x, name)};
+
+    for (size_t i = 0; text(x, FACTS_LOCKS, i, "name") != NULL; i++) {
+        if (is(text(x, FACTS_LOCKS, i, "name"), name)) {
+            lock.holder = number(x, FACTS_LOCKS, i, "member");
+        }
+    }
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+        enum part part = part_of(x, &m, &lock);
+
+        if (lock.member[part] == 0 || m.is_self) {
+            lock.member[part] = m.id;
+        }
+    }
+    return lock;
+}
+
+/* ---- the remedies ---- */
+
+static char *rehearsal(const struct exam *x, const struct lock_facts *lock, long long member)
+{
+    return say("dust transfer --lock %z %lld %s", shell_word(lock->name), member, x->db);
+}
+
+static void explain_wait(const struct exam *x, const struct listed_member *m, struct finding *f)
+{
+    if (m->is_self) {
+        f->advice = say("This member's `dust run` does not take the lock yet. If no other finding has the cause, its "
+                        "log does. To see its state:");
+        f->command = say("dust sql 'SELECT * FROM dust_programs' %s", x->db);
+    } else {
+        f->advice =
+            say("Member %lld at %s does not take the lock yet. To see the cause, on its machine:", m->id, m->address);
+        f->command = remedy_doctor(x, m->id);
+    }
+}
+
+/* Adds the finding, with the shortest way to one more member that can run the program. */
+static void add_with_remedy(struct exam *x, const struct lock_facts *lock, struct finding f)
+{
+    enum part part = PART_READY;
+    struct listed_member m;
+
+    while (part != PART_NONE && lock->member[part] == 0) {
+        part--;
+    }
+    m = exam_member(x, part != PART_NONE ? lock->member[part] : 0);
+    f.member = m.id;
+    if (part == PART_NONE) {
+        f.advice = say("Start the members that are down, or add one on another machine:");
+        f.command = remedy_add_member(x, lock->model);
+    } else if (part == PART_UNINVOLVED) {
+        f.advice = say("Install the program on member %lld at %s, and start it there too:", m.id, m.address);
+        f.command = remedy_start_beside(x, m.id, lock->model);
+    } else if (part == PART_STOPPED || part == PART_DOWN) {
+        f.advice = say("Start the `dust run` of member %lld at %s again%z:", m.id, m.address, remedy_place(x, m.id));
+        f.command = remedy_start(x, record_on(x, m.id, lock->name));
+    } else if (part == PART_FAILED && lock->member[PART_RUNS] != 0) {
+        f.advice = say("The program failed at its last start on member %lld at %s. Its log there has the cause. Mend "
+                       "that, and try it again:",
+            m.id, m.address);
+        f.command = rehearsal(x, lock, m.id);
+    } else {
+        explain_wait(x, &m, &f);
+    }
+    findings_add(x->out, f);
+}
+
+/* ---- the checks ---- */
+
+static void check_rehearsals(struct exam *x, const struct lock_facts *lock)
+{
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+        const char *result = started(x, record_on(x, m.id, lock->name), START_REHEARSAL);
+        enum part part = part_of(x, &m, lock);
+
+        if (m.is_current && (part == PART_READY || part == PART_FAILED) && !is(result, REHEARSAL_PASSED)) {
+            findings_add(
+                x->out, (struct finding){FINDING_ADVICE, CHECK_NOT_REHEARSED, m.id,
+                            say("The program of the lock %s %s on member %lld at %s", lock->name,
+                                part == PART_FAILED ? "failed at its last start" : "has never run and passed its check",
+                                m.id, m.address),
+                            say("A missing file or setting there would show only in a failover. To rehearse one, which "
+                                "stops the program for a moment:"),
+                            rehearsal(x, lock, m.id)});
+        }
+    }
+}
+
+/* A cluster of one is not meant to fail over, and gets advice about its voters. */
+static void check_standby(struct exam *x, const struct lock_facts *lock)
+{
+    struct finding f = {.level = FINDING_WARNING, .check = CHECK_NO_STANDBY, .member = lock->member[PART_READY]};
+
+    if (x->n_members == 1) {
+        return;
+    }
+    if (f.member == 0) {
+        f.problem = say("No healthy member waits for the lock %s, so none can take over its program from member %lld",
+            lock->name, lock->holder);
+        add_with_remedy(x, lock, f);
+    } else if (x->voters == 1) {
+        f.problem = say("No member can take over the lock %s if the only voter fails", lock->name);
+        f.advice = say("A failover needs three voters. Begin with this one:");
+        f.command = say("dust promote %lld %s", exam_sound_member(x, false, 0), x->db);
+        findings_add(x->out, f);
+    }
+}
+
+static void check_lock(struct exam *x, const char *name)
+{
+    struct lock_facts lock = gather(x, name);
+
+    if (lock.member[PART_RUNS] == 0) {
+        add_with_remedy(x, &lock,
+            (struct finding){.level = FINDING_CRITICAL,
+                .check = CHECK_PROGRAM_NOT_RUNNING,
+                .problem = say("The program of the lock %s runs nowhere", name)});
+        return;
+    }
+    check_standby(x, &lock);
+    check_rehearsals(x, &lock);
+}
+
+static void check_stopped(struct exam *x, size_t row)
+{
+    const char *kind = started(x, row, START_KIND), *name = started(x, row, START_NAME);
+    struct listed_member m = exam_member(x, started_on(x, row));
+    bool is_supervised = is(kind, START_LOCK) || is(kind, START_SERVICE);
+
+    if (is_supervised && m.is_current && is(started(x, row, START_STATE), START_STOPPED)) {
+        findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_PROGRAM_STOPPED, m.id,
+                                 say("Member %lld at %s is up, but its `dust run` for the %s %s has stopped", m.id,
+                                     m.address, is(kind, START_LOCK) ? "lock" : "program", name),
+                                 say("If the program is not to run there any more, delete the file " DATA_STARTED
+                                     "-%s.%s in the member's data directory. Otherwise start it again%z:",
+                                     kind, name, remedy_place(x, m.id)),
+                                 remedy_start(x, row)});
+    }
+}
+
+/* A pattern that matches nothing stands for a directory, so that nothing is imported. */
+static char *release_command(const struct exam *x, const char *name)
+{
+    if (names_directory(x->facts->path)) {
+        return say("dust run --member %s --db %z/.none --lock %z --no-wait -- true", x->db,
+            remedy_directory(x, x->self), shell_word(name));
+    }
+    return say("dust run --db %s --lock %z --no-wait -- true", x->db, shell_word(name));
+}
+
+static void check_unrecorded_lock(struct exam *x, const char *name)
+{
+    struct lock_facts lock = gather(x, name);
+
+    if (lock.member[PART_RUNS] == 0 && lock.member[PART_READY] == 0 && lock.member[PART_HINDERED] == 0) {
+        findings_add(
+            x->out, (struct finding){FINDING_WARNING, CHECK_LOCK_ABANDONED, 0,
+                        say("The lock %s is listed for member %lld, but its program runs nowhere", name, lock.holder),
+                        say("Its `dust run` was killed. If it is a server, start it again. If it was a job, or is not "
+                            "needed any more, release the lock:"),
+                        release_command(x, name)});
+    }
+}
+
+void failover_check(struct exam *x)
+{
+    for (size_t i = 0; i < x->n_starts; i++) {
+        if (exam_has_leader(x) && first_record_of(x, started(x, i, START_NAME)) == i) {
+            check_lock(x, started(x, i, START_NAME));
+        }
+        check_stopped(x, i);
+    }
+    for (size_t i = 0; exam_has_leader(x) && text(x, FACTS_LOCKS, i, "name") != NULL; i++) {
+        const char *name = text(x, FACTS_LOCKS, i, "name");
+
+        if (!is(name, WEBHOOK_LOCK) && first_record_of(x, name) == NO_ROW) {
+            check_unrecorded_lock(x, name);
+        }
+    }
+}

@@ -1,0 +1,268 @@
+#include "tools/dust/own_start.h"
+
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/command_line.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/wall_clock.h"
+
+#define SHORT_RUN_MS 3000U
+#define FAILED_JOB_MS 60000U /* a program that fails later is taken for a server */
+
+static struct {
+    pthread_mutex_t mutex;
+    _Atomic(const char *) rehearsal; /* NULL: the program has not run in this process */
+    const struct request *request;   /* NULL: nothing is to be stored */
+    struct start_record record;
+    char first[REAL_PATH_SIZE], waiting[ERR_TEXT_MAX], time[TIME_TEXT_SIZE], user[16];
+    uint64_t began_ms;
+    int fd; /* of the stored record, or -1 */
+    bool is_open, is_outdated, had_record;
+} own = {.mutex = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
+
+/* ---- the file; all under the mutex ---- */
+
+static const char *path_of(const struct start_record *record, char out[DATA_PATH_SIZE])
+{
+    const char *name = record->field[START_NAME];
+
+    return data_file(out, DATA_PATH_SIZE, own.first, DATA_STARTED "-%s%s%s", record->field[START_KIND],
+        name[0] != '\0' ? "." : "", name);
+}
+
+static bool is_as_own(const struct start_record *record, enum start_field field)
+{
+    return start_record_has(record, field, own.record.field[field]);
+}
+
+static bool is_short_run(void)
+{
+    return start_record_has(&own.record, START_KIND, START_RUN) && clock_ms() - own.began_ms < SHORT_RUN_MS;
+}
+
+/* Returns whether this process may replace the record, which is in its file. */
+static bool succeed(const struct start_record *former)
+{
+    bool is_same_program = is_as_own(former, START_PROGRAM);
+
+    if (start_record_has(former, START_STATE, START_ALIVE) || (is_short_run() && !is_same_program)) {
+        return false;
+    }
+    own.had_record = true;
+    if (is_same_program && is_as_own(former, START_PRIVATE_FLAGS) &&
+        start_record_has(former, START_REHEARSAL, REHEARSAL_PASSED)) {
+        own.record.field[START_REHEARSAL] = REHEARSAL_PASSED;
+    }
+    return true;
+}
+
+static bool is_superseded(const struct start_record *record)
+{
+    bool names_file = strchr(record->field[START_KIND], '/') == NULL && strchr(record->field[START_NAME], '/') == NULL;
+
+    return names_file && start_record_has(record, START_STATE, START_STOPPED) && is_as_own(record, START_PROGRAM);
+}
+
+static bool take_place(void)
+{
+    static struct start_records stored;
+    struct start_record record;
+    bool is_free = true;
+
+    start_records_load(DATA_DIR(own.first), &stored);
+    for (size_t offset = 0; start_records_next(&stored, &offset, &record);) {
+        if (is_as_own(&record, START_KIND) && is_as_own(&record, START_NAME)) {
+            is_free = succeed(&record);
+        } else if (is_superseded(&record)) {
+            unlink(path_of(&record, (char[DATA_PATH_SIZE]){0}));
+        }
+    }
+    return is_free;
+}
+
+static bool encode(struct start_records *out)
+{
+    struct start_record shortened = own.record;
+
+    shortened.field[START_PROGRAM] = " -- PROGRAM";
+    out->size = 0;
+    return start_records_add(out, &own.record) || start_records_add(out, &shortened);
+}
+
+static void replace_file(void)
+{
+    static struct start_records encoded;
+    const char *fresh = DATA_FILE(own.first, DATA_STARTED ".new");
+    int fd;
+
+    unlink(fresh);
+    fd = encode(&encoded) ? ownership_open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC) : -1;
+    if (fd < 0) {
+        return;
+    }
+    if (!fd_write_all(fd, encoded.bytes, encoded.size, FD_POSITION) ||
+        fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) != 0 ||
+        rename(fresh, path_of(&own.record, (char[DATA_PATH_SIZE]){0})) != 0) {
+        unlink(fresh);
+        close(fd);
+        return;
+    }
+    if (own.fd >= 0) {
+        close(own.fd);
+    }
+    own.fd = fd;
+    own.is_outdated = false;
+}
+
+static void store(bool hosts_member)
+{
+    const char *rehearsal = own.rehearsal;
+    int turn;
+
+    if (own.request == NULL || (own.fd < 0 && !hosts_member && start_record_has(&own.record, START_KIND, START_RUN))) {
+        return;
+    }
+    if (rehearsal != NULL && !start_record_has(&own.record, START_REHEARSAL, rehearsal)) {
+        own.record.field[START_REHEARSAL] = rehearsal;
+        own.is_outdated = true;
+    }
+    if (!own.is_outdated) {
+        return;
+    }
+    turn = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+    if (turn < 0) {
+        return;
+    }
+    if (flock(turn, LOCK_EX | LOCK_NB) == 0 && (own.fd >= 0 || take_place())) {
+        replace_file();
+    }
+    flock(turn, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
+    close(turn);
+}
+
+static void forget(void)
+{
+    if (own.fd >= 0) {
+        unlink(path_of(&own.record, (char[DATA_PATH_SIZE]){0}));
+    }
+    own.request = NULL;
+}
+
+static void set_member(const char *path)
+{
+    if (own.request != NULL && !command_line_locate(own.request, first_database(path, own.first), &own.record)) {
+        own.request = NULL;
+    }
+    own.waiting[0] = '\0';
+    own.is_outdated = true;
+}
+
+/* ---- the events ---- */
+
+static const char *kind_of(const struct plan *plan)
+{
+    const struct request *r = plan->request;
+
+    if (!plan->has_program) {
+        return START_SERVE;
+    }
+    if (r->lock != NULL) {
+        return START_LOCK;
+    }
+    return r->restart || r->health != NULL ? START_SERVICE : START_RUN;
+}
+
+void own_start_describe(const struct plan *plan, struct run_description run)
+{
+    snprintf(own.user, sizeof own.user, "%u", (unsigned)geteuid());
+    own.began_ms = clock_ms();
+    own.record = (struct start_record){{[START_KIND] = kind_of(plan),
+        [START_NAME] = run.name != NULL ? run.name : "",
+        [START_REHEARSAL] = "",
+        [START_WAITING] = own.waiting,
+        [START_TIME] = time_text(wall_clock_us(), own.time),
+        [START_USER] = own.user,
+        [START_FILES] = run.files,
+        [START_EXCLUSIONS] = run.exclusions}};
+    if (!plan->request->no_wait && command_line_describe(plan, &own.record)) {
+        own.request = plan->request;
+    }
+}
+
+void own_start_opening(const char *path)
+{
+    pthread_mutex_lock(&own.mutex);
+    set_member(path);
+    pthread_mutex_unlock(&own.mutex);
+}
+
+void own_start_waiting(const char *why)
+{
+    pthread_mutex_lock(&own.mutex);
+    if (!own.is_open && own.first[0] != '\0') {
+        snprintf(own.waiting, sizeof own.waiting, "%s", why);
+        own.is_outdated = true;
+        store(true);
+    }
+    pthread_mutex_unlock(&own.mutex);
+}
+
+void own_start_opened(const char *first)
+{
+    pthread_mutex_lock(&own.mutex);
+    own.is_open = true;
+    set_member(first);
+    store(false);
+    pthread_mutex_unlock(&own.mutex);
+}
+
+void own_start_tick(bool hosts_member)
+{
+    pthread_mutex_lock(&own.mutex);
+    store(hosts_member);
+    pthread_mutex_unlock(&own.mutex);
+}
+
+void own_start_stopping(void)
+{
+    pthread_mutex_lock(&own.mutex);
+    if (own.request != NULL && is_short_run() && !own.had_record) {
+        forget();
+    } else if (own.fd >= 0) {
+        store(false);
+    }
+    pthread_mutex_unlock(&own.mutex);
+}
+
+void own_start_rehearsed(bool has_passed)
+{
+    own.rehearsal = has_passed ? REHEARSAL_PASSED : REHEARSAL_FAILED;
+}
+
+static bool was_job(int status)
+{
+    bool has_failed_at_once = WIFEXITED(status) && !own.had_record && clock_ms() - own.began_ms < FAILED_JOB_MS;
+
+    return own.request->health == NULL && (status == 0 || has_failed_at_once);
+}
+
+void own_start_finished(int status)
+{
+    pthread_mutex_lock(&own.mutex);
+    if (own.request != NULL && was_job(status)) {
+        forget();
+    }
+    pthread_mutex_unlock(&own.mutex);
+}
