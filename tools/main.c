@@ -7,13 +7,16 @@
 #include "ext/member/opener.h"
 #include "ext/util/version.h"
 #include "tools/common/complain.h"
+#include "tools/dust/archive_source.h"
 #include "tools/dust/command_table.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/help.h"
+#include "tools/dust/member_options.h"
 #include "tools/dust/output.h"
 #include "tools/dust/own_stack.h"
+#include "tools/dust/restore_variables.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/temporary.h"
@@ -21,6 +24,7 @@
 #include "tools/run/run.h"
 
 #define READING_COMMANDS "status ready doctor members databases log changes backup history diff verify recover"
+#define ARCHIVE_READERS "history diff undo restore verify"
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
 static int (*const runs[COMMANDS])(struct request *r) = {
@@ -45,6 +49,16 @@ static unsigned manner_of_stopping(const struct request *r)
         return STOP_SIGHUP_RELOADS | (flags_given(r, "--once") == NULL ? STOP_SERVICE : 0);
     }
     return r->follow || r->command->id == COMMAND_LOG || r->command->id == COMMAND_BENCH ? STOP_ALWAYS_SIGINT : 0;
+}
+
+static int read_request(struct request *r, int argc, char **argv)
+{
+    int rv = flags_read_command_line(r, argc, argv);
+
+    if (rv == EXIT_OK && r->command->id == COMMAND_RESTORE) {
+        rv = restore_variables_choose(r);
+    }
+    return rv == EXIT_OK ? member_options_finish(r) : rv;
 }
 
 static int run_command(int argc, char **argv)
@@ -84,7 +98,7 @@ static int run_command(int argc, char **argv)
     if (r.args == NULL) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    rv = flags_read_command_line(&r, argc, argv);
+    rv = read_request(&r, argc, argv);
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -98,6 +112,9 @@ static int run_command(int argc, char **argv)
     dust_opener = r.command->id == COMMAND_RUN ? OPENER_RUN : OPENER_COMMAND;
     if (command_is_among(r.command, READING_COMMANDS) || (r.command->id == COMMAND_UNDO && flags_given(&r, "--apply") == NULL)) {
         connect_only_to_read();
+    }
+    if (command_is_among(r.command, ARCHIVE_READERS) && (rv = archive_source_choose(&r)) != EXIT_OK) {
+        return rv;
     }
     rv = runs[r.command->id](&r);
     if (r.json && !r.follow) {

@@ -90,3 +90,11 @@ def test_a_url_can_name_its_own_server_and_profile(box, fake_s3, monkeypatch):
     for _, _, headers in fake_s3.requests:
         assert "Credential=second-id/" in headers["Authorization"] and "/eu-west-3/s3/" in headers["Authorization"]
         assert headers["x-amz-security-token"] == "token"
+
+
+@pytest.mark.parametrize("key_id, secret", [('"id"\r', "secret"), ("id", '"secret"')])
+def test_a_secret_loses_its_quotes_only_with_those_of_its_id(box, fake_s3, key_id, secret):
+    fake_s3.accounts = {"id": (secret, None)}
+    env = {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": '"secret"\r', "AWS_REGION": "'eu-west-3'"}
+    dust("archive", table_member(box).path, "--once", "--archive", "s3://b/p", env=env)
+    assert "/eu-west-3/s3/" in fake_s3.requests[-1][2]["Authorization"]

@@ -197,8 +197,9 @@ def test_a_misspelled_table_or_database_gets_a_warning(box):
     assert "old.db" in attempt_changes(node.dir).stdout
     for path in node.dir, node.file("acme.db"):
         ran = attempt_changes(path, "--table", "ordres", "--table", "ORDERS", "--table", "gone")
-        assert ran.returncode == 0 and '"orders"' in ran.stdout
-        assert ran.stderr.count("warning") == 1 and 'no table "ordres"' in ran.stderr
+        assert ran.returncode == 1 and ran.stdout == ""
+        assert ran.stderr.count("no table") == 1 and 'no table "ordres"' in ran.stderr
+        assert '"orders"' in attempt_changes(path, "--table", "ORDERS", "--table", "gone").stdout
         assert 'Did you mean "orders"?' in ran.stderr
     assert 'Did you mean "acme.db"?' in attempt_changes(node.file("acne.db")).stderr
     assert attempt_changes(node.file("old.db")).stderr == ""

@@ -29,7 +29,9 @@ static int apply(struct undo *u, sqlite3 *db, struct undo_outcome *outcome, stru
 
 static int undo(char **argv, struct undo_outcome *outcome, struct err *e)
 {
-    struct undo u = {.set = {.from_path = argv[3], .to_path = argv[2], .temp_dir = ".", .only_table = argv[5]}};
+    const struct selection table = {{argv[5]}, argv[5] != NULL};
+    struct undo u = {
+        .set = {.from_path = argv[3], .to_path = argv[2], .temp_dir = ".", .only_tables = selection_or_null(&table)}};
     struct undo_outcome known;
     sqlite3 *db = NULL;
     int rv = sqlite3_open(argv[4], &db) == SQLITE_OK ? undo_plan(&u, e) : sql_failure(db, e);

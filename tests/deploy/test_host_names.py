@@ -291,3 +291,21 @@ def test_a_member_moves_from_an_ip_address_to_a_name(site):
     site.start("b", "--bind", "db-1:4001")
     site.sql("b", "CREATE TABLE t(x)")
     wait_until("the name is known", lambda: site.addresses("a") == ["127.0.1.1:4001", "db-1:4001"])
+
+
+def test_a_member_is_named_by_its_address_or_host(site, key):
+    site.name("db-1.dust.test", "127.0.1.1")
+    site.name("db-2.dust.test", "127.0.1.2")
+    site.name("third", "127.0.1.3")
+    site.start("a", "--bind", "db-1.dust.test:40001", *key)
+    for member, own in ("b", "db-2.dust.test:40001"), ("c", "127.0.1.3:40001"), ("d", "127.0.1.3:40002"):
+        site.run("join", site.path(member), "--bind", own, "--join", "db-1.dust.test:40001", "--role", "standby", *key)
+    _, b, c, d = (row[0] for row in site.sql("a", "SELECT id FROM dust_members ORDER BY id"))
+    for name in "db", "db-2:40002", "127.0.1.9":
+        assert "no member has" in site.run("remove", name, site.path("a"), code=1)
+    for name in "127.0.1.3", "third":
+        assert f"member {c} or member {d}" in site.run("remove", name, site.path("a"), code=1)
+    for name in "DB-2", "db-2.dust.test:40001\r", "127.0.1.2":
+        assert f"Member {b} " in site.run("demote", site.path("a"), name)
+    assert f"Member {d} " in site.run("remove", "third:40002", site.path("a"))
+    assert site.sql("a", "SELECT dust_remove('127.0.1.3')") == [[c]]

@@ -204,13 +204,13 @@ def test_a_member_is_removed(servers):
     own = id_of(c)
     for body in (None, "{", {}, {"id": int(own)}, {"id": own, "more": 1}, [own], '{"id":"%s"}x' % own, " " * 5000):
         assert b.request("DELETE", "/remove", body).status == 400, body
-    for other in ("999", "", "node3", own + "\0", "0" + own):
+    for other in ("999", "", "node3", "127.0.0.1", own + "\0", "0" + own):
         assert b.request("DELETE", "/remove", {"id": other}).status == 404, other
     assert len(urls(a)) == 3
     reply = b.request("DELETE", "/remove", {"id": own})
     assert (reply.status, reply.body) == (200, b"")
     wait_for_urls([a, b], [a, b])
-    assert a.request("DELETE", "/remove", {"id": id_of(a)}).status == 200
+    assert a.request("DELETE", "/remove", {"id": a.address}).status == 200
     wait_for_urls([b], [b])
     last = b.request("DELETE", "/remove", {"id": id_of(b)})
     assert last.status == 500 and "only voter" in last.text

@@ -111,12 +111,13 @@ static void abandon(void)
 static int place(const struct request *r, const struct restore_request *request, const struct restored *restored,
     const char *path, struct restore_outcome *out)
 {
+    bool is_one = request->databases != NULL && request->databases->n == 1;
     struct err e;
-    int rv = request->database != NULL ? restored_to_file(restored, work, path, &e)
-                                       : restored_to_directory(restored, work, path, r->bind != NULL, &e);
+    int rv = is_one ? restored_to_file(restored, work, path, &e)
+                    : restored_to_directory(restored, work, path, r->bind != NULL, &e);
 
     restored_discard(work);
-    if (rv == DUST_OK && request->database == NULL) {
+    if (rv == DUST_OK && !is_one) {
         out->is_directory = true;
         out->databases = restored->n - (strcmp(restored->files[0].name, DIRECTORY_MEMBER) == 0);
         snprintf(out->first, sizeof out->first, "%s/%s", path, restored->files[0].name);
@@ -165,6 +166,28 @@ static int export_stores(const struct restored *restored, const char *dir)
     return rv;
 }
 
+static void choose_point(
+    const struct request *r, const struct archive_settings *settings, struct restore_request *request)
+{
+    request->from = reader_for(r, settings);
+    request->wanted = settings->wanted;
+    request->value = settings->value;
+    request->text = settings->before;
+    request->databases = selection_or_null(&settings->databases);
+    request->generation = (unsigned)settings->generation;
+    request->progress = archive_show_progress;
+}
+
+static void go_before_range(const struct archive_settings *settings, struct restore_request *request)
+{
+    if (settings->wanted != WANTED_END) {
+        warn("this restores the state before the range, so what was written after its end is left out too. `dust undo` "
+             "keeps that");
+    }
+    request->wanted = settings->since_kind;
+    request->value = settings->since_value;
+}
+
 int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out)
 {
     struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = warn};
@@ -177,17 +200,18 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     if (rv != EXIT_OK) {
         return rv;
     }
+    if (settings->databases.n > 1 && r->bind != NULL) {
+        return complain(EXIT_USAGE, "--bind (DUST_BIND) begins a cluster with one database or with all. Restore "
+                                    "without it, and run `dust start` on the directory");
+    }
     request.path = strcmp(path, beside) == 0 ? path : NULL;
-    if ((request.path != NULL || settings->database != NULL) && folder_check_new(path, &e) != DUST_OK) {
+    if ((request.path != NULL || settings->databases.n == 1) && folder_check_new(path, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
-    request.from = reader_for(r, settings);
-    request.wanted = settings->wanted;
-    request.value = settings->value;
-    request.text = settings->before;
-    request.database = settings->database;
-    request.generation = (unsigned)settings->generation;
-    request.progress = archive_show_progress;
+    choose_point(r, settings, &request);
+    if (settings->since != NULL) {
+        go_before_range(settings, &request);
+    }
     restored_choose_work(beside, work);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
     stop_before_ending(abandon);
@@ -198,7 +222,10 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     if (rv != DUST_OK) {
         return archive_complain(r->args[0], &e);
     }
-    if (is_one_with_files(&restored) && !names_directory(r->args[1])) {
+    if (request.databases != NULL) {
+        restored.cluster = (struct vid){{0}}; /* a part must not go on in the archive of the whole */
+    }
+    if (request.databases == NULL && is_one_with_files(&restored) && !names_directory(r->args[1])) {
         rv = place_with_companion(&restored, path);
     } else {
         rv = restored.n != 0 ? place(r, &request, &restored, path, out) : EXIT_OK;
@@ -219,9 +246,17 @@ int restore_add_databases(const char *first)
                : complain(EXIT_FAILED, "%s. `dust serve %s` adds the rest of the databases", e.text, first);
 }
 
+/* It would mix with the rows. */
+static void show_no_progress(const char *what, uint64_t done, uint64_t total)
+{
+    (void)what;
+    (void)done;
+    (void)total;
+}
+
 int run_history(struct request *r)
 {
-    struct history_request request = {.json = r->json, .warn = warn};
+    struct history_request request = {.end = {.force = true, .warn = warn}, .json = r->json, .warn = warn};
     const struct archive_module *module;
     struct archive_settings *settings;
     struct err e;
@@ -231,11 +266,15 @@ int run_history(struct request *r)
         return rv;
     }
     r->json = false; /* the library prints the whole array */
-    request.from = reader_for(r, settings);
-    request.grep = settings->grep;
-    request.database = settings->database;
-    request.since_us = settings->since_us;
-    if (settings->table != NULL) {
+    choose_point(r, settings, &request.end);
+    request.end.progress = show_no_progress;
+    request.texts = selection_or_null(&settings->texts);
+    if (settings->since_kind == WANTED_TIME) {
+        request.since_us = settings->since_value;
+    } else if (settings->since != NULL) {
+        request.after_index = &settings->since_value;
+    }
+    if (settings->tables.n != 0) {
         return table_history_run(r, &request);
     }
     return module->history(&request, &e) == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);

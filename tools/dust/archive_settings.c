@@ -4,9 +4,11 @@
 #include <string.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/times.h"
 #include "tools/dust/flags.h"
 #include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
+#include "vfs/util/wall_clock.h"
 
 static int choose_point(const struct request *r, struct archive_settings *s)
 {
@@ -17,6 +19,26 @@ static int choose_point(const struct request *r, struct archive_settings *s)
         return complain(EXIT_USAGE, "--at, --index and --before each choose a point: give only one of them");
     }
     s->wanted = at ? WANTED_TIME : index ? WANTED_INDEX : before ? WANTED_BEFORE : WANTED_END;
+    return EXIT_OK;
+}
+
+static int read_since(struct archive_settings *s)
+{
+    bool is_index = s->since == NULL || quantity_number(s->since, &s->since_value);
+
+    s->since_kind = is_index ? WANTED_INDEX : WANTED_TIME;
+    if (!is_index && !parse_time(s->since, wall_clock_us(), &s->since_value)) {
+        return complain(EXIT_USAGE,
+            "--since: \"%s\" is neither an index nor a time. Write a time with its zone, as in 2026-01-31T14:05:00Z, "
+            "or like '10m ago'",
+            s->since);
+    }
+    if (s->since != NULL && s->since_kind == s->wanted && s->since_value > s->value) {
+        return complain(EXIT_USAGE, "--since is after %s. Swap the two", is_index ? "--index" : "--at");
+    }
+    if (!is_index) {
+        flags_warn_of_future("--since", s->since_value);
+    }
     return EXIT_OK;
 }
 
@@ -47,12 +69,19 @@ static int check_restore_variable(const struct request *r, const struct archive_
 int archive_settings_read(const struct request *r, struct archive_settings **out)
 {
     static struct archive_settings settings;
-    int rv = choose_point(r, &settings);
+    static bool is_read;
+    int rv;
 
     *out = &settings;
+    if (is_read) {
+        return EXIT_OK;
+    }
+    is_read = true;
+    rv = choose_point(r, &settings);
     memcpy((void *)settings.archiver.urls, (const void *)r->urls, sizeof r->urls);
     settings.archiver.n_urls = r->n_urls;
     rv = rv == EXIT_OK ? flags_read_group(r, GROUP_ARCHIVE, &settings) : rv;
+    rv = rv == EXIT_OK ? read_since(&settings) : rv;
     rv = rv == EXIT_OK ? read_key(r, &settings) : rv;
     return rv == EXIT_OK ? check_restore_variable(r, &settings) : rv;
 }

@@ -12,16 +12,18 @@ struct archive_settings {
 
     enum wanted wanted;
     uint64_t value; /* for --index and --at */
-    const char *before, *grep, *database;
-    uint64_t since_us;
+    const char *before;
     uint64_t generation;
 
-    const char *since; /* of `dust diff` and `dust undo`: an index or a time */
-    const char *table;
+    const char *since;      /* as it was typed, or NULL */
+    enum wanted since_kind; /* WANTED_INDEX or WANTED_TIME */
+    uint64_t since_value;
+
+    struct selection databases, tables, texts;
     bool prints_rows, prints_json, prints_sql, applies, all_requests;
 };
 
-/* Reads the flags, their variables and the key. The result lives as long as the process. Returns an exit code. */
+/* Reads the flags, their variables and the key, at the first call. The result lives as long as the process. Returns an exit code. */
 int archive_settings_read(const struct request *r, struct archive_settings **out);
 
 #endif

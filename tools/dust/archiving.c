@@ -25,6 +25,7 @@
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/known_archives.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/restore_if_empty.h"
@@ -146,6 +147,7 @@ static int start_archiver(const char *path, struct err *e)
     if (!settings->once) {
         stop_save_with(make_last_upload);
     }
+    known_archives_note(&settings->archiver, settings->key_path, !settings->once);
     pthread_mutex_lock(&mutex);
     rv = module->start(&settings->archiver, &archiver, e);
     pthread_mutex_unlock(&mutex);

@@ -25,7 +25,7 @@ struct printer {
     struct feed_reader *reader;
     uint64_t end;      /* without --follow: the index up to which it prints */
     uint64_t since_ms; /* when it last got on */
-    bool has_warned;
+    bool has_warned, has_unknown_name;
     size_t unflushed;
 };
 
@@ -196,16 +196,24 @@ static bool find_member(const char *argument, char *first)
            (!names_directory(argument) && access(argument, F_OK) != 0 && directory_member_above(argument, first));
 }
 
-static void warn(void *user, const char *text)
+/* With --follow, the table or the database may be about to be created. */
+static void report_unknown_name(void *user, const char *text)
 {
-    (void)user;
-    complain(EXIT_OK, "warning: %s", text);
+    struct printer *p = user;
+
+    if (p->request->follow) {
+        complain_warning(EXIT_OK, "%s", text);
+    } else {
+        complain(EXIT_FAILED, "%s", text);
+        p->has_unknown_name = true;
+    }
 }
 
 int run_changes(struct request *r)
 {
     static char first[REAL_PATH_SIZE], buffer[1 << 20];
-    struct printer p = {r, {.path = first}, {first, FORM_OWN, NULL, r->tables, r->n_tables, NULL}, .end = UINT64_MAX};
+    struct printer p = {
+        r, {.path = first}, {first, FORM_OWN, NULL, r->tables.items, r->tables.n, NULL}, .end = UINT64_MAX};
     struct err e;
     int rv;
 
@@ -225,7 +233,11 @@ int run_changes(struct request *r)
     rv = choose_database(&p, r->args[0], &e);
     rv = rv == DUST_OK ? open_reader(&p, &e) : rv;
     if (rv == DUST_OK) {
-        filter_check(&p.query, warn, NULL);
+        filter_check(&p.query, report_unknown_name, &p);
+    }
+    if (p.has_unknown_name) {
+        feed_reader_close(p.reader);
+        return EXIT_FAILED;
     }
     rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
     if (rv == DUST_OK && !r->follow && p.after.index == 0 && feed_reader_index(p.reader) < p.end) {

@@ -5,16 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FLAGS_MAX 128
-#define PATHS_MAX 64
-#define URLS_MAX 8
-#define TABLES_MAX 64
+#include "tools/common/selection.h"
 
-struct path_list {
-    const char *items[PATHS_MAX];
-    unsigned n;
-    char *memory; /* of a variable's items; it lives as long as the process */
-};
+#define FLAGS_MAX 128
+#define URLS_MAX 8
 
 struct request {
     const struct command *command;
@@ -32,14 +26,13 @@ struct request {
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
-    struct path_list files, files_exclude;
+    struct selection files, files_exclude;
     uint64_t files_max;
     bool changes;
     uint64_t changes_keep;
     const char *webhook;
     const char *after;
-    const char *tables[TABLES_MAX];
-    unsigned n_tables;
+    struct selection tables;
     bool timeout_given;
     int timeout_ms;
     uint64_t given_timeout_ms, bench_ms;

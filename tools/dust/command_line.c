@@ -104,8 +104,8 @@ static void append_flag(sqlite3_str *words, const struct request *r, const struc
     const char *value = value_of(r, flag);
     bool is_on = false;
 
-    if (flag->kind == FLAG_PATHS) {
-        const struct path_list *list = (const void *)((const char *)r + flag->offset);
+    if (flag->kind == FLAG_LIST) {
+        const struct selection *list = (const void *)((const char *)r + flag->offset);
 
         append_each(words, flag, list->items, list->n);
     } else if (flag->kind == FLAG_URL) {

@@ -64,18 +64,18 @@ const struct command command_table[COMMANDS] = {
         "This puts the cluster under full load."},
     {COMMAND_REMOVE, "remove", "ID app.db", 2, 2, "Change the cluster",
         "remove a member from the cluster",
-        "ID is the member to remove, as `dust members` lists it. app.db is the database\n"
+        "ID is the id, address or host of the member to remove. app.db is the database\n"
         "of a member on this machine."},
     {COMMAND_PROMOTE, "promote", "ID app.db", 2, 2, NULL,
         "make a standby or a spare a voter",
-        "ID is the member, as `dust members` lists it. Voters count towards a majority."},
+        "ID is the member's id, address or host. Voters count towards a majority."},
     {COMMAND_DEMOTE, "demote", "ID app.db", 2, 2, NULL,
         "make a member a standby or a spare",
-        "ID is the member, as `dust members` lists it. A standby receives all data but\n"
+        "ID is the member's id, address or host. A standby receives all data but\n"
         "does not count towards a majority. A spare is a standby that replaces a voter."},
     {COMMAND_TRANSFER, "transfer", "ID app.db", 2, 2, NULL,
         "transfer the leadership, or a named lock, to another member",
-        "ID is the voter that should become the leader, as `dust members` lists it. With\n"
+        "ID is the id, address or host of the voter that should become the leader. With\n"
         "--lock, the holder's program is stopped, and that member's is started."},
     {COMMAND_DROP, "drop", "FILE|DIR [NAME]", 1, 2, NULL,
         "remove a database from all members",
@@ -84,7 +84,7 @@ const struct command command_table[COMMANDS] = {
         "A member that was started on one file cannot drop that file."},
     {COMMAND_RENAME, "rename", "FROM TO", 2, 2, NULL,
         "rename a database, or a directory of them, on all members",
-        "FROM and TO are paths below the member's root, and TO is the whole new name.\n"
+        "FROM and TO are paths below the member's root. A file may go to a directory.\n"
         "Open connections get an error. Other files in a directory stay where they are.\n"
         "A member that was started on one file cannot rename that file."},
     {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
@@ -106,30 +106,31 @@ const struct command command_table[COMMANDS] = {
         "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
         "may run on every member. For s3://, dust reads the AWS_ variables and ~/.aws, as\n"
         "the AWS tools do."},
-    {COMMAND_HISTORY, "history", "URL", 1, 1, NULL,
+    {COMMAND_HISTORY, "history", "app.db|URL", 1, 1, NULL,
         "list the transactions in an archive",
         "Prints the index, time, member and SQL of each, oldest first, and any gaps.\n"
         "With --table it lists those that changed the table, also if they have no SQL."},
-    {COMMAND_DIFF, "diff", "URL", 1, 1, NULL,
+    {COMMAND_DIFF, "diff", "app.db|URL", 1, 1, NULL,
         "show the rows that a transaction in an archive has changed",
         "Without --index, --before or --at, it is the last transaction. With --since it\n"
         "is the range up to that point. It needs room for two copies of the database in\n"
         "$TMPDIR or /var/tmp."},
-    {COMMAND_UNDO, "undo", "app.db --archive URL --index N|--since POINT|\"SQL\" [--apply]", 1, 2, NULL,
+    {COMMAND_UNDO, "undo", "app.db --index N|--since POINT|\"SQL\" [--apply]", 1, 2, NULL,
         "reverse transactions, and keep everything written since",
         "SQL is any part of the transaction's text; the newest match is taken. With\n"
         "--since it is all transactions after that point, up to --index, --at, --before\n"
         "or the end. app.db may be a member's directory. It prints its plan, and changes\n"
         "nothing without --apply. If a row has changed since, or a constraint would\n"
         "break, it lists the conflicts and changes nothing."},
-    {COMMAND_VERIFY, "verify", "URL", 1, 1, NULL,
+    {COMMAND_VERIFY, "verify", "app.db|URL", 1, 1, NULL,
         "check every object of an archive, and its hash chain",
         "Names each object that is damaged or missing, and exits with 1 if there is one."},
     {COMMAND_RESTORE, "restore", "SRC app.db [--bind HOST:PORT]", 2, 2, NULL,
         "restore from an archive, a backup or any SQLite database",
-        "SRC is an archive's URL or a file. app.db must not exist. With --bind it becomes\n"
-        "the first member of a new cluster; a file needs that. Without --bind it is a\n"
-        "plain database. An archive is restored to its end, unless you choose a point.\n"
+        "SRC is an archive's URL, a member that has an archive, or a file. app.db must\n"
+        "not exist. With --bind it becomes the first member of a new cluster; a file\n"
+        "needs that. Without --bind it is a plain database. An archive is restored to\n"
+        "its end, unless you choose a point.\n"
         "If it has several databases, app.db is a directory that gets all of them."},
     {COMMAND_RECOVER, "recover", "SRC DEST|--in-place", 1, 2, NULL,
         "salvage a member's data after the majority is lost for good",

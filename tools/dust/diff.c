@@ -8,6 +8,7 @@
 #include "tools/changes/format/change_json.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
+#include "tools/dust/archive_library.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/versions.h"
 
@@ -26,7 +27,7 @@ static int read_flags(struct diff *d)
         return complain(EXIT_USAGE, "--rows, --json and --sql each choose a form: give only one of them");
     }
     d->is_range = s->since != NULL;
-    return versions_read_since(&d->versions);
+    return EXIT_OK;
 }
 
 /* The store of --files does not count, so a single database needs no name beside it. */
@@ -34,10 +35,31 @@ static bool is_range_of_first(const struct versions *v)
 {
     struct span span;
     struct err e;
-    bool is_read = v->module->survey(&v->request, v->since, v->since_value, &span, &e) == DUST_OK;
+    bool is_read =
+        v->module->survey(&v->request, v->settings->since_kind, v->settings->since_value, &span, &e) == DUST_OK;
 
     free(span.undos);
     return is_read && v->found.transaction.database == 0 && span.first.database == 0 && span.stranger.index == 0;
+}
+
+/* The newest transaction of several databases would hide that one of the names is wrong. */
+static int check_databases(const struct versions *v)
+{
+    const struct selection *all = &v->settings->databases;
+
+    for (unsigned i = 0; all->n > 1 && i < all->n; i++) {
+        const struct selection one = {{all->items[i]}, 1};
+        struct restore_request request = v->request;
+        struct found_transaction found;
+        struct err e;
+
+        request.databases = &one;
+        request.wanted = WANTED_END;
+        if (v->module->find(&request, false, &found, &e) != DUST_OK) {
+            return archive_complain(request.from.url, &e);
+        }
+    }
+    return EXIT_OK;
 }
 
 static int restore_versions(struct diff *d)
@@ -49,11 +71,11 @@ static int restore_versions(struct diff *d)
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (d->is_range && t->is_shared && d->flags->database == NULL && !is_range_of_first(v)) {
+    if (d->is_range && t->is_shared && d->flags->databases.n == 0 && !is_range_of_first(v)) {
         return complain(
             EXIT_USAGE, "the archive has several databases. Choose one with --database, such as %s", t->name);
     }
-    if (d->flags->database != NULL && strcmp(d->flags->database, t->name) != 0) {
+    if (d->flags->databases.n != 0 && !selection_has(&d->flags->databases, t->name)) {
         return complain(
             EXIT_FAILED, "transaction %" PRIu64 " is of the database %s. Leave out --database", t->index, t->name);
     }
@@ -61,10 +83,10 @@ static int restore_versions(struct diff *d)
     if (!d->is_range) {
         return versions_restore(v, WANTED_INDEX, t->index - 1, t->index);
     }
-    if (v->since_value >= (v->since == WANTED_INDEX ? d->last : t->time_us)) {
+    if (v->settings->since_value >= (v->settings->since_kind == WANTED_INDEX ? d->last : t->time_us)) {
         return versions_restore(v, WANTED_INDEX, d->last, d->last);
     }
-    return versions_restore(v, v->since, v->since_value, d->last);
+    return versions_restore(v, v->settings->since_kind, v->settings->since_value, d->last);
 }
 
 static int print_event(const struct diff *d, const struct listing_request *listing, struct err *e)
@@ -98,8 +120,10 @@ static int print_event(const struct diff *d, const struct listing_request *listi
 static int print_sql(const struct diff *d, struct err *e)
 {
     const struct versions *v = &d->versions;
-    struct changeset c = {
-        .from_path = v->before, .to_path = v->after, .temp_dir = v->dir, .only_table = d->flags->table};
+    struct changeset c = {.from_path = v->before,
+        .to_path = v->after,
+        .temp_dir = v->dir,
+        .only_tables = selection_or_null(&d->flags->tables)};
     int rv = changeset_load(&c, e);
 
     rv = rv == DUST_OK ? script_print(&c, e) : rv;
@@ -112,8 +136,8 @@ static int print_diff(const struct diff *d, struct err *e)
     const struct archive_settings *s = d->flags;
     const struct versions *v = &d->versions;
     struct listing_request listing = {
-        v->before, v->after, v->dir, s->table, s->prints_rows ? LISTING_ROWS : LISTING_SUMMARY};
-    int rv = s->table != NULL ? versions_check_table(v, s->table, e) : DUST_OK;
+        v->before, v->after, v->dir, selection_or_null(&s->tables), s->prints_rows ? LISTING_ROWS : LISTING_SUMMARY};
+    int rv = s->tables.n != 0 ? versions_check_tables(v, e) : DUST_OK;
 
     if (rv != DUST_OK) {
         return rv;
@@ -124,25 +148,35 @@ static int print_diff(const struct diff *d, struct err *e)
     }
     if (d->is_range) {
         print_line("%sChanges after %s%s, up to index %" PRIu64, s->prints_sql ? "-- " : "",
-            v->since == WANTED_INDEX ? "index " : "", s->since, d->last);
+            v->settings->since_kind == WANTED_INDEX ? "index " : "", s->since, d->last);
     } else {
         versions_print_transaction(v, s->prints_sql ? "-- Transaction" : "Transaction");
     }
     return s->prints_sql ? print_sql(d, e) : listing_print(&listing, e);
 }
 
-int run_diff(struct request *r)
+static int diff_one_database(void *request)
 {
+    const struct request *r = request;
     struct diff d = {.is_range = false};
     struct err e = {.code = DUST_OK};
     int rv = versions_begin(r, r->args[0], &d.versions);
 
     d.flags = d.versions.settings;
     rv = rv == EXIT_OK ? read_flags(&d) : rv;
+    rv = rv == EXIT_OK ? check_databases(&d.versions) : rv;
     rv = rv == EXIT_OK ? restore_versions(&d) : rv;
     if (rv == EXIT_OK && print_diff(&d, &e) != DUST_OK) {
         rv = e.code == DUST_CLOSED ? EXIT_FAILED : complain(EXIT_FAILED, "%s", e.text); /* main() reports the first */
     }
     versions_end();
     return rv;
+}
+
+int run_diff(struct request *r)
+{
+    struct archive_settings *flags;
+    int rv = archive_settings_read(r, &flags);
+
+    return rv == EXIT_OK ? versions_for_each_database(flags, diff_one_database, r) : rv;
 }

@@ -8,6 +8,7 @@
 #include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/database_path.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
@@ -68,13 +69,22 @@ static int drop(const struct request *r, const char *member, const char *name)
     return rv;
 }
 
+/* After a file, a path would look like a second file to drop. */
+static const char *name_of_argument(const struct request *r, char name[REAL_PATH_SIZE])
+{
+    char first[REAL_PATH_SIZE], member[REAL_PATH_SIZE];
+    bool is_path = names_directory(r->args[0]) && database_path_is_certain(r->args[1], first, name);
+
+    return is_path && strcmp(first, first_database_named(r->args[0], member)) == 0 ? name : r->args[1];
+}
+
 int run_drop(struct request *r)
 {
     char first[REAL_PATH_SIZE], name[REAL_PATH_SIZE];
     const char *path = r->args[0];
 
     if (r->n == 2) {
-        return drop(r, path, r->args[1]);
+        return drop(r, path, name_of_argument(r, name));
     }
     if (names_directory(path)) {
         return complain(

@@ -21,8 +21,8 @@ static const char *meaning_of(const struct flag *flag, char out[MEANING_MAX])
     if (flag->kind == FLAG_DURATION && flag->bare_ms == 0) {
         bare = " The duration needs a unit.";
     }
-    snprintf(out, MEANING_MAX, "%s.%s%s%s", flag->help, flag->more != NULL ? " " : "",
-        flag->more != NULL ? flag->more : "", bare);
+    snprintf(out, MEANING_MAX, "%s%s.%s%s%s", flag->help, flag_adds(flag) ? "; may be repeated" : "",
+        flag->more != NULL ? " " : "", flag->more != NULL ? flag->more : "", bare);
     if (out[strcspn(out, " :")] != ':' || out[strcspn(out, ":") + 1] != '/') { /* a URL keeps its case */
         out[0] = (char)toupper((unsigned char)out[0]);
     }

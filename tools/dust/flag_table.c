@@ -16,12 +16,12 @@
 /* clang-format off */
 static const struct flag own_flags[] = {
     {"--archive", "URL", ARCHIVERS, ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
-        .help = "back up continuously to this URL; may be repeated",
+        .help = "back up continuously to this URL",
         .more = "A [URL](backup.md#targets) is `file:///PATH` or `s3://BUCKET/PREFIX`. The variable can hold several, "
                 "with spaces between them."},
     {"--to", "URL", "archive", ARCHIVE(URL, archiver), .help = "the same as --archive"},
     {"--archive", "URL", "restore history verify diff undo", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
-        .help = "the archive to read",
+        .repeat = REPEAT_REFUSED, .unset = "the member's", .help = "the archive to read",
         .more = "It can stand for the argument `URL` or `SRC`. Of several in the variable, the first is used."},
     {"--archive-key", "FILE", ARCHIVERS " restore history verify diff undo", ARCHIVE(TEXT, key_path),
         .variable = "DUST_ARCHIVE_KEY", .help = "key from `dust key` that the archive is encrypted with",
@@ -44,27 +44,36 @@ static const struct flag own_flags[] = {
     {"--at", "TIME", "restore", ARCHIVE(TIME, value), .help = "restore to this time, with its zone, or like '10m ago'",
         .more = "Without `--at`, `--index` or `--before`, an archive is [restored](backup.md#restoring) to its end."},
     {"--index", "N", "restore", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "restore to this log index"},
-    {"--before", "TEXT", "restore", ARCHIVE(TEXT, before), .help = "stop before the newest transaction with this SQL",
+    {"--since", "POINT", "restore", ARCHIVE(TEXT, since), .help = "leave out all changes after this index or time",
+        .more = "This is the state before the range that `dust undo` would reverse."},
+    {"--before", "TEXT", "restore history", ARCHIVE(TEXT, before), .syntax = SYNTAX_SQL,
+        .help = "stop before the newest transaction with this SQL",
         .more = "The text may be any part of the SQL, in any letter case."},
-    {"--database", "NAME", "restore history", ARCHIVE(TEXT, database), .help = "only this one of several databases",
-        .more = "Without it, [all of them](backup.md#several-databases) are restored into a directory."},
-    {"--generation", "N", "restore diff", ARCHIVE(NUMBER, generation), .min = 1, .max = 9999,
+    {"--database", "NAME", "restore history", ARCHIVE(LIST, databases), .help = "only this one of several databases",
+        .more = "Give its name or its path. Without it, [all of them](backup.md#several-databases) are "
+                "restored into a directory."},
+    {"--generation", "N", "restore history diff", ARCHIVE(NUMBER, generation), .min = 1, .max = 9999,
         .help = "use this generation of the archive only",
         .more = "Each cluster that is restored from the archive, or recovered from its cluster, is a new "
                 "[generation](backup.md#generations)."},
-    {"--grep", "TEXT", "history", ARCHIVE(TEXT, grep),
-        .help = "only transactions whose SQL has this text, in any case"},
-    {"--since", "TIME", "history", ARCHIVE(TIME, since_us), .help = "only transactions from this time on"},
-    {"--table", "NAME", "history", ARCHIVE(TEXT, table), .help = "only transactions that changed this table, with counts",
+    {"--grep", "TEXT", "history", ARCHIVE(LIST, texts), .syntax = SYNTAX_SQL,
+        .help = "only transactions whose SQL has this text"},
+    {"--since", "POINT", "history", ARCHIVE(TEXT, since), .help = "only transactions after this index, or from this time on"},
+    {"--index", "N", "history", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "only transactions up to this log index"},
+    {"--at", "TIME", "history", ARCHIVE(TIME, value), .help = "only transactions up to this time"},
+    {"--table", "NAME", "history", ARCHIVE(TABLES, tables), .help = "only changes of this table, with counts",
         .more = "It needs no recorded SQL, but room for a copy of the databases."},
-    {"--index", "N", "diff undo", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "the transaction with this log index"},
-    {"--before", "TEXT", "diff undo", ARCHIVE(TEXT, before), .help = "the newest transaction with this SQL",
+    {"--index", "N", "diff undo", ARCHIVE(NUMBER, value), .max = INT64_MAX, .repeat = REPEAT_ONLY_IN_RANGE,
+        .help = "the transaction with this log index"},
+    {"--before", "TEXT", "diff undo", ARCHIVE(TEXT, before), .syntax = SYNTAX_SQL, .repeat = REPEAT_ONLY_IN_RANGE,
+        .help = "the newest transaction with this SQL",
         .more = "The text may be any part of the SQL, in any letter case."},
-    {"--at", "TIME", "diff undo", ARCHIVE(TIME, value), .help = "the last transaction up to this time"},
+    {"--at", "TIME", "diff undo", ARCHIVE(TIME, value), .repeat = REPEAT_ONLY_IN_RANGE,
+        .help = "the last transaction up to this time"},
     {"--since", "POINT", "diff undo", ARCHIVE(TEXT, since), .help = "all changes after this index or time",
         .more = "The range ends at the point that `dust restore` would choose."},
-    {"--database", "NAME", "diff undo", ARCHIVE(TEXT, database), .help = "only this one of several databases"},
-    {"--table", "NAME", "diff undo", ARCHIVE(TEXT, table), .help = "only this table"},
+    {"--database", "NAME", "diff undo", ARCHIVE(LIST, databases), .help = "only this one of several databases"},
+    {"--table", "NAME", "diff undo", ARCHIVE(TABLES, tables), .help = "only this table"},
     {"--rows", NULL, "diff", ARCHIVE(SWITCH, prints_rows), .help = "print each row instead of the counts",
         .more = "Long values are cut short."},
     {"--json", NULL, "diff", ARCHIVE(SWITCH, prints_json), .help = "print one event in JSON, as the feed does"},
@@ -90,7 +99,7 @@ static const struct flag own_flags[] = {
         .more = "The file also has its chain. The port then speaks only HTTPS."},
     {"--http-key", "FILE", HTTP(TEXT, key), .variable = "DUST_HTTP_KEY",
         .help = "private key of the certificate, in PEM format"},
-    {"--http-allow-origin", "ORIGIN,...", HTTP(TEXT, allow_origin), .variable = "DUST_HTTP_ALLOW_ORIGIN",
+    {"--http-allow-origin", "ORIGIN,...", HTTP(TEXT, allow_origin), .variable = "DUST_HTTP_ALLOW_ORIGIN", .separator = ",",
         .help = "web sites that may use the API", .more = "`*` allows all."},
     {"--http-foreign-keys", NULL, HTTP(SWITCH, foreign_keys), .variable = "DUST_HTTP_FOREIGN_KEYS",
         .help = "enforce foreign keys in SQL from HTTP"},
@@ -112,8 +121,8 @@ static const struct flag own_flags[] = {
         .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
         .more = "A connection on which the client sends or reads nothing for that long is closed."},
 
-    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .variable = "DUST_DB",
-        .help = "databases to replicate: glob patterns separated by ':'",
+    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .variable = "DUST_DB", .separator = ":",
+        .help = "databases to replicate: globs separated by ':'",
         .more = "[One member](applications.md#several-databases) holds all files that match. "
                 "Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
                 "also reports on stderr when the program writes to a matching file without dust."},
@@ -124,29 +133,33 @@ static const struct flag own_flags[] = {
     {"--trap", "OPENS", "run", COMMAND(TEXT, trap), .initial = "all", .variable = "DUST_TRAP",
         .help = "which opens the view looks at: all or sqlite",
         .more = "With `sqlite`, the program may use io_uring, but [a copy can be stale](files.md#go-and-static-programs)."},
-    {"--lock", "NAME", "run", COMMAND(TEXT, lock), .help = "run the program only while this member holds the lock",
+    {"--lock", "NAME", "run", COMMAND(TEXT, lock), .repeat = REPEAT_WARNS,
+        .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
                 "`.`, `_` and `-`."},
-    {"--files", "DIR", "run", COMMAND(PATHS, files), .variable = "DUST_FILES",
-        .help = "replicate the other files in DIR too; may be repeated",
+    {"--files", "DIR", "run", COMMAND(LIST, files), .variable = "DUST_FILES",
+        .help = "replicate the other files in DIR too",
         .more = "It needs `--lock`. A commit [waits for the files](uploads.md) that were written before it. The variable "
                 "has `:` between directories."},
-    {"--files-exclude", "PATTERN", "run", COMMAND(PATHS, files_exclude), .variable = "DUST_FILES_EXCLUDE",
-        .help = "leave out this name or path; may be repeated",
+    {"--files-exclude", "PATTERN", "run", COMMAND(LIST, files_exclude), .variable = "DUST_FILES_EXCLUDE",
+        .help = "leave out this name or path",
         .more = "It may have wildcards. The variable has `:` between patterns."},
     {"--files-max", "SIZE", "run", COMMAND(SIZE, files_max), .min = 1, .max = (uint64_t)32 << 30, .initial = "64M",
         .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger file",
         .more = "It is [stored meanwhile](uploads.md#large-and-busy-files)."},
-    {"--health", "CHECK", "run", COMMAND(TEXT, health), .help = "replace the program if this URL or command keeps failing",
+    {"--health", "CHECK", "run", COMMAND(TEXT, health), .syntax = SYNTAX_SHELL, .repeat = REPEAT_WARNS,
+        .help = "replace the program if this URL or command keeps failing",
         .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "
                 "[The manual](applications.md#hangs-and-crashes) has the times."},
     {"--restart", NULL, "run", COMMAND(SWITCH, restart), .help = "keep the member running, and restart a program that exits",
         .more = "With `--lock`, the lock goes to another member first."},
     {"--no-wait", NULL, "run", COMMAND(SWITCH, no_wait), .help = "exit with 3 if another process holds the lock"},
-    {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .help = "ask instead whether this member holds the lock",
+    {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .repeat = REPEAT_REFUSED,
+        .help = "ask instead whether this member holds the lock",
         .more = "It fails if all of the member's databases are blocked. With `dust run --health`, the program has to pass "
                 "its check too."},
-    {"--lock", "NAME", "transfer", COMMAND(TEXT, lock), .help = "move this lock instead of the leadership"},
+    {"--lock", "NAME", "transfer", COMMAND(TEXT, lock), .repeat = REPEAT_REFUSED,
+        .help = "move this lock instead of the leadership"},
     {"--role", "ROLE", "demote", COMMAND(TEXT, new_role), .initial = "standby", .help = "standby or spare"},
     {"--changes", NULL, "serve run", COMMAND(SWITCH, changes), .variable = "DUST_CHANGES",
         .help = "keep a feed of the rows that change",
@@ -154,14 +167,14 @@ static const struct flag own_flags[] = {
     {"--changes-keep", "SIZE", "serve run", COMMAND(SIZE, changes_keep), .min = 4096, .max = (uint64_t)1 << 50,
         .initial = "256M", .variable = "DUST_CHANGES_KEEP", .help = "how much of the feed is kept",
         .more = "Events are also removed after 7 days."},
-    {"--webhook", "URL", "serve run", COMMAND(TEXT, webhook), .variable = "DUST_WEBHOOK",
+    {"--webhook", "URL", "serve run", COMMAND(TEXT, webhook), .variable = "DUST_WEBHOOK", .repeat = REPEAT_WARNS,
         .help = "post the rows that change to this URL, as rqlite does",
         .more = "It implies `--changes`. One member sends at a time. If the URL "
                 "holds a secret, use the variable."},
     {"--after", "CURSOR", "changes", COMMAND(TEXT, after), .help = "go on after this event; 0 for all that are kept"},
-    {"--table", "NAME", "changes", COMMAND(TABLE, tables), .help = "only this table; may be repeated"},
+    {"--table", "NAME", "changes", COMMAND(TABLES, tables), .help = "only this table"},
     {"--follow", NULL, "changes", COMMAND(SWITCH, follow), .help = "keep printing new events until interrupted"},
-    {"--clients", "N,...", "bench", COMMAND(TEXT, clients), .initial = "1,8,64",
+    {"--clients", "N,...", "bench", COMMAND(TEXT, clients), .initial = "1,8,64", .separator = ",",
         .help = "numbers of concurrent clients to measure", .more = "Give up to 16 numbers from 1 to 512."},
     {"--seconds", "DURATION", "bench", COMMAND(DURATION, bench_ms), .min = 1, .max = 86400000, .bare_ms = 1000,
         .initial = "3s", .help = "length of each measurement"},
@@ -243,6 +256,7 @@ static struct flag flag_of_option(const struct member_option *opt)
     flag.variable = option_spelling(opt, FORM_VARIABLE, texts[i].variable);
     flag.initial = initial_value(opt, texts[i].initial);
     flag.argument = opt->type == OPTION_SWITCH ? NULL : opt->argument;
+    flag.separator = opt->type == OPTION_ADDRESSES ? "," : NULL;
     flag.group = opt->scope == SCOPE_MEMBER ? GROUP_MEMBER : GROUP_TUNING;
     flag.group = opt->scope == SCOPE_KEPT ? GROUP_TRANSACTIONS : flag.group;
     flag.subcommands = opt == option_named("timeout") ? "run" : opt->subcommands; /* the others have the command's */
@@ -293,6 +307,13 @@ const struct flag *flag_find(const struct command *c, const char *name, size_t n
         }
     }
     return flag;
+}
+
+bool flag_adds(const struct flag *flag)
+{
+    bool is_list = flag->kind == FLAG_URL || flag->kind == FLAG_TABLES || flag->kind == FLAG_LIST;
+
+    return flag->separator != NULL || (is_list && flag->repeat != REPEAT_REFUSED);
 }
 
 const char *flag_group_title(enum flag_group group)

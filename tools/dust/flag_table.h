@@ -27,8 +27,8 @@ enum flag_group {
 enum flag_kind {
     FLAG_OPTION, /* the library parses it */
     FLAG_URL,    /* may be repeated; it goes into request.urls */
-    FLAG_TABLE,  /* likewise, into request.tables */
-    FLAG_PATHS,  /* likewise, into a struct path_list. The variable has ':' between them */
+    FLAG_TABLES, /* likewise, into a struct selection. Letter case makes no difference */
+    FLAG_LIST,   /* likewise, of any texts. The variable has ':' between them */
     FLAG_TEXT,   /* the field is a `const char *` */
     FLAG_SWITCH, /* a bool */
     FLAG_NUMBER, /* from here on a uint64_t */
@@ -36,6 +36,17 @@ enum flag_kind {
     FLAG_DURATION, /* in ms */
     FLAG_TIME      /* in microseconds since 1970 */
 };
+
+/* What a second, different value does, unless the flag's kind or its separator adds it to the first. */
+enum flag_repeat {
+    REPEAT_REPLACES,
+    REPEAT_WARNS, /* it replaces the first, although users may expect both to count */
+    REPEAT_REFUSED,
+    REPEAT_ONLY_IN_RANGE /* with --since it replaces the first; otherwise it would select a second transaction */
+};
+
+/* What may be removed from the ends of a value (pasted.h). */
+enum flag_syntax { SYNTAX_PLAIN, SYNTAX_SQL, SYNTAX_SHELL };
 
 struct flag {
     const char *name;
@@ -50,7 +61,10 @@ struct flag {
     const char *initial; /* the value if none is given */
     const char *unset;   /* otherwise, what happens without one */
     uint64_t min, max;
-    uint64_t bare_ms; /* of a duration: what a number without a unit counts; 0 if that is refused */
+    uint64_t bare_ms;      /* of a duration: what a number without a unit counts; 0 if that is refused */
+    const char *separator; /* unless NULL: the value is a list, and those of a repeated flag are joined with this */
+    enum flag_repeat repeat;
+    enum flag_syntax syntax;
     const struct member_option *option;
 };
 
@@ -62,6 +76,9 @@ bool flag_belongs_to(const struct flag *flag, const struct command *c);
 
 /* Returns the subcommand's flag whose name is the n bytes at `name`, or NULL. */
 const struct flag *flag_find(const struct command *c, const char *name, size_t n);
+
+/* Does a repeated flag add to its earlier values? */
+bool flag_adds(const struct flag *flag);
 
 const char *flag_group_title(enum flag_group group);
 

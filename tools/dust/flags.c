@@ -3,15 +3,19 @@
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "tools/archive/core/module.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/json_log.h"
+#include "tools/common/member_path.h"
 #include "tools/common/times.h"
-#include "tools/common/utf8.h"
 #include "tools/dust/command_table.h"
 #include "tools/dust/help.h"
 #include "tools/dust/member_options.h"
+#include "tools/dust/pasted.h"
 #include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wall_clock.h"
@@ -20,7 +24,61 @@
 
 _Static_assert(URLS_MAX == ARCHIVE_TARGETS_MAX, "a request holds the URLs of an archiver");
 
+/* By the flag's number. */
+static struct selection selections[FLAGS_MAX];
+static bool was_replaced[FLAGS_MAX];
+
+/* ---- texts that live as long as the process ---- */
+
+/* Returns zeroed memory. Nothing has been begun while flags are read, so it exits if there is none. */
+static char *new_text(size_t len)
+{
+    static struct kept_text {
+        struct kept_text *next;
+        char text[];
+    } * all;
+    struct kept_text *kept = calloc(1, sizeof *kept + len + 1);
+
+    if (kept == NULL) {
+        exit(complain(EXIT_FAILED, "out of memory"));
+    }
+    kept->next = all;
+    all = kept;
+    return kept->text;
+}
+
+static char *trimmed(const char *text, enum flag_syntax syntax)
+{
+    size_t n;
+    const char *start = pasted_trim(text, syntax, &n);
+
+    return memcpy(new_text(n), start, n);
+}
+
+static const char *joined(const char *list, const char *separator, const char *more)
+{
+    size_t len = strlen(list) + strlen(separator) + strlen(more);
+    char *text;
+
+    if (list[0] == '\0' || more[0] == '\0') {
+        return list[0] == '\0' ? more : list;
+    }
+    text = new_text(len);
+    snprintf(text, len + 1, "%s%s%s", list, list[strlen(list) - 1] == separator[0] ? "" : separator, more);
+    return text;
+}
+
 /* ---- values; `name` is the flag or the variable that the text came from ---- */
+
+void flags_warn_of_future(const char *name, uint64_t time_us)
+{
+    char given_time[TIME_TEXT_SIZE], now[TIME_TEXT_SIZE];
+
+    if (time_us > wall_clock_us() + 1000000) {
+        complain_warning(EXIT_OK, "%s: %s is in the future, as it is now %s. Check the time zone", name,
+            time_text(time_us, given_time), time_text(wall_clock_us(), now));
+    }
+}
 
 static int read_time(const char *name, const char *text, uint64_t *time_us)
 {
@@ -30,12 +88,7 @@ static int read_time(const char *name, const char *text, uint64_t *time_us)
             "'2026-01-31 15:05 +01:00', or like '10m ago'",
             name, text);
     }
-    if (*time_us > wall_clock_us() + 1000000) {
-        char given_time[TIME_TEXT_SIZE], now[TIME_TEXT_SIZE];
-
-        complain_warning(EXIT_OK, "%s: %s is in the future, as it is now %s. Check the time zone", name,
-            time_text(*time_us, given_time), time_text(wall_clock_us(), now));
-    }
+    flags_warn_of_future(name, *time_us);
     return EXIT_OK;
 }
 
@@ -68,35 +121,49 @@ static int read_number(const struct flag *flag, const char *name, const char *te
         is_size ? " bytes. It may end in KB, MB or GB" : "");
 }
 
-static int add_path(const char *name, struct path_list *list, const char *path)
+static int add_item(const struct flag *flag, const char *name, const char *item)
 {
-    if (list->n == PATHS_MAX) {
-        return complain(EXIT_USAGE, "%s: at most %d can be given", name, PATHS_MAX);
+    struct selection *s = &selections[flag_number(flag)];
+    int (*compare)(const char *, const char *) = flag->kind == FLAG_TABLES ? strcasecmp : strcmp;
+
+    for (unsigned i = 0; i < s->n; i++) {
+        if (compare(s->items[i], item) == 0) {
+            return EXIT_OK;
+        }
     }
-    list->items[list->n++] = path;
+    if (s->n == SELECTION_MAX) {
+        return complain(EXIT_USAGE, "%s: at most %d can be given", name, SELECTION_MAX);
+    }
+    s->items[s->n++] = item;
     return EXIT_OK;
 }
 
-/* The command line's are in the list already. */
-static int read_path_variable(const char *name, const char *text, struct path_list *list)
+/* The command line's items have been added already, and a variable's have not. */
+static int read_selection(const struct flag *flag, const char *name, const char *text, struct selection *out)
 {
-    size_t n = strlen(text);
-    char *rest = NULL;
+    const struct selection *s = &selections[flag_number(flag)];
+    char *rest = NULL, *item = s->n == 0 ? strtok_r(trimmed(text, flag->syntax), ":\r\n", &rest) : NULL;
     int rv = EXIT_OK;
 
-    if (list->n != 0) {
-        return EXIT_OK;
+    for (; rv == EXIT_OK && item != NULL; item = strtok_r(NULL, ":\r\n", &rest)) {
+        rv = add_item(flag, name, trimmed(item, flag->syntax));
     }
-    text = typed_trim(text, &n);
-    list->memory = strndup(text, n);
-    if (list->memory == NULL) {
-        return complain(EXIT_FAILED, "out of memory");
-    }
-    for (char *path = strtok_r(list->memory, ":\r\n", &rest); rv == EXIT_OK && path != NULL;
-         path = strtok_r(NULL, ":\r\n", &rest)) {
-        rv = add_path(name, list, path);
-    }
+    *out = *s;
     return rv;
+}
+
+/* A URL may hold a secret, so the error does not repeat it. */
+static int read_text(const struct flag *flag, const char *name, const char *text, const char **out)
+{
+    if (flag->separator == NULL && flag->syntax != SYNTAX_SQL && pasted_has_two_urls(text)) {
+        return complain(EXIT_USAGE, "%s has two URLs, but takes only one. Leave one out", name);
+    }
+    if (flag->syntax == SYNTAX_SHELL && text[0] == '-') {
+        return complain(
+            EXIT_USAGE, "the value of %s is missing before %s: use %s %s", name, text, name, flag->argument);
+    }
+    *out = text;
+    return EXIT_OK;
 }
 
 static int read_value(const struct flag *flag, const char *name, const char *text, void *fields)
@@ -105,10 +172,10 @@ static int read_value(const struct flag *flag, const char *name, const char *tex
 
     switch (flag->kind) {
     case FLAG_TEXT:
-        *(const char **)field = utf8_after_mark(text);
-        return EXIT_OK;
-    case FLAG_PATHS:
-        return read_path_variable(name, text, field);
+        return read_text(flag, name, text, field);
+    case FLAG_TABLES:
+    case FLAG_LIST:
+        return read_selection(flag, name, text, field);
     case FLAG_SWITCH:
         return quantity_switch(text, field) ? EXIT_OK : complain(EXIT_USAGE, "%s: \"%s\" is not 0 or 1", name, text);
     case FLAG_NUMBER:
@@ -130,6 +197,21 @@ static const char *variable_of(const struct flag *flag)
     const char *text = flag->variable != NULL ? getenv(flag->variable) : NULL;
 
     return typed_is_blank(text) ? NULL : text;
+}
+
+/* The library and the program of `dust run` read some of the variables too. */
+static int trim_variables(void)
+{
+    const struct flag *flag;
+
+    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+        const char *text = variable_of(flag);
+
+        if (text != NULL && setenv(flag->variable, trimmed(text, flag->syntax), 1) != 0) {
+            return complain(EXIT_FAILED, "out of memory");
+        }
+    }
+    return EXIT_OK;
 }
 
 /* Returns the flag that the group's other flags need, if it is missing. */
@@ -184,18 +266,21 @@ const char *flags_any_given(const struct request *r, enum flag_group group)
     return NULL;
 }
 
-static int add_table(struct request *r, const char *name)
+static int refuse_two_urls(const struct request *r)
 {
-    if (r->n_tables == TABLES_MAX) {
-        return complain(EXIT_USAGE, "too many tables: at most %d can be given", TABLES_MAX);
+    if (!command_is_among(r->command, "serve run archive")) {
+        return complain(
+            EXIT_USAGE, "`dust %s` reads one archive, but got two URLs as one. Leave one out", r->command->name);
     }
-    r->tables[r->n_tables++] = name;
-    return EXIT_OK;
+    return complain(EXIT_USAGE,
+        "two URLs are given as one. Repeat --archive for each, or put only a space between them in DUST_ARCHIVE");
 }
 
 static int add_url(struct request *r, const char *url)
 {
-    url = utf8_after_mark(url);
+    if (pasted_has_two_urls(url)) {
+        return refuse_two_urls(r);
+    }
     for (unsigned i = 0; i < r->n_urls; i++) {
         if (strcmp(r->urls[i], url) == 0) {
             return EXIT_OK;
@@ -211,29 +296,34 @@ static int add_url(struct request *r, const char *url)
 /* The variable may hold several URLs, with white space between them. */
 static int read_url_variable(struct request *r, const char *list)
 {
-    static char *copy; /* lives as long as the process */
-    char *rest = NULL;
+    char *rest = NULL, *url = strtok_r(trimmed(list, SYNTAX_PLAIN), SPACE, &rest);
     int rv = EXIT_OK;
 
-    copy = strdup(list);
-    if (copy == NULL) {
-        return complain(EXIT_FAILED, "out of memory");
-    }
-    for (char *url = strtok_r(copy, SPACE, &rest); rv == EXIT_OK && url != NULL; url = strtok_r(NULL, SPACE, &rest)) {
-        rv = add_url(r, url);
+    while (rv == EXIT_OK && url != NULL) {
+        char *next = strtok_r(NULL, SPACE, &rest);
+
+        if (next != NULL && strchr(",;", url[strlen(url) - 1]) != NULL) {
+            return refuse_two_urls(r);
+        }
+        rv = add_url(r, trimmed(url, SYNTAX_PLAIN));
+        url = next;
     }
     return rv;
 }
 
-/* Where a subcommand has the archive as its first argument, the flag or the variable can stand in for that. */
+/* Where the first argument is an archive or its member, the flag or the variable can stand in for that. */
 static int read_urls(struct request *r)
 {
     const struct flag *flag = flag_find(r->command, "--archive", strlen("--archive"));
     bool is_argument = command_is_among(r->command, "restore history verify diff");
     bool has_argument = r->n >= r->command->min || (r->n != 0 && strstr(r->args[0], "://") != NULL);
+    char named[REAL_PATH_SIZE];
 
-    if (r->n_urls > 1 && !command_is_among(r->command, "serve run archive")) {
-        return complain(EXIT_USAGE, "`dust %s` reads one archive: give --archive only once", r->command->name);
+    if (is_argument && has_argument && pasted_has_two_urls(r->args[0])) {
+        return refuse_two_urls(r);
+    }
+    if (is_argument && has_argument && is_member(database_named(r->args[0], named))) {
+        is_argument = false;
     }
     if (flag != NULL && r->n_urls == 0 && variable_of(flag) != NULL && !(is_argument && has_argument)) {
         int rv = read_url_variable(r, variable_of(flag));
@@ -251,6 +341,75 @@ static int read_urls(struct request *r)
 }
 
 /* ---- the command line ---- */
+
+/* SQL is searched for comments too, so there only the subcommand's own flags count. */
+static bool is_another_flag(const struct command *c, const struct flag *taker, const char *word)
+{
+    size_t n = strcspn(word, "=");
+    const struct flag *flag;
+
+    if (strcmp(word, "--help") == 0) {
+        return true;
+    }
+    if (taker->syntax == SYNTAX_SQL) {
+        return flag_find(c, word, n) != NULL;
+    }
+    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+        if (strlen(flag->name) == n && memcmp(flag->name, word, n) == 0) {
+            return true;
+        }
+    }
+    return strcmp(word, "--") == 0 || strcmp(word, "-h") == 0;
+}
+
+static int take_value(struct request *r, const struct flag *flag, const char *value)
+{
+    size_t number = flag_number(flag);
+    bool is_another = r->given[number] != NULL && strcmp(r->given[number], value) != 0;
+
+    if (*value == '\0' && (flag->group == GROUP_ARCHIVE || flag->group == GROUP_HTTP)) {
+        return complain(EXIT_USAGE, "the value of %s is empty: use %s %s", flag->name, flag->name,
+            flag->argument != NULL ? flag->argument : "alone");
+    }
+    if (is_another && flag->separator != NULL) {
+        value = joined(r->given[number], flag->separator, value);
+    } else if (is_another && !flag_adds(flag)) {
+        was_replaced[number] = true;
+    }
+    r->given[number] = value;
+    if (flag->kind == FLAG_OPTION) {
+        return member_options_set(r, flag->option, value);
+    }
+    if (flag->kind == FLAG_TABLES || flag->kind == FLAG_LIST) {
+        return add_item(flag, flag->name, value);
+    }
+    return flag->kind == FLAG_URL ? add_url(r, value) : EXIT_OK;
+}
+
+static int check_repeats(const struct request *r)
+{
+    bool is_range = flags_given(r, "--since") != NULL;
+    const struct flag *flag;
+
+    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+        if (!was_replaced[i]) {
+            continue;
+        }
+        if (flag->repeat == REPEAT_REFUSED) {
+            return complain(
+                EXIT_USAGE, "`dust %s` takes %s only once. Run it for each value", r->command->name, flag->name);
+        }
+        if (flag->repeat == REPEAT_ONLY_IN_RANGE && !is_range) {
+            return complain(EXIT_USAGE,
+                "`dust %s` takes %s only once. Run it for each transaction, or begin a range with --since",
+                r->command->name, flag->name);
+        }
+        if (flag->repeat == REPEAT_WARNS) {
+            complain_warning(EXIT_OK, "%s is given more than once, and only the last one counts", flag->name);
+        }
+    }
+    return EXIT_OK;
+}
 
 /* Takes the flag at argv[*i], and its value there or in the next argument. */
 static int take_flag(struct request *r, int argc, char **argv, int *i)
@@ -273,22 +432,26 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
     if (value == NULL && flag->argument != NULL && *i + 1 >= argc) {
         return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", word, word, flag->argument);
     }
+    if (value == NULL && flag->argument != NULL && is_another_flag(r->command, flag, argv[*i + 1])) {
+        return complain(EXIT_USAGE,
+            "the value of %s is missing before %.*s: use %s %s. If that is the value, join the two with '='", word,
+            (int)strcspn(argv[*i + 1], "="), argv[*i + 1], word, flag->argument);
+    }
     value = value != NULL ? value + 1 : flag->argument == NULL ? "1" : argv[++*i];
-    if (*value == '\0' && (flag->group == GROUP_ARCHIVE || flag->group == GROUP_HTTP)) {
-        return complain(EXIT_USAGE, "the value of %s is empty: use %s %s", flag->name, flag->name,
-            flag->argument != NULL ? flag->argument : "alone");
+    return take_value(r, flag, trimmed(value, flag->syntax));
+}
+
+/* A program's arguments, the name of a database to drop, and the statements of `dust sql` stay as they are. */
+static char *trimmed_argument(const struct request *r, char *word)
+{
+    enum command_id id = r->command->id;
+    char *text;
+
+    if (id == COMMAND_RUN || (id == COMMAND_DROP && r->n == 1)) {
+        return word;
     }
-    r->given[flag_number(flag)] = value;
-    if (flag->kind == FLAG_OPTION) {
-        return member_options_set(r, flag->option, value);
-    }
-    if (flag->kind == FLAG_PATHS) {
-        return add_path(flag->name, (void *)((char *)r + flag->offset), value);
-    }
-    if (flag->kind == FLAG_TABLE) {
-        return add_table(r, value);
-    }
-    return flag->kind == FLAG_URL ? add_url(r, value) : EXIT_OK;
+    text = trimmed(word, id == COMMAND_UNDO && r->n == 1 ? SYNTAX_SQL : SYNTAX_PLAIN);
+    return id == COMMAND_SQL && access(text, F_OK) != 0 ? word : text;
 }
 
 /* SQL can begin with a comment, and so with two hyphens. */
@@ -312,7 +475,8 @@ static int take_words(struct request *r, int argc, char **argv)
         } else if (!flags_have_ended && is_flag(r->command, argv[i])) {
             rv = take_flag(r, argc, argv, &i);
         } else {
-            r->args[r->n++] = argv[i];
+            r->args[r->n] = trimmed_argument(r, argv[i]);
+            r->n++;
             flags_have_ended = flags_have_ended || r->command->max < 0;
         }
     }
@@ -348,12 +512,14 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
 {
     int rv = take_words(r, argc, argv);
 
+    rv = rv == EXIT_OK ? trim_variables() : rv;
     rv = rv == EXIT_OK ? flags_read_group(r, GROUP_COMMAND, r) : rv;
     rv = rv == EXIT_OK ? read_urls(r) : rv;
     rv = rv == EXIT_OK ? count_arguments(r) : rv;
     rv = rv == EXIT_OK ? choose_log_format(r->log_format) : rv;
+    rv = rv == EXIT_OK ? check_repeats(r) : rv;
     if (rv == EXIT_OK && r->command->id != COMMAND_RUN && flags_given(r, "--timeout") != NULL) {
         member_options_set_timeout(r, r->given_timeout_ms);
     }
-    return rv == EXIT_OK ? member_options_finish(r) : rv;
+    return rv;
 }

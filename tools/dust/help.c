@@ -31,7 +31,7 @@ static void print_flag(const struct flag *flag, FILE *out)
         fprintf(out, "  %s\n", name);
         name[0] = '\0';
     }
-    fprintf(out, "  %-*s %s", NAME_COLUMNS, name, flag->help);
+    fprintf(out, "  %-*s %s%s", NAME_COLUMNS, name, flag->help, flag_adds(flag) ? "; may be repeated" : "");
     if (flag->initial != NULL || flag->unset != NULL) {
         fprintf(out, " (default %s)", flag->initial != NULL ? flag->initial : flag->unset);
     }

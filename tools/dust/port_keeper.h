@@ -3,10 +3,15 @@
 #ifndef DUST_TOOLS_PORT_KEEPER_H
 #define DUST_TOOLS_PORT_KEEPER_H
 
+#include <stdbool.h>
+
 /* `bind` may be NULL. An address that cannot be used is left for the member to report. */
 void port_keeper_start(const char *bind);
 
 /* Frees the address. */
 void port_keeper_stop(void);
+
+/* Can this machine listen there now? False for port 0, which says nothing about who runs. */
+bool port_keeper_is_free(const char *bind);
 
 #endif

@@ -10,6 +10,7 @@
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/patterns.h"
 
 static int rename_in(const struct request *r, const char *member, const char *from, const char *to)
 {
@@ -37,6 +38,19 @@ static int rename_in(const struct request *r, const char *member, const char *fr
     return rv;
 }
 
+/* A database moves into a directory. A directory gets the target's name, unless that is the root. */
+static bool name_target(const struct request *r, const char *first, const char *from, char to[REAL_PATH_SIZE])
+{
+    char path[2 * REAL_PATH_SIZE];
+    bool is_below_root = name_in_member(first, r->args[1], to);
+
+    if (!names_directory(r->args[1]) || (is_below_root && names_directory(r->args[0]))) {
+        return is_below_root;
+    }
+    snprintf(path, sizeof path, "%s/%s", r->args[1], patterns_file_name(from));
+    return name_in_member(first, path, to);
+}
+
 int run_rename(struct request *r)
 {
     char first[REAL_PATH_SIZE], from[REAL_PATH_SIZE], to[REAL_PATH_SIZE];
@@ -45,7 +59,7 @@ int run_rename(struct request *r)
         return complain(EXIT_NO_MEMBER,
             "'%s' is not a database of a member, nor a directory below a member's root. Check the path", r->args[0]);
     }
-    if (!name_in_member(first, r->args[1], to)) {
+    if (!name_target(r, first, from, to)) {
         return complain(EXIT_USAGE,
             "'%s' is not below the root of the member that has '%s'. To take a database out, copy it with `dust "
             "backup`, and drop it",

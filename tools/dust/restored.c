@@ -254,12 +254,13 @@ int restored_to_companion(const struct restored *r, const char *work, const char
 static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
 {
     char from[SIZE], first[SIZE], waiting[SIZE];
+    bool has_origin = !vid_none(&r->cluster);
     int rv = DUST_OK;
 
     for (size_t i = 0; rv == DUST_OK && i < r->n; i++) {
         rv = check_is_free(dir, r->files[i].name, e);
     }
-    for (const struct restored_file *f = r->files; rv == DUST_OK && f < r->files + r->n; f++) {
+    for (const struct restored_file *f = r->files; rv == DUST_OK && has_origin && f < r->files + r->n; f++) {
         rv = record_origin(file_of(work, f->id, from), &r->cluster, r->n > 1 ? f->name : NULL, e);
     }
     for (size_t i = r->n; rv == DUST_OK && i-- > 1;) {

@@ -1,6 +1,6 @@
 /* The archive's library keeps the copies (tools/archive/restore/copies.c), and hands each transaction's two versions to the
  * decoder here. The counts are those of `dust diff`: a full-text table has the rows of its content, and of any other
- * virtual table it is only said that it has changed. */
+ * virtual table it is only said that it has changed. The counts of several tables are added up. */
 #include "tools/dust/table_history.h"
 
 #include <inttypes.h>
@@ -16,45 +16,64 @@
 #include "tools/dust/versions.h"
 #include "vfs/util/similar.h"
 
-struct search {
-    const char *table;
-    struct decoder *decoder;
-    struct numbers blocks;
-    bool has_seen;               /* the table, in any version */
-    char similar[SQL_SHOWN_MAX]; /* until then: the name that is most like it, or "" */
-    size_t edits;                /* between the two */
-};
-
 /* What is kept about one database. */
 struct state {
     struct tracked_db tracked;
     struct buffer parents;
 };
 
-/* One transaction. Whose a table is that is only named like a part of the chosen one is known after it. */
+/* One table in one transaction. Whose a table is that is only named like a part of the chosen one is known after it. */
 struct tally {
     const char *table;
-    struct table_change *out;
+    char other[SQL_SHOWN_MAX];
     struct row_counts own, content;
     bool has_internal_rows;
+    unsigned old_parts; /* parts_of the table before the transaction */
+};
+
+struct wanted_table {
+    const char *name;
+    bool is_seen;                /* in any version */
+    char similar[SQL_SHOWN_MAX]; /* until then: the name that is most like it, or "" */
+    size_t edits;                /* between the two */
+    struct tally tally;
+};
+
+struct search {
+    struct wanted_table tables[SELECTION_MAX];
+    unsigned n;
+    struct decoder *decoder;
+    struct numbers blocks;
 };
 
 /* ---- names ---- */
 
+static const struct wanted_table *first_unseen(const struct search *s)
+{
+    for (unsigned i = 0; i < s->n; i++) {
+        if (!s->tables[i].is_seen) {
+            return &s->tables[i];
+        }
+    }
+    return NULL;
+}
+
 static void note_name(struct search *s, const char *name)
 {
-    size_t edits = similar_edits(s->table, name);
+    for (struct wanted_table *t = s->tables; t < s->tables + s->n; t++) {
+        size_t edits = similar_edits(t->name, name);
 
-    s->has_seen = s->has_seen || sqlite3_stricmp(s->table, name) == 0;
-    if (edits <= 2 + strlen(name) / 4 && (s->similar[0] == '\0' || edits < s->edits)) {
-        snprintf(s->similar, sizeof s->similar, "%s", name);
-        s->edits = edits;
+        t->is_seen = t->is_seen || sqlite3_stricmp(t->name, name) == 0;
+        if (edits <= 2 + strlen(name) / 4 && (t->similar[0] == '\0' || edits < t->edits)) {
+            snprintf(t->similar, sizeof t->similar, "%s", name);
+            t->edits = edits;
+        }
     }
 }
 
 static void note_names(struct search *s, const struct db_schema *schema)
 {
-    for (size_t i = 0; !s->has_seen && i < schema->n; i++) {
+    for (size_t i = 0; first_unseen(s) != NULL && i < schema->n; i++) {
         if (strcmp(schema->objects[i].type, "table") == 0) {
             note_name(s, schema->objects[i].name);
         }
@@ -86,30 +105,24 @@ static unsigned parts_of(const struct db_schema *schema, const char *table)
 
 /* ---- one transaction ---- */
 
-static int on_schema(void *user, const struct schema_change *change, struct err *e)
+static void tally_schema(struct tally *t, const struct schema_change *change)
 {
-    const struct tally *t = user;
-    char *other = t->out->other;
     bool was_chosen = change->old_name != NULL && sqlite3_stricmp(change->old_name, t->table) == 0;
 
-    (void)e;
     if (!was_chosen && sqlite3_stricmp(change->table, t->table) != 0) {
-        return DUST_OK;
+        return;
     }
     if (change->old_name != NULL) {
-        snprintf(other, SQL_SHOWN_MAX, "rename table %s to %s", change->old_name, change->name);
-    } else if (other[0] == '\0' || strcmp(change->type, "table") == 0) {
-        snprintf(other, SQL_SHOWN_MAX, "%s %s %s", schema_change_op(change), change->type, change->name);
+        snprintf(t->other, sizeof t->other, "rename table %s to %s", change->old_name, change->name);
+    } else if (t->other[0] == '\0' || strcmp(change->type, "table") == 0) {
+        snprintf(t->other, sizeof t->other, "%s %s %s", schema_change_op(change), change->type, change->name);
     }
-    return DUST_OK;
 }
 
-static int on_row(void *user, const struct row_change *change, struct err *e)
+static void tally_row(struct tally *t, const struct row_change *change)
 {
-    struct tally *t = user;
     const char *suffix = suffix_of(change->table, t->table);
 
-    (void)e;
     if (sqlite3_stricmp(change->table, t->table) == 0) {
         row_counts_add(&t->own, change);
     } else if (suffix != NULL && sqlite3_stricmp(suffix, "content") == 0) {
@@ -117,18 +130,44 @@ static int on_row(void *user, const struct row_change *change, struct err *e)
     } else if (suffix != NULL && change->is_internal && strchr(suffix, '_') == NULL) {
         t->has_internal_rows = true;
     }
+}
+
+static int on_schema(void *user, const struct schema_change *change, struct err *e)
+{
+    struct search *s = user;
+
+    (void)e;
+    for (unsigned i = 0; i < s->n; i++) {
+        tally_schema(&s->tables[i].tally, change);
+    }
     return DUST_OK;
 }
 
-static void sum_up(const struct tally *t, unsigned parts)
+static int on_row(void *user, const struct row_change *change, struct err *e)
+{
+    struct search *s = user;
+
+    (void)e;
+    for (unsigned i = 0; i < s->n; i++) {
+        tally_row(&s->tables[i].tally, change);
+    }
+    return DUST_OK;
+}
+
+static void sum_up(const struct tally *t, unsigned parts, struct table_change *out)
 {
     const struct row_counts none = {0}, *content = (parts & OWNS_CONTENT) != 0 ? &t->content : &none;
+    const char *other = t->other;
+    size_t n = strlen(out->other);
 
-    t->out->inserts = t->own.inserts + content->inserts;
-    t->out->updates = t->own.updates + content->updates;
-    t->out->deletes = t->own.deletes + content->deletes;
-    if (parts == OWNS_INDEX && t->has_internal_rows && t->out->other[0] == '\0') {
-        snprintf(t->out->other, sizeof t->out->other, "the data of this virtual table has changed");
+    out->inserts += t->own.inserts + content->inserts;
+    out->updates += t->own.updates + content->updates;
+    out->deletes += t->own.deletes + content->deletes;
+    if (parts == OWNS_INDEX && t->has_internal_rows && other[0] == '\0') {
+        other = "the data of this virtual table has changed";
+    }
+    if (other[0] != '\0' && strcmp(other, out->other) != 0) {
+        sqlite3_snprintf((int)(sizeof out->other - n), out->other + n, "%s%s", n != 0 ? ", " : "", other);
     }
 }
 
@@ -179,9 +218,7 @@ static int count(void *user, const struct version_pair *pair, struct table_chang
     const struct db_version old = {pair->old_size, pair->read_old, pair->user};
     const struct db_version new = {pair->new_size, pair->read_new, pair->user};
     struct search *s = user;
-    struct tally tally = {.table = s->table, .out = out};
     struct tracked_db *db;
-    unsigned parts;
     int rv = list_blocks(pair, &s->blocks, e);
 
     if (rv == DUST_OK && *pair->state == NULL) {
@@ -191,14 +228,19 @@ static int count(void *user, const struct version_pair *pair, struct table_chang
         return rv;
     }
     db = &((struct state *)*pair->state)->tracked;
-    parts = parts_of(db->schema, s->table);
-    rv = decoder_compare(s->decoder, db, &old, &new, &(struct written_blocks){s->blocks.at, s->blocks.n},
-        &(struct change_sink){on_schema, on_row, &tally}, e);
-    if (rv == DUST_OK) {
-        note_names(s, db->schema);
-        sum_up(&tally, parts | parts_of(db->schema, s->table));
+    for (struct wanted_table *t = s->tables; t < s->tables + s->n; t++) {
+        t->tally = (struct tally){.table = t->name, .old_parts = parts_of(db->schema, t->name)};
     }
-    return rv;
+    rv = decoder_compare(s->decoder, db, &old, &new, &(struct written_blocks){s->blocks.at, s->blocks.n},
+        &(struct change_sink){on_schema, on_row, s}, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    note_names(s, db->schema);
+    for (const struct wanted_table *t = s->tables; t < s->tables + s->n; t++) {
+        sum_up(&t->tally, t->tally.old_parts | parts_of(db->schema, t->name), out);
+    }
+    return DUST_OK;
 }
 
 /* ---- a table that was not seen ---- */
@@ -234,7 +276,7 @@ static int look_at_end(struct search *s, const struct versions *v, struct err *e
     if (rv != DUST_OK || restored.n == 0) {
         return rv == DUST_OK ? note_names_in(s, single, e) : rv;
     }
-    for (size_t i = 0; rv == DUST_OK && !s->has_seen && i < restored.n; i++) {
+    for (size_t i = 0; rv == DUST_OK && first_unseen(s) != NULL && i < restored.n; i++) {
         snprintf(single, sizeof single, "%s/%" PRIu64, work, restored.files[i].id);
         rv = note_names_in(s, single, e);
     }
@@ -244,27 +286,29 @@ static int look_at_end(struct search *s, const struct versions *v, struct err *e
 
 static int check_name(struct search *s, const struct versions *v)
 {
+    const struct wanted_table *t = first_unseen(s);
     struct err e;
 
     fflush(stdout);
-    if (!s->has_seen && look_at_end(s, v, &e) != DUST_OK) {
+    if (t != NULL && look_at_end(s, v, &e) != DUST_OK) {
         return complain(
-            EXIT_FAILED, "no table %s was found, and the end of the archive cannot be restored: %s", s->table, e.text);
+            EXIT_FAILED, "no table %s was found, and the end of the archive cannot be restored: %s", t->name, e.text);
     }
-    if (s->has_seen) {
+    t = first_unseen(s);
+    if (t == NULL) {
         return EXIT_OK;
     }
-    if (s->similar[0] != '\0') {
-        return complain(EXIT_FAILED, "there is no table %s in that time. Did you mean %s?", s->table, s->similar);
+    if (t->similar[0] != '\0') {
+        return complain(EXIT_FAILED, "there is no table %s in that time. Did you mean %s?", t->name, t->similar);
     }
     return complain(EXIT_FAILED,
         "there is no table %s in that time. Check the name, and if it was dropped earlier, choose an earlier --since",
-        s->table);
+        t->name);
 }
 
 static int list(struct versions *v, const struct history_request *plain)
 {
-    struct search s = {.table = v->settings->table, .decoder = decoder_new(v->dir)};
+    struct search s = {.n = v->settings->tables.n, .decoder = decoder_new(v->dir)};
     const struct table_counter counter = {count, free_state, &s, v->dir};
     struct history_request request = *plain;
     struct err e;
@@ -272,6 +316,9 @@ static int list(struct versions *v, const struct history_request *plain)
 
     if (s.decoder == NULL) {
         return complain(EXIT_FAILED, "out of memory");
+    }
+    for (unsigned i = 0; i < s.n; i++) {
+        s.tables[i].name = v->settings->tables.items[i];
     }
     request.table = &counter;
     rv = v->module->history(&request, &e);
@@ -281,7 +328,7 @@ static int list(struct versions *v, const struct history_request *plain)
     decoder_free(s.decoder);
     numbers_free(&s.blocks);
     if (rv != DUST_OK) {
-        return archive_complain(request.from.url, &e);
+        return archive_complain(request.end.from.url, &e);
     }
     return ferror(stdout) ? EXIT_FAILED : check_name(&s, v); /* main() reports the first */
 }
@@ -289,7 +336,7 @@ static int list(struct versions *v, const struct history_request *plain)
 int table_history_run(const struct request *r, const struct history_request *plain)
 {
     struct versions v = {.module = NULL};
-    int rv = versions_begin(r, plain->from.url, &v);
+    int rv = versions_begin(r, plain->end.from.url, &v);
 
     if (rv == EXIT_OK) {
         rv = versions_make_directory(&v);

@@ -1,4 +1,4 @@
-/* table_history - `dust history --table`: counts what each transaction has done to one table. */
+/* table_history - `dust history --table`: counts what each transaction has done to the chosen tables. */
 #ifndef DUST_TOOLS_DUST_TABLE_HISTORY_H
 #define DUST_TOOLS_DUST_TABLE_HISTORY_H
 

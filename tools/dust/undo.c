@@ -11,7 +11,9 @@
  *
  * Failure cases
  *   - The command is killed, or loses the write lock: the transaction is rolled back as a whole.
- *   - The outcome of the commit is unknown: it says so, and exits with EXIT_UNKNOWN. It can safely be run again. */
+ *   - The outcome of the commit is unknown: it says so, and exits with EXIT_UNKNOWN. It can safely be run again.
+ *   - A range of several databases takes a transaction in each. All are tried first. If one fails even so, the earlier ones stay
+ *     undone, and the output names them. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,13 +29,17 @@
 
 #define SUBJECT_SIZE 64
 
-static int choose_url(const struct request *r, const char **url)
+/* "a" or "a, b". The result lasts until the next call. */
+static const char *tables_text(const struct selection *tables)
 {
-    if (r->n_urls == 0) {
-        return complain(EXIT_USAGE, "`dust undo` needs the member's archive. Add --archive URL");
+    static char text[4096];
+    size_t n = 0;
+
+    text[0] = '\0';
+    for (unsigned i = 0; i < tables->n && n < sizeof text; i++) {
+        n += (size_t)snprintf(text + n, sizeof text - n, "%s%s", i != 0 ? ", " : "", tables->items[i]);
     }
-    *url = r->urls[0];
-    return EXIT_OK;
+    return text;
 }
 
 /* "5" or "5 to 9". Returns `out`. */
@@ -49,12 +55,6 @@ static const char *indexes_text(uint64_t first, uint64_t last, char out[SUBJECT_
 
 /* ---- earlier undos ---- */
 
-static struct undo_mark own_mark(const struct session *s)
-{
-    return (struct undo_mark){
-        .first = s->span.first.index, .last = s->span.last.index, .table = undo_mark_table(s->undo.set.only_table)};
-}
-
 /* Adds the undos that are in the member's log, and were not in the archive yet. Returns SQLite's code. */
 static int add_recent_undos(const struct session *s, struct buffer *all)
 {
@@ -69,9 +69,9 @@ static int add_recent_undos(const struct session *s, struct buffer *all)
     rc = sqlite3_prepare_v2(s->db, sql, -1, &rows, NULL);
     while (rc == SQLITE_OK && sqlite3_step(rows) == SQLITE_ROW) {
         const char *text = (const char *)sqlite3_column_text(rows, 1);
-        struct undo_mark m = undo_mark_read(text != NULL ? text : UNDO_MARK, (uint64_t)sqlite3_column_int64(rows, 0));
+        uint64_t index = (uint64_t)sqlite3_column_int64(rows, 0);
 
-        rc = text != NULL && buffer_append(all, &m, sizeof m) ? SQLITE_OK : SQLITE_NOMEM;
+        rc = text != NULL && undo_marks_read(text, index, all) ? SQLITE_OK : SQLITE_NOMEM;
     }
     return sqlite3_finalize(rows) == SQLITE_OK ? rc : SQLITE_ERROR;
 }
@@ -83,7 +83,7 @@ static int refuse_second_undo(const struct undo_mark *own, const struct undo_mar
 
     err_set(e, DUST_EXISTS, "transaction%s %s %s been undone already, by transaction %" PRIu64 "%s", is_one ? "" : "s",
         indexes_text(earlier->first, earlier->last, indexes), is_one ? "has" : "have", earlier->index,
-        earlier->table != 0 ? ", in one table" : "");
+        earlier->table != 0 ? ", in at least one of the tables" : "");
     if (own->first < earlier->first || own->last > earlier->last || (own->table == 0 && earlier->table != 0)) {
         err_add(e, ". Choose a range or a --table without %s, or undo transaction %" PRIu64 " first",
             is_one ? "it" : "them", earlier->index);
@@ -91,24 +91,35 @@ static int refuse_second_undo(const struct undo_mark *own, const struct undo_mar
     return DUST_EXISTS;
 }
 
+/* `table` is NULL for all of them. */
+static int check_table_not_undone(const struct session *s, const char *table, struct buffer *all, struct err *e)
+{
+    const struct undo_mark own = {
+        .first = s->span.first.index, .last = s->span.last.index, .table = undo_mark_table(table)};
+    const struct undo_mark *earlier =
+        undo_marks_find((struct undo_mark *)(void *)all->data, all->len / sizeof own, &own, &s->undo.set);
+
+    return earlier != NULL ? refuse_second_undo(&own, earlier, e) : DUST_OK;
+}
+
 /* DUST_EXISTS: a part of the plan has been carried out already. */
 static int check_not_undone(const struct session *s, struct err *e)
 {
-    const struct undo_mark own = own_mark(s), *earlier;
+    const struct selection *tables = &s->versions.settings->tables;
     struct buffer all = {.data = NULL};
     int rv = DUST_OK;
 
     for (size_t i = 0; rv == DUST_OK && i < s->span.n_undos; i++) {
-        struct undo_mark m = undo_mark_read(s->span.undos[i].mark, s->span.undos[i].index);
-
-        rv = buffer_append(&all, &m, sizeof m) ? DUST_OK : out_of_memory(e);
+        rv = undo_marks_read(s->span.undos[i].mark, s->span.undos[i].index, &all) ? DUST_OK : out_of_memory(e);
     }
     if (rv == DUST_OK && add_recent_undos(s, &all) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot look for earlier undos in the member's log: %s", sqlite3_errmsg(s->db));
     }
-    if (rv == DUST_OK) {
-        earlier = undo_marks_find((struct undo_mark *)(void *)all.data, all.len / sizeof own, &own, &s->undo.set);
-        rv = earlier != NULL ? refuse_second_undo(&own, earlier, e) : DUST_OK;
+    if (rv == DUST_OK && tables->n == 0) {
+        rv = check_table_not_undone(s, NULL, &all, e);
+    }
+    for (unsigned i = 0; rv == DUST_OK && i < tables->n; i++) {
+        rv = check_table_not_undone(s, tables->items[i], &all, e);
     }
     buffer_free(&all);
     return rv;
@@ -118,8 +129,8 @@ static int check_not_undone(const struct session *s, struct err *e)
 
 static void print_plan(const struct changeset *c)
 {
-    if (c->only_table != NULL) {
-        print_line("To undo it in %s, and leave the other tables as they are:", c->only_table);
+    if (c->only_tables != NULL) {
+        print_line("To undo it in %s, and leave the other tables as they are:", tables_text(c->only_tables));
     } else {
         print_line("To undo it:");
     }
@@ -150,9 +161,8 @@ static void print_plan(const struct changeset *c)
 static int make_plan(struct session *s)
 {
     struct versions *v = &s->versions;
-    const char *table = v->settings->table;
+    const struct selection *tables = selection_or_null(&v->settings->tables);
     int rv = versions_restore(v, WANTED_INDEX, s->span.first.index - 1, s->span.last.index);
-    struct undo_mark mark;
     struct err e;
 
     if (rv != EXIT_OK) {
@@ -162,13 +172,12 @@ static int make_plan(struct session *s)
         return complain(EXIT_FAILED, "%s has created the database. `dust drop` removes a database",
             s->is_range ? "the first transaction" : "the transaction");
     }
-    if (table != NULL && versions_check_table(v, table, &e) != DUST_OK) {
+    if (tables != NULL && versions_check_tables(v, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
     s->undo.set =
-        (struct changeset){.from_path = v->after, .to_path = v->before, .temp_dir = v->dir, .only_table = table};
-    mark = own_mark(s);
-    undo_mark_write(&mark, s->mark);
+        (struct changeset){.from_path = v->after, .to_path = v->before, .temp_dir = v->dir, .only_tables = tables};
+    undo_mark_write(s->span.first.index, s->span.last.index, &v->settings->tables, s->mark);
     rv = undo_plan(&s->undo, &e);
     if (rv == DUST_REFUSED && s->span.n > 1) {
         return complain(EXIT_FAILED,
@@ -214,7 +223,8 @@ static int report_conflicts(const struct undo_outcome *o)
 static void report_success(const struct session *s)
 {
     const struct undo_outcome *o = &s->outcome;
-    const char *table = s->undo.set.only_table;
+    const struct selection *tables = &s->versions.settings->tables;
+    const char *where = tables->n == 1 ? " in the table " : " in the tables ";
     uint64_t first = s->span.first.index, last = s->span.last.index;
     char indexes[SUBJECT_SIZE];
     bool is_one = first == last;
@@ -228,7 +238,9 @@ static void report_success(const struct session *s)
     }
     if (s->versions.settings->applies) {
         print_line("Transaction%s %s %s undone%s%s.", is_one ? "" : "s", indexes_text(first, last, indexes),
-            is_one ? "is" : "are", table != NULL ? " in the table " : "", table != NULL ? table : "");
+            is_one ? "is" : "are", tables->n != 0 ? where : "", tables_text(tables));
+    } else if (s->is_one_of_several) {
+        print_line("There are no conflicts.");
     } else if (s->is_range) {
         print_line("There are no conflicts. Nothing was changed: to undo exactly this range, run this with --since "
                    "%" PRIu64 " --index %" PRIu64 " --apply.",
@@ -307,8 +319,8 @@ static int carry_out(struct session *s)
     }
     if (!undo_has_work(&s->undo)) {
         print_line("%s changed no row and no definition%s%s, so there is nothing to undo.",
-            s->span.n > 1 ? "Taken together they have" : "It has", flags->table != NULL ? " of " : "",
-            flags->table != NULL ? flags->table : "");
+            s->span.n > 1 ? "Taken together they have" : "It has", flags->tables.n != 0 ? " of " : "",
+            tables_text(&flags->tables));
         return EXIT_OK;
     }
     print_plan(&s->undo.set);
@@ -319,6 +331,10 @@ static int undo_chosen(struct session *s)
 {
     int rv;
 
+    if (s->span.n == 0 && s->is_one_of_several) {
+        print_line("It has no transaction in the range, so there is nothing to undo.");
+        return EXIT_OK;
+    }
     if (s->span.n == 0) {
         return complain(EXIT_FAILED,
             "the database has no transaction after index %" PRIu64 " and up to index %" PRIu64
@@ -329,19 +345,53 @@ static int undo_chosen(struct session *s)
     return rv == EXIT_OK ? carry_out(s) : rv;
 }
 
-int run_undo(struct request *r)
+static int undo_in_one_database(void *blank_session)
 {
-    struct session s = {.request = r};
-    const char *url = NULL;
-    int rv = choose_url(r, &url);
+    struct session s = *(const struct session *)blank_session;
+    int rv = versions_begin(s.request, s.request->urls[0], &s.versions);
 
-    /* The mark has to be recorded, also on a member that records no SQL. The values are bound, and stay out of it. */
-    rv = rv == EXIT_OK ? member_options_set(r, option_named("statements"), "text") : rv;
-    rv = rv == EXIT_OK ? versions_begin(r, url, &s.versions) : rv;
     rv = rv == EXIT_OK ? undo_choose(&s) : rv;
     rv = rv == EXIT_OK ? undo_chosen(&s) : rv;
     undo_free(&s.undo);
     undo_choice_free(&s);
     versions_end();
     return rv;
+}
+
+static int undo_in_several_databases(struct session *blank, struct archive_settings *flags)
+{
+    bool applies = flags->applies;
+    int rv;
+
+    flags->applies = false;
+    rv = versions_for_each_database(flags, undo_in_one_database, blank);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (!applies) {
+        print_line("Nothing was changed: to undo the range, run this with --apply.");
+        return EXIT_OK;
+    }
+    print_line("All databases have been tried. They are undone one after the other.");
+    flags->applies = true;
+    return versions_for_each_database(flags, undo_in_one_database, blank);
+}
+
+int run_undo(struct request *r)
+{
+    struct session blank = {.request = r};
+    struct archive_settings *flags;
+    int rv = archive_settings_read(r, &flags);
+
+    /* The mark has to be recorded, also on a member that records no SQL. The values are bound, and stay out of it. */
+    rv = rv == EXIT_OK ? member_options_set(r, option_named("statements"), "text") : rv;
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (r->n_urls == 0) {
+        return complain(EXIT_NO_MEMBER,
+            "%s is not a member of a cluster. Give `dust undo` the path of the live database", r->args[0]);
+    }
+    blank.is_one_of_several = flags->since != NULL && flags->databases.n > 1;
+    return blank.is_one_of_several ? undo_in_several_databases(&blank, flags) : undo_in_one_database(&blank);
 }

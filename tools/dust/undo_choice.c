@@ -14,6 +14,7 @@
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
+#include "tools/dust/undo_marks.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/typed.h"
@@ -52,7 +53,11 @@ static int read_flags(struct session *s)
     if (flags->applies && flags->prints_sql) {
         return complain(EXIT_USAGE, "--sql only prints the statements: leave out either it or --apply");
     }
-    return versions_read_since(&s->versions);
+    if (flags->tables.n > UNDO_TABLES_MAX) {
+        return complain(EXIT_USAGE,
+            "an undo takes at most %d tables. Run it again for the others, or leave out --table", UNDO_TABLES_MAX);
+    }
+    return EXIT_OK;
 }
 
 /* ---- the live database ---- */
@@ -143,14 +148,15 @@ static int open_database_of(struct session *s, const struct archived_transaction
 
 static int open_named(struct session *s)
 {
-    const char *name = s->versions.settings->database;
+    const struct selection *names = &s->versions.settings->databases;
     int rv = open_live(s);
 
-    if (rv == EXIT_OK && name != NULL) {
-        rv = open_by_name(s, name);
+    for (unsigned i = 0; rv == EXIT_OK && i < names->n; i++) {
+        rv = open_by_name(s, names->items[i]);
     }
-    s->is_any = name == NULL && s->live.is_shared && names_directory(s->request->args[0]);
-    s->versions.request.database = s->live.is_shared && !s->is_any ? s->name : NULL;
+    s->is_any = names->n > 1 || (names->n == 0 && s->live.is_shared && names_directory(s->request->args[0]));
+    s->only = (struct selection){{s->name}, s->live.is_shared && s->name != NULL};
+    s->versions.request.databases = selection_or_null(s->is_any ? names : &s->only);
     s->versions.request.database_id = s->is_any ? NULL : &s->live.database;
     return rv;
 }
@@ -216,6 +222,10 @@ static int find_one(struct session *s)
 
     if (rv == EXIT_OK && is_file_store(t->name)) {
         return refuse_store(t->name);
+    }
+    if (rv == EXIT_OK && s->is_any && exact.databases != NULL && !selection_has(exact.databases, t->name)) {
+        return complain(
+            EXIT_FAILED, "transaction %" PRIu64 " is of the database %s. Leave out --database", t->index, t->name);
     }
     if (rv == EXIT_OK && s->is_any && t->database != s->live.database) {
         rv = open_database_of(s, t);
@@ -292,7 +302,7 @@ static int check_range(const struct span *span)
 static int find_range(struct session *s)
 {
     struct versions *v = &s->versions;
-    int rv = survey(s, &v->request, v->since, v->since_value);
+    int rv = survey(s, &v->request, v->settings->since_kind, v->settings->since_value);
 
     if (rv == EXIT_OK) {
         rv = check_range(&s->span);

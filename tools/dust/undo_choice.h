@@ -20,11 +20,13 @@ struct session {
     struct span span; /* also of a single transaction */
 
     /* For undo_choice.c. */
-    char *name;       /* of the database; NULL if the member has only one */
-    char *found_path; /* `path`, unless that is the argument */
-    bool is_any;      /* the transaction may be of any of the member's databases */
+    char *name;            /* of the database; NULL if the member has only one */
+    struct selection only; /* has that name */
+    char *found_path;      /* `path`, unless that is the argument */
+    bool is_any;           /* the transaction may be of any of the member's databases */
 
     /* For undo.c. */
+    bool is_one_of_several; /* databases of a range */
     char mark[UNDO_MARK_SIZE];
     struct undo undo;
     struct undo_outcome outcome;

@@ -20,20 +20,24 @@ uint64_t undo_mark_table(const char *name)
     return hash != 0 ? hash : 1;
 }
 
-void undo_mark_write(const struct undo_mark *m, char out[UNDO_MARK_SIZE])
-{
-    char last[24] = "", table[24] = "";
+_Static_assert(sizeof UNDO_MARK TABLE ".. */" + (size_t)2 * 20 + (size_t)UNDO_TABLES_MAX * 17 <= UNDO_MARK_SIZE,
+    "a mark has room");
 
-    if (m->last != m->first) {
-        snprintf(last, sizeof last, "..%" PRIu64, m->last);
+void undo_mark_write(uint64_t first, uint64_t last, const struct selection *tables, char out[UNDO_MARK_SIZE])
+{
+    size_t n = (size_t)snprintf(out, UNDO_MARK_SIZE, UNDO_MARK "%" PRIu64, first);
+
+    if (last != first) {
+        n += (size_t)snprintf(out + n, UNDO_MARK_SIZE - n, "..%" PRIu64, last);
     }
-    if (m->table != 0) {
-        snprintf(table, sizeof table, TABLE "%" PRIx64, m->table);
+    for (unsigned i = 0; i < tables->n; i++) {
+        n += (size_t)snprintf(
+            out + n, UNDO_MARK_SIZE - n, "%s%" PRIx64, i == 0 ? TABLE : ",", undo_mark_table(tables->items[i]));
     }
-    snprintf(out, UNDO_MARK_SIZE, UNDO_MARK "%" PRIu64 "%s%s */", m->first, last, table);
+    snprintf(out + n, UNDO_MARK_SIZE - n, " */");
 }
 
-struct undo_mark undo_mark_read(const char *sql, uint64_t index)
+bool undo_marks_read(const char *sql, uint64_t index, struct buffer *all)
 {
     struct undo_mark m = {.index = index};
     char *end;
@@ -43,9 +47,15 @@ struct undo_mark undo_mark_read(const char *sql, uint64_t index)
         m.last = strtoull(end + 2, &end, 10);
     }
     if (strncmp(end, TABLE, strlen(TABLE)) == 0) {
-        m.table = strtoull(end + strlen(TABLE), NULL, 16);
+        m.table = strtoull(end + strlen(TABLE), &end, 16);
     }
-    return m;
+    while (buffer_append(all, &m, sizeof m)) {
+        if (*end != ',') {
+            return true;
+        }
+        m.table = strtoull(end + 1, &end, 16);
+    }
+    return false;
 }
 
 static bool may_share_a_table(uint64_t a, uint64_t b)

@@ -9,11 +9,9 @@
 #include "tools/changes/diff/objects.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
-#include "tools/common/times.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/temporary.h"
-#include "vfs/util/quantity.h"
 #include "vfs/util/wall_clock.h"
 
 static char directory[PATH_MAX];
@@ -64,7 +62,7 @@ int versions_begin(const struct request *r, const char *url, struct versions *v)
             .value = s->value,
             .text = s->before,
             .generation = (unsigned)s->generation,
-            .database = s->database,
+            .databases = selection_or_null(&s->databases),
             .mode = 0600,
             .say = say_nothing,
             .warn = warn,
@@ -82,21 +80,27 @@ void versions_end(void)
     }
 }
 
-int versions_read_since(struct versions *v)
+int versions_for_each_database(struct archive_settings *s, int (*run)(void *ctx), void *ctx)
 {
-    const struct archive_settings *s = v->settings;
+    const struct selection all = s->databases;
+    int rv = EXIT_OK;
 
-    v->since = s->since == NULL || quantity_number(s->since, &v->since_value) ? WANTED_INDEX : WANTED_TIME;
-    if (v->since == WANTED_TIME && !parse_time(s->since, wall_clock_us(), &v->since_value)) {
-        return complain(EXIT_USAGE,
-            "--since: \"%s\" is neither an index nor a time. Write a time with its zone, as in 2026-01-31T14:05:00Z, "
-            "or like '10m ago'",
-            s->since);
+    if (s->since == NULL || all.n <= 1) {
+        return run(ctx);
     }
-    if (s->since != NULL && v->since == s->wanted && v->since_value > s->value) {
-        return complain(EXIT_USAGE, "--since is after %s. Swap the two", v->since == WANTED_TIME ? "--at" : "--index");
+    if (s->prints_sql || s->wanted == WANTED_BEFORE) {
+        return complain(EXIT_USAGE, "with %s, a range is of one database. Run this for each --database",
+            s->prints_sql ? "--sql" : "--before");
     }
-    return EXIT_OK;
+    for (unsigned i = 0; rv == EXIT_OK && i < all.n; i++) {
+        s->databases = (struct selection){{all.items[i]}, 1};
+        if (!s->prints_json) {
+            print_line("%s:", all.items[i]);
+        }
+        rv = run(ctx);
+    }
+    s->databases = all;
+    return rv;
 }
 
 int versions_find(struct versions *v, bool is_exact)
@@ -147,7 +151,7 @@ static int restore_one(struct versions *v, int which, enum wanted wanted, uint64
     request.wanted = wanted;
     request.value = value;
     request.generation = v->found.generation;
-    request.database = NULL;
+    request.databases = NULL;
     request.database_id = &v->found.transaction.database;
     request.path = path;
     request.work = work;
@@ -176,15 +180,25 @@ int versions_restore(struct versions *v, enum wanted first, uint64_t first_value
     return rv;
 }
 
-int versions_check_table(const struct versions *v, const char *table, struct err *e)
+static bool has_table(const struct db_objects *all, const char *name)
 {
+    const struct db_object *o = objects_find(all, name);
+
+    return o != NULL && o->kind != KIND_INDEX;
+}
+
+int versions_check_tables(const struct versions *v, struct err *e)
+{
+    const struct selection *tables = &v->settings->tables;
     struct db_objects before = {.at = NULL}, after = {.at = NULL};
     int rv = objects_read(v->before, &before, e);
 
     rv = rv == DUST_OK ? objects_read(v->after, &after, e) : rv;
-    if (rv == DUST_OK && objects_find(&before, table) == NULL && objects_find(&after, table) == NULL) {
-        rv = err_set(e, DUST_NOTFOUND,
-            "there is no table %s at that point. Without --table, all changed tables are listed", table);
+    for (unsigned i = 0; rv == DUST_OK && i < tables->n; i++) {
+        if (!has_table(&before, tables->items[i]) && !has_table(&after, tables->items[i])) {
+            rv = err_set(e, DUST_NOTFOUND,
+                "there is no table %s at that point. Without --table, all changed tables are listed", tables->items[i]);
+        }
     }
     objects_free(&before);
     objects_free(&after);

@@ -13,8 +13,6 @@ struct versions {
     struct archive_settings *settings;
     struct restore_request request; /* from the flags; the caller may change it before versions_find */
     struct found_transaction found;
-    enum wanted since; /* the point of --since, after versions_read_since */
-    uint64_t since_value;
 
     const char *dir;
     const char *before, *after; /* the files; NULL where the database did not exist */
@@ -25,7 +23,9 @@ struct versions {
 int versions_begin(const struct request *r, const char *url, struct versions *v);
 void versions_end(void);
 
-int versions_read_since(struct versions *v);
+/* Calls `run` for each database of a range, until it fails, with only that one in the settings. If there is no range or not
+ * more than one database, it calls it once. */
+int versions_for_each_database(struct archive_settings *s, int (*run)(void *ctx), void *ctx);
 
 /* Sets v->dir. versions_restore does this itself. */
 int versions_make_directory(struct versions *v);
@@ -36,8 +36,8 @@ int versions_find(struct versions *v, bool is_exact);
 /* Restores the database of that transaction, at the first point and at the index `last`. */
 int versions_restore(struct versions *v, enum wanted first, uint64_t first_value, uint64_t last);
 
-/* Does one of the two restored versions have the table? It returns one of dust's codes. */
-int versions_check_table(const struct versions *v, const char *table, struct err *e);
+/* Does one of the two restored versions have each table of --table? It returns one of dust's codes. */
+int versions_check_tables(const struct versions *v, struct err *e);
 
 /* Prints the index, time, member and SQL of the transaction, after `prefix`. */
 void versions_print_transaction(const struct versions *v, const char *prefix);

@@ -12,6 +12,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "vfs/util/typed.h"
+
 #define SPACE " \t\r\n"
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 #define NAME_SIZE 256
@@ -102,6 +104,20 @@ char *aws_path(const struct aws_config *c, const char *path, char out[PATH_MAX])
 
 /* ---- reading ---- */
 
+/* `docker run --env-file` keeps quotes. A secret may have its own, so it loses them only if the key's id has some too. */
+static char *trim_variable(const char *name, char *value)
+{
+    const char *id = getenv("AWS_ACCESS_KEY_ID");
+    size_t n = strlen(value);
+
+    if (strcmp(name, "AWS_SECRET_ACCESS_KEY") == 0 && (id == NULL || strpbrk(id, "\"'") == NULL)) {
+        return trim(value);
+    }
+    value += typed_trim(value, &n) - value;
+    value[n] = '\0';
+    return value;
+}
+
 static bool read_variables(struct aws_config *c)
 {
     bool ok = true;
@@ -110,7 +126,7 @@ static bool read_variables(struct aws_config *c)
         if (strncmp(*entry, "AWS_", 4) == 0 && strchr(*entry, '=') != NULL) {
             char *value = strdup(*entry), *name = strsep(&value, "=");
 
-            ok = name != NULL && value != NULL && add_entry(c, "", name, "value", trim(value));
+            ok = name != NULL && value != NULL && add_entry(c, "", name, "value", trim_variable(name, value));
             free(name);
         }
     }

@@ -14,6 +14,7 @@
 #include "raft/identity/key.h"
 #include "tools/archive/aws/post.h"
 #include "tools/archive/target/target.h"
+#include "tools/common/selection.h"
 
 #define ARCHIVE_MODULE_FILE "libdust-archive.so"
 #define ARCHIVE_MODULE_SYMBOL "dust_archive_module"
@@ -69,7 +70,7 @@ struct restore_request {
     /* If the member had never had an added database at the point, the result is the new file `path`; if that is NULL,
      * the restore fails. Otherwise it creates the directory `work`, with a file for each database, named by its id. */
     const char *path, *work;
-    const char *database; /* unless NULL: only the one of this name is restored, to `work` */
+    const struct selection *databases; /* unless NULL: only those of these names are restored, to `work` */
 
     /* Unless NULL: only the database with this id is restored, to `path` or to `work`. DUST_VOID: it does not exist at
      * the point. */
@@ -78,7 +79,7 @@ struct restore_request {
 
 #define SQL_SHOWN_MAX 400
 #define UNDO_MARK "/* dust undo " /* begins the SQL of an undo; tools/dust/undo_marks.h has the rest */
-#define UNDO_MARK_SIZE 96
+#define UNDO_MARK_SIZE 352
 
 struct archived_transaction {
     uint64_t index, time_us, member, database;
@@ -162,10 +163,10 @@ struct table_counter {
 };
 
 struct history_request {
-    struct reader from;
-    const char *grep;     /* NULL: all transactions */
-    const char *database; /* NULL: of all databases */
-    uint64_t since_us;    /* 0: from the beginning */
+    struct restore_request end; /* the archive, the databases, the generation, and the point at which the list ends */
+    const struct selection *texts; /* the SQL has one of them. NULL: all transactions */
+    uint64_t since_us;             /* 0: from the beginning */
+    const uint64_t *after_index;   /* NULL: from the beginning */
     bool json;
     say_fn warn;
     const struct table_counter *table; /* unless NULL: only the transactions in which it finds a change */

@@ -161,7 +161,7 @@ static int adopt(struct copies *c, const char *file, uint64_t id, const struct v
 static int restore_before(struct copies *c, const struct step *last, struct err *e)
 {
     char single[PATH_MAX], work[PATH_MAX], file[PATH_MAX + 32];
-    struct restore_request r = {.from = c->request->from,
+    struct restore_request r = {.from = c->request->end.from,
         .wanted = WANTED_INDEX,
         .value = last->record.index - 1,
         .generation = c->archive->generation.number,
@@ -171,7 +171,7 @@ static int restore_before(struct copies *c, const struct step *last, struct err 
         .progress = show_nothing,
         .path = path_of(c, "restored", 0, single),
         .work = path_of(c, "work", 0, work),
-        .database_id = c->has_restored || c->request->database != NULL ? &last->database : NULL};
+        .database_id = c->has_restored || c->request->end.databases != NULL ? &last->database : NULL};
     struct restored restored;
     int rv = restore_run(&r, &restored, e);
 

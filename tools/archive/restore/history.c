@@ -17,13 +17,18 @@
 #include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
+#define OBJECTS_BEFORE_INDEX 500 /* in which a large transaction of the range may have begun */
+
 struct history {
     const struct history_request *request;
     struct archive archive;
-    struct match match;
-    struct ledger ledger; /* an account's data is the record that began its last large transaction */
-    struct account alone; /* the same for a log that is not shared; only with a table */
-    struct ledger chosen; /* the databases of this generation that have had the request's name */
+    struct match matches[SELECTION_MAX];
+    unsigned n_matches;
+    bool is_known[SELECTION_MAX]; /* for each of the request's databases: the archive has that name */
+    struct archive_end end;       /* of the range; its generation is 0 if there is no limit */
+    struct ledger ledger;         /* an account's data is the record that began its last large transaction */
+    struct account alone;         /* the same for a log that is not shared; only with a table */
+    struct ledger chosen;         /* the databases of this generation that have had the request's name */
     uint64_t rows, damaged;
     unsigned shown_generation; /* that of the last row */
     bool has_generations;      /* more than one */
@@ -77,7 +82,7 @@ static bool is_below(const char *name, const char *directory)
 
 static bool is_chosen(const struct history *h, const struct step *step)
 {
-    if (h->request->database == NULL) {
+    if (h->request->end.databases == NULL) {
         return true;
     }
     if (step->kind != ENVELOPE_RENAME || !step->renaming.is_directory) {
@@ -88,7 +93,36 @@ static bool is_chosen(const struct history *h, const struct step *step)
             return true;
         }
     }
-    return step_may_concern(step, h->request->database) || is_below(h->request->database, step->renaming.to);
+    for (unsigned i = 0; i < h->request->end.databases->n; i++) {
+        const char *name = h->request->end.databases->items[i];
+
+        if (step_may_concern(step, name) || is_below(name, step->renaming.to)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_before_range(const struct history *h, uint64_t index, uint64_t time_us)
+{
+    const struct history_request *r = h->request;
+
+    return time_us < r->since_us || (r->after_index != NULL && index <= *r->after_index);
+}
+
+static bool is_after_range(const struct history *h, uint64_t index)
+{
+    return h->archive.generation.number == h->end.generation && index > h->end.index;
+}
+
+static bool has_wanted_text(struct history *h, const struct entry *first)
+{
+    for (unsigned i = 0; i < h->n_matches; i++) {
+        if (match_contains(&h->matches[i], first->sql, first->sql_len)) {
+            return true;
+        }
+    }
+    return h->n_matches == 0;
 }
 
 static void print_json_field(const char *field, const char *text)
@@ -107,11 +141,11 @@ static void print_json_change(const struct table_change *c)
     }
 }
 
-static bool is_listed(struct history *h, const struct step *first)
+static bool is_listed(struct history *h, const struct step *first, uint64_t index)
 {
     const struct table_change *c = &h->change;
 
-    if (first->time_us < h->request->since_us || !is_chosen(h, first)) {
+    if (is_before_range(h, index, first->time_us) || is_after_range(h, index) || !is_chosen(h, first)) {
         return false;
     }
     if (h->request->table != NULL &&
@@ -119,7 +153,7 @@ static bool is_listed(struct history *h, const struct step *first)
         return false;
     }
     h->without_sql += recorded_nothing(first);
-    return h->request->grep == NULL || match_contains(&h->match, first->entry.sql, first->entry.sql_len);
+    return has_wanted_text(h, &first->entry);
 }
 
 /* `first` is the transaction's first record, and `name` its database's, or NULL if the archive has only one. */
@@ -130,7 +164,7 @@ static int print_transaction(
     const struct table_change *c = &h->change;
     char time[TIME_TEXT_SIZE], counts[96] = "", other[SQL_SHOWN_MAX + 4] = "", *sql;
 
-    if (!is_listed(h, first)) {
+    if (!is_listed(h, first, index)) {
         return DUST_OK;
     }
     begin_row(h, kind_of(first));
@@ -219,7 +253,7 @@ static int find_restorable(struct history *h, const struct header *object, struc
 /* Sets h->change for the last chunk of a transaction. `first` is its first one, or this one. */
 static int count_change(struct history *h, const struct step *first, const struct step *step, struct err *e)
 {
-    bool is_wanted = first->time_us >= h->request->since_us;
+    bool is_wanted = !is_before_range(h, step->record.index, first->time_us) && !is_after_range(h, step->record.index);
 
     h->change = (struct table_change){.inserts = 0};
     if (!is_chosen(h, first)) {
@@ -285,7 +319,7 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     if (effect == EFFECT_RENAME) {
         return print_transaction(h, step, step->record.index, step->renaming.to, e);
     }
-    if (h->request->database == NULL && is_file_store(a->name)) {
+    if (h->request->end.databases == NULL && is_file_store(a->name)) {
         return DUST_OK;
     }
     if (a->name[0] == '\0') {
@@ -310,14 +344,14 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
     const struct point *from = &object->header.from, *to = &object->header.to;
     char from_time[TIME_TEXT_SIZE], to_time[TIME_TEXT_SIZE];
 
-    w->is_done = ferror(stdout) != 0;
+    w->is_done = ferror(stdout) != 0 || is_after_range(h, from->at.index + 1);
     if (object->header.kind != OBJECT_LOG) {
         clear_ledger(h);
         h->chain = CHAIN_NEW;
     } else if (h->request->table != NULL && h->chain != CHAIN_KNOWN) {
         return find_restorable(h, &object->header, e);
     }
-    if (object->header.kind != OBJECT_GAP || to->head_time_us < h->request->since_us) {
+    if (object->header.kind != OBJECT_GAP || w->is_done || is_before_range(h, to->head_index, to->head_time_us)) {
         return DUST_OK;
     }
     begin_row(h, "gap");
@@ -360,11 +394,11 @@ static void warn_of_missing_sql(const struct history *h)
     const struct history_request *r = h->request;
     char line[ERR_TEXT_MAX];
 
-    if (h->without_sql == 0 || (r->table != NULL && r->grep == NULL)) {
+    if (h->without_sql == 0 || (r->table != NULL && r->texts == NULL)) {
         return;
     }
     snprintf(line, sizeof line, "%" PRIu64 " transaction%s no SQL%s. " WHY_NO_SQL ". " WITHOUT_SQL, h->without_sql,
-        h->without_sql == 1 ? " has" : "s have", r->grep != NULL ? " for --grep to search" : "");
+        h->without_sql == 1 ? " has" : "s have", r->texts != NULL ? " for --grep to search" : "");
     fflush(stdout);
     r->warn(line);
 }
@@ -393,8 +427,12 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         rv = rv == DUST_OK ? timeline_first_after(&h->archive, &c, &t, h->request->since_us - 1, &first, e) : rv;
         timeline_free(&t);
     }
-    if (rv == DUST_OK && h->request->database != NULL) {
-        rv = namesakes_find(&h->archive, &c.log, first, h->request->database, &h->chosen, e);
+    if (rv == DUST_OK && h->request->after_index != NULL) {
+        first = numbers_up_to(&c.log, *h->request->after_index);
+        first = first > OBJECTS_BEFORE_INDEX ? first - OBJECTS_BEFORE_INDEX : 0;
+    }
+    if (rv == DUST_OK && h->request->end.databases != NULL) {
+        rv = namesakes_find(&h->archive, &c, first, h->request->end.databases, h->is_known, &h->chosen, e);
     }
     rv = rv == DUST_OK ? walk_log(&w, &c.log, first, c.log.n, e) : rv;
     if (h->failure.code != DUST_OK) {
@@ -413,21 +451,68 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     return rv;
 }
 
+static int find_range(struct history *h, struct err *e)
+{
+    const struct history_request *r = h->request;
+    int rv;
+
+    if (r->end.wanted == WANTED_END && r->end.generation == 0 && r->after_index == NULL) {
+        return DUST_OK;
+    }
+    rv = restore_locate(&r->end, &h->end, e);
+    if (rv == DUST_OK && r->after_index != NULL && *r->after_index > h->end.index) {
+        return err_set(e, DUST_REFUSED,
+            "the range ends at index %" PRIu64
+            ", before --since. Choose an index up to that, or a time such as '10m ago'",
+            h->end.index);
+    }
+    return rv;
+}
+
+/* Each generation counts its own indexes. */
+static bool is_generation_listed(const struct history *h, unsigned number)
+{
+    if (h->request->end.generation != 0 || h->request->after_index != NULL) {
+        return number == h->end.generation;
+    }
+    return h->end.generation == 0 || number <= h->end.generation;
+}
+
+static int check_names(const struct history *h, struct err *e)
+{
+    const struct selection *names = h->request->end.databases;
+
+    for (unsigned i = 0; names != NULL && i < names->n; i++) {
+        if (!h->is_known[i]) {
+            return err_set(e, DUST_NOTFOUND,
+                "there is no database named %.200s. `dust verify` shows the names. If it shows none, leave out "
+                "--database",
+                names->items[i]);
+        }
+    }
+    return DUST_OK;
+}
+
 int history_run(const struct history_request *r, struct err *e)
 {
     struct history h = {.request = r};
     struct numbers all = {.at = NULL};
-    int rv = archive_open(&h.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
+    int rv = archive_open(&h.archive, r->end.from.url, r->end.from.keys, NULL, r->end.from.retries, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
     h.copies = (struct copies){.request = r, .archive = &h.archive};
-    rv = match_init(&h.match, r->grep != NULL ? r->grep : "", e);
+    for (; rv == DUST_OK && r->texts != NULL && h.n_matches < r->texts->n; h.n_matches++) {
+        rv = match_init(&h.matches[h.n_matches], r->texts->items[h.n_matches], e);
+    }
+    rv = rv == DUST_OK ? find_range(&h, e) : rv;
     rv = rv == DUST_OK ? generations_require(&h.archive, &all, e) : rv;
     h.has_generations = all.n > 1;
     for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
-        rv = list_generation(&h, (unsigned)all.at[i], e);
+        if (is_generation_listed(&h, (unsigned)all.at[i])) {
+            rv = list_generation(&h, (unsigned)all.at[i], e);
+        }
     }
     if (r->json) {
         puts(h.rows == 0 ? "[]" : "\n]");
@@ -436,7 +521,10 @@ int history_run(const struct history_request *r, struct err *e)
     if (rv == DUST_OK && h.damaged != 0) {
         rv = err_set(e, DUST_CORRUPT, "the archive is damaged, so the list may be incomplete. Run `dust verify` on it");
     }
-    match_free(&h.match);
+    rv = rv == DUST_OK ? check_names(&h, e) : rv;
+    for (unsigned i = 0; i < h.n_matches; i++) {
+        match_free(&h.matches[i]);
+    }
     numbers_free(&all);
     archive_close(&h.archive);
     return rv;

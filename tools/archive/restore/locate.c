@@ -320,13 +320,18 @@ void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX])
 /* An id also finds what a database did under an earlier name. */
 static bool is_of_chosen_database(const struct restore_request *r, const struct step *step)
 {
-    if (r->database == NULL) {
+    if (r->databases == NULL) {
         return !recorded_for_files(step);
     }
     if (r->database_id != NULL && step->is_shared) {
         return step->kind != ENVELOPE_RENAME && step->database == *r->database_id;
     }
-    return step_may_concern(step, r->database);
+    for (unsigned i = 0; i < r->databases->n; i++) {
+        if (step_may_concern(step, r->databases->items[i])) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static int note_match(struct walk *w, const struct step *step, struct err *e)

@@ -4,9 +4,12 @@
 
 #include "tools/archive/core/catalog.h"
 #include "tools/archive/core/ledger.h"
+#include "tools/common/selection.h"
 
-/* Reads the log from the object log->at[first] on, and opens an account in `out` for each. It passes over damage. */
-int namesakes_find(
-    struct archive *a, const struct numbers *log, size_t first, const char *name, struct ledger *out, struct err *e);
+/* Reads the log from the object c->log.at[first] on, and opens an account in `out` for each. It passes over damage.
+ *
+ * It also sets is_known[i] for each name that this generation has anywhere, and reads more if that is needed to tell. */
+int namesakes_find(struct archive *a, const struct catalog *c, size_t first, const struct selection *names,
+    bool *is_known, struct ledger *out, struct err *e);
 
 #endif

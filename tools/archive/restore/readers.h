@@ -12,6 +12,9 @@ int restore_survey(const struct restore_request *r, enum wanted since, uint64_t 
 int restore_run(const struct restore_request *r, struct restored *out, struct err *e);
 void restore_abandon(void);
 
+/* Where a restore of this request would end. */
+int restore_locate(const struct restore_request *r, struct archive_end *out, struct err *e);
+
 int history_run(const struct history_request *r, struct err *e);
 
 int verify_run(const struct reader *r, progress_fn progress, struct err *e);

@@ -37,10 +37,18 @@ static const char *path_of(const struct replay *p, const struct account *a, char
     return out;
 }
 
+/* Of several names none is passed over on the way, because each rename would take another replay. */
+static const char *only_name(const struct replay *p)
+{
+    const struct selection *names = p->request->databases;
+
+    return names != NULL && names->n == 1 ? names->items[0] : NULL;
+}
+
 /* The first database's name may not be known yet. */
 static bool is_wanted(const struct replay *p, const struct account *a)
 {
-    const char *name = p->request->database;
+    const char *name = only_name(p);
 
     if (p->only_id != NULL) {
         return a->dropped_at == 0 && a->id == *p->only_id;
@@ -256,7 +264,7 @@ int replay_step(struct replay *p, const struct step *step, struct err *e)
 
 bool replay_find_renamed(const struct replay *p, uint64_t *id)
 {
-    const char *name = p->only_id == NULL ? p->request->database : NULL;
+    const char *name = p->only_id == NULL ? only_name(p) : NULL;
 
     for (const struct account *a = p->ledger.at; name != NULL && a < p->ledger.at + p->ledger.n; a++) {
         if (a->renamed_at != 0 && a->dropped_at == 0 && a->has_content && strcmp(a->name, name) == 0) {
@@ -267,13 +275,12 @@ bool replay_find_renamed(const struct replay *p, uint64_t *id)
     return false;
 }
 
-static int no_such_database(const struct replay *p, struct err *e)
+static int no_such_database(const struct replay *p, const char *name, struct err *e)
 {
-    const char *name = p->request->database;
     const struct account *renamed = NULL;
     uint64_t dropped_at = 0;
 
-    if (p->request->database_id != NULL) {
+    if (p->request->database_id != NULL || name == NULL) {
         return err_set(e, DUST_VOID, "the database does not exist at that point");
     }
     for (const struct account *a = p->ledger.at; a < p->ledger.at + p->ledger.n; a++) {
@@ -306,8 +313,26 @@ static int add_to_result(const struct account *a, struct restored *out, struct e
     return a->name[0] != '\0' ? DUST_OK : err_set(e, DUST_CORRUPT, "the archive does not name its first database");
 }
 
+static int check_all_found(const struct replay *p, const struct restored *found, struct err *e)
+{
+    const struct selection *names = p->request->databases;
+
+    for (unsigned i = 0; i < names->n; i++) {
+        size_t place = 0;
+
+        while (place < found->n && strcmp(found->files[place].name, names->items[i]) != 0) {
+            place++;
+        }
+        if (place == found->n) {
+            return no_such_database(p, names->items[i], e);
+        }
+    }
+    return DUST_OK;
+}
+
 int replay_finish(struct replay *p, struct restored *out, struct err *e)
 {
+    const struct selection *several = only_name(p) == NULL ? p->request->databases : NULL;
     struct restored found = {.cluster = p->ledger.cluster, .files = calloc(p->ledger.n, sizeof *found.files)};
     int rv = found.files != NULL ? DUST_OK : out_of_memory(e);
 
@@ -315,14 +340,15 @@ int replay_finish(struct replay *p, struct restored *out, struct err *e)
         struct account *a = &p->ledger.at[i];
 
         p->request->progress("restoring the databases", i, p->ledger.n);
-        if (is_wanted(p, a) && a->has_content) {
+        if (is_wanted(p, a) && a->has_content && (several == NULL || selection_has(several, a->name))) {
             rv = catch_up(p, a, true, e);
             rv = rv == DUST_OK ? add_to_result(a, &found, e) : rv;
         } else {
             forget(p, a, false);
         }
     }
-    rv = rv == DUST_OK && found.n == 0 ? no_such_database(p, e) : rv;
+    rv = rv == DUST_OK && several != NULL ? check_all_found(p, &found, e) : rv;
+    rv = rv == DUST_OK && found.n == 0 ? no_such_database(p, only_name(p), e) : rv;
     rv = rv == DUST_OK ? flush_directory_of(p->spool_path, e) : rv;
     if (rv != DUST_OK) {
         free(found.files);

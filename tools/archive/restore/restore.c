@@ -442,9 +442,9 @@ static int build(struct restore *s, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    if (!s->located.point.at.is_shared && (r->database != NULL || r->path == NULL)) {
+    if (!s->located.point.at.is_shared && (r->databases != NULL || r->path == NULL)) {
         return err_set(e, DUST_REFUSED, "at that point the archive has only one database, and not its name. %s",
-            r->database != NULL ? "Leave out --database" : "Restore it to a new file instead of a directory");
+            r->databases != NULL ? "Leave out --database" : "Restore it to a new file instead of a directory");
     }
     if (!s->located.point.at.is_shared && r->database_id != NULL && *r->database_id != 0) {
         return err_set(e, DUST_VOID, "the database does not exist at that point");
@@ -489,6 +489,24 @@ int restore_find(const struct restore_request *r, bool is_exact, struct found_tr
     rv = rv == DUST_OK ? transaction_find(&s.archive, &s.catalog, r, &s.located, is_exact, out, e) : rv;
     if (rv == DUST_OK && out->transaction.index >= s.located.index) {
         warn_of_hidden_matches(&s);
+    }
+    catalog_free(&s.catalog);
+    archive_close(&s.archive);
+    return rv;
+}
+
+int restore_locate(const struct restore_request *r, struct archive_end *out, struct err *e)
+{
+    struct restore s = {.request = r};
+    int rv = archive_open(&s.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = choose_point(&s, e);
+    if (rv == DUST_OK) {
+        warn_of_hidden_matches(&s);
+        *out = (struct archive_end){s.archive.generation.number, s.located.point.head_index, s.located.point.at.head};
     }
     catalog_free(&s.catalog);
     archive_close(&s.archive);

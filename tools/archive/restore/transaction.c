@@ -79,11 +79,11 @@ static bool is_candidate(const struct lookup *l, const struct beginning *b)
     if (l->is_exact) {
         return t->index <= l->limit;
     }
-    if (r->database == NULL && is_file_store(t->name)) {
+    if (r->databases == NULL && is_file_store(t->name)) {
         return false;
     }
     if (r->database_id != NULL ? t->database != *r->database_id
-                               : r->database != NULL && strcmp(t->name, r->database) != 0) {
+                               : r->databases != NULL && !selection_has(r->databases, t->name)) {
         return false;
     }
     return t->index <= l->limit && !b->is_empty && (r->wanted != WANTED_BEFORE || b->matches);
@@ -233,7 +233,7 @@ static int check_result(const struct lookup *l, const struct located *point, str
     const struct restore_request *r = l->request;
     uint64_t index = l->out->transaction.index;
 
-    if (r->database != NULL && r->database_id == NULL && !point->point.at.is_shared) {
+    if (r->databases != NULL && r->database_id == NULL && !point->point.at.is_shared) {
         return err_set(
             e, DUST_REFUSED, "at that point the archive has only one database, and not its name. Leave out --database");
     }
@@ -255,7 +255,7 @@ static int check_result(const struct lookup *l, const struct located *point, str
     }
     return err_set(e, DUST_REFUSED,
         "the archive has no transaction%s%.200s up to that point. `dust history` lists them",
-        r->database != NULL ? " of " : "", r->database != NULL ? r->database : "");
+        r->databases != NULL ? " of " : "", r->databases != NULL ? r->databases->items[0] : "");
 }
 
 int transaction_find(struct archive *a, const struct catalog *c, const struct restore_request *r,

@@ -64,8 +64,80 @@ void match_free(struct match *m)
     buffer_free(&m->sql);
 }
 
+/* These functions take a position in folded text. */
+static size_t skip_spaces(const struct buffer *text, size_t at)
+{
+    while (at < text->len && text->data[at] == ' ') {
+        at++;
+    }
+    return at;
+}
+
+static bool has_at(const struct buffer *text, size_t at, const char *word)
+{
+    return text->len - at >= strlen(word) && memcmp(text->data + at, word, strlen(word)) == 0;
+}
+
+/* Only a line break separates the recorded statements, and a statement may have several lines. */
+static bool begins_statement(const struct buffer *sql, size_t at)
+{
+    static const char *const verbs[] = {"alter", "analyze", "begin", "commit", "create", "delete", "drop", "end",
+        "insert", "pragma", "reindex", "release", "replace", "rollback", "savepoint", "select", "update", "vacuum",
+        "with"};
+    const uint8_t *comment_end = has_at(sql, at, "/*") ? memmem(sql->data + at, sql->len - at, "*/", 2) : NULL;
+
+    if (comment_end != NULL) {
+        at = skip_spaces(sql, (size_t)(comment_end - sql->data) + 2);
+    }
+    for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++) {
+        size_t end = at + strlen(verbs[i]);
+
+        if (has_at(sql, at, verbs[i]) && (end == sql->len || sql->data[end] == ' ' || sql->data[end] == ';')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool skip_statement_end(const struct buffer *sql, size_t *at)
+{
+    size_t next = skip_spaces(sql, *at);
+    bool has_space = next != *at;
+
+    if (has_at(sql, next, ";")) {
+        *at = skip_spaces(sql, next + 1);
+        return true;
+    }
+    *at = next;
+    return next == sql->len || (has_space && begins_statement(sql, next));
+}
+
+static bool matches_statements_at(const struct match *m, size_t at)
+{
+    for (size_t i = 0; i < m->wanted.len;) {
+        size_t next = skip_spaces(&m->wanted, i);
+
+        if (has_at(&m->wanted, next, ";")) {
+            if (!skip_statement_end(&m->sql, &at)) {
+                return false;
+            }
+            i = skip_spaces(&m->wanted, next + 1);
+        } else if (at == m->sql.len || m->sql.data[at++] != m->wanted.data[i++]) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool match_contains(struct match *m, const char *sql, size_t len)
 {
+    bool has_semicolon = memchr(m->wanted.data, ';', m->wanted.len) != NULL;
+
     fold(m->utf8, sql, len < ENTRY_PART_MAX ? len : ENTRY_PART_MAX, &m->sql);
+    for (size_t at = 0; has_semicolon && at < m->sql.len; at++) {
+        if (matches_statements_at(m, at)) {
+            return true;
+        }
+    }
     return memmem(m->sql.data, m->sql.len, m->wanted.data, m->wanted.len) != NULL;
 }

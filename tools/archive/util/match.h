@@ -1,5 +1,5 @@
 /* match - looks for text in SQL, in any letter case. A tab or a line break counts as a space, as `dust history` prints
- * it. */
+ * it. A semicolon also matches the end of a statement that was run without one. */
 #ifndef DUST_TOOLS_ARCHIVE_MATCH_H
 #define DUST_TOOLS_ARCHIVE_MATCH_H
 

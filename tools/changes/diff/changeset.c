@@ -35,15 +35,24 @@ struct pass {
 
 /* ---- the schema ---- */
 
-bool table_is_chosen(const char *chosen, const struct db_object *o)
+bool table_name_is_chosen(const struct selection *chosen, const char *name)
 {
-    return chosen == NULL || sqlite3_stricmp(chosen, o->table) == 0 ||
-           (o->owner != NULL && sqlite3_stricmp(chosen, o->owner->name) == 0);
+    for (unsigned i = 0; chosen != NULL && name != NULL && i < chosen->n; i++) {
+        if (sqlite3_stricmp(chosen->items[i], name) == 0) {
+            return true;
+        }
+    }
+    return chosen == NULL;
+}
+
+bool table_is_chosen(const struct selection *chosen, const struct db_object *o)
+{
+    return table_name_is_chosen(chosen, o->table) || (o->owner != NULL && table_name_is_chosen(chosen, o->owner->name));
 }
 
 static bool is_listed(const struct changeset *c, const struct db_object *o)
 {
-    return o->kind != KIND_SHADOW && o->kind != KIND_SQLITE_TABLE && table_is_chosen(c->only_table, o);
+    return o->kind != KIND_SHADOW && o->kind != KIND_SQLITE_TABLE && table_is_chosen(c->only_tables, o);
 }
 
 bool changeset_drops(const struct changeset *c, const struct db_object *o)
@@ -147,7 +156,7 @@ static const struct db_object *altered_table(const struct changeset *c, const st
     if (!c->is_undo || o->kind != KIND_TABLE || other == NULL || other->kind != KIND_TABLE) {
         return NULL;
     }
-    return table_is_chosen(c->only_table, o) && strcmp(other->sql, o->sql) != 0 ? other : NULL;
+    return table_is_chosen(c->only_tables, o) && strcmp(other->sql, o->sql) != 0 ? other : NULL;
 }
 
 static int add_table(struct changeset *c, const struct db_object *o, bool is_dropped, struct err *e)
@@ -174,7 +183,7 @@ static int add_table(struct changeset *c, const struct db_object *o, bool is_dro
 
 bool changeset_writes(const struct changeset *c, const struct db_object *o)
 {
-    if (!table_is_chosen(c->only_table, o)) {
+    if (!table_is_chosen(c->only_tables, o)) {
         return false;
     }
     if (o->kind == KIND_SHADOW) {
@@ -194,7 +203,7 @@ static int on_schema(void *user, const struct schema_change *change, struct err 
     if (p->kind == PASS_CHANGES && o != NULL && change->old_name != NULL) {
         c->is_refilled[o - c->to.at] = true;
         if (c->renamed == NULL &&
-            (table_is_chosen(c->only_table, o) || sqlite3_stricmp(c->only_table, change->old_name) == 0)) {
+            (table_is_chosen(c->only_tables, o) || table_name_is_chosen(c->only_tables, change->old_name))) {
             c->renamed = o;
         }
     }
@@ -222,7 +231,7 @@ static int begin_table(struct pass *p, const char *name, struct err *e)
             c->is_undo && o != NULL && changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && !is_refill;
         return p->is_wanted ? add_table(c, o, true, e) : DUST_OK;
     }
-    if (o->kind == KIND_SHADOW && !is_refill && table_is_chosen(c->only_table, o)) {
+    if (o->kind == KIND_SHADOW && !is_refill && table_is_chosen(c->only_tables, o)) {
         c->is_index_changed[o->owner - c->to.at] = true;
     }
     if (o->kind == KIND_SQLITE_TABLE && !is_refill) {

@@ -14,9 +14,11 @@
 #include "tools/archive/util/buffer.h"
 #include "tools/changes/diff/objects.h"
 #include "tools/changes/rows/change.h"
+#include "tools/common/selection.h"
 
 /* As in the flag --table: a table, with its indexes and triggers. */
-bool table_is_chosen(const char *chosen, const struct db_object *o);
+bool table_is_chosen(const struct selection *chosen, const struct db_object *o);
+bool table_name_is_chosen(const struct selection *chosen, const char *name);
 
 struct row_counts {
     uint64_t inserts, updates, deletes;
@@ -45,8 +47,8 @@ struct changed_table {
 struct changeset {
     const char *from_path, *to_path; /* the first may be NULL, for an empty database */
     const char *temp_dir;
-    const char *only_table; /* NULL: all of them */
-    bool is_undo;           /* it is for a database that has been written to since `from` */
+    const struct selection *only_tables; /* NULL: all of them */
+    bool is_undo;                        /* it is for a database that has been written to since `from` */
 
     sqlite3 *from_db, *to_db;
     struct db_objects from, to;

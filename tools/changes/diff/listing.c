@@ -31,7 +31,7 @@ static int check_output(struct err *e)
 
 static bool is_chosen(const struct listing *l, const char *table)
 {
-    return l->request->only_table == NULL || (table != NULL && sqlite3_stricmp(l->request->only_table, table) == 0);
+    return table_name_is_chosen(l->request->only_tables, table);
 }
 
 /* ---- JSON ---- */
@@ -151,7 +151,7 @@ static void choose_name(struct listing *l)
 {
     const struct db_object *o = object_named(l, l->table);
 
-    if (o == NULL || o->kind == KIND_SQLITE_TABLE || !table_is_chosen(l->request->only_table, o)) {
+    if (o == NULL || o->kind == KIND_SQLITE_TABLE || !table_is_chosen(l->request->only_tables, o)) {
         return;
     }
     l->shown_name = o->kind != KIND_SHADOW ? l->table : object_is_fts_content(o) ? o->owner->name : NULL;

@@ -2,6 +2,7 @@
 #ifndef DUST_TOOLS_CHANGES_DIFF_LISTING_H
 #define DUST_TOOLS_CHANGES_DIFF_LISTING_H
 
+#include "tools/common/selection.h"
 #include "vfs/util/err.h"
 
 enum listing_form {
@@ -13,7 +14,7 @@ enum listing_form {
 struct listing_request {
     const char *before, *after; /* as for compare_files */
     const char *temp_dir;
-    const char *only_table; /* NULL: all of them */
+    const struct selection *only_tables; /* NULL: all of them */
     enum listing_form form;
 };
 

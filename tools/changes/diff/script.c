@@ -291,7 +291,7 @@ static bool needs_rebuild(const struct changeset *c, const struct db_object *ind
     const struct changed_table *t = changeset_table(c, index->content);
 
     return changeset_changes_index(c, index) ||
-           (t != NULL && (c->only_table != NULL || db_table_has_separate_key(t->definition)));
+           (t != NULL && (c->only_tables != NULL || db_table_has_separate_key(t->definition)));
 }
 
 static void print_rest(struct script *s)
@@ -304,11 +304,11 @@ static void print_rest(struct script *s)
         if (o->kind == KIND_EXTERNAL_FTS && needs_rebuild(c, o)) {
             statement(s, REBUILD_SQL, o->name, o->name);
         }
-        if (o->kind == KIND_TABLE && table_is_chosen(c->only_table, o)) {
+        if (o->kind == KIND_TABLE && table_is_chosen(c->only_tables, o)) {
             print_sequence(s, o);
         }
     }
-    for (size_t i = 0; c->only_table == NULL && i < N_PRAGMAS; i++) {
+    for (size_t i = 0; c->only_tables == NULL && i < N_PRAGMAS; i++) {
         if (c->from.pragmas[i] != c->to.pragmas[i]) {
             statement(s, "PRAGMA %s = %d", pragma_names[i], c->to.pragmas[i]);
         }

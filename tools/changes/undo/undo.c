@@ -37,7 +37,7 @@ static int check_reversible(const struct changeset *c, struct err *e)
     for (size_t i = 0; i < c->to.n; i++) {
         const struct db_object *o = &c->to.at[i];
         bool is_table =
-            o == c->renamed || ((o->kind == KIND_TABLE || object_is_virtual(o)) && table_is_chosen(c->only_table, o));
+            o == c->renamed || ((o->kind == KIND_TABLE || object_is_virtual(o)) && table_is_chosen(c->only_tables, o));
         const struct db_object *later = objects_namesake(&c->from, o);
 
         if (is_table && (o == c->renamed || is_altered_for_good(c, o, later))) {
@@ -55,15 +55,15 @@ static int check_reversible(const struct changeset *c, struct err *e)
     return DUST_OK;
 }
 
-/* An undo of one table leaves the pragmas alone, and the sequences of the other tables. */
+/* An undo of some tables leaves the pragmas alone, and the sequences of the other tables. */
 static void keep_to_table(struct changeset *c)
 {
-    if (c->only_table == NULL) {
+    if (c->only_tables == NULL) {
         return;
     }
     memcpy(c->to.pragmas, c->from.pragmas, sizeof c->to.pragmas);
     for (size_t i = 0; i < c->to.n; i++) {
-        c->to.at[i].has_sequence = c->to.at[i].has_sequence && table_is_chosen(c->only_table, &c->to.at[i]);
+        c->to.at[i].has_sequence = c->to.at[i].has_sequence && table_is_chosen(c->only_tables, &c->to.at[i]);
     }
 }
 

@@ -1,0 +1,75 @@
+#include "tools/dust/pasted.h"
+
+#include <ctype.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "tools/common/utf8.h"
+#include "vfs/util/typed.h"
+
+#define LOCAL_ARCHIVE "file://"
+
+static bool begins_with(const char *text, const char *prefix)
+{
+    return strncasecmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static bool names_existing_file(const char *text)
+{
+    return access(begins_with(text, LOCAL_ARCHIVE) ? text + strlen(LOCAL_ARCHIVE) : text, F_OK) == 0;
+}
+
+/* A shell takes a quoted command for one word. That can be meant for a path or a variable, but not for "curl -f URL". */
+static bool may_be_one_word(const char *command, size_t n)
+{
+    size_t first_word = strcspn(command, " ");
+
+    if (n == 0 || memmem(command, n, "://", 3) != NULL || memmem(command, n, " -", 2) != NULL) {
+        return false;
+    }
+    return strcspn(command, "/$") < first_word;
+}
+
+const char *pasted_trim(const char *text, enum flag_syntax syntax, size_t *n)
+{
+    size_t inner_len = strlen(text);
+    const char *inner = typed_trim(text, &inner_len);
+
+    *n = strlen(text);
+    if (inner_len == *n || (syntax == SYNTAX_PLAIN && names_existing_file(text))) {
+        return text;
+    }
+    if (syntax == SYNTAX_PLAIN || (syntax == SYNTAX_SHELL && !may_be_one_word(inner, inner_len))) {
+        *n = inner_len;
+        return inner;
+    }
+    text = utf8_after_mark(text);
+    *n = strlen(text);
+    while (*n > 0 && (text[*n - 1] == '\r' || text[*n - 1] == '\n')) {
+        *n -= 1;
+    }
+    return text;
+}
+
+bool pasted_has_two_urls(const char *text)
+{
+    bool has_inner_url = false;
+
+    if (begins_with(text, LOCAL_ARCHIVE) || begins_with(text, "s3://")) {
+        return strcasestr(text + 1, LOCAL_ARCHIVE) != NULL || strcasestr(text + 1, "s3://") != NULL;
+    }
+    if (!begins_with(text, "http://") && !begins_with(text, "https://")) {
+        return false;
+    }
+    for (const char *at = text + 1; *at != '\0'; at++) {
+        if (!begins_with(at, "http://") && !begins_with(at, "https://")) {
+            continue;
+        }
+        if (isspace((unsigned char)at[-1]) || (!has_inner_url && strchr(",;|", at[-1]) != NULL)) {
+            return true;
+        }
+        has_inner_url = true;
+    }
+    return false;
+}
