@@ -67,14 +67,18 @@ class Late(Exception):
 
 def wait_until(what, test, timeout=30.0, every=0.02):
     """Call test() until it is true; give its value. Late says what did not happen."""
-    end = time.monotonic() + timeout * SLOW
+    begun = time.monotonic()
+    end = begun + timeout * SLOW
     while True:
+        asked = time.monotonic()
         v = test()
         if v:
             return v
         if time.monotonic() > end:
             raise Late("%s: not within %g s (last: %r)" % (what, timeout * SLOW, v))
-        time.sleep(every)
+        # A test that starts a process would otherwise keep a processor busy throughout a long wait.
+        took, waited = time.monotonic() - asked, asked - begun
+        time.sleep(max(every, min(3 * took, waited / 5, 10 * every)))
 
 
 _ports = []
@@ -204,7 +208,8 @@ class Worker(Process):
     """A Python program that runs commands (worker.py)."""
 
     def __init__(self, box, name="w", load=True, env=None, prefix=(), python=PYTHON):
-        super().__init__(box, [*prefix, python, os.path.join(ROOT, "tests", "lib", "worker.py")], env, name)
+        # -S: the hooks of installed packages would take a third of its start. It uses only the standard library.
+        super().__init__(box, [*prefix, python, "-S", os.path.join(ROOT, "tests", "lib", "worker.py")], env, name)
         self._lock = threading.Lock()
         self._next = 0
         self._waiting = {}

@@ -9,6 +9,7 @@ from tree import Tree
 
 TIDY_FINDING = re.compile(r"^(?:(.+?):\d+:\d+: )?(?:warning|error|fatal error): ", re.M)
 FORMAT_FINDING = re.compile(r"^(.+?):(\d+):\d+: (?:warning|error): code should be clang-formatted", re.M)
+FEWER_PAGE_FAULTS = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216"  # a sixth of the time
 
 
 def _findings_of(tree: Tree, command: list[str], paths: list[str]) -> list[str]:
@@ -46,7 +47,8 @@ def _tidy_one(tree: Tree, path: str, checked: set[str], cowsql: list[str]) -> li
     # Flags come from compile_flags.txt and not from a build, so a file need not be in a meson list. A header is
     # compiled by itself, which also shows that it includes what it uses.
     flags = (tree.root / "compile_flags.txt").read_text().split() + (cowsql if _needs_cowsql(path) else [])
-    status, output = tree.run("clang-tidy", "--quiet", "--config-file=.clang-tidy", path, "--", *flags)
+    status, output = tree.run("env", FEWER_PAGE_FAULTS, "clang-tidy", "--quiet", "--config-file=.clang-tidy", path,
+                              "--", *flags)
     starts = list(TIDY_FINDING.finditer(output))
     if status != 0 and not starts:
         return [(path, f"{path}: clang-tidy exited with status {status}\n{output.strip()}")]
