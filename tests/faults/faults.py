@@ -40,6 +40,7 @@ import history  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
 import supervised  # noqa: E402
+import survival  # noqa: E402
 import view_process  # noqa: E402
 import waiting  # noqa: E402
 from cluster import SLOW, SqlError, Dead, Late, wait_until  # noqa: E402
@@ -309,10 +310,11 @@ class Run:
         self.errors = error_lines.ErrorLines(self)
         self.databases = databases.Databases(self, args.databases)
         self.supervises, self.replaced = args.supervise, {}
+        self.survival = {survival.SURVIVED: 0, survival.WARNED: 0}
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
         if self.supervises and not args.faults:
-            self.faults += 3 * supervised.FAULTS
+            self.faults += 3 * supervised.FAULTS + survival.FAULTS
         self.everything = everything.Everything(self) if args.everything else None
         if self.everything and not args.faults:
             self.faults += everything.FAULTS
@@ -574,6 +576,7 @@ class Run:
         self.violations += waiting.violations(c.notes["longest wait"])
         if self.supervises:
             c.notes["server"] = supervised.check(self)
+            c.notes["survival"] = self.survival
         if self.everything:
             c.notes["everything"] = self.everything.notes
         c.notes["error lines"] = self.errors.check()
@@ -1000,9 +1003,10 @@ def abort_version(run):
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
           replace, move, move_all, lose_disk, takeover, abort_version, view_process.signal_storm, view_process.kill_view,
-          slow_disk, hung_disk, closed_port, *supervised.FAULTS, *everything.FAULTS]
-ALONE = [replace, lose_disk, takeover, abort_version, hung_disk, *supervised.ALONE]  # never combined with another fault
-BY_NAME_ONLY = supervised.FAULTS + everything.FAULTS
+          slow_disk, hung_disk, closed_port, *supervised.FAULTS, *everything.FAULTS, *survival.FAULTS]
+ALONE = [replace, lose_disk, takeover, abort_version, hung_disk, *supervised.ALONE,
+         *survival.FAULTS]  # never combined with another fault
+BY_NAME_ONLY = supervised.FAULTS + everything.FAULTS + survival.FAULTS
 
 
 def main():

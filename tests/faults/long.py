@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Many runs of the fault harness, seed after seed, three and five members in turn, for so many minutes of faults.
 
-    long.py [--minutes M] [--seconds S] [--seed N] [--databases N] [--supervise] [--everything]
+    long.py [--minutes M] [--seconds S] [--seed N] [--members 3|5] [--databases N] [--supervise] [--everything]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
 exit status is 0 if there were none and every kind of read occurred, and both SQLites did every kind of work through the view; the folder of
@@ -36,6 +36,7 @@ def main():
     p.add_argument("--minutes", type=float, default=60)
     p.add_argument("--seconds", type=float, default=120, help="of faults in each run")
     p.add_argument("--seed", type=int, default=1)
+    p.add_argument("--members", type=int, choices=[3, 5], help="in every run; else both in turn")
     p.add_argument("--databases", type=int, default=1, help="as for faults.py")
     p.add_argument("--supervise", action="store_true", help="as for faults.py")
     p.add_argument("--everything", action="store_true", help="as for faults.py")
@@ -47,7 +48,7 @@ def main():
     view = collections.defaultdict(collections.Counter)
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
-        members = 3 if (seed - args.seed) % 2 == 0 else 5
+        members = args.members or (3 if (seed - args.seed) % 2 == 0 else 5)
         result, found, last = run(seed, args.seconds, members, args.databases, switches)
         print("%d members: %s" % (members, last))
         for line in found[:20]:
@@ -61,6 +62,7 @@ def main():
         reads.update(result.get("notes", {}).get("reads", {}))
         added.update(result.get("notes", {}).get("databases", {}))
         added.update(result.get("notes", {}).get("everything", {}))
+        added.update(result.get("notes", {}).get("survival", {}))
         sums["error lines"] += result.get("notes", {}).get("error lines", 0)
         for sqlite, counts in result.get("notes", {}).get("view", {}).items():
             view[sqlite].update(counts)

@@ -7,12 +7,20 @@ import re
 import signal
 import sqlite3
 import sys
+import threading
 import time
 from pathlib import Path
 
 SCHEMA = "CREATE TABLE served(token, n)"
 BAD_RELEASE = 42
+BUSY_S = 20  # a writer that times out loses its place, so on a slow machine it must outwait the other clients
 EVENTS = "program-events"  # a name that begins with a member's would be on its faulty disk
+
+
+def pulse(beat, told):
+    while not told:
+        Path(beat).touch()
+        time.sleep(0.05)
 
 
 def serve(path, events, beat, broken):
@@ -24,11 +32,11 @@ def serve(path, events, beat, broken):
     db, n = None, 0
     Path(beat).touch()
     os.write(log, b"started %d %d\n" % (token, os.getpid()))
+    threading.Thread(target=pulse, args=(beat, told), daemon=True).start()
     while not told:
-        Path(beat).touch()
         n += 1
         with contextlib.suppress(sqlite3.Error):
-            db = db or sqlite3.connect(path, isolation_level=None, timeout=2)
+            db = db or sqlite3.connect(path, isolation_level=None, timeout=BUSY_S)
             db.execute("INSERT INTO served VALUES(?, ?)", (token, n))
             os.write(log, b"wrote %d %d\n" % (token, n))
         time.sleep(0.05)
@@ -164,11 +172,28 @@ FAULTS = [hang_program, crash_program, kill_program]
 ALONE = [hang_program, crash_program]
 
 
+def tell_clients(run, code):
+    for process in [p for m in run.up() for p in [*m.processes(), m.view.process] if p is not None]:
+        process.py("import client; client." + code, timeout=90)
+
+
+def await_rows(run, what, has_rows):
+    """If it takes long, the other clients rest, so that a slow machine is not taken for a server that cannot work."""
+    with contextlib.suppress(cluster.Late):
+        return cluster.wait_until(what, has_rows, 20, 0.2)
+    run.say("   the clients rest until " + what)
+    try:
+        tell_clients(run, "running.clear()")
+        return cluster.wait_until(what, has_rows, 90, 0.2)
+    finally:
+        tell_clients(run, "resume()")
+
+
 def await_service(run):
     """After everything is healed."""
     if run.supervises:
         before = len(events(run, "wrote"))
-        cluster.wait_until("a copy serves", lambda: len(events(run, "wrote")) > before + 5, 90, 0.2)
+        await_rows(run, "a copy serves", lambda: len(events(run, "wrote")) > before + 5)
 
 
 def check(run):

@@ -47,6 +47,10 @@ def test_a_server_that_hangs_and_crashes():
     assert server["copies"] > 1 and server["acknowledged"] > 0, server
 
 
+def test_the_doctor_warns_if_no_copy_could_follow():
+    assert run(3, 0.1, 3, "debian", "--supervise", "--faults", "no_standby")["survival"]["warnings of no failover"] == 1
+
+
 def test_everything():
     done = run(6, scaled(40, 30), 3, "debian", "--everything")["everything"]
     assert all(done[kind] > 0 for kind in ("requests by HTTP", "changes from the feed", "changes from the webhook")), done
