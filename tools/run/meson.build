@@ -4,4 +4,3 @@ preload_sources = files_preload_sources + files('child_environment.c', 'exec_cal
 run_sources = files('catch_up.c', 'file_settings.c', 'foreground.c', 'health_check.c', 'host_process.c', 'hosting.c', 'launch_plan.c', 'launcher.c',
   'monitor.c', 'other_programs.c', 'own_sqlite.c', 'plain_watch.c', 'program.c', 'run.c', 'run_loop.c', 'signals.c',
   'stop_signals.c', 'supervision.c', 'init_hint.c', 'sweep.c', 'reload_watch.c')
-run_sources += files('../dust/before_leave.c', '../dust/recover_in_place.c')
