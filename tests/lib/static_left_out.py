@@ -12,6 +12,7 @@ LEFT_OUT = {
     "It preloads a library into the command, to set its clock or to slow its disk.": [
         "archive/test_wrong_clocks.py",
         "archive/test_worst_days.py",
+        "run/test_file_order.py::test_a_commit_succeeds_if_the_disk_fills_before_sqlite_has_ended_its_journal",
         "archive/test_generations.py::test_a_lost_member_that_comes_back_does_not_take_the_archive_back",
         "archive/test_generations.py::"
         "test_a_copy_does_not_expire_a_generation_that_had_no_time_to_record_its_retention",

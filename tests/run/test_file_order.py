@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import PYTHON, plain, wait_until
+from cluster import LIB, PYTHON, address, plain, wait_until
 from file_machines import Machine
 from programs import is_running, signal_all, tree
 from test_file_calls import PATTERN, WAYS, Three, alone, rows, shell, without_dust
@@ -177,10 +177,34 @@ int fsync(int fd) { return fdatasync(fd); }
 """
 
 
-@pytest.mark.parametrize("mode", ["delete", "truncate", "persist"])
-def test_a_commit_succeeds_if_its_database_goes_before_sqlite_has_unlocked_it(box, mode):
+def interrupted(box, code):
+    """The command line of a program that runs $COMMAND when SQLite has flushed $DATABASE."""
     library = box.path("after.so")
     subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=AFTER_THE_FLUSH, text=True, check=True)
+    return ["sh", "-c", 'LD_PRELOAD="$0:$LD_PRELOAD" exec "$@"', library, PYTHON, "-c", PRELUDE + code]
+
+
+@pytest.mark.parametrize("mode", ["delete", "truncate", "persist"])
+def test_a_commit_succeeds_if_the_disk_fills_before_sqlite_has_ended_its_journal(box, mode):
+    os.mkdir(box.path("data"))
+    Path(box.path("control")).write_bytes(bytes(4096))
+    libraries = [os.environ.get("DUST_PRELOAD", ""), str(Path(LIB).parent / "tests/libfaults_preload.so")]
+    env = {"LD_PRELOAD": " ".join(libraries), "FAULTS_DIR": box.path("data"), "FAULTS_CONTROL": box.path("control")}
+    code = f"""put(A, "old")
+db = connect(A)
+db.execute("PRAGMA journal_mode = {mode}")
+os.environ.update(DATABASE=A, COMMAND=r"printf '\\3' 1<> control")
+db.execute("INSERT INTO t VALUES('new')")
+assert open("control", "rb").read(1)[0] == 3
+open("control", "r+b", 0).write(bytes(1))
+show()"""
+    program = ["env", "-u", "FAULTS_DIR", *interrupted(box, code)]  # dust makes its writes
+    assert tool.run("run", "--db", "data/a.db", "--bind", address(), "--builtin-sqlite", "--", *program,
+                    cwd=box.dir, env=env) == "[('old,new',)]\n"
+
+
+@pytest.mark.parametrize("mode", ["delete", "truncate", "persist"])
+def test_a_commit_succeeds_if_its_database_goes_before_sqlite_has_unlocked_it(box, mode):
     steps = [("data/a.db", "rm data/a.db", "data/a.db-dropped-*"), ("data/b.db", "mv data/b.db out", "out"),
              ("data/x/c.db", "mv data/x x", "x/c.db")]
     code = f"""os.mkdir("data/x")
@@ -191,8 +215,7 @@ for path, command, _ in {steps}:
     os.environ.update(DATABASE=path, COMMAND=command + " && sqlite3 data/a.db .tables")
     db.execute("INSERT INTO t VALUES('new')")
     db.close()"""
-    preloading = ["sh", "-c", 'LD_PRELOAD="$0:$LD_PRELOAD" exec "$@"', library]
-    alone(box, ["--builtin-sqlite"], [*preloading, PYTHON, "-c", PRELUDE + code])
+    alone(box, ["--builtin-sqlite"], interrupted(box, code))
     for _, _, result in steps:
         file, = Path(box.dir).glob(result)
         assert plain(str(file), "SELECT x FROM t") == [("old",), ("new",)]

@@ -320,21 +320,29 @@ bool view_is_last_writer(struct view *v, const struct caller *c)
     return is_last;
 }
 
+/* The transaction may be committed by now, so a full or failing disk must not fail this call. SQLite never takes what is
+ * left for a hot journal (test_lock in file_calls.c). */
 static int end_journal(struct view *v, const struct caller *c)
 {
+    int error;
+
     rollback_mode_forget_journal(v);
-    return v->form.is_wal ? 0 : rollback_mode_finish(v, c);
+    error = v->form.is_wal ? 0 : rollback_mode_finish(v, c);
+    if (error == 0) {
+        (void)!ftruncate(v->fds[VIEW_JOURNAL], 0);
+    }
+    return error;
 }
 
 static int write_journal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    int error = 0;
+    int error;
 
-    v->has_journal = true;
     if (offset == 0 && n == JOURNAL_END_BYTES && bytes[0] == 0) {
-        error = end_journal(v, c);
+        return end_journal(v, c);
     }
-    error = error == 0 ? write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset) : error;
+    v->has_journal = true;
+    error = write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset);
     if (error == 0 && !v->form.is_wal) {
         rollback_mode_note_journal(v, n, offset);
     }
@@ -391,9 +399,10 @@ int view_truncate(struct view *v, const struct caller *c, enum view_file file, u
     pthread_mutex_lock(&v->mutex);
     if (is_answered(v, c)) {
         error = v->answered.error;
-    } else if (file == VIEW_JOURNAL) {
-        error = size == 0 ? end_journal(v, c) : 0; /* SQLite also cuts it off behind the name of a super-journal */
-        error = error == 0 && ftruncate(v->fds[VIEW_JOURNAL], (off_t)size) != 0 ? errno : error;
+    } else if (file == VIEW_JOURNAL && size == 0) {
+        error = end_journal(v, c);
+    } else if (file == VIEW_JOURNAL) { /* SQLite also cuts it off behind the name of a super-journal */
+        error = ftruncate(v->fds[VIEW_JOURNAL], (off_t)size) != 0 ? errno : 0;
     } else if (v->form.is_wal) {
         error = wal_mode_truncate(v, file, size);
     } else if (file == VIEW_DATABASE) {

@@ -310,9 +310,11 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
     int error;
 
     if (v->state == VIEW_COMMITTED) { /* SQLite corrects checksums, or pads the WAL */
-        return offset + n <= frame_offset(v, v->commit_frame + 1) || committed_frames(v) < v->commit_frame
-                   ? write_whole(v->fds[VIEW_WAL], bytes, n, offset)
-                   : view_refuse_unlocked_write(v);
+        if (offset + n > frame_offset(v, v->commit_frame + 1) && committed_frames(v) >= v->commit_frame) {
+            return view_refuse_unlocked_write(v);
+        }
+        error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
+        return error != 0 ? EIO : 0; /* SQLITE_FULL would tell the program that nothing was committed */
     }
     if (v->state > VIEW_WRITING) {
         return EIO;
