@@ -80,7 +80,7 @@ class Node:
         self.opened = set()
         self.starts += 1
         if has_feed:
-            wait_until("a feed", lambda: attempt_changes(self.served, "--table", "none").returncode == 0, 60)
+            wait_until("a feed", lambda: attempt_changes(self.served).returncode == 0, 60)
         return self
 
     def stop(self):

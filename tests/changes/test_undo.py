@@ -305,7 +305,7 @@ def test_wrong_arguments(box):
     assert other.commit("INSERT INTO t VALUES(1)") == index
     a.archive()
     assert "archive of another cluster" in refused("undo", other.path, "--archive", a.url, "--index", index, "--apply")
-    assert "Add --archive URL" in refused("undo", a.path, "--index", index, status=2)
+    assert "no conflicts" in dust("undo", a.path, "--index", index)
     assert "choose one transaction" in refused("undo", a.path, "--archive", a.url, status=2)
     assert "choose one transaction" in refused("undo", a.path, "--archive", a.url, "--index", index, "insert", status=2)
     assert "is empty" in refused("undo", a.path, "--archive", a.url, " ", status=2)

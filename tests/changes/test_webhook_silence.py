@@ -189,7 +189,7 @@ def test_a_new_cluster_raises_no_alarm(box, receiver):
     assert story(receiver) == [1] and not any(map(findings, nodes))
 
 
-def test_a_misspelled_table_or_database_gets_a_warning(box):
+def test_a_misspelled_table_or_database_is_an_error(box):
     node = Node(box, "a", serves_directory=True)
     tool.run("sql", "CREATE TABLE orders(x); CREATE TABLE gone(x); DROP TABLE gone", node.file("acme.db"))
     tool.run("sql", "CREATE TABLE t(x)", node.file("old.db"))

@@ -87,7 +87,8 @@ def test_run_starts_the_member_and_ends_it_before_the_program_has_exited(box, sp
     assert p.wait(30 * SLOW) == 0
     assert "dust-member" not in processes_in(box).values() and not is_ready(path)
     assert plain(path, "SELECT * FROM t") == [(1,)]
-    events = r"\S+Z dust: (\S+: member 1, at |this process hosts|role: leader|leader: member 1|members: 1 )"  # after 3 s
+    # These come after 3 s.
+    events = r"\S+Z dust: (\S+: member 1, at |this process hosts|role: leader|leader: member 1|members: 1 )"
     assert [line for line in p.log.read_text().splitlines() if not re.match(events, line)] == []
 
 

@@ -332,7 +332,8 @@ static int check_all_found(const struct replay *p, const struct restored *found,
 
 int replay_finish(struct replay *p, struct restored *out, struct err *e)
 {
-    const struct selection *several = only_name(p) == NULL ? p->request->databases : NULL;
+    const struct selection *names = p->request->databases;
+    const struct selection *several = names != NULL && names->n > 1 ? names : NULL;
     struct restored found = {.cluster = p->ledger.cluster, .files = calloc(p->ledger.n, sizeof *found.files)};
     int rv = found.files != NULL ? DUST_OK : out_of_memory(e);
 
