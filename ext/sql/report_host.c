@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "raft/node/health_calls.h"
+#include "vfs/util/clock.h"
 
 _Static_assert(STARTS_COLUMNS * sizeof(struct cell) <= sizeof(((struct rows *)NULL)->nowhere), "a row fits");
 
@@ -46,6 +47,10 @@ static void add_report(struct rows *r, const struct member_report *report)
     if (line->disk_bytes != 0) {
         cell_int(&c[7], line->disk_free_bytes);
         cell_int(&c[8], line->disk_bytes);
+    }
+    if (report->writer.grant != 0) {
+        cell_int(&c[9], (uint64_t)report->writer.process);
+        cell_int(&c[10], clock_ms() - report->writer.since_ms);
     }
 }
 

@@ -59,6 +59,20 @@ bool replicas_leased_to(const struct node *n, raft_id member)
     return false;
 }
 
+struct turn_holder replicas_oldest_writer(const struct node *n)
+{
+    struct turn_holder oldest = {.grant = 0};
+
+    FOR_EACH_REPLICA (r, n) {
+        struct turn_holder holder = turn_holder(&r->db->turn);
+
+        if (holder.grant != 0 && (oldest.grant == 0 || holder.since_ms < oldest.since_ms)) {
+            oldest = holder;
+        }
+    }
+    return oldest;
+}
+
 void replicas_refuse_writes(struct node *n, int code)
 {
     n->refusal = code;

@@ -50,6 +50,12 @@ struct condition *condition_new(void)
     return calloc(1, sizeof(struct condition));
 }
 
+static bool is_on_its_way(const struct catalog_row *row)
+{
+    return !row_has_content(row) || row->move != MOVE_IN_PLACE || row->state == ROW_OPENING ||
+           (row->replica != NULL && applier_lags(row->replica));
+}
+
 /* ---- missing files ---- */
 
 static void look_run(struct work *work)
@@ -97,7 +103,7 @@ static void look_for_files(struct node *n)
     memset(c->look, 0, sizeof *c->look);
     for (unsigned i = 0; i < catalog_size(n) && c->look->count < FILES_PER_LOOK; i++) {
         const struct catalog_row *row = catalog_at(n, i);
-        bool needs_file = row->dropped_at == 0 && row->listing.n_pages != 0 && row->move == MOVE_IN_PLACE;
+        bool needs_file = row->dropped_at == 0 && row->listing.n_pages != 0 && !is_on_its_way(row);
 
         if (needs_file && row->listing.id >= c->next_id) {
             c->look->databases[c->look->count++] = row->listing;
@@ -123,7 +129,7 @@ static enum member_condition condition_of(const struct condition *c, const struc
     if (row->listing.id == c->missing || (row->replica != NULL && applier_is_lost(row->replica))) {
         return CONDITION_DATABASE_MISSING;
     }
-    if (!row_has_content(row) || row->move != MOVE_IN_PLACE || (row->replica != NULL && applier_lags(row->replica))) {
+    if (is_on_its_way(row)) {
         return CONDITION_CATCHING_UP;
     }
     return CONDITION_SOUND;

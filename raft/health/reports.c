@@ -77,7 +77,7 @@ static struct health_line begin_line(struct node *n)
 
 static void finish_line(struct node *n, struct health_line *line)
 {
-    struct turn_holder holder = turn_holder(&n->db->turn);
+    struct turn_holder holder = replicas_oldest_writer(n);
     struct statvfs disk;
     uint64_t lag_ms;
 

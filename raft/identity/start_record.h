@@ -33,6 +33,7 @@
     X(START_ADDRESS_FLAGS, address_flags)     /* these two differ between machines */                                  \
     X(START_HTTP_FLAGS, http_flags)                                                                                    \
     X(START_JOIN_FLAGS, join_flags)                                                                                    \
+    X(START_KEY_FLAG, key_flag)                                                                                        \
     X(START_OTHER_FLAGS, other_flags)                                                                                  \
     X(START_PRIVATE_FLAGS, private_flags) /* these two may hold a secret */                                            \
     X(START_PROGRAM, program)

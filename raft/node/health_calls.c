@@ -41,6 +41,7 @@ static void describe_member(const struct node *n, raft_id id, struct member_repo
     out->line = (struct health_line){.id = id};
     out->is_current = health_table_fresh(n, id, &out->line) && start_table_is_current(n, &out->line);
     out->is_connected = true;
+    out->writer = id == n->self.id ? replicas_oldest_writer(n) : (struct turn_holder){.grant = 0};
     out->starts.size = 0;
     if (starts != NULL) {
         out->starts.size = starts->size;

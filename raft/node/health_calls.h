@@ -6,6 +6,7 @@
 #include "raft/health/programs.h"
 #include "raft/net/health_line.h"
 #include "vfs/util/err.h"
+#include "vfs/write/turn.h"
 
 struct node;
 
@@ -16,6 +17,7 @@ struct member_report {
     struct health_line line; /* its last, of any age. Without one, only the id is set */
     bool is_current;         /* the line is recent, and `starts` is what it names */
     bool is_connected;
+    struct turn_holder writer; /* only of this member: the oldest */
     struct start_records starts;
 };
 

@@ -1,4 +1,5 @@
-"""`dust doctor` on real clusters. tests/unit/tools/test_findings.c has each rule at its limit."""
+"""`dust doctor` on real clusters. tests/unit/tools/test_findings.c has each rule at its limit, and
+tests/run/test_remedies.py follows each remedy."""
 import glob
 import json
 import os
@@ -8,9 +9,10 @@ import urllib.request
 
 import pytest
 
+import old_release
 from cluster import SLOW, address, child_env, wait_until
-from services import Served, voters
-from tool import DUST, run, status
+from services import Served, Service, voters
+from tool import DUST, run, sql
 
 
 def doctor(path, *flags):
@@ -43,13 +45,6 @@ def test_its_commands_make_a_cluster_healthy(box):
     run("remove", str(down["member"]), b.path)
     run(*shlex.split(finds(b.path, "voters")["command"])[1:])
     wait_until("nothing is wrong", lambda: doctor(b.path) == (0, {}), every=0.3)
-
-
-def test_without_a_majority(box):
-    a, b = voters(box, 2)
-    b.kill9()
-    finds(a.path, "no_leader")
-    assert finds(a.path, "member_down")["level"] == "critical" and doctor(a.path)[0] == 2
 
 
 def test_a_member_that_is_stalled_offline_or_not_running(box):
@@ -104,23 +99,78 @@ def test_a_long_holder_of_the_write_lock(box):
     assert "write_lock" not in doctor(b.path)[1]
 
 
-def test_a_disk_that_is_nearly_full(box, small_disk):
-    small_disk("small", 400, 365)
-    a = Served(box, "a")
-    b = Served(box, "small/b", "--join", a.address)
-    assert finds(a.path, "disk")["member"] == status(b.path)["id"]
+def test_a_leader_whose_disk_fills_at_once(box, small_disk):
+    folder = small_disk("small", 80, 1)
+    a = Served(box, "small/a")
+    b = Served(box, "b", "--join", a.address, "--role", "standby")
+    wait_until("it has the report", lambda: sql(b.path, "SELECT sum(is_current) FROM dust_reports") == [[2]])
+    subprocess.run(["cp", "/dev/zero", folder], capture_output=True)
+
+    def is_named():
+        run("sql", "CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(randomblob(500000))", b.path,
+            "--timeout", "1s", code=None)
+        return "its disk is full" in doctor(b.path)[1].get("no_leader", {}).get("advice", "")
+    wait_until("the cause is named", is_named, 60, 0.3)
 
 
-def test_a_wrong_clock(box):
-    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-    if not libraries or os.environ.get("DUST_PRELOAD"):
-        pytest.skip("libfaketime is not installed, or cannot be loaded beside a sanitizer")
+def test_a_new_member_with_a_wrong_key(box):
+    a = Served(box, "a", "--keyfile", box.make_key())
+    Service(box, "serve", "b.db", "--bind", address(), "--join", a.address,
+            "--keyfile", box.make_key("other.key")).says("waiting to join")
+    assert "the same key" in finds(box.path("b.db"), "waiting")["problem"]
+    finds(a.path, "wrong_key")
+
+
+def test_a_member_with_data_is_told_how_to_keep_it(box):
+    a, own = Served(box, "a"), address()
+    subprocess.run(["sqlite3", box.path("b.db"), "CREATE TABLE newer(x)"], check=True)
+    for flags in [], ["--bootstrap-expect", "2"]:
+        assert "dust recover" in run("serve", box.path("b.db"), "--bind", own, "--join", f"{a.address},{own}", *flags,
+                                     code=1)
+
+
+@pytest.mark.parametrize("script, is_forgotten", [("true", True), ("false", True), ("kill -9 $$", False)])
+def test_a_job_that_has_ended_is_not_missed(box, script, is_forgotten):
     a = Served(box, "a")
-    late = {"LD_PRELOAD": libraries[0], "FAKETIME": "-90", "NO_FAKE_STAT": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
-    b = Served(box, "b", "--join", a.address, env=late)
-    problem = finds(a.path, "clock")["problem"]
-    assert b.address in problem and "s behind the others" in problem
+    run("run", "--db", a.path, "--lock", "job", "--", "sh", "-c", script, code=None)
+    assert os.path.exists(a.path + "-dust/started-lock.job") != is_forgotten
+    wait_until("the doctor agrees", lambda: ("program_not_running" in doctor(a.path)[1]) != is_forgotten, every=0.3)
+
+
+def test_beside_a_member_of_version_0_4_0(box):
+    a = Served(box, "a")
+    old = box.member("old", load=False)
+    old.call("load", lib=old_release.built("0.4.0", "libdust.so"), conn="loader", timeout=60)
+    old.join(a)
+    b = Served(box, "b", "--join", a.address)
+    for member in a, b:
+        Service(box, "run", "--db", member.path, "--lock", "app", "--", "cat")
+    wait_until("all vote", lambda: old.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
+    for leader, current in (1, 2), (old.id(), 1):
+        def is_as_expected(leader=leader, current=current):
+            run("transfer", str(leader), a.path, code=None)
+            warnings = {check for check, f in doctor(b.path)[1].items() if f["level"] != "advice"}
+            query = "SELECT sum(is_current), (SELECT count(*) FROM dust_programs) FROM dust_reports"
+            return sql(b.path, query) == [[current, 2]] and warnings - {"disk"} == {"versions"}
+        wait_until("only the versions differ", is_as_expected, 60, 0.5)
+        wait_until("it has all reports", lambda: old.one("SELECT count(*) FROM dust_health") == 3)
+    assert old.sql("SELECT value FROM dust_status WHERE value LIKE '%unknown kind%'") == []
+
+
+def test_http_shows_the_directory_and_the_free_space_but_no_arguments(box, small_disk):
+    http, folder = address(), small_disk("data", 100, 50)
+    Service(box, "run", "--db", folder + "/*.db", "--bind", address(), "--http", http, "--lock", "app",
+            "--health", ": secret", "--", "sh", "-c", "cat", "secret").says("passes its health check")
+    sql(folder + "/app.db", "CREATE TABLE t(x)")
+
+    def get(route):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{http}/{route}") as answer:
+            return answer.read().decode()
+    found = wait_until("it has the command", lambda: "-- PROGRAM" in (text := get("status?key=dust.findings")) and text)
+    assert ".member" not in found and "secret" not in get("status")
+    assert "cannot read dust_starts" in get("app.db/db/query?q=SELECT+*+FROM+dust_starts")
+    disk = dict(line.split() for line in get("metrics").splitlines() if line.startswith("dust_disk_"))
+    assert 0 < int(disk["dust_disk_free_bytes"]) < 50 << 20 and int(disk["dust_disk_size_bytes"]) == 100 << 20
 
 
 def test_the_console_gets_the_same_findings(box):
@@ -129,5 +179,8 @@ def test_the_console_gets_the_same_findings(box):
     a = Served(box, "a", "--http", http, "--archive", "file://" + box.path("file/archive"))
     assert "Not a directory" in finds(a.path, "archive_failing")["advice"]
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open("http://%s/status?key=dust.findings" % http) as answer:
-        assert json.load(answer) == list(doctor(a.path)[1].values())
+
+    def are_the_same():
+        with opener.open("http://%s/status?key=dust.findings" % http) as answer:
+            return json.load(answer) == list(doctor(a.path)[1].values())
+    wait_until("they are the same", are_the_same, every=0.3)

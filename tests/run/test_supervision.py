@@ -274,18 +274,6 @@ def test_the_lock_leaves_a_blocked_database_and_is_not_moved_there(box):
     assert "stays where it is" in tool.run("transfer", "--lock", "app", "1", b.path, code=1)
 
 
-def test_the_doctor_names_the_members_that_cannot_take_over(box):
-    a, b, c = three(box, db="*.db")
-    assert "cannot_take_over" not in a.findings()
-    block_a_database(b, a)
-    found = wait_until("the holder knows", lambda: a.findings().get("cannot_take_over"))
-    assert found["level"] == "warning" and b.address in found["problem"] and "database is blocked" in found["advice"]
-    text = tool.run("doctor", a.path, code=1)
-    assert "is healthy" not in text and c.address not in text
-    tool.run("refetch", b.folder + "/other.db")
-    wait_until("it can again", lambda: "cannot_take_over" not in a.findings())
-
-
 def test_a_holder_is_not_ready_if_all_its_databases_are_blocked(box):
     a, b = box.path("a"), box.path("b")
     for folder in a, b:

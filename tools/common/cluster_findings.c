@@ -108,15 +108,25 @@ static const char *usual_keys(const struct exam *x)
 
 static void check_same_keys(struct exam *x, const struct listed_member *m, const char *usual)
 {
-    if (m->is_current && usual != NULL && !is(reported(x, m, "keys"), usual)) {
-        findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_KEYS_DIFFER, m->id,
-                                 say("The keys of member %lld at %s (%s) differ from the others' (%s)", m->id,
-                                     m->address, reported(x, m, "keys"), usual),
-                                 say("If a rotation is under way, finish this round on every member. Otherwise stop "
-                                     "the member, give it the others' key file, and start it again%z:",
-                                     remedy_place(x, m->id)),
-                                 remedy_restart_with_key(x, m->id)});
+    size_t row = remedy_main_start(x, m->id);
+    bool watches_file = started(x, row, START_KEY_FLAG)[0] != '\0' && !is(started(x, row, START_KIND), START_SERVE);
+    struct finding f = {.level = FINDING_WARNING, .check = CHECK_KEYS_DIFFER, .member = m->id};
+
+    if (!m->is_current || usual == NULL || is(reported(x, m, "keys"), usual)) {
+        return;
     }
+    f.problem = say("The keys of member %lld at %s (%s) differ from the others' (%s)", m->id, m->address,
+        reported(x, m, "keys"), usual);
+    f.advice =
+        say("If a rotation is under way, finish this round on every member. Otherwise give it the others' key file");
+    if (watches_file) {
+        f.advice = say("%z, which its `dust run` then reads. To compare the fingerprints:", f.advice);
+        f.command = say("dust sql 'SELECT id, keys FROM dust_reports' %s", x->db);
+    } else {
+        f.advice = say("%z, stop it, and start it again%z:", f.advice, remedy_place(x, m->id));
+        f.command = remedy_restart_with_key(x, m->id);
+    }
+    findings_add(x->out, f);
 }
 
 /* ---- the leader, and members that are down ---- */
@@ -182,11 +192,12 @@ static void explain_no_leader(const struct exam *x, struct finding *f)
 static void check_leader(struct exam *x)
 {
     struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_NO_LEADER};
+    struct listed_member silent = silent_voter(x);
 
     if (exam_has_leader(x)) {
         return;
     }
-    if (number(x, FACTS_STATUS, 0, "leader_id") == 0) {
+    if (number(x, FACTS_STATUS, 0, "leader_id") == 0 || why_down(x, &silent) != NULL) {
         explain_no_leader(x, &f);
     } else {
         f.problem = say("This member cannot reach the leader or a majority of the voters");

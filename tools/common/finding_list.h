@@ -18,6 +18,7 @@
     X(CHECK_DATABASE_MISSING, "database_missing")                                                                      \
     X(CHECK_DATABASE_BLOCKED, "database_blocked")                                                                      \
     X(CHECK_DATABASE_FAILED, "database_failed")                                                                        \
+    X(CHECK_MEMBER_INCOMPLETE, "member_incomplete")                                                                    \
     X(CHECK_DISK, "disk")                                                                                              \
     X(CHECK_MEMBER_SLOW, "member_slow")                                                                                \
     X(CHECK_CLOCK, "clock")                                                                                            \

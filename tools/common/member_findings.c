@@ -43,6 +43,9 @@ static void add_database(struct exam *x, const struct listed_member *m, size_t r
     const char *error = m->is_self ? text(x, FACTS_DATABASES, row, "error") : NULL;
     struct finding f = {.level = error != NULL ? FINDING_CRITICAL : FINDING_WARNING, .check = check, .member = m->id};
 
+    if (!m->is_self) {
+        f.check = CHECK_MEMBER_INCOMPLETE;
+    }
     name = name != NULL ? name : reported(x, m, "database");
     if (check == CHECK_DATABASE_BLOCKED) {
         f.problem = say("The database %s is blocked on %z", name, name_of(m));
@@ -244,8 +247,10 @@ static void check_clock(struct exam *x, const struct listed_member *m, long long
 
 static void check_write_lock(struct exam *x, const struct listed_member *m)
 {
-    long long ms = m->is_self ? number(x, FACTS_STATUS, 0, "turn_age_ms") : health(x, m, "write_lock_ms");
-    long long process = m->is_self ? number(x, FACTS_STATUS, 0, "turn_process") : 0;
+    enum fact_table own = m->report != NO_ROW ? FACTS_REPORTS : FACTS_STATUS; /* which has only the first database */
+    size_t row = m->report != NO_ROW ? m->report : 0;
+    long long ms = m->is_self ? number(x, own, row, "turn_age_ms") : health(x, m, "write_lock_ms");
+    long long process = m->is_self ? number(x, own, row, "turn_process") : 0;
 
     if (ms >= LONG_LOCK_MS && text(x, FACTS_STATUS, 0, "cut_off") == NULL) {
         findings_add(x->out,

@@ -138,7 +138,7 @@ static struct start_record record_at(const struct exam *x, size_t row)
     return record;
 }
 
-static char *format_command(const struct exam *x, struct start_record record, const char *more_flags)
+static char *format_command(const struct exam *x, struct start_record record)
 {
     bool is_serve = start_record_has(&record, START_KIND, START_SERVE);
     sqlite3_str *command = sqlite3_str_new(NULL);
@@ -155,10 +155,9 @@ static char *format_command(const struct exam *x, struct start_record record, co
     } else {
         sqlite3_str_appendall(command, "dust run");
     }
-    for (enum start_field part = START_SELECTION; part < START_PROGRAM; part++) {
+    for (enum start_field part = START_SELECTION; part <= START_PROGRAM; part++) {
         sqlite3_str_appendall(command, record.field[part]);
     }
-    sqlite3_str_appendf(command, "%s%s", more_flags, record.field[START_PROGRAM]);
     return sqlite3_str_finish(command);
 }
 
@@ -189,26 +188,38 @@ static struct start_record record_of_member(const struct exam *x, long long memb
     return row != NO_ROW ? record_to_repeat(x, row) : record_to_copy(x, remedy_main_start(x, x->self));
 }
 
-static const char *missing_key_flag(const struct start_record *record)
+static void require_key(struct start_record *record)
 {
-    return strstr(record->field[START_OTHER_FLAGS], " --keyfile") == NULL ? " --keyfile FILE" : "";
+    if (start_record_has(record, START_KEY_FLAG, "")) {
+        record->field[START_KEY_FLAG] = " --keyfile FILE";
+    }
 }
 
 char *remedy_start(const struct exam *x, size_t row)
 {
-    return format_command(x, record_to_repeat(x, row), "");
+    return format_command(x, record_to_repeat(x, row));
 }
 
 char *remedy_restart(const struct exam *x, long long member)
 {
-    return format_command(x, record_of_member(x, member), "");
+    return format_command(x, record_of_member(x, member));
 }
 
+/* `dust run` ignores a key file that has none of the member's keys, so `dust serve` has to store it first. */
 char *remedy_restart_with_key(const struct exam *x, long long member)
 {
     struct start_record record = record_of_member(x, member);
+    const char *directory = record.field[START_DIRECTORY];
+    char *both;
 
-    return format_command(x, record, missing_key_flag(&record));
+    require_key(&record);
+    if (start_record_has(&record, START_KIND, START_SERVE)) {
+        return format_command(x, record);
+    }
+    record.field[START_DIRECTORY] = "";
+    both = say("timeout 5 dust serve %z%s; %z", shell_word(record.field[START_PATH]), record.field[START_KEY_FLAG],
+        format_command(x, record));
+    return needs_cd(x, directory) ? say("cd %z && { %z; }", shell_word(directory), both) : both;
 }
 
 /* Joins the first line of *list to `home`, and moves on. False at the end. */
@@ -251,7 +262,7 @@ static char *format_like(const struct exam *x, struct start_record record, size_
 
     record.field[START_SELECTION] = selection;
     record.field[START_EXCLUSION_FLAGS] = started(x, model, START_EXCLUSION_FLAGS);
-    command = selection != NULL ? format_command(x, record, "") : NULL;
+    command = selection != NULL ? format_command(x, record) : NULL;
     sqlite3_free(selection);
     return command;
 }
@@ -266,7 +277,7 @@ char *remedy_start_beside(const struct exam *x, long long member, size_t model)
     size_t row = remedy_main_start(x, member);
 
     if (row == NO_ROW || is(started(x, row, START_HOME), started(x, model, START_HOME))) {
-        return format_command(x, record_to_copy(x, model), "");
+        return format_command(x, record_to_copy(x, model));
     }
     return format_like(x, record_to_copy(x, model), model, started(x, row, START_HOME));
 }
@@ -289,5 +300,8 @@ char *remedy_add_member(const struct exam *x, size_t model)
         snprintf(join, sizeof join, " --join %s", address);
         record.field[START_JOIN_FLAGS] = join;
     }
-    return format_command(x, record, key != NULL && !is(key, "none") ? missing_key_flag(&record) : "");
+    if (key != NULL && !is(key, "none")) {
+        require_key(&record);
+    }
+    return format_command(x, record);
 }

@@ -25,7 +25,7 @@ char *remedy_start(const struct exam *x, size_t row);
 /* The command that starts the member. If that is not known, it is this member's without its addresses. */
 char *remedy_restart(const struct exam *x, long long member);
 
-/* The same with a key file, even if it had none. */
+/* The same, so that its key file replaces the keys that it has. */
 char *remedy_restart_with_key(const struct exam *x, long long member);
 
 /* The command of the record, with the --db, --lock and --files of another. */

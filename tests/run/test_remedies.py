@@ -1,0 +1,652 @@
+"""Each finding of the doctor is produced, and its remedy is followed as it is printed.
+
+A row of the table makes the trouble, and says what the advice leaves to the operator, such as freeing space. It runs on
+four sites at once: a file and a directory, under `dust serve` and `dust run`. Afterwards the finding must be gone, and
+every member must have all rows."""
+import concurrent.futures
+import contextlib
+import http.server
+import os
+import re
+import shutil
+import subprocess
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+import old_release
+from cluster import DUST, ROOT, SLOW, Late, Process, free_port, wait_until
+from programs import said
+from remedy_site import Machine, Site, make_database
+from sync_machines import kill_tree
+from test_in_container import CONTAINER
+
+TABLE = {}
+BLINDING = {"offline", "waiting", "no_leader"}  # with these, the doctor cannot see the others
+HEALTH = "--health 'test ! -e sick'"
+FILES = "--files uploads"
+
+
+@dataclass
+class Remedy:
+    asked: Machine  # its doctor has the finding
+    on: Machine | None = None  # where the command is typed, if that is elsewhere
+    says: str = ""
+    before: Callable = lambda: None
+    after: Callable = lambda: None
+    blanks: dict = field(default_factory=dict)  # what the operator fills in
+    within_s: int = 60
+
+
+def row(check, machines=1, variant=""):
+    def enter(make):
+        TABLE[f"{check} {variant}".strip()] = check, machines, make
+        return make
+    return enter
+
+
+def type_command(machine, command):
+    if command.startswith("--"):
+        machine.rerun(f"{FILES} {command}")
+    elif re.search(r"dust (serve|run|archive) ", command) and not re.search(r" -- true$", command):
+        machine.spawn(command)
+    elif command.startswith("dust doctor"):
+        machine.type(command + "; test $? -le 2")
+    else:
+        machine.type(command)
+
+
+def follow(site, check, remedy):
+    finding = remedy.asked.finds(check, remedy.says, remedy.within_s)
+    command, left = finding["command"], []
+    assert ".member" not in finding["problem"] + finding["advice"] + command
+    for blank, value in remedy.blanks.items():
+        assert blank in command
+        command = command.replace(blank, value)
+    remedy.before()
+    type_command(remedy.on or remedy.asked, command)
+    remedy.after()
+
+    def is_left(f):
+        is_real_disk = check == "disk" and f["member"] != finding["member"]
+        return f["check"] in {check, *BLINDING} and not is_real_disk
+
+    def is_gone():
+        found = remedy.asked.findings()
+        left[:] = ["no answer"] if found is None else list(filter(is_left, found))
+        return not left
+    with contextlib.suppress(Late):
+        wait_until("the finding is gone", is_gone, 40, 1)
+    assert not left, (site.folder.name, command, left)
+    site.check_rows()
+
+
+# ---- the member and its cluster ----
+
+@row("offline")
+def killed(site):
+    m, = site.start()
+    m.kill()
+    return Remedy(m, says="is not running", after=(lambda: None) if site.is_served else site.holder_first)
+
+
+@row("offline", variant="stalled")
+def stalled(site):
+    m, = site.start()
+    m.processes[0].freeze()
+    return Remedy(m, says="does not answer")
+
+
+@row("waiting", 2)
+def started_alone(site):
+    a, b = site
+    a.start()
+    a.finds("waiting", "to form a cluster: only 1 of the 2")
+    for command in "status --timeout 0", "ready":
+        assert "waiting to form a cluster" in a.attempt(f"dust {command} {site.path}").stderr
+    return Remedy(a, b, blanks={"HOST:PORT": b.address})
+
+
+def lose_last(site):
+    site.start().await_records(site[0])
+    site[-1].kill()
+
+
+@row("no_leader", 2)
+def without_a_majority(site):
+    lose_last(site)
+    assert site[0].finds("no_leader", "dust recover")["level"] == "critical"
+    return Remedy(*site, says="dust serve" if site.is_served else "--lock app")
+
+
+@row("member_down")
+def one_is_down(site):
+    start_with_standby(site).await_records(site[0])
+    site[1].kill()
+    return Remedy(site[0], site[-1], says="dust serve" if site.is_served else "--lock app")
+
+
+def new_key():
+    return f"dust-key-1:{os.urandom(32).hex()}\n"
+
+
+def put_key_back(site, m):
+    told = str([site[0].findings(), m.findings(), site[0].sql("SELECT * FROM dust_reports, dust_starts")])
+    assert not any(line.partition(":")[2][:12] in told for line in m.key.read_text().split())
+    shutil.copy(site[0].key, m.key)
+
+
+@row("wrong_key", 3)
+def wrong_key(site):
+    a, b, c = site
+    lose_last(site)
+    c.key.write_text(new_key())
+    shutil.copy(c.key, c.folder / site.data_directory / "key")
+    c.start()
+    b.finds("wrong_key", c.address)
+    c.finds("wrong_key", "This member's key")
+    return Remedy(a, c, says=c.address, before=lambda: (put_key_back(site, c), c.kill()),
+                  after=lambda: site.is_served or said(c.processes[-1], "waiting for the lock"))
+
+
+@row("keys_differ")
+def one_key_more(site):
+    m = site.start().add()
+    m.key.write_text(m.key.read_text() + new_key())
+    m.start("--role standby")
+    m.await_ready()
+    site.await_records(site[0])
+    return Remedy(site[0], m, says=m.address, before=lambda: (put_key_back(site, m), site.is_served and m.kill()))
+
+
+@row("voters", 2)
+def two_voters(site):
+    new = site.start().add()
+    new.data.rmdir()
+    return Remedy(site[0], new, says="--keyfile /", blanks={"HOST:PORT": new.address},
+                  before=(lambda: None) if site.is_directory else new.data.mkdir)
+
+
+@row("versions")
+def an_older_member(site):
+    old = site.start().add()
+    old.use(old_release.built("0.3.0", "dust"))
+    old.start()
+    old.await_ready()
+    return Remedy(site[0], old, says="--keyfile /", before=lambda: (old.stop_last(), old.use(DUST)))
+
+
+# ---- databases ----
+
+def start_with_standby(site, faults_in=None):
+    """The cluster goes on while the second machine is stopped."""
+    other = site.start().add()
+    if faults_in:
+        other.preload_faults(faults_in)
+    if not site.is_served:
+        site.holder_first()
+    other.start("--role standby")
+    site.check_rows()
+    return site
+
+
+def damage_database(site, damage, **options):
+    a, b = start_with_standby(site)
+    site.add_database(a)
+    site.check_rows()
+    b.stop_last()
+    damage(b.data / "extra.db")
+    b.start()
+    b.await_ready()
+    a.sql("CREATE TABLE more(x)", "extra.db")
+    a.finds("member_incomplete", f"{b.data}/extra.db")
+    return Remedy(b, says=" data/extra.db", **options)
+
+
+@row("member_incomplete")
+def deleted_while_asleep(site):
+    a, b = start_with_standby(site)
+    site.add_database(a)
+    site.check_rows()
+    query = "SELECT state FROM dust_databases WHERE name = 'extra.db'"
+    wait_until("it sleeps", lambda: b.sql(query) == [["asleep"]], 90, 1)
+    (b.data / "extra.db").unlink()
+    return Remedy(a, b, says=f"{b.data}/extra.db")
+
+
+@row("database_missing")
+def deleted_here(site):
+    return Remedy(deleted_while_asleep(site).on, says="dust refetch data/extra.db")
+
+
+@row("database_blocked")
+def replaced(site):
+    return damage_database(site, lambda path: (path.unlink(), make_database(path, 1)))
+
+
+@row("database_failed")
+def without_a_page_store(site):
+    return damage_database(site, lambda path: os.mkdir(f"{path}-dust/pages.new"),
+                           before=lambda: os.rmdir(site[1].data / "extra.db-dust/pages.new"))
+
+
+@row("catching_up")
+def new_database_hangs(site):
+    a, b = start_with_standby(site, faults_in="data/extra.db")
+    b.set_fault("flush_ms", -1)
+    site.add_database(a)
+    return Remedy(a, b, says=b.address, before=lambda: b.set_fault("flush_ms", 0), within_s=90)
+
+
+# ---- machines ----
+
+def mount_small_disk(site, m):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=80m", "dust-test", m.data], check=True)
+    site.at_end.callback(subprocess.run, ["umount", "-l", m.data])
+
+
+def fill(m, left_mb):
+    disk = os.statvfs(m.data)
+    with open(m.data / "filler", "ab") as file, contextlib.suppress(OSError):  # the member may take the last blocks
+        os.posix_fallocate(file.fileno(), file.tell(), disk.f_bavail * disk.f_frsize - (left_mb << 20))
+
+
+@row("disk", 3)
+def filled(site):
+    a, b, full = site
+    mount_small_disk(site, full)
+    site.start()
+    fill(full, 25)
+    assert a.finds("disk", f"{full.address} is nearly full")["level"] == "warning"
+    wait_until("it is full", lambda: fill(full, 0) or os.statvfs(full.data).f_bavail == 0)
+    a.sql("CREATE TABLE IF NOT EXISTS large AS SELECT randomblob(2000000)")
+    full.finds("offline", "its disk is full")
+    for m in a, b:
+        assert "network" not in m.finds("member_down", "its disk is full")["advice"]
+    return Remedy(b, full, says=f"{full.address} is full", after=(full.data / "filler").unlink)
+
+
+@row("member_slow")
+def slow_disk(site):
+    a, b = start_with_standby(site, faults_in="data/")
+    b.set_fault("flush_ms", 300)
+
+    def is_slow():
+        a.sql("UPDATE kept SET x = x + 1")
+        return a.sql("SELECT max(is_slow) FROM dust_health") == [[1]]
+    wait_until("it is slow", is_slow, 60, 0.4)
+    return Remedy(a, says=b.address, after=lambda: b.set_fault("flush_ms", 0))
+
+
+@row("clock")
+def wrong_clock(site):
+    a, b = start_with_standby(site, faults_in="data/")
+    b.install("sudo", '#!/bin/sh\n[ "$*" = "timedatectl set-ntp true" ] && head -c 16 /dev/zero 1<> control\n')
+    b.set_fault("clock_ms", -90000)
+    return Remedy(a, b, says="s behind the others")
+
+
+@row("write_lock")
+def long_transaction(site):
+    m, = site.start()
+    writer = site.box.worker()
+    writer.open(str(m.data / "app.db"))
+    for statement in "PRAGMA busy_timeout = 60000", "BEGIN IMMEDIATE", "DELETE FROM kept":
+        writer.sql(statement)
+    return Remedy(m, says=f"kill {writer.pid}")
+
+
+@row("no_volume")
+def in_a_container(site):
+    m, = site
+    script = CONTAINER.replace('"$0"; do', f'"$0" {m.folder}; do')
+    container = Process(site.box, ["env", "-C", site.folder, "unshare", "--mount", "sh", "-ec", script,
+                                   os.path.dirname(os.path.realpath(DUST)), "sh", "-c", "echo up >&2; exec cat"])
+    said(container, "up\n")
+    m.prefix = ["nsenter", "--target", str(container.pid), "--mount", "--root"]
+    m.type("mv data/app.db /data && rmdir data && ln -s /data data")
+    site.start()
+    return Remedy(m, after=lambda: (m.stop_last(), m.type("cp -a /data/. /volume && mount --bind /volume /data"),
+                                    m.start()))
+
+
+# ---- programs ----
+
+def leave_program_out(site, m):
+    kill_tree(m.processes.pop())
+    if not site.is_served:
+        m.serve()
+
+
+@row("program_not_running")
+def stopped_in_order(site):
+    m, = site.start_programs().holder_first()
+    m.stop_last()
+    if not site.is_served:
+        m.serve()
+    assert m.finds("program_not_running", "dust run --db")["level"] == "critical"
+    return Remedy(m, after=site.holder_first)
+
+
+@row("program_stopped", 2)
+def killed_standby(site):
+    b, c = site.start_programs().holder_first()
+    wait_until("it is recorded", (c.folder / site.data_directory / "started-lock.app").exists)
+    leave_program_out(site, c)
+    return Remedy(b, c, says=c.address)
+
+
+@row("no_standby", 2)
+def program_on_one_machine(site):
+    a, b = site
+    a.start()
+    b.serve()
+    site.formed()
+    if site.is_served:
+        a.run()
+    return Remedy(a, b, says=str(b.data))
+
+
+@row("no_standby", 2, "failed")
+def failed_rehearsal(site):
+    a, b = site.start_programs("--restart").holder_first()
+    (b.folder / "broken").touch()
+    a.attempt(a.finds("not_rehearsed")["command"])
+    return Remedy(a, says="failed at its last start", before=(b.folder / "broken").unlink)
+
+
+@row("not_rehearsed", 2)
+def never_moved(site):
+    a, b = site.start_programs(HEALTH).holder_first()
+    assert a.finds("not_rehearsed", b.address)["level"] == "advice"
+
+    def restart_former_holder():
+        query = "SELECT state FROM dust_starts WHERE rehearsal = 'passed' ORDER BY 1"
+        wait_until("both have passed", lambda: len(b.sql(query)) == 2, every=1)
+        a.rerun(HEALTH)
+        a.await_ready()
+        wait_until("that is remembered", lambda: a.sql(query) == [["ready"], ["running"]], every=1)
+    return Remedy(a, after=restart_former_holder)
+
+
+@row("cannot_take_over", 2)
+def blocked_standby(site):
+    a, b = site.start_programs().holder_first()
+    a.finds("not_rehearsed")
+    make_database(b.data / "extra.db", 1)
+    site.add_database(a)
+    a.finds("no_standby", b.address)
+    return Remedy(a, b, says="database is blocked", after=lambda: b.type(b.finds("database_blocked")["command"]))
+
+
+@row("flags_differ", 3)
+def other_flags(site):
+    a, _, c = site.start_programs().holder_first()
+    c.rerun(db=site.db + ":data/*.sqlite")
+    assert c.address in a.finds("flags_differ", "differ in --db")["problem"]
+    c.rerun(FILES)
+    assert c.address in a.finds("flags_differ", "differ in --files")["problem"]
+    c.rerun(lock="ap")
+    query = "SELECT name, count(*) FROM dust_starts WHERE state IN ('ready', 'running') GROUP BY 1"
+    wait_until("it runs twice", lambda: c.attempt(f"dust ready --lock ap {site.path}").returncode == 0, every=1)
+    return Remedy(a, c, says="differ in --lock", before=c.stop_last,
+                  after=lambda: wait_until("all have one lock", lambda: a.sql(query) == [["app", 3]], every=1))
+
+
+@row("lock_abandoned")
+def killed_job(site):
+    m, = site.start()
+    m.run("--no-wait", lock="nightly")
+    m.type(f"dust ready --lock nightly {site.path}")
+    kill_tree(m.processes.pop())
+    return Remedy(m, says="nightly")
+
+
+@row("program_starting")
+def never_healthy(site):
+    m, = site
+    (m.folder / "sick").touch()
+    site.start_programs(HEALTH)
+    return Remedy(m, after=(m.folder / "sick").unlink)
+
+
+@row("program_failing")
+def no_longer_healthy(site):
+    m, = site.start_programs(HEALTH).holder_first()
+    (m.folder / "sick").touch()
+    return Remedy(m, after=(m.folder / "sick").unlink)
+
+
+@row("program_restarts")
+def crashes(site):
+    m, = site
+    (m.folder / "broken").touch()
+    site.start_programs("--restart")
+    return Remedy(m, says="exited with 9",
+                  after=lambda: ((m.folder / "broken").unlink(), m.rerun("--restart"), site.holder_first()))
+
+
+# ---- files ----
+
+@row("plain_database")
+def written_without_dust(site):
+    m, = site
+    if site.is_served or not site.is_directory:
+        site.start()
+    if not site.is_served and not site.is_directory:
+        m.stop_last()
+    m.run(db="data/*.db")
+    site.holder_first()
+    make_database(m.data / "extra.db")
+    site.databases.append("extra.db")
+    return Remedy(m)
+
+
+@row("local_databases")
+def database_outside_the_pattern(site):
+    m, = site
+    (m.folder / "work").write_text("sqlite3 data/chat.sqlite 'CREATE TABLE IF NOT EXISTS t(x)'; touch done.log")
+    site.start_programs()
+    return Remedy(m, before=lambda: wait_until("it is written", (m.folder / "done.log").exists),
+                  after=lambda: m.rerun(db=site.db + ":data/chat.sqlite"))
+
+
+@row("local_files")
+def uploads_without_the_flag(site):
+    m, = site
+    (m.folder / "work").write_text("mkdir -p uploads; echo 1 > uploads/photo")
+    site.start_programs()
+    flags = re.search(r"add (.*) to `dust run", m.finds("local_files")["advice"])[1]
+    return Remedy(m, after=lambda: m.rerun(flags))
+
+
+def start_with_different_files(site):
+    for m in site:
+        m.type(f"mkdir uploads; echo {m.address} > uploads/photo")
+    return site.start_programs(FILES)
+
+
+@row("files_blocked", 2)
+def no_choice_yet(site):
+    return Remedy(start_with_different_files(site)[0], says="The cause: the machines have different files")
+
+
+@row("files_set_aside", 2)
+def not_chosen(site):
+    a, b = start_with_different_files(site)
+    a.type(a.finds("files_blocked", "The cause: the machines have different files")["command"])
+    return Remedy(b, after=lambda: b.type(b.finds("files_set_aside")["command"] + " -delete"))
+
+
+def start_with_huge_file(site):
+    m, = site.start_programs(FILES).holder_first()
+    m.type("truncate -s 40G huge; mv huge uploads/")
+    m.finds("files_unstored")
+    return m
+
+
+@row("files_unstored")
+def too_large(site):
+    m = start_with_huge_file(site)
+    return Remedy(m, after=(m.folder / "uploads/huge").unlink)
+
+
+@row("files_lost")
+def never_stored(site):
+    m = start_with_huge_file(site)
+    kill_tree(m.processes.pop())
+    (m.folder / "uploads/huge").unlink()
+    m.run(FILES)
+    return Remedy(m)
+
+
+@row("files_busy")
+def written_without_pause(site):
+    m, = site
+    step = ".system echo line >> uploads/busy\nUPDATE kept SET x = x + 1;\n"
+    (m.folder / "steps").write_text(".timeout 60000\n" + step * 64)
+    (m.folder / "work").write_text("sqlite3 data/app.db < steps; echo written >&2")
+    site.start_programs(FILES)
+    return Remedy(m, before=lambda: said(m.processes[-1], "written\n"),
+                  after=lambda: said(m.processes[-1], "written\n"))
+
+
+# ---- archives ----
+
+def archive_of(m):
+    return f"file://{m.folder}/archive/app"
+
+
+@row("no_archive")
+def no_archive(site):
+    m, = site.start()
+    return Remedy(m, blanks={"s3://BUCKET/PREFIX": archive_of(m)})
+
+
+@row("archive_failing")
+def target_is_a_file(site):
+    m, = site
+    (m.folder / "archive").touch()
+    site.start("--archive " + archive_of(m))
+    return Remedy(m, says="Not a directory", after=(m.folder / "archive").unlink)
+
+
+@row("archive_starting")
+def target_hangs(site):
+    m, = site
+    m.preload_faults("archive/")
+    m.set_fault("flush_ms", -1)
+    site.start("--archive " + archive_of(m))
+    return Remedy(m, after=lambda: m.set_fault("flush_ms", 0))
+
+
+@row("archive_behind")
+def rare_uploads(site):
+    m, = site.start(f"--archive {archive_of(site[0])} --archive-interval 1h")
+    wait_until("it uploads", lambda: m.sql("SELECT state FROM dust_archives") == [["uploading"]], every=1)
+    wait_until("it lags", lambda: m.sql("UPDATE kept SET x = x + 1; SELECT lag_ms FROM dust_archives")[0][0] > 2000,
+               every=1)
+    return Remedy(m, within_s=240, after=lambda: (m.stop_last(), m.start("--archive " + archive_of(m))))
+
+
+# ---- the feed and the webhook ----
+
+def await_feeds(m, count):
+    wait_until("they work", lambda: m.sql("SELECT count(*) FROM dust_feeds WHERE state = 'working'") == [[count]],
+               every=1)
+    m.type(f"dust changes {m.site.path}")
+
+
+@row("feed_failing")
+def killed_feed(site):
+    m, = site.start()
+    (m.run if site.is_served else m.serve)("--changes")
+    await_feeds(m, 1)
+    kill_tree(m.processes.pop())
+    return Remedy(m, says="dust run" if site.is_served else "dust serve")
+
+
+@row("feed_behind")
+def feed_hangs(site):
+    m, = site
+    m.preload_faults(site.data_directory + "/changes")
+    site.start("--changes")
+    await_feeds(m, 1)
+    m.set_fault("flush_ms", -1)
+    # The next write to an empty WAL is flushed.
+    m.type(f"LD_PRELOAD= sqlite3 {site.data_directory}/changes 'PRAGMA wal_checkpoint(TRUNCATE)' | grep ^0")
+    wait_until("it lags", lambda: m.sql("UPDATE kept SET x = x + 1; SELECT lag_s FROM dust_feeds")[0][0] > 1, every=1)
+    return Remedy(m, within_s=120, after=lambda: m.set_fault("flush_ms", 0))
+
+
+def start_with_webhook(site, status_for, change="UPDATE kept SET x = x + 1"):
+    """The receiver answers with status_for(size, mended) until the event is set."""
+    mended = threading.Event()
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            size = len(self.rfile.read(int(self.headers["Content-Length"])))
+            with contextlib.suppress(ConnectionError):
+                self.send_response_only(200 if mended.is_set() else status_for(size, mended))
+                self.send_header("Content-Length", "0")
+                self.end_headers()
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", free_port()), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    for step in server.server_close, server.shutdown, mended.set:
+        site.at_end.callback(step)
+    m, = site
+    m.env["DUST_WEBHOOK"] = f"http://127.0.0.1:{server.server_port}/secret"
+    mended.set()
+    site.start()
+    await_feeds(m, 2)
+    assert "secret" not in str(m.sql("SELECT * FROM dust_starts"))
+    mended.clear()
+    m.sql(change)
+    return mended
+
+
+@row("webhook_failing")
+def receiver_fails(site):
+    return Remedy(site[0], after=start_with_webhook(site, lambda *_: 500).set)
+
+
+@row("webhook_behind")
+def receiver_is_slow(site):
+    return Remedy(site[0], after=start_with_webhook(site, lambda _, mended: mended.wait(300 * SLOW) and 200).set)
+
+
+@row("webhook_loss")
+def row_too_large(site):
+    m, = site
+    mended = start_with_webhook(site, lambda size, _: 413 if size > 50000 else 200,
+                                "UPDATE kept SET x = randomblob(100000) WHERE rowid = 1")
+    return Remedy(m, after=lambda: (mended.set(), m.stop_last(), m.start(), m.await_ready(), await_feeds(m, 2)))
+
+
+# ---- the tests ----
+
+def test_every_finding_has_a_row_here_and_in_the_manual():
+    checks = set(re.findall(r'X\(CHECK_\w+, "(\w+)"\)', Path(ROOT, "tools/common/finding_list.h").read_text()))
+    manual = Path(ROOT, "docs/operations.md").read_text().partition("| Check | Level |")[2].partition("\n\n")[0]
+    assert checks == {check for check, _, _ in TABLE.values()}
+    assert checks == set(re.findall(r"\w+", " ".join(re.findall(r"^\| (`.*?) \|", manual, re.MULTILINE))))
+
+
+@pytest.mark.parametrize("name", TABLE)
+def test_remedy(box, name):
+    check, machines, make = TABLE[name]
+    if check in {"disk", "no_volume"} and subprocess.run(["unshare", "--mount", "true"]).returncode != 0:
+        pytest.skip("cannot mount a file system")
+
+    def try_on(site):
+        with contextlib.closing(site):
+            follow(site, check, make(site))
+
+    box.make_key()
+    sites = [Site(box, machines, way, layout) for way in ("serve", "run") for layout in ("file", "directory")]
+    with concurrent.futures.ThreadPoolExecutor(len(sites)) as pool:
+        list(pool.map(try_on, sites))
