@@ -85,7 +85,7 @@ def test_tables_can_be_chosen(box):
                 for e in changes(a.path, *(word for t in tables for word in ["--table", t]))]
     assert seen("TAGS") == [["create tags"], ["insert tags"], ["alter labels"]]
     assert seen('odd "name', "labels") == [['create odd "name'], ['insert odd "name'], ["alter labels"]]
-    assert seen("no such table") == []
+    assert 'there is no table "absent"' in tool.run("changes", a.path, "--table", "absent", code=1)
 
 
 def test_following_begins_at_the_present(box):

@@ -35,6 +35,17 @@ class Three:
                                     *(["--join", ",".join(join)] if join else []))
         return self.serves[i]
 
+    def start_unheard(self, i):
+        """The others are paused meanwhile: a first start that they refuse before its end leaves no member."""
+        others = [serve.p for serve in self.serves if serve is not self.serves[i]]
+        for other in others:
+            other.send_signal(signal.SIGSTOP)
+        try:
+            return self.start(i).ready()
+        finally:
+            for other in others:
+                other.send_signal(signal.SIGCONT)
+
     def members(self, i=0):
         return {m["id"]: m for m in tool.as_json("members", self.paths[i])}
 
@@ -196,7 +207,7 @@ def test_a_running_member_is_not_replaced(box):
 @pytest.mark.parametrize("three", [True, False], indirect=True)
 def test_a_wiped_first_member_stops_and_says_how_to_rejoin(three):
     three.lose_disk(0)
-    first = three.start(0)
+    first = three.start_unheard(0)
     wait_until("it stops", lambda: first.said("this new cluster has stopped"), 30)
     assert first.said("join=")
     first.p.kill()
@@ -210,7 +221,7 @@ def test_a_wiped_first_member_stops_and_says_how_to_rejoin(three):
 
 def test_serve_logs_only_the_reason_when_its_member_has_failed(three):
     three.lose_disk(0)
-    first = three.start(0)
+    first = three.start_unheard(0)
     assert first.p.wait(60 * SLOW) == 6, first.lines
     first.reader.join()
     assert "because the member has failed" in first.lines[-1] and "join=" in first.lines[-1], first.lines
