@@ -117,6 +117,18 @@ def test_a_finding_in_a_new_untracked_file_fails(tree, name, text, step, finding
     assert re.search(rf"^{re.escape(name)}:\d+:.*{re.escape(finding)}", output, re.M), output
 
 
+@pytest.mark.parametrize("before, header, finding", [
+    ("", "#define TWICE(x) x * 2\n", "bugprone-macro-parentheses"),
+    ("", "size_t needs_an_include(void);\n", "unknown type name"),
+    ("#include <stddef.h>\n\n", "size_t needs_an_include(void);\n", "unknown type name"),
+], ids=["macro", "included-first", "included-later"])
+def test_a_header_with_a_source_is_checked(tree, before, header, finding):
+    tree.write("vfs/util/new.h", header)
+    tree.write("vfs/util/new.c", before + '#include "vfs/util/new.h"\n')
+    output = tree.lint("vfs/util/new.h", "vfs/util/new.c", failed=["clang-tidy"])
+    assert re.search(rf"^vfs/util/new.h:\d+:.*{finding}", output, re.M), output
+
+
 def test_only_named_files_are_checked(tree):
     tree.write("vfs/util/bad.c", MISFORMATTED_C)
     tree.write("vfs/util/good.h", "int good(void);\n")

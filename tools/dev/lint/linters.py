@@ -65,6 +65,16 @@ def _tidy_one(tree: Tree, path: str, checked: set[str], cowsql: list[str]) -> li
     return findings
 
 
+def _is_checked_with_source(tree: Tree, path: str, checked: set[str]) -> bool:
+    """A header that its source includes before anything else is compiled by itself there. The analyzer follows a
+    header's functions only where they are called, so a header that defines some still needs its own run."""
+    source = path.removesuffix(".h") + ".c"
+    if source not in checked or re.search(r"\)\s*\{", (tree.root / path).read_text()):
+        return False
+    code = re.sub(r"/\*.*?\*/", "", (tree.root / source).read_text(), flags=re.S)
+    return code.lstrip().startswith(f'#include "{path}"\n')
+
+
 def clang_tidy(tree: Tree, paths: list[str]) -> Outcome:
     """Reports only findings located in `paths`, so the exempt headers that they include are left alone."""
     cowsql = _cowsql_flags(tree) if any(map(_needs_cowsql, paths)) else []
@@ -72,8 +82,9 @@ def clang_tidy(tree: Tree, paths: list[str]) -> Outcome:
     if cowsql is None:
         paths = [path for path in paths if not _needs_cowsql(path)]
         skipped = "the files for cowsql's raft were left out, because tools/dev/fetch-cowsql failed; the others passed"
-    largest_first = sorted(paths, key=lambda path: -(tree.root / path).stat().st_size)
     checked = set(paths)
+    units = [path for path in paths if not _is_checked_with_source(tree, path, checked)]
+    largest_first = sorted(units, key=lambda path: -(tree.root / path).stat().st_size)
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
         results = pool.map(lambda path: _tidy_one(tree, path, checked, cowsql or []), largest_first)
         unique = dict(finding for findings in results for finding in findings)
