@@ -367,7 +367,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     opt->self.cluster = founding_choose_id(&origin);
     opt->n_pages = content.n_pages;
     if (o->bootstrap_expect == 0) {
-        superseded_watch(&opt->self, content.n_pages > 1);
+        superseded_watch(&opt->self, content.n_pages > 1 || founding_has_databases(path));
     }
     rv = store_format(db->store, content.page_size, &opt->self.cluster, 0, content.n_pages, e);
     if (rv == DUST_OK) {

@@ -17,15 +17,20 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "ext/member/registry.h"
 #include "ext/member/restoring.h"
 #include "ext/util/folder.h"
+#include "raft/identity/database_name.h"
 #include "vfs/file/lib.h"
 #include "vfs/format/lineage.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/own_fds.h"
 #include "vfs/util/path.h"
+#include "vfs/util/tree.h"
 
 #define BUSY_MS 5000
 #define NAME_SIZE (PATH_SIZE + 32)
@@ -253,4 +258,29 @@ int founding_fill(struct sqlite_lib *lib, const char *path, bool has_directory, 
         hooks->hold_address(false);
     }
     return rv;
+}
+
+static enum tree_step stop_at_database(void *first, const char *path, enum tree_kind kind)
+{
+    const off_t least_page = 512;
+    struct stat st;
+
+    if (strncmp(path, first, strlen(first)) == 0) { /* the member's own file, or its data directory */
+        return TREE_NEXT;
+    }
+    if (kind != TREE_FILE) {
+        return TREE_ENTER;
+    }
+    return stat(path, &st) == 0 && st.st_size > least_page && st.st_size % least_page == 0 ? TREE_STOP : TREE_NEXT;
+}
+
+bool founding_has_databases(const char *first)
+{
+    OFF_STACK(char, dir, PATH_SIZE);
+
+    if (!is_directory_member(first)) {
+        return false;
+    }
+    snprintf(dir, PATH_SIZE, "%.*s", (int)(strlen(first) - strlen(DIRECTORY_MEMBER)), first);
+    return tree_walk(dir, DATABASE_DEPTH_MAX, stop_at_database, (void *)first);
 }

@@ -43,4 +43,7 @@ int founding_record_origin(
 /* An id for a new cluster on a database with this origin. */
 struct vid founding_choose_id(const struct vid *origin);
 
+/* Is this a directory member with files that look like databases, as after a recovery? It opens none of them. */
+bool founding_has_databases(const char *first);
+
 #endif
