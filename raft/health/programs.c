@@ -256,8 +256,9 @@ static const char *why_not_ready(const struct health_line *line)
     if ((line->flags & HEALTH_SLOW) != 0) {
         return "its disk is slow";
     }
-    return line->restarts != 0 ? "its program keeps failing, or a database is blocked or has failed there"
-                               : "a database is blocked or has failed there";
+    return line->restarts != 0
+               ? "its program keeps failing, or its files are not ready, or a database is blocked or has failed there"
+               : "its files are not ready, or a database is blocked or has failed there";
 }
 
 unsigned programs_list(struct node *n, struct program_row *out)

@@ -21,6 +21,7 @@
     X(START_REHEARSAL, rehearsal)                                                                                      \
     X(START_WAITING, waiting)                                                                                          \
     X(START_TIME, time)                                                                                                \
+    X(START_GIVEN_KEY, given_key)                                                                                      \
     X(START_USER, user)                                                                                                \
     X(START_DIRECTORY, directory) /* empty if the command works in any */                                              \
     X(START_PATH, path)                                                                                                \

@@ -120,6 +120,8 @@ def test_root_creates_what_the_owner_would(site, mode, directory, key, socket):
     root = site.serve(ROOT)
     site.sql(OWNER, "INSERT INTO t VALUES(2); SELECT dust_checkpoint()")
     special = {"app.db-dust": directory, "raft": directory, "key": key, "socket": socket}
+    wait_until("its start is recorded", lambda: "started-serve" in map(os.path.basename, site.files()))
+    special |= {"started": socket, "started-serve": socket}  # a command line may have secrets
     modes = site.modes()
     assert set(special) < set(modes)
     assert modes == {name: special.get(name, mode) for name in modes}

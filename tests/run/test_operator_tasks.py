@@ -233,6 +233,30 @@ def test_recovering_a_directory(box, flags, databases):
     assert ".set-aside-dust" not in chosen.type("dust databases data")
 
 
+def test_a_lone_old_member_does_not_stop_a_recovered_directory(box):
+    chosen, old, lost = running(box, 3, WITH_FILES, SEVERAL)
+    for m in lost, old, chosen:
+        m.kill()
+    recover, begin, _ = recipe("operations.md", "Recovering a directory")
+    chosen.type(recover)
+    old.start(f"dust run {WITH_FILES} -- ./server")
+    wait_until("it does not know how the others were started",
+               lambda: "the command is this member's" in old.type("dust doctor data || true"), 60, 0.5)
+    chosen.start(begin).says("another cluster").order("milk")
+    assert all(items(chosen, name) == ["tea", "milk"] for name in SEVERAL)
+    assert "differed" not in chosen.type("dust doctor data || true")
+
+
+def test_a_mistyped_lock_leaves_no_finding(box):
+    holder, standby, _ = running(box, 3, WITH_FILES, SEVERAL)
+    standby.stop()
+    standby.start(f"dust run {WITH_FILES}p -- ./server")
+    wait_until("it is held up", lambda: "held up by" in holder.type("dust doctor data || true"), 60, 0.5)
+    standby.stop()
+    standby.start(f"dust run {WITH_FILES} -- ./server")
+    wait_until("it is healthy", lambda: "is healthy" in holder.type("dust doctor data || true"), 30, 0.5)
+
+
 def test_a_recovery_in_place_that_is_refused_or_interrupted(box):
     m, = running(box, 1, "--db 'data/*.db' --restart", SEVERAL)
     assert "either" in m.type("dust recover data", 2) and "either" in m.type("dust recover --in-place data new", 2)

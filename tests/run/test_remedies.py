@@ -162,6 +162,20 @@ def one_key_more(site):
     return Remedy(site[0], m, says=m.address, before=lambda: (put_key_back(site, m), site.is_served and m.kill()))
 
 
+@row("keys_differ", variant="from its file")
+def wholly_new_key(site):
+    m, = site.start()
+    before = m.sql("SELECT keys FROM dust_reports")
+    m.key.write_text(new_key())
+
+    def has_new_key():
+        if not site.is_served:
+            said(m.processes[-1], "took the lock")
+        m.await_ready()
+        assert m.sql("SELECT keys FROM dust_reports") != before
+    return Remedy(m, says="does not use its key file", before=m.kill, after=has_new_key)
+
+
 @row("voters", 2)
 def two_voters(site):
     new = site.start().add()

@@ -129,6 +129,26 @@ static void check_same_keys(struct exam *x, const struct listed_member *m, const
     findings_add(x->out, f);
 }
 
+/* In every round of a rotation, the file begins with a key that the member has already. */
+static void check_key_file(struct exam *x, const struct listed_member *m)
+{
+    size_t row = remedy_main_start(x, m->id);
+    const char *given = started(x, row, START_GIVEN_KEY), *used = m->is_current ? reported(x, m, "keys") : NULL;
+    struct finding f = {.level = FINDING_WARNING, .check = CHECK_KEYS_DIFFER, .member = m->id};
+
+    if (used == NULL || strstr(used, given) != NULL || is(started(x, row, START_STATE), START_STOPPED)) {
+        return;
+    }
+    f.problem = say("Member %lld at %s does not use its key file, which has the key %s. It still accepts %s", m->id,
+        m->address, given, used);
+    f.advice =
+        say("If the file is wrong, put the right one back. To replace the cluster's key at once, stop all members, "
+            "give each the new file, and start each in this way%z:",
+            remedy_place(x, m->id));
+    f.command = remedy_restart_with_key(x, m->id);
+    findings_add(x->out, f);
+}
+
 /* ---- the leader, and members that are down ---- */
 
 /* NULL: it is not known. */
@@ -181,7 +201,7 @@ static void explain_no_leader(const struct exam *x, struct finding *f)
     } else if (silent.id != 0) {
         f->advice =
             say("%z Otherwise check the network, and start each member that is not running. For member %lld at %s%z:",
-                f->advice, silent.id, silent.address, remedy_place(x, silent.id));
+                f->advice, silent.id, silent.address, remedy_restart_place(x, silent.id));
         f->command = remedy_restart(x, silent.id);
     } else {
         f->advice = say("%z An election may be under way. To see who is up:", f->advice);
@@ -231,7 +251,7 @@ static void check_down(struct exam *x, const struct listed_member *m)
     } else {
         f.advice =
             say("%z If it is running, `dust doctor` there says what keeps it away. Otherwise start it%z:", f.advice,
-                remedy_place(x, m->id));
+                remedy_restart_place(x, m->id));
         f.command = remedy_restart(x, m->id);
     }
     findings_add(x->out, f);
@@ -322,6 +342,7 @@ void cluster_check(struct exam *x)
 
         check_down(x, &m);
         check_same_keys(x, &m, keys);
+        check_key_file(x, &m);
     }
     check_voters(x);
     check_versions(x);

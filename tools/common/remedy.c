@@ -121,6 +121,14 @@ char *remedy_place(const struct exam *x, long long member)
     return is_other_user ? say("%z, as the user with the id %s", place, user) : place;
 }
 
+char *remedy_restart_place(const struct exam *x, long long member)
+{
+    if (remedy_main_start(x, member) != NO_ROW) {
+        return remedy_place(x, member);
+    }
+    return say("%z (the command is this member's; `dust doctor` there prints its own)", remedy_place(x, member));
+}
+
 /* ---- commands ---- */
 
 /* That of `dust serve` for NO_ROW. */

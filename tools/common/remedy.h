@@ -19,6 +19,9 @@ char *remedy_doctor(const struct exam *x, long long member);
 /* Where and as whom to start the member, as the end of a sentence. It may be empty. */
 char *remedy_place(const struct exam *x, long long member);
 
+/* The same for remedy_restart, with a warning if that command is a guess. */
+char *remedy_restart_place(const struct exam *x, long long member);
+
 /* The command of the record. */
 char *remedy_start(const struct exam *x, size_t row);
 

@@ -36,6 +36,9 @@ static enum tree_step list_file(void *ctx, const char *path, enum tree_kind kind
 {
     struct listing *files = ctx;
 
+    if (strstr(path, "/" SET_ASIDE_NAME "/member-") != NULL) { /* the old member, after `dust recover --in-place` */
+        return TREE_NEXT;
+    }
     if (kind != TREE_FILE && kind != TREE_LINK) {
         return TREE_ENTER;
     }
@@ -145,9 +148,10 @@ void sync_findings_of_machine(const char *path, const char *first, int64_t membe
 
 /* ---- the cluster ---- */
 
-/* A member that runs no program does not keep its row current. */
+/* Only a member that runs this lock's program keeps its row current. The parameter is the name of the store's file. */
 #define OTHERS                                                                                                         \
-    "member JOIN temp.dust_members USING (id) WHERE NOT is_self AND id IN (SELECT member FROM temp.dust_programs)"
+    "member JOIN temp.dust_members USING (id) WHERE NOT is_self AND id IN (SELECT member FROM temp.dust_starts "       \
+    "WHERE state != 'stopped' AND '" FILE_STORE_PREFIX "' || name || '" FILE_STORE_SUFFIX "' = ?1)"
 #define UNSTORED(relation)                                                                                             \
     "(SELECT *, row_number() OVER (PARTITION BY member) AS n FROM unstored WHERE token " relation                      \
     " (SELECT token FROM state)) GROUP BY member"
@@ -192,6 +196,9 @@ void sync_findings_of_store(const char *path, sqlite3 *store, struct findings *o
 
         if (sqlite3_prepare_v2(store, check->query, -1, &row, NULL) != SQLITE_OK) {
             continue; /* a new store has no tables yet */
+        }
+        if (sqlite3_bind_parameter_count(row) != 0) {
+            sqlite3_bind_text(row, 1, patterns_file_name(sqlite3_db_filename(store, "main")), -1, SQLITE_STATIC);
         }
         while (sqlite3_step(row) == SQLITE_ROW) {
             findings_add(out,

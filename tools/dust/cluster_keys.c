@@ -47,7 +47,7 @@ static int check_round(const struct keys *own, const struct keys *given, const c
     if (!has_first_key_of(given, own)) {
         return err_set(e, DUST_REFUSED,
             "%s lacks the key %s, with which this member encrypts. " ROUNDS
-            ". To replace a wrong key, restart the member",
+            ". `dust doctor` says how to replace all keys at once",
             keyfile, key_hint(own, 0, hint));
     }
     if (!has_first_key_of(own, given)) {

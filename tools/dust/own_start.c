@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <pthread.h>
+#include <sodium.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,6 +12,7 @@
 
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/dust/cluster_keys.h"
 #include "tools/dust/command_line.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -18,6 +20,7 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/wall_clock.h"
 
+#define KEY_LOOK_MS 2000U
 #define SHORT_RUN_MS 3000U
 #define FAILED_JOB_MS 60000U /* a program that fails later is taken for a server */
 
@@ -26,8 +29,8 @@ static struct {
     _Atomic(const char *) rehearsal; /* NULL: the program has not run in this process */
     const struct request *request;   /* NULL: nothing is to be stored */
     struct start_record record;
-    char first[REAL_PATH_SIZE], waiting[ERR_TEXT_MAX], time[TIME_TEXT_SIZE], user[16];
-    uint64_t began_ms;
+    char first[REAL_PATH_SIZE], waiting[ERR_TEXT_MAX], time[TIME_TEXT_SIZE], user[16], given_key[KEY_HINT_TEXT];
+    uint64_t began_ms, key_looked_ms;
     int fd; /* of the stored record, or -1 */
     bool is_open, is_outdated, had_record;
 } own = {.mutex = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
@@ -126,6 +129,23 @@ static void replace_file(void)
     own.is_outdated = false;
 }
 
+static void look_at_key_file(void)
+{
+    char hint[KEY_HINT_TEXT];
+    struct keys keys;
+
+    if (own.request->keyfile == NULL || clock_ms() - own.key_looked_ms < KEY_LOOK_MS) {
+        return;
+    }
+    own.key_looked_ms = clock_ms();
+    if (keys_read_again(own.request->keyfile, &keys, &(struct err){0}) == DUST_OK &&
+        strcmp(key_hint(&keys, 0, hint), own.given_key) != 0) {
+        memcpy(own.given_key, hint, sizeof hint);
+        own.is_outdated = true;
+    }
+    sodium_memzero(&keys, sizeof keys);
+}
+
 static void store(bool hosts_member)
 {
     const char *rehearsal = own.rehearsal;
@@ -138,6 +158,7 @@ static void store(bool hosts_member)
         own.record.field[START_REHEARSAL] = rehearsal;
         own.is_outdated = true;
     }
+    look_at_key_file();
     if (!own.is_outdated) {
         return;
     }
@@ -193,6 +214,7 @@ void own_start_describe(const struct plan *plan, struct run_description run)
         [START_REHEARSAL] = "",
         [START_WAITING] = own.waiting,
         [START_TIME] = time_text(wall_clock_us(), own.time),
+        [START_GIVEN_KEY] = own.given_key,
         [START_USER] = own.user,
         [START_FILES] = run.files,
         [START_EXCLUSIONS] = run.exclusions}};

@@ -247,8 +247,9 @@ static void report_success(const struct session *s)
             s->span.after, last);
     } else {
         print_line("There are no conflicts. Nothing was changed: to undo it, run this with --index %" PRIu64
-                   " --apply%s.",
-            last, s->span.last.requests != 0 ? " --all-requests" : "");
+                   " --apply%s%s.",
+            last, s->span.last.requests != 0 ? " --all-requests" : "",
+            s->request->n == 2 ? " in place of the text" : "");
     }
 }
 
