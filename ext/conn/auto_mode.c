@@ -323,7 +323,12 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     r->newest_from = f->upgrade.n_reads;
     step = &r->steps[r->n_parked];
     step->query = step->query != 0 ? step->query : query;
-    if (!f->upgrade.is_recording || ++r->n_queries > QUERIES_MAX || begins_with(sql, "PRAGMA")) {
+    if (begins_with(sql, "PRAGMA")) { /* the transaction cannot move now, so only a lock at its first read helps */
+        f->upgrade.locks_early = f->snap.seq == 0 && f->store != NULL && conflicts_expected(f->store, query);
+        fix(c, r->steps[0].query);
+        return;
+    }
+    if (!f->upgrade.is_recording || ++r->n_queries > QUERIES_MAX) {
         fix_at_this_step(c);
         return;
     }

@@ -337,7 +337,7 @@ static void lock_before_query(struct conn *c, sqlite3_stmt *stmt, const char *sq
     struct dfile *f = c->files;
 
     if (!file_locks_before_read(f) || f->next != NULL || c->writer != NULL || c->locker != NULL ||
-        may_be_pragma(sql, "pragma") || strcasestr(sql, "dust_") != NULL) {
+        (may_be_pragma(sql, "pragma") && !f->upgrade.locks_early) || strcasestr(sql, "dust_") != NULL) {
         f->upgrade.locks_early = false;
         return;
     }

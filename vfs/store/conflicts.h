@@ -1,8 +1,10 @@
 /* conflicts - which queries have lately been followed by a refused write, for transactions=auto. The processes of a
  * member share this in the page store's memory. A query is known by a hash of its text.
  *
- * After a refusal, the query takes the write lock first in its next LOCKED_LEAST transactions. Then it tries without
- * again. If it is soon refused again, that number grows. It shrinks quickly when the transactions turn out only to read.
+ * Rare refusals cost less than locking first, so a query may have one for every WRITES_PER_REFUSAL writes, but never two
+ * in a row. After any other refusal, it takes the write lock first in its next LOCKED_LEAST transactions. Then it tries
+ * without again. If it is soon refused again, that number grows. It shrinks quickly when the transactions turn out only
+ * to read.
  *
  * These are hints, and nothing is locked: two queries may share a place, and an update may be lost. Any thread. */
 #ifndef DUST_VFS_STORE_CONFLICTS_H
@@ -20,7 +22,8 @@ struct conflict {
     _Atomic uint32_t query;
     _Atomic uint16_t locked; /* transactions that are still to take the lock first */
     _Atomic uint16_t period; /* what `locked` was set to last */
-    _Atomic uint16_t calm;   /* transactions that have written since then, without the lock first */
+    _Atomic uint16_t calm;   /* transactions that have written since the last refusal, without the lock first */
+    _Atomic uint16_t credit; /* writes that no refusal has been charged to yet */
 };
 
 enum conflict_outcome { CONFLICT_REFUSED, CONFLICT_WROTE, CONFLICT_ONLY_READ };
