@@ -15,7 +15,7 @@ static bool may_show_first_page(const char *sql)
 
 static void wait_for_commit(struct conn *c, struct dfile *f, const char *sql)
 {
-    bool may_wait = f->snap.seq != 0 ? f->snap_ahead : f->has_turn;
+    bool may_wait = f->snap.seq != 0 ? speculation_may_wait(f) : f->has_turn;
 
     if (may_wait && speculation_wait(f, may_show_first_page(sql)) != DUST_OK) {
         c->lib->api->interruptx(c->db);

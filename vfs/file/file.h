@@ -227,6 +227,9 @@ int file_header_agreed(struct dfile *f, const uint8_t *page);
  * majority, except at the level `stale`. False also if that cannot be told in time. The turn may be passed on meanwhile. */
 bool file_is_newest(struct dfile *f);
 
+/* The same question, but the file keeps the write lock. DUST_OK, DUST_STALE, or DUST_BUSY with its reason recorded. */
+int file_confirm_snapshot(struct dfile *f);
+
 /* Has the connection a transaction open here already, so that SQLite cannot begin it again on a newer snapshot? */
 bool file_in_transaction(const struct dfile *f);
 

@@ -134,10 +134,20 @@ static int confirm_read(struct dfile *f, int level)
     return rv == SQLITE_READONLY ? SQLITE_CANTOPEN : rv; /* it is reading that is refused */
 }
 
+int file_confirm_snapshot(struct dfile *f)
+{
+    struct head_info agreed;
+
+    if (confirm_read(f, CONSISTENCY_LINEARIZABLE) != SQLITE_OK) {
+        return DUST_BUSY;
+    }
+    store_agreed(f->store, &agreed);
+    return agreed.seq > f->snap.seq || store_state(f->store) != STORE_LIVE ? DUST_STALE : DUST_OK;
+}
+
 bool file_is_newest(struct dfile *f)
 {
     struct database *db = f->db;
-    struct head_info agreed;
     struct err e;
     int rv;
 
@@ -149,9 +159,7 @@ bool file_is_newest(struct dfile *f)
     } else if (lock_info_is_served(f->store)) {
         rv = remote_confirm_unchanged(f, CONFIRM_WAIT_MS, &e);
     } else {
-        rv = confirm_read(f, CONSISTENCY_LINEARIZABLE) == SQLITE_OK ? DUST_OK : DUST_BUSY;
-        store_agreed(f->store, &agreed);
-        rv = agreed.seq > f->snap.seq ? DUST_STALE : rv;
+        rv = file_confirm_snapshot(f);
     }
     return rv == DUST_OK && store_state(f->store) == STORE_LIVE;
 }
@@ -192,13 +200,15 @@ void file_pin_to_write(struct dfile *f)
  * snapshot was taken, it is of that one's store, which may still be behind what was seen before. */
 static int pin_confirmed(struct dfile *f)
 {
+    int level = speculation_defer_confirmation(f) ? CONSISTENCY_LOCAL : f->consistency;
+
     for (;;) {
         uint32_t bound;
         int rc;
 
         file_bind_now(f);
         bound = f->n_bound;
-        rc = store_state(f->store) == STORE_LEFT ? file_refuse_left(f) : confirm_read(f, f->consistency);
+        rc = store_state(f->store) == STORE_LEFT ? file_refuse_left(f) : confirm_read(f, level);
         if (rc == SQLITE_OK) {
             rc = file_pin(f);
         }
@@ -552,7 +562,7 @@ static void move_on(struct dfile *f)
         f->has_slot[0] = true;
     }
     f->snap = f->next_snap;
-    f->snap_ahead = false;
+    f->snap_ahead = f->speculation.is_unconfirmed = false;
     f->displaced = f->remote.resent; /* found in the log, it may have others on top */
     f->pager_seq = f->displaced ? UINT64_MAX : f->snap.seq;
 }

@@ -225,7 +225,7 @@ int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t 
     uint64_t seq = 0;
     int rv, rc = read_page(f, pgno, offset, n, buf, &seq);
 
-    if (rc != SQLITE_OK || first_page || !f->snap_ahead) {
+    if (rc != SQLITE_OK || first_page || !speculation_may_wait(f)) {
         return rc;
     }
     speculation_note(f, seq);

@@ -48,6 +48,37 @@ static int wait_for_what_was_read(struct dfile *f)
     return file_wait_to_show(f); /* it reports an abort, and can wait across a takeover */
 }
 
+bool speculation_defer_confirmation(struct dfile *f)
+{
+    bool only_writes = f->has_turn && f->by_hook && f->speculation.in_write;
+
+    f->speculation.is_unconfirmed = f->consistency == CONSISTENCY_LINEARIZABLE && only_writes;
+    return f->speculation.is_unconfirmed;
+}
+
+static bool is_unconfirmed(const struct dfile *f)
+{
+    return f->speculation.is_unconfirmed && f->snap.seq != 0 && !f->forked;
+}
+
+bool speculation_may_wait(const struct dfile *f)
+{
+    return f->snap_ahead || is_unconfirmed(f);
+}
+
+static int confirm(struct dfile *f)
+{
+    int rv = file_confirm_snapshot(f);
+
+    f->speculation.is_unconfirmed = rv != DUST_OK;
+    if (rv != DUST_STALE) {
+        return rv;
+    }
+    file_refuse(f, DUST_VOID,
+        "the statement was interrupted: its transaction has missed a commit of another member. Roll back and retry");
+    return DUST_VOID;
+}
+
 int speculation_wait(struct dfile *f, bool whole_snapshot)
 {
     struct speculation *s = &f->speculation;
@@ -55,6 +86,9 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
 
     if (BUG(ROW) || f->upgrade.is_comparing || (f->writing && (s->in_write || f->options.speculative_reads))) {
         return DUST_OK;
+    }
+    if (is_unconfirmed(f) && (rv = confirm(f)) != DUST_OK) {
+        return rv;
     }
     if (whole_snapshot && (f->snap.seq == 0 || f->snap_ahead)) {
         return file_wait_to_show(f);

@@ -15,6 +15,9 @@
  *   unguarded    Pages are handed over at once. A write transaction is in this state while a statement runs that shows
  *                no rows but those of RETURNING, and always with the option speculative_reads.
  *
+ * At the consistency `linearizable`, a snapshot that is taken for a write begins unconfirmed, because the commit is
+ * checked against its parent anyway. The first guarded read asks for the confirmation.
+ *
  * Invariants:
  * - A new snapshot begins with no uncommitted page in SQLite's cache, because the cache of a speculative snapshot is
  *   discarded (file_unlock).
@@ -25,7 +28,8 @@
  *
  * Failure cases:
  * - The version aborts: the read fails, and so does the commit.
- * - It does not commit within `timeout`: the statement is interrupted.
+ * - The late confirmation does not come, or finds a newer commit: the statement is interrupted.
+ * - The version does not commit within `timeout`: the statement is interrupted.
  * - The host process exits while a client process waits: the next host knows versions only by id, and the client has
  *   the id of its snapshot alone. It waits for that.
  *
@@ -42,7 +46,14 @@ struct speculation {
     uint64_t read_seq; /* 0 if it is known to be committed */
     bool in_write;     /* the running statement needs no guard */
     bool had_query;    /* a query has begun, and may be unfinished */
+    bool is_unconfirmed;
 };
+
+/* A snapshot is about to be taken. Returns whether its linearizable confirmation is left to speculation_wait. */
+bool speculation_defer_confirmation(struct dfile *f);
+
+/* False if speculation_wait has nothing to do for the snapshot that is held. */
+bool speculation_may_wait(const struct dfile *f);
 
 /* SQLite has read a page that version `seq` changed last. */
 void speculation_note(struct dfile *f, uint64_t seq);
