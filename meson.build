@@ -27,7 +27,7 @@ add_project_arguments(
 )
 
 if get_option('bug') != 'none'
-  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade', 'fence', 'pass', 'barrier', 'closes', 'drain'] # as numbered in vfs/util/bug.h
+  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade', 'fence', 'pass', 'barrier', 'closes', 'drain', 'expiry', 'successor', 'unshown', 'overtaken'] # as numbered in vfs/util/bug.h
   foreach number : range(bugs.length())
     if bugs[number] == get_option('bug')
       add_project_arguments('-DDUST_BUG=@0@'.format(number), language: 'c')

@@ -128,6 +128,8 @@ dustraft_sources = files(
   'lease/lease_leader.c',
   'lease/lease_member.c',
   'lease/lock_renewal.c',
+  'lease/read_lease_leader.c',
+  'lease/read_lease_member.c',
 
   'health/alone.c',
   'health/clocks.c',
@@ -162,7 +164,6 @@ dustraft_sources = files(
   'databases/start_over.c',
   'databases/task.c',
   'databases/trace_work.c',
-  'databases/viewers.c',
   'databases/waking.c',
 
   'node/api.c',

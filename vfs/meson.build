@@ -41,6 +41,7 @@ dustvfs_sources = files(
   'store/lock_info.c',
   'store/lock_tokens.c',
   'store/mirror.c',
+  'store/read_lease.c',
   'store/store.c',
   'store/store_attach.c',
   'store/trim.c',

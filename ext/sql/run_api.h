@@ -64,6 +64,11 @@ struct run_api {
     bool (*is_newest)(struct dfile *f);
     uint64_t (*locate)(struct dfile *f, struct head_page *out);
     void (*set_shown)(struct dfile *f, bool is_shown);
+    void (*set_pace)(struct dfile *f, enum mirror_pace pace);
+    void (*tell_moved)(struct dfile *f);
+    struct store *(*use_lease)(struct dfile *f);
+    void (*await_lease)(struct store *s);
+    void (*keep_lease)(struct dfile *f);
     uint64_t (*size)(struct dfile *f);
     int (*read)(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);
     int (*write)(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);

@@ -26,6 +26,7 @@
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
 #include "vfs/store/lock_info.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/wall_clock.h"
@@ -171,6 +172,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     }
     status_int(r, "ready", v.ready);
     status_int(r, "caught_up", atomic_load(&h->db->caught_up));
+    status_text(r, "read_lease", read_lease_state_name(read_lease_state(h->db->store)));
     status_int(r, "term", v.term);
     status_text(r, "head", vid_hex(&head.id, hex));
     status_int(r, "index", store_applied(h->db->store));

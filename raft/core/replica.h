@@ -28,14 +28,13 @@ struct replica {
     uint64_t id; /* the same on every member; 0 for the first */
     struct replica *next;
 
-    struct catalog_row *row;  /* NULL for the first database, and once it has been revoked */
-    bool is_revoked;          /* it is out of the list, and stays only for the connections that are still open */
-    bool is_stand_in;         /* its file is not at its own path (databases/placement.h) */
-    bool is_replaced;         /* its file was deleted or replaced while it had no connection */
-    uint64_t misplaced_ms;    /* since when its file is known not to be where it belongs; 0: it is */
-    _Atomic bool is_stale;    /* it lacks entries that the member has applied; read_index.c */
-    uint64_t locks_shown;     /* named_locks.c */
-    uint64_t viewed_until_ms; /* it counts as having a view until then; databases/viewers.c */
+    struct catalog_row *row; /* NULL for the first database, and once it has been revoked */
+    bool is_revoked;         /* it is out of the list, and stays only for the connections that are still open */
+    bool is_stand_in;        /* its file is not at its own path (databases/placement.h) */
+    bool is_replaced;        /* its file was deleted or replaced while it had no connection */
+    uint64_t misplaced_ms;   /* since when its file is known not to be where it belongs; 0: it is */
+    _Atomic bool is_stale;   /* it lacks entries that the member has applied; read_index.c */
+    uint64_t locks_shown;    /* named_locks.c */
 
     struct label *label;  /* of an added database, as it is on disk; else NULL */
     struct vid noted;     /* the version of the database file that the note on disk names */

@@ -68,6 +68,10 @@ struct node_events {
     void (*leader_ready)(struct node *n);
     /* The member that was granted the write lease and still waits for its start version; 0: none. */
     raft_id (*awaited_member)(struct replica *r);
+    /* Up to which index may commits return? The newest one that waits has the index `awaited`. */
+    raft_index (*visible_index)(struct replica *r, raft_index awaited);
+    /* The answer to read_index_confirm_lease. */
+    void (*lease_confirmed)(struct node *n, raft_id id, uint64_t request, raft_index index);
 
     /* The sender of a snapshot transfer has replied with an error. */
     void (*transfer_refused)(struct node *n, const struct note *reply);
@@ -174,6 +178,8 @@ struct node {
     struct move *move;
     struct cluster_status *cluster_status;
     struct lock_renewal *lock_renewal;
+    struct read_lease_leader *read_lease_leader;
+    struct read_lease_member *read_lease_member;
     struct alone *alone;
     struct condition *condition;
     struct fast_election *fast_election;
@@ -188,7 +194,6 @@ struct node {
     struct spares *spares;
     struct start_table *start_table;
     struct roles *roles;
-    struct viewers *viewers;
     struct member_wait *member_wait;
     struct waking *waking;
     struct folder_claims *folder_claims;

@@ -6,7 +6,6 @@
 #include "raft/core/forward.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
-#include "raft/databases/viewers.h"
 #include "raft/membership/features.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
@@ -17,17 +16,12 @@
 #define WAITS_MAX 64u
 #define RESEND_MS 60u
 #define LATE_MS 30000u
-#define ROWS_LATE_MS 2000u /* a question for rows is dropped after this */
-#define ROWS_MS 100u       /* for the answers to a change of rows */
 #define MEMBER_TIMEOUTS 2u /* election timeouts, for a member's answer */
 #define WRITER_TIMEOUTS 4u /* for the whole wait */
 
-/* On the leader for a change of the schema, and on the writer's member for a change of rows. */
+/* On the leader. */
 struct wait {
-    struct requester writer; /* schema only; the writers of rows are parked calls */
-    bool is_for_rows;
-    bool holds_writers; /* rows only; false: it goes on only to time the members that are skipped */
-    uint64_t begun_us;  /* rows only */
+    struct requester writer;
     uint64_t database;
     raft_index index;
     uint64_t until_ms, sent_ms;
@@ -44,7 +38,6 @@ struct late_member {
 /* On any member. */
 struct question {
     raft_id asker;
-    bool is_for_rows;
     uint64_t database;
     raft_index index;
     uint64_t seq; /* the head when the index was first seen to be applied; 0: not yet */
@@ -72,7 +65,7 @@ static bool runs_older_release(const struct node *n, raft_id id)
     return version[0] != '\0' && !features_member_has(n, id, FEATURE_MEMBER_WAIT);
 }
 
-/* ---- on the member that waits ---- */
+/* ---- on the leader ---- */
 
 static bool has_answered(const struct wait *w, raft_id id)
 {
@@ -87,18 +80,11 @@ static bool has_answered(const struct wait *w, raft_id id)
 static void note_answer(struct node *n, raft_id from, uint64_t database, const struct shown *m)
 {
     struct member_wait *s = n->member_wait;
-    uint64_t begun_us = UINT64_MAX;
 
     for (struct wait *w = s->waits; w < s->waits + s->n_waits; w++) {
-        if (w->is_for_rows == m->is_for_rows && w->database == database && w->index <= m->index &&
-            !has_answered(w, from) && w->n_answered < MAX_MEMBERS) {
+        if (w->database == database && w->index <= m->index && !has_answered(w, from) && w->n_answered < MAX_MEMBERS) {
             w->answered[w->n_answered++] = from;
-            begun_us = w->begun_us < begun_us ? w->begun_us : begun_us;
         }
-    }
-    if (m->is_for_rows) {
-        viewers_answered(n, from, begun_us != UINT64_MAX ? clock_us() - begun_us + 1 : 0);
-        return;
     }
     for (struct late_member *late = s->late; late < s->late + MAX_MEMBERS; late++) {
         if (late->id == from && late->index <= m->index) {
@@ -144,15 +130,13 @@ static void add_question(struct node *n, raft_id asker, uint64_t database, const
 
 static void ask(struct node *n, const struct wait *w, const struct raft_server *member)
 {
-    struct shown question = {.index = w->index, .is_for_rows = w->is_for_rows};
+    struct shown question = {.index = w->index};
 
     if (member->id == n->self.id) {
         add_question(n, member->id, w->database, &question);
         return;
     }
-    if (!w->is_for_rows) {
-        replicate_wanted(n, member->id, w->index);
-    }
+    replicate_wanted(n, member->id, w->index);
     if (features_member_has(n, member->id, FEATURE_MEMBER_WAIT)) {
         rpc_send(n, node_address(n, member), member->id, note_about(w->database, shown_encode(&question)));
     }
@@ -183,35 +167,6 @@ static bool pursue(struct node *n, struct wait *w)
     return goes_on;
 }
 
-/* Returns whether the wait goes on. */
-static bool pursue_viewers(struct node *n, struct wait *w)
-{
-    const struct raft_configuration *conf = &n->raft.configuration;
-    bool is_first = w->sent_ms == 0, is_due = is_first || node_now(n) - w->sent_ms >= RESEND_MS, goes_on = false;
-
-    w->holds_writers = false;
-    for (const struct raft_server *member = conf->servers; member < conf->servers + conf->n; member++) {
-        enum viewer state = has_answered(w, member->id) ? VIEWER_NONE : viewers_state(n, member->id, w->database);
-
-        if (is_first && (state == VIEWER_NONE || state == VIEWER_SKIPPED) && w->n_answered < MAX_MEMBERS) {
-            w->answered[w->n_answered++] = member->id; /* it is not asked, so it cannot miss the bound */
-        } else if (state != VIEWER_NONE && node_now(n) >= w->until_ms) {
-            viewers_missed(n, member->id);
-        } else if (state != VIEWER_NONE) {
-            if (is_due) {
-                ask(n, w, member);
-                viewers_asked(n, member->id);
-            }
-            w->holds_writers = w->holds_writers || state == VIEWER_AWAITED;
-            goes_on = true;
-        }
-    }
-    if (is_due) {
-        w->sent_ms = node_now(n);
-    }
-    return goes_on;
-}
-
 static void add_wait(struct node *n, struct requester writer, uint64_t database, raft_index index)
 {
     struct member_wait *s = n->member_wait;
@@ -233,11 +188,7 @@ static void pursue_all(struct node *n)
     for (unsigned i = s->n_waits; i-- > 0;) {
         struct wait *w = &s->waits[i];
 
-        if (w->is_for_rows) {
-            if (!pursue_viewers(n, w)) {
-                *w = s->waits[--s->n_waits];
-            }
-        } else if (!node_is_leader(n) || !pursue(n, w)) {
+        if (!node_is_leader(n) || !pursue(n, w)) {
             requester_answer(n, &w->writer, RPC_CHANGE_REPLY, node_is_leader(n) ? DUST_OK : DUST_AGAIN, NULL);
             *w = s->waits[--s->n_waits];
         } else if (w->writer.call != NULL && clock_ms() >= w->writer.call->deadline_ms) {
@@ -254,16 +205,13 @@ static void add_question(struct node *n, raft_id asker, uint64_t database, const
     struct member_wait *s = n->member_wait;
 
     for (const struct question *q = s->questions; q < s->questions + s->n_questions; q++) {
-        if (q->asker == asker && q->is_for_rows == m->is_for_rows && q->database == database && q->index == m->index) {
+        if (q->asker == asker && q->database == database && q->index == m->index) {
             return;
         }
     }
     if (s->n_questions < WAITS_MAX) {
-        s->questions[s->n_questions++] = (struct question){.asker = asker,
-            .is_for_rows = m->is_for_rows,
-            .database = database,
-            .index = m->index,
-            .until_ms = node_now(n) + (m->is_for_rows ? ROWS_LATE_MS : LATE_MS)};
+        s->questions[s->n_questions++] = (struct question){
+            .asker = asker, .database = database, .index = m->index, .until_ms = node_now(n) + LATE_MS};
     }
 }
 
@@ -278,9 +226,6 @@ static bool is_shown(struct node *n, struct question *q)
     }
     if (store_applied(r->db->store) < q->index) {
         return false;
-    }
-    if (q->is_for_rows) {
-        return true; /* a reader's lock makes the view catch up */
     }
     if (q->seq == 0) {
         store_agreed(r->db->store, &head);
@@ -297,7 +242,7 @@ static bool is_shown(struct node *n, struct question *q)
 
 static void answer(struct node *n, const struct question *q)
 {
-    struct shown shown = {.index = q->index, .is_answer = true, .is_for_rows = q->is_for_rows};
+    struct shown shown = {.index = q->index, .is_answer = true};
     const struct raft_server *asker = inside_server(&n->raft, q->asker);
 
     if (q->asker == n->self.id) {
@@ -387,65 +332,4 @@ void member_wait_for_members(struct replica *r, uint32_t timeout_ms)
 
     forward_call(
         r->node, request, r->id, store_applied(r->db->store), NULL, timeout_ms < most_ms ? timeout_ms : most_ms, NULL);
-}
-
-static struct wait *find_wait_for_rows(struct member_wait *s, uint64_t database, raft_index index)
-{
-    for (struct wait *w = s->waits; w < s->waits + s->n_waits; w++) {
-        if (w->is_for_rows && w->database == database && w->index == index) {
-            return w;
-        }
-    }
-    return NULL;
-}
-
-/* arg: the database, and the index of its wait. */
-static void await_viewers(struct node *n, struct job *job)
-{
-    struct call *call = (struct call *)job;
-    const struct wait *w = find_wait_for_rows(n->member_wait, call->arg[0], call->arg[1]);
-
-    if (w != NULL && w->holds_writers && n->running && !n->stopping && node_now(n) < w->until_ms + TICK_MS) {
-        call_park(n, call);
-    } else {
-        call_answer(call, DUST_OK, NULL, 0, NULL);
-    }
-}
-
-static void request_viewers(struct node *n, struct job *job)
-{
-    struct member_wait *s = n->member_wait;
-    struct call *call = (struct call *)job;
-    struct replica *r;
-    struct head_info head;
-    struct wait *w;
-
-    if (call_refuse_if_offline(n, call)) {
-        return;
-    }
-    r = replica_find(n, call->arg[0]);
-    if (r == NULL || !n->running) {
-        call_answer(call, DUST_OK, NULL, 0, NULL);
-        return;
-    }
-    store_agreed(r->db->store, &head);
-    w = find_wait_for_rows(s, r->id, head.index);
-    if (w == NULL && s->n_waits < WAITS_MAX) {
-        w = &s->waits[s->n_waits++];
-        *w = (struct wait){.is_for_rows = true,
-            .database = r->id,
-            .index = head.index,
-            .begun_us = clock_us(),
-            .until_ms = node_now(n) + ROWS_MS};
-        pursue_viewers(n, w);
-    }
-    metrics_add(&r->db->metrics, METRIC_VIEW_WAITS, w != NULL && w->holds_writers);
-    call->arg[1] = head.index;
-    job->run = await_viewers;
-    await_viewers(n, job);
-}
-
-void member_wait_for_viewers(struct replica *r)
-{
-    jobs_call(r->node, request_viewers, r->id, 0, ROWS_MS, NULL, NULL);
 }

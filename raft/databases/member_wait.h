@@ -1,34 +1,24 @@
-/* member_wait - two kinds of commit return only when other members have them. The wait follows the commit, which has
- * passed the write lock on.
- *
- * A change of the schema waits until the members that are up show it. SQLite compiles a statement before dust takes the
- * write lock. So on a member that is a moment behind, the next statement of a migration would fail, or do nothing.
+/* member_wait - a change of the schema returns only when the members that are up show it, with or without a read lease.
+ * SQLite compiles a statement before dust takes the write lock. So on a member that is a moment behind, the next statement
+ * of a migration would fail, or do nothing. The wait follows the commit, which has passed the write lock on.
  *
  *   writer ──RPC_SCHEMA_WAIT──▶ leader ──RPC_SHOWN, a question──▶ every member, the leader too
  *   writer ◀──RPC_CHANGE_REPLY── leader ◀──RPC_SHOWN, the answer──┘ once it shows that index
  *
  * A member shows an index when it has applied it, and the views of `dust run` have moved there (vfs/store/mirror.h).
  *
- * A change of rows waits until the other members that have a view of the database (viewers.h) have applied it. A program's
- * own SQLite takes its snapshot before it asks for the write lock. So on a member that is a moment behind, its next write
- * would fail with SQLITE_BUSY. Commits that find the same head share one wait.
- *
- *   writer ──RPC_SHOWN, a question──▶ every other member with a view
- *   writer ◀──RPC_SHOWN, the answer──┘ once it has applied that index
- *
  * Invariant: the transaction has committed before the wait begins, and no failure here changes its result.
  *
  * Failure cases
  *   - A question or an answer is lost: the question is repeated.
- *   - Too many waits are under way: a change of the schema asks again, and a change of rows does not wait.
- *   - Schema: the writer's request or the reply is lost, or the leader changes. The writer asks again (core/forward.h),
+ *   - Too many waits are under way: the writer asks again.
+ *   - The writer's request or the reply is lost, or the leader changes. The writer asks again (core/forward.h),
  *     for at most four election timeouts in all.
- *   - Schema: a member is down, or runs an older release. It is not waited for. If that is the leader, nobody is.
- *   - Schema: a member is up and does not answer for two election timeouts. It is late, and is not waited for until it
+ *   - A member is down, or runs an older release. It is not waited for. If that is the leader, nobody is.
+ *   - A member is up and does not answer for two election timeouts. It is late, and is not waited for until it
  *     answers or restarts, or for LATE_MS, so that it does not slow down every statement of a migration.
- *   - Rows: a member does not answer for ROWS_MS, whatever the reason. The wait ends, and viewers.h skips the member.
  *
- * Event loop thread only, except member_wait_for_members and member_wait_for_viewers. */
+ * Event loop thread only, except member_wait_for_members. */
 #ifndef DUST_RAFT_DATABASES_MEMBER_WAIT_H
 #define DUST_RAFT_DATABASES_MEMBER_WAIT_H
 
@@ -44,9 +34,6 @@ struct member_wait *member_wait_new(void);
 
 /* Waits until the members show what this one has applied, for at most timeout_ms. SQL threads. */
 void member_wait_for_members(struct replica *r, uint32_t timeout_ms);
-
-/* Waits until the other members with a view have applied what this one has, for at most ROWS_MS. SQL threads. */
-void member_wait_for_viewers(struct replica *r);
 
 /* RPC_SCHEMA_WAIT or RPC_SHOWN has arrived. */
 void member_wait_received(struct node *n, const struct wire_head *from, const struct note *note);

@@ -5,11 +5,11 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
-#include "raft/databases/viewers.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/lease/read_lease_member.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/outcome.h"
@@ -19,6 +19,7 @@
 #include "raft/replication/submit.h"
 #include "raft/replication/unchanged.h"
 #include "vfs/store/mirror.h"
+#include "vfs/store/read_lease.h"
 
 /* Each part: its field in `struct replica`, and its constructor. A new part holds nothing but its own memory. */
 #define REPLICA_PARTS(X)                                                                                               \
@@ -85,30 +86,49 @@ static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t tim
     case CONFIRM_ALL_MEMBERS:
         member_wait_for_members(replica, timeout_ms);
         return DUST_OK;
-    case CONFIRM_VIEWERS:
-        member_wait_for_viewers(replica);
-        return DUST_OK;
-    case CONFIRM_NEW_VIEW:
-        viewers_look(((struct replica *)replica)->node);
+    case CONFIRM_UNUSED:
+    case CONFIRM_WAKE:
+        wake(replica);
         return DUST_OK;
     default:
         return read_index_confirm(replica, level, freshness_ms, timeout_ms, e);
     }
 }
 
+/* An INSERT OR IGNORE that finds its row there has returned too, so a later read must see that row. */
+static int confirm_unchanged(void *replica, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e)
+{
+    struct replica *r = replica;
+    int rv = unchanged_confirm(r, seq, grant, timeout_ms, e);
+
+    if (rv == DUST_OK && read_lease_state(r->db->store) != READ_LEASE_OFF &&
+        database_wait_agreed(r->db, seq, timeout_ms) == DUST_OK) {
+        read_lease_await_holders(r);
+    }
+    return rv;
+}
+
+static int took_effect(
+    void *replica, const struct vid *id, const struct vid *parent, uint32_t timeout_ms, enum effect *out, struct err *e)
+{
+    int rv = outcome_took_effect(replica, id, parent, timeout_ms, out, e);
+
+    if (rv == DUST_OK && *out == EFFECT_TAKEN) {
+        read_lease_await_holders(replica);
+    }
+    return rv;
+}
+
 void replica_connect(struct replica *r)
 {
     mirrors_set_awaited(r->db->store);
-    if (r->id != 0) {
-        viewers_publish(r); /* it may have been asleep when another member told of a view */
-    }
     r->db->rep = (struct replicator){.ctx = r,
         .room = submit_request_size(),
         .submit = submit_from_sql,
         .hurry = jobs_hurry,
         .confirm_read = confirm,
-        .confirm_unchanged = unchanged_confirm,
-        .took_effect = outcome_took_effect,
+        .confirm_unchanged = confirm_unchanged,
+        .took_effect = took_effect,
         .found_damage = wake,
         .turn_changed = wake};
 }

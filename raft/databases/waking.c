@@ -524,6 +524,10 @@ static void revoke_if_possible(struct replica *r)
     if (!is_dropped) {
         turn_refuse(&r->db->turn, DUST_CLOSED);
     }
+    submit_answer(r);
+    if (submit_awaits_holders(r)) {
+        return;
+    }
     if (n->waking->n_closing >= CLOSING_MAX || is_at_work(r) || (applier_replay_from(r) != 0 && is_running(n)) ||
         (!is_dropped && submit_count(r) != 0 && node_now(n) - since_ms < MISPLACED_MS) ||
         (is_dropped && is_running(n) && !log_leads_to_head(r)) || (t = new_task(n, r->row)) == NULL) {
@@ -533,7 +537,6 @@ static void revoke_if_possible(struct replica *r)
     atomic_store(&r->db->left, true);
     store_set_state(r->db->store, STORE_LEFT);
     turn_close(&r->db->turn);
-    submit_answer(r);
     submit_fail(r, is_dropped && !applier_lags(r) ? DUST_CLOSED : DUST_UNKNOWN, database_left_text(r->db));
     store_wake(r->db->store, true);
     sender_forget(r);

@@ -105,6 +105,11 @@ bool features_member_has(const struct node *n, raft_id id, enum feature feature)
            STARTS_OF(line->incarnation) >= STARTS_OF(starts_known(&n->starts, id));
 }
 
+bool features_member_lacks(const struct node *n, raft_id id, enum feature feature)
+{
+    return find(n, id) != NULL && !supports(n, id, feature);
+}
+
 void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MAX])
 {
     const struct release_line *line = find(n, id);

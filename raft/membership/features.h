@@ -24,6 +24,9 @@ bool features_known_to_lack(const struct node *n, enum feature feature);
 /* Does the newest incarnation of another member that is known here support this feature? */
 bool features_member_has(const struct node *n, raft_id id, enum feature feature);
 
+/* Is another member known to run a release without it? One that has just started may not have said so yet. */
+bool features_member_lacks(const struct node *n, raft_id id, enum feature feature);
+
 /* Write why `what` ("a host name as a member's address") is refused while features_all is false: which members lack
  * the feature, and what to do. */
 void features_explain(const struct node *n, enum feature feature, const char *what, char *text, size_t size);

@@ -418,12 +418,12 @@ struct lock_round lock_round_decode(const struct note *note)
 
 struct note shown_encode(const struct shown *m)
 {
-    return (struct note){.kind = RPC_SHOWN, .num[0] = m->index, .num[1] = m->is_answer, .num[2] = m->is_for_rows};
+    return (struct note){.kind = RPC_SHOWN, .num[0] = m->index, .num[1] = m->is_answer};
 }
 
 struct shown shown_decode(const struct note *note)
 {
-    return (struct shown){.index = note->num[0], .is_answer = note->num[1] != 0, .is_for_rows = note->num[2] != 0};
+    return (struct shown){.index = note->num[0], .is_answer = note->num[1] != 0};
 }
 
 struct note schema_wait_encode(uint64_t index)
@@ -431,12 +431,33 @@ struct note schema_wait_encode(uint64_t index)
     return (struct note){.kind = RPC_SCHEMA_WAIT, .num[0] = index};
 }
 
-struct note views_encode(const struct views *m)
+struct note read_lease_report_encode(const struct read_lease_report *m)
 {
-    return (struct note){.kind = RPC_VIEWS, .num[0] = m->is_answer, .data = m->ids, .data_len = m->len};
+    return (struct note){.kind = RPC_READ_LEASE,
+        .term = m->term,
+        .req = m->request,
+        .num = {m->released, m->shown, m->is_held, m->wants, m->has_writers}};
 }
 
-struct views views_decode(const struct note *note)
+struct read_lease_report read_lease_report_decode(const struct note *note)
 {
-    return (struct views){.ids = note->data, .len = note->data_len, .is_answer = note->num[0] != 0};
+    return (struct read_lease_report){.term = note->term,
+        .request = note->req,
+        .released = note->num[0],
+        .shown = note->num[1],
+        .is_held = note->num[2] != 0,
+        .wants = note->num[3] != 0,
+        .has_writers = note->num[4] != 0};
+}
+
+struct note read_lease_answer_encode(const struct read_lease_answer *m)
+{
+    return (struct note){
+        .kind = RPC_READ_LEASE_ANSWER, .term = m->term, .req = m->request, .num = {m->state, m->index}};
+}
+
+struct read_lease_answer read_lease_answer_decode(const struct note *note)
+{
+    return (struct read_lease_answer){
+        .term = note->term, .request = note->req, .state = note->num[0], .index = note->num[1]};
 }

@@ -21,33 +21,35 @@
 
 /* The values of note.kind. They are part of the wire format. */
 enum rpc_kind {
-    RPC_SUBMIT = 1,       /* member to leader: note.data is one log entry to propose */
-    RPC_SUBMIT_REFUSED,   /* struct submit_refusal */
-    RPC_LEASE_STATE,      /* struct lease_state */
-    RPC_LEASE_REQUEST,    /* struct lease_request */
-    RPC_JOIN,             /* struct join_request */
-    RPC_JOIN_REPLY,       /* struct join_reply, or a status reply with an error */
-    RPC_CHANGE,           /* struct change_request */
-    RPC_CHANGE_REPLY,     /* a status reply */
-    RPC_FETCH,            /* fetch.h */
-    RPC_FETCH_REPLY,      /* fetch.h */
-    RPC_READ_INDEX,       /* struct read_index_request */
-    RPC_READ_INDEX_REPLY, /* struct read_index_reply */
-    RPC_REMOVED,          /* struct removal_notice */
-    RPC_CONFIRM_LEADER,   /* struct confirmation */
-    RPC_LEADER_CONFIRMED, /* struct confirmation */
-    RPC_CLONE_DETECTED,   /* struct clone_notice */
-    RPC_LOCATE,           /* struct locate */
-    RPC_PROBE_REPLY = 20, /* probe.h */
-    RPC_LEADER_STORED,    /* struct leader_stored */
-    RPC_HTTP_URL,         /* http_url.h */
-    RPC_LOCK_ROUND,       /* struct lock_round */
-    RPC_HEALTH,           /* health_line.h */
-    RPC_CATALOG,          /* member to leader: note.data creates, drops or renames; gets RPC_CHANGE_REPLY */
-    RPC_SCHEMA_WAIT,      /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
-    RPC_SHOWN,            /* struct shown */
-    RPC_VIEWS,            /* struct views */
-    RPC_SHAPE,            /* note.data is a shape (identity/shape.h) */
+    RPC_SUBMIT = 1,        /* member to leader: note.data is one log entry to propose */
+    RPC_SUBMIT_REFUSED,    /* struct submit_refusal */
+    RPC_LEASE_STATE,       /* struct lease_state */
+    RPC_LEASE_REQUEST,     /* struct lease_request */
+    RPC_JOIN,              /* struct join_request */
+    RPC_JOIN_REPLY,        /* struct join_reply, or a status reply with an error */
+    RPC_CHANGE,            /* struct change_request */
+    RPC_CHANGE_REPLY,      /* a status reply */
+    RPC_FETCH,             /* fetch.h */
+    RPC_FETCH_REPLY,       /* fetch.h */
+    RPC_READ_INDEX,        /* struct read_index_request */
+    RPC_READ_INDEX_REPLY,  /* struct read_index_reply */
+    RPC_REMOVED,           /* struct removal_notice */
+    RPC_CONFIRM_LEADER,    /* struct confirmation */
+    RPC_LEADER_CONFIRMED,  /* struct confirmation */
+    RPC_CLONE_DETECTED,    /* struct clone_notice */
+    RPC_LOCATE,            /* struct locate */
+    RPC_PROBE_REPLY = 20,  /* probe.h */
+    RPC_LEADER_STORED,     /* struct leader_stored */
+    RPC_HTTP_URL,          /* http_url.h */
+    RPC_LOCK_ROUND,        /* struct lock_round */
+    RPC_HEALTH,            /* health_line.h */
+    RPC_CATALOG,           /* member to leader: note.data creates, drops or renames; gets RPC_CHANGE_REPLY */
+    RPC_SCHEMA_WAIT,       /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
+    RPC_SHOWN,             /* struct shown */
+    RPC_VIEWS,             /* sent only by version 0.4.0, and ignored */
+    RPC_SHAPE,             /* note.data is a shape (identity/shape.h) */
+    RPC_READ_LEASE,        /* struct read_lease_report */
+    RPC_READ_LEASE_ANSWER, /* struct read_lease_answer */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -159,7 +161,6 @@ struct lock_round lock_round_decode(const struct note *note);
 struct shown {
     uint64_t index;
     bool is_answer;
-    bool is_for_rows; /* it is enough that the index is applied; the views need not have moved */
 };
 struct note shown_encode(const struct shown *m);
 struct shown shown_decode(const struct note *note);
@@ -167,15 +168,29 @@ struct shown shown_decode(const struct note *note);
 /* Member to leader: reply when the members show this index. shown_decode reads it too. */
 struct note schema_wait_encode(uint64_t index);
 
-/* To every member: the sender has views of these databases, and of no others. */
-struct views {
-    const uint8_t *ids; /* little-endian, VIEWS_ID_SIZE bytes each */
-    uint32_t len;       /* in bytes */
-    bool is_answer;
+/* ---- read leases (lease/read_lease_member.c) ---- */
+
+/* Member to leader. */
+struct read_lease_report {
+    uint64_t term;
+    uint64_t request;  /* for a lease; 0: none */
+    uint64_t released; /* it ignores the answers to requests up to this one */
+    uint64_t shown;
+    bool is_held, wants;
+    bool has_writers; /* they have waited for a tick, so a notice may have been lost */
 };
-#define VIEWS_ID_SIZE 8U
-struct note views_encode(const struct views *m);
-struct views views_decode(const struct note *note);
+struct note read_lease_report_encode(const struct read_lease_report *m);
+struct read_lease_report read_lease_report_decode(const struct note *note);
+
+/* Leader to member. */
+struct read_lease_answer {
+    uint64_t term;
+    uint64_t request; /* 0: this is a notice that the other holders show what is committed up to `index` */
+    uint64_t state;   /* enum read_lease_state: held, or the reason for a refusal */
+    uint64_t index;   /* the member has to show this first */
+};
+struct note read_lease_answer_encode(const struct read_lease_answer *m);
+struct read_lease_answer read_lease_answer_decode(const struct note *note);
 
 /* ---- membership (membership/) ---- */
 

@@ -16,10 +16,11 @@ enum feature {
     FEATURE_NAMED_LOCKS = 1 << 6,       /* in entries and snapshots, and RPC_LOCK_ROUND (replication/named_locks.h) */
     FEATURE_HEALTH = 1 << 7,            /* RPC_HEALTH (health/reports.h) */
     FEATURE_DATABASES = 1 << 8,         /* more than one database (replication/catalog.h) */
-    FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT, RPC_SHOWN and RPC_VIEWS (databases/member_wait.h) */
+    FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT and RPC_SHOWN (databases/member_wait.h) */
     FEATURE_RENAMES = 1 << 10,          /* ENVELOPE_RENAME, and the terms of RPC_CATALOG (databases/requests.h) */
     FEATURE_SHAPE = 1 << 11,            /* RPC_SHAPE and CHANGE_SPARE (membership/roles.h) */
     FEATURE_AWAITED_LEASE = 1 << 12,    /* lease_state.awaited (lease/lease_member.c) */
+    FEATURE_READ_LEASE = 1 << 13,       /* its commits wait for the holders (lease/read_lease_member.c) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

@@ -14,13 +14,14 @@
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/requests.h"
-#include "raft/databases/viewers.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
 #include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/lock_renewal.h"
+#include "raft/lease/read_lease_leader.h"
+#include "raft/lease/read_lease_member.h"
 #include "raft/membership/admit.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
@@ -44,6 +45,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
 {
     switch (note->kind) {
     case RPC_SUBMIT:
+        read_lease_leader_expect_writer(n, h->from);
         proposer_received(n, h, note);
         break;
     case RPC_SUBMIT_REFUSED:
@@ -96,6 +98,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         }
         break;
     case RPC_READ_INDEX:
+        read_lease_leader_expect_writer(n, h->from); /* it may be a transaction that has changed nothing */
+        read_index_received(n, h, note);
+        break;
     case RPC_READ_INDEX_REPLY:
     case RPC_CONFIRM_LEADER:
     case RPC_LEADER_CONFIRMED:
@@ -123,8 +128,19 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
     case RPC_SHOWN:
         member_wait_received(n, h, note);
         break;
+    case RPC_READ_LEASE: {
+        struct read_lease_report m = read_lease_report_decode(note);
+
+        read_lease_leader_reported(n, h->from, h->boot, &m);
+        break;
+    }
+    case RPC_READ_LEASE_ANSWER: {
+        struct read_lease_answer m = read_lease_answer_decode(note);
+
+        read_lease_member_told(n, &m);
+        break;
+    }
     case RPC_VIEWS:
-        viewers_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */

@@ -12,7 +12,6 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
-#include "raft/databases/viewers.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
@@ -27,6 +26,8 @@
 #include "raft/health/spares.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/lease/read_lease_leader.h"
+#include "raft/lease/read_lease_member.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/http_urls.h"
@@ -134,6 +135,9 @@ void loop_before_sleep(struct node *n)
         early = clock_us() - begun_us < UNPOLLED_US;
         replicate_ack(n);
         early_commit_poll(n);
+        if (n->running && !n->stopping) {
+            read_lease_member_poll(n);
+        }
         FOR_EACH_REPLICA (r, n) {
             submit_answer(r);
         }
@@ -143,13 +147,13 @@ void loop_before_sleep(struct node *n)
             fsm_poll(n);
             proposer_poll(n);
             loop_check_raft(n);
-            read_index_poll(n); /* first, because it may pass the write lock on */
+            read_lease_leader_poll(n);
+            read_index_poll(n); /* before the write lease, because it may pass the write lock on */
             FOR_EACH_REPLICA (r, n) {
                 lease_member_poll(r);
                 lease_leader_poll(r);
             }
             member_wait_poll(n);
-            viewers_poll(n);
             replicate_commit(n);
             alone_poll(n);
             slow_leader_poll(n);
@@ -183,6 +187,7 @@ static void tick_instance(struct node *n)
         lease_member_tick(r);
         lease_leader_tick(r);
     }
+    read_lease_leader_tick(n);
     throttle_tick(n);
     http_urls_tick(n);
     slow_disk_tick(n);

@@ -332,7 +332,7 @@ static void run_loop(struct node *n)
     uv_run(&n->loop, UV_RUN_DEFAULT);
     io_close_done(n);
     FOR_EACH_REPLICA (r, n) {
-        submit_answer(r);
+        submit_answer_all(r);
     }
     jobs_run_deferred(n);
     work_loop_close(&n->loop);

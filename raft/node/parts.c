@@ -9,7 +9,6 @@
 #include "raft/databases/member_wait.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/trace_work.h"
-#include "raft/databases/viewers.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/condition.h"
@@ -29,6 +28,8 @@
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/lock_renewal.h"
+#include "raft/lease/read_lease_leader.h"
+#include "raft/lease/read_lease_member.h"
 #include "raft/membership/admit.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
@@ -87,6 +88,8 @@ static const struct node_events events = {
     .aborted = submit_void,
     .leader_ready = on_leader_ready,
     .awaited_member = lease_leader_awaited,
+    .visible_index = read_lease_visible,
+    .lease_confirmed = read_lease_leader_confirmed,
     .transfer_refused = join_told,
     .repair_refused = repair_refused,
     .repair_may_ask = repair_may_ask,
@@ -140,7 +143,8 @@ static const struct node_events events = {
     X(spares, spares_new)                                                                                              \
     X(start_table, start_table_new)                                                                                    \
     X(folder_claims, folder_claims_new)                                                                                \
-    X(viewers, viewers_new)                                                                                            \
+    X(read_lease_leader, read_lease_leader_new)                                                                        \
+    X(read_lease_member, read_lease_member_new)                                                                        \
     X(member_wait, member_wait_new)                                                                                    \
     X(waking, waking_new)                                                                                              \
     X(event_loop, loop_new)                                                                                            \
@@ -226,6 +230,7 @@ void parts_fail_waiters(struct node *n, const char *transaction_text, int code, 
     change_fail(n, code, text);
     forward_fail(n, code, text);
     read_index_fail(n, code, text);
+    read_lease_member_stop(n);
     member_wait_fail(n);
     if (n->stopping) {
         jobs_run_parked(n);

@@ -252,6 +252,11 @@ static void flush(struct node *n)
     }
 }
 
+bool proposer_has_batch(const struct node *n)
+{
+    return n->proposer->n_batch != 0;
+}
+
 void proposer_poll(struct node *n)
 {
     struct proposer *s = n->proposer;

@@ -34,6 +34,9 @@ void proposer_tick(struct node *n);
 /* Proposes the collected entries in one batch. Call before the event loop sleeps. */
 void proposer_poll(struct node *n);
 
+/* Are entries collected, and not proposed yet? */
+bool proposer_has_batch(const struct node *n);
+
 /* Has this leader applied every entry of earlier terms, so that it accepts transactions? */
 bool proposer_ready(const struct node *n);
 

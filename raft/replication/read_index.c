@@ -101,7 +101,7 @@ static bool add_member(struct read_index *r, const struct reader *reader)
     for (unsigned i = 0; i < r->waiting.n; i++) {
         struct reader *other = &r->waiting.items[i];
 
-        if (other->who.call == NULL && other->who.from == reader->who.from) {
+        if (other->who.call == NULL && other->who.from == reader->who.from && other->is_lease == reader->is_lease) {
             *other = *reader;
             return true;
         }
@@ -109,14 +109,17 @@ static bool add_member(struct read_index *r, const struct reader *reader)
     return add(&r->waiting, reader);
 }
 
-static void answer(struct node *n, const struct requester *who, int code, raft_index index)
+static void answer(struct node *n, const struct reader *reader, int code, raft_index index)
 {
+    const struct requester *who = &reader->who;
     struct read_index_reply reply = {.request = who->request, .code = code, .index = index};
 
     if (who->call != NULL) {
         call_answer(who->call, code, NULL, index, NULL);
-    } else {
+    } else if (!reader->is_lease) {
         rpc_send(n, who->address, who->from, read_index_reply_encode(&reply));
+    } else if (code == DUST_OK) {
+        n->events->lease_confirmed(n, who->from, who->request, index);
     }
 }
 
@@ -127,7 +130,7 @@ static void turn_members_away(struct node *n, struct readers *list)
 
     for (unsigned i = 0; i < list->n; i++) {
         if (list->items[i].who.call == NULL) {
-            answer(n, &list->items[i].who, DUST_AGAIN, 0);
+            answer(n, &list->items[i], DUST_AGAIN, 0);
         } else {
             list->items[kept++] = list->items[i];
         }
@@ -140,7 +143,7 @@ static void move_all(struct node *n, struct readers *from, struct readers *to)
 {
     for (unsigned i = 0; i < from->n; i++) {
         if (!add(to, &from->items[i])) {
-            answer(n, &from->items[i].who, from->items[i].who.call != NULL ? DUST_NOMEM : DUST_AGAIN, 0);
+            answer(n, &from->items[i], from->items[i].who.call != NULL ? DUST_NOMEM : DUST_AGAIN, 0);
         }
     }
     from->n = 0;
@@ -198,10 +201,10 @@ static void finish_confirmed(struct node *n)
         const struct reader *reader = &list->items[i];
 
         if (n->raft.commit_index >= reader->index && has_majority(n, reader)) {
-            if (reader->who.call == NULL) {
+            if (reader->who.call == NULL && !reader->is_lease) {
                 replicate_wanted(n, reader->who.from, reader->index);
             }
-            answer(n, &reader->who, DUST_OK, reader->index);
+            answer(n, reader, DUST_OK, reader->index);
         } else if (kept++ != i) {
             list->items[kept - 1] = *reader;
         }
@@ -253,9 +256,13 @@ static bool is_urgent(struct node *n, const struct reader *reader)
 static bool is_round_due(struct node *n)
 {
     const struct read_index *r = n->read_index;
+    unsigned leases = 0; /* no reader waits for their rounds to end */
 
+    while (leases < r->in_round.n && r->in_round.items[leases].is_lease) {
+        leases++;
+    }
     for (unsigned i = 0; i < r->waiting.n; i++) {
-        if (r->in_round.n == 0 || is_urgent(n, &r->waiting.items[i])) {
+        if (r->in_round.n == leases || is_urgent(n, &r->waiting.items[i])) {
             return true;
         }
     }
@@ -337,12 +344,21 @@ void read_index_run(struct node *n, struct job *job)
     }
 }
 
+void read_index_confirm_lease(struct node *n, raft_id id, uint64_t request)
+{
+    struct reader reader = {.who = {.from = id, .request = request}, .is_lease = true, .term = n->raft.current_term};
+
+    (void)add_member(n->read_index, &reader);
+}
+
 /* ---- messages ---- */
 
 static void on_request(struct node *n, struct requester who, struct read_index_request request)
 {
-    if (!node_is_leader(n) || !add_member(n->read_index, &(struct reader){.who = who, .term = request.term})) {
-        answer(n, &who, DUST_AGAIN, 0);
+    struct reader reader = {.who = who, .term = request.term};
+
+    if (!node_is_leader(n) || !add_member(n->read_index, &reader)) {
+        answer(n, &reader, DUST_AGAIN, 0);
     }
 }
 
@@ -356,7 +372,7 @@ static void on_reply(struct node *n, struct read_index_reply reply)
     }
     for (unsigned i = 0; i < r->in_round.n; i++) {
         if (serves(r, reply.request, &r->in_round.items[i])) {
-            answer(n, &r->in_round.items[i].who, DUST_OK, reply.index);
+            answer(n, &r->in_round.items[i], DUST_OK, reply.index);
         } else {
             r->in_round.items[kept++] = r->in_round.items[i];
         }

@@ -37,6 +37,10 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
  * before reading, or DUST_NOLEADER at the deadline. */
 void read_index_run(struct node *n, struct job *job);
 
+/* On the leader: a round for a member's request for a read lease. Only success is answered, by the event
+ * lease_confirmed. */
+void read_index_confirm_lease(struct node *n, raft_id id, uint64_t request);
+
 /* RPC_READ_INDEX, RPC_READ_INDEX_REPLY, RPC_CONFIRM_LEADER or RPC_LEADER_CONFIRMED has arrived. */
 void read_index_received(struct node *n, const struct wire_head *from, const struct note *note);
 

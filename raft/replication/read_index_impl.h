@@ -8,6 +8,7 @@
 
 struct reader {
     struct requester who;
+    bool is_lease;     /* see read_index_confirm_lease */
     raft_term term;    /* another member: the term that it was in when it asked; 0: it has not said */
     uint64_t grant;    /* a call: the grant of the write lock to pass on; 0: none */
     uint64_t database; /* the id of the replica with that write lock */

@@ -12,6 +12,8 @@
  *                 ▲  └──refused / new leader / nothing heard──┘ │
  *                 └──────────────────────────────────────────────┘   head moved to something else: commit_done(VOID)
  *
+ * A success is reported only when the holders of read leases show it (lease/read_lease_member.c).
+ *
  * Transactions come here in groups (group.h). A group goes to the leader in one message and into its log in one append, and
  * its writers are answered together.
  *
@@ -31,6 +33,7 @@
 #include "raft/replication/outcome_ring.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/submit_impl.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -259,14 +262,68 @@ static void finish(struct replica *r, struct inflight *f, int code, const char *
     answer(r, f, code, text);
 }
 
+/* Every success passes through this list. */
+static void add_agreed(struct replica *r, struct inflight *f)
+{
+    struct submit *s = r->submit;
+    struct head_info agreed;
+
+    store_agreed(r->db->store, &agreed);
+    f->index = agreed.index;
+    f->applied_ms = clock_ms();
+    f->next = NULL;
+    *(s->agreed != NULL ? &s->last_agreed->next : &s->agreed) = f;
+    s->last_agreed = f;
+}
+
+static bool may_return(const struct inflight *f, raft_index visible)
+{
+    return f->index <= visible || f->is_foreign || clock_ms() - f->applied_ms >= READ_LEASE_OVER_MS;
+}
+
 void submit_answer(struct replica *r)
 {
-    struct inflight *list = r->submit->agreed;
+    struct submit *s = r->submit;
+    struct inflight *list = s->agreed, **end = &list;
+    raft_index visible;
 
-    if (list != NULL) {
-        r->submit->agreed = NULL;
-        answer(r, list, DUST_OK, NULL);
+    if (list == NULL) {
+        return;
     }
+    visible = r->node->events->visible_index(r, s->last_agreed->index);
+    while (*end != NULL && may_return(*end, visible)) {
+        end = &(*end)->next;
+    }
+    s->agreed = *end;
+    *end = NULL;
+    for (struct inflight *f = s->agreed; f != NULL && !s->last_agreed->has_waited; f = f->next) {
+        metrics_add(&r->db->metrics, METRIC_VIEW_WAITS, !f->has_waited && !f->is_foreign);
+        f->has_waited = true;
+    }
+    answer(r, list, DUST_OK, NULL);
+}
+
+bool submit_awaits_holders(const struct replica *r)
+{
+    return r->submit->agreed != NULL;
+}
+
+void submit_answer_all(struct replica *r)
+{
+    for (submit_answer(r); submit_awaits_holders(r); submit_answer(r)) {
+        nanosleep(&(struct timespec){.tv_nsec = TICK_MS * 1000000L}, NULL);
+    }
+}
+
+/* A transaction that was found in the history, and not seen while it was applied. */
+static void succeed(struct replica *r, struct inflight *f)
+{
+    if (BUG(OVERTAKEN)) {
+        finish(r, f, DUST_OK, NULL);
+        return;
+    }
+    add_agreed(r, f);
+    submit_answer(r);
 }
 
 /* A part has been applied here. */
@@ -289,9 +346,7 @@ void submit_applied(struct replica *r, const struct vid *id, uint32_t part, bool
         return;
     }
     s->first = f->next;
-    f->next = NULL;
-    *(s->agreed != NULL ? &s->last_agreed->next : &s->agreed) = f;
-    s->last_agreed = f;
+    add_agreed(r, f);
     if (s->first == NULL) {
         submit_answer(r);
     }
@@ -307,7 +362,7 @@ void submit_settled(struct replica *r)
         struct inflight *f = s->first;
 
         s->first = f->next;
-        finish(r, f, DUST_OK, NULL);
+        succeed(r, f);
     }
 }
 
@@ -404,7 +459,7 @@ void submit_tick(struct replica *r)
 static void overtaken(struct replica *r, struct inflight *f)
 {
     if (heads_has(applier_history(r), &f->id)) {
-        finish(r, f, DUST_OK, NULL);
+        succeed(r, f);
     } else if (heads_at(applier_history(r), f->after) != NULL && !applier_lags(r)) {
         finish(r, f, DUST_VOID, NULL);
     } else { /* pages were fetched meanwhile, and nobody knows what made them; or are, and what is agreed on waits */

@@ -50,8 +50,14 @@ void submit_refused(struct replica *r, const struct note *note);
 /* One chunk of a transaction, from any member, has been applied. */
 void submit_applied(struct replica *r, const struct vid *id, uint32_t part, bool last);
 
-/* Wake the writers of the transactions that have been applied. */
+/* Wake the writers of the transactions that have been applied, and that the holders of read leases show. */
 void submit_answer(struct replica *r);
+
+/* Is any left, which only waits for those holders? */
+bool submit_awaits_holders(const struct replica *r);
+
+/* The event loop has ended: sleep until their leases have expired, and wake those writers too. */
+void submit_answer_all(struct replica *r);
 
 /* A snapshot transfer has moved the head: answer the transactions that it is known to include. */
 void submit_settled(struct replica *r);

@@ -14,8 +14,11 @@ struct inflight {
     struct sealed *sealed; /* its encoded log entries */
     struct vid id, parent;
     uint64_t seq;
-    uint64_t after;    /* the index that was applied when it was made */
-    uint64_t begun_us; /* when it was submitted */
+    uint64_t after;      /* the index that was applied when it was made */
+    uint64_t begun_us;   /* when it was submitted */
+    raft_index index;    /* once it is applied: that of its entry, or a later one, */
+    uint64_t applied_ms; /* and the time */
+    bool has_waited;     /* for the holders of read leases */
     struct commit *commit;
     uint32_t sent, applied; /* numbers of chunks */
     bool is_foreign;        /* no writer here waits for it */

@@ -134,6 +134,12 @@ static void ignore_shown(struct dfile *f, bool is_shown)
     (void)f, (void)is_shown;
 }
 
+static void ignore_pace(struct dfile *f, enum mirror_pace pace)
+{
+    (void)f;
+    (void)pace;
+}
+
 static const struct run_api in_memory = {.confirms_reads = never,
     .holds_lease = never,
     .has_left = never,
@@ -146,6 +152,7 @@ static const struct run_api in_memory = {.confirms_reads = never,
     .is_newest = is_newest,
     .locate = locate,
     .set_shown = ignore_shown,
+    .set_pace = ignore_pace,
     .size = size_of,
     .read = read_bytes,
     .write = write_bytes,

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "tests/sim/faults.h"
+#include "tests/sim/leases.h"
 #include "tests/sim/locks.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
@@ -248,7 +249,8 @@ static bool open_db(struct client *c)
 
 static uint64_t least_to_see(const struct client *c)
 {
-    uint64_t least = c->seen_n;
+    uint64_t least = c->seen_n, freshness_ns = leases_real_ns(c->machine, (FRESHNESS_MS + 5) * MS_NS);
+    bool sees_all = c->level == CONSISTENCY_LINEARIZABLE || leases_cover(c->machine, c->db);
 
     if (c->level != CONSISTENCY_STALE && c->machine->acked_at_start > least && !c->machine->leaving) {
         least = c->machine->acked_at_start;
@@ -256,11 +258,11 @@ static uint64_t least_to_see(const struct client *c)
     if (c->machine->seen_n > least) {
         least = c->machine->seen_n;
     }
-    if (c->level == CONSISTENCY_LINEARIZABLE && history_acked() > least) {
+    if (sees_all && history_acked() > least) {
         least = history_acked();
     }
-    if (c->level == CONSISTENCY_FRESH && history_acked_ago((FRESHNESS_MS + 5) * MS_NS) > least) {
-        least = history_acked_ago((FRESHNESS_MS + 5) * MS_NS);
+    if (c->level == CONSISTENCY_FRESH && history_acked_ago(freshness_ns) > least) {
+        least = history_acked_ago(freshness_ns);
     }
     return least;
 }
@@ -288,6 +290,9 @@ static void do_read(struct client *c)
         snprintf(c->complaint, sizeof c->complaint, "%s: %s", how[c->level], sqlite3_errmsg(c->db));
     } else {
         tally()->reads[c->level]++;
+        if (c->level == CONSISTENCY_LOCAL) {
+            leases_count_read(c->db);
+        }
         history_check_read(c->machine, &s, least, how[c->level]);
         saw(c, &s);
         if (twice) {

@@ -45,6 +45,10 @@ static const char *const names[COVERED_KINDS] = {
     [COVERED_DIRECTORY_RENAME] = "renames of a directory",
     [COVERED_RENAME_TOO_EARLY] = "renames that an older member prevented",
     [COVERED_REPLACEMENT] = "replacements of a database's content",
+    [COVERED_LEASED] = "reads under a read lease",
+    [COVERED_CALM_READ] = "local reads before the first fault",
+    [COVERED_CALM_LEASED] = "of those, with a lease",
+    [COVERED_FREEZE] = "pauses that stopped a clock",
 };
 
 void cover(enum covered kind, bool happened)

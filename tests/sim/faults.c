@@ -13,6 +13,7 @@
 #include "tests/sim/churn.h"
 #include "tests/sim/client.h"
 #include "tests/sim/history.h"
+#include "tests/sim/leases.h"
 #include "tests/sim/tenants.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/net.h"
@@ -371,6 +372,7 @@ static void do_fault(enum fault f)
         say(1, "m%u is stopped for a while", m->number);
         tally()->pauses++;
         m->paused_ns = world.now_ns + chance_between(10 * MS_NS, faults.pause_max_ns);
+        leases_paused(m);
         break;
     case FAULT_SLOW_DISK:
     case FAULT_BAD_DISK:
@@ -525,6 +527,7 @@ void faults_vary(void)
         history_part_max = chance_between(1500, 4000);
     }
     fast_net(NULL);
+    leases_vary();
 }
 
 void faults_leave_roles_to_spares(void)

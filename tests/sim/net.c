@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/sim/leases.h"
 #include "tests/sim/loop.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
@@ -306,6 +307,9 @@ const char *__wrap_nn_strerror(int error)
 uint64_t __wrap_nn_get_statistic(int s, int statistic)
 {
     (void)statistic;
+    if (!sockets[s].connected && !sockets[s].believed) {
+        leases_disconnected(sockets[s].to);
+    }
     return sockets[s].connected || sockets[s].believed;
 }
 

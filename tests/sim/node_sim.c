@@ -481,6 +481,8 @@ static int run_ci(const struct options *base, unsigned share)
     tally_print(&sum);
     report(&r, everything_met(&sum), "every kind of fault, of answer and of way to catch up was met");
     report(&r, coverage_complete(sum.covered), "every kind of read occurred");
+    report(&r, 100 * sum.covered[COVERED_CALM_LEASED] >= 95 * sum.covered[COVERED_CALM_READ],
+        "at least 95% of the local reads without a fault had a lease");
     printf("# %llu seeds in %lld s\n", N(n_seeds + 2 * opt.n_seeds), (long long)(time(NULL) - begun));
     printf("%u passed, %u failed, 0 skipped\n", r.n_passed, r.n_failed);
     return r.n_failed == 0 ? 0 : 1;

@@ -23,6 +23,7 @@
 #include <time.h>
 #include <ucontext.h>
 
+#include "tests/sim/leases.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/thread_locals.h"
 #include "vfs/util/wakeup.h"
@@ -644,8 +645,10 @@ int __wrap_atexit(void (*fn)(void))
 
 int __wrap_clock_gettime(clockid_t clock, struct timespec *out)
 {
-    out->tv_sec = (time_t)(world.now_ns / S_NS + (clock == CLOCK_REALTIME ? WALL_CLOCK_S : 0));
-    out->tv_nsec = (long)(world.now_ns % S_NS);
+    uint64_t ns = clock == CLOCK_BOOTTIME ? leases_clock_ns(task_machine()) : world.now_ns;
+
+    out->tv_sec = (time_t)(ns / S_NS + (clock == CLOCK_REALTIME ? WALL_CLOCK_S : 0));
+    out->tv_nsec = (long)(ns % S_NS);
     return 0;
 }
 

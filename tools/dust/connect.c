@@ -20,6 +20,7 @@
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
 #include "tools/dust/schema.h"
+#include "vfs/file/other_members.h"
 
 #define LEADER_WAIT_MS 1500
 #define LOCAL "PRAGMA dust_consistency = local" /* whatever level the member keeps */
@@ -92,6 +93,9 @@ static int opened(const struct request *r, const char *path, const char *level, 
         if (r->own_level != NULL && (id = one_text(*db, "PRAGMA dust_consistency", NULL)) != NULL) {
             snprintf(r->own_level, OWN_LEVEL_SIZE, "PRAGMA dust_consistency = %s", id);
             sqlite3_free(id);
+        }
+        if (r->own_level == NULL) {
+            sqlite3_file_control(*db, "main", FCNTL_NO_READ_LEASE, NULL);
         }
         if (level != NULL) {
             sqlite3_exec(*db, level, NULL, NULL, NULL);

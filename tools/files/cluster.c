@@ -10,6 +10,7 @@
 #include "tools/common/member_path.h"
 #include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
+#include "vfs/file/other_members.h"
 #include "vfs/util/clock.h"
 
 #define BUSY_MS 10000
@@ -44,7 +45,11 @@ static int connect_to(const char *path, int flags, sqlite3 **db)
 
     *db = NULL;
     rc = rc == SQLITE_OK ? sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | flags, "dust") : rc;
-    return rc == SQLITE_OK ? sqlite3_busy_timeout(*db, BUSY_MS) : rc;
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    sqlite3_file_control(*db, "main", FCNTL_NO_READ_LEASE, NULL);
+    return sqlite3_busy_timeout(*db, BUSY_MS);
 }
 
 /* The member that has the file, or that would get it. */

@@ -23,6 +23,7 @@
 #include "tools/run/signals.h"
 #include "tools/sync/sync.h"
 #include "tools/view/server.h"
+#include "vfs/file/other_members.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -102,6 +103,7 @@ static void *take_leadership(void *path)
     sqlite3 *db = NULL;
 
     if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, "dust") == SQLITE_OK) {
+        sqlite3_file_control(db, "main", FCNTL_NO_READ_LEASE, NULL);
         sqlite3_exec(db, "SELECT dust_transfer(dust_id()) WHERE dust_role() = 'follower'", NULL, NULL, NULL);
     }
     sqlite3_close(db);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "tools/common/complain.h"
+#include "vfs/file/other_members.h"
 
 static bool check(struct sql *c, int rc)
 {
@@ -29,6 +30,7 @@ bool sql_open(struct sql *c, const char *name, int flags, const char *vfs, struc
         sql_close(c);
         return false;
     }
+    sqlite3_file_control(c->db, "main", FCNTL_NO_READ_LEASE, NULL);
     sqlite3_db_config(c->db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, NULL); /* another user may have written the schema */
     sqlite3_db_config(c->db, SQLITE_DBCONFIG_ENABLE_VIEW, 0, NULL);
     sqlite3_db_config(c->db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, NULL);

@@ -1,7 +1,8 @@
 /* beacon - shared memory by which a dynamically linked program knows that a call on a view need not be trapped.
  *
  * libdust-retry.so (shortcut.c) maps a view's beacon, and the first page of the member's page store, for reading. It gets
- * both with a trapped fcntl of its own. The view is *current* if `shown` is the newest version in that store. The member
+ * both with a trapped fcntl of its own. The view is *current* if `shown` is the newest version in that store, and the
+ * read lease there has not expired. The member
  * changes the store before it acknowledges a commit, so a reader that begins after that is trapped, and the view catches up.
  *
  *   closed or not current ◀──▶ current ──another host process──▶ a new epoch, and the program maps the new store
@@ -25,8 +26,8 @@ struct beacon {
     _Atomic uint64_t shown;
     _Atomic uint32_t epoch;
     _Atomic uint32_t flags;
-    uint32_t newest_at, ended_at; /* as in vfs/store/head_page.h */
-    uint64_t device, inode;       /* of the member's file */
+    uint32_t newest_at, ended_at, lease_at; /* as in vfs/store/head_page.h */
+    uint64_t device, inode;                 /* of the member's file */
 };
 
 enum {

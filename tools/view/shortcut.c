@@ -12,6 +12,7 @@
 #include "tools/view/beacon.h"
 #include "tools/view/range.h"
 #include "tools/view/sqlite_file.h"
+#include "vfs/store/read_lease.h"
 
 #define ENTRIES 4096U
 #define MAPPED_BYTES 4096U
@@ -103,8 +104,13 @@ static bool is_current(struct entry *e, int fd)
         shown = b->shown;
         epoch = b->epoch;
     }
-    return shown != 0 && e->epoch == epoch && e->store != NULL &&
-           *(_Atomic uint32_t *)(void *)((char *)e->store + b->ended_at) == 0 &&
+    if (shown == 0 || e->epoch != epoch || e->store == NULL) {
+        return false;
+    }
+    if (b->lease_at != 0 && read_lease_has_expired(*(_Atomic uint64_t *)(void *)((char *)e->store + b->lease_at))) {
+        return false;
+    }
+    return *(_Atomic uint32_t *)(void *)((char *)e->store + b->ended_at) == 0 &&
            *(_Atomic uint64_t *)(void *)((char *)e->store + b->newest_at) == shown;
 }
 

@@ -16,7 +16,9 @@
 #include "vfs/util/thread.h"
 
 #define TICK_MS 40U
-#define GATHER_MS 2 /* after a commit, so that a busy cluster's commits are shown many at a time */
+#define GATHER_MS                                                                                                      \
+    2 /* after a commit, so that a busy cluster's commits are shown many at a time, unless they wait for that */
+#define KEEP_LEASE_MS 1000U
 #define RETRY_WITHIN_MS 10U
 #define JOURNAL_END_BYTES 28U /* a journal that is kept ends with a header of so many zeros */
 
@@ -25,8 +27,8 @@
 static void *follow(void *arg)
 {
     struct view *v = arg;
-    uint64_t index = 0;
-    bool was_held_back = false;
+    uint64_t index = 0, kept_lease_ms = 0;
+    bool was_held_back = false, is_awaited = false;
     struct err e;
 
     while (!v->is_closing) {
@@ -35,7 +37,7 @@ static void *follow(void *arg)
 
         if (member_api->has_left(v->watcher.f)) { /* its index stays behind the member's, so the wait ends at once */
             poll(NULL, 0, TICK_MS);
-        } else if (rv != DUST_OK || index != before) {
+        } else if (rv != DUST_OK || (index != before && !is_awaited)) {
             poll(NULL, 0, rv == DUST_OK || was_held_back ? GATHER_MS : (int)TICK_MS);
         }
         if (v->confirmed != NULL) {
@@ -43,6 +45,11 @@ static void *follow(void *arg)
         }
         pthread_mutex_lock(&v->mutex);
         view_tick_transaction(v);
+        if (v->beacon->lease_at != 0 && clock_ms() - kept_lease_ms >= KEEP_LEASE_MS && view_is_lent(v)) {
+            member_api->keep_lease(v->shown);
+            kept_lease_ms = clock_ms();
+        }
+        is_awaited = view_pace(v) == MIRROR_FOLLOWING && (index == before || !member_api->is_newest(v->shown));
         was_held_back = clock_ms() < v->quiet_until_ms && !member_api->is_newest(v->shown);
         if (clock_ms() < v->quiet_until_ms) {
             view_settle(v);
@@ -55,10 +62,23 @@ static void *follow(void *arg)
     return NULL;
 }
 
+/* It lets go of the mutex meanwhile, because the lease begins only when the view has moved. */
+static void await_lease(struct view *v)
+{
+    struct store *store = v->beacon->lease_at != 0 ? member_api->use_lease(v->shown) : NULL;
+
+    if (store != NULL) {
+        view_unlock(v);
+        member_api->await_lease(store);
+        pthread_mutex_lock(&v->mutex);
+    }
+}
+
 /* SQLite finds that the WAL has changed while it took its lock, and tries again. That try must not move the view too. */
 void view_catch_up(struct view *v, pid_t thread)
 {
     pthread_mutex_lock(&v->mutex);
+    await_lease(v);
     if (v->catching_up == thread && clock_ms() - v->behind_ms < RETRY_WITHIN_MS) {
         v->catching_up = 0;
     } else if (v->form.is_wal && (v->is_exclusive || !member_api->is_newest(v->shown))) {
@@ -118,11 +138,12 @@ static int open_beacon(struct view *v)
     if (map == MAP_FAILED) {
         return errno;
     }
-    member_api->locate(v->shown, &page);
+    member_api->locate(v->watcher.f, &page);
     v->beacon = map;
     *v->beacon = (struct beacon){.epoch = 1,
         .newest_at = page.newest_at,
         .ended_at = page.ended_at,
+        .lease_at = page.lease_at,
         .device = real.st_dev,
         .inode = real.st_ino};
     return 0;
@@ -257,6 +278,9 @@ int view_prepare_lock(struct view *v, const struct caller *c, enum view_file fil
     int error = 0;
 
     pthread_mutex_lock(&v->mutex);
+    if (file == VIEW_DATABASE && lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_PENDING) {
+        await_lease(v);
+    }
     if (v->form.is_wal) {
         error = wal_mode_lock(v, c, file, lock);
     } else if (file == VIEW_DATABASE) {

@@ -57,10 +57,10 @@ enum consistency { CONSISTENCY_STALE, CONSISTENCY_LOCAL, CONSISTENCY_FRESH, CONS
 /* In place of a consistency, for confirm_read: wait until the members that are up show what this one has applied. */
 #define CONFIRM_ALL_MEMBERS (CONSISTENCY_LINEARIZABLE + 1)
 
-/* Likewise: wait a moment until the other members that have a view of the database have applied it. */
-#define CONFIRM_VIEWERS (CONSISTENCY_LINEARIZABLE + 2)
+/* A client process of version 0.4.0 may send this. */
+#define CONFIRM_UNUSED (CONSISTENCY_LINEARIZABLE + 2)
 
-/* Likewise: a view has opened, and the other members are to hear of it. Does not wait. */
-#define CONFIRM_NEW_VIEW (CONSISTENCY_LINEARIZABLE + 3)
+/* Likewise in place of a consistency: the event loop is to look at the readers of the page store. Does not wait. */
+#define CONFIRM_WAKE (CONSISTENCY_LINEARIZABLE + 3)
 
 #endif

@@ -9,6 +9,7 @@
 #include "vfs/file/other_members.h"
 #include "vfs/store/changed_pages.h"
 #include "vfs/store/mirror.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 
 #define LOCK_COMMENT "-- a change of dust_locks"
@@ -121,15 +122,43 @@ bool direct_is_newest(struct dfile *f)
 uint64_t direct_locate(struct dfile *f, struct head_page *out)
 {
     *out = head_page_of(f->store);
+    if (!other_members_uses_lease(f)) {
+        out->lease_at = 0;
+    }
     return is_readable(f) ? f->snap.seq : 0;
 }
 
 void direct_set_shown(struct dfile *f, bool is_shown)
 {
     mirror_mark(f->store, &f->snap, is_shown);
-    if (is_shown) {
-        other_members_tell(f);
+}
+
+void direct_set_pace(struct dfile *f, enum mirror_pace pace)
+{
+    mirror_set_pace(f->store, &f->snap, pace);
+}
+
+void direct_tell_moved(struct dfile *f)
+{
+    if (!store_attached(f->store) && is_readable(f) && read_lease_state(f->store) != READ_LEASE_OFF) {
+        f->db->rep.confirm_read(f->db->rep.ctx, CONFIRM_WAKE, 0, 0, NULL);
     }
+}
+
+struct store *direct_use_lease(struct dfile *f)
+{
+    return read_lease_use(f->store) ? store_ref(f->store) : NULL;
+}
+
+void direct_await_lease(struct store *s)
+{
+    read_lease_await(s);
+    store_close(s);
+}
+
+void direct_keep_lease(struct dfile *f)
+{
+    (void)read_lease_use(f->store);
 }
 
 uint64_t direct_size(struct dfile *f)

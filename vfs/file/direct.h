@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "vfs/store/head_page.h"
+#include "vfs/store/mirror.h"
 #include "vfs/util/err.h"
 
 struct dfile;
@@ -47,6 +48,18 @@ uint64_t direct_locate(struct dfile *f, struct head_page *out);
 
 /* Says whether a program is shown the version that it holds. Schema changes then wait for it (vfs/store/mirror.h). */
 void direct_set_shown(struct dfile *f, bool is_shown);
+
+/* Says whether commits wait for it under a read lease, and tells the member that one need not wait any longer. */
+void direct_set_pace(struct dfile *f, enum mirror_pace pace);
+void direct_tell_moved(struct dfile *f);
+
+/* A program begins to read (vfs/store/read_lease.h). Unless the result is NULL, it has to be passed to
+ * direct_await_lease, during which the file may be used by another thread. */
+struct store *direct_use_lease(struct dfile *f);
+void direct_await_lease(struct store *s);
+
+/* A program may be reading unseen. */
+void direct_keep_lease(struct dfile *f);
 
 /* The size of its version, which may end with padding. */
 uint64_t direct_size(struct dfile *f);

@@ -12,6 +12,7 @@
 
 #include "vfs/file/fencing.h"
 #include "vfs/file/layout.h"
+#include "vfs/file/other_members.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/own_fds.h"
 #include "vfs/util/placeholder.h"
@@ -388,6 +389,9 @@ static int f_control(sqlite3_file *file, int op, void *arg)
         return SQLITE_OK;
     case SQLITE_FCNTL_PRAGMA:
         return file_pragma(f, arg);
+    case FCNTL_NO_READ_LEASE:
+        f->takes_no_lease = true;
+        return SQLITE_OK;
     case SQLITE_FCNTL_PDB:
         file_connection(f, *(sqlite3 **)arg);
         return SQLITE_OK;

@@ -80,6 +80,7 @@ struct dfile {
     int64_t mmap_size;        /* as the program has set it */
     int lock;     /* SQLITE_LOCK_… */
     int consistency;
+    bool takes_no_lease; /* see FCNTL_NO_READ_LEASE */
     enum statements statements;
     struct file_options options;
     uint32_t freshness_ms;

@@ -19,6 +19,7 @@
 
 #include "vfs/file/forked.h"
 #include "vfs/file/layout.h"
+#include "vfs/file/other_members.h"
 #include "vfs/file/statements.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
@@ -210,6 +211,7 @@ static int pin_confirmed(struct dfile *f)
         bound = f->n_bound;
         rc = store_state(f->store) == STORE_LEFT ? file_refuse_left(f) : confirm_read(f, level);
         if (rc == SQLITE_OK) {
+            other_members_await_lease(f);
             rc = file_pin(f);
         }
         if (rc != SQLITE_OK || f->n_bound == bound) {

@@ -372,6 +372,8 @@ int file_commit(struct dfile *f)
     f->failed = false;
     f->next_id = id;
     f->next_after = after;
-    other_members_await(f, is_schema_change);
+    if (is_schema_change) {
+        other_members_await_schema(f);
+    }
     return SQLITE_OK;
 }

@@ -325,7 +325,7 @@ static bool confirm(struct guest *g, const struct link_msg *m)
     uint32_t wait_ms = (uint32_t)unpack_uint(&k, 4);
     uint64_t unchanged_seq = k.left != 0 ? unpack_uint(&k, 8) : 0;
 
-    if (k.bad || k.left != 0 || level > CONFIRM_NEW_VIEW || wait_ms > LINK_WAIT_MAX_MS) {
+    if (k.bad || k.left != 0 || level > CONFIRM_WAKE || wait_ms > LINK_WAIT_MAX_MS) {
         free(a);
         return false;
     }

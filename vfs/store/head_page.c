@@ -8,6 +8,8 @@ _Static_assert(STORE_LIVE == 0, "see ended_at");
 
 struct head_page head_page_of(const struct store *s)
 {
-    return (struct head_page){
-        .fd = s->fd, .newest_at = offsetof(struct store_head, agreed), .ended_at = offsetof(struct store_head, state)};
+    return (struct head_page){.fd = s->fd,
+        .newest_at = offsetof(struct store_head, agreed),
+        .ended_at = offsetof(struct store_head, state),
+        .lease_at = offsetof(struct store_head, read_lease)};
 }

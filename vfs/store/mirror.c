@@ -21,9 +21,53 @@ bool mirrors_have(const struct store *s, uint64_t seq)
     return true;
 }
 
-bool mirrors_exist(const struct store *s)
+/* The mark is twice the snapshot's number, and one more for a writer. */
+void mirror_set_pace(struct store *s, const struct snap *snap, enum mirror_pace pace)
 {
-    return !mirrors_have(s, UINT64_MAX);
+    if (snap->seq == 0) {
+        return;
+    }
+    if (atomic_load(&s->readers->had_mirror) == 0) {
+        atomic_store(&s->readers->had_mirror, 1);
+    }
+    atomic_store(
+        &s->slots[snap->slot].following, pace == MIRROR_HELD_BACK ? 0 : 2 * snap->seq + (pace == MIRROR_WRITING));
+}
+
+static uint64_t least_mark(const struct store *s, uint64_t least)
+{
+    for (uint32_t slot = 0; slot < n_slots(s); slot++) {
+        uint64_t mark = atomic_load(&s->slots[slot].following);
+
+        if (mark != 0 && mark < least && mark / 2 == slot_seq(s, slot)) {
+            least = mark;
+        }
+    }
+    return least;
+}
+
+uint64_t mirrors_shown_index(struct store *s)
+{
+    uint64_t before_next = UINT64_MAX, before_second = UINT64_MAX, mark;
+
+    if (atomic_load(&s->readers->had_mirror) == 0) {
+        return UINT64_MAX;
+    }
+    mark = least_mark(s, least_mark(s, UINT64_MAX)); /* one pass can miss a mirror that moves to another slot */
+    if (mark / 2 >= atomic_load(&s->head->agreed)) {
+        return UINT64_MAX;
+    }
+    pthread_mutex_lock(&s->mutex);
+    for (const struct version *v = s->agreed; v != NULL && v->seq > mark / 2; v = v->prev) {
+        before_second = before_next;
+        before_next = v->index - 1;
+    }
+    if (s->base.seq > mark / 2) { /* a checkpoint has merged the versions, and their indexes are not known */
+        before_second = before_next;
+        before_next = 0;
+    }
+    pthread_mutex_unlock(&s->mutex);
+    return mark % 2 == 0 ? before_next : before_second;
 }
 
 void mirrors_set_awaited(struct store *s)
@@ -34,32 +78,4 @@ void mirrors_set_awaited(struct store *s)
 bool mirrors_are_awaited(const struct store *s)
 {
     return atomic_load(&s->head->awaits_mirrors) != 0;
-}
-
-/* Every reader uses the head, so it is written only for a change. */
-static void set_flag(_Atomic uint32_t *flag, bool value)
-{
-    if (atomic_load(flag) != value) {
-        atomic_store(flag, value);
-    }
-}
-
-void mirrors_set_noticed(struct store *s, bool is_noticed)
-{
-    set_flag(&s->head->mirrors_noticed, is_noticed);
-}
-
-bool mirrors_are_noticed(const struct store *s)
-{
-    return atomic_load(&s->head->mirrors_noticed) != 0;
-}
-
-void mirrors_set_elsewhere(struct store *s, bool is_elsewhere)
-{
-    set_flag(&s->head->mirrors_elsewhere, is_elsewhere);
-}
-
-bool mirrors_are_elsewhere(const struct store *s)
-{
-    return atomic_load(&s->head->mirrors_elsewhere) != 0;
 }

@@ -202,6 +202,7 @@ static bool take_slot(struct store *s, uint32_t from, uint32_t to, uint32_t *slo
             while (seen < i + 1 && !atomic_compare_exchange_weak(&s->readers->n_slots, &seen, i + 1)) {
             }
             atomic_store(&s->slots[i].shown, 0); /* the mark of an earlier reader (mirror.h) */
+            atomic_store(&s->slots[i].following, 0);
             *slot = i;
             return true;
         }

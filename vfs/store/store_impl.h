@@ -69,15 +69,19 @@ struct store_head {
     struct lock_info lock;          /* likewise */
     struct lock_tokens named_locks; /* likewise */
     _Atomic uint32_t awaits_mirrors; /* likewise */
-    _Atomic uint32_t mirrors_noticed, mirrors_elsewhere; /* likewise */
+    uint32_t reserved[2]; /* 0; client processes of version 0.4.0 read them */
     _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
     struct last_change last_change;
+    _Alignas(64) _Atomic uint64_t read_lease; /* see read_lease.h */
 };
 
 struct store_readers {
     _Atomic uint32_t n_slots; /* slots at or above this have never been used */
     _Alignas(64) struct lock_statement statement;
     _Alignas(64) struct conflict conflicts[CONFLICT_PLACES];
+    _Alignas(64) _Atomic uint32_t has_read; /* these two: see read_lease.h */
+    _Atomic uint64_t given_up_lease;
+    _Atomic uint32_t had_mirror; /* a slot has had the mark `following` */
 };
 
 _Static_assert(sizeof(struct store_head) <= READERS_AT && sizeof(struct store_readers) <= SLOTS_AT - READERS_AT,
@@ -90,8 +94,8 @@ struct store_slot {         /* a cache line of its own: each reader writes its s
     _Atomic uint64_t seq;   /* snapshot held, 0 for none; or what it is offered by (SLOT_OFFERED) */
     _Atomic uint32_t owner; /* STORE_HOST, or the number of an attached process; 0 for free */
     _Atomic uint32_t dead; /* the version with this seq (its low half), which was held here, has become void; 0: none */
-    _Atomic uint64_t shown; /* see mirror.h */
-    uint64_t unused[5];
+    _Atomic uint64_t shown, following; /* see mirror.h */
+    uint64_t unused[4];
 };
 
 struct store_node {
@@ -122,6 +126,7 @@ struct store {
     void *slots_map;                /* attached: the part that can be written */
     _Atomic uint64_t stopped_at;    /* attached: a generation, odd, in which the host was found to have been stopped */
     _Atomic uint64_t time_ahead_us; /* see commit_time_take_conflict */
+    _Atomic bool has_other_clock;   /* see read_lease.h */
     struct store_head *head;
     struct store_readers *readers;
     struct store_slot *slots;

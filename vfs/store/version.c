@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "vfs/store/store_impl.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 
 #define MANY 4096u /* pages, which take some milliseconds */
@@ -474,7 +475,11 @@ uint64_t store_patience(struct store *s, uint64_t since_ms, uint32_t timeout_ms)
 {
     uint64_t applied_ms = atomic_load_explicit(&s->head->applied_ms, memory_order_relaxed);
 
-    return (applied_ms > since_ms ? applied_ms : since_ms) + timeout_ms;
+    if (applied_ms < since_ms) {
+        return since_ms + timeout_ms;
+    }
+    /* What was applied may be this very commit, which then waits for the holders of read leases. */
+    return applied_ms + (timeout_ms > 2 * READ_LEASE_MS || read_lease_state(s) == READ_LEASE_OFF ? timeout_ms : 2 * READ_LEASE_MS);
 }
 
 int store_wait_applied(struct store *s, uint64_t index, uint32_t timeout_ms)

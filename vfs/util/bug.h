@@ -16,6 +16,10 @@
 #define BUG_BARRIER 11 /* a commit does not wait for the files of --files */
 #define BUG_CLOSES 12  /* it waits only for files that have been closed */
 #define BUG_DRAIN 13   /* the files are published without a second look at the queue of events */
+#define BUG_EXPIRY 14    /* a read lease counts from the answer, and not from the request */
+#define BUG_SUCCESSOR 15 /* a new leader does not wait for the read leases of the one before */
+#define BUG_UNSHOWN 16   /* a read lease begins before its index is shown */
+#define BUG_OVERTAKEN 17 /* a commit that is found in the history does not wait for the holders of read leases */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

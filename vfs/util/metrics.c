@@ -18,6 +18,7 @@ static const char *const metric_names[METRIC_COUNT] = {
     [METRIC_TRANSFERS_SENT] = "transfers_sent",
     [METRIC_THROTTLED_MS] = "throttled_ms",
     [METRIC_VIEW_WAITS] = "view_waits",
+    [METRIC_READ_LEASE_STALLS] = "read_lease_stalls",
 };
 
 static const char *const timing_names[TIMING_COUNT] = {

@@ -24,7 +24,8 @@ enum metric {
     METRIC_DAMAGE_REPAIRED,
     METRIC_TRANSFERS_SENT, /* snapshot transfers that this member has begun to send */
     METRIC_THROTTLED_MS,   /* time in which it held proposals back for a member that was catching up */
-    METRIC_VIEW_WAITS,      /* commits that waited for another member because it has a view */
+    METRIC_VIEW_WAITS,      /* commits that waited for the holder of a read lease */
+    METRIC_READ_LEASE_STALLS, /* times that a holder fell behind, on the leader */
     METRIC_COUNT
 };
 

@@ -796,9 +796,9 @@ static void the_next_reader_in_a_mirrors_slot_is_none(void **state)
     for (int i = 0; i < 2; i++) {
         assert_int_equal(store_slot_take(store, &slot, NULL), DUST_OK);
         store_pin(store, slot, &snap);
-        assert_false(mirrors_exist(store));
+        assert_true(mirrors_have(store, UINT64_MAX));
         mirror_mark(store, &snap, true);
-        assert_true(mirrors_exist(store));
+        assert_false(mirrors_have(store, UINT64_MAX));
         store_unpin(store, &snap);
         store_slot_give(store, slot);
     }

@@ -1,0 +1,395 @@
+/* The leader's part in read leases; read_lease_member.c describes the whole. The leader records who may hold one, and
+ * tells each member with writers the least index that the other holders show. If there are none, it names the end of its
+ * log. That notice travels with the commit index, so it costs no round trip.
+ *
+ *   no holder ──a request is accepted, or this leader is new──▶ holder
+ *   holder ──READ_LEASE_OVER_MS pass, or it reports a release──▶ no holder
+ *
+ * A request is refused while its member would slow the writers:
+ *
+ *   behind   It does not show what was committed LATE_TICKS ago.
+ *   slow     It has often taken much longer to show an entry than the majority took to commit it. Or it has fallen
+ *            behind repeatedly as a holder, and is barred for a time that doubles.
+ *
+ * Invariants
+ *   - A lease ends before its record, because it counts from the sending of the request, and the record from the arrival.
+ *   - An earlier leader's lease was requested before this election, so a new leader's records cover it.
+ *   - A grant's index includes all that writers were told while its member did not count as a holder.
+ *
+ * Failure cases
+ *   - A holder is paused or cut off, or its disk hangs: commits wait once, until its record ends.
+ *   - A holder's connection is closed: its process counts as ended, and is not waited for. If only the connection has
+ *     broken, reads there can miss commits for the rest of the lease.
+ *   - A holder is removed from the cluster: it is not waited for.
+ *   - Messages are reordered: a release ends only the requests that it names. */
+#include "raft/lease/read_lease_leader.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/lease/read_lease_member.h"
+#include "raft/membership/features.h"
+#include "raft/replication/early_commit.h"
+#include "raft/replication/proposer.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/replicate.h"
+#include "vfs/store/read_lease.h"
+#include "vfs/util/bug.h"
+
+#define LATE_TICKS 10U
+#define SILENT_MS 10      /* a member without a connection has ended if it is also silent for this long */
+#define CONNECT_MS 100U   /* for a new leader to reach a member that it has never heard */
+#define PROMPT_COMMITS 2U /* an entry is shown promptly within this many times its commit's duration, */
+#define PROMPT_US 5000U   /* and this much more */
+#define STRIKES_MAX 16U
+#define STRIKES_PER_PROMPT 4U
+#define FORGIVE_MS 10000U
+#define BAR_LEAST_MS 125U
+#define BAR_MOST_MS 30000U
+
+/* One entry at a time is timed for each member. */
+struct sample {
+    raft_index index; /* 0: none */
+    uint64_t proposed_us, committed_us;
+};
+
+/* Times are by clock_ms(). */
+struct record {
+    raft_id id;
+    uint64_t incarnation;
+    uint64_t holds_until_ms, wants_until_ms;
+    uint64_t accepted, released; /* the newest such requests */
+    raft_index shown;
+    raft_index least_grant;
+    bool has_ended;
+
+    struct sample sample;
+    unsigned strikes;
+    bool is_slow, is_late;
+    uint64_t struck_ms, barred_until_ms, next_bar_ms;
+
+    bool expects_writer;
+    raft_index awaited, told;
+};
+
+struct read_lease_leader {
+    raft_term term;
+    uint64_t elected_ms;
+    raft_index highest_told;
+    raft_index polled_last; /* the end of the log at the last poll */
+    raft_index commit_at_tick[LATE_TICKS];
+    raft_index overdue; /* a member that shows less is behind */
+    unsigned n_records;
+    struct record records[MAX_MEMBERS];
+};
+
+#define FOR_EACH_RECORD(h, l) for (struct record * (h) = (l)->records; (h) < (l)->records + (l)->n_records; (h)++)
+
+struct read_lease_leader *read_lease_leader_new(void)
+{
+    return calloc(1, sizeof(struct read_lease_leader));
+}
+
+/* ---- records ---- */
+
+static bool is_holder(const struct record *h, uint64_t now)
+{
+    return now < h->holds_until_ms && !h->has_ended;
+}
+
+static bool has_ended(struct node *n, const struct record *h, uint64_t now)
+{
+    const struct raft_server *member = inside_server(&n->raft, h->id);
+    int64_t silent_ms;
+
+    if (member == NULL || h->id == n->self.id || peers_connected(n->peers, node_address(n, member))) {
+        return member == NULL;
+    }
+    silent_ms = peers_last_heard_ms(n->peers, node_address(n, member));
+    return silent_ms < 0 ? now - n->read_lease_leader->elected_ms >= CONNECT_MS : silent_ms >= SILENT_MS;
+}
+
+static struct read_lease_leader *state_in_this_term(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct read_lease_leader *l = n->read_lease_leader;
+
+    assert(node_is_leader(n));
+    if (l->term == n->raft.current_term) {
+        return l;
+    }
+    memset(l, 0, sizeof *l);
+    l->term = n->raft.current_term;
+    l->elected_ms = clock_ms();
+    for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS && !BUG(SUCCESSOR); i++) {
+        struct record *h = &l->records[l->n_records++];
+
+        h->id = conf->servers[i].id;
+        h->holds_until_ms = l->elected_ms + READ_LEASE_OVER_MS;
+        h->has_ended = has_ended(n, h, l->elected_ms) || features_member_lacks(n, h->id, FEATURE_READ_LEASE);
+    }
+    return l;
+}
+
+/* NULL: this member does not lead, or that one is none. */
+static struct record *record_of(struct node *n, raft_id id)
+{
+    struct read_lease_leader *l;
+    struct record *unused = NULL;
+
+    if (!node_is_leader(n) || n->stopping || !node_knows(n, id)) {
+        return NULL;
+    }
+    l = state_in_this_term(n);
+    FOR_EACH_RECORD (h, l) {
+        if (h->id == id) {
+            return h;
+        }
+        if (!node_knows(n, h->id)) {
+            unused = h;
+        }
+    }
+    if (unused == NULL && l->n_records < MAX_MEMBERS) {
+        unused = &l->records[l->n_records++];
+    }
+    if (unused != NULL) {
+        *unused = (struct record){.id = id};
+    }
+    return unused;
+}
+
+static raft_index shown_by_others(struct read_lease_leader *l, raft_id id, uint64_t now)
+{
+    raft_index least = UINT64_MAX;
+
+    FOR_EACH_RECORD (h, l) {
+        if (h->id != id && is_holder(h, now) && h->shown < least) {
+            least = h->shown;
+        }
+    }
+    return least;
+}
+
+raft_index read_lease_leader_visible(struct node *n)
+{
+    return shown_by_others(state_in_this_term(n), n->self.id, clock_ms());
+}
+
+/* ---- members that would slow the writers ---- */
+
+static void judge_sample(struct record *h, uint64_t now_us)
+{
+    const struct sample *s = &h->sample;
+
+    if (now_us - s->committed_us > PROMPT_COMMITS * (s->committed_us - s->proposed_us) + PROMPT_US) {
+        h->strikes += h->strikes < STRIKES_MAX;
+        h->struck_ms = now_us / 1000;
+    } else {
+        h->strikes = h->strikes > STRIKES_PER_PROMPT ? h->strikes - STRIKES_PER_PROMPT : 0;
+    }
+    h->is_slow = h->is_slow ? h->strikes != 0 : h->strikes == STRIKES_MAX;
+}
+
+static void time_entries(struct node *n, struct record *h, uint64_t now_us)
+{
+    struct sample *s = &h->sample;
+    raft_index last = inside_last_index(&n->raft);
+
+    if (s->index != 0 && s->committed_us == 0 && n->raft.commit_index >= s->index) {
+        s->committed_us = now_us;
+    }
+    if (s->committed_us != 0 && h->shown >= s->index) {
+        judge_sample(h, now_us);
+        *s = (struct sample){.index = 0};
+    }
+    if (s->index == 0 && last > n->read_lease_leader->polled_last) {
+        *s = (struct sample){.index = last, .proposed_us = now_us};
+    }
+}
+
+static void note_stall(struct node *n, struct record *h, uint64_t now)
+{
+    uint64_t bar_ms = now - h->barred_until_ms < FORGIVE_MS ? h->next_bar_ms : 0;
+
+    metrics_add(&n->db->metrics, METRIC_READ_LEASE_STALLS, 1);
+    h->barred_until_ms = now + (bar_ms < BAR_MOST_MS ? bar_ms : BAR_MOST_MS);
+    h->next_bar_ms = bar_ms == 0 ? BAR_LEAST_MS : 2 * (h->barred_until_ms - now);
+}
+
+void read_lease_leader_tick(struct node *n)
+{
+    struct read_lease_leader *l = node_is_leader(n) && !n->stopping ? state_in_this_term(n) : NULL;
+    uint64_t now = clock_ms();
+
+    if (l == NULL) {
+        return;
+    }
+    l->overdue = l->commit_at_tick[n->ticks % LATE_TICKS];
+    l->commit_at_tick[n->ticks % LATE_TICKS] = n->raft.commit_index;
+    FOR_EACH_RECORD (h, l) {
+        bool was_late = h->is_late;
+
+        h->has_ended = h->has_ended || (is_holder(h, now) && has_ended(n, h, now));
+        h->is_late = is_holder(h, now) && h->shown < l->overdue;
+        if (h->is_late && !was_late) {
+            note_stall(n, h, now);
+        }
+        if (now - h->struck_ms >= FORGIVE_MS) {
+            h->strikes = 0;
+            h->is_slow = false;
+        }
+    }
+}
+
+/* ---- requests ---- */
+
+static void answer(struct node *n, raft_id id, uint64_t request, enum read_lease_state state, raft_index index)
+{
+    struct read_lease_answer a = {.term = n->raft.current_term, .request = request, .state = state, .index = index};
+
+    if (id == n->self.id) {
+        read_lease_member_told(n, &a);
+        jobs_look_again(n);
+    } else {
+        rpc_send(n, node_address(n, inside_server(&n->raft, id)), id, read_lease_answer_encode(&a));
+    }
+}
+
+static enum read_lease_state judge_request(const struct node *n, const struct record *h, uint64_t now)
+{
+    if (!features_all(n, FEATURE_READ_LEASE)) { /* a writer of an older release would not wait */
+        return READ_LEASE_UNANSWERED;
+    }
+    if (h->is_slow || now < h->barred_until_ms) {
+        return READ_LEASE_SLOW;
+    }
+    return h->shown < n->read_lease_leader->overdue ? READ_LEASE_BEHIND : READ_LEASE_HELD;
+}
+
+static void handle_request(struct node *n, struct record *h, uint64_t request, uint64_t now)
+{
+    enum read_lease_state state = judge_request(n, h, now);
+
+    if (state != READ_LEASE_HELD) {
+        answer(n, h->id, request, state, early_commit_bound(n));
+        return;
+    }
+    h->accepted = request;
+    h->holds_until_ms = now + READ_LEASE_OVER_MS;
+    read_index_confirm_lease(n, h->id, request);
+}
+
+void read_lease_leader_confirmed(struct node *n, raft_id id, uint64_t request, raft_index index)
+{
+    const struct record *h = record_of(n, id);
+
+    if (h != NULL && is_holder(h, clock_ms())) {
+        answer(n, id, request, READ_LEASE_HELD, index > h->least_grant ? index : h->least_grant);
+    }
+}
+
+void read_lease_leader_reported(
+    struct node *n, raft_id id, uint64_t incarnation, const struct read_lease_report *report)
+{
+    struct record *h = report->term == n->raft.current_term ? record_of(n, id) : NULL;
+    uint64_t now = clock_ms();
+
+    if (h == NULL) {
+        return;
+    }
+    if (h->incarnation != incarnation && h->incarnation != 0) {
+        *h = (struct record){.id = id};
+    }
+    if (!is_holder(h, now)) {
+        h->least_grant = n->read_lease_leader->highest_told;
+        h->shown = 0;
+    }
+    h->incarnation = incarnation;
+    h->has_ended = false;
+    h->shown = report->shown > h->shown ? report->shown : h->shown;
+    h->released = report->released > h->released ? report->released : h->released;
+    h->wants_until_ms = report->wants ? now + READ_LEASE_OVER_MS : 0;
+    if (!report->is_held && report->released >= h->accepted) {
+        h->holds_until_ms = 0;
+    }
+    if (report->request > h->released && report->request > h->accepted) {
+        handle_request(n, h, report->request, now);
+    }
+    if (report->has_writers && id != n->self.id) {
+        h->expects_writer = true;
+        h->told = 0;
+    }
+}
+
+/* ---- writers on other members ---- */
+
+void read_lease_leader_expect_writer(struct node *n, raft_id id)
+{
+    struct record *h = record_of(n, id);
+
+    if (h != NULL && !h->expects_writer) {
+        h->expects_writer = features_member_has(n, id, FEATURE_READ_LEASE);
+    }
+}
+
+static void tell_writers(struct node *n, struct record *h, uint64_t now)
+{
+    struct read_lease_leader *l = n->read_lease_leader;
+    const struct raft_server *member = inside_server(&n->raft, h->id);
+    raft_index visible = shown_by_others(l, h->id, now);
+    struct read_lease_answer notice = {.term = l->term, .index = visible < h->awaited ? visible : h->awaited};
+
+    if (member == NULL || notice.index <= h->told) {
+        return;
+    }
+    h->told = notice.index;
+    if (h->told > l->highest_told) {
+        l->highest_told = h->told;
+    }
+    if (visible == UINT64_MAX) {
+        rpc_send_soon(n, node_address(n, member), h->id, read_lease_answer_encode(&notice));
+    } else {
+        rpc_send(n, node_address(n, member), h->id, read_lease_answer_encode(&notice));
+    }
+}
+
+static void hurry_entries(struct node *n, raft_id id)
+{
+    replicate_wanted(n, id, inside_last_index(&n->raft) + 1);
+    if (n->raft.last_stored > n->raft.commit_index && features_all(n, FEATURE_EARLY_COMMIT)) {
+        early_commit_offer(n, id);
+    }
+}
+
+void read_lease_leader_poll(struct node *n)
+{
+    struct read_lease_leader *l = node_is_leader(n) && !n->stopping ? state_in_this_term(n) : NULL;
+    uint64_t now_us;
+
+    if (l == NULL) {
+        return;
+    }
+    now_us = clock_us();
+    FOR_EACH_RECORD (h, l) {
+        if (h->expects_writer) {
+            h->awaited = inside_last_index(&n->raft);
+            h->expects_writer = proposer_has_batch(n);
+        }
+        if (h->told < h->awaited) {
+            tell_writers(n, h, now_us / 1000);
+        }
+        if (now_us / 1000 >= h->wants_until_ms || !node_knows(n, h->id)) {
+            h->sample = (struct sample){.index = 0};
+            continue;
+        }
+        time_entries(n, h, now_us);
+        if (h->id != n->self.id) {
+            hurry_entries(n, h->id);
+        }
+    }
+    l->polled_last = inside_last_index(&n->raft);
+}

@@ -1,0 +1,416 @@
+/* Read leases: a read on a member that holds one sees every commit that has returned on any member. Readers do not wait
+ * for that. Writers do: a commit returns only when every holder shows it.
+ *
+ * A lease is a ReadIndex (replication/read_index.c) whose answer stays good for READ_LEASE_MS from the request. A member
+ * has one for all its databases. It *shows* an index when it has applied it, and its views have followed
+ * (vfs/store/mirror.h). The leader's part is in read_lease_leader.c, and the readers' part in vfs/store/read_lease.h.
+ *
+ *   RPC_READ_LEASE          member to leader: what it shows, and every RENEW_MS a request
+ *   RPC_READ_LEASE_ANSWER   leader to member: a grant or a refusal, or what the other holders show
+ *
+ *   off ──there are other members, and none runs an older release──▶ idle
+ *   idle ──somebody reads──▶ asking: readers wait
+ *   asking, waived, held ──it shows the index of a grant──▶ held
+ *   asking ──no leader, no answer in time, or a refusal──▶ waived: readers go on with what the member has
+ *   held ──a refusal, or the lease expires──▶ waived
+ *   held, waived ──the word expires because this process has stood still──▶ asking
+ *   held, waived ──nobody has read for IDLE_MS──▶ idle
+ *
+ * Invariants
+ *   - If a commit has returned, every member whose lease has not expired shows it.
+ *   - A member stops publishing a lease before it reports that it has released it.
+ *   - No writer waits longer than READ_LEASE_OVER_MS. A lease that was requested after the commit includes it, and every
+ *     other one has expired by then.
+ *   - The wait follows the commit, and never changes its result. So no data depends on a clock.
+ *
+ * Failure cases
+ *   - A message is lost: the next request repeats the report, and a writer's member asks again at each tick.
+ *   - The leader changes: the lease runs on, and the member reports to the new leader at once.
+ *   - A database is paused or replays the log: it has no lease meanwhile, and holds up no commit.
+ *   - This machine's clock stops with the machine: reads can miss commits until the member has read its socket. */
+#include "raft/lease/read_lease_member.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/lease/read_lease_leader.h"
+#include "raft/membership/features.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/fsm.h"
+#include "vfs/store/mirror.h"
+#include "vfs/store/read_lease.h"
+#include "vfs/util/bug.h"
+
+#define RENEW_MS 100U
+#define IDLE_MS 10000U
+#define REQUEST_TIME_SHIFT 8 /* a request's number is its time, so it also grows from one process to the next */
+
+/* Times are by clock_boot_ms(). */
+struct read_lease_member {
+    enum read_lease_state state; /* these two are published, and do not change while it is asking */
+    uint64_t until_ms;
+    bool is_asking, has_asked_twice;
+    uint64_t asking_since_ms;
+    uint64_t read_ms, polled_ms, resumed_ms;
+    uint64_t seen_ticks;
+    bool is_possible;
+
+    uint64_t request;                /* the newest */
+    uint64_t released;               /* answers to requests up to this one are ignored */
+    uint64_t renew_ms;               /* when the next request is due */
+    struct read_lease_answer answer; /* waits until its index is shown; request 0: none */
+    raft_term term;
+    raft_index shown, reported;
+    bool must_report;
+
+    raft_index visible;     /* the other holders show what is committed up to here, */
+    raft_term visible_term; /* as long as this term lasts */
+    raft_index awaited, awaited_at_tick;
+    uint64_t awaited_ms; /* by node_now() */
+};
+
+struct read_lease_member *read_lease_member_new(void)
+{
+    struct read_lease_member *m = calloc(1, sizeof *m);
+
+    if (m != NULL) {
+        m->visible = UINT64_MAX; /* there is no lease before the first term */
+    }
+    return m;
+}
+
+static raft_index lesser(raft_index a, raft_index b)
+{
+    return a < b ? a : b;
+}
+
+static bool wants_lease(const struct read_lease_member *m)
+{
+    return m->is_asking || m->state > READ_LEASE_IDLE;
+}
+
+/* ---- states ---- */
+
+static void enter(struct read_lease_member *m, enum read_lease_state state, uint64_t until_ms)
+{
+    m->state = state;
+    m->until_ms = until_ms;
+    m->is_asking = false;
+}
+
+static void forget_requests(struct read_lease_member *m)
+{
+    m->released = m->request;
+    m->answer.request = 0;
+    m->must_report = true;
+}
+
+static void begin_asking(struct read_lease_member *m, uint64_t now)
+{
+    if (m->request == 0) {
+        m->request = now << REQUEST_TIME_SHIFT;
+    }
+    forget_requests(m);
+    m->is_asking = true;
+    m->has_asked_twice = false;
+    m->asking_since_ms = m->renew_ms = now;
+}
+
+static void publish(struct node *n)
+{
+    uint64_t word = read_lease_word(n->read_lease_member->state, n->read_lease_member->until_ms);
+
+    FOR_EACH_REPLICA (r, n) {
+        read_lease_publish(r->db->store, applier_lags(r) ? 0 : word);
+    }
+}
+
+void read_lease_member_stop(struct node *n)
+{
+    struct read_lease_member *m = n->read_lease_member;
+
+    if (m->state != READ_LEASE_OFF) {
+        enter(m, READ_LEASE_OFF, 0);
+        forget_requests(m);
+        m->shown = 0;
+        publish(n);
+    }
+}
+
+static void follow_readers(struct node *n, uint64_t now)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    bool has_read = false;
+
+    FOR_EACH_REPLICA (r, n) {
+        has_read |= read_lease_was_used(r->db->store);
+    }
+    if (has_read) {
+        m->read_ms = now;
+    }
+    if (has_read && !wants_lease(m)) {
+        begin_asking(m, now);
+    } else if (wants_lease(m) && now - m->read_ms >= IDLE_MS) {
+        enter(m, READ_LEASE_IDLE, now);
+        forget_requests(m);
+    }
+}
+
+/* A holder that has stood still may have lost sight of its leader only for that reason. */
+static bool may_get_answer(struct node *n)
+{
+    const char *address;
+
+    if (node_is_leader(n) || n->read_lease_member->state == READ_LEASE_HELD) {
+        return true;
+    }
+    return node_leader(n, &address) != 0 && peers_connected(n->peers, address);
+}
+
+static void follow_clock(struct node *n, uint64_t now)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    bool has_expired = now >= m->until_ms;
+
+    if (!m->is_asking && has_expired && now - m->resumed_ms < READ_LEASE_MS) {
+        begin_asking(m, now);
+    }
+    if (m->is_asking) {
+        if (now - m->asking_since_ms >= READ_LEASE_MS || !may_get_answer(n)) {
+            enter(m, READ_LEASE_UNANSWERED, now + READ_LEASE_MS);
+        }
+    } else if (m->state == READ_LEASE_HELD && has_expired) {
+        enter(m, m->answer.request != 0 ? READ_LEASE_BEHIND : READ_LEASE_UNANSWERED, now + READ_LEASE_MS);
+    } else if (m->state != READ_LEASE_HELD && now >= m->renew_ms) {
+        m->until_ms = now + READ_LEASE_MS;
+    }
+}
+
+static void update_shown(struct node *n, uint64_t now)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    raft_index shown = fsm_applied(n);
+
+    if (shown <= m->shown || fsm_stuck(n) != NULL || n->disputed) {
+        return;
+    }
+    FOR_EACH_REPLICA (r, n) {
+        shown = lesser(shown, mirrors_shown_index(r->db->store));
+    }
+    if (shown > m->shown) {
+        m->shown = shown;
+    }
+    if (shown < fsm_applied(n) && (m->state != READ_LEASE_BEHIND || now >= m->until_ms)) {
+        jobs_look_again(n); /* a view in a client process wakes nobody */
+    }
+}
+
+/* ---- the leader's answers ---- */
+
+static uint64_t expiry_of(const struct read_lease_answer *grant)
+{
+    return (grant->request >> REQUEST_TIME_SHIFT) + READ_LEASE_MS;
+}
+
+static void use_grant(struct read_lease_member *m, uint64_t now)
+{
+    uint64_t until_ms = BUG(EXPIRY) ? now + READ_LEASE_MS : expiry_of(&m->answer);
+
+    assert(m->answer.request > m->released && m->answer.term == m->term);
+    if (now >= until_ms || (m->state == READ_LEASE_HELD && until_ms <= m->until_ms)) {
+        m->answer.request = 0;
+    } else if (m->shown >= m->answer.index || BUG(UNSHOWN)) {
+        enter(m, READ_LEASE_HELD, until_ms);
+        m->answer.request = 0;
+    }
+}
+
+/* Readers that are waiting still get what the leader had. A member that was only behind may have its lease then. */
+static void use_refusal(struct read_lease_member *m, uint64_t now)
+{
+    if (m->is_asking && m->shown < m->answer.index) {
+        return;
+    }
+    if (m->is_asking && !m->has_asked_twice && m->answer.state == READ_LEASE_BEHIND) {
+        m->has_asked_twice = true;
+        m->renew_ms = now;
+    } else {
+        enter(m, (enum read_lease_state)m->answer.state, now + READ_LEASE_MS);
+    }
+    forget_requests(m);
+}
+
+void read_lease_member_told(struct node *n, const struct read_lease_answer *answer)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    bool is_expected = answer->request > m->released && answer->request <= m->request;
+    bool is_refusal = answer->state > READ_LEASE_HELD && answer->state <= READ_LEASE_SLOW;
+
+    if (answer->term != n->raft.current_term) {
+        return;
+    }
+    if (answer->request == 0 && (answer->term != m->visible_term || answer->index > m->visible)) {
+        m->visible = answer->index;
+        m->visible_term = answer->term;
+    } else if (is_expected && (is_refusal || (answer->state == READ_LEASE_HELD && m->answer.request == 0))) {
+        m->answer = *answer;
+    }
+}
+
+/* ---- reports ---- */
+
+static raft_index shown_by_others(const struct node *n)
+{
+    const struct read_lease_member *m = n->read_lease_member;
+
+    return m->visible_term == n->raft.current_term ? m->visible : 0;
+}
+
+static uint64_t next_request(struct read_lease_member *m, uint64_t now)
+{
+    uint64_t by_time = now << REQUEST_TIME_SHIFT;
+
+    m->request = by_time > m->request ? by_time : m->request + 1;
+    m->renew_ms = now + RENEW_MS;
+    return m->request;
+}
+
+static void report_to_leader(struct node *n, uint64_t now, bool is_tick)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    struct read_lease_report report = {.term = m->term, .shown = m->shown, .released = m->released};
+    const char *address;
+    raft_id leader = node_leader(n, &address);
+    bool is_urgent;
+
+    report.is_held = m->state == READ_LEASE_HELD;
+    report.wants = wants_lease(m);
+    if (report.wants && now >= m->renew_ms) {
+        report.request = next_request(m, now);
+    }
+    if (is_tick) {
+        report.has_writers = m->awaited_at_tick > shown_by_others(n) && node_now(n) - m->awaited_ms < READ_LEASE_MS;
+        m->awaited_at_tick = m->awaited;
+    }
+    is_urgent = m->must_report || report.request != 0 || report.has_writers;
+    if (!is_urgent && m->shown == m->reported) {
+        return;
+    }
+    if (node_is_leader(n)) {
+        read_lease_leader_reported(n, n->self.id, n->boot, &report);
+    } else if (leader == 0 || !features_member_has(n, leader, FEATURE_READ_LEASE)) {
+        return;
+    } else if (is_urgent || m->shown != m->awaited) {
+        rpc_send(n, address, leader, read_lease_report_encode(&report));
+    } else { /* no other member waits for this member's own commit */
+        rpc_send_soon(n, address, leader, read_lease_report_encode(&report));
+    }
+    m->must_report = false;
+    m->reported = m->shown;
+}
+
+static void keep_lease(struct node *n, uint64_t now)
+{
+    struct read_lease_member *m = n->read_lease_member;
+
+    if (m->state == READ_LEASE_OFF) {
+        enter(m, READ_LEASE_IDLE, now);
+    }
+    if (!wants_lease(m) || now >= m->renew_ms) {
+        follow_readers(n, now);
+    }
+    if (wants_lease(m)) {
+        update_shown(n, now);
+        follow_clock(n, now);
+    }
+    if (m->answer.request != 0 && m->answer.state == READ_LEASE_HELD) {
+        use_grant(m, now);
+    } else if (m->answer.request != 0) {
+        use_refusal(m, now);
+    }
+    publish(n);
+}
+
+void read_lease_member_poll(struct node *n)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    bool is_tick = m->seen_ticks != n->ticks;
+    uint64_t now = clock_boot_ms();
+
+    if (now - m->polled_ms > RENEW_MS) {
+        m->resumed_ms = now;
+    }
+    m->polled_ms = now;
+    m->seen_ticks = n->ticks;
+    if (m->term != n->raft.current_term) {
+        m->term = n->raft.current_term;
+        forget_requests(m);
+    }
+    if (is_tick || !m->is_possible) {
+        m->is_possible = n->raft.configuration.n > 1 && !features_known_to_lack(n, FEATURE_READ_LEASE);
+    }
+    if (m->is_possible && n->state != NODE_FAILED) {
+        keep_lease(n, now);
+    } else {
+        read_lease_member_stop(n);
+    }
+    report_to_leader(n, now, is_tick);
+    if (node_is_leader(n)) {
+        m->visible = read_lease_leader_visible(n);
+        m->visible_term = m->term;
+    }
+}
+
+/* ---- writers ---- */
+
+static bool has_older_leader(const struct node *n)
+{
+    raft_id leader = n->running && n->leader_ready ? node_leader(n, NULL) : 0;
+
+    return leader != 0 && leader != n->self.id && !features_member_has(n, leader, FEATURE_READ_LEASE);
+}
+
+raft_index read_lease_visible(struct replica *r, raft_index awaited)
+{
+    struct node *n = r->node;
+    struct read_lease_member *m = n->read_lease_member;
+    raft_index visible = shown_by_others(n);
+
+    if (awaited > m->awaited) {
+        m->awaited = awaited;
+    }
+    if (visible < awaited) {
+        if (has_older_leader(n)) {
+            return awaited;
+        }
+        m->awaited_ms = node_now(n);
+    }
+    if (m->state == READ_LEASE_HELD || m->answer.request != 0) {
+        return lesser(visible, mirrors_shown_index(r->db->store));
+    }
+    return visible;
+}
+
+/* The arguments are the database and the index. */
+static void await_holders(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct replica *r = n->running && !n->stopping ? replica_find(n, call->arg[0]) : NULL;
+
+    if (r != NULL && read_lease_visible(r, call->arg[1]) < call->arg[1] && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    }
+}
+
+void read_lease_await_holders(struct replica *r)
+{
+    struct head_info head;
+
+    store_agreed(r->db->store, &head);
+    jobs_call(r->node, await_holders, r->id, head.index, READ_LEASE_OVER_MS, NULL, NULL);
+}

@@ -1,0 +1,108 @@
+/* See leases.h. */
+#include "tests/sim/leases.h"
+
+#include "tests/sim/faults.h"
+#include "tests/sim/machine.h"
+#include "vfs/file/file.h"
+#include "vfs/store/read_lease.h"
+
+#define OFFSET_NS (1000 * S_NS)
+#define DRIFT_PER_1000 30
+#define FREEZES 2000 /* of 10,000 pauses */
+
+struct clock {
+    int drift;                     /* per 1,000, since `varied_ns` */
+    uint64_t lost_ns;              /* in earlier freezes */
+    uint64_t frozen_ns, thawed_ns; /* the last freeze */
+    bool is_frozen;
+    uint64_t disconnected_ns;
+};
+
+static struct clock clocks[MACHINES_MAX + 1];
+static uint64_t varied_ns;
+
+/* A machine reads its clock only while it runs, so a freeze has ended then. */
+static struct clock *running_clock(const struct machine *m)
+{
+    struct clock *c = &clocks[m->number];
+
+    if (c->is_frozen) {
+        c->is_frozen = false;
+        c->thawed_ns = world.now_ns;
+        c->lost_ns += c->thawed_ns - c->frozen_ns;
+    }
+    return c;
+}
+
+uint64_t leases_clock_ns(const struct machine *m)
+{
+    const struct clock *c;
+
+    if (m == NULL) {
+        return world.now_ns;
+    }
+    c = running_clock(m);
+    return m->number * OFFSET_NS + varied_ns +
+           (world.now_ns - varied_ns - c->lost_ns) * (uint64_t)(1000 + c->drift) / 1000;
+}
+
+uint64_t leases_real_ns(const struct machine *m, uint64_t ns)
+{
+    const struct clock *c = running_clock(m);
+    uint64_t real_ns = c->drift < 0 ? ns * 1000 / (uint64_t)(1000 + c->drift) : ns;
+
+    return world.now_ns - c->thawed_ns < real_ns ? real_ns + c->lost_ns : real_ns;
+}
+
+void leases_vary(void)
+{
+    varied_ns = world.now_ns;
+    for (unsigned i = 1; i <= MACHINES_MAX; i++) {
+        clocks[i].drift = (int)chance_below(2 * DRIFT_PER_1000 + 1) - DRIFT_PER_1000;
+    }
+}
+
+void leases_paused(struct machine *m)
+{
+    struct clock *c = &clocks[m->number];
+
+    if (!c->is_frozen && chance(FREEZES)) {
+        say(1, "the clock of m%u stops too", m->number);
+        cover(COVERED_FREEZE, true);
+        c->is_frozen = true;
+        c->frozen_ns = world.now_ns;
+    }
+}
+
+void leases_disconnected(const struct machine *m)
+{
+    if (m != NULL) {
+        clocks[m->number].disconnected_ns = world.now_ns;
+    }
+}
+
+static bool is_held(sqlite3 *db)
+{
+    sqlite3_file *file = NULL;
+
+    sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    return file_of(file) != NULL && read_lease_is_held(file_of(file)->store);
+}
+
+bool leases_cover(const struct machine *m, sqlite3 *db)
+{
+    const struct clock *c = running_clock(m);
+    uint64_t excused_ns = c->thawed_ns > c->disconnected_ns ? c->thawed_ns : c->disconnected_ns;
+    bool is_covered = !m->leaving && world.now_ns > excused_ns + READ_LEASE_OVER_MS * MS_NS && is_held(db);
+
+    cover(COVERED_LEASED, is_covered);
+    return is_covered;
+}
+
+void leases_count_read(sqlite3 *db)
+{
+    if (faults_none_yet()) {
+        cover(COVERED_CALM_READ, true);
+        cover(COVERED_CALM_LEASED, is_held(db));
+    }
+}

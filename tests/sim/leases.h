@@ -1,0 +1,36 @@
+/* leases - each machine's own CLOCK_BOOTTIME, and which reads a read lease covers.
+ *
+ * That clock has an offset, and runs up to 3% faster or slower than the time by which the leader and the writers wait.
+ * During some pauses it stops. A lease promises nothing just after such a pause, after the loss of a connection to a
+ * member that lives, or on a member that is being removed. */
+#ifndef DUST_SIM_LEASES_H
+#define DUST_SIM_LEASES_H
+
+#include <sqlite3.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct machine;
+
+/* `m` may be NULL. */
+uint64_t leases_clock_ns(const struct machine *m);
+
+/* The longest that this much of the machine's time can have taken, up to now. */
+uint64_t leases_real_ns(const struct machine *m, uint64_t ns);
+
+/* Draws the clocks' speeds. */
+void leases_vary(void);
+
+/* The machine has been paused. */
+void leases_paused(struct machine *m);
+
+/* Another member has found that it has no connection to this one. */
+void leases_disconnected(const struct machine *m);
+
+/* Does a read that begins now have to see every commit that has returned? */
+bool leases_cover(const struct machine *m, sqlite3 *db);
+
+/* A `local` read has ended. */
+void leases_count_read(sqlite3 *db);
+
+#endif

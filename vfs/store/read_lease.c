@@ -1,0 +1,84 @@
+#include "vfs/store/read_lease.h"
+
+#include "vfs/store/store_impl.h"
+
+#define FIRST_PAUSE_NS 100000L
+#define LONGEST_PAUSE_NS 2000000L
+
+static enum read_lease_state state_of(uint64_t word)
+{
+    return (enum read_lease_state)(word & ((1U << READ_LEASE_STATE_BITS) - 1));
+}
+
+enum read_lease_state read_lease_state(const struct store *s)
+{
+    return state_of(atomic_load(&s->head->read_lease));
+}
+
+const char *read_lease_state_name(enum read_lease_state state)
+{
+    static const char *const names[] = {"off", "idle", "held", "unanswered", "behind", "slow"};
+
+    return names[state <= READ_LEASE_SLOW ? state : READ_LEASE_OFF];
+}
+
+bool read_lease_is_held(const struct store *s)
+{
+    uint64_t word = atomic_load(&s->head->read_lease);
+
+    return state_of(word) == READ_LEASE_HELD && !read_lease_has_expired(word);
+}
+
+static bool must_wait(struct store *s, uint64_t word)
+{
+    if (!read_lease_has_expired(word) || store_state(s) != STORE_LIVE) {
+        return false;
+    }
+    return word != atomic_load(&s->readers->given_up_lease) && !atomic_load(&s->has_other_clock);
+}
+
+/* Every reader passes here, so the shared memory is written only for a change. */
+bool read_lease_use(struct store *s)
+{
+    if (atomic_load_explicit(&s->readers->has_read, memory_order_relaxed) == 0) {
+        atomic_store(&s->readers->has_read, 1);
+    }
+    return must_wait(s, atomic_load(&s->head->read_lease));
+}
+
+/* It polls, so that the wait is bounded and needs no descriptor, whatever has become of the host process. */
+void read_lease_await(struct store *s)
+{
+    struct timespec pause = {.tv_nsec = FIRST_PAUSE_NS};
+    uint64_t until_ms = clock_ms() + READ_LEASE_MS;
+    uint64_t word = atomic_load(&s->head->read_lease);
+    unsigned changes = 0;
+
+    while (must_wait(s, word)) {
+        uint64_t before = word;
+
+        if (clock_ms() >= until_ms) {
+            atomic_store(&s->readers->given_up_lease, word);
+            atomic_store(&s->has_other_clock, changes > 1);
+            return;
+        }
+        nanosleep(&pause, NULL);
+        if (pause.tv_nsec < LONGEST_PAUSE_NS) {
+            pause.tv_nsec += pause.tv_nsec / 4;
+        }
+        word = atomic_load(&s->head->read_lease);
+        changes += word != before;
+    }
+}
+
+void read_lease_publish(struct store *s, uint64_t word)
+{
+    if (atomic_load_explicit(&s->head->read_lease, memory_order_relaxed) != word) {
+        atomic_store(&s->head->read_lease, word);
+    }
+}
+
+bool read_lease_was_used(struct store *s)
+{
+    return atomic_load(&s->readers->has_read) != 0 && atomic_exchange(&s->readers->has_read, 0) != 0;
+}
