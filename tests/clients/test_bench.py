@@ -94,6 +94,7 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["placement", "--writers", 6], 5 + 2),
     (["lock"], 12),
     (["reads"], 4),
+    (["leases", "--writers", 4, "--rtt-ms", 0], 2 + 8),
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
     (["databases", "--databases", 20], 6 + 3),
@@ -102,8 +103,8 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["--against", LIB, "--parts", "members,create", "--databases", 20, "--writers", 6], 4 + 1),
     (["http"], 3),
     (["--static", os.path.join(BUILD, "dust"), "--writers", 2], 4),
-], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "changes", "against", "against-parts",
-        "http", "static"])
+], ids=["placement", "lock", "reads", "leases", "failover", "vacuum", "databases", "changes", "against",
+        "against-parts", "http", "static"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
 

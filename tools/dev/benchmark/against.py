@@ -15,8 +15,8 @@ from systems import BUILD, LIB, ROOT, Failed
 from transactions import compare
 from workloads import POINT_READ, WORKLOADS, Case, Workload, shares, start_cluster
 
-PARTS = ("leader", "members", "reads", "create")
-DEFAULT_PARTS = PARTS[:-1]  # before 0.3.0, a member had one database
+PARTS = ("leader", "members", "reads", "follower", "readers", "create")
+DEFAULT_PARTS = PARTS[:3]
 BUILD_OPTIONS = ("optimization", "debug", "b_ndebug", "b_lto")
 
 
@@ -54,6 +54,8 @@ def rate_rows(opt: argparse.Namespace, parts: list[str]) -> dict[str, tuple[Work
     for workload in (WORKLOADS[name] for name in opt.workloads or ["blind"]):
         if "leader" in parts:
             rows |= {f"{workload.title}, {n} on the leader": (workload, [n]) for n in (1, opt.writers)}
+        if "follower" in parts:
+            rows |= {f"{workload.title}, {n} on a follower": (workload, [0, n]) for n in (1, opt.writers)}
         if "members" in parts:
             rows |= {f"{workload.title}, {n} over all members": (workload, shares(n, 3)) for n in (3, opt.writers)}
     if "reads" in parts:
@@ -67,7 +69,7 @@ def rates(opt: argparse.Namespace, folder: str, builds: dict[str, str], parts: l
         return Report()
     with contextlib.ExitStack() as stack:
         clusters = {build: start_cluster(stack, folder, rtt_ms, lib) for build, lib in builds.items()}
-        cases = {(row, build): Case(cluster, workload, threads)
+        cases = {(row, build): Case(cluster, workload, threads, has_readers="readers" in parts)
                  for row, (workload, threads) in rows.items() for build, cluster in clusters.items()}
         report = compare(opt, f"Per second, {network(rtt_ms)}", cases)
     heading, *lines = report.tables[0]

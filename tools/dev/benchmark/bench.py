@@ -9,6 +9,7 @@ groups (default: transactions and reads):
   placement     writers on the leader, on all members, on a follower and in client processes
   lock          transactions that change nothing, and transactions=auto with a transaction for each request
   reads         point reads, compared with plain SQLite
+  leases        writers while every member has a reader, and while one of those members is killed or paused
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, always on loopback
   failover      the pause in commits when the leader is killed
@@ -41,6 +42,7 @@ import bars
 import builtin
 import change_feed
 import databases
+import leases
 import over_http
 import recovery
 import static_command
@@ -76,6 +78,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "placement": transactions.placement,
     "lock": transactions.lock,
     "reads": transactions.reads,
+    "leases": leases.measure,
     "django": web.measure,
     "http": over_http.measure,
     "failover": transactions.failover,
@@ -161,7 +164,7 @@ def make_parser() -> argparse.ArgumentParser:
         help=f"for transactions and against: some of {', '.join(WORKLOADS)}")
     add("--parts", type=part_names, metavar="A,B",
         help=f"for builtin: some of {', '.join(builtin.PARTS)}; for against: some of {', '.join(against.PARTS)} "
-             "(default: all but create, which times the creation of databases)")
+             "(default: the first three; readers adds one to each member, and create times the creation of databases)")
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
         help="for transactions, placement, archive, changes, against and static: the number of writers "
              "(default %(default)s)")

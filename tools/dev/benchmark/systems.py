@@ -19,6 +19,7 @@ LIB = os.environ.get("DUST_LIB", os.path.join(BUILD, "libdust.so"))
 KEYS = 100000  # rows of the table p
 TEXT = 20      # bytes in each
 PATIENCE_S = 120  # for a system to come up
+NO_LEASE = "PRAGMA dust_consistency = stale"  # so that checking the data does not make the writers wait
 
 _ports = []
 
@@ -173,9 +174,11 @@ class Dust(System):
             os.rename(seed, self.path(0))
         for i in range(members):
             w = self.member(i)
+            w.sql(NO_LEASE)
             w.sql("SELECT dust_role()" if self.variables(i) else
                   "SELECT dust_start('%s')" % self.addresses[0] if i == 0 else
                   "SELECT dust_join('%s', '%s')" % (self.addresses[i], self.addresses[0]))
+            w.sql(NO_LEASE)
             for sql in tables if i == 0 else ():
                 w.sql(sql)
         until("all members to vote", lambda: self.order()[0].one(

@@ -14,7 +14,7 @@ from workloads import (POINT_READ, REQUEST, UNCHANGED, WARM_UP_S, WORKLOADS, Cas
 
 RTT_MS = 5
 FLUSH_MS = 3
-SLOW_FLUSH_WORKLOADS = ("blind", "returning", "read-write", "read-write-speculative")
+SLOW_FLUSH_WORKLOADS = ("blind", "returning", "read-write", "read-write-auto", "read-write-speculative")
 BUSY_WRITERS = 12  # as many as the workers of three small web servers
 PAUSE_MS = 50  # the mean pause of a light writer
 FAILOVER_WRITERS = 8
@@ -63,7 +63,7 @@ def transactions(opt: argparse.Namespace, folder: str) -> Report:
 
 def same_statements(row: str) -> str:
     """A row with one of dust's options is compared with the other systems' row for the same statements."""
-    return row.replace(", speculative", "").replace(", `auto`", "")
+    return row.replace(", speculative", "").replace(", `auto`", "").replace(", `linearizable`", "")
 
 
 def transaction_table(found: dict[tuple[str, str], Samples], rows: list[str], setting: str,
@@ -90,7 +90,7 @@ def transaction_chart(found: dict[tuple[str, str], Samples], rows: list[str], ne
 def placement(opt: argparse.Namespace, folder: str) -> Report:
     workload, many = WORKLOADS["returning"], f"{opt.writers} writers"
     report = Report(f"A light writer pauses between transactions, for {PAUSE_MS} ms on average. The last column "
-                    "divides a row by the first one.")
+                    f"divides a row by the result of {many} on the leader.")
     for i, rtt_ms in enumerate(sorted({0, RTT_MS if opt.rtt_ms is None else opt.rtt_ms}, reverse=True)):
         with contextlib.ExitStack() as stack:
             cluster = start_cluster(stack, folder, rtt_ms)
@@ -104,11 +104,10 @@ def placement(opt: argparse.Namespace, folder: str) -> Report:
             report.extend(measure_in_turn({(row, network(rtt_ms)): case for row, case in rows.items()},
                                           opt.seconds, opt.reps))
         table = [[f"{workload.title}, {network(rtt_ms)}", "Commits per second", "Median / 99%, ms", "Rate / 99%"]]
-        for row, case in rows.items():
+        for row, case in list(rows.items())[1:]:  # the group `transactions` has the leader's figure
             own, base = case.samples, leader.samples
             ratios = ratio(own.rate, base.rate), ratio(own.percentile_ms(99), base.percentile_ms(99))
-            table.append([row, str(own), own.latency(),
-                          "" if case is leader or case.think_ms else " / ".join(map(number, ratios))])
+            table.append([row, str(own), own.latency(), "" if case.think_ms else " / ".join(map(number, ratios))])
         report.tables.append(table)
     return report
 

@@ -92,7 +92,9 @@ def start_sites(stack: contextlib.ExitStack, folder: str, rtt_ms: float) -> dict
     plain, cluster = start_plain(stack, folder), start_cluster(stack, folder, rtt_ms)
     plain_ports = [start_server(stack, plain.workers[0].target) for _ in cluster.workers]
     ports = [start_server(stack, member.target, BENCH_LOAD=LIB) for member in cluster.workers]
-    return {PLAIN: Site(plain, plain_ports, "default"), "dust": Site(cluster, ports, "default"),
+    return {PLAIN: Site(plain, plain_ports, "default"),
+            f"{PLAIN}, `BEGIN IMMEDIATE`": Site(plain, plain_ports, "begin-immediate"),
+            "dust": Site(cluster, ports, "default"),
             "dust, `transactions=immediate`": Site(cluster, ports, "immediate"),
             "dust, `transactions=auto`": Site(cluster, ports, "auto"),
             f"dust, `transactions=auto`, {FEW_ACCOUNTS} rows": Site(cluster, ports, "auto", FEW_ACCOUNTS)}

@@ -1,7 +1,7 @@
 """The Django application that web.py runs under gunicorn. It uses Django's own SQLite backend.
 
 BENCH_DATABASE is the database's path. If BENCH_LOAD is set, it names the libdust to load.
-POST /ALIAS/N adds 1 to account N. The database aliases differ only in dust's option `transactions`.
+POST /ALIAS/N adds 1 to account N. The database aliases differ only in how a transaction takes the write lock.
 """
 import os
 import sqlite3
@@ -10,7 +10,7 @@ from typing import Any
 
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
-from django.db import OperationalError, models, transaction
+from django.db import OperationalError, connections, models, transaction
 from django.http import HttpResponse
 from django.urls import path
 
@@ -27,9 +27,12 @@ if "BENCH_LOAD" in os.environ:
     loader.close()
 
 settings.configure(SECRET_KEY="benchmark", ALLOWED_HOSTS=["127.0.0.1"], ROOT_URLCONF=__name__,
-                   DATABASES={"default": database(""),
+                   DATABASES={"default": database(""), "begin-immediate": database(""),
                               **{mode: database(f"?transactions={mode}") for mode in ("immediate", "auto")}})
 application = get_wsgi_application()
+# Django has the option "transaction_mode" only from version 5.1 on.
+immediate = connections["begin-immediate"]
+immediate._start_transaction_under_autocommit = lambda: immediate.cursor().execute("BEGIN IMMEDIATE")
 
 
 class Account(models.Model):  # type: ignore[misc]

@@ -50,6 +50,9 @@ class Workload:
 
 SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
 AUTO = "PRAGMA dust_transactions = auto"
+# Loading the schema is a read, whose lease would outlast the sample. A connection that has run for a while has none.
+CONNECT = "PRAGMA dust_consistency = stale; PRAGMA synchronous = FULL; PRAGMA dust_consistency = local"
+READER_PAUSE_US = 5000
 LOCKED = "database is locked"
 WORK = r"\sleep 2000 us"
 INSERT = "INSERT INTO history(note) VALUES('entry')"
@@ -65,6 +68,9 @@ WORKLOADS = {
     "returning": Workload("`INSERT … RETURNING id`", (INSERT + " RETURNING id",), Totals(history_rows=1)),
     "read-write": Workload("Read, then write", READ_WRITE, Totals(accounts=1)),
     "pgbench": Workload("pgbench", PGBENCH, Totals(1, 1, 1, 1)),
+    "blind-linearizable": Workload("Blind `INSERT`, `linearizable`", (INSERT,), Totals(history_rows=1),
+                                   "PRAGMA dust_consistency = linearizable"),
+    "read-write-auto": Workload("Read, then write, `auto`", ("BEGIN", *READ_WRITE[1:]), Totals(accounts=1), AUTO),
     "read-write-speculative": Workload("Read, then write, speculative", READ_WRITE, Totals(accounts=1), SPECULATIVE),
     "pgbench-speculative": Workload("pgbench, speculative", PGBENCH, Totals(1, 1, 1, 1), SPECULATIVE),
     "busy": Workload("Read, 2 ms of work, write", ("BEGIN IMMEDIATE", SELECT, WORK, UPDATE, "COMMIT"),
@@ -168,6 +174,7 @@ class Case:
     writers: Sequence[int]
     client_processes: int = 0  # on each member; with 0, the writers run in the host process
     think_ms: float = 0
+    has_readers: bool = False  # a light one on each member, in a client process
     samples: Samples = field(default_factory=Samples)
 
     def _processes(self, stack: contextlib.ExitStack) -> list[tuple[Worker, int]]:
@@ -182,20 +189,31 @@ class Case:
                 found.append((worker, threads))
         return found
 
+    def _readers(self, stack: contextlib.ExitStack) -> list[Worker]:
+        readers = []
+        for host in self.system.workers if self.has_readers else []:
+            assert isinstance(self.system, Dust)
+            readers.append(reader := Worker("bench-script", host.target, BENCH_LOAD=self.system.lib))
+            stack.callback(reader.end)
+            reader.do("\t".join([f"open 1 {READER_PAUSE_US} {ACCOUNTS} {next(SEEDS)} 0", CONNECT, SELECT]))
+        return readers
+
     def _run(self, seconds: float, meanwhile: Callable[[], object]) -> list[list[str]]:
         """The answer of each process."""
-        setup = f"PRAGMA synchronous = FULL; {self.workload.setup}"
+        setup = f"{CONNECT}; {self.workload.setup}"
         timed = int(any(self.workload.adds))  # reads are too many to keep their times
         with contextlib.ExitStack() as stack:
-            processes = self._processes(stack)
+            processes, readers = self._processes(stack), self._readers(stack)
             for worker, threads in processes:
                 numbers = f"{threads} {round(self.think_ms * 1000)} {ACCOUNTS} {next(SEEDS)} {timed}"
                 worker.do("\t".join([f"open {numbers}", setup, *self.workload.statements]))
             from_ns = time.monotonic_ns() + round(min(WARM_UP_S, seconds) * 1e9)
-            for worker, _ in processes:
+            for worker in [*(writer for writer, _ in processes), *readers]:
                 worker.tell(f"run {from_ns} {from_ns + round(seconds * 1e9)}")
             meanwhile()
             answers = [worker.answer("run") for worker, _ in processes]
+            if failures := [text for reader in readers if (text := reader.answer("run")[1])]:
+                raise Failed(f"{self.system.name}: a read failed: {failures[0]}")
         return answers
 
     def measure(self, seconds: float, meanwhile: Callable[[], object] = lambda: None) -> None:
