@@ -40,6 +40,7 @@ static void add_report(struct rows *r, const struct member_report *report)
         cell_text(r, &c[3], line->condition < CONDITIONS ? conditions[line->condition] : "unknown");
         put_keys(r, &c[5], line);
         cell_int(&c[6], line->refuses_key != 0);
+        cell_int(&c[11], (line->flags & HEALTH_NO_READ_LEASE) != 0);
     }
     if (line->database != 0) {
         cell_int(&c[4], line->database);

@@ -5,11 +5,11 @@
 #include "ext/sql/call.h"
 #include "raft/identity/start_record.h"
 
-#define REPORTS_COLUMNS 11
+#define REPORTS_COLUMNS 12
 #define REPORTS_SCHEMA                                                                                                 \
     "CREATE TABLE x(id INTEGER, is_current INTEGER, is_connected INTEGER, condition TEXT, database INTEGER, "          \
     "keys TEXT, refuses_key INTEGER, disk_free_bytes INTEGER, disk_bytes INTEGER, turn_process INTEGER, turn_age_ms "  \
-    "INTEGER)"
+    "INTEGER, lacks_read_lease INTEGER)"
 
 #define STARTS_COLUMN(constant, column) ", " #column " TEXT"
 #define STARTS_COLUMNS (1 + START_FIELDS)

@@ -13,6 +13,7 @@
 #include "raft/health/start_table.h"
 #include "raft/membership/features.h"
 #include "raft/replication/archivers.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
@@ -88,6 +89,9 @@ static void finish_line(struct node *n, struct health_line *line)
     if (holder.grant != 0) {
         line->flags |= HEALTH_WRITING;
         line->write_lock_ms = capped(clock_ms() - holder.since_ms);
+    }
+    if (read_lease_state(n->db->store) >= READ_LEASE_BEHIND) {
+        line->flags |= HEALTH_NO_READ_LEASE;
     }
     if (archivers_lag(n, &lag_ms)) {
         line->flags |= HEALTH_ARCHIVES;

@@ -39,7 +39,8 @@ enum health_flag {
     HEALTH_SPARE = 1 << 1, /* raft/health/spares.c */
     HEALTH_WRITING = 1 << 2,
     HEALTH_ARCHIVES = 1 << 3,
-    HEALTH_LEAVING = 1 << 5, /* its programs have finished, and it may stop with them */
+    HEALTH_LEAVING = 1 << 5,       /* its programs have finished, and it may stop with them */
+    HEALTH_NO_READ_LEASE = 1 << 6, /* it has readers, but is too slow or too far behind for a lease */
 };
 
 /* The upper 24 flags are a Bloom filter of the targets that the member goes on archiving to. Versions up to 0.3.0 set none of

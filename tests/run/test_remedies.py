@@ -295,6 +295,15 @@ def slow_disk(site):
     return Remedy(a, says=b.address, after=lambda: b.set_fault("flush_ms", 0))
 
 
+@row("no_read_lease")
+def slow_reader(site):
+    a, b = start_with_standby(site, faults_in="data/")
+    b.set_fault("flush_ms", 20000)
+    a.sql("UPDATE kept SET x = x + 1")
+    reader = b.spawn("while sleep 1; do dust sql 'SELECT 1 FROM kept' data/app.db >/dev/null; done")
+    return Remedy(a, says=b.address, after=lambda: (b.set_fault("flush_ms", 0), reader.kill9()))
+
+
 @row("clock")
 def wrong_clock(site):
     a, b = start_with_standby(site, faults_in="data/")

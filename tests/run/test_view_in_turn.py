@@ -1,5 +1,5 @@
 """Members that write strictly in turn never find the database locked, because a commit waits for the other members that
-have a view (raft/databases/member_wait.h)."""
+hold a read lease (raft/lease/read_lease_member.c)."""
 import contextlib
 import os
 import sys
@@ -25,6 +25,8 @@ INSERTS = "for _ in range(arg): conn.execute('%s')" % INSERT
 def members(box):
     """The leader and two followers."""
     a, b, c = box.cluster(3)
+    for m in a, b, c:
+        m.sql("PRAGMA dust_consistency = stale")
     box.led_by(a, b, c)
     a.sql("CREATE TABLE t(x)")
     return a, b, c
@@ -46,6 +48,10 @@ def waits(member, commits=1, writer=None):
     before = metric(member)
     (writer or member).py(INSERTS, commits)
     return metric(member) - before
+
+
+def lease(member):
+    return member.one("SELECT dust_status('read_lease')")
 
 
 def in_turn(*writers):
@@ -106,7 +112,6 @@ def test_an_added_database(box):
     a.use("tenant.db", conn="tenant").sql("CREATE TABLE t(x)", conn="tenant")
     agree(a, b, c)
     in_turn(*[view(box, m.file("tenant.db"), name="on " + m.name) for m in (b, c)])
-    assert waits(a, 20) == 0  # nobody has a view of the first database
 
 
 def test_a_database_that_wakes_knows_of_the_view(box):
@@ -117,13 +122,14 @@ def test_a_database_that_wakes_knows_of_the_view(box):
     wait_until("it is asleep", lambda: "asleep" in b.states().values(), timeout=60)
     b.use("tenant.db", conn="tenant").sql(INSERT, conn="tenant")
     program.sql(INSERT)
-    assert metric(b) == 1
+    assert program.one("SELECT count(*) FROM t") == 2
 
 
 def test_a_frozen_member_delays_one_commit_and_is_waited_for_when_it_is_back(box, members):
-    a, _, c = members
+    a, b, c = members
     program = view(box, c.path)
     wait_until("commits wait", lambda: waits(a))
+    wait_until("only the view reads", lambda: lease(b) == "idle")
     c.freeze()
     assert waits(a, 200) <= 1
     c.thaw()
@@ -147,13 +153,14 @@ def test_a_distant_member_is_skipped_until_it_is_near(box, delay_ms):
             net.listen(front, port, m.name)
             join = "" if m is a else "&join=" + a.address
             m.open("file:%s?bind=127.0.0.1:%d&advertise=%s%s" % (m.path, port, m.address, join), uri=True)
+            m.sql("PRAGMA dust_consistency = stale")
             m.sql("CREATE TABLE IF NOT EXISTS t(x)")
         wait_until("three voters", lambda: a.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
         box.led_by(a, b, c)
         program = view(box, c.path)
         wait_until("commits wait", lambda: waits(a))
         set_delay(delay_ms)
-        wait_until("it is skipped", lambda: waits(a, 500) == 0)
+        wait_until("it is skipped", lambda: waits(a, 500) == 0 and lease(c) in ("slow", "behind"))
         set_delay(0)
         wait_until("commits wait again", lambda: waits(a, 20) == 20)
         in_turn(a, program)
@@ -170,24 +177,54 @@ def test_a_member_that_restarts_hears_of_the_view(box, members):
 
 def test_nothing_waits_unless_another_member_has_a_view(box, members):
     a, b, c = members
+    wait_until("nobody reads", lambda: set(map(lease, members)) == {"idle"})
     assert [waits(m, 20) for m in members] == [0, 0, 0]
     program = view(box, c.path)
-    assert waits(c, 20) == waits(c, 20, program) == 0
+    assert waits(c, 20, program) == 0
     wait_until("commits wait", lambda: waits(a) and waits(b))
     assert program.end() == 0
-    wait_until("the view is forgotten", lambda: waits(a, 20) + waits(b, 20) == 0)
+    wait_until("the lease is released", lambda: lease(c) == "idle")
+    wait_until("no commit waits", lambda: waits(a, 20) + waits(b, 20) == 0)
 
 
-def test_beside_version_0_3_0(box):
-    """One view has a host process of that version, which is neither told nor waited for."""
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_leases_begin_when_the_last_member_is_upgraded(box, version):
     old = box.member("old", load=False)
-    old.call("load", lib=old_release.built("0.3.0", "libdust.so"), conn="loader")
+    old.call("load", lib=old_release.built(version, "libdust.so"), conn="loader")
     old.create().sql("CREATE TABLE t(x)")
     b, c = box.member("b").join(old), box.member("c").join(old)
-    box.led_by(old, b, c)
-    through_view(box, old.path, name="on old").sql(INSERT)
-    assert waits(b, 20) == 0
-    program = view(box, c.path)
-    wait_until("commits wait", lambda: waits(b))
+    on_old, program = through_view(box, old.path, name="on old"), view(box, c.path)
+    for order in (old, b, c), (c, b, old):
+        box.led_by(*order)
+        on_old.sql(INSERT)
+        wait_until("no commit waits", lambda: waits(b, 20) == 0 and lease(c) == "off")
+    assert not [text for m in (old, b, c) for text in m.status().values() if "unknown kind" in str(text)]
+    old.kill9()  # the view takes over, with this version
+    wait_until("commits wait", lambda: lease(c) == "held" and waits(b, 20) == 20)
     in_turn(b, program)
-    assert not [text for text in old.status().values() if "unknown kind" in str(text)]
+
+
+@pytest.mark.parametrize("mode, has_other_reader", [("wal", False), ("wal", True), ("delete", False)])
+def test_a_view_reads_every_commit(box, members, mode, has_other_reader):
+    a, b, c = members
+    program = view(box, c.path, mode)
+    program.open(c.path, conn="other")
+    for n in range(1, ROUNDS):
+        if has_other_reader:
+            program.script("BEGIN; SELECT count(*) FROM t", conn="other")
+        (a, b)[n % 2].sql(INSERT)
+        assert program.one("SELECT count(*) FROM t") == n
+        if has_other_reader:
+            program.sql("COMMIT", conn="other")
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_a_view_waits_for_a_member_that_was_paused(box, members, mode):
+    a, _, c = members
+    program = view(box, c.path, mode)
+    wait_until("it has a lease", lambda: lease(c) == "held")
+    c.freeze()
+    a.sql(INSERT)
+    read = program.start("sql", conn="main", sql="SELECT count(*) FROM t", params=[])
+    c.thaw()
+    assert program.get(read) == [[1]]

@@ -140,6 +140,31 @@ def test_after_a_refusal_the_query_takes_the_lock_first(m):
     assert write_after(m, read, "INSERT INTO log VALUES(0)") is None
 
 
+@pytest.mark.parametrize("reads", [["PRAGMA main.table_info(t)"], ["SELECT x FROM log", "PRAGMA table_info(t)"]])
+def test_a_migration_that_reads_a_pragma_gets_the_lock_on_its_retry(m, reads):
+    def begin():
+        for sql in "BEGIN", *reads:
+            m.sql(sql)
+    begin()
+    m.sql("UPDATE t SET v = 1", conn="other")
+    assert m.error("ALTER TABLE t ADD email").name == "SQLITE_BUSY_SNAPSHOT"
+    m.sql("ROLLBACK")
+    begin()
+    assert m.error("UPDATE t SET v = 2", conn="other").name == "SQLITE_BUSY"
+    m.sql("ALTER TABLE t ADD email")
+    m.sql("COMMIT")
+
+
+def test_a_rare_refusal_is_borne_but_not_two_in_a_row(m):
+    read, change = "SELECT v FROM t WHERE k = 1", "UPDATE t SET v = v + 1"
+    assert write_after(m, read, change) == "SQLITE_BUSY_SNAPSHOT"
+    m.py("for sql in arg * 260: conn.execute(sql).fetchall()", ["BEGIN", read, change, "COMMIT"])
+    assert [write_after(m, read, change) for _ in range(2)] == ["SQLITE_BUSY_SNAPSHOT"] * 2
+    m.sql("BEGIN")
+    m.sql(read)
+    assert m.error(change, conn="other").name == "SQLITE_BUSY"
+
+
 ELSEWHERE = [
     ["CREATE TEMP TABLE w AS SELECT * FROM t"],
     ["CREATE TEMP VIEW w AS SELECT * FROM t", "DROP VIEW w"],

@@ -171,6 +171,22 @@ static void check_speed(struct exam *x, const struct listed_member *m)
     findings_add(x->out, f);
 }
 
+static void check_read_lease(struct exam *x, const struct listed_member *m)
+{
+    struct finding f = {.level = FINDING_ADVICE, .check = CHECK_NO_READ_LEASE, .member = m->id};
+
+    if (!m->is_current || !is(reported(x, m, "lacks_read_lease"), "1")) {
+        return;
+    }
+    f.problem =
+        say("%z is too slow or distant for a read lease, so its reads can miss the latest commits", subject_of(m));
+    f.advice = say(
+        "Give it a faster disk or network. Or give its programs --consistency linearizable, which costs each read a "
+        "round trip, or `stale` if they can do with older data. To compare the members:");
+    f.command = say("dust sql 'SELECT id, flush_ms, lag FROM dust_health JOIN dust_members USING (id)' %s", x->db);
+    findings_add(x->out, f);
+}
+
 static void judge_disk(struct exam *x, const struct listed_member *m, long long room, long long size)
 {
     bool is_low = room < DISK_LEAST_BYTES || (room < size / 100 * DISK_LOW_PERCENT && room < DISK_LOW_BYTES);
@@ -274,6 +290,7 @@ void members_check(struct exam *x)
         check_progress(x, &m);
         check_databases(x, &m);
         check_speed(x, &m);
+        check_read_lease(x, &m);
         check_disk(x, &m);
         check_clock(x, &m, usual_ms);
         check_write_lock(x, &m);
