@@ -22,6 +22,7 @@ import threading
 import time
 
 import cells
+import leases
 
 ACCOUNTS = 8
 START = 100
@@ -337,19 +338,27 @@ class Client(threading.Thread):
         """A read outside any transaction."""
         self.on_cells(None, cells.Statements.read, False, True)
 
+    def lease(self, level):
+        """What leases.py has to know of a read that is about to begin."""
+        host, is_held = leases.look(self.path) if level == "local" else (None, False)
+        return {"lease": leases.HOST if host == os.getpid() else leases.CLIENT} if is_held else {}
+
     def op_read(self):
         """A snapshot of everything, at some level."""
         level = self.random.choice(self.levels)
         key = int(time.monotonic() / 30) * KEYS + self.random.randrange(KEYS)
 
         def body(c, op):
+            lease = self.lease(level)
             c.execute("BEGIN")
             n, last = self.last(c)
             accounts = [r[0] for r in c.execute("SELECT balance FROM account ORDER BY id")]
             lists = {key: [r[0] for r in c.execute("SELECT value FROM list WHERE key = ? ORDER BY at", (key,))]}
-            v = c.execute("SELECT v FROM counter").fetchone()[0]
+            (v,), (bumps,) = c.execute("SELECT v FROM counter ORDER BY id")
+            (elements,), = c.execute("SELECT max(rowid) FROM element")
             c.execute("COMMIT")
-            return {"n": n, "last": last, "accounts": accounts, "lists": lists, "v": v, "takeover": takeover.is_set()}
+            return {"n": n, "last": last, "accounts": accounts, "lists": lists, "v": v, "takeover": takeover.is_set(),
+                    "bumps": bumps, "elements": elements or 0, **lease}
 
         self.do({"op": "read", "level": level}, body, level)
 
@@ -360,7 +369,7 @@ class Client(threading.Thread):
         pad = self.random.choice([0, 0, 0, 100, 5000])
 
         def body(c, op):
-            c.execute("INSERT INTO element(value, pad) VALUES(?, randomblob(?))", (op, pad))
+            return {"rowid": c.execute("INSERT INTO element(value, pad) VALUES(?, randomblob(?))", (op, pad)).lastrowid}
 
         self.do({"op": "add"}, body)
 

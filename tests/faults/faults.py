@@ -2,7 +2,7 @@
 """A cluster under faults: real processes, recorded operations, a checker.
 
     faults.py [--seed N] [--seconds S] [--members 3|5] [--databases N] [--supervise] [--everything] [--threads N]
-              [--faults a,b,...] [--keep DIR] [--quiet]
+              [--upgrade] [--faults a,b,...] [--keep DIR] [--quiet]
 
 Runs one cluster for S seconds of faults, then heals everything, waits until all members are equal, and checks the whole
 history (history.py). Prints what was done and what was found; the exit status is 0 if nothing was. The same seed makes
@@ -11,9 +11,11 @@ folder with histories, files and the log of faults stays, and its name is printe
 
 DUST_LIB, DUST_FAULTS (folder of the built proxy and preload library) say what is tested. With DUST_OTHER_LIB, a second build
 of the library, the cluster is mixed: neighbours begin with different builds, and a member changes its build at each start.
+With --upgrade, all begin with that second build, and change to DUST_LIB one by one in the first half of the run.
 """
 import argparse
 import json
+import math
 import mmap
 import os
 import random
@@ -37,6 +39,7 @@ import error_lines  # noqa: E402
 import everything  # noqa: E402
 import healed  # noqa: E402
 import history  # noqa: E402
+import leases  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
 import supervised  # noqa: E402
@@ -72,6 +75,10 @@ class Network:
 
     def link(self, a, b, state="open", delay=0, jitter=0, loss=0, dup=0, reorder=0):
         assert self.tell("link %s %s %s %d %d %d %d %d" % (a, b, state, delay, jitter, loss, dup, reorder)) == "ok"
+
+    def trace(self, path):
+        answer = self.tell("trace " + path)
+        assert answer == "ok", answer
 
     def stat(self):
         return dict(zip(("passed", "dropped", "delayed", "doubled", "reordered"), map(int, self.tell("stat").split())))
@@ -148,6 +155,8 @@ class Member(cluster.Worker):
                 "FAULTS_UNDO": self.undo, "DUST_TIMEOUT": str(TIMEOUT_MS)}
 
     def library(self):
+        if self.run.upgrades:
+            return LIBS[self in self.run.to_upgrade]
         return LIBS[(ord(self.name) + self.start_number) % 2]
 
     def load(self, process):
@@ -258,6 +267,7 @@ class Member(cluster.Worker):
 
     def wipe(self):
         self.kill9()
+        self.run.leases.end_removal(self.name)
         shutil.rmtree(self.dir)
         os.makedirs(self.dir)
         power.clear(self.undo)
@@ -301,6 +311,7 @@ class Run:
         self.box = cluster.Box("faults")
         self.keyed = args.key == "yes" or (args.key is None and (args.everything or self.seed >> 1 & 1 == 1))
         self.net = Network(self.seed, self.box.make_key() if self.keyed else None)
+        self.net.trace(self.box.path("connections.log"))
         self.begun = time.monotonic()
         self.log_file = open(os.path.join(self.box.dir, "faults.log"), "w")
         self.counts = {}
@@ -312,6 +323,11 @@ class Run:
         self.supervises, self.replaced = args.supervise, {}
         self.survival = {survival.SURVIVED: 0, survival.WARNED: 0}
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
+        self.leases = leases.Leases()
+        self.upgrades, self.to_upgrade = args.upgrade, []
+        if self.upgrades:
+            self.to_upgrade = self.random.sample(self.members, len(self.members))
+            self.leases.possible_from = math.inf
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
         if self.supervises and not args.faults:
             self.faults += 3 * supervised.FAULTS + survival.FAULTS
@@ -399,8 +415,11 @@ class Run:
 
     def torment(self):
         self.until = time.monotonic() + self.seconds
-        while time.monotonic() < self.until:
+        while time.monotonic() < self.until or self.to_upgrade:
             self.wait(0.3, 2.5)
+            if self.is_upgrade_due():
+                self.inflict([upgrade])
+                continue
             # Few other faults abort a version that somebody has read, so this one comes first, and often.
             if abort_version in self.faults and (self.counts.get("abort_version", 0) < min(3, self.seconds / 14) or
                                                  self.random.random() < 0.1):
@@ -408,7 +427,13 @@ class Run:
                 self.wait(0.3)
             n = self.random.choice([1, 1, 1, 2, 2, 3])
             makes = self.random.sample(self.faults, min(n, len(self.faults)))
+            makes = [f for f in makes if not (self.to_upgrade and f in AFTER_UPGRADE)]
             self.inflict([f for f in makes if f in ALONE][:1] or makes)
+
+    def is_upgrade_due(self):
+        """At even intervals, and the last one in the middle of the run."""
+        left = len(self.to_upgrade)
+        return left > 0 and self.until - time.monotonic() < self.seconds / 2 * (1 + (left - 1) / len(self.members))
 
     def inflict(self, makes):
         chosen = []
@@ -571,6 +596,9 @@ class Run:
         ops = history.load([p for p in paths if os.path.exists(p)])
         c = history.Checker(ops, final, client.ACCOUNTS, client.START)
         self.violations += c.check() + view_process.unexpected_errors(ops.values())
+        with open(self.box.path("connections.log")) as lines:
+            self.leases.add_connections(lines, SLOW)
+        self.violations += self.leases.check(ops.values())
         c.notes["view"] = view_process.count(ops.values(), self.ages)
         c.notes["longest wait"] = self.waiting.longest(ops.values())
         self.violations += waiting.violations(c.notes["longest wait"])
@@ -581,6 +609,7 @@ class Run:
             c.notes["everything"] = self.everything.notes
         c.notes["error lines"] = self.errors.check()
         added, c.notes["databases"] = self.databases.check()
+        c.notes["leased reads"], c.notes["leased reads exempt"] = self.leases.counts, self.leases.exempt
         outcomes = {}
         for op in [*ops.values(), *added]:
             outcomes[op.outcome] = outcomes.get(op.outcome, 0) + 1
@@ -626,6 +655,17 @@ def kill(run):
     m = run.pick()
     if m is None:
         return
+    m.kill9()
+    yield m.name
+    m.come_back()
+    yield m.name + " is back"
+
+
+def upgrade(run):
+    """The next member comes back with the build under test."""
+    m = run.to_upgrade.pop()
+    if not run.to_upgrade:
+        run.leases.possible_from = time.monotonic_ns()
     m.kill9()
     yield m.name
     m.come_back()
@@ -901,6 +941,7 @@ def replace(run):
     others = [x for x in up if x is not m]
     id_ = m.ask("SELECT dust_id()")
     run.leaving.add(m)  # without an answer it may yet be removed
+    run.leases.begin_removal(m.name)
     if id_ is None or run.random.choice(others).ask("SELECT dust_remove(%d)" % id_, 40) is None:
         return
     m.wipe()
@@ -1006,6 +1047,7 @@ FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, free
           slow_disk, hung_disk, closed_port, *supervised.FAULTS, *everything.FAULTS, *survival.FAULTS]
 ALONE = [replace, lose_disk, takeover, abort_version, hung_disk, *supervised.ALONE,
          *survival.FAULTS]  # never combined with another fault
+AFTER_UPGRADE = [replace, lose_disk, takeover]  # these could take the last older host process out of the cluster early
 BY_NAME_ONLY = supervised.FAULTS + everything.FAULTS + survival.FAULTS
 
 
@@ -1018,6 +1060,7 @@ def main():
     p.add_argument("--supervise", action="store_true", help="also hang and crash a server under `dust run --lock`")
     p.add_argument("--everything", action="store_true", help="several databases, --supervise, a key, a spare, an archive, "
                    "the feed, a webhook and HTTP")
+    p.add_argument("--upgrade", action="store_true", help="from DUST_OTHER_LIB, a release without read leases")
     p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))
@@ -1034,6 +1077,8 @@ def main():
     unknown = set(args.faults) - {f.__name__ for f in FAULTS}
     if unknown:
         p.error("no such fault: " + " ".join(sorted(unknown)))
+    if args.upgrade and LIBS[0] == LIBS[1]:
+        p.error("--upgrade needs the older release's library in DUST_OTHER_LIB")
     run = Run(args)
     result = run.main()
     os.environ["DUST_KEEP"] = "1"

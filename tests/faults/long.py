@@ -2,6 +2,7 @@
 """Many runs of the fault harness, seed after seed, three and five members in turn, for so many minutes of faults.
 
     long.py [--minutes M] [--seconds S] [--seed N] [--members 3|5] [--databases N] [--supervise] [--everything]
+            [--upgrade]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
 exit status is 0 if there were none and every kind of read occurred, and both SQLites did every kind of work through the view; the folder of
@@ -40,8 +41,9 @@ def main():
     p.add_argument("--databases", type=int, default=1, help="as for faults.py")
     p.add_argument("--supervise", action="store_true", help="as for faults.py")
     p.add_argument("--everything", action="store_true", help="as for faults.py")
+    p.add_argument("--upgrade", action="store_true", help="as for faults.py")
     args = p.parse_args()
-    switches = ["--supervise"] * args.supervise + ["--everything"] * args.everything
+    switches = ["--supervise"] * args.supervise + ["--everything"] * args.everything + ["--upgrade"] * args.upgrade
     seed, done, violations = args.seed, 0, 0
     sums, reads, added = collections.Counter(), collections.Counter(), collections.Counter()
     longest, replaced = {}, collections.defaultdict(list)
@@ -60,6 +62,8 @@ def main():
         outcomes.update(result.get("outcomes", {}))
         network.update(result.get("network", {}))
         reads.update(result.get("notes", {}).get("reads", {}))
+        reads.update({"leased, " + kind: n for kind, n in result.get("notes", {}).get("leased reads", {}).items()})
+        sums["exempt"] += result.get("notes", {}).get("leased reads exempt", 0)
         added.update(result.get("notes", {}).get("databases", {}))
         added.update(result.get("notes", {}).get("everything", {}))
         added.update(result.get("notes", {}).get("survival", {}))
@@ -76,6 +80,7 @@ def main():
     print("outcomes: " + ", ".join("%s %d" % i for i in sorted(outcomes.items(), key=lambda i: -i[1])))
     print("messages: " + ", ".join("%s %d" % i for i in network.items()))
     print("reads: " + "; ".join("%s %d" % i for i in reads.items()))
+    print("leased reads that were exempt: %d" % sums["exempt"])
     print("longest time without a commit, in s: " + ", ".join("%s %g" % i for i in sorted(longest.items())))
     for kind, times in replaced.items():
         print("the next copy after a %s, in s: median %g, longest %g, of %d" % (

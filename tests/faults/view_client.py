@@ -1,6 +1,7 @@
 """The workloads of client.py, for a program that has its own SQLite and runs under `dust run --builtin-sqlite`.
 
 Its reads never go back within its process, but may be a moment behind its member, which is what `stale` promises.
+Under a read lease they must also see every commit that has returned (leases.py).
 Under `--consistency linearizable` they are recorded, and so checked, as linearizable ones. Every I/O error leaves the
 outcome unknown.
 
@@ -11,6 +12,7 @@ import sqlite3
 
 import cells
 import client
+import leases
 
 MIX = {name: weight for name, weight in client.MIX.items() if name not in ("look", "settings")} | {"checkpoint": 3}
 LINEARIZABLE_MIX = MIX | {"read": 30, "look": 10}
@@ -21,7 +23,7 @@ LINGER_S = 0.03
 
 
 class Client(client.Client):
-    age = journal_mode = None
+    age = journal_mode = first_host = None
 
     @staticmethod
     def classify(e):
@@ -52,6 +54,11 @@ class Client(client.Client):
     def do(self, what, body, level="local"):
         what = dict(what, sqlite=self.age, journal_mode=self.journal_mode)
         return super().do(what, body, level)
+
+    def lease(self, level):
+        host, is_held = leases.look(self.path) if level != "linearizable" else (None, False)
+        may_be_held_back = self.journal_mode != "wal" or host != self.first_host
+        return {"lease": leases.VIEW, "may_be_held_back": may_be_held_back} if is_held else {}
 
     def op_checkpoint(self, level="local"):
         kind = self.random.choice(CHECKPOINTS)
@@ -98,5 +105,6 @@ def start(path, history_path, who, seed, threads, pause, age, journal_mode, line
     for i in range(threads):
         c = Client(path, history, "%s/%d" % (who, i), "%s/%s/%d" % (seed, who, i), mix, 8.0)
         c.pause, c.age, c.journal_mode, c.levels = pause, age, journal_mode, [level]
+        c.first_host, _ = leases.look(path)
         client.clients.append(c)
         c.start()
