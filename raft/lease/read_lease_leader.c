@@ -360,8 +360,8 @@ static void tell_writers(struct node *n, struct record *h, uint64_t now)
 static void hurry_entries(struct node *n, raft_id id)
 {
     replicate_wanted(n, id, inside_last_index(&n->raft) + 1);
-    if (n->raft.last_stored > n->raft.commit_index && features_all(n, FEATURE_EARLY_COMMIT)) {
-        early_commit_offer(n, id);
+    if (features_all(n, FEATURE_EARLY_COMMIT)) {
+        replicate_has_notice(n, id, early_commit_offer_to_holder(n, id));
     }
 }
 

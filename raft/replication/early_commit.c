@@ -21,7 +21,8 @@
  *   - The leader fails after a notice: the entry is on two disks, and every later leader has it.
  *   - The follower has moved to a later term before the entry is stored: it ignores the notice.
  *
- * Members that are less than DISTANT_MS apart get no notices. There a message costs about as much as it saves. */
+ * Members that are less than DISTANT_MS apart get no notices. There a message costs about as much as it saves. The
+ * holder of a read lease gets them at any distance, in place of the commit index. */
 #include "raft/replication/early_commit.h"
 
 #include <stdio.h>
@@ -108,12 +109,17 @@ static bool is_majority_with(const struct node *n, const struct raft_server *oth
            other->role == RAFT_VOTER && guard_settled(&n->guard) && n->raft.configuration_uncommitted_index == 0;
 }
 
-/* NULL: it gets no notices. */
+/* NULL: a notice would not let it commit. */
+static struct recipient *voter(struct node *n, raft_id id)
+{
+    bool may_commit = node_is_leader(n) && !n->disputed && is_majority_with(n, inside_server(&n->raft, id));
+
+    return may_commit ? recipient_of(n, id) : NULL;
+}
+
 static struct recipient *distant_voter(struct node *n, raft_id id)
 {
-    struct recipient *to = node_is_leader(n) && !n->disputed && is_majority_with(n, inside_server(&n->raft, id))
-                               ? recipient_of(n, id)
-                               : NULL;
+    struct recipient *to = voter(n, id);
 
     return to != NULL && to->until_distant == 0 ? to : NULL;
 }
@@ -123,15 +129,29 @@ bool early_commit_is_used(struct node *n, raft_id id)
     return distant_voter(n, id) != NULL;
 }
 
-void early_commit_offer(struct node *n, raft_id id)
+static void send_notice(struct node *n, struct recipient *to)
 {
     struct leader_stored notice = {.term = n->raft.current_term, .index = n->raft.last_stored};
-    struct recipient *to = notice.index > n->raft.commit_index ? distant_voter(n, id) : NULL;
 
     if (to != NULL && notice.index > index_in_this_term(n, to->told)) {
         to->told = n->early_commit->highest = notice;
-        rpc_send(n, node_address(n, inside_server(&n->raft, id)), id, leader_stored_encode(&notice));
+        rpc_send(n, node_address(n, inside_server(&n->raft, to->id)), to->id, leader_stored_encode(&notice));
     }
+}
+
+void early_commit_offer(struct node *n, raft_id id)
+{
+    if (n->raft.last_stored > n->raft.commit_index) {
+        send_notice(n, distant_voter(n, id));
+    }
+}
+
+raft_index early_commit_offer_to_holder(struct node *n, raft_id id)
+{
+    struct recipient *to = voter(n, id);
+
+    send_notice(n, to);
+    return to != NULL ? index_in_this_term(n, to->told) : 0;
 }
 
 raft_index early_commit_bound(const struct node *n)

@@ -29,6 +29,9 @@ void early_commit_round_trip(struct node *n, raft_id id, uint64_t took_ms);
  * commit. Call only while all members support FEATURE_EARLY_COMMIT. */
 void early_commit_offer(struct node *n, raft_id id);
 
+/* The same for the holder of a read lease, however near it is. Returns the index of its newest notice, or 0. */
+raft_index early_commit_offer_to_holder(struct node *n, raft_id id);
+
 /* Is this member a follower that gets such notices? */
 bool early_commit_is_used(struct node *n, raft_id id);
 

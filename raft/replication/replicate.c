@@ -188,6 +188,13 @@ void replicate_wanted(struct node *n, raft_id id, raft_index index)
     }
 }
 
+void replicate_has_notice(struct node *n, raft_id id, raft_index index)
+{
+    if (index > was_told(n, id)) {
+        set_told(n, id, index);
+    }
+}
+
 void replicate_urgent(struct node *n, raft_id id)
 {
     n->replicate->urgent |= bit_of(id);

@@ -36,6 +36,9 @@ void replicate_urgent(struct node *n, raft_id id);
 /* A reader on this member waits for this index: send it everything up to there without delay. */
 void replicate_wanted(struct node *n, raft_id id, raft_index index);
 
+/* This member commits up to this index by itself (early_commit.c), so only the next heartbeat need say so. */
+void replicate_has_notice(struct node *n, raft_id id, raft_index index);
+
 /* Tell the commit index to the followers that need it now. Call before the event loop sleeps. */
 void replicate_commit(struct node *n);
 
