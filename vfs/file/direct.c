@@ -121,6 +121,9 @@ bool direct_is_newest(struct dfile *f)
 
 uint64_t direct_locate(struct dfile *f, struct head_page *out)
 {
+    if (f->store == NULL) { /* in a client process, before its first read */
+        file_bind(f);
+    }
     *out = head_page_of(f->store);
     if (!other_members_uses_lease(f)) {
         out->lease_at = 0;

@@ -5,6 +5,7 @@
 #include "vfs/store/store_impl.h"
 
 _Static_assert(STORE_LIVE == 0, "see ended_at");
+_Static_assert(offsetof(struct store_head, read_lease) == 0x500, "tests/faults/leases.py reads it there");
 
 struct head_page head_page_of(const struct store *s)
 {
