@@ -172,7 +172,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     }
     status_int(r, "ready", v.ready);
     status_int(r, "caught_up", atomic_load(&h->db->caught_up));
-    status_text(r, "read_lease", read_lease_state_name(read_lease_state(h->db->store)));
+    status_text(r, "read_lease", read_lease_describe(h->db->store));
     status_int(r, "term", v.term);
     status_text(r, "head", vid_hex(&head.id, hex));
     status_int(r, "index", store_applied(h->db->store));

@@ -298,10 +298,14 @@ def slow_disk(site):
 @row("no_read_lease")
 def slow_reader(site):
     a, b = start_with_standby(site, faults_in="data/")
-    b.set_fault("flush_ms", 20000)
-    a.sql("UPDATE kept SET x = x + 1")
-    reader = b.spawn("while sleep 1; do dust sql 'SELECT 1 FROM kept' data/app.db >/dev/null; done")
-    return Remedy(a, says=b.address, after=lambda: (b.set_fault("flush_ms", 0), reader.kill9()))
+    b.set_fault("slow_log_ms", 1000)
+
+    def lacks_lease():
+        b.sql("SELECT count(*) FROM kept")
+        return a.sql("SELECT max(lacks_read_lease) FROM dust_reports") == [[1]]
+    writer = a.spawn("while sleep 0.5; do dust sql 'UPDATE kept SET x = x + 1' data/app.db; done")
+    wait_until("it has no lease", lacks_lease, 60, 0.5)
+    return Remedy(a, says=b.address, after=lambda: (b.set_fault("slow_log_ms", 0), writer.kill9()))
 
 
 @row("clock")

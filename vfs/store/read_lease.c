@@ -15,10 +15,14 @@ enum read_lease_state read_lease_state(const struct store *s)
     return state_of(atomic_load(&s->head->read_lease));
 }
 
-const char *read_lease_state_name(enum read_lease_state state)
+const char *read_lease_describe(const struct store *s)
 {
     static const char *const names[] = {"off", "idle", "held", "unanswered", "behind", "slow"};
+    enum read_lease_state state = read_lease_state(s);
 
+    if (state == READ_LEASE_HELD && !read_lease_is_held(s)) {
+        state = READ_LEASE_BEHIND;
+    }
     return names[state <= READ_LEASE_SLOW ? state : READ_LEASE_OFF];
 }
 

@@ -47,7 +47,9 @@ static inline bool read_lease_has_expired(uint64_t word)
 }
 
 enum read_lease_state read_lease_state(const struct store *s);
-const char *read_lease_state_name(enum read_lease_state state);
+
+/* The state for dust_status. A lease that has expired, because the event loop is held up, is "behind". */
+const char *read_lease_describe(const struct store *s);
 
 /* Is it held at this moment? */
 bool read_lease_is_held(const struct store *s);
