@@ -216,6 +216,8 @@ if get_option('b_sanitize') == 'none'
     # sim/history.c, which only looks on
     'store_stage', 'store_publish', 'store_agree', 'store_fold_begin', 'seal_begin', 'seal_finish',
     cowsql ? 'cowsql_barrier' : 'raft_barrier', 'node_start', 'storage_put',
+    # sim/leases.c
+    'read_lease_publish',
     # sim/tenants_history.c
     'store_open',
     # sim/upgrade.c

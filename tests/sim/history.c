@@ -23,6 +23,7 @@
 #include "tests/sim/faults.h"
 #include "tests/sim/locks.h"
 #include "tests/sim/tenants_history.h"
+#include "tests/sim/leases.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/ondisk.h"
 #include "tests/sim/sched.h"
@@ -198,6 +199,7 @@ void op_acked(struct op *op)
     }
     if (op->position > history.acked_position) {
         history.acked_position = op->position;
+        leases_acked(op->position);
         history.acked_n = history.places[op->position].n;
         if (history.n_acks == history.acks_room) {
             history.acks_room = history.acks_room == 0 ? 1024 : 2 * history.acks_room;

@@ -2,7 +2,10 @@
 #include "tests/sim/leases.h"
 
 #include "tests/sim/faults.h"
+#include "tests/sim/history.h"
 #include "tests/sim/machine.h"
+#include "tests/sim/sched.h"
+#include "tests/sim/tenants_history.h"
 #include "vfs/file/file.h"
 #include "vfs/store/read_lease.h"
 
@@ -18,6 +21,15 @@ struct clock {
     uint64_t disconnected_ns;
 };
 
+/* What a member has last published in its first database. */
+struct lease {
+    unsigned life;
+    uint64_t until_ms; /* 0: it holds none */
+    uint64_t position;
+};
+
+static struct lease leases[MACHINES_MAX + 1];
+static uint64_t acked_position;
 static struct clock clocks[MACHINES_MAX + 1];
 static uint64_t varied_ns;
 
@@ -89,11 +101,62 @@ static bool is_held(sqlite3 *db)
     return file_of(file) != NULL && read_lease_is_held(file_of(file)->store);
 }
 
+static bool is_excused(const struct machine *m)
+{
+    const struct clock *c = &clocks[m->number];
+    uint64_t excused_ns = c->thawed_ns > c->disconnected_ns ? c->thawed_ns : c->disconnected_ns;
+
+    return m->leaving || c->is_frozen || world.now_ns <= excused_ns + READ_LEASE_OVER_MS * MS_NS;
+}
+
+/* Clients read too seldom to meet every moment, so this stands for a read at each one that matters. */
+static void check_holder(const struct machine *m)
+{
+    const struct lease *l = &leases[m->number];
+    uint64_t position = l->position > m->position ? l->position : m->position;
+
+    if (!m->up || l->life != m->life || is_excused(m) || leases_clock_ns(m) / MS_NS >= l->until_ms) {
+        return;
+    }
+    if (position < acked_position) {
+        violation("m%u holds a read lease at version %llu, and the commit of version %llu has returned", m->number,
+            (unsigned long long)position, (unsigned long long)acked_position);
+    }
+}
+
+void leases_acked(uint64_t position)
+{
+    acked_position = position;
+    for (unsigned i = 1; i <= n_machines; i++) {
+        check_holder(&machines[i]);
+    }
+}
+
+void __wrap_read_lease_publish(struct store *s, uint64_t word);
+void __real_read_lease_publish(struct store *s, uint64_t word);
+
+void __wrap_read_lease_publish(struct store *s, uint64_t word)
+{
+    const struct machine *m = task_machine();
+    struct lease *l = &leases[m->number];
+    struct head_info head;
+
+    __real_read_lease_publish(s, word);
+    if (acked_position == 0 || tenants_own(s)) {
+        return;
+    }
+    *l = (struct lease){.life = m->life};
+    if (read_lease_state(s) == READ_LEASE_HELD) {
+        store_agreed(s, &head);
+        (void)history_find(&head.id, &l->position);
+        l->until_ms = word >> READ_LEASE_STATE_BITS;
+        check_holder(m);
+    }
+}
+
 bool leases_cover(const struct machine *m, sqlite3 *db)
 {
-    const struct clock *c = running_clock(m);
-    uint64_t excused_ns = c->thawed_ns > c->disconnected_ns ? c->thawed_ns : c->disconnected_ns;
-    bool is_covered = !m->leaving && world.now_ns > excused_ns + READ_LEASE_OVER_MS * MS_NS && is_held(db);
+    bool is_covered = is_held(db) && !is_excused(m);
 
     cover(COVERED_LEASED, is_covered);
     return is_covered;

@@ -30,6 +30,9 @@ void leases_disconnected(const struct machine *m);
 /* Does a read that begins now have to see every commit that has returned? */
 bool leases_cover(const struct machine *m, sqlite3 *db);
 
+/* The commit at this position of the history has returned. Checks that every holder has it. */
+void leases_acked(uint64_t position);
+
 /* A `local` read has ended. */
 void leases_count_read(sqlite3 *db);
 

@@ -244,6 +244,23 @@ static void test_before_its_job(void **state)
     sealed_free(later);
 }
 
+/* No leader has said that the holders of read leases show it, so it returns when their leases must have expired. */
+static void test_before_its_job_with_read_leases(void **state)
+{
+    struct sealed *s = transaction(3, 1, ENTRY_PART_MAX);
+    struct writer w;
+
+    (void)state;
+    n->raft.current_term = 1;
+    early = s;
+    begin(&w, s, true);
+    wait_posted(1);
+    assert_true(submit_awaits_holders(r));
+    submit_answer_all(r);
+    assert_int_equal(end(&w), DUST_OK);
+    sealed_free(s);
+}
+
 /* Another one is agreed on in its place, before its job and after. */
 static void test_another_one(void **state)
 {
@@ -526,6 +543,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_between_its_parts, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_before_its_job, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_before_its_job_with_read_leases, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_another_one, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_stopped, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_passed_over, set_up, tear_down),
