@@ -27,6 +27,8 @@
  *   - A message is lost: the next request repeats the report, and a writer's member asks again at each tick.
  *   - The leader changes: the lease runs on, and the member reports to the new leader at once.
  *   - A database is paused or replays the log: it has no lease meanwhile, and holds up no commit.
+ *   - A view cannot move: the member falls behind. After STUCK_VIEW_TICKS it stops waiting for that view, so that its other
+ *     readers have a lease again.
  *   - This machine's clock stops with the machine: reads can miss commits until the member has read its socket. */
 #include "raft/lease/read_lease_member.h"
 
@@ -45,6 +47,7 @@
 #include "vfs/util/bug.h"
 
 #define RENEW_MS 100U
+#define STUCK_VIEW_TICKS (2000U / TICK_MS)
 #define IDLE_MS 10000U
 #define REQUEST_TIME_SHIFT 8 /* a request's number is its time, so it also grows from one process to the next */
 
@@ -64,6 +67,7 @@ struct read_lease_member {
     struct read_lease_answer answer; /* waits until its index is shown; request 0: none */
     raft_term term;
     raft_index shown, reported;
+    uint64_t shown_tick; /* when `shown` last grew, or had nothing to grow by */
     bool must_report;
 
     raft_index visible;     /* the other holders show what is committed up to here, */
@@ -189,21 +193,27 @@ static void follow_clock(struct node *n, uint64_t now)
     }
 }
 
-static void update_shown(struct node *n, uint64_t now)
+static void update_shown(struct node *n)
 {
     struct read_lease_member *m = n->read_lease_member;
+    bool has_stuck_view = n->ticks - m->shown_tick >= STUCK_VIEW_TICKS && m->state > READ_LEASE_HELD;
     raft_index shown = fsm_applied(n);
 
     if (shown <= m->shown || fsm_stuck(n) != NULL || n->disputed) {
+        m->shown_tick = n->ticks;
         return;
     }
     FOR_EACH_REPLICA (r, n) {
+        if (has_stuck_view) {
+            mirrors_give_up_on_laggards(r->db->store);
+        }
         shown = lesser(shown, mirrors_shown_index(r->db->store));
     }
     if (shown > m->shown) {
         m->shown = shown;
+        m->shown_tick = n->ticks;
     }
-    if (shown < fsm_applied(n) && (m->state != READ_LEASE_BEHIND || now >= m->until_ms)) {
+    if (shown < fsm_applied(n)) {
         jobs_look_again(n); /* a view in a client process wakes nobody */
     }
 }
@@ -323,7 +333,7 @@ static void keep_lease(struct node *n, uint64_t now)
         follow_readers(n, now);
     }
     if (wants_lease(m)) {
-        update_shown(n, now);
+        update_shown(n);
         follow_clock(n, now);
     }
     if (m->answer.request != 0 && m->answer.state == READ_LEASE_HELD) {

@@ -247,6 +247,11 @@ def test_a_lone_old_member_does_not_stop_a_recovered_directory(box):
     assert "differed" not in chosen.type("dust doctor data || true")
 
 
+def test_standbys_take_no_read_lease(box):
+    _, *standbys = running(box, 3, f"{WITH_FILES} --archive file://{box.path('archive')}", SEVERAL)
+    assert [tool.status(str(m.data))["read_lease"] for m in standbys] == ["idle", "idle"]
+
+
 def test_a_mistyped_lock_leaves_no_finding(box):
     holder, standby, _ = running(box, 3, WITH_FILES, SEVERAL)
     standby.stop()

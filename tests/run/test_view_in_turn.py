@@ -2,13 +2,14 @@
 hold a read lease (raft/lease/read_lease_member.c)."""
 import contextlib
 import os
+import signal
 import sys
 
 import pytest
 
 import old_release
 from cluster import ROOT, free_port, scaled, wait_until
-from programs import through_view
+from programs import signal_all, through_view, tree
 from sites import agree, sites
 
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
@@ -228,3 +229,16 @@ def test_a_view_waits_for_a_member_that_was_paused(box, members, mode):
     read = program.start("sql", conn="main", sql="SELECT count(*) FROM t", params=[])
     c.thaw()
     assert program.get(read) == [[1]]
+
+
+def test_a_view_that_cannot_move_costs_the_other_readers_their_lease_only_once(box, members):
+    a, _, c = members
+    processes = tree(view(box, c.path).pid)
+    c.sql("PRAGMA dust_consistency = local")
+    signal_all(processes, signal.SIGSTOP)
+    try:
+        a.sql(INSERT)
+        wait_until("it loses the lease", lambda: lease(c) != "held")
+        wait_until("it has it again", lambda: c.sql("SELECT * FROM t") and lease(c) == "held")
+    finally:
+        signal_all(processes, signal.SIGCONT)

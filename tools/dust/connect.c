@@ -94,7 +94,7 @@ static int opened(const struct request *r, const char *path, const char *level, 
             snprintf(r->own_level, OWN_LEVEL_SIZE, "PRAGMA dust_consistency = %s", id);
             sqlite3_free(id);
         }
-        if (r->own_level == NULL) {
+        if (r->own_level == NULL || r->command->id == COMMAND_ARCHIVE || r->command->id == COMMAND_FILES) {
             sqlite3_file_control(*db, "main", FCNTL_NO_READ_LEASE, NULL);
         }
         if (level != NULL) {
@@ -404,12 +404,21 @@ int open_to_serve(const struct request *r, const char *path, sqlite3 **db)
     return open_by_uri(r, path, r->role, STALE, db);
 }
 
+/* Passes on the result of an open. */
+static int without_read_lease(int rc, sqlite3 **db)
+{
+    if (rc == SQLITE_OK) {
+        sqlite3_file_control(*db, "main", FCNTL_NO_READ_LEASE, NULL);
+    }
+    return rc;
+}
+
 int open_to_hold(const char *path, bool may_create, sqlite3 **db)
 {
-    return open_following(path, path, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0), db);
+    return without_read_lease(open_following(path, path, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0), db), db);
 }
 
 int open_in_member(const char *first, const char *path, sqlite3 **db)
 {
-    return open_with_parameters(&(struct request){.member = first}, path, NULL, db);
+    return without_read_lease(open_with_parameters(&(struct request){.member = first}, path, NULL, db), db);
 }

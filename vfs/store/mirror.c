@@ -34,12 +34,28 @@ void mirror_set_pace(struct store *s, const struct snap *snap, enum mirror_pace 
         &s->slots[snap->slot].following, pace == MIRROR_HELD_BACK ? 0 : 2 * snap->seq + (pace == MIRROR_WRITING));
 }
 
+void mirrors_give_up_on_laggards(struct store *s)
+{
+    for (uint32_t slot = 0; slot < n_slots(s); slot++) {
+        uint64_t seq = atomic_load(&s->slots[slot].following) / 2;
+
+        if (seq != 0 && seq < atomic_load(&s->head->agreed)) {
+            atomic_store(&s->slots[slot].given_up, seq);
+        }
+    }
+}
+
+static bool is_awaited(const struct store *s, uint32_t slot, uint64_t seq)
+{
+    return seq == slot_seq(s, slot) && seq != atomic_load(&s->slots[slot].given_up);
+}
+
 static uint64_t least_mark(const struct store *s, uint64_t least)
 {
     for (uint32_t slot = 0; slot < n_slots(s); slot++) {
         uint64_t mark = atomic_load(&s->slots[slot].following);
 
-        if (mark != 0 && mark < least && mark / 2 == slot_seq(s, slot)) {
+        if (mark != 0 && mark < least && is_awaited(s, slot, mark / 2)) {
             least = mark;
         }
     }

@@ -30,6 +30,9 @@ void mirror_set_pace(struct store *s, const struct snap *snap, enum mirror_pace 
 /* The log index up to which they all show every commit; UINT64_MAX if none lacks any. In the host process. */
 uint64_t mirrors_shown_index(struct store *s);
 
+/* Those that lack a commit now count as held back, until they move. In the host process. */
+void mirrors_give_up_on_laggards(struct store *s);
+
 /* Does the host process know the CONFIRM_ values of vfs/db/replicator.h? One of an older release does not. */
 void mirrors_set_awaited(struct store *s);
 bool mirrors_are_awaited(const struct store *s);
