@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+import tool
 from api import DUST, Server
 from browser import CONTROL, ENTER, LEFT, TAB
 from cluster import LIB, Process, plain, wait_until
@@ -86,10 +87,12 @@ def test_failures_of_members_appear(page, servers, tmp_path):
     wait_until("three members are up", lambda: members(page) == healthy)
     assert page.texts("#banner") == []
     page.wait_for("#advice", "has an archive")
+    wait_until("it knows all starts", lambda: len(tool.as_json("sql", "SELECT 1 FROM dust_starts", c.path)) == 3,
+               every=0.3)
 
     a.kill9()
     page.wait_for("#banner", a.address + " is down")
-    page.wait_for("#banner", "dust serve " + c.path)
+    page.wait_for("#banner", "dust serve " + a.path)
     wait_until("another member leads", lambda: sorted(members(page).values()) ==
                [["Down", "Voter"], ["Up", "Leader"], ["Up", "Voter"]])
     assert members(page)[a.address] == ["Down", "Voter"]
