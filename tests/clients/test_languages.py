@@ -1,6 +1,6 @@
 """Each example of docs/clients.md joins a cluster, reads the others' writes, writes, and exits promptly.
 
-Node.js is in test_node.py.
+C is in test_c.py, and Node.js in test_node.py.
 """
 import pytest
 
@@ -28,5 +28,6 @@ def test_example(reader, client):
 
 
 def test_every_example_on_the_page_is_run():
-    tested = {heading for heading, _ in EXAMPLES.values()} | {"Node.js", "Start a cluster", "Clean up"}
+    elsewhere = {"C", "With the amalgamation", "Node.js", "Start a cluster", "Clean up"}
+    tested = {heading for heading, _ in EXAMPLES.values()} | elsewhere
     assert {block.heading for block in BLOCKS} == tested
