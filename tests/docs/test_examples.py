@@ -20,6 +20,7 @@ from cluster import LIB, SLOW, child_env
 from manual import README, ROOT, blocks, prose
 
 GETTING_STARTED = ROOT / "docs" / "getting-started.md"
+THREE_MACHINES = "Three machines and a key"  # its last section
 END_OF_STEP = "--- end of step ---\n"
 
 
@@ -147,7 +148,19 @@ def check_steps(box, steps, least_outputs):
 
 
 def test_getting_started_prints_what_the_page_shows(box):
-    check_steps(box, steps_of(GETTING_STARTED), 7)
+    on_three_machines = steps_of(GETTING_STARTED, THREE_MACHINES)
+    check_steps(box, [step for step in steps_of(GETTING_STARTED) if step not in on_three_machines], 7)
+
+
+def test_getting_started_ends_on_three_machines(box):
+    """Each machine is a directory and a loopback address."""
+    (key, _), (start, _), (write, _), read = steps_of(GETTING_STARTED, THREE_MACHINES)
+    script = f'export PATH="$PWD/build:$PATH"\ncd "$TMPDIR"\nmkdir 1 2 3\ncd 1\n{key.strip()} >/dev/null\n'
+    script += "cp -p cluster.key ../2\ncp -p cluster.key ../3\n"
+    for commands in (start.removeprefix("IP=10.0.0.1\n"), write):
+        script += "".join(f"cd ../{machine}\nIP=10.0.0.{machine}\n{commands}" for machine in (1, 2, 3))
+    steps = [[script, ""], read, ["kill $(jobs -p); wait\n", ""]]
+    check_steps(box, [[text.replace("10.0.0.", "127.0.0.") for text in step] for step in steps], 1)
 
 
 def test_the_readme_undoes_a_mistake(box):
