@@ -164,12 +164,7 @@ def test_getting_started_ends_on_three_machines(box):
 
 
 def test_the_readme_undoes_a_mistake(box):
-    start = """export PATH="$PWD/build:$PATH" URL="file://$TMPDIR/archive"
-cd "$(mktemp -d)"
-dust serve shop.db --bind 127.0.0.1:4001 --archive "$URL" 2>shop.log & shop=$!
-timeout 30 sh -c 'until grep -qs "is complete" shop.log; do sleep 0.1; done'
-"""
-    check_steps(box, [[start, ""], *steps_of(README, "Undo a mistake"), ["kill $shop; wait $shop\n", ""]], 1)
+    check_steps(box, steps_of(README, "Undo a mistake"), 1)
 
 
 def test_the_readme_uses_the_extension(box):
