@@ -12,19 +12,25 @@ from ways_in import WAYS, Refused
 
 SHAPES = ["file", "directory"]
 FEATURES = [*ALONE, *TOGETHER]
+# For the words with which dust refuses: (ways, shapes, features).
+REFUSALS = {
+    "it runs no program": [(["HTTP"], SHAPES, ["lock"])],
+    "has no effect on HTTP requests": [(["HTTP"], SHAPES, ["local"])],
+    "has no effect on a program with its own SQLite": [(["view"], SHAPES, ["auto"])],
+    "first database": [(list(WAYS), ["file"], ["dust drop", "dust rename"]),
+                       (["extension", "HTTP"], ["file"], ["drop"]),
+                       (["extension"], ["file"], ["rename"])],
+    "SQL over HTTP cannot administer the cluster": [(["HTTP"], SHAPES, ["rename"])],
+}
 
 
 def refused_cells():
-    """The words with which dust refuses, for each (way, shape, feature) in the manual."""
-    def names(cell, known):
-        listed = list(known) if cell == "any" else cell.replace("`", "").split(", ")
-        assert set(listed) <= set(known), cell
-        return listed
-
+    """The words with which dust refuses, for each (way, shape, feature). The manual has to list the same ones."""
     text = manual.section((manual.ROOT / "docs" / "limits.md").read_text(), "Features that do not go together")
-    return {cell: re.match('"(.+)"', says)[1]
-            for features, ways, shapes, says, _ in list(manual.table_rows(text))[2:]
-            for cell in itertools.product(names(ways, WAYS), names(shapes, SHAPES), names(features, FEATURES))}
+    assert [re.match('"(.+)"', says)[1] for _, says, _ in list(manual.table_rows(text))[2:]] == list(REFUSALS)
+    cells = {cell: says for says, groups in REFUSALS.items() for group in groups for cell in itertools.product(*group)}
+    assert set(cells) <= set(itertools.product(WAYS, SHAPES, FEATURES))
+    return cells
 
 
 @pytest.fixture(scope="module", params=itertools.product(WAYS, SHAPES), ids="-".join)
