@@ -1,11 +1,12 @@
 """Checks that the manual's links, anchors and source paths lead somewhere, and that it stays short."""
 import re
+import subprocess
 
 import pytest
 
 from manual import PAGES, README, ROOT, headings, prose
 
-# The manual links to these for its finer rules, and they link back.
+# The manual links to these for the design of each part, and they link back.
 FOLDER_READMES = sorted(path for top in ("vfs", "raft", "ext", "tools", "tests")
                         for path in (ROOT / top).rglob("README.md"))
 
@@ -25,11 +26,22 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in headings(page.read_text())}
 
 
+def broken_links(page):
+    return [f"{path}#{anchor}" for path, anchor in links(page)
+            if not path.exists() or (anchor and anchor not in anchors(path))]
+
+
 @pytest.mark.parametrize("page", PAGES + FOLDER_READMES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_resolve(page):
-    broken = [f"{path.name}#{anchor}" for path, anchor in links(page)
-              if not path.exists() or (anchor and anchor not in anchors(path))]
-    assert broken == []
+    assert broken_links(page) == []
+
+
+def test_links_resolve_in_the_installed_manual(tmp_path):
+    """The deb and the tarball get their manual from this script."""
+    subprocess.run([ROOT / "tools/packaging/copy-manual", tmp_path], check=True)
+    installed = set(tmp_path.rglob("*.md"))
+    assert {tmp_path / page.relative_to(ROOT) for page in PAGES} <= installed
+    assert [link for page in sorted(installed) for link in broken_links(page)] == []
 
 
 @each_page

@@ -18,10 +18,3 @@ mkdir -p "$2"
 work=$(mktemp -d "${TMPDIR:-/tmp}/dust-package-XXXXXX")
 trap 'rm -rf "$work"' EXIT
 set_package_date
-
-# copy_manual FOLDER
-copy_manual() {
-    mkdir -p "$1/docs"
-    install -m 644 "$dust_root"/{README.md,CHANGELOG.md,LICENSE} "$1"
-    install -m 644 "$dust_root"/docs/*.* "$1/docs"
-}
