@@ -61,6 +61,16 @@ def test_a_stream_gives_each_transaction_and_goes_on_from_any_id(box):
     assert fresh.rows() == Stream(server, last_id=ids[2]).rows() == [("t", "later")]
 
 
+def test_a_reader_that_ignores_names_finds_every_field_in_a_cursor_event(box):
+    server = feeding_server(box)
+    with_tables(server)
+    event = Stream(server, "/changes?after=0").event()
+    for path in "/changes", "/changes?all":
+        heartbeat = Stream(server, path).cursor()
+        assert heartbeat == {**event, "time": heartbeat["time"], "schema": []}
+        assert len(heartbeat["time"]) == len(event["time"])
+
+
 def test_a_filter_leaves_out_other_tables_and_heartbeats_move_the_cursor(box):
     server = feeding_server(box, *QUICK_HEARTBEAT)
     everything = with_tables(server)
@@ -83,7 +93,7 @@ def test_a_stream_follows_one_database_or_all(box):
     one, every = Stream(server, "/shop/changes/changes?table=t"), Stream(server, "/changes?all&table=t")
     for name in ["ann.db", "shop/changes"]:
         assert server.post("/%s/db/execute" % name, ["CREATE TABLE t(a)"]).results == [{}]
-    assert one.event()["database"] == "shop/changes"
+    assert one.cursor()["database"] == one.event()["database"] == "shop/changes"
     assert [every.event()["database"] for _ in range(2)] == ["ann.db", "shop/changes"]
 
     assert server.request("DELETE", "/shop/changes/db").status == 200

@@ -28,11 +28,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/identity/member.h"
+#include "raft/identity/root.h"
 #include "tools/changes/feed/filter_check.h"
 #include "tools/changes/format/change_json.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/core/users.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
 
 #define STREAMS_MAX 128u
 #define HEARTBEAT_MS 3000u
@@ -44,6 +47,8 @@ struct event_stream {
     struct server *server;
     struct feed_reader *reader;
     char *authorization; /* the request's header, or NULL */
+    char *database;      /* for cursor events: the one that is followed, or else the first */
+    uint64_t member;     /* for cursor events: this member's id */
     int socket;
     bool has_closed; /* the client has closed its sending side. It may still be reading */
 
@@ -64,6 +69,20 @@ static void put_bytes(struct event_stream *s, const char *text, size_t len)
 static void put(struct event_stream *s, const char *text)
 {
     put_bytes(s, text, strlen(text));
+}
+
+static void put_string(struct event_stream *s, const char *text)
+{
+    if (s->end == 0 && !json_append_string(&s->text, text)) {
+        s->end = STREAM_FAILED;
+    }
+}
+
+static void put_time(struct event_stream *s, uint64_t time_us)
+{
+    if (s->end == 0 && !json_append_time(&s->text, time_us)) {
+        s->end = STREAM_FAILED;
+    }
 }
 
 /* Three heartbeats fit into the idle timeout, which would otherwise close a quiet stream. */
@@ -88,21 +107,24 @@ static void put_id(struct event_stream *s)
 }
 
 /* An event that only moves the client's cursor. `onmessage` does not get it, because it has a name. A client that ignores names
- * finds a transaction without changes. It is also the heartbeat. `warning` may be NULL. */
+ * finds a transaction without changes, so it needs every field of one. It is also the heartbeat. `warning` may be NULL. */
 static void put_cursor(struct event_stream *s, const char *warning)
 {
     const struct feed_cursor cursor = feed_reader_cursor(s->reader);
     char text[FEED_CURSOR_SIZE], head[64];
 
     feed_cursor_format(&cursor, text);
-    snprintf(head, sizeof head, "event: cursor\ndata: {\"index\":%llu,", (unsigned long long)cursor.index);
+    snprintf(head, sizeof head, "event: cursor\ndata: {\"index\":%llu,\"time\":", (unsigned long long)cursor.index);
     put(s, head);
+    put_time(s, wall_clock_us());
+    snprintf(head, sizeof head, ",\"member\":%llu,\"database\":", (unsigned long long)s->member);
+    put(s, head);
+    put_string(s, s->database);
     if (warning != NULL) {
-        put(s, "\"warning\":");
-        s->end = s->end == 0 && json_append_string(&s->text, warning) ? 0 : STREAM_FAILED;
-        put(s, ",");
+        put(s, ",\"warning\":");
+        put_string(s, warning);
     }
-    put(s, "\"schema\":[],\"changes\":[],\"cursor\":\"");
+    put(s, ",\"schema\":[],\"changes\":[],\"cursor\":\"");
     put(s, text);
     put(s, cursor.part != 0 ? "\",\"more\":true}\n" : "\",\"more\":false}\n");
     put_id(s);
@@ -159,7 +181,7 @@ static void finish(struct event_stream *s, unsigned status, const char *why)
         put_bytes(s, retry, reply_format_retry(why, retry));
     } else {
         put(s, "event: error\ndata: {\"error\":");
-        s->end = s->end == 0 && json_append_string(&s->text, why) ? 0 : STREAM_FAILED;
+        put_string(s, why);
         put(s, "}\n\n");
     }
     s->end = s->end == 0 ? STREAM_END : s->end;
@@ -234,6 +256,7 @@ static void stream_free(void *ctx)
     feed_reader_close(s->reader);
     buffer_free(&s->text);
     free(s->authorization);
+    free(s->database);
     atomic_fetch_sub(&s->server->stats.change_streams, 1);
     free(s);
 }
@@ -255,6 +278,20 @@ static bool take_place(struct http_request *r)
     return n < most;
 }
 
+static int load_cursor_fields(struct event_stream *s, const struct feed_query *q, struct err *e)
+{
+    bool is_named = q->database != NULL && q->database[0] != '\0';
+    struct member member;
+    struct root root;
+
+    if (member_load(s->server->dir, &member, e) != DUST_OK || root_load(q->path, &root, e) != DUST_OK) {
+        return e->code;
+    }
+    s->member = member.id;
+    s->database = strdup(is_named ? q->database : root.first);
+    return s->database != NULL ? DUST_OK : out_of_memory(e);
+}
+
 /* The first batch is read here, so that a stream that would end at once gets a status instead. */
 static int stream_open(struct event_stream *s, const struct http_request *r, const struct feed_query *q, struct err *e)
 {
@@ -266,6 +303,10 @@ static int stream_open(struct event_stream *s, const struct http_request *r, con
         return out_of_memory(e);
     }
     rv = feed_reader_open(q, &s->reader, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = load_cursor_fields(s, q, e);
     if (rv != DUST_OK) {
         return rv;
     }
