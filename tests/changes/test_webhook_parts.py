@@ -65,6 +65,28 @@ def test_a_receiver_that_was_failing_for_every_size_gets_the_transaction_whole(b
     assert receiver.await_id(400) == list(range(1, 401)) and len(receiver.messages) == 1
 
 
+@pytest.mark.parametrize("fails_without_rows", [True, False])
+def test_a_passing_failure_splits_nothing(box, receiver, fails_without_rows):
+    def answer(request):
+        is_down = sum(bool(r.indexes) for r in receiver.requests) <= 2
+        return 500 if is_down and (request.indexes or fails_without_rows) else 200
+    receiver.answer = answer
+    index = insert_many(sender(box, receiver), 1, 400)
+    assert receiver.await_id(400) == list(range(1, 401))
+    assert {i for request in receiver.requests for i in request.indexes} == {index}
+
+
+def test_a_transaction_that_fits_comes_whole_after_one_that_did_not(box, receiver):
+    """A member that has not learned the limit would send it whole too."""
+    receiver.answer = lambda request: 413 if request.size > 30_000 else 200
+    node = sender(box, receiver)
+    insert_many(node, 1, 450)
+    receiver.await_id(450)
+    insert_many(node, 451, 750)
+    assert receiver.await_id(750) == list(range(1, 751))
+    assert "part" in receiver.messages[0] and len(receiver.messages[-1]["events"]) == 300
+
+
 def test_a_receiver_that_takes_only_whole_indexes_is_told_of_the_split(box, receiver):
     receiver.answer = lambda request: (413 if request.size > 10_000 else
                                        400 if any(isinstance(i, float) for i in request.indexes) else 200)
@@ -106,7 +128,9 @@ def test_another_member_completes_a_transaction_with_other_cuts(box, receiver):
     receiver.answer = lambda request: 413 if request.size > 50_000 else 503 if len(receiver.messages) >= 2 else 200
     holder.script(TABLE)
     insert_many(holder, 1, 3000)
-    wait_until("two parts", lambda: len(receiver.messages) == 2)
+    wait_until("two parts", lambda: len(receiver.messages) >= 2)
     holder.kill()
     receiver.answer = lambda request: 413 if request.size > 20_000 else 200
-    assert list(dict.fromkeys(receiver.await_id(3000))) == list(range(1, 3001)) and len(receiver.senders()) >= 2
+    assert receiver.await_id(3000) == list(range(1, 3001)) and len(receiver.senders()) >= 2
+    assert len({(message["index"], event["new_row_id"]) for request in receiver.requests if request.size <= 50_000
+                for message in request.envelope["payload"] for event in message["events"]}) == 3000

@@ -82,11 +82,13 @@ static void test_only_the_last_part_has_the_index(void **state)
     fill(ROW, 3);
     assert_string_equal(cut(1), PART("11.1", "\"part\":1,\"offset\":0,\"more\":true", ROW));
     assert_false(parts_advance(&parts));
-    assert_string_equal(cut(1024), PART("12", "\"part\":2,\"offset\":1,\"more\":false", ROW "," ROW));
+    assert_string_equal(cut(1024),
+        BEFORE_INDEX "11.2,\"transaction\":12,\"part\":2,\"offset\":1,\"more\":true,\"events\":[" ROW "]},"
+                     "{\"index\":12,\"transaction\":12,\"part\":3,\"offset\":2,\"more\":false,\"events\":[" ROW END);
     assert_true(parts_advance(&parts));
 }
 
-/* So a receiver that drops the indexes it has had loses nothing if another member cuts elsewhere. */
+/* So a receiver that drops the indexes it has had gets each row once if another member cuts elsewhere. */
 static void test_parts_fit_and_their_indexes_count_the_events(void **state)
 {
     (void)state;
@@ -97,14 +99,16 @@ static void test_parts_fit_and_their_indexes_count_the_events(void **state)
         parts_clear(&parts);
         do {
             const char *text = cut(bytes);
-            char index[32];
 
             assert_true(strlen(text) <= bytes);
-            for (const char *at = text; (at = strstr(at, ROW)) != NULL; at++) {
-                sent++;
+            for (const char *row; (row = strstr(text, ROW)) != NULL; text = row + 1) {
+                const char *found;
+                char index[32];
+
+                snprintf(index, sizeof index, "\"index\":11.%03u,", ++sent);
+                found = strstr(text, sent < 120 ? index : "\"index\":12,");
+                assert_true(found != NULL && found < row);
             }
-            snprintf(index, sizeof index, "11.%03u,", sent);
-            assert_memory_equal(text + batch.index_at, sent < 120 ? index : "12,", sent < 120 ? strlen(index) : 3);
         } while (!parts_advance(&parts));
         assert_int_equal(sent, 120);
     }
@@ -171,6 +175,55 @@ static void test_a_trial_is_given_up_if_a_small_request_fails_too(void **state)
     assert_int_equal(size_limit_bytes(&limit), UINT64_MAX);
 }
 
+/* Three receivers. `user` counts their requests. */
+static uint32_t refuse_large(void *user, uint64_t size)
+{
+    ++*(unsigned *)user;
+    return size > 100000 ? 500 : PROBE_ACCEPTED;
+}
+
+static uint32_t refuse_every_second(void *user, uint64_t size)
+{
+    (void)size;
+    return ++*(unsigned *)user % 2 == 0 ? 500 : PROBE_ACCEPTED;
+}
+
+static uint32_t refuse_all(void *user, uint64_t size)
+{
+    (void)size;
+    ++*(unsigned *)user;
+    return 500;
+}
+
+static bool splits_after_failure(size_probe probe)
+{
+    unsigned requests = 0;
+
+    size_limit_note_whole_failure(&limit, 500000, 500, probe, &requests);
+    return size_limit_must_split(&limit, 500000);
+}
+
+static void test_only_a_size_that_is_shown_to_fail_is_split(void **state)
+{
+    (void)state;
+    assert_false(splits_after_failure(refuse_large));
+    assert_false(splits_after_failure(refuse_all));
+    assert_false(splits_after_failure(refuse_every_second));
+    assert_true(splits_after_failure(refuse_large));
+    assert_false(size_limit_must_split(&limit, 499999));
+}
+
+static void test_a_transaction_that_fails_for_minutes_gets_one_trial(void **state)
+{
+    (void)state;
+    assert_false(splits_after_failure(refuse_all));
+    fake_monotonic_ms += 300000;
+    assert_true(splits_after_failure(refuse_all));
+    assert_int_equal(size_limit_note_failure(&limit, 2000, 500, true), SIZE_NOT_THE_CAUSE);
+    assert_false(splits_after_failure(refuse_all));
+    assert_false(splits_after_failure(refuse_all));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +234,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_status_413_lowers_the_limit_for_some_minutes, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_failures_that_are_not_about_size_change_nothing, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_trial_is_given_up_if_a_small_request_fails_too, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_only_a_size_that_is_shown_to_fail_is_split, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_transaction_that_fails_for_minutes_gets_one_trial, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -8,6 +8,7 @@
 #define BLOCKS_PER_LOOK 64u
 #define FIELDS_SIZE 160u /* of what a part adds to the message, at most */
 #define END "]}]}"
+#define NEXT_PART "]},{\"index\":"
 #define OP "\"op\":\""
 
 #define SPLIT_EVENT                                                                                                    \
@@ -85,6 +86,7 @@ static int count_events(struct parts *p, const struct batch *b, const struct bat
 static int choose_events(struct parts *p, const struct batch *b, const struct batch_request *r, struct err *e)
 {
     uint64_t frame = b->events_at + FIELDS_SIZE + (p->has_whole_index ? strlen(SPLIT_EVENT) : 0);
+    uint64_t next_frame = p->has_whole_index ? 0 : strlen(NEXT_PART) + FIELDS_SIZE + b->events_at - b->index_end;
     struct scanner s = scanner_at(b, r, p->done_len);
     const uint64_t from = s.at;
 
@@ -93,7 +95,7 @@ static int choose_events(struct parts *p, const struct batch *b, const struct ba
         if (skip_event(&s, e) != DUST_OK) {
             return e->code;
         }
-        if (p->n != 0 && frame + (s.at - from) > r->limit) {
+        if (p->n != 0 && frame + p->n * next_frame + (s.at - from) > r->limit) {
             break;
         }
         p->n++;
@@ -121,27 +123,25 @@ static int copy(struct parts *p, const struct batch *b, uint64_t from, uint64_t 
     return DUST_OK;
 }
 
-static bool has_more(const struct parts *p)
+/* Begins the part that has `n` events, after the transaction's first `offset`. */
+static int put_head(struct parts *p, const struct batch *b, uint64_t offset, uint64_t n, struct err *e)
 {
-    return p->done + p->n < p->total;
-}
-
-static int put_head(struct parts *p, const struct batch *b, struct err *e)
-{
+    bool has_more = offset + n < p->total;
+    uint64_t number = 1 + (p->has_whole_index ? p->done_requests : offset);
     int digits = snprintf(NULL, 0, "%" PRIu64, p->total);
     char text[FIELDS_SIZE];
-    int n = has_more(p) && !p->has_whole_index
-                ? snprintf(text, sizeof text, "%" PRIu64 ".%0*" PRIu64, b->first - 1, digits, p->done + p->n)
-                : snprintf(text, sizeof text, "%" PRIu64, b->first);
+    int len = has_more && !p->has_whole_index
+                  ? snprintf(text, sizeof text, "%" PRIu64 ".%0*" PRIu64, b->first - 1, digits, number)
+                  : snprintf(text, sizeof text, "%" PRIu64, b->first);
+    int rv = offset == p->done ? copy(p, b, 0, b->index_at, e) : put(p, NEXT_PART, e);
 
-    snprintf(text + n, sizeof text - (size_t)n,
-        ",\"transaction\":%" PRIu64 ",\"part\":%" PRIu64 ",\"offset\":%" PRIu64 ",\"more\":%s", b->first,
-        p->done_parts + 1, p->done, has_more(p) ? "true" : "false");
-    if (copy(p, b, 0, b->index_at, e) != DUST_OK || put(p, text, e) != DUST_OK ||
-        copy(p, b, b->index_end, b->events_at, e) != DUST_OK) {
+    snprintf(text + len, sizeof text - (size_t)len,
+        ",\"transaction\":%" PRIu64 ",\"part\":%" PRIu64 ",\"offset\":%" PRIu64 ",\"more\":%s", b->first, number,
+        offset, has_more ? "true" : "false");
+    if (rv != DUST_OK || put(p, text, e) != DUST_OK || copy(p, b, b->index_end, b->events_at, e) != DUST_OK) {
         return e->code;
     }
-    return p->has_whole_index && p->done == 0 && has_more(p) ? put(p, SPLIT_EVENT, e) : DUST_OK;
+    return p->has_whole_index && offset == 0 && has_more ? put(p, SPLIT_EVENT, e) : DUST_OK;
 }
 
 /* A row's event has its table, its `op` and its rowids before its values. No string has a quote without a backslash. */
@@ -169,17 +169,42 @@ static int put_stand_in(struct parts *p, const struct batch *b, uint64_t from, s
     return put(p, TOO_LARGE, e);
 }
 
-int parts_cut(struct parts *p, const struct batch *b, const struct batch_request *r, struct err *e)
+/* Copies the scanner's next `n` events, without the comma after them. */
+static int put_events(struct parts *p, struct scanner *s, uint64_t n, struct err *e)
 {
-    uint64_t from = b->events_at + p->done_len;
+    const uint64_t from = s->at;
 
-    body_truncate(&p->body, 0);
-    if ((p->total == 0 && count_events(p, b, r, e) != DUST_OK) || choose_events(p, b, r, e) != DUST_OK ||
-        put_head(p, b, e) != DUST_OK || (p->omits_row && put_stand_in(p, b, from, e) != DUST_OK)) {
+    if (p->omits_row && put_stand_in(p, s->b, from, e) != DUST_OK) {
         return e->code;
     }
-    if (!p->omits_row && copy(p, b, from, from + p->len - has_more(p), e) != DUST_OK) {
+    if (p->omits_row) {
+        return DUST_OK;
+    }
+    for (uint64_t i = 0; i < n; i++) {
+        if (skip_event(s, e) != DUST_OK) {
+            return e->code;
+        }
+    }
+    return copy(p, s->b, from, s->at < s->end ? s->at - 1 : s->end, e);
+}
+
+int parts_cut(struct parts *p, const struct batch *b, const struct batch_request *r, struct err *e)
+{
+    struct scanner s = scanner_at(b, r, p->done_len);
+    uint64_t per_part;
+
+    body_truncate(&p->body, 0);
+    if (p->total == 0 && count_events(p, b, r, e) != DUST_OK) {
         return e->code;
+    }
+    if (choose_events(p, b, r, e) != DUST_OK) {
+        return e->code;
+    }
+    per_part = p->has_whole_index ? p->n : 1;
+    for (uint64_t offset = p->done; offset < p->done + p->n; offset += per_part) {
+        if (put_head(p, b, offset, per_part, e) != DUST_OK || put_events(p, &s, per_part, e) != DUST_OK) {
+            return e->code;
+        }
     }
     return put(p, END, e);
 }
@@ -188,7 +213,7 @@ bool parts_advance(struct parts *p)
 {
     p->done += p->n;
     p->done_len += p->len;
-    p->done_parts++;
+    p->done_requests++;
     p->omits_row = false;
     return p->done == p->total;
 }

@@ -28,6 +28,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/prctl.h>
 
 #include "tools/changes/webhook/batch.h"
@@ -80,6 +81,8 @@ struct webhook {
     const struct body *body; /* of the present request: that of the batch, or of a part */
     uint32_t cause;          /* of its failure */
     bool is_restored;
+    char probe[64];   /* a body without messages */
+    uint64_t padding; /* the spaces that are sent before it */
 
     enum candidacy candidacy;
     uint64_t resigned_at; /* what had been delivered then */
@@ -155,6 +158,51 @@ static int read_body(const void *user, uint64_t offset, void *out, size_t len, s
     return body_read((*(struct webhook *const *)user)->body, offset, out, len, e);
 }
 
+static int read_probe(const void *user, uint64_t offset, void *out, size_t len, struct err *e)
+{
+    const struct webhook *w = *(struct webhook *const *)user;
+    uint64_t text_at = offset > w->padding ? offset : w->padding;
+
+    (void)e;
+    memset(out, ' ', len);
+    if (text_at < offset + len) {
+        memcpy((char *)out + (text_at - offset), w->probe + (text_at - w->padding), offset + len - text_at);
+    }
+    return DUST_OK;
+}
+
+/* `r` needs only its size, `read` and `cause`. */
+static int send_request(struct webhook *w, struct post_request r, struct err *e)
+{
+    char header[32];
+
+    snprintf(header, sizeof header, "Dust-History: %08" PRIx32, w->election.cluster);
+    r.header = header;
+    r.timeout_ms = w->timeout_ms + r.size / BYTES_PER_MS;
+    r.is_cancelled = is_request_cancelled;
+    r.user = &w;
+    return w->options.post->send(w->client, &r, e);
+}
+
+/* This is a size_probe. The padding comes first, because a parser may stop reading at the end of the value. */
+static uint32_t send_probe(void *user, uint64_t size)
+{
+    struct webhook *w = user;
+    uint32_t cause = CAUSE_OTHER;
+    struct post_request r = {.read = read_probe, .cause = &cause};
+    struct err ignored;
+    int rv;
+
+    snprintf(w->probe, sizeof w->probe, "{\"node_id\":\"%" PRIu64 "\",\"payload\":[]}", w->election.claim.seen.member);
+    r.size = within(size, strlen(w->probe), UINT64_MAX);
+    w->padding = r.size - strlen(w->probe);
+    rv = send_request(w, r, &ignored);
+    if (rv == DUST_INTERRUPTED) {
+        return CAUSE_OTHER;
+    }
+    return rv == DUST_OK ? PROBE_ACCEPTED : cause;
+}
+
 static struct batch_request batch_request_of(struct webhook *const *user)
 {
     const struct webhook *w = *user;
@@ -195,8 +243,9 @@ static int choose_body(struct webhook *w, struct err *e)
 {
     const struct batch_request r = batch_request_of(&w);
     struct parts *p = &w->parts;
+    bool is_split = p->done != 0 || p->omits_row || size_limit_must_split(&w->limit, w->batch.body.size);
 
-    if (w->batch.n != 1 || (p->done == 0 && !p->omits_row && w->batch.body.size <= r.limit)) {
+    if (w->batch.n != 1 || !is_split) {
         return DUST_OK;
     }
     w->body = &p->body;
@@ -217,8 +266,12 @@ static bool learn_size(struct webhook *w, struct err *e)
     if (p->omits_row) {
         return true;
     }
-    verdict = size_limit_note_failure(&w->limit, w->body->size, w->cause, !is_one_event);
-    if (verdict == SIZE_NOT_THE_CAUSE && sends_part(w) && p->done == 0 && p->n < p->total &&
+    if (w->batch.n == 1 && !sends_part(w)) {
+        verdict = size_limit_note_whole_failure(&w->limit, w->body->size, w->cause, send_probe, w);
+    } else {
+        verdict = size_limit_note_failure(&w->limit, w->body->size, w->cause, !is_one_event);
+    }
+    if (verdict == SIZE_NOT_THE_CAUSE && sends_part(w) && p->done == 0 && p->total > 1 &&
         (w->cause == 400 || w->cause == 422)) {
         w->limit.refuses_fractions = !w->limit.refuses_fractions;
     }
@@ -231,27 +284,25 @@ static bool learn_size(struct webhook *w, struct err *e)
     return verdict == SIZE_LOWERED;
 }
 
-/* DUST_TOOBIG: a smaller request can follow at once. */
+/* DUST_TOOBIG: a smaller request can follow at once. A trial with parts does not pause, so that a receiver that is just failing
+ * is unlikely to recover during it. */
 static int post(struct webhook *w, struct err *e)
 {
-    char header[32];
-    struct post_request r = {0, w->timeout_ms, read_body, is_request_cancelled, &w, header, &w->cause};
+    bool is_one_transaction = w->batch.n == 1;
     int rv = choose_body(w, e);
-    uint64_t began_ms = clock_ms();
+    uint64_t began_ms = clock_ms(), took_ms;
 
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(header, sizeof header, "Dust-History: %08" PRIx32, w->election.cluster);
-    r.size = w->body->size;
-    r.timeout_ms += r.size / BYTES_PER_MS;
-    rv = w->options.post->send(w->client, &r, e);
+    rv = send_request(w, (struct post_request){.size = w->body->size, .read = read_body, .cause = &w->cause}, e);
+    took_ms = clock_ms() - began_ms;
     w->has_abandoned_request = rv == DUST_INTERRUPTED;
     if (rv != DUST_OK && rv != DUST_INTERRUPTED && learn_size(w, e)) {
-        return w->cause == STATUS_TOO_LARGE ? DUST_TOOBIG : rv;
+        return w->cause == STATUS_TOO_LARGE || is_one_transaction ? DUST_TOOBIG : rv;
     }
     if (rv == DUST_OK || rv == DUST_BUSY) {
-        w->timeout_ms = within(2 * (clock_ms() - began_ms), TIMEOUT_MIN_MS, TIMEOUT_MAX_MS);
+        w->timeout_ms = within(2 * took_ms, TIMEOUT_MIN_MS, TIMEOUT_MAX_MS);
     }
     return rv;
 }
@@ -386,7 +437,7 @@ static enum candidacy candidacy_of(struct webhook *w)
     if (w->election.delivered != w->resigned_at) { /* another member has delivered */
         w->resigned_at = w->election.delivered;
         w->candidacy = CANDIDACY_READY;
-        w->backoff_ms = 0;
+        w->backoff_ms = w->limit.suspect_ms = 0;
         w->notices.has_failed = w->notices.is_behind = false;
     }
     return feed_state_is_running(w->election.state) && !feed_state_trouble(w->election.state, trouble) ? w->candidacy
