@@ -23,6 +23,7 @@
 #include "tools/dust/recovered.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/typed.h"
 
 #define SHARED_UPLOAD_MS 4500U /* if other members archive too */
@@ -220,6 +221,22 @@ static int await_archives(const struct request *r, sqlite3 *db)
     return EXIT_OK;
 }
 
+/* A host process ends when its member has left, and may do so before its answer is out. */
+static int leave(sqlite3 *db)
+{
+    const char *dir = DATA_DIR(sqlite3_db_filename(db, "main"));
+    bool had_dir = access(dir, F_OK) == 0;
+    char *answer = one_text(db, "SELECT dust_leave()", NULL);
+    bool is_unanswered = answer == NULL && strstr(sqlite3_errmsg(db), "exited during the call") != NULL;
+
+    if (answer == NULL && !(is_unanswered && had_dir && access(dir, F_OK) != 0)) {
+        return complain_sql(db, NULL);
+    }
+    print_line("%s", answer != NULL ? answer : "left the cluster: the file is a plain database again");
+    sqlite3_free(answer);
+    return EXIT_OK;
+}
+
 int run_leave(struct request *r)
 {
     sqlite3 *db;
@@ -236,7 +253,7 @@ int run_leave(struct request *r)
         if (r->timeout_given && one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'host_pid'", 0) != getpid()) {
             deadline_begin(r, r->args[0], NOT_CONFIRMED);
         }
-        rv = print_answer(db, "SELECT dust_leave()", NULL);
+        rv = leave(db);
         rv = rv == EXIT_OK ? archived : rv;
         deadline_end();
         sqlite3_close(db);
