@@ -78,7 +78,8 @@ void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
         return;
     }
     free(row->records);
-    *row = (struct start_row){.id = id, .records = size != 0 ? malloc(sizeof *row->records) : NULL};
+    *row = (struct start_row){.id = id};
+    row->records = size != 0 ? malloc(sizeof *row->records) : NULL;
     if (row->records != NULL) {
         memcpy(row->records->bytes, bytes, size);
         row->records->size = size;

@@ -94,7 +94,7 @@ static const char *value_of(const struct request *r, const struct flag *flag)
 
 static void append_each(sqlite3_str *words, const struct flag *flag, const char *const *values, unsigned n)
 {
-    for (unsigned i = 0; i < n; i++) {
+    for (unsigned i = 0; i < n && values[i] != NULL; i++) {
         sqlite3_str_appendf(words, " %s%c%z", flag->name, values[i][0] == '-' ? '=' : ' ', shell_word(values[i]));
     }
 }
