@@ -80,8 +80,13 @@ class Node:
         self.opened = set()
         self.starts += 1
         if has_feed:
-            wait_until("a feed", lambda: attempt_changes(self.served).returncode == 0, 60)
+            wait_until("a feed", self.has_current_feed, 60)
         return self
+
+    def has_current_feed(self):
+        """To print all notes would take so long that the writers elsewhere get far ahead."""
+        done = attempt_changes(self.served, "--table", "tags")
+        return (attempt_changes(self.served) if "there is no table" in done.stderr else done).returncode == 0
 
     def stop(self):
         self.program.kill9()

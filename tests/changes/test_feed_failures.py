@@ -38,7 +38,8 @@ def test_a_consumer_moves_between_members_that_are_killed(box, databases):
     for name in databases:
         assert copy.content(name) == nodes[2].content(name)
     events = [changes(n.served) for n in nodes if n.content()]
-    assert events[0] == events[1] == events[2]
+    are_equal = events[0] == events[1] == events[2]  # pytest would need minutes to show a difference
+    assert are_equal, list(map(len, events))
 
 
 def test_a_kill_during_a_large_transaction_loses_nothing(box):

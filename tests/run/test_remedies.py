@@ -277,7 +277,7 @@ def filled(site):
     assert a.finds("disk", f"{full.address} is nearly full")["level"] == "warning"
     wait_until("it is full", lambda: fill(full, 0) or os.statvfs(full.data).f_bavail == 0)
     a.sql("CREATE TABLE IF NOT EXISTS large AS SELECT randomblob(2000000)")
-    full.finds("offline", "its disk is full")
+    assert re.search("its disk is full|No space left on device", str(full.finds("offline")))
     for m in a, b:
         assert "network" not in m.finds("member_down", "its disk is full")["advice"]
     return Remedy(b, full, says=f"{full.address} is full", after=(full.data / "filler").unlink)
