@@ -146,7 +146,7 @@ void ondisk_check(struct machine *m)
     const struct raft_entry *e;
 
     ondisk_forget(m);
-    if (!learn(m) || n == NULL || !n->running) {
+    if (!learn(m) || n == NULL || !n->running || n->raft_closed) { /* closed: its log in memory is freed */
         return;
     }
     check_term(m, n);
