@@ -380,7 +380,7 @@ static bool has_older_leader(const struct node *n)
 {
     raft_id leader = n->running && n->leader_ready ? node_leader(n, NULL) : 0;
 
-    return leader != 0 && leader != n->self.id && !features_member_has(n, leader, FEATURE_READ_LEASE);
+    return leader != 0 && features_member_lacks(n, leader, FEATURE_READ_LEASE);
 }
 
 raft_index read_lease_visible(struct replica *r, raft_index awaited)
