@@ -133,6 +133,8 @@ def test_scaling_up_and_down(operator):
         operator.run_line("db1", line, ids["db2"])
         wait_until(line, lambda expected=expected: tuple(
             operator.members("db1")["db2"][column] for column in ("role", "is_leader")) == expected)
+        if expected == ("voter", 0):  # it cannot take the leadership before it has stored its promotion
+            wait_until("it knows that it votes", lambda: operator.members("db2")["db2"]["role"] == "voter")
 
     operator.run_block("db4")
     assert operator.serves.pop("db4").p.wait(30 * SLOW) == 0
