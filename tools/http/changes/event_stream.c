@@ -47,7 +47,7 @@ struct event_stream {
     struct server *server;
     struct feed_reader *reader;
     char *authorization; /* the request's header, or NULL */
-    char *database;      /* for cursor events: the one that is followed, or else the first */
+    char *database;      /* for cursor events: the requested database, or else the first */
     uint64_t member;     /* for cursor events: this member's id */
     int socket;
     bool has_closed; /* the client has closed its sending side. It may still be reading */
