@@ -164,7 +164,7 @@ dustraft_sources = files(
   'databases/start_over.c',
   'databases/task.c',
   'databases/trace_work.c',
-  'databases/waking.c',
+  'databases/database_cache.c',
 
   'node/api.c',
   'node/archive_calls.c',

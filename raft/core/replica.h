@@ -5,7 +5,7 @@
  * A function that concerns one database takes the replica, and reaches the member through it.
  *
  * Invariant: the first replica in a node's list is that of `node.db`, and is always there. An added database has a
- * replica only while it is awake (databases/waking.c).
+ * replica only while it is awake (databases/database_cache.c).
  *
  * Everything belongs to the event loop thread, except that any thread may read `node`, `db`, `id` and `is_stale`. */
 #ifndef DUST_RAFT_CORE_REPLICA_H

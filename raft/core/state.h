@@ -195,7 +195,7 @@ struct node {
     struct start_table *start_table;
     struct roles *roles;
     struct member_wait *member_wait;
-    struct waking *waking;
+    struct database_cache *database_cache;
     struct folder_claims *folder_claims;
     struct event_loop *event_loop;
     struct node_view *last_view; /* under the mutex; api.c */

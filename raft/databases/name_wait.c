@@ -2,7 +2,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
-#include "raft/databases/waking.h"
+#include "raft/databases/database_cache.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/transfer/receiver.h"
@@ -18,7 +18,7 @@ static bool is_awaited(const struct node *n, const struct catalog_row *row)
     if (row->dropped_at != 0 || row->is_doomed || row->move != MOVE_IN_PLACE) {
         return true;
     }
-    if (!row_has_content(row) || row->has_stand_in || waking_is_usable(row) ||
+    if (!row_has_content(row) || row->has_stand_in || database_cache_is_usable(row) ||
         vid_equal(&row->saved, &row->listing.head)) {
         return false;
     }

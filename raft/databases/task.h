@@ -1,4 +1,4 @@
-/* task - opens, closes, moves or removes the files of one added database. It is the part of waking.c that blocks. */
+/* task - opens, closes, moves or removes the files of one added database. It is the part of database_cache.c that blocks. */
 #ifndef DUST_RAFT_DATABASES_TASK_H
 #define DUST_RAFT_DATABASES_TASK_H
 

@@ -6,9 +6,9 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/database_cache.h"
 #include "raft/databases/placement.h"
 #include "raft/databases/start_over.h"
-#include "raft/databases/waking.h"
 #include "raft/node/node.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
@@ -40,7 +40,7 @@ static const char *state_of(const struct catalog_row *row)
         return "blocked";
     }
     if (r != NULL) {
-        return waking_is_usable(row) && !applier_lags(r) ? "awake" : "catching up";
+        return database_cache_is_usable(row) && !applier_lags(r) ? "awake" : "catching up";
     }
     return row->state == ROW_CLOSING || vid_equal(&row->saved, &row->listing.head) ? "asleep" : "catching up";
 }
@@ -135,7 +135,7 @@ static void wake_run(struct node *n, struct job *job)
     }
     if (call->arg[WAKE_REOPENS] != 0) {
         call->arg[WAKE_REOPENS] = 0;
-        waking_reopen(n, row);
+        database_cache_reopen(n, row);
     }
     if (call->arg[WAKE_BEGUN_MS] == 0) {
         call->arg[WAKE_BEGUN_MS] = node_now(n);
@@ -150,7 +150,7 @@ static void wake_run(struct node *n, struct job *job)
         catalog_want(n, row);
     }
     call->num |= is_arriving(n, row->replica, call);
-    if (waking_admit(row)) {
+    if (database_cache_admit(row)) {
         call_answer(call, DUST_OK, NULL, 0, NULL);
     } else if (row->replica != NULL && row->replica->is_stand_in && row->replica->misplaced_ms == 0 &&
                row->move == MOVE_IN_PLACE) {
@@ -309,7 +309,7 @@ static void reopen_run(struct node *n, struct job *job)
 
     if (row != NULL && row->replica != NULL) {
         row->replica->is_replaced |= ((struct call *)job)->arg[1] != 0;
-        waking_reopen(n, row);
+        database_cache_reopen(n, row);
     }
     call_answer((struct call *)job, DUST_OK, NULL, 0, NULL);
 }

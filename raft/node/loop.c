@@ -11,8 +11,8 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/database_cache.h"
 #include "raft/databases/member_wait.h"
-#include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
 #include "raft/health/fast_election.h"
@@ -161,7 +161,7 @@ void loop_before_sleep(struct node *n)
             sender_poll(n);
         }
         jobs_run_parked(n);
-        waking_poll(n);
+        database_cache_poll(n);
         jobs_run_deferred(n);
     } while (io_write(n) || (early && jobs_await_writer(n))); /* this is the only place that writes the log */
     replicate_ack(n);
@@ -242,7 +242,7 @@ static void on_tick(uv_timer_t *timer)
     sender_tick(n);
     receiver_tick(n);
     jobs_run_parked(n);
-    waking_tick(n);
+    database_cache_tick(n);
 }
 
 /* ---- lifecycle ---- */

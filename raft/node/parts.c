@@ -5,11 +5,11 @@
 #include "raft/core/forward.h"
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
+#include "raft/databases/database_cache.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/trace_work.h"
-#include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/condition.h"
 #include "raft/health/fast_election.h"
@@ -146,7 +146,7 @@ static const struct node_events events = {
     X(read_lease_leader, read_lease_leader_new)                                                                        \
     X(read_lease_member, read_lease_member_new)                                                                        \
     X(member_wait, member_wait_new)                                                                                    \
-    X(waking, waking_new)                                                                                              \
+    X(database_cache, database_cache_new)                                                                              \
     X(event_loop, loop_new)                                                                                            \
     X(last_view, node_view_new)                                                                                        \
     X(restart, restart_new)                                                                                            \
@@ -191,7 +191,7 @@ void parts_destroy(struct node *n)
         return;
     }
     read_index_deinit(n);
-    waking_deinit(n);
+    database_cache_deinit(n);
     folder_claims_release(n);
     replica_destroy(n->replicas);
     proposer_deinit(n);

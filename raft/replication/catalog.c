@@ -1,6 +1,6 @@
 /* The catalog is a part of the state machine. It repeats the parent check on the headers of entries (chain.h), so it
  * knows the head of every database without opening any. A database's own pages follow later, when it is awake
- * (databases/waking.c). Until then its entries wait in the log.
+ * (databases/database_cache.c). Until then its entries wait in the log.
  *
  *   absent ──create──▶ without content ──its first transaction──▶ with content ──drop──▶ dropped ──its file is set
  *                           └──drop, or withdraw────────────────────────────────────────────▲        aside──▶ absent

@@ -42,7 +42,7 @@ struct catalog_row {
     unsigned n_moves; /* that have begun in this process */
     struct trace *traces;
 
-    /* Written by databases/waking.c. */
+    /* Written by databases/database_cache.c. */
     enum row_state state;
     struct replica *replica; /* in ROW_AWAKE */
     uint64_t wanted_ms;      /* when it was last asked for */

@@ -1,4 +1,4 @@
-/* A rename changes a name in the catalog at once, and the files follow (databases/waking.c). They follow the catalog
+/* A rename changes a name in the catalog at once, and the files follow (databases/database_cache.c). They follow the catalog
  * wherever it stands, and after a power loss it may stand before a rename that they have followed already. So a member
  * keeps traces on its disk: for a renamed database, every name that its files may have. The label in the data directory
  * tells whether they do.

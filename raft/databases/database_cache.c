@@ -26,7 +26,7 @@
  *     its pages are nowhere else, and refuses writes until the file is back or its connections are closed.
  *   - Its head differs from the catalog's: its pages are fetched.
  */
-#include "raft/databases/waking.h"
+#include "raft/databases/database_cache.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -75,7 +75,7 @@
 #define OPENING_MAX 3U
 #define CLOSING_MAX 3U
 
-struct waking {
+struct database_cache {
     unsigned n_awake, n_opening, n_closing;
     struct replica *revoked;       /* their connections are still open */
     uint64_t patrolled, patrol_ms; /* the database that the scrub is or was last at, and when it may go on */
@@ -89,9 +89,9 @@ struct waking {
     uint64_t checked_until; /* the highest id of the last check */
 };
 
-struct waking *waking_new(void)
+struct database_cache *database_cache_new(void)
 {
-    return calloc(1, sizeof(struct waking));
+    return calloc(1, sizeof(struct database_cache));
 }
 
 static bool is_running(const struct node *n)
@@ -118,7 +118,7 @@ static bool is_going(const struct node *n, const struct catalog_row *row)
     return row->dropped_at != 0 || n->releases_databases;
 }
 
-bool waking_is_usable(const struct catalog_row *row)
+bool database_cache_is_usable(const struct catalog_row *row)
 {
     const struct replica *r = row->replica;
     struct head_info base;
@@ -194,8 +194,9 @@ static unsigned count_rows(const struct node *n, enum row_state state)
 
 static void sweep(struct node *n)
 {
-    assert(n->waking->n_opening == count_rows(n, ROW_OPENING) && n->waking->n_awake == count_rows(n, ROW_AWAKE) &&
-           n->waking->n_closing == count_rows(n, ROW_CLOSING));
+    assert(n->database_cache->n_opening == count_rows(n, ROW_OPENING) &&
+           n->database_cache->n_awake == count_rows(n, ROW_AWAKE) &&
+           n->database_cache->n_closing == count_rows(n, ROW_CLOSING));
     for (unsigned i = 0; i < catalog_size(n); i++) {
         struct catalog_row *row = catalog_at(n, i);
 
@@ -344,9 +345,9 @@ static void open_done(struct work *work)
     if (t->rv == DUST_OK && finish_opening(t)) {
         return;
     }
-    n->waking->n_opening--;
+    n->database_cache->n_opening--;
     if (t->rv == DUST_OK) {
-        n->waking->n_awake++;
+        n->database_cache->n_awake++;
         catalog_set_state(row, ROW_AWAKE);
         row->has_been_awake = true;
         row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + ASLEEP_AFTER_MS < node_now(n)
@@ -384,7 +385,7 @@ static void begin_opening(struct node *n, struct catalog_row *row)
         t->place.is_alone = row->dropped_at == 0 && is_alone(n);
         t->place.has_had_file = row->was_written_here || !vid_equal(&row->saved, &seed);
         catalog_set_state(row, ROW_OPENING);
-        n->waking->n_opening++;
+        n->database_cache->n_opening++;
         work_queue(&n->loop, &t->work, open_run, open_done);
     }
 }
@@ -403,11 +404,11 @@ static void close_done(struct work *work)
     struct catalog_row *row = t->row;
     bool is_displaced = t->rv == DUST_MOVED || (t->rv == DUST_EXISTS && !t->removes);
 
-    n->waking->n_closing--;
+    n->database_cache->n_closing--;
     catalog_set_state(row, ROW_ASLEEP);
     if (t->replica != NULL) {
-        t->replica->next = n->waking->revoked;
-        n->waking->revoked = t->replica;
+        t->replica->next = n->database_cache->revoked;
+        n->database_cache->revoked = t->replica;
     }
     if (t->covered != 0) {
         catalog_note_saved(n, row, &t->base.id, t->is_complete ? t->covered : t->base.index);
@@ -437,7 +438,7 @@ static void take_out(struct replica *r)
     *at = r->next;
     r->row->replica = NULL;
     r->row = NULL;
-    n->waking->n_awake--;
+    n->database_cache->n_awake--;
 }
 
 static void begin_closing(struct task *t)
@@ -460,14 +461,14 @@ static void begin_closing(struct task *t)
         take_out(r);
     }
     catalog_set_state(t->row, ROW_CLOSING);
-    n->waking->n_closing++;
+    n->database_cache->n_closing++;
     work_queue(&n->loop, &t->work, close_run, close_done);
 }
 
 /* Does the thread pool work on it? */
 static bool is_at_work(const struct replica *r)
 {
-    const struct waking *w = r->node->waking;
+    const struct database_cache *w = r->node->database_cache;
 
     return checkpointer_busy(r) || scrub_is_running(r) || receiver_replica(r->node) == r || w->is_checking;
 }
@@ -499,7 +500,7 @@ static void close_if_possible(struct replica *r)
     struct node *n = r->node;
     struct task *t;
 
-    if (n->waking->n_closing >= CLOSING_MAX || is_at_work(r) || !log_leads_to_head(r) ||
+    if (n->database_cache->n_closing >= CLOSING_MAX || is_at_work(r) || !log_leads_to_head(r) ||
         (applier_replay_from(r) != 0 && is_running(n)) || (t = new_task(n, r->row)) == NULL) {
         return;
     }
@@ -528,7 +529,8 @@ static void revoke_if_possible(struct replica *r)
     if (submit_awaits_holders(r)) {
         return;
     }
-    if (n->waking->n_closing >= CLOSING_MAX || is_at_work(r) || (applier_replay_from(r) != 0 && is_running(n)) ||
+    if (n->database_cache->n_closing >= CLOSING_MAX || is_at_work(r) ||
+        (applier_replay_from(r) != 0 && is_running(n)) ||
         (!is_dropped && submit_count(r) != 0 && node_now(n) - since_ms < MISPLACED_MS) ||
         (is_dropped && is_running(n) && !log_leads_to_head(r)) || (t = new_task(n, r->row)) == NULL) {
         return;
@@ -543,11 +545,11 @@ static void revoke_if_possible(struct replica *r)
     begin_closing(t);
 }
 
-bool waking_admit(struct catalog_row *row)
+bool database_cache_admit(struct catalog_row *row)
 {
     struct replica *r = row->replica;
 
-    if (!waking_is_usable(row)) {
+    if (!database_cache_is_usable(row)) {
         return false;
     }
     if (r->node->is_caught_up && !applier_lags(r) && !atomic_load(&r->db->verifying)) {
@@ -558,7 +560,7 @@ bool waking_admit(struct catalog_row *row)
     return true;
 }
 
-void waking_reopen(struct node *n, struct catalog_row *row)
+void database_cache_reopen(struct node *n, struct catalog_row *row)
 {
     if (row->replica != NULL && row->replica->misplaced_ms == 0) {
         row->replica->misplaced_ms = node_now(n);
@@ -595,7 +597,7 @@ static void move_done(struct work *work)
     struct node *n = t->node;
     struct catalog_row *row = t->row;
 
-    n->waking->n_closing--;
+    n->database_cache->n_closing--;
     catalog_set_state(row, ROW_ASLEEP);
     if (t->rv != DUST_OK) {
         note_failure(n, row, &t->e);
@@ -608,7 +610,7 @@ static void move_done(struct work *work)
     } else if (t->rv == DUST_OK && t->n_moves == row->n_moves) {
         traces_parked(n, row);
     }
-    if (n->waking->n_closing == 0 && !catalog_has_queued(n, QUEUE_BACKGROUND)) {
+    if (n->database_cache->n_closing == 0 && !catalog_has_queued(n, QUEUE_BACKGROUND)) {
         sweep(n); /* others may wait for a name that it had */
     } else if (row->move != MOVE_IN_PLACE) {
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
@@ -637,7 +639,7 @@ static void move_if_possible(struct node *n, struct catalog_row *row)
         }
     }
     catalog_set_state(row, ROW_CLOSING);
-    n->waking->n_closing++;
+    n->database_cache->n_closing++;
     work_queue(&n->loop, &t->work, move_run, move_done);
 }
 
@@ -672,7 +674,7 @@ static void serve_row(struct node *n, struct catalog_row *row)
 
 static void serve_queue(struct node *n, enum row_queue queue, unsigned limit, bool has_unused)
 {
-    const struct waking *w = n->waking;
+    const struct database_cache *w = n->database_cache;
 
     while (catalog_has_queued(n, queue) && w->n_opening < OPENING_MAX - (queue == QUEUE_BACKGROUND) &&
            (queue == QUEUE_WANTED || w->n_closing < CLOSING_MAX) &&
@@ -681,7 +683,7 @@ static void serve_queue(struct node *n, enum row_queue queue, unsigned limit, bo
     }
 }
 
-void waking_poll(struct node *n)
+void database_cache_poll(struct node *n)
 {
     bool has_unused = true;
 
@@ -691,7 +693,7 @@ void waking_poll(struct node *n)
     for (struct replica *r = n->replicas->next, *next; r != NULL; r = next) {
         next = r->next;
         if (r->row->move != MOVE_IN_PLACE) {
-            waking_reopen(n, r->row);
+            database_cache_reopen(n, r->row);
             revoke_if_possible(r);
         } else if (is_going(n, r->row) || (r->misplaced_ms != 0 && !is_only_copy(r))) {
             revoke_if_possible(r);
@@ -700,11 +702,12 @@ void waking_poll(struct node *n)
             checkpointer_note_saved(r);
         }
     }
-    if (n->waking->n_awake > OPEN_SPARE &&
-        (catalog_has_queued(n, QUEUE_WANTED) || catalog_has_queued(n, QUEUE_BACKGROUND) || n->waking->n_opening != 0)) {
+    if (n->database_cache->n_awake > OPEN_SPARE &&
+        (catalog_has_queued(n, QUEUE_WANTED) || catalog_has_queued(n, QUEUE_BACKGROUND) ||
+            n->database_cache->n_opening != 0)) {
         has_unused = make_room(n);
-    } else if (n->waking->n_awake <= OPEN_SPARE) {
-        has_unused = n->waking->n_closing != 0;
+    } else if (n->database_cache->n_awake <= OPEN_SPARE) {
+        has_unused = n->database_cache->n_closing != 0;
     }
     serve_queue(n, QUEUE_WANTED, OPEN_MAX, has_unused);
     serve_queue(n, QUEUE_BACKGROUND, OPEN_BACKGROUND, has_unused);
@@ -715,7 +718,7 @@ void waking_poll(struct node *n)
 
 static void release_revoked(struct node *n)
 {
-    for (struct replica **at = &n->waking->revoked; *at != NULL;) {
+    for (struct replica **at = &n->database_cache->revoked; *at != NULL;) {
         struct replica *r = *at;
 
         if (submit_count(r) == 0 && n->opt.hooks.retire(r->db)) {
@@ -744,7 +747,7 @@ static void check_head(struct replica *r)
 
 static void check_run(struct work *work)
 {
-    struct waking *w = work->data;
+    struct database_cache *w = work->data;
 
     for (unsigned i = 0; i < w->n_checked; i++) {
         w->is_lost[i] = database_in_place(w->checked[i]->db, NULL) != DUST_OK;
@@ -753,14 +756,14 @@ static void check_run(struct work *work)
 
 static void check_done(struct work *work)
 {
-    struct waking *w = work->data;
+    struct database_cache *w = work->data;
 
     w->is_checking = false;
     for (unsigned i = 0; i < w->n_checked; i++) {
         struct replica *r = w->checked[i];
 
         if (w->is_lost[i]) {
-            waking_reopen(r->node, r->row);
+            database_cache_reopen(r->node, r->row);
             turn_refuse(&r->db->turn, DUST_MOVED);
         } else if (r->misplaced_ms != 0 && is_only_copy(r) && r->row->move == MOVE_IN_PLACE) {
             r->misplaced_ms = 0;
@@ -772,7 +775,7 @@ static void check_done(struct work *work)
 /* Otherwise a member could go on acknowledging writes to a file that no restart would find. */
 static void check_places(struct node *n)
 {
-    struct waking *w = n->waking;
+    struct database_cache *w = n->database_cache;
     uint64_t after = w->checked_until;
 
     w->n_checked = 0;
@@ -795,7 +798,7 @@ static void check_places(struct node *n)
 /* The scrub visits one database after the other, spread over its interval. That also finds a file that was deleted. */
 static void patrol(struct node *n)
 {
-    struct waking *w = n->waking;
+    struct database_cache *w = n->database_cache;
     struct catalog_row *row = catalog_find(n, w->patrolled);
     uint64_t pause_ms = n->db->options.scrub_interval_ms / (catalog_count(n) + 1);
     unsigned i = 0;
@@ -823,9 +826,9 @@ static void patrol(struct node *n)
     }
 }
 
-void waking_tick(struct node *n)
+void database_cache_tick(struct node *n)
 {
-    struct waking *w = n->waking;
+    struct database_cache *w = n->database_cache;
 
     if (!catalog_in_use(n) || n->stopping || n->opt.hooks.acquire == NULL) {
         return;
@@ -852,12 +855,12 @@ void waking_tick(struct node *n)
     if (is_running(n) && n->db->options.scrub_kib_per_s != 0) {
         patrol(n);
     }
-    waking_poll(n);
+    database_cache_poll(n);
 }
 
-void waking_deinit(struct node *n)
+void database_cache_deinit(struct node *n)
 {
-    struct replica *lists[] = {n->replicas->next, n->waking->revoked};
+    struct replica *lists[] = {n->replicas->next, n->database_cache->revoked};
 
     n->replicas->next = NULL;
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
