@@ -16,7 +16,7 @@ dustext_sources = files(
   'member/environment.c',
   'member/fd_marking.c',
   'member/first_use.c',
-  'member/founding.c',
+  'member/new_cluster.c',
   'member/in_effect.c',
   'member/kept.c',
   'member/leave.c',

@@ -19,7 +19,7 @@
 
 #include "ext/member/added.h"
 #include "ext/member/environment.h"
-#include "ext/member/founding.h"
+#include "ext/member/new_cluster.h"
 #include "ext/member/kept.h"
 #include "ext/member/leftover.h"
 #include "ext/member/restoring.h"
@@ -151,7 +151,7 @@ int begin_prepare(
     int rv;
 
     preparing++;
-    rv = founding_fill(lib, path, has_directory, e);
+    rv = new_cluster_fill(lib, path, has_directory, e);
     preparing--;
     return rv == DUST_OK && !o->is_deferred ? begin_prepare_file(lib, path, e) : rv;
 }
@@ -363,11 +363,11 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
         rv = err_set(e, DUST_IO, "cannot initialize the random number generator");
         goto fail;
     }
-    origin = founding_origin(db->file);
-    opt->self.cluster = founding_choose_id(&origin);
+    origin = new_cluster_origin(db->file);
+    opt->self.cluster = new_cluster_choose_id(&origin);
     opt->n_pages = content.n_pages;
     if (o->bootstrap_expect == 0) {
-        superseded_watch(&opt->self, content.n_pages > 1 || founding_has_databases(path));
+        superseded_watch(&opt->self, content.n_pages > 1 || new_cluster_has_databases(path));
     }
     rv = store_format(db->store, content.page_size, &opt->self.cluster, 0, content.n_pages, e);
     if (rv == DUST_OK) {
@@ -394,7 +394,7 @@ fail:
     }
     if (opt->n_pages == 0 || unmark(db)) {
         if (!vid_none(&origin)) {
-            founding_record_origin(db->base, path, &origin, NULL, NULL); /* the header marker has overwritten it */
+            new_cluster_record_origin(db->base, path, &origin, NULL, NULL); /* the header marker has overwritten it */
         }
         close_placeholder(db);
         folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
@@ -431,7 +431,7 @@ static bool is_blank(struct database *db, const struct database_content *content
 {
     static const uint8_t zeros[4] = {0};
     uint8_t page[HEADER_SIZE + 8];
-    struct vid origin = founding_origin(db->file);
+    struct vid origin = new_cluster_origin(db->file);
     char wal[PATH_SIZE + 8];
     struct stat st;
 

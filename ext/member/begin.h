@@ -17,11 +17,11 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
 int begin_check_own(const struct start_options *o, struct err *e);
 
 /* Takes the database of a new cluster out of WAL mode and gives it a first page, using the underlying VFS. It calls
- * founding_fill first. With o->is_deferred it does only that, and the rest follows when there is a data directory. */
+ * new_cluster_fill first. With o->is_deferred it does only that, and the rest follows when there is a data directory. */
 int begin_prepare(
     struct sqlite_lib *lib, const char *path, const struct start_options *o, bool has_directory, struct err *e);
 
-/* The same without founding_fill. */
+/* The same without new_cluster_fill. */
 int begin_prepare_file(struct sqlite_lib *lib, const char *path, struct err *e);
 
 /* Is this thread inside begin_prepare? The connection that it opens has to stay a plain one. */

@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/founding.h"
+#include "ext/member/new_cluster.h"
 #include "ext/util/folder.h"
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/member.h"
@@ -48,7 +48,7 @@ static int restore_database(struct database *db, const struct member *self, stru
     }
     if (self->id == 1) { /* the next cluster continues whatever this one would have continued */
         rv = unmark_copy(db->base, db->path, e);
-        return rv == DUST_OK ? founding_record_origin(db->base, db->path, &self->cluster, NULL, e) : rv;
+        return rv == DUST_OK ? new_cluster_record_origin(db->base, db->path, &self->cluster, NULL, e) : rv;
     }
     rv = database_open_file(db, &content, e);
     if (rv == DUST_OK && content.marked) {

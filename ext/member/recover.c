@@ -21,7 +21,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/founding.h"
+#include "ext/member/new_cluster.h"
 #include "ext/member/recover_impl.h"
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
@@ -534,7 +534,7 @@ int recovery_run_one(struct recovery *r, struct err *e)
         rv = database_end(r->db, e);
     }
     if (rv == DUST_OK && r->has_folder && (r->listing == NULL || r->part_name != NULL)) {
-        rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, r->part_name, e);
+        rv = new_cluster_record_origin(r->lib->base, r->dest, &r->self.cluster, r->part_name, e);
     }
     if (rv == DUST_OK) {
         ownership_give(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest);

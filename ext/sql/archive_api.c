@@ -175,7 +175,7 @@ const struct archive_api archive_api = {
     .read_pages = read_pages,
     .report = send_report,
     .others_archive = others_archive,
-    .set_founding_hooks = founding_set_hooks,
+    .set_new_cluster_hooks = new_cluster_set_hooks,
     .restoring_begin = restoring_begin,
     .restoring_end = restoring_end,
 };

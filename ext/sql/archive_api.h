@@ -8,7 +8,7 @@
 
 #include <sqlite3.h>
 
-#include "ext/member/founding.h"
+#include "ext/member/new_cluster.h"
 #include "raft/identity/root.h"
 #include "raft/node/archive_calls.h"
 #include "raft/replication/archivers.h"
@@ -47,7 +47,7 @@ struct archive_api {
     /* Does another member go on archiving to this target? False if that cannot be told. */
     bool (*others_archive)(sqlite3 *db, const char *url);
 
-    void (*set_founding_hooks)(const struct founding_hooks *hooks);
+    void (*set_new_cluster_hooks)(const struct new_cluster_hooks *hooks);
 
     /* As in ext/member/restoring.h. */
     int (*restoring_begin)(const char *path, bool must_complete, struct err *e);

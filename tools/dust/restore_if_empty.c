@@ -7,7 +7,7 @@
  *   a member that has a generation       goes on                    goes on
  *   anything else                        goes on                    is refused
  *
- * The library asks for the restore only when the member is about to begin a new cluster (ext/member/founding.h). With
+ * The library asks for the restore only when the member is about to begin a new cluster (ext/member/new_cluster.h). With
  * --join that is after the new members have chosen this one (raft/membership/bootstrap.c). So a member that can join a
  * cluster never restores, and of several new members exactly one does. From the start of the command until the member
  * is open, other programs are kept away (ext/member/restoring.h). If the archive has several databases, all of this is
@@ -306,7 +306,7 @@ static int keep_programs_away(struct err *e)
 int restore_if_empty_arrange(
     const struct request *r, const char *path, const struct archive_module *m, const struct archiver_options *o)
 {
-    static const struct founding_hooks hooks = {.check = check, .restore = restore, .hold_address = hold_address};
+    static const struct new_cluster_hooks hooks = {.check = check, .restore = restore, .hold_address = hold_address};
     char real[REAL_PATH_SIZE], directory[NAME_SIZE];
     struct member self;
     struct err e;
@@ -317,7 +317,7 @@ int restore_if_empty_arrange(
     options = o;
     snprintf(database, sizeof database, "%s", real_path(path, real));
     data_dir(directory, sizeof directory, database);
-    o->api->set_founding_hooks(&hooks);
+    o->api->set_new_cluster_hooks(&hooks);
     stop_before_ending(m->abandon_restore);
     if (member_load(directory, &self, NULL) == DUST_OK && !abandoned_is_marked(directory) &&
         (has_marks(database, false) || !member_is_alone(&self))) {

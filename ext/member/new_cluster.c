@@ -9,7 +9,7 @@
  *   - The process ends at any point: the database is as before or complete, and the next start goes on from there.
  *   - A program without dust creates a table during the restore: the start fails, and the program's file stays.
  *   - A program that had passed restoring.h begins a cluster during the restore: the same. */
-#include "ext/member/founding.h"
+#include "ext/member/new_cluster.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -36,9 +36,9 @@
 #define NAME_SIZE (PATH_SIZE + 32)
 #define COUNT_TABLES "SELECT count(*) FROM sqlite_master WHERE type = 'table' AND substr(name, 1, 7) != 'sqlite_'"
 
-static const struct founding_hooks *_Atomic current;
+static const struct new_cluster_hooks *_Atomic current;
 
-void founding_set_hooks(const struct founding_hooks *hooks)
+void new_cluster_set_hooks(const struct new_cluster_hooks *hooks)
 {
     atomic_store(&current, hooks);
 }
@@ -54,14 +54,14 @@ static const uint8_t *read_origin(sqlite3_file *file, uint8_t bytes[ORIGIN_SIZE]
     return bytes;
 }
 
-struct vid founding_origin(sqlite3_file *file)
+struct vid new_cluster_origin(sqlite3_file *file)
 {
     uint8_t bytes[ORIGIN_SIZE];
 
     return origin_decode(read_origin(file, bytes));
 }
 
-int founding_record_origin(
+int new_cluster_record_origin(
     sqlite3_vfs *base, const char *path, const struct vid *origin, const char *part_name, struct err *e)
 {
     sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
@@ -80,7 +80,7 @@ int founding_record_origin(
     return done ? DUST_OK : err_set(e, DUST_IO, "cannot write the header of %s: check the disk", path);
 }
 
-struct vid founding_choose_id(const struct vid *origin)
+struct vid new_cluster_choose_id(const struct vid *origin)
 {
     struct vid cluster;
 
@@ -204,8 +204,8 @@ static int put_in_place(struct sqlite_lib *lib, const char *from, const char *pa
     return errno == EEXIST ? copy_into(lib, from, path, e) : err_sys(e, errno, "cannot create %s", path);
 }
 
-static int restore(struct sqlite_lib *lib, const struct founding_hooks *hooks, const char *path, const char *restored,
-    bool has_directory, struct err *e)
+static int restore(struct sqlite_lib *lib, const struct new_cluster_hooks *hooks, const char *path,
+    const char *restored, bool has_directory, struct err *e)
 {
     int rv = check_no_journal(path, e);
 
@@ -220,7 +220,7 @@ static int restore(struct sqlite_lib *lib, const struct founding_hooks *hooks, c
 }
 
 static int check_or_restore(
-    struct sqlite_lib *lib, const struct founding_hooks *hooks, const char *path, bool has_directory, struct err *e)
+    struct sqlite_lib *lib, const struct new_cluster_hooks *hooks, const char *path, bool has_directory, struct err *e)
 {
     uint8_t recorded[ORIGIN_SIZE] = {0};
     struct vid origin, cluster = {{0}};
@@ -234,7 +234,7 @@ static int check_or_restore(
     origin = origin_decode(recorded);
     has_data = tables != 0 || origin_is_part(recorded);
     if (rv == DUST_OK && (has_data || !vid_none(&origin))) {
-        cluster = vid_none(&origin) ? cluster : founding_choose_id(&origin);
+        cluster = vid_none(&origin) ? cluster : new_cluster_choose_id(&origin);
         rv = hooks->check(&cluster, e);
         if (rv == DUST_EXISTS && has_data) {
             restoring_end(path); /* nothing is going to be restored */
@@ -247,9 +247,9 @@ static int check_or_restore(
     return rv == DUST_OK ? restore(lib, hooks, path, restored, has_directory, e) : rv;
 }
 
-int founding_fill(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e)
+int new_cluster_fill(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e)
 {
-    const struct founding_hooks *hooks = atomic_load(&current);
+    const struct new_cluster_hooks *hooks = atomic_load(&current);
     int rv = hooks != NULL ? restoring_begin(path, true, e) : DUST_OK;
 
     if (rv == DUST_OK && hooks != NULL) {
@@ -274,7 +274,7 @@ static enum tree_step stop_at_database(void *first, const char *path, enum tree_
     return stat(path, &st) == 0 && st.st_size > least_page && st.st_size % least_page == 0 ? TREE_STOP : TREE_NEXT;
 }
 
-bool founding_has_databases(const char *first)
+bool new_cluster_has_databases(const char *first)
 {
     OFF_STACK(char, dir, PATH_SIZE);
 

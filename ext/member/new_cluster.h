@@ -1,7 +1,7 @@
-/* founding - the first contents and the id of a new cluster. With `--restore-if-empty` the command supplies the
+/* new_cluster - the first contents and the id of a new cluster. With `--restore-if-empty` the command supplies the
  * contents from an archive. All paths are full ones, and end with two NULs, as SQLite's file names do. */
-#ifndef DUST_EXT_MEMBER_FOUNDING_H
-#define DUST_EXT_MEMBER_FOUNDING_H
+#ifndef DUST_EXT_MEMBER_NEW_CLUSTER_H
+#define DUST_EXT_MEMBER_NEW_CLUSTER_H
 
 #include <sqlite3.h>
 #include <stdbool.h>
@@ -13,7 +13,7 @@ struct sqlite_lib;
 
 /* They are called by the thread that opens the database, once it is certain that this member begins a new cluster. An
  * error makes the open fail. */
-struct founding_hooks {
+struct new_cluster_hooks {
     /* May a cluster with this id use the archive? It is zeros if the database has no origin. DUST_EXISTS: no, the
      * archive holds another cluster's data. */
     int (*check)(const struct vid *cluster, struct err *e);
@@ -26,24 +26,24 @@ struct founding_hooks {
 };
 
 /* *hooks must stay valid until the process ends. */
-void founding_set_hooks(const struct founding_hooks *hooks);
+void new_cluster_set_hooks(const struct new_cluster_hooks *hooks);
 
 /* If there are hooks: restores a database that is missing or has no tables, and refuses one whose tables are not the
  * archive's. The connections that it opens have to stay plain ones. `has_directory`: this process has claimed the data
  * directory. */
-int founding_fill(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e);
+int new_cluster_fill(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e);
 
 /* The cluster that the plain database comes from (vfs/format/lineage.h), or zeros. */
-struct vid founding_origin(sqlite3_file *file);
+struct vid new_cluster_origin(sqlite3_file *file);
 
 /* Records it in a plain database, durably. `part_name` is as for origin_encode. */
-int founding_record_origin(
+int new_cluster_record_origin(
     sqlite3_vfs *base, const char *path, const struct vid *origin, const char *part_name, struct err *e);
 
 /* An id for a new cluster on a database with this origin. */
-struct vid founding_choose_id(const struct vid *origin);
+struct vid new_cluster_choose_id(const struct vid *origin);
 
 /* Is this a directory member with files that look like databases, as after a recovery? It opens none of them. */
-bool founding_has_databases(const char *first);
+bool new_cluster_has_databases(const char *first);
 
 #endif
