@@ -117,7 +117,7 @@ dustraft_sources = files(
   'membership/divergence.c',
   'membership/features.c',
   'membership/http_urls.c',
-  'membership/forming.c',
+  'membership/bootstrap_wait.c',
   'membership/join.c',
   'membership/move.c',
   'membership/roles.c',

@@ -130,7 +130,7 @@ struct node {
     bool leader_ready;   /* the leader has said that it accepts transactions; cluster_status.c */
     bool disputed;       /* on the leader: a voter has another history, and no majority has decided; divergence.c */
     bool unconfirmed;    /* counts on the leader: no majority is known to share its history; divergence.c */
-    bool forming;        /* its cluster is not known to accept writes yet; bootstrap.c, forming.c */
+    bool forming;        /* its cluster is not known to accept writes yet; bootstrap.c, bootstrap_wait.c */
     bool heartbeat_due;  /* set by node_request_heartbeat, cleared by cluster_status.c */
 
     uint64_t patient_until_ms; /* members may be silent until then; large_commit.c */

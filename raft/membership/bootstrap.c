@@ -1,4 +1,4 @@
-/* Choosing the founder, which is the member that begins the cluster. forming.c takes over once it has.
+/* Choosing the founder, which is the member that begins the cluster. bootstrap_wait.c takes over once it has.
  *
  * A new member with bootstrap_expect=N probes the addresses in `join`, and whoever probes it. A quorum is N new members
  * with the same N, among them a majority of the members in `join`. The best member that sees a quorum asks for promises
@@ -138,7 +138,7 @@ static void count_member(const struct bootstrap *b, const struct contact *k, boo
     bool promised = b->ballot != 0 && r->promised == b->ballot;
 
     s->listed += listed && r->state != PROBE_STANDBY;
-    if (r->state == PROBE_FORMING && (s->forming == NULL || r->nonce == b->file.founder)) {
+    if (r->state == PROBE_BOOTSTRAPPING && (s->forming == NULL || r->nonce == b->file.founder)) {
         s->forming = k;
     }
     if (r->state != PROBE_NEW) {
@@ -192,7 +192,7 @@ static struct probe_reply own_state(const struct node *n)
     const struct bootstrap *b = n->bootstrap;
 
     if (!is_new(n)) {
-        return n->forming ? (struct probe_reply){.state = PROBE_FORMING, .nonce = b->file.nonce}
+        return n->forming ? (struct probe_reply){.state = PROBE_BOOTSTRAPPING, .nonce = b->file.nonce}
                           : (struct probe_reply){.state = PROBE_FORMED};
     }
     return (struct probe_reply){.state = n->opt.standby ? PROBE_STANDBY : PROBE_NEW,
@@ -270,7 +270,7 @@ bool bootstrap_is_released(const struct bootstrap *b, const struct contact *k)
     if (r->nonce != b->file.founder) {
         return strcmp(k->advertised, b->file.address) == 0;
     }
-    return r->state != PROBE_FORMING && (r->ballot == 0 || r->ballot != b->file.ballot);
+    return r->state != PROBE_BOOTSTRAPPING && (r->ballot == 0 || r->ballot != b->file.ballot);
 }
 
 static void become_founder(struct node *n, const struct census *s)
@@ -329,7 +329,7 @@ void bootstrap_tick(struct node *n)
     if (b->refuse_ms != 0 && node_now(n) >= b->refuse_ms) {
         n->events->fail(n, &b->refusal);
     } else if (n->forming && !is_new(n)) {
-        forming_tick(n);
+        bootstrap_wait_tick(n);
     } else if (!is_new(n) && !join_active(n)) {
         b->has_file = !due || bootstrap_file_remove(n->db->dir, NULL) != DUST_OK;
     } else if (n->forming && due && b->contacts.round != 0) {
@@ -356,7 +356,7 @@ void bootstrap_ask_to_join(struct node *n, struct note request)
     const struct bootstrap *b = n->bootstrap;
 
     for (const struct contact *k = b->contacts.at; k < b->contacts.at + CONTACTS_MAX && !n->opt.has_data; k++) {
-        bool promised = k->reply.state == PROBE_FORMING && k->reply.nonce == b->file.founder;
+        bool promised = k->reply.state == PROBE_BOOTSTRAPPING && k->reply.nonce == b->file.founder;
 
         if (contact_is_up(n, k) && (n->forming ? promised : k->reply.state == PROBE_FORMED && k->seeds == 0)) {
             rpc_send(n, k->address, 0, request);

@@ -1,4 +1,4 @@
-/* What bootstrap.c and forming.c share. */
+/* What bootstrap.c and bootstrap_wait.c share. */
 #ifndef DUST_RAFT_MEMBERSHIP_BOOTSTRAP_IMPL_H
 #define DUST_RAFT_MEMBERSHIP_BOOTSTRAP_IMPL_H
 
@@ -21,7 +21,7 @@ struct bootstrap {
     struct err refusal;
     bool turned_away; /* it has a database and has found a cluster, to which another probe might add it */
 
-    /* While its cluster forms; forming.c. */
+    /* While its cluster forms; bootstrap_wait.c. */
     uint64_t moved_ms, moved_bytes; /* when pages were last on their way, and the traffic up to then */
 };
 
@@ -29,6 +29,6 @@ struct bootstrap {
 bool bootstrap_is_released(const struct bootstrap *b, const struct contact *k);
 
 /* For a member with `node.forming` and an id: end that state, give the cluster up, or go on waiting. */
-void forming_tick(struct node *n);
+void bootstrap_wait_tick(struct node *n);
 
 #endif

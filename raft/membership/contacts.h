@@ -20,7 +20,7 @@ struct contact {
     bool is_v6;
     bool is_self;
     uint64_t first_round, wanted_round; /* when it was added, and last asked for */
-    uint64_t voter_round;               /* since when it is known as a voter's address; forming.c */
+    uint64_t voter_round;               /* since when it is known as a voter's address; bootstrap_wait.c */
 
     uint64_t replied_ms; /* 0: never */
     uint64_t reply_round;

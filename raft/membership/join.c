@@ -197,7 +197,7 @@ void join_wait(struct node *n, uint64_t waited_ms, const char *reason)
     } else if (node_now(n) - j->logged_ms >= (strcmp(j->logged, reason) != 0 ? LOG_CHANGED_MS : LOG_AGAIN_MS)) {
         j->logged_ms = node_now(n);
         snprintf(j->logged, sizeof j->logged, "%s", reason);
-        report(&n->db->report, DUST_OK, "%s: %s", n->forming ? REPORT_FORMING : REPORT_JOINING, reason);
+        report(&n->db->report, DUST_OK, "%s: %s", n->forming ? REPORT_BOOTSTRAPPING : REPORT_JOINING, reason);
     }
 }
 
@@ -279,7 +279,7 @@ void join_tick(struct node *n)
         return;
     }
     if (n->forming) {
-        return; /* forming.c has the time limit */
+        return; /* bootstrap_wait.c has the time limit */
     }
     self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (restart.c) */
     if (self != NULL && n->raft.last_applied >= j->join_index && n->db->page_size != 0 &&

@@ -20,9 +20,9 @@ uint64_t probe_tag(const struct note *note);
 
 /* Part of the wire format. */
 enum probe_state {
-    PROBE_NEW = 1, /* it has no cluster */
-    PROBE_STANDBY, /* it has no cluster, and will not be a voter */
-    PROBE_FORMING, /* its cluster does not accept writes yet */
+    PROBE_NEW = 1,       /* it has no cluster */
+    PROBE_STANDBY,       /* it has no cluster, and will not be a voter */
+    PROBE_BOOTSTRAPPING, /* its cluster does not accept writes yet */
     PROBE_FORMED,
 };
 

@@ -53,7 +53,7 @@ static const char *why_waiting(const char *first, const struct start_records *re
         }
     }
     if (access(DATA_FILE(first, "bootstrap"), F_OK) == 0) {
-        return REPORT_FORMING;
+        return REPORT_BOOTSTRAPPING;
     }
     return access(DATA_FILE(first, DATA_MEMBER), F_OK) != 0 ? REPORT_JOINING : NULL;
 }
@@ -75,7 +75,7 @@ static void describe_wait(const struct exam *x, const char *why, struct finding 
 
     f->check = CHECK_WAITING;
     f->problem = say("This member is %s", why != NULL ? why : "starting, or is copying the cluster's data");
-    if (why != NULL && strstr(why, REPORT_FORMING) == why && row != NO_ROW) {
+    if (why != NULL && strstr(why, REPORT_BOOTSTRAPPING) == why && row != NO_ROW) {
         f->advice = say("It goes on by itself. Start each member that is not running, on its machine, with its own "
                         "address and the same key:");
         f->command = remedy_add_member(x, row);

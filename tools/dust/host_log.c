@@ -126,7 +126,7 @@ static void on_log(void *ctx, int code, const char *text)
         return;
     }
     is_own = strncmp(text, OWN_PREFIX, strlen(OWN_PREFIX)) == 0;
-    if (strstr(text, OWN_PREFIX REPORT_FORMING) == text || strstr(text, OWN_PREFIX REPORT_JOINING) == text) {
+    if (strstr(text, OWN_PREFIX REPORT_BOOTSTRAPPING) == text || strstr(text, OWN_PREFIX REPORT_JOINING) == text) {
         own_start_waiting(text + strlen(OWN_PREFIX));
     }
     if (diverted != NULL && is_failure) {

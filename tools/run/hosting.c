@@ -28,7 +28,7 @@
 #define LOOK_MS 500
 #define DATA_LOOK_MS 100
 #define ARRIVAL_LOOK_MS 50
-#define FORMING_MS 2000U /* in a new cluster, for the machine that has files to begin its next import */
+#define BOOTSTRAPPING_MS 2000U /* in a new cluster, for the machine that has files to begin its next import */
 #define STALLED_MS 30000U
 
 /* The open does it (ext/member/first_use.h). */
@@ -120,7 +120,7 @@ bool hosting_gives_way(const struct launch_plan *plan)
 void hosting_await_databases(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
-    uint64_t quiet_ms = r->may_bootstrap ? FORMING_MS : 0, changed_ms = clock_ms();
+    uint64_t quiet_ms = r->may_bootstrap ? BOOTSTRAPPING_MS : 0, changed_ms = clock_ms();
     int64_t progress = -1;
     sqlite3 *db = NULL;
 

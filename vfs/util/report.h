@@ -16,7 +16,7 @@
 #define REPORT_IGNORED "ignored a message"
 
 /* These begin the report of what a new member waits for. The command passes that on to the doctor. */
-#define REPORT_FORMING "waiting to form a cluster"
+#define REPORT_BOOTSTRAPPING "waiting to form a cluster"
 #define REPORT_JOINING "waiting to join the cluster"
 
 struct report_line {

@@ -160,7 +160,7 @@ static void go_on_waiting(struct node *n)
     join_wait(n, node_now(n) - b->moved_ms, text);
 }
 
-void forming_tick(struct node *n)
+void bootstrap_wait_tick(struct node *n)
 {
     const char *why;
 
