@@ -40,7 +40,7 @@ dustraft_sources = files(
   'storage/spill.c',
   'storage/storage.c',
   'storage/termfile.c',
-  'storage/trace_file.c',
+  'storage/names_file.c',
 
   'net/bundle.c',
   'net/bypass.c',
@@ -100,7 +100,7 @@ dustraft_sources = files(
   'replication/span.c',
   'replication/submit.c',
   'replication/throttle.c',
-  'replication/traces.c',
+  'replication/name_records.c',
   'replication/unchanged.c',
   'replication/uncommitted.c',
 
@@ -163,7 +163,7 @@ dustraft_sources = files(
   'databases/requests.c',
   'databases/start_over.c',
   'databases/task.c',
-  'databases/trace_work.c',
+  'databases/rename_cleanup.c',
   'databases/database_cache.c',
 
   'node/api.c',

@@ -31,7 +31,7 @@ struct several {
     struct recovery log, one;
     struct root root;
     struct listing *listings;
-    struct trace_record *traces;
+    struct stored_name *name_records;
     unsigned n_done, n_failed;
     struct err failure; /* the first */
 };
@@ -91,7 +91,7 @@ static int read_log(struct several *s, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, &s->traces, e);
+    rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, &s->name_records, e);
     if (rv != DUST_OK && rv != DUST_NOMEM) {
         err_add(e, ". With 'force' the readable part of the log is used. Without a log, move each file away from its "
                    "-dust directory and recover it by itself");
@@ -105,7 +105,7 @@ static const char *name_of_files(const struct several *s, const struct listing *
     OFF_STACK(struct label, label, 1);
     OFF_STACK(char, dir, 2 * PATH_SIZE);
 
-    for (const struct trace_record *t = s->traces; t->id != 0; t++) {
+    for (const struct stored_name *t = s->name_records; t->id != 0; t++) {
         if (t->id == l->id) {
             snprintf(dir, 2 * PATH_SIZE, "%s/%s" DATA_SUFFIX, s->root.dir, t->name);
             if (label_load(dir, label, NULL) == DUST_OK && label->id == l->id) {
@@ -271,7 +271,7 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         text_mend(said);
     }
     free(s->listings);
-    free(s->traces);
+    free(s->name_records);
     free(s);
     return rv;
 }

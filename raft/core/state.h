@@ -154,8 +154,8 @@ struct node {
     struct archivers *archivers;
     struct catalog *catalog;
     struct renames *renames;
-    struct traces *traces;
-    struct trace_work *trace_work;
+    struct name_records *name_records;
+    struct rename_cleanup *rename_cleanup;
     struct early_commit *early_commit;
     struct fsm *fsm;
     struct io *io;

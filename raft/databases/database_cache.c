@@ -5,7 +5,7 @@
  *   awake ──idle for ASLEEP_AFTER_MS, or least recently used when room is needed──▶ closing ──a last checkpoint──▶ asleep
  *   awake ──dropped, renamed, its file is gone, or the member leaves──▶ closing, and its connections are refused from now on
  *   asleep or closing ──dropped, or the member leaves──▶ its files are made plain ──▶ no row
- *   asleep ──renamed──▶ closing ──one step of the move of its files (replication/traces.c)──▶ asleep
+ *   asleep ──renamed──▶ closing ──one step of the move of its files (replication/name_records.c)──▶ asleep
  *
  * Opening and closing run in the thread pool (task.c). Entries that arrive meanwhile wait in the log.
  *
@@ -34,9 +34,9 @@
 #include <string.h>
 
 #include "raft/core/state.h"
+#include "raft/databases/rename_cleanup.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/task.h"
-#include "raft/databases/trace_work.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
@@ -47,11 +47,11 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/log_replay.h"
 #include "raft/replication/log_start.h"
+#include "raft/replication/name_records.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/renames.h"
 #include "raft/replication/submit.h"
-#include "raft/replication/traces.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "vfs/store/commit_time.h"
@@ -159,13 +159,14 @@ static void note_failure(struct node *n, struct catalog_row *row, const struct e
 
 static struct task *new_task(struct node *n, struct catalog_row *row)
 {
-    size_t n_traces = 0;
+    size_t n_name_records = 0;
     struct task *t;
 
-    for (const struct trace *trace = row->traces; trace != NULL; trace = trace->next) {
-        n_traces++;
+    for (const struct name_record *name_record = row->name_records; name_record != NULL;
+         name_record = name_record->next) {
+        n_name_records++;
     }
-    t = calloc(1, sizeof *t + n_traces * sizeof t->formers[0]);
+    t = calloc(1, sizeof *t + n_name_records * sizeof t->formers[0]);
     if (t != NULL) {
         t->work.data = t;
         t->node = n;
@@ -606,9 +607,9 @@ static void move_done(struct work *work)
     }
     if (t->rv == DUST_OK && t->n_moves == row->n_moves && t->is_parked) {
         row->has_stand_in = t->place.is_stand_in;
-        traces_arrived(n, row);
+        name_records_arrived(n, row);
     } else if (t->rv == DUST_OK && t->n_moves == row->n_moves) {
-        traces_parked(n, row);
+        name_records_parked(n, row);
     }
     if (n->database_cache->n_closing == 0 && !catalog_has_queued(n, QUEUE_BACKGROUND)) {
         sweep(n); /* others may wait for a name that it had */
@@ -623,8 +624,8 @@ static void move_if_possible(struct node *n, struct catalog_row *row)
     struct task *t;
 
     if ((row->failure != NULL && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS) ||
-        (traces_are_ahead(n) && clock_boot_ms() - n->started_ms < START_MS) ||
-        (row->move == MOVE_PARKED && (!traces_allow_arrival(n, row) || catalog_name_is_taken(n, row)))) {
+        (name_records_are_ahead(n) && clock_boot_ms() - n->started_ms < START_MS) ||
+        (row->move == MOVE_PARKED && (!name_records_allow_arrival(n, row) || catalog_name_is_taken(n, row)))) {
         return;
     }
     t = new_task(n, row);
@@ -633,9 +634,10 @@ static void move_if_possible(struct node *n, struct catalog_row *row)
     }
     t->n_moves = row->n_moves;
     t->is_parked = row->move == MOVE_PARKED;
-    for (const struct trace *trace = row->traces; trace != NULL && !t->is_parked; trace = trace->next) {
-        if (strcmp(trace->name, row->listing.name) != 0) {
-            snprintf(t->formers[t->n_formers++], sizeof t->formers[0], "%s", trace->name);
+    for (const struct name_record *name_record = row->name_records; name_record != NULL && !t->is_parked;
+         name_record = name_record->next) {
+        if (strcmp(name_record->name, row->listing.name) != 0) {
+            snprintf(t->formers[t->n_formers++], sizeof t->formers[0], "%s", name_record->name);
         }
     }
     catalog_set_state(row, ROW_CLOSING);
@@ -711,7 +713,7 @@ void database_cache_poll(struct node *n)
     }
     serve_queue(n, QUEUE_WANTED, OPEN_MAX, has_unused);
     serve_queue(n, QUEUE_BACKGROUND, OPEN_BACKGROUND, has_unused);
-    trace_work_poll(n);
+    rename_cleanup_poll(n);
 }
 
 /* ---- ticks ---- */
@@ -850,7 +852,7 @@ void database_cache_tick(struct node *n)
         check_places(n);
     }
     if (is_running(n)) {
-        traces_prune(n);
+        name_records_prune(n);
     }
     if (is_running(n) && n->db->options.scrub_kib_per_s != 0) {
         patrol(n);

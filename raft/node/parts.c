@@ -8,8 +8,8 @@
 #include "raft/databases/database_cache.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/member_wait.h"
+#include "raft/databases/rename_cleanup.h"
 #include "raft/databases/replica_parts.h"
-#include "raft/databases/trace_work.h"
 #include "raft/health/alone.h"
 #include "raft/health/condition.h"
 #include "raft/health/fast_election.h"
@@ -47,6 +47,7 @@
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
+#include "raft/replication/name_records.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
@@ -55,7 +56,6 @@
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
 #include "raft/replication/throttle.h"
-#include "raft/replication/traces.h"
 #include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
@@ -104,8 +104,8 @@ static const struct node_events events = {
     X(archivers, archivers_new)                                                                                        \
     X(catalog, catalog_new)                                                                                            \
     X(renames, renames_new)                                                                                            \
-    X(traces, traces_new)                                                                                              \
-    X(trace_work, trace_work_new)                                                                                      \
+    X(name_records, name_records_new)                                                                                  \
+    X(rename_cleanup, rename_cleanup_new)                                                                              \
     X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \
     X(io, io_new)                                                                                                      \
@@ -196,7 +196,7 @@ void parts_destroy(struct node *n)
     replica_destroy(n->replicas);
     proposer_deinit(n);
     start_table_deinit(n);
-    traces_deinit(n);
+    name_records_deinit(n);
     catalog_deinit(n);
     promise_close(&n->promise);
     jobs_deinit(n);

@@ -17,8 +17,8 @@
 #include "raft/databases/requests.h"
 #include "raft/identity/root.h"
 #include "raft/node/node.h"
+#include "raft/replication/name_records.h"
 #include "raft/replication/renames.h"
-#include "raft/replication/traces.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/wall_clock.h"
@@ -214,7 +214,7 @@ static void arrived_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
     struct plan p = plan_of(call);
-    unsigned left = p.renaming.is_directory && (traces_directory(n) != NULL || !traces_are_saved(n));
+    unsigned left = p.renaming.is_directory && (name_records_directory(n) != NULL || !name_records_are_saved(n));
     const struct catalog_row *stuck = NULL;
 
     for (unsigned i = 0; i < catalog_size(n); i++) {

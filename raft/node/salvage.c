@@ -10,7 +10,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
-#include "raft/replication/traces.h"
+#include "raft/replication/name_records.h"
 #include "raft/storage/log.h"
 #include "raft/storage/servers.h"
 #include "raft/storage/snapshot.h"
@@ -222,12 +222,12 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
 }
 
 /* Returns how many there are. `out` may be NULL. */
-static size_t copy_traces(const struct node *n, struct trace_record *out)
+static size_t copy_name_records(const struct node *n, struct stored_name *out)
 {
     size_t count = 0;
 
     for (unsigned i = 0; i < catalog_size(n); i++) {
-        for (const struct trace *t = catalog_at(n, i)->traces; t != NULL; t = t->next, count++) {
+        for (const struct name_record *t = catalog_at(n, i)->name_records; t != NULL; t = t->next, count++) {
             if (out != NULL) {
                 out[count].id = t->id;
                 snprintf(out[count].name, sizeof out[count].name, "%s", t->name);
@@ -238,7 +238,7 @@ static size_t copy_traces(const struct node *n, struct trace_record *out)
 }
 
 int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
-    struct listing **listings, struct trace_record **traces, struct err *e)
+    struct listing **listings, struct stored_name **name_records, struct err *e)
 {
     struct node *n = new_node(holder);
     unsigned count = 0;
@@ -255,10 +255,10 @@ int salvage_list(struct database *holder, const struct member *self, bool forgiv
             (*listings)[count++] = catalog_at(n, i)->listing;
         }
     }
-    *traces = *listings != NULL ? calloc(copy_traces(n, NULL) + 1, sizeof **traces) : NULL;
-    if (*traces != NULL) {
-        copy_traces(n, *traces);
+    *name_records = *listings != NULL ? calloc(copy_name_records(n, NULL) + 1, sizeof **name_records) : NULL;
+    if (*name_records != NULL) {
+        copy_name_records(n, *name_records);
     }
     parts_destroy(n);
-    return rv == DUST_OK && *traces == NULL ? err_set(e, DUST_NOMEM, "out of memory") : rv;
+    return rv == DUST_OK && *name_records == NULL ? err_set(e, DUST_NOMEM, "out of memory") : rv;
 }

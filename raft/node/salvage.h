@@ -8,7 +8,7 @@
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/storage/listing.h"
-#include "raft/storage/trace_file.h"
+#include "raft/storage/names_file.h"
 #include "vfs/db/database.h"
 
 #define SALVAGE_OTHERS_MAX 32
@@ -39,9 +39,9 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
 int salvage_database(struct database *holder, struct database *target, const struct label *label,
     const struct member *self, bool forgiving, struct salvage *out, struct err *e);
 
-/* Only reads the log. *listings gets out->n_added of them. *traces gets the names that the files of renamed ones may have,
+/* Only reads the log. *listings gets out->n_added of them. *name records gets the names that the files of renamed ones may have,
  * and ends with the id 0. The caller frees both, also after a failure. */
 int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
-    struct listing **listings, struct trace_record **traces, struct err *e);
+    struct listing **listings, struct stored_name **name_records, struct err *e);
 
 #endif

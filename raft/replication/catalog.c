@@ -9,7 +9,7 @@
  *
  * Invariants
  *   - The first create of a name wins. Its index is the database's id, so an id is never reused.
- *   - A rename changes only names, and the leader has checked it (renames.h). The files follow later (traces.c).
+ *   - A rename changes only names, and the leader has checked it (renames.h). The files follow later (name_records.c).
  *   - An entry about a database that is absent or dropped has no effect.
  *   - The log is compacted up to an index only when every file holds its entries up to there.
  *   - The catalog never goes back. When libraft is restarted, the entries that it has seen are only counted.
@@ -28,8 +28,8 @@
 #include "raft/core/state.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/heads.h"
+#include "raft/replication/name_records.h"
 #include "raft/replication/renames.h"
-#include "raft/replication/traces.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 
@@ -138,7 +138,7 @@ bool catalog_name_is_taken(const struct node *n, const struct catalog_row *row)
     const struct catalog_row *oldest =
         n->catalog->n_dropped != 0 ? find_name(n->catalog, row->listing.name, true) : NULL;
 
-    return (oldest != NULL && oldest != row) || traces_cover_name(n, row);
+    return (oldest != NULL && oldest != row) || name_records_cover_name(n, row);
 }
 
 uint64_t catalog_bytes_below(const struct node *n, uint64_t id)
@@ -308,7 +308,7 @@ bool catalog_may_snapshot(const struct node *n)
     const struct catalog *c = n->catalog;
 
     return c->n_streams == 0 && c->index <= n->raft.last_applied && node_now(n) >= c->paused_until_ms &&
-           !n->releases_databases && traces_are_saved(n);
+           !n->releases_databases && name_records_are_saved(n);
 }
 
 bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
@@ -412,7 +412,7 @@ void catalog_remove(struct node *n, struct catalog_row *row)
         }
     }
     settle_debt(n, row);
-    traces_row_removed(n, row);
+    name_records_row_removed(n, row);
     set_stream(c, row, (struct stream){.next_chunk = 0});
     c->n_dropped -= row->dropped_at != 0;
     memmove((void *)&c->rows[i], (void *)&c->rows[i + 1], (--c->n - i) * sizeof(struct catalog_row *));
@@ -454,7 +454,7 @@ static struct catalog_row *add_row(struct node *n, const struct listing *listing
         row->saved_until = listing->id;
         memmove((void *)&c->rows[i + 1], (void *)&c->rows[i], (c->n++ - i) * sizeof(struct catalog_row *));
         c->rows[i] = row;
-        traces_row_added(n, row);
+        name_records_row_added(n, row);
     }
     return row;
 }
@@ -620,7 +620,7 @@ static int adopt(struct node *n, raft_index index, const struct descriptor *d)
         if (listing_read(d->listings, d->listings_len, &next, &l) && l.id == row->listing.id) {
             at = next;
             if (strcmp(row->listing.name, l.name) != 0) {
-                traces_begin_move(n, row);
+                name_records_begin_move(n, row);
             }
             row->listing = l;
             set_stream(c, row, (struct stream){.next_chunk = 0});
@@ -656,9 +656,9 @@ static void drop_forgotten(struct node *n, raft_index after, raft_index index)
         l = new_listing(n, i, &v);
         row = catalog_find(n, i);
         if (row != NULL) {
-            if (strcmp(row->listing.name, l.name) != 0 && traces_note_row(n, row, l.name, index)) {
-                traces_note_index(n, index);
-                traces_begin_move(n, row);
+            if (strcmp(row->listing.name, l.name) != 0 && name_records_note_row(n, row, l.name, index)) {
+                name_records_note_index(n, index);
+                name_records_begin_move(n, row);
             }
             continue;
         }
@@ -699,7 +699,7 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
 {
     struct descriptor d;
     struct envelope v;
-    int rv = traces_load(n, e);
+    int rv = name_records_load(n, e);
 
     if (rv != DUST_OK) {
         return rv;
@@ -722,6 +722,6 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
             return err_set(e, DUST_NOMEM, "out of memory");
         }
     }
-    traces_loaded(n);
+    name_records_loaded(n);
     return DUST_OK;
 }

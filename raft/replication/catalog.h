@@ -17,7 +17,7 @@ struct replica;
 
 enum row_state { ROW_ASLEEP, ROW_OPENING, ROW_AWAKE, ROW_CLOSING, ROW_IMPORTING };
 
-/* Where its files are after a rename (traces.c). */
+/* Where its files are after a rename (name_records.c). */
 enum row_move { MOVE_IN_PLACE, MOVE_LEAVING, MOVE_PARKED };
 
 /* The queues of rows that wait to be woken. */
@@ -37,10 +37,10 @@ struct catalog_row {
     bool is_doomed;         /* the leader has dropped it, and that entry has not arrived yet */
     bool was_written_here;  /* the log has a transaction or an import of this member's, so there has been a file */
 
-    /* Written by traces.c. */
+    /* Written by name_records.c. */
     enum row_move move;
     unsigned n_moves; /* that have begun in this process */
-    struct trace *traces;
+    struct name_record *name_records;
 
     /* Written by databases/database_cache.c. */
     enum row_state state;

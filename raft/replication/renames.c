@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "raft/core/state.h"
-#include "raft/replication/traces.h"
+#include "raft/replication/name_records.h"
 #include "vfs/format/page_sum.h"
 
 #define REMEMBERED 64U
@@ -53,14 +53,14 @@ bool renames_apply(struct node *n, raft_index index, const struct envelope *v)
     unsigned count = 0;
 
     (void)renaming_read(v, &r);
-    if (r.is_directory && !traces_note_directory(n, r.from, r.to, index)) {
+    if (r.is_directory && !name_records_note_directory(n, r.from, r.to, index)) {
         return false;
     }
     for (unsigned i = 0; i < catalog_size(n); i++) { /* first all that can fail */
         struct catalog_row *row = catalog_at(n, i);
 
         if (row->dropped_at == 0 && renaming_apply(&r, row->listing.name, name) &&
-            !traces_note_row(n, row, row->listing.name, index)) {
+            !name_records_note_row(n, row, row->listing.name, index)) {
             return false;
         }
     }
@@ -68,11 +68,11 @@ bool renames_apply(struct node *n, raft_index index, const struct envelope *v)
         struct catalog_row *row = catalog_at(n, i);
 
         if (row->dropped_at == 0 && renaming_apply(&r, row->listing.name, row->listing.name)) {
-            traces_begin_move(n, row);
+            name_records_begin_move(n, row);
             count++;
         }
     }
-    traces_note_index(n, index);
+    name_records_note_index(n, index);
     remember(n->renames, index, v, count);
     return true;
 }
@@ -93,7 +93,7 @@ static bool note_directory(struct node *n, const char *from, const char *to, raf
             snprintf(r.to, sizeof r.to, "%.*s", (int)k, to);
         }
     }
-    return r.from[0] == '\0' || name_is_below(r.to, r.from) || traces_note_directory(n, r.from, r.to, index);
+    return r.from[0] == '\0' || name_is_below(r.to, r.from) || name_records_note_directory(n, r.from, r.to, index);
 }
 
 bool renames_adopt(struct node *n, raft_index index, const struct descriptor *d)
@@ -106,14 +106,14 @@ bool renames_adopt(struct node *n, raft_index index, const struct descriptor *d)
 
         if (row != NULL && strcmp(row->listing.name, l.name) != 0) {
             if (!note_directory(n, row->listing.name, l.name, index) ||
-                !traces_note_row(n, row, row->listing.name, index)) {
+                !name_records_note_row(n, row, row->listing.name, index)) {
                 return false;
             }
             has_any = true;
         }
     }
     if (has_any) {
-        traces_note_index(n, index);
+        name_records_note_index(n, index);
     }
     if (d->has_renames) {
         n->renames->is_in_use = true;

@@ -20,7 +20,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/io.h"
-#include "raft/replication/traces.h"
+#include "raft/replication/name_records.h"
 #include "raft/transfer/receiver.h"
 
 #define RETRY_MS 200U
@@ -140,7 +140,7 @@ void installer_poll(struct node *n)
     if (i->holds && is_outdated(n, &i->held.install_snapshot)) {
         installer_stop(n);
     }
-    if (!i->holds || (busy_with != NULL && busy_with->id != 0) || !traces_are_saved(n)) {
+    if (!i->holds || (busy_with != NULL && busy_with->id != 0) || !name_records_are_saved(n)) {
         return;
     }
     row = next_needed(n, &at, &i->at);

@@ -1,4 +1,4 @@
-#include "raft/databases/trace_work.h"
+#include "raft/databases/rename_cleanup.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -6,36 +6,36 @@
 #include "raft/core/state.h"
 #include "raft/databases/old_directory.h"
 #include "raft/identity/root.h"
+#include "raft/replication/name_records.h"
 #include "raft/replication/renames.h"
-#include "raft/replication/traces.h"
-#include "raft/storage/trace_file.h"
+#include "raft/storage/names_file.h"
 #include "raft/util/work.h"
 
 #define RETRY_MS 1000U
 
-struct trace_work {
+struct rename_cleanup {
     struct work work;
     bool is_busy;
-    uint64_t failed_ms; /* when the traces last could not be saved; 0: they could */
+    uint64_t failed_ms; /* when the name records last could not be saved; 0: they could */
 
     /* The thread pool's, while it is busy. */
-    struct traces_image image;
+    struct name_records_image image;
     struct renaming directory;
     struct root root;
     int rv;
     struct err e;
 };
 
-struct trace_work *trace_work_new(void)
+struct rename_cleanup *rename_cleanup_new(void)
 {
-    return calloc(1, sizeof(struct trace_work));
+    return calloc(1, sizeof(struct rename_cleanup));
 }
 
 static void begin(struct node *n, work_fn run, work_fn done)
 {
-    n->trace_work->is_busy = true;
-    n->trace_work->work.data = n;
-    work_queue(&n->loop, &n->trace_work->work, run, done);
+    n->rename_cleanup->is_busy = true;
+    n->rename_cleanup->work.data = n;
+    work_queue(&n->loop, &n->rename_cleanup->work, run, done);
 }
 
 /* ---- saving ---- */
@@ -43,18 +43,18 @@ static void begin(struct node *n, work_fn run, work_fn done)
 static void save_run(struct work *work)
 {
     struct node *n = work->data;
-    struct trace_work *w = n->trace_work;
+    struct rename_cleanup *w = n->rename_cleanup;
 
     w->rv = root_fix(n->db->path, &w->e);
     if (w->rv == DUST_OK) {
-        w->rv = trace_file_save(n->db->dir, w->image.index, w->image.bytes, w->image.len, &w->e);
+        w->rv = names_file_save(n->db->dir, w->image.index, w->image.bytes, w->image.len, &w->e);
     }
 }
 
 static void save_done(struct work *work)
 {
     struct node *n = work->data;
-    struct trace_work *w = n->trace_work;
+    struct rename_cleanup *w = n->rename_cleanup;
 
     w->is_busy = false;
     free(w->image.bytes);
@@ -66,7 +66,7 @@ static void save_done(struct work *work)
         return;
     }
     w->failed_ms = 0;
-    traces_saved(n, &w->image);
+    name_records_saved(n, &w->image);
     for (unsigned i = 0; i < catalog_size(n); i++) {
         if (catalog_at(n, i)->move == MOVE_PARKED) {
             catalog_enqueue(n, catalog_at(n, i), QUEUE_BACKGROUND);
@@ -79,7 +79,7 @@ static void save_done(struct work *work)
 static void clear_run(struct work *work)
 {
     struct node *n = work->data;
-    struct trace_work *w = n->trace_work;
+    struct rename_cleanup *w = n->rename_cleanup;
 
     if (root_load(n->db->path, &w->root, NULL) == DUST_OK) {
         old_directory_clear(w->root.dir, w->directory.from, w->directory.to);
@@ -90,8 +90,8 @@ static void clear_done(struct work *work)
 {
     struct node *n = work->data;
 
-    n->trace_work->is_busy = false;
-    traces_forget_directory(n);
+    n->rename_cleanup->is_busy = false;
+    name_records_forget_directory(n);
 }
 
 static bool has_files_on_their_way(const struct node *n)
@@ -116,19 +116,19 @@ static bool is_in_use(const struct node *n, const char *directory)
     return false;
 }
 
-void trace_work_poll(struct node *n)
+void rename_cleanup_poll(struct node *n)
 {
-    struct trace_work *w = n->trace_work;
-    const struct trace *directory = traces_directory(n);
+    struct rename_cleanup *w = n->rename_cleanup;
+    const struct name_record *directory = name_records_directory(n);
 
     if (w->is_busy || (w->failed_ms != 0 && node_now(n) - w->failed_ms < RETRY_MS)) {
         return;
     }
-    if (traces_encode(n, &w->image)) {
+    if (name_records_encode(n, &w->image)) {
         begin(n, save_run, save_done);
-    } else if (directory != NULL && !traces_are_ahead(n) && !has_files_on_their_way(n)) {
+    } else if (directory != NULL && !name_records_are_ahead(n) && !has_files_on_their_way(n)) {
         if (is_in_use(n, directory->name)) {
-            traces_forget_directory(n);
+            name_records_forget_directory(n);
             return;
         }
         snprintf(w->directory.from, sizeof w->directory.from, "%s", directory->name);

@@ -8,7 +8,7 @@
  *     8   1  bytes of the name
  *     9   1  bytes of a directory's new name, or 0
  *    10      the names */
-#include "raft/storage/trace_file.h"
+#include "raft/storage/names_file.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -25,7 +25,7 @@
 
 static const uint8_t magic[8] = {'d', 'u', 's', 't', 'n', 'a', 'm', '1'};
 
-size_t trace_record_write(uint64_t id, const char *name, const char *to, uint8_t *out)
+size_t stored_name_write(uint64_t id, const char *name, const char *to, uint8_t *out)
 {
     size_t name_len = strlen(name), to_len = strlen(to);
 
@@ -39,7 +39,7 @@ size_t trace_record_write(uint64_t id, const char *name, const char *to, uint8_t
     return RECORD_HEAD_SIZE + name_len + to_len;
 }
 
-bool trace_record_read(const uint8_t *bytes, size_t len, size_t *at, struct trace_record *out)
+bool stored_name_read(const uint8_t *bytes, size_t len, size_t *at, struct stored_name *out)
 {
     const uint8_t *p = bytes + *at;
     const char *name;
@@ -52,14 +52,14 @@ bool trace_record_read(const uint8_t *bytes, size_t len, size_t *at, struct trac
         (get64(p) == 0 ? database_name_check(name + p[8], p[9], NULL) != DUST_OK : p[9] != 0)) {
         return false;
     }
-    *out = (struct trace_record){.id = get64(p)};
+    *out = (struct stored_name){.id = get64(p)};
     memcpy(out->name, name, p[8]);
     memcpy(out->to, name + p[8], p[9]);
     *at += RECORD_HEAD_SIZE + p[8] + p[9];
     return true;
 }
 
-int trace_file_save(const char *data_dir, uint64_t index, uint8_t *bytes, size_t len, struct err *e)
+int names_file_save(const char *data_dir, uint64_t index, uint8_t *bytes, size_t len, struct err *e)
 {
     char dir[PATH_SIZE];
     int rv = smallfile_path(dir, data_dir, DATA_OTHERS, e);
@@ -75,11 +75,11 @@ int trace_file_save(const char *data_dir, uint64_t index, uint8_t *bytes, size_t
 
 static bool is_whole(const uint8_t *bytes, size_t len)
 {
-    return len >= TRACE_FILE_HEAD_SIZE && memcmp(bytes, magic, sizeof magic) == 0 &&
+    return len >= NAMES_FILE_HEAD_SIZE && memcmp(bytes, magic, sizeof magic) == 0 &&
            get64(bytes + sizeof magic) == page_sum(bytes + OFF_INDEX, len - OFF_INDEX);
 }
 
-int trace_file_load(const char *data_dir, uint64_t *index, uint8_t **bytes, size_t *len, struct err *e)
+int names_file_load(const char *data_dir, uint64_t *index, uint8_t **bytes, size_t *len, struct err *e)
 {
     char path[PATH_SIZE];
     struct stat st;
