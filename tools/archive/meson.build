@@ -28,7 +28,7 @@ archive_sources = files(
   'core/pieces.c', 'core/retention.c', 'core/succession.c', 'core/timeline.c', 'core/tip.c', 'core/walk.c',
   'upload/appender.c', 'upload/archiver.c', 'upload/copier.c', 'upload/destination.c', 'upload/expiry.c',
   'upload/shipper.c', 'upload/snapshotter.c', 'upload/upkeep.c',
-  'restore/copies.c', 'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/namesakes.c',
+  'restore/copies.c', 'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/name_history.c',
   'restore/recorded.c', 'restore/replay.c', 'restore/restore.c', 'restore/summary.c', 'restore/transaction.c',
   'restore/verify.c',
 )

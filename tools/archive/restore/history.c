@@ -9,7 +9,7 @@
 #include "tools/archive/core/timeline.h"
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/copies.h"
-#include "tools/archive/restore/namesakes.h"
+#include "tools/archive/restore/name_history.h"
 #include "tools/archive/restore/readers.h"
 #include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
@@ -432,7 +432,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         first = first > OBJECTS_BEFORE_INDEX ? first - OBJECTS_BEFORE_INDEX : 0;
     }
     if (rv == DUST_OK && h->request->end.databases != NULL) {
-        rv = namesakes_find(&h->archive, &c, first, h->request->end.databases, h->is_known, &h->chosen, e);
+        rv = name_history_find(&h->archive, &c, first, h->request->end.databases, h->is_known, &h->chosen, e);
     }
     rv = rv == DUST_OK ? walk_log(&w, &c.log, first, c.log.n, e) : rv;
     if (h->failure.code != DUST_OK) {

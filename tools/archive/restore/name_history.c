@@ -1,4 +1,4 @@
-#include "tools/archive/restore/namesakes.h"
+#include "tools/archive/restore/name_history.h"
 
 #include "tools/archive/core/pieces.h"
 #include "tools/archive/core/walk.h"
@@ -124,7 +124,7 @@ static int search_snapshots(struct search *s, struct archive *a, const struct sn
     return DUST_OK;
 }
 
-int namesakes_find(struct archive *a, const struct catalog *c, size_t first, const struct selection *names,
+int name_history_find(struct archive *a, const struct catalog *c, size_t first, const struct selection *names,
     bool *is_known, struct ledger *out, struct err *e)
 {
     struct search s = {.names = names, .is_known = is_known, .all = {.cluster = a->generation.cluster}, .found = out};
