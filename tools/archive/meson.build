@@ -8,7 +8,7 @@ archive_found = archive_dependencies[0].found() and archive_dependencies[1].foun
 
 # The parts that follow a member's log. They need neither library, and the change feed uses them too.
 dustlog = static_library('dustlog',
-  'util/buffer.c', 'format/point.c', 'core/ledger.c', 'upload/outset.c', 'upload/source.c',
+  'util/buffer.c', 'format/point.c', 'core/ledger.c', 'upload/copy_start.c', 'upload/source.c',
   '../../raft/identity/database_name.c', '../../raft/storage/envelope.c',
   include_directories: root,
   dependencies: [libsodium, sqlite3_headers],

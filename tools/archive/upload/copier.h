@@ -20,7 +20,7 @@ struct copier {
 /* Uploads the read snapshot of this connection, and adds it to the manifest. */
 int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned, const char *name, struct err *e);
 
-/* Adds the databases that outset_take has listed, as they are at `start` or later, and sets the manifest's first point. It uploads
+/* Adds the databases that copy_start_take has listed, as they are at `start` or later, and sets the manifest's first point. It uploads
  * those that differ from the snapshot `previous`, which may be NULL. */
 int copier_add_all(struct copier *c, const struct node_version *start, const struct source_list *list,
     const struct snapshot_id *previous, struct err *e);

@@ -23,7 +23,7 @@
 
 #include "tools/archive/core/inventory.h"
 #include "tools/archive/upload/copier.h"
-#include "tools/archive/upload/outset.h"
+#include "tools/archive/upload/copy_start.h"
 #include "tools/archive/upload/upkeep.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -128,7 +128,7 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     return rv;
 }
 
-/* Takes what outset_take has given, and closes `db`. */
+/* Takes what copy_start_take has given, and closes `db`. */
 static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct source_list *list,
     const struct snapshot_id *previous, struct err *e)
 {
@@ -173,7 +173,7 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
     struct source_list list = {.at = NULL};
     struct pinned pinned;
     sqlite3 *db;
-    int rv = outset_take(s->options, &db, &pinned, &list, e);
+    int rv = copy_start_take(s->options, &db, &pinned, &list, e);
 
     rv = rv == DUST_AGAIN ? DUST_BUSY : rv;
     if (rv == DUST_OK && await_log(s, &pinned.version)) {

@@ -11,7 +11,7 @@
 
 #include <poll.h>
 
-#include "tools/archive/upload/outset.h"
+#include "tools/archive/upload/copy_start.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 
@@ -177,7 +177,7 @@ static int copy(struct round *r, struct err *e)
         a->stream = (struct stream){.next_chunk = 0};
         rv = shadow_drop_chunks(a->data, e);
     }
-    rv = rv == DUST_OK ? outset_take(r->options, &db, &pinned, &r->list, e) : rv;
+    rv = rv == DUST_OK ? copy_start_take(r->options, &db, &pinned, &r->list, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }

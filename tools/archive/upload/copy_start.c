@@ -1,7 +1,7 @@
-/* Whoever uses the copies follows the log from the outset on, and the rename of a directory must not be applied twice. The
+/* Whoever uses the copies follows the log from their start on, and the rename of a directory must not be applied twice. The
  * member lists only its present names. So the list is taken right after the index, and both are taken again if the log has
  * a rename in between. */
-#include "tools/archive/upload/outset.h"
+#include "tools/archive/upload/copy_start.h"
 
 #include "tools/archive/format/point.h"
 #include "tools/archive/util/buffer.h"
@@ -56,7 +56,7 @@ static int list_after(
     return rv;
 }
 
-int outset_take(
+int copy_start_take(
     const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct source_list *list, struct err *e)
 {
     for (unsigned i = 0; i < ATTEMPTS; i++) {
