@@ -52,15 +52,15 @@ int generation_enter(struct archive *a, unsigned number, struct err *e)
     return rv;
 }
 
-int generation_tip(struct archive *a, unsigned number, struct tip *tip, struct err *e)
+int generation_tail(struct archive *a, unsigned number, struct log_tail *tail, struct err *e)
 {
     struct generation current = a->generation;
     int rv;
 
-    *tip = (struct tip){.exists = false};
+    *tail = (struct log_tail){.exists = false};
     a->generation = (struct generation){.number = number};
-    rv = tip_refresh(a, tip, e);
+    rv = log_tail_refresh(a, tail, e);
     a->generation = current;
-    tip->exists = tip->exists && rv == DUST_OK;
+    tail->exists = tail->exists && rv == DUST_OK;
     return is_damage(rv) ? DUST_OK : rv;
 }

@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_ARCHIVE_GENERATIONS_H
 #define DUST_TOOLS_ARCHIVE_GENERATIONS_H
 
-#include "tools/archive/core/tip.h"
+#include "tools/archive/core/log_tail.h"
 
 /* Lists them, including a last one that has lost its object in clusters/. */
 int generations_list(struct archive *a, struct numbers *out, struct err *e);
@@ -16,13 +16,13 @@ struct generation generation_described_by(unsigned number, const struct header *
 /* Makes it the archive's generation, and checks the key. After a failure it is still chosen, but for any cluster. */
 int generation_enter(struct archive *a, unsigned number, struct err *e);
 
-/* Finds the end of another generation's log. If that is damaged, the tip does not exist. */
-int generation_tip(struct archive *a, unsigned number, struct tip *tip, struct err *e);
+/* Finds the end of another generation's log. If that is damaged, the tail does not exist. */
+int generation_tail(struct archive *a, unsigned number, struct log_tail *tail, struct err *e);
 
 /* Has the cluster committed a transaction by this point? Its first version has the cluster's own id. */
-static inline bool tip_has_transactions(const struct tip *tip)
+static inline bool log_tail_has_transactions(const struct log_tail *tail)
 {
-    return tip->exists && !vid_equal(&tip->header.to.at.head, &tip->header.cluster);
+    return tail->exists && !vid_equal(&tail->header.to.at.head, &tail->header.cluster);
 }
 
 #endif

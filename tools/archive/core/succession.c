@@ -39,7 +39,7 @@
 /* What a generation shows of its cluster. */
 struct life {
     struct generation generation;
-    struct tip tip;
+    struct log_tail tail;
     uint64_t recorded_us; /* when its retention was last written */
     bool has_stopped;     /* … by an archiver that was being stopped, after the last transaction */
     uint64_t resumed_us;  /* when it wrote its first object after its successor had begun, or 0 */
@@ -53,10 +53,10 @@ static int read_life(struct archive *a, unsigned number, struct life *out, struc
 
     *out = (struct life){.generation = a->generation};
     a->generation = current;
-    rv = rv == DUST_OK || is_damage(rv) ? generation_tip(a, number, &out->tip, e) : rv;
+    rv = rv == DUST_OK || is_damage(rv) ? generation_tail(a, number, &out->tail, e) : rv;
     rv = rv == DUST_OK ? retention_get(a, number, &retention, e) : rv;
     out->recorded_us = retention.written_us;
-    out->has_stopped = retention.is_stopping && retention.written_us >= out->tip.header.to.head_time_us;
+    out->has_stopped = retention.is_stopping && retention.written_us >= out->tail.header.to.head_time_us;
     return is_damage(rv) ? DUST_OK : rv;
 }
 
@@ -82,7 +82,7 @@ static int check_is_used(struct archive *a, unsigned number, bool *is_used, stru
 
 static uint64_t last_commit_us(const struct life *l)
 {
-    return l->tip.exists ? l->tip.header.to.head_time_us : 0;
+    return l->tail.exists ? l->tail.header.to.head_time_us : 0;
 }
 
 /* Did `old` commit its last transaction after `next` was begun? If a clock was plainly wrong, more than one object has
@@ -93,7 +93,7 @@ static bool has_committed_since(const struct life *old, const struct generation 
 
     if (next->earlier_end_us > next->created_us + CLOCK_TOLERANCE_US ||
         time_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
-        return old->tip.header.from.at.index > next->earlier_end;
+        return old->tail.header.from.at.index > next->earlier_end;
     }
     return time_us > next->created_us;
 }
@@ -104,7 +104,7 @@ static int find_resumption(struct archive *a, const struct generation *next, str
     struct header h;
     int rv;
 
-    if (!old->tip.exists || old->tip.header.to.at.index <= next->earlier_end) {
+    if (!old->tail.exists || old->tail.header.to.at.index <= next->earlier_end) {
         return DUST_OK;
     }
     a->generation = old->generation;
@@ -128,14 +128,14 @@ static bool prevails(
 {
     uint64_t begun_us = current->generation.created_us;
     bool is_direct = next->number == current->generation.number;
-    bool has_grown = old->tip.exists && old->tip.header.to.at.index > next->earlier_end;
+    bool has_grown = old->tail.exists && old->tail.header.to.at.index > next->earlier_end;
     bool has_recorded = next->earlier_recorded != 0 && old->recorded_us != 0 &&
                         old->recorded_us + 1 != next->earlier_recorded && (is_direct || old->recorded_us > begun_us);
     bool has_committed =
         has_grown && (has_recorded || has_committed_since(old, next)) && (is_direct || last_commit_us(old) > begun_us);
     bool is_alive = has_committed || (has_recorded && !old->has_stopped);
 
-    if (tip_has_transactions(&current->tip) ? has_committed && outlasts(old, next, current) : is_alive) {
+    if (log_tail_has_transactions(&current->tail) ? has_committed && outlasts(old, next, current) : is_alive) {
         *out = (struct succession){.current = old->generation.number, .rival = current->generation.number};
         return true;
     }
@@ -183,17 +183,17 @@ static int reclaim(struct archive *a, const struct vid *cluster, uint64_t member
 {
     struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
     struct name name = name_of_cluster(a->generation.number);
-    struct tip tip;
-    int rv = generation_tip(a, a->generation.number, &tip, e);
+    struct log_tail tail;
+    int rv = generation_tail(a, a->generation.number, &tail, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
-    if (!tip.exists || !vid_equal(&tip.header.cluster, cluster)) {
+    if (!tail.exists || !vid_equal(&tail.header.cluster, cluster)) {
         return err_set(e, DUST_NOTFOUND, "%s is missing", name.text);
     }
     a->generation.cluster = *cluster;
-    a->generation.key = tip.header.key;
+    a->generation.key = tail.header.key;
     return archive_put(a, name, &h, NULL, PUT_NEW, e);
 }
 
@@ -244,8 +244,8 @@ static int create_next(
         return rv;
     }
     h.written_us = wall_clock_us();
-    h.chain_start = old.tip.exists ? old.generation.number : 0;
-    h.from = old.tip.header.to;
+    h.chain_start = old.tail.exists ? old.generation.number : 0;
+    h.from = old.tail.header.to;
     h.earlier_recorded = old.recorded_us + 1;
     a->generation.number = all->n != 0 ? (unsigned)all->at[all->n - 1] + 1 : 1;
     a->generation.cluster = *cluster;

@@ -245,12 +245,12 @@ static int doubt_earlier_generations(struct search *s, struct err *e)
 
     while (rv == DUST_OK && a->generation.earlier != 0 && s->out->doubt[0] == '\0') {
         struct generation next = a->generation;
-        struct tip tip;
+        struct log_tail tail;
 
         rv = generation_enter(a, next.earlier, e);
-        rv = rv == DUST_OK ? generation_tip(a, next.earlier, &tip, e) : rv;
-        if (rv == DUST_OK && tip.exists &&
-            (tip.header.last_jump != 0 || tip.header.to.newest_time_us > next.created_us + CLOCK_TOLERANCE_US)) {
+        rv = rv == DUST_OK ? generation_tail(a, next.earlier, &tail, e) : rv;
+        if (rv == DUST_OK && tail.exists &&
+            (tail.header.last_jump != 0 || tail.header.to.newest_time_us > next.created_us + CLOCK_TOLERANCE_US)) {
             snprintf(s->out->doubt, sizeof s->out->doubt, "they go back in or after generation %u", next.earlier);
         }
     }

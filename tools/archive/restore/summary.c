@@ -19,14 +19,14 @@ static int check_admits(
 static int find_end(struct archive *a, const struct numbers *all, struct summary *out, struct err *e)
 {
     struct succession s;
-    struct tip tip;
+    struct log_tail tail;
     int rv = succession_resolve(a, all, &s, e);
 
-    rv = rv == DUST_OK ? generation_tip(a, s.current, &tip, e) : rv; /* the restore will report any damage */
-    if (rv == DUST_OK && tip.exists) {
-        out->cluster = tip.header.cluster;
-        out->index = tip.header.to.head_index;
-        out->time_us = tip.header.to.head_time_us;
+    rv = rv == DUST_OK ? generation_tail(a, s.current, &tail, e) : rv; /* the restore will report any damage */
+    if (rv == DUST_OK && tail.exists) {
+        out->cluster = tail.header.cluster;
+        out->index = tail.header.to.head_index;
+        out->time_us = tail.header.to.head_time_us;
     }
     return rv;
 }
@@ -71,7 +71,7 @@ int summary_find_end(const struct reader *r, const struct vid *cluster, struct a
 {
     struct numbers all = {.at = NULL};
     struct archive a;
-    struct tip tip;
+    struct log_tail tail;
     int rv = archive_open(&a, r->url, r->keys, NULL, r->retries, e);
 
     if (rv != DUST_OK) {
@@ -79,13 +79,13 @@ int summary_find_end(const struct reader *r, const struct vid *cluster, struct a
     }
     rv = generations_require(&a, &all, e);
     rv = rv == DUST_OK ? enter_generation_of(&a, &all, cluster, e) : rv;
-    rv = rv == DUST_OK ? generation_tip(&a, a.generation.number, &tip, e) : rv;
+    rv = rv == DUST_OK ? generation_tail(&a, a.generation.number, &tail, e) : rv;
     if (rv == DUST_OK) {
         *out = (struct archive_end){.generation = a.generation.number};
     }
-    if (rv == DUST_OK && tip.exists) {
-        out->index = tip.header.to.head_index;
-        out->head = tip.header.to.at.head;
+    if (rv == DUST_OK && tail.exists) {
+        out->index = tail.header.to.head_index;
+        out->head = tail.header.to.at.head;
     }
     numbers_free(&all);
     archive_close(&a);

@@ -4,7 +4,7 @@
  * object does no harm. A shorter one must have a successor.
  *
  *   following ──it writes an object of one record──▶ leading ──a failure, or another writer is seen──▶ following
- *      └──objects lie further on, and none follows its tip: it writes a bridge to them, and goes on following
+ *      └──objects lie further on, and none follows its tail: it writes a bridge to them, and goes on following
  *
  * Invariants
  *   - The first object after a takeover or a restart is as short as possible. So a late request of the writer before
@@ -40,7 +40,7 @@ void appender_step_back(struct appender *p)
 
 static uint64_t end_of(const struct appender *p)
 {
-    return p->tip->header.to.at.index;
+    return p->tail->header.to.at.index;
 }
 
 /* ---- one object ---- */
@@ -51,7 +51,7 @@ static int send_object(struct appender *p, struct err *e)
 
     p->is_unsettled = rv == DUST_AGAIN || (p->is_unsettled && rv != DUST_OK && rv != DUST_EXISTS);
     if (rv == DUST_OK) {
-        *p->tip = (struct tip){.exists = true, .header = p->header};
+        *p->tail = (struct log_tail){.exists = true, .header = p->header};
     }
     return rv;
 }
@@ -60,7 +60,7 @@ static int put_object(struct appender *p, struct header *h, const struct buffer 
 {
     int rv;
 
-    p->name = name_of_log(p->archive->generation.number, p->tip->exists ? end_of(p) + 1 : 0);
+    p->name = name_of_log(p->archive->generation.number, p->tail->exists ? end_of(p) + 1 : 0);
     rv = archive_encode(p->archive, p->name, h, body, &p->stored, e);
     p->header = *h;
     return rv == DUST_OK ? send_object(p, e) : rv;
@@ -70,7 +70,7 @@ int appender_put(struct appender *p, struct header *h, struct err *e)
 {
     int rv;
 
-    h->last_jump = p->tip->exists ? p->tip->header.last_jump : 0;
+    h->last_jump = p->tail->exists ? p->tail->header.last_jump : 0;
     rv = put_object(p, h, NULL, e);
     if (rv == DUST_OK && h->kind == OBJECT_START) {
         p->must_confirm_start = p->archive->target->may_replace;
@@ -97,11 +97,11 @@ int appender_confirm_start(struct appender *p, struct err *e)
     return rv;
 }
 
-static bool follows_tip(const struct appender *p)
+static bool follows_tail(const struct appender *p)
 {
-    return p->tip->exists ? p->header.kind != OBJECT_START && p->header.from.at.index == end_of(p) &&
-                                vid_equal(&p->header.from.at.head, &p->tip->header.to.at.head)
-                          : p->header.kind == OBJECT_START;
+    return p->tail->exists ? p->header.kind != OBJECT_START && p->header.from.at.index == end_of(p) &&
+                                 vid_equal(&p->header.from.at.head, &p->tail->header.to.at.head)
+                           : p->header.kind == OBJECT_START;
 }
 
 int appender_settle(struct appender *p, struct err *e)
@@ -114,18 +114,18 @@ int appender_settle(struct appender *p, struct err *e)
     if (!p->is_unsettled) {
         return DUST_OK;
     }
-    rv = follows_tip(p) ? send_object(p, e) : DUST_EXISTS;
+    rv = follows_tail(p) ? send_object(p, e) : DUST_EXISTS;
     if (rv != DUST_EXISTS) {
         return rv;
     }
     rv = archive_get_header(p->archive, p->name, &found, e);
     p->is_unsettled = rv != DUST_OK && !is_damage(rv);
     if (rv == DUST_OK && found.kind == OBJECT_LOG && found.to.at.index > p->header.to.at.index) {
-        *p->tip = (struct tip){.exists = true, .header = p->header};
+        *p->tail = (struct log_tail){.exists = true, .header = p->header};
         p->bridge_to = found.to.at.index;
         return DUST_OK;
     }
-    return p->is_unsettled ? rv : tip_follow(p->archive, p->tip, NULL, e);
+    return p->is_unsettled ? rv : log_tail_follow(p->archive, p->tail, NULL, e);
 }
 
 /* ---- records ---- */
@@ -172,15 +172,15 @@ int appender_put_records(
     is_bridge = appender_must_bridge(p);
     h.kind = OBJECT_LOG;
     h.written_us = wall_clock_us();
-    h.from = h.to = p->tip->header.to;
-    h.chain_start = p->tip->header.chain_start;
-    h.last_jump = p->tip->header.last_jump;
+    h.from = h.to = p->tail->header.to;
+    h.chain_start = p->tail->header.chain_start;
+    h.last_jump = p->tail->header.last_jump;
     if (rv == DUST_OK) {
         rv = take_records(&h, records, is_bridge ? p->bridge_to : UINT64_MAX, is_careful && !is_bridge, &body.len, e);
     }
     if (rv == DUST_OK && body.len == 0) { /* no record lies before the other writer's object */
         p->bridge_to = 0;
-        rv = tip_search(p->archive, p->tip, NULL, e);
+        rv = log_tail_search(p->archive, p->tail, NULL, e);
         return rv == DUST_OK ? err_set(e, DUST_EXISTS, "the log has gone on") : rv;
     }
     rv = rv == DUST_OK ? put_object(p, &h, &body, e) : rv;
@@ -205,8 +205,8 @@ int appender_mark(struct appender *p, uint64_t snapshot, struct err *e)
             return err_set(e, DUST_EXISTS, "another archiver is uploading too");
         }
     }
-    rv = tip_mark(p->archive, p->tip, snapshot, e);
+    rv = log_tail_mark(p->archive, p->tail, snapshot, e);
     p->has_marked = rv == DUST_OK;
-    p->marked = p->tip->header;
+    p->marked = p->tail->header;
     return rv;
 }

@@ -3,15 +3,15 @@
 #ifndef DUST_TOOLS_ARCHIVE_APPENDER_H
 #define DUST_TOOLS_ARCHIVE_APPENDER_H
 
-#include "tools/archive/core/tip.h"
+#include "tools/archive/core/log_tail.h"
 
 /* Set the first two fields, and leave the rest zero. */
 struct appender {
     struct archive *archive;
-    struct tip *tip; /* moves to each object that is written */
+    struct log_tail *tail; /* moves to each object that is written */
 
-    bool leads;         /* the tip is its own, and it knows of no other writer */
-    uint64_t bridge_to; /* the index after which another writer's objects go on, if that is after the tip */
+    bool leads;         /* the tail is its own, and it knows of no other writer */
+    uint64_t bridge_to; /* the index after which another writer's objects go on, if that is after the tail */
 
     bool has_marked;
     struct header marked; /* what it last wrote to `latest` */
@@ -32,10 +32,10 @@ void appender_step_back(struct appender *p);
 
 static inline bool appender_must_bridge(const struct appender *p)
 {
-    return p->bridge_to > p->tip->header.to.at.index;
+    return p->bridge_to > p->tail->header.to.at.index;
 }
 
-/* After the tip has been looked up again: repeats a request whose outcome is not known. */
+/* After the tail has been looked up again: repeats a request whose outcome is not known. */
 int appender_settle(struct appender *p, struct err *e);
 
 /* Writes the start or a gap. DUST_EXISTS: another writer was faster. */
@@ -44,7 +44,7 @@ int appender_put(struct appender *p, struct header *h, struct err *e);
 /* Some time after it has written the start: writes it again if another writer's earlier start has replaced it. */
 int appender_confirm_start(struct appender *p, struct err *e);
 
-/* Writes some or all of the records that follow the tip, and sets *is_whole. `h` has the member and the snapshot.
+/* Writes some or all of the records that follow the tail, and sets *is_whole. `h` has the member and the snapshot.
  * DUST_EXISTS: the log has gone on. */
 int appender_put_records(
     struct appender *p, struct header h, const struct buffer *records, bool *is_whole, struct err *e);

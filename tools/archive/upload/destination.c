@@ -16,16 +16,16 @@
 
 bool destination_covers(const struct destination *d, const struct sample *sample)
 {
-    const struct point *end = &d->progress.tip.to;
+    const struct point *end = &d->progress.tail.to;
 
-    return d->progress.has_tip && !d->is_refused &&
+    return d->progress.has_tail && !d->is_refused &&
            (sample->index < end->head_index ||
                (end->at.is_shared ? sample->index == end->head_index : vid_equal(&sample->id, &end->at.head)));
 }
 
 bool destination_is_restorable(const struct destination *d)
 {
-    return d->progress.has_tip && d->has_snapshot && d->snapshot.index >= d->progress.tip.chain_start;
+    return d->progress.has_tail && d->has_snapshot && d->snapshot.index >= d->progress.tail.chain_start;
 }
 
 bool destination_has_reached_goal(const struct destination *d)
@@ -105,9 +105,9 @@ int destination_report(struct destination *d, sqlite3 *db, bool is_closing, stru
     destination_measure(d);
     sampled_ms = a->samples[(a->n_samples - 1) % SAMPLES_MAX].at_ms;
     r = (struct archiver_report){.state = is_closing || destination_is_closing(d) ? ARCHIVER_CLOSED : state_of(d),
-        .needs_after = d->progress.has_tip && !d->is_looking ? d->progress.tip.to.at.index : 0,
+        .needs_after = d->progress.has_tail && !d->is_looking ? d->progress.tail.to.at.index : 0,
         .is_moving = d->shipped_ms + MOVING_MS > now || d->log_moved_ms + MOVING_MS > now,
-        .archived_index = d->progress.has_tip ? d->progress.tip.to.head_index : 0,
+        .archived_index = d->progress.has_tail ? d->progress.tail.to.head_index : 0,
         .lag_ms = sampled_ms - d->restorable_ms,
         .snapshot_us = d->has_snapshot ? d->snapshot.time_us : 0,
         .errors = d->errors,

@@ -13,9 +13,9 @@
 
 /* What the shipper knows of the archive. */
 struct progress {
-    bool has_tip;
+    bool has_tail;
     struct generation generation;
-    struct header tip; /* of the last log object */
+    struct header tail; /* of the last log object */
     bool is_uploader;
     uint64_t attachments; /* counts up when the shipper has looked at the whole archive again */
 };

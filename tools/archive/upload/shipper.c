@@ -1,23 +1,23 @@
 /* The archivers of a cluster agree through the target alone. A log object's name follows from the object before it, and
  * it is written only if that name is free. Whoever wrote the last object uploads; the others watch.
  *
- *   detached ──the tip is this member's, or it writes the start──▶ uploader ◀──the archive falls behind──┐
- *      ▲  └──the tip is another member's──▶ standby ◀──the name is taken──┘                              │
+ *   detached ──the tail is this member's, or it writes the start──▶ uploader ◀──the archive falls behind──┐
+ *      ▲  └──the tail is another member's──▶ standby ◀──the name is taken──┘                              │
  *      │                                       └─────────────────────────────────────────────────────────┘
  *      └──any failure, after a pause
  *
  * Invariants
  *   - Only committed transactions are uploaded, and each only after its parent. So it does not matter who uploads.
- *   - Nothing is written to another cluster's generation, or after a tip that the member's log contradicts.
+ *   - Nothing is written to another cluster's generation, or after a tail that the member's log contradicts.
  *   - At most one object's worth of the log is in memory. The rest waits in the member's own log.
  *
  * Failure cases
  *   - The uploader or its member dies, or is cut off: a standby takes over within two intervals.
  *   - Two upload at once: one notices the other (appender.c), becomes a standby, and waits longer the next time.
- *   - A request fails, perhaps after the target has stored the object: the tip is looked up again, and the appender
+ *   - A request fails, perhaps after the target has stored the object: the tail is looked up again, and the appender
  *     settles that request.
- *   - The member has compacted the entries after the tip: a gap is recorded, and the log goes on from a new snapshot.
- *   - The process was suspended, and what followed its tip has expired meanwhile: it looks at `latest` first.
+ *   - The member has compacted the entries after the tail: a gap is recorded, and the log goes on from a new snapshot.
+ *   - The process was suspended, and what followed its tail has expired meanwhile: it looks at `latest` first.
  *   - The archive is deleted, and only a `latest` that was written just afterwards is left: the log begins again. */
 #include "tools/archive/upload/shipper.h"
 
@@ -32,7 +32,7 @@
 
 #define LOG_OBJECT_BYTES ((size_t)4 << 20) /* an object is uploaded at once when it has this much */
 #define MARK_EVERY_MS 10000u
-#define TIP_LASTS_MS 10000u
+#define TAIL_LASTS_MS 10000u
 #define PATIENCE_MS 300u /* how long after the interval a standby takes over, at first */
 #define PATIENCE_MAX_MS 10000u
 #define PATIENCE_LASTS_MS 600000u
@@ -59,17 +59,17 @@ struct shipper {
 
     bool is_attached, is_uploader;
     bool was_deleted;  /* the generation has vanished since the last attachment */
-    bool is_checked;   /* the tip has been compared with the member's log */
-    bool has_diverged; /* that has failed, for this tip: */
+    bool is_checked;   /* the tail has been compared with the member's log */
+    bool has_diverged; /* that has failed, for this tail: */
     struct point diverged;
-    struct tip tip;
+    struct log_tail tail;
     struct appender appender;
-    uint64_t confirmed_ms; /* when the tip was last known to be the last object */
+    uint64_t confirmed_ms; /* when the tail was last known to be the last object */
 
     struct buffer records; /* read from the member, and not uploaded yet */
     struct log_cursor read;
 
-    uint64_t uploaded_ms, marked_ms, tip_seen_ms, entries_lost_ms;
+    uint64_t uploaded_ms, marked_ms, tail_seen_ms, entries_lost_ms;
     uint64_t patience_ms, race_lost_ms;
     uint64_t yields_until_ms; /* the other uploader needs two objects to get past this one's last */
 
@@ -81,7 +81,7 @@ struct shipper {
 
 static bool has_finished(const struct destination *d)
 {
-    return destination_has_reached_goal(d) && d->progress.tip.to.head_index >= d->awaited;
+    return destination_has_reached_goal(d) && d->progress.tail.to.head_index >= d->awaited;
 }
 
 static void look_around(struct shipper *s)
@@ -109,16 +109,16 @@ static void publish(struct shipper *s)
     struct progress *p = &d->progress;
 
     destination_lock(d);
-    if (s->tip.exists && (!p->has_tip || p->tip.to.at.index != s->tip.header.to.at.index)) {
+    if (s->tail.exists && (!p->has_tail || p->tail.to.at.index != s->tail.header.to.at.index)) {
         d->log_moved_ms = d->moved_ms = clock_ms();
     }
-    p->has_tip = s->tip.exists && !s->has_diverged;
-    p->tip = s->tip.header;
+    p->has_tail = s->tail.exists && !s->has_diverged;
+    p->tail = s->tail.header;
     p->generation = s->archive.generation;
     p->is_uploader = s->is_uploader;
     d->is_settled =
         s->is_checked &&
-        (!s->is_uploader || (s->tip.is_marked && (!d->has_snapshot || s->tip.header.snapshot > d->snapshot.index)));
+        (!s->is_uploader || (s->tail.is_marked && (!d->has_snapshot || s->tail.header.snapshot > d->snapshot.index)));
     destination_measure(d);
     s->now.shipped_ms = d->shipped_ms;
     s->now.has_finished = has_finished(d);
@@ -128,7 +128,7 @@ static void publish(struct shipper *s)
 static void drop_records(struct shipper *s)
 {
     s->records.len = 0;
-    s->read = s->tip.header.to.at;
+    s->read = s->tail.header.to.at;
 }
 
 static void set_role(struct shipper *s, bool is_uploader)
@@ -142,16 +142,16 @@ static void set_role(struct shipper *s, bool is_uploader)
     s->is_uploader = is_uploader;
 }
 
-/* ---- finding the tip ---- */
+/* ---- finding the tail ---- */
 
 static int refuse_history(struct shipper *s, struct err *e)
 {
     s->has_diverged = true;
-    s->diverged = s->tip.header.to;
+    s->diverged = s->tail.header.to;
     return err_set(e, DUST_REFUSED,
         "the archive has another history: this member's log does not lead to its index %" PRIu64
         ". Were the members' files restored from a copy? Nothing is written to it. Archive to a new URL",
-        s->tip.header.to.head_index);
+        s->tail.header.to.head_index);
 }
 
 static int create_target(struct shipper *s, struct err *e)
@@ -166,13 +166,13 @@ static int create_target(struct shipper *s, struct err *e)
     return rv;
 }
 
-static int forget_tip_without_log(struct shipper *s, struct err *e)
+static int forget_tail_without_log(struct shipper *s, struct err *e)
 {
     struct numbers any = {.at = NULL};
     int rv = archive_list_log(&s->archive, 0, UINT64_MAX, 1, &any, e);
 
     if (rv == DUST_OK && any.n == 0) {
-        s->tip = (struct tip){.exists = false};
+        s->tail = (struct log_tail){.exists = false};
     }
     s->was_deleted = rv != DUST_OK;
     numbers_free(&any);
@@ -193,17 +193,17 @@ static int attach(struct shipper *s, struct err *e)
         s->archive.generation = before;
         return rv;
     }
-    s->tip = (struct tip){.exists = false};
-    s->confirmed_ms = s->tip_seen_ms = clock_ms();
-    rv = tip_refresh(&s->archive, &s->tip, e);
-    rv = rv == DUST_OK && s->was_deleted ? forget_tip_without_log(s, e) : rv;
+    s->tail = (struct log_tail){.exists = false};
+    s->confirmed_ms = s->tail_seen_ms = clock_ms();
+    rv = log_tail_refresh(&s->archive, &s->tail, e);
+    rv = rv == DUST_OK && s->was_deleted ? forget_tail_without_log(s, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
-    if (s->has_diverged && s->tip.exists && s->tip.header.to.at.index >= s->diverged.at.index) {
+    if (s->has_diverged && s->tail.exists && s->tail.header.to.at.index >= s->diverged.at.index) {
         return refuse_history(s, e); /* the proof may have been compacted since */
     }
-    s->failed_at = s->failed_at == UINT64_MAX && s->tip.exists ? s->tip.header.to.at.index : s->failed_at;
+    s->failed_at = s->failed_at == UINT64_MAX && s->tail.exists ? s->tail.header.to.at.index : s->failed_at;
     appender_step_back(&s->appender);
     rv = appender_settle(&s->appender, e);
     if (rv != DUST_OK) {
@@ -212,14 +212,14 @@ static int attach(struct shipper *s, struct err *e)
     s->is_attached = true;
     s->has_diverged = s->is_checked = false;
     drop_records(s);
-    if (s->tip.exists && s->tip.header.member != s->now.head.member && vid_none(&before.cluster)) {
+    if (s->tail.exists && s->tail.header.member != s->now.head.member && vid_none(&before.cluster)) {
         s->is_uploader = true; /* so that the role is logged */
     }
-    set_role(s, s->tip.exists && s->tip.header.member == s->now.head.member && !appender_must_bridge(&s->appender));
+    set_role(s, s->tail.exists && s->tail.header.member == s->now.head.member && !appender_must_bridge(&s->appender));
     destination_lock(s->d);
     s->d->progress.attachments++;
-    s->d->progress.has_tip = s->tip.exists;
-    s->d->progress.tip = s->tip.header;
+    s->d->progress.has_tail = s->tail.exists;
+    s->d->progress.tail = s->tail.header;
     s->d->progress.generation = s->archive.generation;
     destination_unlock(s->d);
     return DUST_OK;
@@ -231,23 +231,24 @@ static uint64_t within_retention(const struct shipper *s, uint64_t ms)
     return s->now.keep_ms != 0 && s->now.keep_ms / 2 < ms ? s->now.keep_ms / 2 : ms;
 }
 
-static bool tip_is_stale(const struct shipper *s)
+static bool tail_is_stale(const struct shipper *s)
 {
-    return clock_ms() - s->confirmed_ms > within_retention(s, TIP_LASTS_MS);
+    return clock_ms() - s->confirmed_ms > within_retention(s, TAIL_LASTS_MS);
 }
 
 /* If others have added to the log, this member stands by. */
-static int update_tip(struct shipper *s, struct err *e)
+static int update_tail(struct shipper *s, struct err *e)
 {
-    uint64_t begun_ms = clock_ms(), index = s->tip.header.to.at.index;
-    int rv = tip_is_stale(s) ? tip_refresh(&s->archive, &s->tip, e) : tip_follow(&s->archive, &s->tip, NULL, e);
+    uint64_t begun_ms = clock_ms(), index = s->tail.header.to.at.index;
+    int rv =
+        tail_is_stale(s) ? log_tail_refresh(&s->archive, &s->tail, e) : log_tail_follow(&s->archive, &s->tail, NULL, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
     s->confirmed_ms = begun_ms;
-    if (s->tip.header.to.at.index != index) {
-        s->tip_seen_ms = clock_ms();
+    if (s->tail.header.to.at.index != index) {
+        s->tail_seen_ms = clock_ms();
         s->entries_lost_ms = 0;
         drop_records(s);
         set_role(s, false);
@@ -262,12 +263,12 @@ static int lose_race(struct shipper *s, struct err *e)
     s->race_lost_ms = clock_ms();
     drop_records(s);
     set_role(s, false);
-    return update_tip(s, e);
+    return update_tail(s, e);
 }
 
 /* ---- writing ---- */
 
-static int mark_tip(struct shipper *s, struct err *e)
+static int mark_tail(struct shipper *s, struct err *e)
 {
     int rv = appender_mark(&s->appender, s->now.snapshot, e);
 
@@ -300,7 +301,7 @@ static int upload_records(struct shipper *s, bool *has_more, struct err *e)
     }
     note_upload(s, begun_ms, s->appender.leads);
     if (!s->is_uploader) { /* it was a bridge */
-        return update_tip(s, e);
+        return update_tail(s, e);
     }
     if (!is_whole) {
         s->uploaded_ms = 0;
@@ -310,7 +311,7 @@ static int upload_records(struct shipper *s, bool *has_more, struct err *e)
     if (s->appender.has_marked && clock_ms() - s->marked_ms < within_retention(s, MARK_EVERY_MS)) {
         return DUST_OK;
     }
-    return mark_tip(s, e);
+    return mark_tail(s, e);
 }
 
 static void set_looking(struct shipper *s, bool is_looking)
@@ -330,18 +331,18 @@ static void hand_over_snapshot(struct shipper *s, sqlite3 *db, const struct pinn
     unused = d->handed;
     d->handed = db;
     d->handed_snapshot = *pinned;
-    d->progress.has_tip = true; /* together, so that the snapshotter does not take a snapshot of its own */
-    d->progress.tip = s->tip.header;
-    d->has_snapshot = d->has_snapshot && s->tip.header.kind == OBJECT_GAP;
+    d->progress.has_tail = true; /* together, so that the snapshotter does not take a snapshot of its own */
+    d->progress.tail = s->tail.header;
+    d->has_snapshot = d->has_snapshot && s->tail.header.kind == OBJECT_GAP;
     destination_unlock(d);
     sqlite3_close(unused);
 }
 
 static int record_new_beginning(struct shipper *s, const struct node_version *at, struct err *e)
 {
-    struct header h = {.kind = s->tip.exists ? OBJECT_GAP : OBJECT_START,
+    struct header h = {.kind = s->tail.exists ? OBJECT_GAP : OBJECT_START,
         .written_us = wall_clock_us(),
-        .from = s->tip.header.to,
+        .from = s->tail.header.to,
         .chain_start = at->index};
     uint64_t time_us = at->time_us > h.from.newest_time_us ? at->time_us : h.from.newest_time_us;
     uint64_t begun_ms = clock_ms();
@@ -350,13 +351,13 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
     if (!vid_equal(&at->cluster, &s->archive.generation.cluster)) {
         return err_set(e, DUST_AGAIN, "the member belongs to another cluster now");
     }
-    if (s->tip.exists && at->index <= h.from.at.index) {
+    if (s->tail.exists && at->index <= h.from.at.index) {
         return refuse_history(s, e);
     }
     h.to =
         (struct point){{.index = at->index, .head = at->id, .is_shared = at->is_shared}, at->index, time_us, time_us};
     h.member = s->now.head.member;
-    h.snapshot = s->tip.exists ? s->now.snapshot : 0;
+    h.snapshot = s->tail.exists ? s->now.snapshot : 0;
     rv = appender_put(&s->appender, &h, e);
     if (rv == DUST_OK) {
         note_upload(s, begun_ms, true);
@@ -368,7 +369,7 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
             h.from.head_index, at->index);
     }
     s->now.snapshot = h.snapshot;
-    return rv == DUST_OK ? mark_tip(s, e) : rv;
+    return rv == DUST_OK ? mark_tail(s, e) : rv;
 }
 
 /* Begins the log, or goes on after a gap, at the member's present version. */
@@ -401,10 +402,10 @@ static int go_on_after_gap(struct shipper *s, struct err *e)
     int rv;
 
     s->entries_lost_ms = s->entries_lost_ms != 0 ? s->entries_lost_ms : clock_ms();
-    if (s->tip.header.member != s->now.head.member && clock_ms() - s->entries_lost_ms < GAP_WAIT_MS) {
+    if (s->tail.header.member != s->now.head.member && clock_ms() - s->entries_lost_ms < GAP_WAIT_MS) {
         return DUST_OK;
     }
-    rv = tip_search(&s->archive, &s->tip, &has_moved, e);
+    rv = log_tail_search(&s->archive, &s->tail, &has_moved, e);
     if (rv == DUST_OK && has_moved) {
         s->entries_lost_ms = 0;
         drop_records(s);
@@ -475,15 +476,15 @@ static bool is_overdue(const struct shipper *s)
 /* Sets *takes_over if the archive is behind, and nobody else adds to it. */
 static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
 {
-    int rv = is_overdue(s) ? update_tip(s, e) : DUST_OK;
+    int rv = is_overdue(s) ? update_tail(s, e) : DUST_OK;
 
     if (clock_ms() - s->race_lost_ms > PATIENCE_LASTS_MS || s->race_lost_ms == 0) {
         s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that the standbys do not all race */
     }
-    /* An uploader that works off a backlog is late too, but its tip moves. */
+    /* An uploader that works off a backlog is late too, but its tail moves. */
     *takes_over = rv == DUST_OK && is_overdue(s) &&
                   (s->now.is_finishing ||
-                      (clock_ms() - s->tip_seen_ms >= s->patience_ms / 2 && clock_ms() >= s->yields_until_ms));
+                      (clock_ms() - s->tail_seen_ms >= s->patience_ms / 2 && clock_ms() >= s->yields_until_ms));
     return rv;
 }
 
@@ -509,21 +510,21 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
 /* `latest` is brought up to date once the writes pause. */
 static int tidy_up(struct shipper *s, struct err *e)
 {
-    bool is_current = s->tip.is_marked && s->tip.header.snapshot >= s->now.snapshot;
+    bool is_current = s->tail.is_marked && s->tail.header.snapshot >= s->now.snapshot;
     bool has_paused = s->now.is_finishing || clock_ms() - s->uploaded_ms >= s->options->interval_ms;
     int rv;
 
     if (!s->is_uploader || is_current || !has_paused) {
         return DUST_OK;
     }
-    rv = tip_is_stale(s) ? update_tip(s, e) : DUST_OK;
-    return rv == DUST_OK && s->is_uploader ? mark_tip(s, e) : rv;
+    rv = tail_is_stale(s) ? update_tail(s, e) : DUST_OK;
+    return rv == DUST_OK && s->is_uploader ? mark_tail(s, e) : rv;
 }
 
 /* A shared log has no version to compare, so its history has to be checked first. */
 static bool is_at_head(const struct shipper *s)
 {
-    const struct log_cursor *end = &s->tip.header.to.at;
+    const struct log_cursor *end = &s->tail.header.to.at;
 
     return end->is_shared ? s->is_checked && end->index >= s->now.head.index
                           : end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
@@ -536,7 +537,7 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
 
     rv = rv == DUST_OK && !s->is_attached ? attach(s, e) : rv;
     rv = rv == DUST_OK && s->now.snapshot != 0 ? appender_confirm_start(&s->appender, e) : rv;
-    if (rv != DUST_OK || !s->tip.exists) {
+    if (rv != DUST_OK || !s->tail.exists) {
         return rv == DUST_OK ? begin_from_snapshot(s, e) : rv;
     }
     if (is_at_head(s)) {
@@ -547,8 +548,8 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
     if (rv == DUST_OK && s->is_checked && s->now.has_finished) {
         return tidy_up(s, e);
     }
-    if (rv == DUST_OK && s->is_uploader && tip_is_stale(s)) {
-        rv = update_tip(s, e);
+    if (rv == DUST_OK && s->is_uploader && tail_is_stale(s)) {
+        rv = update_tail(s, e);
     }
     takes_over = appender_must_bridge(&s->appender);
     if (rv == DUST_OK && !s->is_uploader && !takes_over) {
@@ -560,9 +561,9 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
 /* A step that has only attached, or only read, does not show that the target accepts objects again. */
 static bool has_worked(const struct shipper *s)
 {
-    return s->is_attached && s->tip.exists &&
-           (!s->is_failing || s->tip.header.to.at.index > s->failed_at ||
-               ((is_at_head(s) || s->now.has_finished) && (!s->is_uploader || s->tip.is_marked)));
+    return s->is_attached && s->tail.exists &&
+           (!s->is_failing || s->tail.header.to.at.index > s->failed_at ||
+               ((is_at_head(s) || s->now.has_finished) && (!s->is_uploader || s->tail.is_marked)));
 }
 
 /* Returns the time of the next attempt. */
@@ -571,8 +572,8 @@ static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
     if (rv == DUST_OK && !has_worked(s)) {
         return 0;
     }
-    if (rv != DUST_OK && (!s->is_failing || s->tip.exists)) {
-        s->failed_at = s->tip.exists ? s->tip.header.to.at.index : UINT64_MAX;
+    if (rv != DUST_OK && (!s->is_failing || s->tail.exists)) {
+        s->failed_at = s->tail.exists ? s->tail.header.to.at.index : UINT64_MAX;
     }
     if (rv == DUST_MOVED) { /* another directory may be in its place, with other snapshots */
         destination_lock(s->d);
@@ -604,7 +605,7 @@ void *shipper_run(void *destination)
     int rv =
         archive_open(&s.archive, d->url, &s.options->keys, &d->archiver->stopping, (struct retries){.for_ms = 0}, &e);
 
-    s.appender = (struct appender){.archive = &s.archive, .tip = &s.tip};
+    s.appender = (struct appender){.archive = &s.archive, .tail = &s.tail};
     if (rv != DUST_OK) {
         destination_note_result(d, JOB_LOG, DUST_REFUSED, &e);
         return NULL;

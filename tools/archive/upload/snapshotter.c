@@ -70,7 +70,7 @@ static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
     s->d->has_snapshot = id != NULL;
     s->d->snapshot = id != NULL ? *id : s->d->snapshot;
     s->d->is_settled =
-        s->d->is_settled && (id == NULL || !s->progress.is_uploader || s->progress.tip.snapshot > id->index);
+        s->d->is_settled && (id == NULL || !s->progress.is_uploader || s->progress.tail.snapshot > id->index);
     destination_unlock(s->d);
 }
 
@@ -88,18 +88,18 @@ static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *i
 static bool await_log(struct snapshotter *s, struct node_version *v)
 {
     uint64_t until = clock_ms() + LOG_WAIT_MS;
-    struct header tip;
+    struct header tail;
 
     do {
         destination_lock(s->d);
-        tip = s->d->progress.tip;
+        tail = s->d->progress.tail;
         s->d->awaited = v->is_shared ? v->index : 0;
         destination_unlock(s->d);
-        if (!v->is_shared && vid_equal(&tip.to.at.head, &v->id)) {
-            v->index = tip.to.head_index; /* members can give different indexes for one version */
+        if (!v->is_shared && vid_equal(&tail.to.at.head, &v->id)) {
+            v->index = tail.to.head_index; /* members can give different indexes for one version */
         }
-    } while (tip.to.head_index < v->index && clock_ms() < until && destination_await_tick(s->d, &s->tick));
-    return tip.to.head_index >= v->index && tip.chain_start <= v->index;
+    } while (tail.to.head_index < v->index && clock_ms() < until && destination_await_tick(s->d, &s->tick));
+    return tail.to.head_index >= v->index && tail.chain_start <= v->index;
 }
 
 static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err *e)
@@ -189,10 +189,10 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
 
 static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest)
 {
-    const struct header *tip = &s->progress.tip;
+    const struct header *tail = &s->progress.tail;
 
-    return newest == NULL || newest->index < tip->chain_start ||
-           (tip->to.head_index > newest->index && ages_is_due(&s->upkeep.ages, upkeep_snapshot_every_ms(&s->upkeep)));
+    return newest == NULL || newest->index < tail->chain_start ||
+           (tail->to.head_index > newest->index && ages_is_due(&s->upkeep.ages, upkeep_snapshot_every_ms(&s->upkeep)));
 }
 
 static bool is_unfinished(
@@ -226,7 +226,7 @@ static void remove_abandoned(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
     uint64_t least_index =
-        s->progress.tip.to.at.is_shared && complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
+        s->progress.tail.to.at.is_shared && complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
 
     for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
         if (snapshot_list_find(complete, &p->id) == NULL && p->id.index >= least_index &&
@@ -275,7 +275,7 @@ static void rest(struct snapshotter *s)
     s->is_upload_failing = false;
     s->next_survey_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, true);
     s->idle_until_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, false);
-    s->surveyed_index = s->progress.tip.to.at.index;
+    s->surveyed_index = s->progress.tail.to.at.index;
     destination_lock(s->d);
     s->d->thorough_rounds += s->is_last_round;
     destination_unlock(s->d);
@@ -328,10 +328,10 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     destination_lock(d);
     is_failing = d->failures[JOB_LOG] != 0; /* then the shipper attaches again for each attempt */
     has_changed = (now->attachments != s->attachments && !is_failing) ||
-                  now->tip.chain_start != s->progress.tip.chain_start || now->is_uploader != s->progress.is_uploader;
+                  now->tail.chain_start != s->progress.tail.chain_start || now->is_uploader != s->progress.is_uploader;
     s->is_last_round = d->archiver->is_thorough && destination_has_reached_goal(d);
     is_wanted = s->is_last_round && d->thorough_rounds == 0;
-    is_possible = now->has_tip && !d->is_refused && !d->is_looking;
+    is_possible = now->has_tail && !d->is_refused && !d->is_looking;
     s->progress = *now;
     s->attachments = is_failing ? s->attachments : now->attachments;
     *handed = d->handed;
@@ -348,7 +348,7 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     }
     return *handed != NULL ||
            (is_possible && clock_ms() >= s->next_survey_ms &&
-               (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tip.to.at.index != s->surveyed_index));
+               (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tail.to.at.index != s->surveyed_index));
 }
 
 void *snapshotter_run(void *destination)

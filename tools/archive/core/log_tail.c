@@ -1,0 +1,80 @@
+#include "tools/archive/core/log_tail.h"
+
+static uint64_t next_name(const struct log_tail *tail)
+{
+    return tail->exists ? tail->header.to.at.index + 1 : 0;
+}
+
+static int move_to(struct archive *a, struct log_tail *tail, uint64_t index, struct err *e)
+{
+    struct name name = name_of_log(a->generation.number, index);
+    struct header h;
+    int rv = archive_get_header(a, name, &h, e);
+
+    if (rv == DUST_OK && h.to.at.index < index) {
+        rv = err_set(e, DUST_CORRUPT, "%s is corrupt: it ends before it begins", name.text);
+    }
+    if (rv == DUST_OK) {
+        *tail = (struct log_tail){.exists = true, .header = h};
+    } else if (is_damage(rv) && rv != DUST_NOTFOUND) {
+        err_add(e, ". Put that object back from a copy, or archive to another URL");
+    }
+    return rv;
+}
+
+int log_tail_follow(struct archive *a, struct log_tail *tail, bool *has_moved, struct err *e)
+{
+    int rv;
+
+    while ((rv = move_to(a, tail, next_name(tail), e)) == DUST_OK) {
+        if (has_moved != NULL) {
+            *has_moved = true;
+        }
+    }
+    return rv == DUST_NOTFOUND ? DUST_OK : rv;
+}
+
+int log_tail_search(struct archive *a, struct log_tail *tail, bool *has_moved, struct err *e)
+{
+    struct numbers later = {.at = NULL};
+    int rv = archive_list_log(a, next_name(tail), UINT64_MAX, SIZE_MAX, &later, e);
+
+    if (rv == DUST_OK && later.n != 0) {
+        rv = move_to(a, tail, later.at[later.n - 1], e);
+    }
+    if (has_moved != NULL) {
+        *has_moved = later.n != 0;
+    }
+    numbers_free(&later);
+    return rv;
+}
+
+int log_tail_refresh(struct archive *a, struct log_tail *tail, struct err *e)
+{
+    struct header latest;
+    int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &latest, NULL, e);
+
+    if (is_damage(rv)) {
+        tail->is_marked = false;
+        return log_tail_search(a, tail, NULL, e);
+    }
+    if (rv == DUST_OK && (!tail->exists || latest.to.at.index >= tail->header.to.at.index)) {
+        *tail = (struct log_tail){.exists = true, .header = latest, .is_marked = true};
+    }
+    return rv == DUST_OK ? log_tail_follow(a, tail, NULL, e) : rv;
+}
+
+int log_tail_mark(struct archive *a, struct log_tail *tail, uint64_t snapshot, struct err *e)
+{
+    struct header latest = tail->header;
+    int rv;
+
+    latest.kind = OBJECT_LATEST;
+    latest.snapshot = snapshot;
+    rv = archive_put(a, name_in_generation(a->generation.number, "latest"), &latest, NULL, PUT_REPLACE, e);
+    if (rv == DUST_OK) {
+        tail->is_marked = true;
+        tail->header.snapshot = snapshot;
+    }
+    return rv;
+}
