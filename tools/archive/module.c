@@ -32,5 +32,9 @@ __attribute__((visibility("default"))) const struct archive_module dust_archive_
     .abandon_restore = restore_abandon,
     .history = history_run,
     .verify = verify_run,
-    .post = {.check_url = post_check_url, .open = post_open, .send = post_send, .close = post_close, .get = post_get},
+    .http = {.check_url = http_client_check_url,
+        .open = http_client_open,
+        .send = http_client_send,
+        .close = http_client_close,
+        .get = http_client_get},
 };

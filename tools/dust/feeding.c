@@ -16,7 +16,7 @@ static struct webhook *webhook;
 
 static int configure_webhook(const struct request *r)
 {
-    static char origin[POST_ORIGIN_SIZE];
+    static char origin[URL_ORIGIN_SIZE];
     const char *name = flags_given(r, "--webhook") != NULL ? "--webhook" : "DUST_WEBHOOK";
     const struct archive_module *module;
     struct err e;
@@ -24,10 +24,10 @@ static int configure_webhook(const struct request *r)
     if (archive_library_load(NULL, 0, &module) != EXIT_OK) {
         return complain(EXIT_FAILED, "%s needs the library for archives, which makes its requests", name);
     }
-    if (module->post.check_url(r->webhook, origin, &e) != DUST_OK) {
+    if (module->http.check_url(r->webhook, origin, &e) != DUST_OK) {
         return complain(EXIT_USAGE, "%s: %s", name, e.text);
     }
-    webhook_options = (struct webhook_options){.url = r->webhook, .origin = origin, .post = &module->post};
+    webhook_options = (struct webhook_options){.url = r->webhook, .origin = origin, .http = &module->http};
     return EXIT_OK;
 }
 

@@ -31,7 +31,7 @@
 
 static struct {
     const char *text;
-    const struct post_functions *http; /* NULL: it is a command */
+    const struct http_client_functions *http; /* NULL: it is a command */
     char **argv, **environment;
 
     bool has_thread;
@@ -259,13 +259,13 @@ void health_check_stop(void)
 static int configure_url(const char *url)
 {
     const struct archive_module *module;
-    char origin[POST_ORIGIN_SIZE];
+    char origin[URL_ORIGIN_SIZE];
     struct err e;
 
     if (archive_library_load(NULL, 0, &module) != EXIT_OK) {
         return complain(EXIT_FAILED, "--health needs that library for a URL. Install it, or give a command instead");
     }
-    check.http = &module->post;
+    check.http = &module->http;
     return check.http->check_url(url, origin, &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "--health: %s", e.text);
 }
 

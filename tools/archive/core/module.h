@@ -12,7 +12,7 @@
 #include "ext/sql/archive_api.h"
 #include "raft/identity/database_name.h"
 #include "raft/identity/key.h"
-#include "tools/archive/aws/post.h"
+#include "tools/archive/aws/http_client.h"
 #include "tools/archive/target/target.h"
 #include "tools/common/selection.h"
 
@@ -219,7 +219,7 @@ struct archive_module {
     int (*history)(const struct history_request *r, struct err *e);
     int (*verify)(const struct reader *r, progress_fn progress, struct err *e);
 
-    struct post_functions post; /* for the webhook, because only this library has libcurl */
+    struct http_client_functions http; /* for the webhook, because only this library has libcurl */
 };
 
 #endif

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "tools/archive/aws/post.h"
+#include "tools/archive/aws/http_client.h"
 #include "tools/common/complain.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -16,7 +16,7 @@
 /* `level` is "", "warning: " or "error: ". */
 __attribute__((format(printf, 3, 4))) static void say(const struct notices *n, const char *level, const char *fmt, ...)
 {
-    char line[POST_ORIGIN_SIZE + ERR_TEXT_MAX + 256];
+    char line[URL_ORIGIN_SIZE + ERR_TEXT_MAX + 256];
     int len = snprintf(line, sizeof line, "%sthe webhook to %s ", level, n->origin);
     va_list ap;
 

@@ -46,7 +46,7 @@ enum size_verdict {
     SIZE_NOT_THE_CAUSE, /* the trial is given up */
 };
 
-/* `cause` is as in a post_request. `can_shrink`: the request may have had more than one event. */
+/* `cause` is as in an http_client_request. `can_shrink`: the request may have had more than one event. */
 enum size_verdict size_limit_note_failure(struct size_limit *l, uint64_t size, uint32_t cause, bool can_shrink);
 
 /* Sends a request without messages, padded to at least `size` bytes. Returns PROBE_ACCEPTED, or the cause of the failure. */

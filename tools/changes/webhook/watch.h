@@ -25,7 +25,7 @@ void watch_tick(struct watch *w, const struct election *el);
 /* The webhook ends. */
 void watch_finish(const struct election *el);
 
-/* `cause` is as in a post_request. */
+/* `cause` is as in an http_client_request. */
 void watch_note_failure(struct watch *w, const struct election *el, uint32_t cause, const struct err *e);
 void watch_note_success(struct watch *w);
 void watch_note_loss(struct watch *w);

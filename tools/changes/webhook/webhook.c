@@ -71,7 +71,7 @@ struct webhook {
     _Atomic uint64_t stopped_ms; /* 0: it runs */
 
     /* The rest is the thread's. */
-    struct post_client *client;
+    struct http_client *client;
     struct notices notices;
     struct election election;
     struct batch batch;
@@ -172,7 +172,7 @@ static int read_probe(const void *user, uint64_t offset, void *out, size_t len, 
 }
 
 /* `r` needs only its size, `read` and `cause`. */
-static int send_request(struct webhook *w, struct post_request r, struct err *e)
+static int send_request(struct webhook *w, struct http_client_request r, struct err *e)
 {
     char header[32];
 
@@ -181,7 +181,7 @@ static int send_request(struct webhook *w, struct post_request r, struct err *e)
     r.timeout_ms = w->timeout_ms + r.size / BYTES_PER_MS;
     r.is_cancelled = is_request_cancelled;
     r.user = &w;
-    return w->options.post->send(w->client, &r, e);
+    return w->options.http->send(w->client, &r, e);
 }
 
 /* This is a size_probe. The padding comes first, because a parser may stop reading at the end of the value. */
@@ -189,7 +189,7 @@ static uint32_t send_probe(void *user, uint64_t size)
 {
     struct webhook *w = user;
     uint32_t cause = CAUSE_OTHER;
-    struct post_request r = {.read = read_probe, .cause = &cause};
+    struct http_client_request r = {.read = read_probe, .cause = &cause};
     struct err ignored;
     int rv;
 
@@ -286,7 +286,7 @@ static bool learn_size(struct webhook *w, struct err *e)
 
 /* DUST_TOOBIG: a smaller request can follow at once. A trial with parts does not pause, so that a receiver that is just failing
  * is unlikely to recover during it. */
-static int post(struct webhook *w, struct err *e)
+static int http(struct webhook *w, struct err *e)
 {
     bool is_one_transaction = w->batch.n == 1;
     int rv = choose_body(w, e);
@@ -295,7 +295,7 @@ static int post(struct webhook *w, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = send_request(w, (struct post_request){.size = w->body->size, .read = read_body, .cause = &w->cause}, e);
+    rv = send_request(w, (struct http_client_request){.size = w->body->size, .read = read_body, .cause = &w->cause}, e);
     took_ms = clock_ms() - began_ms;
     w->has_abandoned_request = rv == DUST_INTERRUPTED;
     if (rv != DUST_OK && rv != DUST_INTERRUPTED && learn_size(w, e)) {
@@ -391,7 +391,7 @@ static int send_changes(struct webhook *w, struct err *e)
         }
         if (rv == DUST_OK) {
             notice_backlog(&w->notices, w->election.delivered, w->batch.time_us);
-            rv = w->batch.n != 0 ? post(w, e) : DUST_OK;
+            rv = w->batch.n != 0 ? http(w, e) : DUST_OK;
         }
         if (rv == DUST_OK) {
             note_success(w);
@@ -509,7 +509,7 @@ static void *run(void *user)
 
 static void free_webhook(struct webhook *w)
 {
-    w->options.post->close(w->client);
+    w->options.http->close(w->client);
     pthread_cond_destroy(&w->stopped);
     pthread_mutex_destroy(&w->mutex);
     free(w);
@@ -534,7 +534,7 @@ int webhook_start(const struct webhook_options *options, struct webhook **out, s
     w->patience_ms = PATIENCE_MIN_MS;
     pthread_mutex_init(&w->mutex, NULL);
     cond_init_monotonic(&w->stopped);
-    rv = options->post->open(options->url, &w->client, e);
+    rv = options->http->open(options->url, &w->client, e);
     if (rv == DUST_OK && (errnum = thread_begin(&w->thread, run, w)) != 0) {
         rv = err_sys(e, errnum, "cannot start a thread");
     }

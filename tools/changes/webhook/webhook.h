@@ -2,14 +2,14 @@
 #ifndef DUST_TOOLS_CHANGES_WEBHOOK_WEBHOOK_H
 #define DUST_TOOLS_CHANGES_WEBHOOK_WEBHOOK_H
 
-#include "tools/archive/aws/post.h"
+#include "tools/archive/aws/http_client.h"
 
 /* It is copied. Everything that it points to must stay valid until the webhook has stopped. */
 struct webhook_options {
     const char *path; /* of the member's first database, absolute; the member is open */
     const char *url;  /* it may hold a secret */
     const char *origin;
-    const struct post_functions *post;
+    const struct http_client_functions *http;
     void (*log)(const char *line); /* any thread */
 };
 

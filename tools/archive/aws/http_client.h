@@ -1,9 +1,9 @@
-/* post - requests to a URL that a user has given: JSON for the webhook, and the GET of a health check.
+/* http_client - requests to a URL that a user has given: JSON for the webhook, and the GET of a health check.
  *
  * Only http and https are spoken, the webhook's certificates are checked, and redirections are not followed. A user and a password in
  * the URL are sent as Basic authentication. They and the path may be secret, so no error repeats them. */
-#ifndef DUST_TOOLS_ARCHIVE_AWS_POST_H
-#define DUST_TOOLS_ARCHIVE_AWS_POST_H
+#ifndef DUST_TOOLS_ARCHIVE_AWS_HTTP_CLIENT_H
+#define DUST_TOOLS_ARCHIVE_AWS_HTTP_CLIENT_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -12,9 +12,9 @@
 #include "raft/net/feed_health.h"
 #include "vfs/util/err.h"
 
-#define POST_ORIGIN_SIZE 400
+#define URL_ORIGIN_SIZE 400
 
-struct post_request {
+struct http_client_request {
     uint64_t size; /* of the body */
     uint64_t timeout_ms;
 
@@ -30,30 +30,30 @@ struct post_request {
 };
 
 /* It keeps its connection open, and is for one thread at a time. */
-struct post_client;
+struct http_client;
 
 /* Gives the part of the URL that may be shown: the scheme, the host and the port. DUST_MISUSE. */
-int post_check_url(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e);
+int http_client_check_url(const char *url, char origin[URL_ORIGIN_SIZE], struct err *e);
 
 /* The URL must outlive the client. */
-int post_open(const char *url, struct post_client **out, struct err *e);
+int http_client_open(const char *url, struct http_client **out, struct err *e);
 
 /* DUST_OK for a status of 2xx. DUST_BUSY: the time is up. DUST_INTERRUPTED. DUST_AGAIN for any other failure. */
-int post_send(struct post_client *c, const struct post_request *r, struct err *e);
+int http_client_send(struct http_client *c, const struct http_client_request *r, struct err *e);
 
-void post_close(struct post_client *c);
+void http_client_close(struct http_client *c);
 
 /* A health check, on a new connection and without a proxy. The server is the user's own program, usually at an address that its
  * certificate does not name, so that is not checked. DUST_OK for a status below 400. */
-int post_get(
+int http_client_get(
     const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e);
 
 /* The same, for the command, which has to load them. */
-struct post_functions {
-    int (*check_url)(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e);
-    int (*open)(const char *url, struct post_client **out, struct err *e);
-    int (*send)(struct post_client *c, const struct post_request *r, struct err *e);
-    void (*close)(struct post_client *c);
+struct http_client_functions {
+    int (*check_url)(const char *url, char origin[URL_ORIGIN_SIZE], struct err *e);
+    int (*open)(const char *url, struct http_client **out, struct err *e);
+    int (*send)(struct http_client *c, const struct http_client_request *r, struct err *e);
+    void (*close)(struct http_client *c);
     int (*get)(
         const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e);
 };

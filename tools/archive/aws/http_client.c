@@ -1,4 +1,4 @@
-#include "tools/archive/aws/post.h"
+#include "tools/archive/aws/http_client.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -8,14 +8,14 @@
 
 #define CONNECT_MS 5000L
 
-struct post_client {
+struct http_client {
     struct web_client web;
     struct aws_endpoint server;
     const char *url;
 };
 
 struct upload {
-    const struct post_request *request;
+    const struct http_client_request *request;
     struct curl_slist *headers;
     uint64_t sent;
     struct err read_error;
@@ -53,26 +53,26 @@ static int parse_url(const char *url, struct aws_endpoint *server, struct err *e
     return rv;
 }
 
-int post_check_url(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e)
+int http_client_check_url(const char *url, char origin[URL_ORIGIN_SIZE], struct err *e)
 {
     struct aws_endpoint server;
     int rv = parse_url(url, &server, e);
 
     if (rv == DUST_OK) {
-        snprintf(origin, POST_ORIGIN_SIZE, "%s", server.origin);
+        snprintf(origin, URL_ORIGIN_SIZE, "%s", server.origin);
     }
     return rv;
 }
 
 /* ---- the client ---- */
 
-int post_open(const char *url, struct post_client **out, struct err *e)
+int http_client_open(const char *url, struct http_client **out, struct err *e)
 {
-    struct post_client *c = calloc(1, sizeof *c);
+    struct http_client *c = calloc(1, sizeof *c);
     int rv = c != NULL && web_client_open(&c->web) ? parse_url(url, &c->server, e) : out_of_memory(e);
 
     if (rv != DUST_OK) {
-        post_close(c);
+        http_client_close(c);
         return rv;
     }
     c->url = url;
@@ -80,7 +80,7 @@ int post_open(const char *url, struct post_client **out, struct err *e)
     return DUST_OK;
 }
 
-void post_close(struct post_client *c)
+void http_client_close(struct http_client *c)
 {
     if (c != NULL) {
         web_client_close(&c->web);
@@ -122,7 +122,7 @@ static size_t ignore_reply(const char *data, size_t one, size_t len, void *ctx)
     return one * len;
 }
 
-static void set_options(const struct post_client *c, struct upload *u)
+static void set_options(const struct http_client *c, struct upload *u)
 {
     CURL *curl = c->web.curl;
 
@@ -190,7 +190,7 @@ static int no_answer(const struct upload *u, CURLcode result, struct err *e)
             : "");
 }
 
-int post_send(struct post_client *c, const struct post_request *r, struct err *e)
+int http_client_send(struct http_client *c, const struct http_client_request *r, struct err *e)
 {
     struct upload u = {.request = r};
     long status = 0;
@@ -230,7 +230,7 @@ static void set_check_options(CURL *curl, const char *url, uint64_t timeout_ms)
     curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
 }
 
-int post_get(
+int http_client_get(
     const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e)
 {
     struct web_client web = {.curl = NULL};
