@@ -131,7 +131,7 @@ dustraft_sources = files(
   'lease/read_lease_leader.c',
   'lease/read_lease_member.c',
 
-  'health/alone.c',
+  'health/single_member.c',
   'health/clocks.c',
   'health/condition.c',
   'health/fast_election.c',

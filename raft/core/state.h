@@ -180,7 +180,7 @@ struct node {
     struct lock_renewal *lock_renewal;
     struct read_lease_leader *read_lease_leader;
     struct read_lease_member *read_lease_member;
-    struct alone *alone;
+    struct single_member *single_member;
     struct condition *condition;
     struct fast_election *fast_election;
     struct key_reload *key_reload;

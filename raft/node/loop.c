@@ -13,7 +13,6 @@
 #include "raft/core/state.h"
 #include "raft/databases/database_cache.h"
 #include "raft/databases/member_wait.h"
-#include "raft/health/alone.h"
 #include "raft/health/clocks.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/key_reload.h"
@@ -21,6 +20,7 @@
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
 #include "raft/health/reports.h"
+#include "raft/health/single_member.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/slow_leader.h"
 #include "raft/health/spares.h"
@@ -155,7 +155,7 @@ void loop_before_sleep(struct node *n)
             }
             member_wait_poll(n);
             replicate_commit(n);
-            alone_poll(n);
+            single_member_poll(n);
             slow_leader_poll(n);
             installer_poll(n);
             sender_poll(n);

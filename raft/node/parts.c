@@ -10,7 +10,6 @@
 #include "raft/databases/member_wait.h"
 #include "raft/databases/rename_cleanup.h"
 #include "raft/databases/replica_parts.h"
-#include "raft/health/alone.h"
 #include "raft/health/condition.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/feeds.h"
@@ -20,6 +19,7 @@
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
 #include "raft/health/reports.h"
+#include "raft/health/single_member.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/slow_leader.h"
 #include "raft/health/spares.h"
@@ -128,7 +128,7 @@ static const struct node_events events = {
     X(move, move_new)                                                                                                  \
     X(cluster_status, cluster_status_new)                                                                              \
     X(lock_renewal, lock_renewal_new)                                                                                  \
-    X(alone, alone_new)                                                                                                \
+    X(single_member, single_member_new)                                                                                \
     X(condition, condition_new)                                                                                        \
     X(fast_election, fast_election_new)                                                                                \
     X(feeds, feeds_new)                                                                                                \

@@ -126,7 +126,7 @@ static bool app_db_is_old(struct replica *r)
     return node_now(n) - c->complete_ms + lead_ms >= limit_ms && (!c->failed || node_now(n) - c->ended_ms >= IDLE_MS);
 }
 
-/* The cluster has got its second member, or lost it (health/alone.h). */
+/* The cluster has got its second member, or lost it (health/single_member.h). */
 static bool marker_is_outdated(const struct replica *r)
 {
     return r->db->alone != r->db->marked_alone &&

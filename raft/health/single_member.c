@@ -1,4 +1,4 @@
-#include "raft/health/alone.h"
+#include "raft/health/single_member.h"
 
 #include <stdlib.h>
 
@@ -6,13 +6,13 @@
 
 #define RETRY_MS 1000u
 
-struct alone {
+struct single_member {
     uint64_t retry_ms; /* do not write the `member` file before this time */
 };
 
-struct alone *alone_new(void)
+struct single_member *single_member_new(void)
 {
-    return calloc(1, sizeof(struct alone));
+    return calloc(1, sizeof(struct single_member));
 }
 
 static void record(struct node *n, bool alone)
@@ -25,11 +25,11 @@ static void record(struct node *n, bool alone)
         n->self.state = self.state;
     } else {
         report_err(&n->db->report, &e);
-        n->alone->retry_ms = node_now(n) + RETRY_MS;
+        n->single_member->retry_ms = node_now(n) + RETRY_MS;
     }
 }
 
-void alone_poll(struct node *n)
+void single_member_poll(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     bool alone = conf->n == 1 && conf->servers[0].id == n->self.id && n->raft.configuration_uncommitted_index == 0;
@@ -38,7 +38,7 @@ void alone_poll(struct node *n)
     FOR_EACH_REPLICA (r, n) {
         atomic_store_explicit(&r->db->alone, alone, memory_order_relaxed);
     }
-    if (outdated && n->state != NODE_FAILED && node_now(n) >= n->alone->retry_ms) {
+    if (outdated && n->state != NODE_FAILED && node_now(n) >= n->single_member->retry_ms) {
         record(n, alone);
     }
 }
