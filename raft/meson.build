@@ -13,7 +13,7 @@ dustraft_sources = files(
   'libraft/inside.c',
   'libraft/readdress.c',
 
-  'identity/belonging.c',
+  'identity/owning_member.c',
   'identity/bootstrap_file.c',
   'identity/database_name.c',
   'identity/key.c',

@@ -17,7 +17,7 @@ enum path_state {
     PATH_COPY_OF_SINGLE, /* it has the marker of a single-member cluster */
     PATH_COPY,           /* it has the marker of a larger cluster */
 
-    PATH_ADDED, /* it has a label; or it is one of those three, and belongs to a member (raft/identity/belonging.h) */
+    PATH_ADDED, /* it has a label; or it is one of those three, and belongs to a member (raft/identity/owning_member.h) */
 
     /* With a data directory. */
     PATH_LEFTOVER,  /* a leftover (leftover.h) without a `member` file; another process may be at work in it */

@@ -182,7 +182,7 @@ static bool visit_running(match_fn visit, void *ctx)
 static int find_member(
     const char *path, const char *uri_member, bool has_uri_bind, char first[FIRST_PATH_SIZE], struct err *e)
 {
-    struct belonging_settings s = {.patterns = variable("DUST_DB"),
+    struct owning_member_settings s = {.patterns = variable("DUST_DB"),
         .member = uri_member,
         .bind = variable("DUST_BIND"),
         .joins = variable("DUST_JOIN") != NULL,
@@ -193,7 +193,7 @@ static int find_member(
     if (uri_member == NULL && !has_uri_bind && s.patterns != NULL && patterns_match(s.patterns, path)) {
         s.member = variable("DUST_MEMBER");
     }
-    return belonging_of_file(path, &s, first, e);
+    return owning_member_of_file(path, &s, first, e);
 }
 
 int environment_find_member(const char *path, const struct start_options *o, char first[FIRST_PATH_SIZE], struct err *e)

@@ -1,7 +1,7 @@
 /* environment - which databases the DUST_ variables turn into members.
  *
  * The variables describe one member. Unless that exists, the first file that matches DUST_DB becomes its first database.
- * The others are added to it (raft/identity/belonging.h).
+ * The others are added to it (raft/identity/owning_member.h).
  *
  * A file must never join as a copy of a database with another name: emptying a test database
  * would empty production. So the patterns go to the leader with the join. If they match its file too, and the names
@@ -11,12 +11,12 @@
 #define DUST_EXT_ENVIRONMENT_H
 
 #include "ext/member/options.h"
-#include "raft/identity/belonging.h"
+#include "raft/identity/owning_member.h"
 
 /* See options_read_environment. */
 int environment_read(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
-/* belonging_of_file, with the options from the URI and the variables. */
+/* owning_member_of_file, with the options from the URI and the variables. */
 int environment_find_member(
     const char *path, const struct start_options *o, char first[FIRST_PATH_SIZE], struct err *e);
 

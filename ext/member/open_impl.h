@@ -7,8 +7,8 @@
 #include "ext/member/classify.h"
 #include "ext/member/environment.h"
 #include "ext/member/open.h"
-#include "raft/identity/belonging.h"
 #include "raft/identity/database_name.h"
+#include "raft/identity/owning_member.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 

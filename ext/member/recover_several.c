@@ -16,7 +16,7 @@
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "raft/databases/placement.h"
-#include "raft/identity/belonging.h"
+#include "raft/identity/owning_member.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/takeover.h"
@@ -42,7 +42,7 @@ static int first_of(const char *path, char first[FIRST_PATH_SIZE], struct err *e
 
     snprintf(first, FIRST_PATH_SIZE, "%s", path);
     if (label_exists(path)) {
-        rv = belonging_by_label(path, first, e);
+        rv = owning_member_by_label(path, first, e);
     }
     return rv == DUST_OK && (first[0] == '\0' || !registry_is_member_path(first) || leftover_is(first)) ? DUST_NOTFOUND
                                                                                                         : rv;

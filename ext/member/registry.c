@@ -29,7 +29,7 @@
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
-#include "raft/identity/belonging.h"
+#include "raft/identity/owning_member.h"
 #include "raft/databases/last_stop.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"

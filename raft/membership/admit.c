@@ -31,8 +31,8 @@
 
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
-#include "raft/identity/belonging.h"
 #include "raft/identity/label.h"
+#include "raft/identity/owning_member.h"
 #include "raft/identity/root.h"
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/identity/belonging.h"
+#include "raft/identity/owning_member.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
 #include "vfs/util/data_dir.h"
@@ -35,7 +35,7 @@ const char *first_database(const char *path, char *out)
     char real[REAL_PATH_SIZE], first[FIRST_PATH_SIZE];
 
     path = real_path(path, real);
-    snprintf(out, REAL_PATH_SIZE, "%s", belonging_by_label(path, first, NULL) == DUST_OK ? first : path);
+    snprintf(out, REAL_PATH_SIZE, "%s", owning_member_by_label(path, first, NULL) == DUST_OK ? first : path);
     return out;
 }
 
@@ -118,7 +118,7 @@ bool directory_member_above(const char *path, char *out)
 {
     char real[REAL_PATH_SIZE];
 
-    return belonging_by_directory(real_path(path, real), out);
+    return owning_member_by_directory(real_path(path, real), out);
 }
 
 bool member_responsible_for(const char *path, char *out)

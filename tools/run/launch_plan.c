@@ -8,8 +8,8 @@
 
 #include "ext/member/departure.h"
 #include "ext/member/option_table.h"
-#include "raft/identity/belonging.h"
 #include "raft/identity/label.h"
+#include "raft/identity/owning_member.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/importable.h"
@@ -152,17 +152,17 @@ static bool has_files_here(const char *patterns)
 static void choose_for_several(struct launch_plan *plan, bool is_needed, char out[REAL_PATH_SIZE])
 {
     const struct request *r = plan->host.request;
-    const struct belonging_settings settings = {
+    const struct owning_member_settings settings = {
         .patterns = plan->patterns, .bind = has_one_address(r) ? r->bind : NULL, .joins = r->join != NULL};
     char root[PATH_SIZE], directory_member[PATH_SIZE + 16];
     bool is_anchored = patterns_own_root(plan->patterns, root);
 
     snprintf(directory_member, sizeof directory_member, "%s/" DIRECTORY_MEMBER, root);
     if (r->bind != NULL && settings.bind == NULL && !is_needed) {
-        belonging_by_directory(directory_member, out);
+        owning_member_by_directory(directory_member, out);
         return;
     }
-    if (belonging_of_patterns(root, &settings, out) != 0 || r->bind == NULL || root[1] == '\0' ||
+    if (owning_member_of_patterns(root, &settings, out) != 0 || r->bind == NULL || root[1] == '\0' ||
         strpbrk(root, WILDCARDS ":,;\n") != NULL) {
         return;
     }

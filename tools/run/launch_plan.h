@@ -1,7 +1,7 @@
 /* launch_plan - the plan of `dust run` (tools/dust/plan.h), with its program, its patterns and its member.
  *
  * The member is the one that `--member` names, the file itself if `--db` names exactly one, or the one that the patterns have
- * already (raft/identity/belonging.h). Otherwise a new directory member is planned at the patterns' root. There is none with
+ * already (raft/identity/owning_member.h). Otherwise a new directory member is planned at the patterns' root. There is none with
  * port 0 and nothing to join or serve, where each file is a cluster of its own. Nor is there one if the patterns do not tell
  * where the files are: the first that the program opens then becomes the member. */
 #ifndef DUST_TOOLS_RUN_LAUNCH_PLAN_H

@@ -1,4 +1,4 @@
-#include "raft/identity/belonging.h"
+#include "raft/identity/owning_member.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -44,7 +44,7 @@ static size_t directory_length(const char *path)
 
 /* ---- the label ---- */
 
-int belonging_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
+int owning_member_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
 {
     char dir[PATH_SIZE + 8];
     size_t len = strlen(path), n;
@@ -95,7 +95,7 @@ static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err
     return DUST_OK;
 }
 
-bool belonging_by_directory(const char *path, char first[FIRST_PATH_SIZE])
+bool owning_member_by_directory(const char *path, char first[FIRST_PATH_SIZE])
 {
     size_t end = strlen(path);
 
@@ -118,7 +118,7 @@ bool belonging_by_directory(const char *path, char first[FIRST_PATH_SIZE])
 enum fit { FIT_NONE, FIT_OTHER, FIT_SHARES, FIT_ADDRESS };
 
 struct census {
-    const struct belonging_settings *settings;
+    const struct owning_member_settings *settings;
     const char *path; /* the file that is asked about; NULL: all that match */
     enum fit fit;     /* of `best` */
     unsigned n;       /* different members, up to 2 */
@@ -129,7 +129,7 @@ struct census {
 
 static enum fit fit_of(struct census *c, const char *first)
 {
-    const struct belonging_settings *s = c->settings;
+    const struct owning_member_settings *s = c->settings;
     struct address a;
 
     snprintf(c->dir, sizeof c->dir, "%s" DATA_SUFFIX, first);
@@ -149,14 +149,14 @@ static enum fit fit_of(struct census *c, const char *first)
 static bool count(void *ctx, const char *database)
 {
     struct census *c = ctx;
-    const struct belonging_settings *s = c->settings;
+    const struct owning_member_settings *s = c->settings;
     enum completion completion = MEMBER_COMPLETE;
     enum fit fit;
 
     if ((c->path != NULL && strcmp(database, c->path) == 0) || !patterns_match(s->patterns, database)) {
         return false;
     }
-    if (!label_exists(database) || belonging_by_label(database, c->first, NULL) != DUST_OK) {
+    if (!label_exists(database) || owning_member_by_label(database, c->first, NULL) != DUST_OK) {
         set_first(c->first, database, directory_length(database), patterns_file_name(database));
     }
     if (s->completion_of != NULL) {
@@ -178,7 +178,7 @@ static bool count(void *ctx, const char *database)
 /* The nearest places first. */
 static void count_around_file(struct census *c)
 {
-    const struct belonging_settings *s = c->settings;
+    const struct owning_member_settings *s = c->settings;
     OFF_STACK(char, dir, PATH_SIZE);
 
     snprintf(dir, PATH_SIZE, "%.*s", (int)directory_length(c->path), c->path);
@@ -201,7 +201,8 @@ static bool means_neighbours(const char *patterns)
     return patterns_match_anywhere(patterns) && patterns_have_one_name(patterns);
 }
 
-static int by_patterns(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
+static int by_patterns(
+    const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
     bool needs_member = s->bind == NULL && !means_neighbours(s->patterns);
     OFF_STACK(struct census, c, 1);
@@ -226,7 +227,7 @@ static int by_patterns(const char *path, const struct belonging_settings *s, cha
     return DUST_OK;
 }
 
-static bool by_moved_label(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE])
+static bool by_moved_label(const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])
 {
     OFF_STACK(struct label, label, 1);
 
@@ -238,9 +239,10 @@ static bool by_moved_label(const char *path, const struct belonging_settings *s,
     return false;
 }
 
-int belonging_of_file(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
+int owning_member_of_file(
+    const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
-    int rv = label_exists(path) ? belonging_by_label(path, first, e) : DUST_NOTFOUND;
+    int rv = label_exists(path) ? owning_member_by_label(path, first, e) : DUST_NOTFOUND;
 
     if (rv == DUST_MOVED && by_moved_label(path, s, first)) {
         return DUST_OK;
@@ -254,7 +256,7 @@ int belonging_of_file(const char *path, const struct belonging_settings *s, char
     } else if (s->has_own_address || is_directory_member(path) ||
                (s->patterns != NULL && !patterns_match(s->patterns, path))) {
         return rv == DUST_CORRUPT ? rv : DUST_OK;
-    } else if (belonging_by_directory(path, first)) {
+    } else if (owning_member_by_directory(path, first)) {
         rv = DUST_OK;
     } else if (s->patterns != NULL) {
         rv = by_patterns(path, s, first, e);
@@ -265,14 +267,15 @@ int belonging_of_file(const char *path, const struct belonging_settings *s, char
     return rv == DUST_NOTFOUND ? DUST_OK : rv;
 }
 
-unsigned belonging_of_patterns(const char *root, const struct belonging_settings *s, char first[FIRST_PATH_SIZE])
+unsigned owning_member_of_patterns(
+    const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])
 {
     OFF_STACK(char, inside, FIRST_PATH_SIZE);
     OFF_STACK(struct census, c, 1);
 
     c->settings = s;
     set_first(inside, root, root[1] != '\0' ? strlen(root) : 0, DIRECTORY_MEMBER);
-    if (belonging_by_directory(inside, first) &&
+    if (owning_member_by_directory(inside, first) &&
         (member_has_data_directory(inside) || s->bind == NULL || fit_of(c, first) == FIT_ADDRESS)) {
         return 1;
     }

@@ -1,4 +1,4 @@
-/* belonging - the member that a file belongs to. The library and the command both ask here. The first rule that applies
+/* owning_member - the member that a file belongs to. The library and the command both ask here. The first rule that applies
  * decides:
  *
  *   1. The file's label names the member. That holds too if both were moved below its root (moved_label.h).
@@ -12,8 +12,8 @@
  * Invariant: without `bind`, a matching file is never left plain beside a member. If several could be meant, that is an error.
  *
  * It reads the file system and changes nothing. Paths are absolute, without symbolic links. Any thread. */
-#ifndef DUST_RAFT_IDENTITY_BELONGING_H
-#define DUST_RAFT_IDENTITY_BELONGING_H
+#ifndef DUST_RAFT_IDENTITY_OWNING_MEMBER_H
+#define DUST_RAFT_IDENTITY_OWNING_MEMBER_H
 
 #include "raft/identity/matches.h"
 #include "vfs/util/err.h"
@@ -28,7 +28,7 @@
 enum completion { MEMBER_COMPLETE, MEMBER_LEFTOVER, MEMBER_BEING_CREATED };
 
 /* Each pointer may be NULL. */
-struct belonging_settings {
+struct owning_member_settings {
     const char *patterns, *member, *bind;
     bool joins;
     bool has_own_address;
@@ -38,19 +38,21 @@ struct belonging_settings {
 
 /* The member may not exist yet, and is none if `path` is its first database. DUST_BUSY: another process is creating a member
  * that the file may belong to. DUST_EXISTS: several could be meant. */
-int belonging_of_file(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e);
+int owning_member_of_file(
+    const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e);
 
 /* The member that exists for all matching files, before any is opened: that of rule 4 for the directory `root`, or of rule 5.
  * An only member counts at any address, because it may be moving. Returns the number of members that it has seen, up to 2. */
-unsigned belonging_of_patterns(const char *root, const struct belonging_settings *s, char first[FIRST_PATH_SIZE]);
+unsigned owning_member_of_patterns(
+    const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE]);
 
 /* If the disk cannot tell, the answer is yes, so that a member is never taken for a plain database. */
 bool member_has_data_directory(const char *path);
 
 /* Rule 1. DUST_NOTFOUND: there is no label. */
-int belonging_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e);
+int owning_member_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e);
 
 /* Rule 4. The file need not exist. */
-bool belonging_by_directory(const char *path, char first[FIRST_PATH_SIZE]);
+bool owning_member_by_directory(const char *path, char first[FIRST_PATH_SIZE]);
 
 #endif
