@@ -27,7 +27,7 @@ archive_sources = files(
   'core/ages.c', 'core/archive.c', 'core/catalog.c', 'core/fetcher.c', 'core/generations.c', 'core/inventory.c',
   'core/pieces.c', 'core/retention.c', 'core/succession.c', 'core/timeline.c', 'core/log_tail.c', 'core/walk.c',
   'upload/appender.c', 'upload/archiver.c', 'upload/copier.c', 'upload/destination.c', 'upload/expiry.c',
-  'upload/shipper.c', 'upload/snapshotter.c', 'upload/upkeep.c',
+  'upload/shipper.c', 'upload/snapshotter.c', 'upload/maintenance.c',
   'restore/copies.c', 'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/name_history.c',
   'restore/recorded.c', 'restore/replay.c', 'restore/restore.c', 'restore/summary.c', 'restore/transaction.c',
   'restore/verify.c',

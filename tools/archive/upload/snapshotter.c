@@ -24,7 +24,7 @@
 #include "tools/archive/core/inventory.h"
 #include "tools/archive/upload/copier.h"
 #include "tools/archive/upload/copy_start.h"
-#include "tools/archive/upload/upkeep.h"
+#include "tools/archive/upload/maintenance.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
@@ -43,7 +43,7 @@ struct snapshotter {
     struct progress progress; /* a copy */
     bool is_last_round;       /* `--once` waits for a survey, and that copy has reached its goal */
     uint64_t attachments;     /* the last count that it has reacted to */
-    struct upkeep upkeep;
+    struct maintenance maintenance;
 
     uint64_t next_survey_ms, due_since_ms;
     uint64_t idle_until_ms, surveyed_index; /* until then there is no survey, if the log still ends there */
@@ -160,7 +160,7 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     rv = rv == DUST_OK ? complete_snapshot(s, &c, e) : rv;
     if (rv == DUST_OK) {
         s->is_upload_failing = false;
-        ages_note_newest(&s->upkeep.ages, &c.id, true);
+        ages_note_newest(&s->maintenance.ages, &c.id, true);
         note_snapshot(s, &c.id);
         destination_log(s->d, "the snapshot at index %" PRIu64 " is complete", c.id.index);
     }
@@ -192,7 +192,8 @@ static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest
     const struct header *tail = &s->progress.tail;
 
     return newest == NULL || newest->index < tail->chain_start ||
-           (tail->to.head_index > newest->index && ages_is_due(&s->upkeep.ages, upkeep_snapshot_every_ms(&s->upkeep)));
+           (tail->to.head_index > newest->index &&
+               ages_is_due(&s->maintenance.ages, maintenance_snapshot_every_ms(&s->maintenance)));
 }
 
 static bool is_unfinished(
@@ -273,8 +274,8 @@ static void rest(struct snapshotter *s)
 {
     s->due_since_ms = 0;
     s->is_upload_failing = false;
-    s->next_survey_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, true);
-    s->idle_until_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, false);
+    s->next_survey_ms = clock_ms() + maintenance_pause_ms(&s->maintenance, true);
+    s->idle_until_ms = clock_ms() + maintenance_pause_ms(&s->maintenance, false);
     s->surveyed_index = s->progress.tail.to.at.index;
     destination_lock(s->d);
     s->d->thorough_rounds += s->is_last_round;
@@ -288,7 +289,7 @@ static int survey(struct snapshotter *s, struct err *e)
     int rv = check_generation(s, e);
 
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
-    rv = rv == DUST_OK ? upkeep_review(&s->upkeep, &complete, e) : rv;
+    rv = rv == DUST_OK ? maintenance_review(&s->maintenance, &complete, e) : rv;
     if (rv != DUST_OK) {
         snapshot_list_free(&complete);
         return rv;
@@ -296,10 +297,10 @@ static int survey(struct snapshotter *s, struct err *e)
     newest = complete.n != 0 ? &complete.at[complete.n - 1].id : NULL;
     note_snapshot(s, newest);
     if (newest != NULL) {
-        ages_note_newest(&s->upkeep.ages, newest, false);
+        ages_note_newest(&s->maintenance.ages, newest, false);
     }
     if (s->progress.is_uploader || s->is_last_round || log_is_failing(s)) {
-        rv = upkeep_expire(&s->upkeep, &complete, s->is_last_round, e);
+        rv = maintenance_expire(&s->maintenance, &complete, s->is_last_round, e);
     }
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
         int taken;
@@ -339,7 +340,7 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     d->handed = NULL;
     destination_unlock(d);
     if (s->archive.generation.number != s->progress.generation.number) {
-        s->upkeep = (struct upkeep){.d = d, .archive = &s->archive, .member = s->member};
+        s->maintenance = (struct maintenance){.d = d, .archive = &s->archive, .member = s->member};
         has_changed = true;
     }
     s->archive.generation = s->progress.generation;

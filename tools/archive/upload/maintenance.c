@@ -6,7 +6,7 @@
  * Failure cases
  *   - There is no record: it is taken from the generation before, or inferred from the snapshots.
  *   - The record cannot be written: that is reported like a deletion that fails, and the value applies all the same. */
-#include "tools/archive/upload/upkeep.h"
+#include "tools/archive/upload/maintenance.h"
 
 #include <inttypes.h>
 
@@ -23,23 +23,23 @@ static uint64_t least(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-uint64_t upkeep_snapshot_every_ms(const struct upkeep *u)
+uint64_t maintenance_snapshot_every_ms(const struct maintenance *u)
 {
     uint64_t given = u->d->archiver->options->snapshot_every_ms;
 
     return given != 0 ? given : least(u->keep_ms / 2, SNAPSHOT_EVERY_MS);
 }
 
-uint64_t upkeep_pause_ms(const struct upkeep *u, bool is_busy)
+uint64_t maintenance_pause_ms(const struct maintenance *u, bool is_busy)
 {
-    return least(least(upkeep_snapshot_every_ms(u), u->keep_ms) / 4,
+    return least(least(maintenance_snapshot_every_ms(u), u->keep_ms) / 4,
         is_busy || u->owes_sign_of_life ? BUSY_PAUSE_MS : IDLE_PAUSE_MS);
 }
 
 /* ---- the retention ---- */
 
-static int choose_keep(
-    struct upkeep *u, const struct snapshot_list *snapshots, uint64_t recorded_ms, uint64_t *keep_ms, struct err *e)
+static int choose_keep(struct maintenance *u, const struct snapshot_list *snapshots, uint64_t recorded_ms,
+    uint64_t *keep_ms, struct err *e)
 {
     uint64_t given_ms = u->d->archiver->options->keep_ms;
     unsigned earlier = u->archive->generation.earlier;
@@ -66,7 +66,7 @@ static bool is_stopping(struct destination *d)
 }
 
 /* A survivor of a cluster that has lost its majority is no sign of life. */
-static int record_keep(struct upkeep *u, uint64_t recorded_ms, bool has_successor, struct err *e)
+static int record_keep(struct maintenance *u, uint64_t recorded_ms, bool has_successor, struct err *e)
 {
     char now[RETENTION_TEXT_SIZE], before[RETENTION_TEXT_SIZE];
     int rv;
@@ -92,7 +92,8 @@ static int record_keep(struct upkeep *u, uint64_t recorded_ms, bool has_successo
     return DUST_OK;
 }
 
-static int review_retention(struct upkeep *u, const struct snapshot_list *snapshots, bool has_successor, struct err *e)
+static int review_retention(
+    struct maintenance *u, const struct snapshot_list *snapshots, bool has_successor, struct err *e)
 {
     struct retention recorded;
     struct err why;
@@ -111,7 +112,7 @@ static int review_retention(struct upkeep *u, const struct snapshot_list *snapsh
 
 /* ---- the other generations ---- */
 
-static void report_succession(struct upkeep *u)
+static void report_succession(struct maintenance *u)
 {
     const struct succession *s = &u->succession;
     unsigned own = u->archive->generation.number;
@@ -137,7 +138,7 @@ static void report_succession(struct upkeep *u)
     destination_note_result(u->d, JOB_GENERATION, why.code, &why);
 }
 
-int upkeep_review(struct upkeep *u, const struct snapshot_list *snapshots, struct err *e)
+int maintenance_review(struct maintenance *u, const struct snapshot_list *snapshots, struct err *e)
 {
     unsigned own = u->archive->generation.number;
     struct numbers all = {.at = NULL};
@@ -174,7 +175,7 @@ static void log_deletion(void *ctx, const char *text)
 }
 
 /* An idle database and a jump of the clock look the same. */
-static void tell_doubt(struct upkeep *u, const struct base *base)
+static void tell_doubt(struct maintenance *u, const struct base *base)
 {
     bool is_large = base->doubted_us / 1000 > u->keep_ms;
 
@@ -187,13 +188,13 @@ static void tell_doubt(struct upkeep *u, const struct base *base)
     u->has_told_doubt = is_large;
 }
 
-int upkeep_expire(struct upkeep *u, const struct snapshot_list *snapshots, bool is_urgent, struct err *e)
+int maintenance_expire(struct maintenance *u, const struct snapshot_list *snapshots, bool is_urgent, struct err *e)
 {
     const struct succession *s = &u->succession;
     unsigned own = u->archive->generation.number;
     struct expiry_limits limits = {.ages = &u->ages,
         .snapshots = snapshots,
-        .pause_ms = is_urgent ? 0 : upkeep_pause_ms(u, false),
+        .pause_ms = is_urgent ? 0 : maintenance_pause_ms(u, false),
         .keep_ms = u->keep_ms,
         .is_keep_given = u->d->archiver->options->keep_ms != 0,
         .rival = s->rival,
@@ -219,7 +220,7 @@ int upkeep_expire(struct upkeep *u, const struct snapshot_list *snapshots, bool 
     }
     if (rv != DUST_OK) {
         err_add(e, ". What has expired stays in the archive, and backups go on");
-        u->expire_after_ms = clock_ms() + upkeep_pause_ms(u, rv == DUST_AGAIN);
+        u->expire_after_ms = clock_ms() + maintenance_pause_ms(u, rv == DUST_AGAIN);
     }
     destination_note_result(u->d, JOB_EXPIRY, rv, e);
     return DUST_OK;

@@ -1,7 +1,7 @@
-/* upkeep - what an archiver does now and then besides uploading: it keeps the retention on record, watches the other
+/* maintenance - what an archiver does now and then besides uploading: it keeps the retention on record, watches the other
  * generations, and has what is old deleted. For the snapshotter's thread. */
-#ifndef DUST_TOOLS_ARCHIVE_UPKEEP_H
-#define DUST_TOOLS_ARCHIVE_UPKEEP_H
+#ifndef DUST_TOOLS_ARCHIVE_MAINTENANCE_H
+#define DUST_TOOLS_ARCHIVE_MAINTENANCE_H
 
 #include "tools/archive/core/ages.h"
 #include "tools/archive/core/succession.h"
@@ -9,7 +9,7 @@
 #include "tools/archive/upload/expiry.h"
 
 /* For one generation. Set the first three fields, and leave the rest zero. */
-struct upkeep {
+struct maintenance {
     struct destination *d;
     struct archive *archive;
     uint64_t member;
@@ -26,16 +26,16 @@ struct upkeep {
 };
 
 /* Reads the retention and the generations. `snapshots` are the complete ones. DUST_NOTFOUND: the generation is gone. */
-int upkeep_review(struct upkeep *u, const struct snapshot_list *snapshots, struct err *e);
+int maintenance_review(struct maintenance *u, const struct snapshot_list *snapshots, struct err *e);
 
 /* Deletes what has expired. It reports a target that refuses to delete by itself, since that must not stop snapshots.
  * DUST_CORRUPT: nothing is deleted, because the snapshot that would be the oldest is damaged. */
-int upkeep_expire(struct upkeep *u, const struct snapshot_list *snapshots, bool is_urgent, struct err *e);
+int maintenance_expire(struct maintenance *u, const struct snapshot_list *snapshots, bool is_urgent, struct err *e);
 
 /* These depend on the retention, and so on a review. */
-uint64_t upkeep_snapshot_every_ms(const struct upkeep *u);
+uint64_t maintenance_snapshot_every_ms(const struct maintenance *u);
 
 /* The time between reviews, while the database is written to or not. */
-uint64_t upkeep_pause_ms(const struct upkeep *u, bool is_busy);
+uint64_t maintenance_pause_ms(const struct maintenance *u, bool is_busy);
 
 #endif
