@@ -8,7 +8,7 @@
 
 #define STOPPING "stopping the program, because process %d uses a database and "
 
-int64_t fail_closed(struct shown_list *list, const struct caller *c, int error)
+int64_t fail_closed(struct view_table *list, const struct caller *c, int error)
 {
     if (BUG(PASS)) {
         return ANSWER_PASS;

@@ -15,7 +15,7 @@
 #define DUST_TOOLS_VIEW_FAIL_CLOSED_H
 
 #include "tools/view/caller.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 #define CANNOT_INSPECT                                                                                                 \
     "dust may not read its memory. It has changed its user without starting a new program, or has made itself "        \
@@ -23,6 +23,6 @@
     "(`--cap-add SYS_PTRACE`)"
 
 /* `error` is why the caller cannot be inspected; ENOEXEC if it is a 32-bit program. Returns an answer. */
-int64_t fail_closed(struct shown_list *list, const struct caller *c, int error);
+int64_t fail_closed(struct view_table *list, const struct caller *c, int error);
 
 #endif

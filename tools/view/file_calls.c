@@ -17,12 +17,12 @@
 #define ALL_BYTES ((uint64_t)INT64_MAX)
 
 struct target {
-    struct shown *shown;
+    struct view_entry *shown;
     enum view_file file;
 };
 
 /* If the descriptor is a view's, t->shown is to be given back. Otherwise that is NULL, and this returns the answer. */
-static int64_t identify(struct shown_list *list, const struct caller *c, int fd, struct target *t)
+static int64_t identify(struct view_table *list, const struct caller *c, int fd, struct target *t)
 {
     struct stat st;
 
@@ -30,12 +30,12 @@ static int64_t identify(struct shown_list *list, const struct caller *c, int fd,
     if (!caller_stat(c, fd, &st)) {
         return errno == ENOENT ? -EBADF : fail_closed(list, c, errno);
     }
-    t->shown = shown_with(list, &st, &t->file);
+    t->shown = view_table_with(list, &st, &t->file);
     return ANSWER_PASS;
 }
 
 /* Copies a result to the caller. Returns an answer. */
-static int64_t reply(struct shown_list *list, const struct caller *c, uint64_t address, const void *bytes, size_t n)
+static int64_t reply(struct view_table *list, const struct caller *c, uint64_t address, const void *bytes, size_t n)
 {
     if (caller_write(c, address, bytes, n)) {
         return 0;
@@ -47,7 +47,7 @@ static int64_t reply(struct shown_list *list, const struct caller *c, uint64_t a
 
 /* In a static program, readers make two of these calls for each transaction. So theirs pass without a look at the
  * descriptor, unless there are several views. */
-static bool passes_as_readers_lock(struct shown_list *list, const struct caller *c, const struct flock *lock)
+static bool passes_as_readers_lock(struct view_table *list, const struct caller *c, const struct flock *lock)
 {
     struct target t;
 
@@ -58,7 +58,7 @@ static bool passes_as_readers_lock(struct shown_list *list, const struct caller 
     if (lock->l_type != F_RDLCK) {
         return true;
     }
-    t.shown = shown_only(list);
+    t.shown = view_table_only(list);
     if (t.shown == NULL) {
         identify(list, c, (int)c->args[0], &t);
     }
@@ -66,7 +66,7 @@ static bool passes_as_readers_lock(struct shown_list *list, const struct caller 
         return false;
     }
     view_catch_up(t.shown->view, c->thread);
-    shown_put(t.shown);
+    view_table_put(t.shown);
     return true;
 }
 
@@ -75,7 +75,7 @@ static bool has_lock(struct view *v, const struct caller *c)
     return view_confirms_reads(v) ? view_knows_locker(v, c) : caller_has_lock(c, (int)c->args[0]);
 }
 
-static int64_t test_lock(struct shown_list *list, const struct caller *c, struct target t, struct flock lock)
+static int64_t test_lock(struct view_table *list, const struct caller *c, struct target t, struct flock lock)
 {
     int error = 0;
 
@@ -102,7 +102,7 @@ static int64_t take_lock(const struct caller *c, struct target t, const struct f
 }
 
 /* SQLite's read lock on a descriptor that is not a view's. If it becomes one, the result is as that of `identify`. */
-static int64_t lock_other_file(struct shown_list *list, const struct caller *c, struct target *t)
+static int64_t lock_other_file(struct view_table *list, const struct caller *c, struct target *t)
 {
     struct reader reader;
 
@@ -115,7 +115,7 @@ static int64_t lock_other_file(struct shown_list *list, const struct caller *c, 
     return path_open_view_at(list, c, reader.path, reader.fd) >= 0 ? identify(list, c, reader.fd, t) : -EIO;
 }
 
-static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_test)
+static int64_t on_lock(struct view_table *list, const struct caller *c, bool is_test)
 {
     struct flock lock;
     struct target t;
@@ -135,14 +135,14 @@ static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_
         return answer;
     }
     answer = is_test ? test_lock(list, c, t, lock) : take_lock(c, t, &lock);
-    shown_put(t.shown);
+    view_table_put(t.shown);
     return answer;
 }
 
 /* ---- data ---- */
 
 /* A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
-static bool hand_back(const struct caller *c, const struct shown *s)
+static bool hand_back(const struct caller *c, const struct view_entry *s)
 {
     return caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
            view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 &&
@@ -155,7 +155,7 @@ static bool find_offset(const struct caller *c, uint64_t *offset)
     return (c->call != SYS_read && c->call != SYS_write) || caller_offset(c, (int)c->args[0], offset);
 }
 
-static int64_t on_write(struct shown_list *list, const struct caller *c, struct target t)
+static int64_t on_write(struct view_table *list, const struct caller *c, struct target t)
 {
     uint8_t bytes[PAGE_SIZE_MAX];
     size_t n = c->args[2] < sizeof bytes ? (size_t)c->args[2] : sizeof bytes;
@@ -170,7 +170,7 @@ static int64_t on_write(struct shown_list *list, const struct caller *c, struct 
 }
 
 /* Only the kernel can advance the offset. A SQLite that uses read() seeks each time, so it also works on a full disk. */
-static int64_t on_read(struct shown_list *list, const struct caller *c, struct target t)
+static int64_t on_read(struct view_table *list, const struct caller *c, struct target t)
 {
     uint8_t bytes[PAGE_SIZE_MAX];
     size_t n = (size_t)c->args[2];
@@ -194,7 +194,7 @@ static int64_t on_read(struct shown_list *list, const struct caller *c, struct t
 }
 
 /* For a call that SQLite does not make, and that lets the caller read any part. */
-static int64_t pass_when_whole(const struct shown *s)
+static int64_t pass_when_whole(const struct view_entry *s)
 {
     return view_has_range(s->view, 0, ALL_BYTES, true) ? ANSWER_PASS : -ENOSPC;
 }
@@ -209,7 +209,7 @@ static int64_t on_duplicate(const struct caller *c, struct target t)
 }
 
 /* After a refusal SQLite reads instead. */
-static int64_t on_map(const struct caller *c, const struct shown *s)
+static int64_t on_map(const struct caller *c, const struct view_entry *s)
 {
     bool may_write = (c->args[2] & PROT_WRITE) != 0 && (c->args[3] & MAP_TYPE) != MAP_PRIVATE;
 
@@ -217,7 +217,7 @@ static int64_t on_map(const struct caller *c, const struct shown *s)
 }
 
 /* Answers with the status of the real file, which programs compare with what they find at the path, and with this size. */
-static int64_t describe_as(struct shown_list *list, const struct caller *c, const char *path, off_t size, dev_t added)
+static int64_t describe_as(struct view_table *list, const struct caller *c, const char *path, off_t size, dev_t added)
 {
     struct statx extended;
     struct stat st;
@@ -238,7 +238,7 @@ static int64_t describe_as(struct shown_list *list, const struct caller *c, cons
 }
 
 /* For the device, see confirmed.h. */
-static int64_t describe(struct shown_list *list, const struct caller *c, const struct shown *s)
+static int64_t describe(struct view_table *list, const struct caller *c, const struct view_entry *s)
 {
     bool has_own_device = view_confirms_reads(s->view) && !view_knows_locker(s->view, c);
     struct stat copy;
@@ -270,7 +270,7 @@ static int64_t on_close(const struct caller *c, struct target t)
     return answer;
 }
 
-static int64_t on_data(struct shown_list *list, const struct caller *c, struct target t)
+static int64_t on_data(struct view_table *list, const struct caller *c, struct target t)
 {
     switch (c->call) {
     case SYS_read:
@@ -310,7 +310,7 @@ static int64_t on_data(struct shown_list *list, const struct caller *c, struct t
 }
 
 /* For a descriptor that is not a view's. */
-static int64_t on_other_file(struct shown_list *list, const struct caller *c, int fd)
+static int64_t on_other_file(struct view_table *list, const struct caller *c, int fd)
 {
     struct reader reader;
 
@@ -338,7 +338,7 @@ static int64_t on_other_file(struct shown_list *list, const struct caller *c, in
     }
 }
 
-static int64_t on_copy(struct shown_list *list, const struct caller *c, int from, int to)
+static int64_t on_copy(struct view_table *list, const struct caller *c, int from, int to)
 {
     struct target t;
     int64_t answer = identify(list, c, to, &t);
@@ -348,11 +348,11 @@ static int64_t on_copy(struct shown_list *list, const struct caller *c, int from
     } else if (answer == ANSWER_PASS && (answer = identify(list, c, from, &t)) == ANSWER_PASS) {
         answer = t.shown != NULL ? pass_when_whole(t.shown) : on_other_file(list, c, from);
     }
-    shown_put(t.shown);
+    view_table_put(t.shown);
     return answer;
 }
 
-int64_t file_call(struct shown_list *list, const struct caller *c)
+int64_t file_call(struct view_table *list, const struct caller *c)
 {
     int command = c->call == SYS_fcntl ? (int)c->args[1] : F_DUPFD;
     int fd = (int)c->args[c->call == SYS_mmap ? 4 : 0];
@@ -380,6 +380,6 @@ int64_t file_call(struct shown_list *list, const struct caller *c)
         return answer == ANSWER_PASS && command != F_GET_SHARED ? on_other_file(list, c, fd) : answer;
     }
     answer = on_data(list, c, t);
-    shown_put(t.shown);
+    view_table_put(t.shown);
     return answer;
 }

@@ -6,9 +6,9 @@
 #define DUST_TOOLS_VIEW_FILE_CALLS_H
 
 #include "tools/view/caller.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 /* Returns an answer. */
-int64_t file_call(struct shown_list *list, const struct caller *c);
+int64_t file_call(struct view_table *list, const struct caller *c);
 
 #endif

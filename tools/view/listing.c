@@ -126,7 +126,7 @@ static int open_directory(const struct caller *c, struct open_call call, const c
 }
 
 /* Gives the caller `own` at this offset if the directory has something to hide from it. */
-static int64_t give_trapped(struct shown_list *list, const struct caller *c, int own, off_t offset, bool closes_on_exec)
+static int64_t give_trapped(struct view_table *list, const struct caller *c, int own, off_t offset, bool closes_on_exec)
 {
     const struct file_rules *rules = &list->settings.rules;
     char dir[PATH_MAX];
@@ -146,7 +146,7 @@ static int64_t give_trapped(struct shown_list *list, const struct caller *c, int
 }
 
 /* GNU tar opens a directory as it does a file, with O_NONBLOCK. SQLite's opens of one, for a flush, have neither flag. */
-int64_t listing_open(struct shown_list *list, const struct caller *c, struct open_call call)
+int64_t listing_open(struct view_table *list, const struct caller *c, struct open_call call)
 {
     bool only_reads = (call.flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_PATH)) == O_RDONLY;
     bool may_list = only_reads && (call.flags & (O_DIRECTORY | O_NONBLOCK)) != 0;
@@ -166,7 +166,7 @@ int64_t listing_open(struct shown_list *list, const struct caller *c, struct ope
     return answer;
 }
 
-int64_t listing_duplicate(struct shown_list *list, const struct caller *c)
+int64_t listing_duplicate(struct view_table *list, const struct caller *c)
 {
     bool closes_on_exec = c->call == SYS_fcntl && (int)c->args[1] == F_DUPFD_CLOEXEC;
     bool wants_high_number = c->call == SYS_fcntl && (int)c->args[2] > list->settings.filter->first;
@@ -210,7 +210,7 @@ static int64_t read_visible(const char *patterns, const struct caller *c, const 
     return (int64_t)kept;
 }
 
-int64_t listing_call(struct shown_list *list, const struct caller *c)
+int64_t listing_call(struct view_table *list, const struct caller *c)
 {
     const struct file_rules *rules = &list->settings.rules;
     int64_t answer = ANSWER_PASS;

@@ -8,11 +8,11 @@
 #define DUST_TOOLS_VIEW_LISTING_H
 
 #include "tools/view/path_calls.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 /* These answer any open, dup or F_DUPFD in RANGE_DIRECTORY, and getdents64. */
-int64_t listing_open(struct shown_list *list, const struct caller *c, struct open_call call);
-int64_t listing_duplicate(struct shown_list *list, const struct caller *c);
-int64_t listing_call(struct shown_list *list, const struct caller *c);
+int64_t listing_open(struct view_table *list, const struct caller *c, struct open_call call);
+int64_t listing_duplicate(struct view_table *list, const struct caller *c);
+int64_t listing_call(struct view_table *list, const struct caller *c);
 
 #endif

@@ -14,7 +14,7 @@
 #include "vfs/util/patterns.h"
 
 /* Returns 0, or the answer to the call. A caller that cannot be inspected is left to the kernel. */
-static int64_t read_path(struct shown_list *list, const struct caller *c, struct given_path given, char out[PATH_MAX])
+static int64_t read_path(struct view_table *list, const struct caller *c, struct given_path given, char out[PATH_MAX])
 {
     const char *name;
     int64_t answer;
@@ -43,14 +43,14 @@ static bool is_note(const char *path)
 }
 
 /* A program that has loaded dust makes the library's calls too. Only as the host does that touch a database's own name. */
-static bool is_dusts_own(const struct shown_list *list, const struct caller *c, const char *path)
+static bool is_dusts_own(const struct view_table *list, const struct caller *c, const char *path)
 {
     return caller_has_dust(c) && (names_is_internal(path) || names_is_journal(path) || caller_is_command(c) ||
                                      list->settings.host_of(path) == caller_process(c));
 }
 
 /* It may become a database at any moment. */
-static bool is_being_written(const struct shown_list *list, const char *path)
+static bool is_being_written(const struct view_table *list, const char *path)
 {
     return pending_has_note(list->settings.rules.member, path);
 }
@@ -70,13 +70,13 @@ static bool may_change(const struct caller *c, const char *path)
 
 /* Most files are told by their name alone. */
 static bool is_surely_other(
-    struct shown_list *list, const struct caller *c, struct given_path path, char text[PATH_MAX])
+    struct view_table *list, const struct caller *c, struct given_path path, char text[PATH_MAX])
 {
     return list->settings.rules.patterns != NULL && path.dirfd == AT_FDCWD && caller_read_text(c, path.address, text) &&
            !path_has_known_name(list, text) && !is_directory_member(text) && strstr(text, DATA_SUFFIX) == NULL;
 }
 
-static int64_t unlink_by_name(struct shown_list *list, const struct caller *c, struct given_path path)
+static int64_t unlink_by_name(struct view_table *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];
     int64_t answer = read_path(list, c, path, text);
@@ -94,11 +94,11 @@ static int64_t unlink_by_name(struct shown_list *list, const struct caller *c, s
     if (!names_is_internal(text) && !is_directory_member(text) && !may_change(c, text)) {
         return -EACCES;
     }
-    shown_forget(list, text);
+    view_table_forget(list, text);
     return answer_of(files_unlink(&list->settings.rules, text));
 }
 
-int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path)
+int64_t name_call_unlink(struct view_table *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];
     int64_t answer, journal_answer;
@@ -114,7 +114,7 @@ int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct
     return journal_answer != ANSWER_PASS ? journal_answer : answer;
 }
 
-int64_t name_call_rmdir(struct shown_list *list, const struct caller *c, struct given_path path)
+int64_t name_call_rmdir(struct view_table *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];
     int64_t answer = read_path(list, c, path, text);
@@ -129,7 +129,7 @@ int64_t name_call_rmdir(struct shown_list *list, const struct caller *c, struct 
     return answer_of(files_rmdir(&list->settings.rules, text));
 }
 
-int64_t name_call_truncate(struct shown_list *list, const struct caller *c, struct given_path path, int64_t size)
+int64_t name_call_truncate(struct view_table *list, const struct caller *c, struct given_path path, int64_t size)
 {
     char text[PATH_MAX];
     int64_t answer = read_path(list, c, path, text);
@@ -141,7 +141,7 @@ int64_t name_call_truncate(struct shown_list *list, const struct caller *c, stru
 }
 
 /* Returns 0 if the call is about a database, and otherwise its answer. */
-static int64_t read_both(struct shown_list *list, const struct caller *c, struct given_path given_from,
+static int64_t read_both(struct view_table *list, const struct caller *c, struct given_path given_from,
     struct given_path given_to, char from[PATH_MAX], char to[PATH_MAX])
 {
     int64_t answer = read_path(list, c, given_to, to);
@@ -161,7 +161,7 @@ static int64_t read_both(struct shown_list *list, const struct caller *c, struct
     return may_change(c, from) && may_change(c, to) ? 0 : -EACCES;
 }
 
-int64_t name_call_link(struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to)
+int64_t name_call_link(struct view_table *list, const struct caller *c, struct given_path from, struct given_path to)
 {
     char old[PATH_MAX], new[PATH_MAX];
     int64_t answer = read_both(list, c, from, to, old, new);
@@ -170,7 +170,7 @@ int64_t name_call_link(struct shown_list *list, const struct caller *c, struct g
 }
 
 int64_t name_call_rename(
-    struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to, unsigned flags)
+    struct view_table *list, const struct caller *c, struct given_path from, struct given_path to, unsigned flags)
 {
     char old[PATH_MAX], new[PATH_MAX];
     int64_t answer = read_both(list, c, from, to, old, new);
@@ -178,7 +178,7 @@ int64_t name_call_rename(
     if (answer != 0) {
         return answer;
     }
-    shown_forget(list, old);
-    shown_forget(list, new);
+    view_table_forget(list, old);
+    view_table_forget(list, new);
     return answer_of(files_rename(&list->settings.rules, old, new, flags));
 }

@@ -3,7 +3,7 @@
 #ifndef DUST_TOOLS_VIEW_NAME_CALLS_H
 #define DUST_TOOLS_VIEW_NAME_CALLS_H
 
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 /* A path as the caller gave it. */
 struct given_path {
@@ -11,11 +11,11 @@ struct given_path {
     uint64_t address;
 };
 
-int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path);
-int64_t name_call_rmdir(struct shown_list *list, const struct caller *c, struct given_path path);
-int64_t name_call_truncate(struct shown_list *list, const struct caller *c, struct given_path path, int64_t size);
-int64_t name_call_link(struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to);
+int64_t name_call_unlink(struct view_table *list, const struct caller *c, struct given_path path);
+int64_t name_call_rmdir(struct view_table *list, const struct caller *c, struct given_path path);
+int64_t name_call_truncate(struct view_table *list, const struct caller *c, struct given_path path, int64_t size);
+int64_t name_call_link(struct view_table *list, const struct caller *c, struct given_path from, struct given_path to);
 int64_t name_call_rename(
-    struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to, unsigned flags);
+    struct view_table *list, const struct caller *c, struct given_path from, struct given_path to, unsigned flags);
 
 #endif

@@ -46,18 +46,18 @@ static enum view_file split_suffix(char *path)
     return VIEW_DATABASE;
 }
 
-bool path_has_known_name(struct shown_list *list, const char *path)
+bool path_has_known_name(struct view_table *list, const char *path)
 {
     char name[NAME_MAX + 1];
 
     snprintf(name, sizeof name, "%s", patterns_file_name(path));
     split_suffix(name);
-    return shown_has_name(list, name) || is_file_store(name) ||
+    return view_table_has_name(list, name) || is_file_store(name) ||
            (list->settings.rules.patterns != NULL && patterns_match_name(list->settings.rules.patterns, name));
 }
 
 /* The kernel might still find a database there. */
-int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX])
+int64_t path_resolve_for(struct view_table *list, const struct caller *c, int dirfd, char path[PATH_MAX])
 {
     int error;
 
@@ -68,7 +68,7 @@ int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int di
     if (!path_has_known_name(list, path)) {
         return ANSWER_PASS;
     }
-    if (error == EXDEV && shown_is_new_warning(list, path)) {
+    if (error == EXDEV && view_table_is_new_warning(list, path)) {
         complain(EXIT_OK,
             "process %d may not use %s, because that is on a mount of its own, where dust cannot tell whether it is a "
             "member. Give it the path that `dust run` has, or start `dust run` in the same mount namespace",
@@ -82,17 +82,17 @@ static bool is_members_file(const char *path)
     return is_member(path) && !placeholder_exists(path);
 }
 
-static bool is_wanted(struct shown_list *list, const char *path)
+static bool is_wanted(struct view_table *list, const char *path)
 {
-    struct shown *s = shown_at(list, path);
+    struct view_entry *s = view_table_at(list, path);
     bool is_shown = s != NULL;
 
-    shown_put(s);
+    view_table_put(s);
     return is_shown || is_member(path) ||
            (list->settings.rules.patterns != NULL && patterns_match(list->settings.rules.patterns, path));
 }
 
-void path_note_if_local(const struct shown_list *list, const char *path)
+void path_note_if_local(const struct view_table *list, const char *path)
 {
     if (list->settings.rules.member != NULL && !local_files_ignores_name(path)) {
         local_files_note(list->settings.rules.member, list->settings.rules.patterns, path, 0);
@@ -100,7 +100,7 @@ void path_note_if_local(const struct shown_list *list, const char *path)
 }
 
 /* The caller is about to write a file of this name. */
-static void note_if_local(const struct shown_list *list, const struct caller *c, int dirfd, const char *name, int flags)
+static void note_if_local(const struct view_table *list, const struct caller *c, int dirfd, const char *name, int flags)
 {
     char path[PATH_MAX];
 
@@ -115,7 +115,7 @@ static void note_if_local(const struct shown_list *list, const struct caller *c,
 
 /* ---- open ---- */
 
-static struct file_rules rules_for(const struct shown_list *list, const struct caller *c)
+static struct file_rules rules_for(const struct view_table *list, const struct caller *c)
 {
     struct file_rules rules = list->settings.rules;
 
@@ -124,7 +124,7 @@ static struct file_rules rules_for(const struct shown_list *list, const struct c
 }
 
 /* Finding the caller's process takes a look into /proc, which most opens do not need. */
-static int settle_for_use(const struct shown_list *list, const struct caller *c, const char *path)
+static int settle_for_use(const struct view_table *list, const struct caller *c, const char *path)
 {
     struct file_rules rules = list->settings.rules;
 
@@ -135,12 +135,12 @@ static int settle_for_use(const struct shown_list *list, const struct caller *c,
 }
 
 /* The caller may not write to the database. The kernel decides whether it may read the real file. */
-static int64_t refuse_writing(struct shown_list *list, const struct caller *c, const char *path, int flags)
+static int64_t refuse_writing(struct view_table *list, const struct caller *c, const char *path, int flags)
 {
     if ((flags & (O_ACCMODE | O_CREAT | O_TRUNC)) == O_RDONLY) {
         return ANSWER_PASS;
     }
-    if (shown_is_new_warning(list, "user")) {
+    if (view_table_is_new_warning(list, "user")) {
         complain(EXIT_OK,
             "warning: process %d has changed to a user that may not write to %s. Give that user the file and its "
             "directory, or start `dust run` as that user",
@@ -150,12 +150,12 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
 }
 
 /* The file takes the place of the descriptor `at`, unless that is -1. */
-static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags, int at)
+static int64_t open_database(struct view_table *list, const struct caller *c, const char *path, int flags, int at)
 {
     int error = settle_for_use(list, c, path);
     bool is_new = access(path, F_OK) != 0 && (list->settings.awaits_data(path) || access(path, F_OK) != 0);
     bool is_deleted = !is_new && names_is_deleted(path);
-    struct shown *s;
+    struct view_entry *s;
     int64_t answer;
 
     if (error != 0) {
@@ -170,10 +170,10 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
     if (is_deleted) {
         unlink(DATA_FILE(path, DATA_DELETED));
     }
-    shown_forget_if_gone(list, path);
-    s = shown_at(list, path);
+    view_table_forget_if_gone(list, path);
+    s = view_table_at(list, path);
     if (s == NULL) {
-        s = shown_add(list, path, (flags & O_CREAT) != 0);
+        s = view_table_add(list, path, (flags & O_CREAT) != 0);
     }
     if (s == NULL) {
         return -EISDIR; /* after any other error SQLite tries again for reading only, which may then succeed */
@@ -182,33 +182,33 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
         caller_take_ownership(c, path);
     }
     if (late_arrivals_allow_open(list->settings.rules.member, list->settings.rules.run, path)) {
-        answer = at < 0 ? shown_lend(list, s, c, VIEW_DATABASE, flags) : view_lend_at(s->view, c, at);
+        answer = at < 0 ? view_table_give_descriptor(list, s, c, VIEW_DATABASE, flags) : view_lend_at(s->view, c, at);
     } else {
         answer = -EISDIR;
     }
-    shown_put(s);
+    view_table_put(s);
     return answer;
 }
 
-int64_t path_open_view_at(struct shown_list *list, const struct caller *c, const char *path, int fd)
+int64_t path_open_view_at(struct view_table *list, const struct caller *c, const char *path, int fd)
 {
     list->known_by_flags = caller_process(c);
     return open_database(list, c, path, O_RDONLY, fd);
 }
 
 /* The caller has the database's real file, or a plain one. With a WAL or a journal beside it, it could commit there. */
-static int64_t open_beside_real_file(struct shown_list *list, const struct caller *c, const char *path, int flags)
+static int64_t open_beside_real_file(struct view_table *list, const struct caller *c, const char *path, int flags)
 {
     if ((flags & O_ACCMODE) != O_RDWR || access(path, F_OK) != 0 || caller_has_dust(c)) {
         return ANSWER_PASS;
     }
     if (!is_wanted(list, path)) {
-        if ((flags & (O_NOFOLLOW | O_CREAT)) == (O_NOFOLLOW | O_CREAT) && shown_is_new_warning(list, path)) {
+        if ((flags & (O_NOFOLLOW | O_CREAT)) == (O_NOFOLLOW | O_CREAT) && view_table_is_new_warning(list, path)) {
             complain(EXIT_OK, OTHER_DATABASE, path);
         }
         return ANSWER_PASS;
     }
-    if (shown_is_new_warning(list, path)) {
+    if (view_table_is_new_warning(list, path)) {
         complain(EXIT_OK,
             "process %d may not write to %s, because it has opened the file in a way that dust does not know, and its "
             "commits would not be replicated. The view needs SQLite 3.31 or later, with its usual VFS",
@@ -218,16 +218,16 @@ static int64_t open_beside_real_file(struct shown_list *list, const struct calle
 }
 
 /* A process that has loaded dust uses the real file, unless it had opened the view's before. `s` may be NULL. */
-static bool uses_view(const struct caller *c, const struct shown *s)
+static bool uses_view(const struct caller *c, const struct view_entry *s)
 {
     return s != NULL && (!caller_has_dust(c) || view_count_open(s->view, c, VIEW_DATABASE, 1) != 0);
 }
 
 /* `path` is the database's. */
 static int64_t open_part(
-    struct shown_list *list, const struct caller *c, const char *path, enum view_file file, int flags)
+    struct view_table *list, const struct caller *c, const char *path, enum view_file file, int flags)
 {
-    struct shown *s = shown_for_part(list, c, path, file, false);
+    struct view_entry *s = view_table_for_part(list, c, path, file, false);
     int64_t answer;
 
     if (!uses_view(c, s)) {
@@ -235,15 +235,15 @@ static int64_t open_part(
     } else if (!caller_may_write(c, path, false)) {
         answer = refuse_writing(list, c, path, flags);
     } else {
-        answer = shown_lend(list, s, c, file, flags);
+        answer = view_table_give_descriptor(list, s, c, file, flags);
     }
-    shown_put(s);
+    view_table_put(s);
     return answer;
 }
 
 /* Such as `cp`, `touch`, or a program that makes sure that it can create the file. */
 static int64_t open_to_overwrite(
-    struct shown_list *list, const struct caller *c, const char *path, int flags, mode_t mode)
+    struct view_table *list, const struct caller *c, const char *path, int flags, mode_t mode)
 {
     struct file_rules rules = list->settings.rules;
     bool is_new = access(path, F_OK) != 0;
@@ -260,7 +260,7 @@ static int64_t open_to_overwrite(
     if (!caller_may_write(c, path, is_new)) {
         return names_is_member(path) ? refuse_writing(list, c, path, flags) : ANSWER_PASS;
     }
-    shown_forget(list, path);
+    view_table_forget(list, path);
     rules = rules_for(list, c);
     error = overwrite_open(&rules, path, flags, mode & 0777 & ~caller_umask(c), &fd);
     if (error != 0) {
@@ -276,7 +276,7 @@ static int64_t open_to_overwrite(
 
 /* For reading, or for changing a part. */
 static int64_t open_for_others(
-    struct shown_list *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
+    struct view_table *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
 {
     bool only_reads = (flags & O_ACCMODE) == O_RDONLY;
     struct stat st;
@@ -296,7 +296,7 @@ static int64_t open_for_others(
     if ((flags & O_CREAT) == 0 && names_is_deleted(path)) {
         return -ENOENT;
     }
-    if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && shown_is_new_warning(list, path)) {
+    if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && view_table_is_new_warning(list, path)) {
         complain(EXIT_OK,
             "%s was opened for reading only, because the call did not come from SQLite 3.31 or later. Writes through "
             "it will fail",
@@ -310,7 +310,7 @@ static int64_t open_for_others(
 }
 
 /* Only the flags are known. Those that no SQLite uses cannot lead to a commit, and helpers such as sudo need them. */
-static int64_t open_unknown(struct shown_list *list, const struct caller *c, int flags, int error)
+static int64_t open_unknown(struct view_table *list, const struct caller *c, int flags, int error)
 {
     int signs = (flags & (NOT_SQLITE_FLAGS | O_EXCL)) == 0 ? flags & (O_NOFOLLOW | O_CLOEXEC) : 0;
     bool is_sqlites = signs == (O_NOFOLLOW | O_CLOEXEC);
@@ -325,7 +325,7 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
     if (!is_sqlites && !may_be_other_build) {
         return ANSWER_PASS;
     }
-    if (caller_is_waiting(c) && shown_is_new_warning(list, "")) {
+    if (caller_is_waiting(c) && view_table_is_new_warning(list, "")) {
         complain(
             EXIT_OK, "process %d may not open a file that could be a database, because " CANNOT_INSPECT, c->thread);
     }
@@ -333,7 +333,7 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
 }
 
 /* Without a pattern, any file may be a member's. */
-static bool may_be_database(struct shown_list *list, const char *path)
+static bool may_be_database(struct view_table *list, const char *path)
 {
     return list->settings.rules.patterns == NULL || path_has_known_name(list, path);
 }
@@ -353,7 +353,7 @@ static bool has_data_directory(const struct caller *c, int dirfd, const char *pa
 /* As path_resolve_for, for the file that the open would reach. With a pattern that ends in a wildcard, every name is known, so a
  * reader is refused only if its file is a member's. */
 static int64_t resolve_open(
-    struct shown_list *list, const struct caller *c, struct open_call call, enum opener opener, char path[PATH_MAX])
+    struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, char path[PATH_MAX])
 {
     if (call.resolve != 0) {
         return links_resolve_restricted(c, call.dirfd, path, call.flags, call.resolve) ? 0 : ANSWER_PASS;
@@ -372,27 +372,27 @@ static int64_t resolve_open(
 }
 
 /* Before version 3.31, nothing marks SQLite's open of a journal, a WAL or an index. */
-static bool is_old_sqlites_part(struct shown_list *list, const struct caller *c, const char *database, int flags)
+static bool is_old_sqlites_part(struct view_table *list, const struct caller *c, const char *database, int flags)
 {
-    struct shown *s = (flags & (O_RDWR | NOT_SQLITE_FLAGS)) == O_RDWR ? shown_at(list, database) : NULL;
+    struct view_entry *s = (flags & (O_RDWR | NOT_SQLITE_FLAGS)) == O_RDWR ? view_table_at(list, database) : NULL;
     bool has_database = s != NULL && view_count_open(s->view, c, VIEW_DATABASE, 1) != 0;
 
-    shown_put(s);
+    view_table_put(s);
     return has_database;
 }
 
 /* A reader's descriptor would do, but it costs a checkpoint of the member's file and a trap for each page. */
-static bool can_skip_reader(struct shown_list *list, const struct caller *c, const char *path)
+static bool can_skip_reader(struct view_table *list, const struct caller *c, const char *path)
 {
-    struct shown *s = list->known_by_flags == caller_process(c) ? shown_at(list, path) : NULL;
+    struct view_entry *s = list->known_by_flags == caller_process(c) ? view_table_at(list, path) : NULL;
     bool is_complete = s != NULL && view_complete_file(s->view);
 
-    shown_put(s);
+    view_table_put(s);
     return is_complete;
 }
 
 static int64_t open_like_sqlite(
-    struct shown_list *list, const struct caller *c, struct open_call call, enum opener opener, const char *path)
+    struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, const char *path)
 {
     if (!is_wanted(list, path)) {
         if ((call.flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(path) && !caller_has_dust(c) &&
@@ -420,7 +420,7 @@ static int64_t open_like_sqlite(
 
 /* The filter traps none of such a process's later calls, so it can only copy the member's file. */
 static int64_t open_in_32_bit(
-    struct shown_list *list, const struct caller *c, char *path, int flags, enum opener opener)
+    struct view_table *list, const struct caller *c, char *path, int flags, enum opener opener)
 {
     if ((flags & O_ACCMODE) == O_RDWR || opener == OPENER_SQLITE) {
         split_suffix(path);
@@ -433,7 +433,7 @@ static int64_t open_in_32_bit(
 }
 
 static int64_t open_resolved(
-    struct shown_list *list, const struct caller *c, struct open_call call, enum opener opener, char *path)
+    struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, char *path)
 {
     bool overwrites = opener == OPENER_OTHER && pending_is_due(call.flags);
     int64_t answer = ANSWER_PASS;
@@ -479,7 +479,7 @@ static bool read_memory(const void *caller, uint64_t address, void *out, size_t 
     return caller_read(caller, address, out, n);
 }
 
-int64_t path_call_open(struct shown_list *list, const struct caller *c, struct open_call call)
+int64_t path_call_open(struct view_table *list, const struct caller *c, struct open_call call)
 {
     char path[PATH_MAX];
     enum opener opener;
@@ -516,39 +516,39 @@ int64_t path_call_open(struct shown_list *list, const struct caller *c, struct o
 
 /* The real journal belongs to the member's checkpoint. If the caller cannot be inspected, the kernel finds no journal of
  * the view's, and SQLite reports that. */
-int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *path)
+int64_t path_unlink_part(struct view_table *list, const struct caller *c, char *path)
 {
     enum view_file file = split_suffix(path);
     int64_t answer = 0;
-    struct shown *s;
+    struct view_entry *s;
 
     if (file == VIEW_DATABASE || !is_members_file(path)) {
         return ANSWER_PASS;
     }
-    s = shown_for_part(list, c, path, file, true);
+    s = view_table_for_part(list, c, path, file, true);
     if (uses_view(c, s)) {
         answer = caller_may_write(c, path, false) ? -view_remove(s->view, c, file) : -EACCES;
     } else if (caller_has_dust(c) || file != VIEW_JOURNAL) {
         answer = ANSWER_PASS;
     }
-    shown_put(s);
+    view_table_put(s);
     return answer;
 }
 
-int64_t path_unlink_own_journal(struct shown_list *list, const struct caller *c, char *path)
+int64_t path_unlink_own_journal(struct view_table *list, const struct caller *c, char *path)
 {
     int64_t answer = ANSWER_PASS;
-    struct shown *s;
+    struct view_entry *s;
     bool has_database_open;
 
     if (split_suffix(path) != VIEW_JOURNAL) {
         return ANSWER_PASS;
     }
-    s = shown_for_part(list, c, path, VIEW_JOURNAL, true);
+    s = view_table_for_part(list, c, path, VIEW_JOURNAL, true);
     has_database_open = s != NULL && view_count_open(s->view, c, VIEW_DATABASE, 1) != 0;
     if (has_database_open && view_is_last_writer(s->view, c) && view_expects_journal_call(s->view, c, true)) {
         answer = -view_remove(s->view, c, VIEW_JOURNAL);
     }
-    shown_put(s);
+    view_table_put(s);
     return answer;
 }

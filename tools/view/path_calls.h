@@ -15,7 +15,7 @@
 #define DUST_TOOLS_VIEW_PATH_CALLS_H
 
 #include "tools/view/caller.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 /* The arguments of openat2. */
 struct open_call {
@@ -27,27 +27,27 @@ struct open_call {
 };
 
 /* Returns an answer. */
-int64_t path_call_open(struct shown_list *list, const struct caller *c, struct open_call call);
+int64_t path_call_open(struct view_table *list, const struct caller *c, struct open_call call);
 
 /* A reader has turned out to be SQLite: puts the view in the place of its descriptor. Returns an answer. */
-int64_t path_open_view_at(struct shown_list *list, const struct caller *c, const char *path, int fd);
+int64_t path_open_view_at(struct view_table *list, const struct caller *c, const char *path, int fd);
 
 /* ---- for name_calls.c ---- */
 
 /* A cheap test, before the path is resolved: may it be one of a database's files? */
-bool path_has_known_name(struct shown_list *list, const char *path);
+bool path_has_known_name(struct view_table *list, const char *path);
 
 /* As caller_resolve. Returns 0, or the answer to the call if the path cannot be resolved. */
-int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX]);
+int64_t path_resolve_for(struct view_table *list, const struct caller *c, int dirfd, char path[PATH_MAX]);
 
 /* The program is about to write this file (tools/common/local_files.h). */
-void path_note_if_local(const struct shown_list *list, const char *path);
+void path_note_if_local(const struct view_table *list, const char *path);
 
 /* Answers an unlink of a file that may be a database's journal, WAL or index. It cuts the suffix off the path. */
-int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *path);
+int64_t path_unlink_part(struct view_table *list, const struct caller *c, char *path);
 
 /* The same for the journal of the caller's transaction, if the database or its directory has just lost its name. SQLite would
  * report a missing journal as the failure of a commit that has succeeded. `path` is as the caller gave it. */
-int64_t path_unlink_own_journal(struct shown_list *list, const struct caller *c, char *path);
+int64_t path_unlink_own_journal(struct view_table *list, const struct caller *c, char *path);
 
 #endif

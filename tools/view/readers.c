@@ -22,7 +22,7 @@
 #define MAY_BE_SQLITE_MARK O_NOFOLLOW /* in the flags of the real file's descriptor */
 #define PROC_PATH_SIZE 64
 
-int reader_update_file(const struct shown_list *list, const char *path)
+int reader_update_file(const struct view_table *list, const char *path)
 {
     struct head_facts facts;
 
@@ -113,7 +113,7 @@ static off_t size_of(const char *path)
     return stat(path, &st) == 0 ? st.st_size : 0;
 }
 
-int64_t reader_open(struct shown_list *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
+int64_t reader_open(struct view_table *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
 {
     struct reader r = {.list = list, .caller = c, .size = size_of(path)};
     int error = reader_update_file(list, path);
@@ -152,7 +152,7 @@ static bool cut_to_database(char *path)
     return true;
 }
 
-bool reader_identify(struct shown_list *list, const struct caller *c, int fd, struct reader *out)
+bool reader_identify(struct view_table *list, const struct caller *c, int fd, struct reader *out)
 {
     struct stat st, real;
 
@@ -240,7 +240,7 @@ int64_t reader_lock(const struct reader *r)
     if (!r->is_snapshot) {
         return reader_update_file(r->list, r->path) == 0 ? ANSWER_PASS : -EAGAIN;
     }
-    if (shown_is_new_warning(r->list, DATA_DIR(r->path))) {
+    if (view_table_is_new_warning(r->list, DATA_DIR(r->path))) {
         complain(EXIT_OK, TAKEN_FOR_COPIER, r->path);
     }
     return -EPERM;

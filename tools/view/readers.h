@@ -23,10 +23,10 @@
 #define DUST_TOOLS_VIEW_READERS_H
 
 #include "tools/view/caller.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 struct reader {
-    struct shown_list *list;
+    struct view_table *list;
     const struct caller *caller;
     int fd;
     bool is_snapshot;
@@ -35,13 +35,13 @@ struct reader {
 };
 
 /* Brings the member's own file up to date. Returns 0 or an errno value. */
-int reader_update_file(const struct shown_list *list, const char *path);
+int reader_update_file(const struct view_table *list, const char *path);
 
 /* Answers the open of a caller that may read the database. */
-int64_t reader_open(struct shown_list *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite);
+int64_t reader_open(struct view_table *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite);
 
 /* Is this descriptor, which is not a view's, a reader's? */
-bool reader_identify(struct shown_list *list, const struct caller *c, int fd, struct reader *out);
+bool reader_identify(struct view_table *list, const struct caller *c, int fd, struct reader *out);
 
 /* Was it opened with `may_be_sqlite`, and has nothing but the header been read? */
 bool reader_may_be_sqlite(const struct reader *r);

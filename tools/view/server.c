@@ -27,7 +27,7 @@
 
 struct server {
     int listener;
-    struct shown_list list;
+    struct view_table list;
     atomic_bool is_stopping;
     atomic_uint n_idle;
     pthread_mutex_t mutex;
@@ -46,13 +46,13 @@ static struct given_path in_directory(const struct caller *c, int argument)
 }
 
 static int64_t open_path(
-    struct shown_list *list, const struct caller *c, struct given_path path, int flags, mode_t mode)
+    struct view_table *list, const struct caller *c, struct given_path path, int flags, mode_t mode)
 {
     return path_call_open(list, c, (struct open_call){path.dirfd, path.address, flags, mode, 0});
 }
 
 /* The filter cannot see the flags of openat2. A program that gets ENOSYS uses openat instead. */
-static int64_t open_restricted(struct shown_list *list, const struct caller *c)
+static int64_t open_restricted(struct view_table *list, const struct caller *c)
 {
     struct open_how how;
 
@@ -66,7 +66,7 @@ static int64_t open_restricted(struct shown_list *list, const struct caller *c)
         list, c, (struct open_call){(int)c->args[0], c->args[1], (int)how.flags, (mode_t)how.mode, how.resolve});
 }
 
-static int64_t unlink_path(struct shown_list *list, const struct caller *c, struct given_path path)
+static int64_t unlink_path(struct view_table *list, const struct caller *c, struct given_path path)
 {
     int64_t answer = super_journal_unlink(list, c, path.dirfd, path.address);
 
@@ -74,7 +74,7 @@ static int64_t unlink_path(struct shown_list *list, const struct caller *c, stru
 }
 
 /* *is_on_path becomes false for a call on a descriptor of a file. */
-static int64_t dispatch(struct shown_list *list, const struct caller *c, bool *is_on_path)
+static int64_t dispatch(struct view_table *list, const struct caller *c, bool *is_on_path)
 {
     switch (c->call) {
 #ifdef SYS_open
@@ -115,7 +115,7 @@ static int64_t dispatch(struct shown_list *list, const struct caller *c, bool *i
     }
 }
 
-static int64_t serve(struct shown_list *list, const struct caller *c)
+static int64_t serve(struct view_table *list, const struct caller *c)
 {
     bool is_on_path = true;
     int64_t answer;
@@ -191,7 +191,7 @@ struct server *server_start(int listener, struct view_settings settings)
         return NULL;
     }
     s->listener = listener;
-    shown_init(&s->list, settings);
+    view_table_init(&s->list, settings);
     pthread_mutex_init(&s->mutex, NULL);
     sigaction(SERVER_SIGNAL, &(struct sigaction){.sa_handler = on_stop}, NULL);
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SET_FLAGS, SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP);
@@ -204,7 +204,7 @@ struct server *server_start(int listener, struct view_settings settings)
 
 enum stuck_cause server_stuck_cause(struct server *s)
 {
-    return s != NULL ? shown_stuck_cause(&s->list) : STUCK_NOT;
+    return s != NULL ? view_table_stuck_cause(&s->list) : STUCK_NOT;
 }
 
 void server_stop(struct server *s)
@@ -220,7 +220,7 @@ void server_stop(struct server *s)
             pthread_kill(s->threads[i], SERVER_SIGNAL);
         } while (pthread_tryjoin_np(s->threads[i], NULL) == EBUSY && poll(NULL, 0, 1) >= 0);
     }
-    shown_free(&s->list);
+    view_table_free(&s->list);
     close(s->listener);
     pthread_mutex_destroy(&s->mutex);
     free(s);

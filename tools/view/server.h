@@ -16,7 +16,7 @@
 
 #include <signal.h>
 
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 #define SERVER_SIGNAL SIGRTMAX /* the server's threads take it, to be stopped */
 

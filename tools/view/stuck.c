@@ -1,7 +1,7 @@
 /* Views through which the program cannot write again until it closes its connections.
  *
  *   following ──the database is dropped or renamed, or gets another page size──▶ cut off
- *   cut off ──another view takes its place (shown.h)──▶ retired, for good
+ *   cut off ──another view takes its place (view_table.h)──▶ retired, for good
  *   following ──another's commit, beside a lock that the program keeps──▶ held back ──it unlocks──▶ following
  *   held back by the program's own replacement of the file ──a new connection──▶ retired
  *

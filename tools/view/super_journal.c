@@ -13,24 +13,24 @@
 
 /* The views that have named any super-journal. There is rarely one, so most calls need not be looked at. */
 struct waiting {
-    struct shown *views[VIEWS_MAX];
+    struct view_entry *views[VIEWS_MAX];
     size_t n;
 };
 
-static bool find_waiting(struct shown_list *list, struct waiting *w)
+static bool find_waiting(struct view_table *list, struct waiting *w)
 {
-    w->n = shown_select(list, view_has_super_journal, w->views, VIEWS_MAX);
+    w->n = view_table_select(list, view_has_super_journal, w->views, VIEWS_MAX);
     return w->n != 0;
 }
 
 static void put_all(const struct waiting *w)
 {
     for (size_t i = 0; i < w->n; i++) {
-        shown_put(w->views[i]);
+        view_table_put(w->views[i]);
     }
 }
 
-bool super_journal_note_open(struct shown_list *list, const char *path, int flags)
+bool super_journal_note_open(struct view_table *list, const char *path, int flags)
 {
     struct waiting w;
 
@@ -80,7 +80,7 @@ static int64_t commit_parts(const struct waiting *w, const struct caller *c, int
     return -error;
 }
 
-int64_t super_journal_unlink(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
+int64_t super_journal_unlink(struct view_table *list, const struct caller *c, int dirfd, uint64_t path)
 {
     int64_t answer = ANSWER_PASS;
     char text[PATH_MAX];

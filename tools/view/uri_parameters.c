@@ -44,14 +44,14 @@ static size_t read_options(const struct caller *c, uint64_t address, const struc
     return 0;
 }
 
-void uri_parameters_warn(struct shown_list *list, const struct caller *c, uint64_t path)
+void uri_parameters_warn(struct view_table *list, const struct caller *c, uint64_t path)
 {
     const struct member_option *found[PARAMETERS_MAX];
     size_t n = read_options(c, path, found);
     char flag[OPTION_NAME_MAX];
 
     for (size_t i = 0; i < n; i++) {
-        if (shown_is_new_warning(list, option_spelling(found[i], FORM_FLAG, flag))) {
+        if (view_table_is_new_warning(list, option_spelling(found[i], FORM_FLAG, flag))) {
             complain_warning(EXIT_OK,
                 "the URI parameter %s has no effect on a program with its own SQLite or under the static command. Only "
                 "the flags of `dust run`, such as --consistency, and their variables reach dust",

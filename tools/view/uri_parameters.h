@@ -11,9 +11,9 @@
 #define DUST_TOOLS_VIEW_URI_PARAMETERS_H
 
 #include "tools/view/caller.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 /* `path` is the address that the caller has passed to open(). Each option is named once. */
-void uri_parameters_warn(struct shown_list *list, const struct caller *c, uint64_t path);
+void uri_parameters_warn(struct view_table *list, const struct caller *c, uint64_t path);
 
 #endif

@@ -24,7 +24,7 @@ static bool is_from_library(const struct caller *c, int flags)
     return (flags & O_NOCTTY) != 0 && caller_has_retry_library(c);
 }
 
-int64_t writer_give(const struct shown_list *list, const struct caller *c, int own, int flags)
+int64_t writer_give(const struct view_table *list, const struct caller *c, int own, int flags)
 {
     bool closes_on_exec = (flags & O_CLOEXEC) != 0;
     char path[PATH_MAX];

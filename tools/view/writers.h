@@ -15,10 +15,10 @@
 #define DUST_TOOLS_VIEW_WRITERS_H
 
 #include "tools/view/caller.h"
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 /* Answers an open with `own`, which is from overwrite_open. */
-int64_t writer_give(const struct shown_list *list, const struct caller *c, int own, int flags);
+int64_t writer_give(const struct view_table *list, const struct caller *c, int own, int flags);
 
 /* Answers the close of any descriptor that is not a view's. */
 int64_t writer_close(const struct caller *c, int fd);

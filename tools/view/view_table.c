@@ -1,4 +1,4 @@
-#include "tools/view/shown.h"
+#include "tools/view/view_table.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -19,29 +19,29 @@ struct named {
     char path[];
 };
 
-void shown_init(struct shown_list *list, struct view_settings settings)
+void view_table_init(struct view_table *list, struct view_settings settings)
 {
-    *list = (struct shown_list){.settings = settings};
+    *list = (struct view_table){.settings = settings};
     pthread_mutex_init(&list->adding, NULL);
     pthread_mutex_init(&list->warning, NULL);
     pthread_mutex_init(&list->finding, NULL);
 }
 
 /* They are linked by `next`, and in no list. */
-static void close_all(struct shown *first)
+static void close_all(struct view_entry *first)
 {
-    for (struct shown *s = first; s != NULL; s = s->next) {
+    for (struct view_entry *s = first; s != NULL; s = s->next) {
         assert(s->users == 0);
         view_begin_closing(s->view);
     }
-    for (struct shown *s = first, *next; s != NULL; s = next) {
+    for (struct view_entry *s = first, *next; s != NULL; s = next) {
         next = s->next;
         view_close(s->view);
         free(s);
     }
 }
 
-void shown_free(struct shown_list *list)
+void view_table_free(struct view_table *list)
 {
     close_all(list->first);
     for (struct named *n = list->named, *next; n != NULL; n = next) {
@@ -56,7 +56,7 @@ void shown_free(struct shown_list *list)
 /* ---- finding ---- */
 
 /* Ends a search that began by locking `finding`. */
-static struct shown *take(struct shown_list *list, struct shown *s)
+static struct view_entry *take(struct view_table *list, struct view_entry *s)
 {
     if (s != NULL) {
         s->users++;
@@ -65,16 +65,16 @@ static struct shown *take(struct shown_list *list, struct shown *s)
     return s;
 }
 
-void shown_put(struct shown *s)
+void view_table_put(struct view_entry *s)
 {
     if (s != NULL) {
         s->users--;
     }
 }
 
-struct shown *shown_at(struct shown_list *list, const char *path)
+struct view_entry *view_table_at(struct view_table *list, const char *path)
 {
-    struct shown *s;
+    struct view_entry *s;
 
     pthread_mutex_lock(&list->finding);
     for (s = list->first; s != NULL && (s->is_retired || strcmp(s->path, path) != 0); s = s->next) {
@@ -82,15 +82,15 @@ struct shown *shown_at(struct shown_list *list, const char *path)
     return take(list, s);
 }
 
-static bool is_open_in(const struct shown *s, const struct caller *c)
+static bool is_open_in(const struct view_entry *s, const struct caller *c)
 {
     return view_count_open(s->view, c, VIEW_DATABASE, 1) != 0;
 }
 
-static struct shown *find_retired(struct shown_list *list, const struct caller *c, const char *path)
+static struct view_entry *find_retired(struct view_table *list, const struct caller *c, const char *path)
 {
     pthread_mutex_lock(&list->finding);
-    for (struct shown *s = list->first; s != NULL; s = s->next) {
+    for (struct view_entry *s = list->first; s != NULL; s = s->next) {
         if (s->is_retired && strcmp(s->path, path) == 0 && is_open_in(s, c)) {
             return take(list, s);
         }
@@ -99,11 +99,11 @@ static struct shown *find_retired(struct shown_list *list, const struct caller *
 }
 
 /* An old connection never gets as far as opening a WAL or its index, because its fstat of the database fails. */
-struct shown *shown_for_part(
-    struct shown_list *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion)
+struct view_entry *view_table_for_part(
+    struct view_table *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion)
 {
-    struct shown *current = shown_at(list, path);
-    struct shown *retired = find_retired(list, c, path);
+    struct view_entry *current = view_table_at(list, path);
+    struct view_entry *retired = find_retired(list, c, path);
     bool means_current;
 
     if (retired == NULL) {
@@ -114,35 +114,35 @@ struct shown *shown_for_part(
         means_current = view_expects_journal_call(current->view, c, is_deletion);
     }
     if (means_current) {
-        shown_put(retired);
+        view_table_put(retired);
         return current;
     }
-    shown_put(current);
+    view_table_put(current);
     return retired;
 }
 
-enum stuck_cause shown_stuck_cause(struct shown_list *list)
+enum stuck_cause view_table_stuck_cause(struct view_table *list)
 {
     enum stuck_cause cause = STUCK_NOT;
 
     pthread_mutex_lock(&list->finding);
-    for (const struct shown *s = list->first; s != NULL && cause == STUCK_NOT; s = s->next) {
+    for (const struct view_entry *s = list->first; s != NULL && cause == STUCK_NOT; s = s->next) {
         cause = view_stuck_cause(s->view);
     }
     pthread_mutex_unlock(&list->finding);
     return cause;
 }
 
-struct shown *shown_only(struct shown_list *list)
+struct view_entry *view_table_only(struct view_table *list)
 {
     pthread_mutex_lock(&list->finding);
     return take(list, list->first != NULL && list->first->next == NULL ? list->first : NULL);
 }
 
-struct shown *shown_with(struct shown_list *list, const struct stat *st, enum view_file *file)
+struct view_entry *view_table_with(struct view_table *list, const struct stat *st, enum view_file *file)
 {
     pthread_mutex_lock(&list->finding);
-    for (struct shown *s = list->first; s != NULL; s = s->next) {
+    for (struct view_entry *s = list->first; s != NULL; s = s->next) {
         for (*file = 0; *file < VIEW_FILES; ++*file) {
             if (s->files[*file].st_ino == st->st_ino && s->files[*file].st_dev == st->st_dev) {
                 return take(list, s);
@@ -152,12 +152,13 @@ struct shown *shown_with(struct shown_list *list, const struct stat *st, enum vi
     return take(list, NULL);
 }
 
-size_t shown_select(struct shown_list *list, bool (*test)(const struct view *v), struct shown **out, size_t most)
+size_t view_table_select(
+    struct view_table *list, bool (*test)(const struct view *v), struct view_entry **out, size_t most)
 {
     size_t n = 0;
 
     pthread_mutex_lock(&list->finding);
-    for (struct shown *s = list->first; s != NULL && n < most; s = s->next) {
+    for (struct view_entry *s = list->first; s != NULL && n < most; s = s->next) {
         if (test(s->view)) {
             s->users++;
             out[n++] = s;
@@ -167,9 +168,9 @@ size_t shown_select(struct shown_list *list, bool (*test)(const struct view *v),
     return n;
 }
 
-bool shown_has_name(struct shown_list *list, const char *name)
+bool view_table_has_name(struct view_table *list, const char *name)
 {
-    const struct shown *s;
+    const struct view_entry *s;
 
     pthread_mutex_lock(&list->finding);
     for (s = list->first; s != NULL && strcmp(patterns_file_name(s->path), name) != 0; s = s->next) {
@@ -180,21 +181,21 @@ bool shown_has_name(struct shown_list *list, const char *name)
 
 /* ---- adding and closing ---- */
 
-static bool is_unused(const struct shown *s)
+static bool is_unused(const struct view_entry *s)
 {
     return s->users == 0 && !view_is_lent(s->view);
 }
 
-static bool is_at_or_below(const struct shown *s, const char *path)
+static bool is_at_or_below(const struct view_entry *s, const char *path)
 {
     size_t n = strlen(path);
 
     return strncmp(s->path, path, n) == 0 && (s->path[n] == '\0' || s->path[n] == '/');
 }
 
-static void move_to(struct shown **to, struct shown **from)
+static void move_to(struct view_entry **to, struct view_entry **from)
 {
-    struct shown *s = *from;
+    struct view_entry *s = *from;
 
     *from = s->next;
     s->next = *to;
@@ -202,17 +203,17 @@ static void move_to(struct shown **to, struct shown **from)
 }
 
 /* Closes the unused ones at or below `path`. If that is NULL, it closes all unused ones, provided that there are too many. */
-static void close_unused(struct shown_list *list, const char *path)
+static void close_unused(struct view_table *list, const char *path)
 {
-    struct shown *closing = NULL;
+    struct view_entry *closing = NULL;
     unsigned n_unused = 0;
 
     pthread_mutex_lock(&list->finding);
-    for (const struct shown *s = list->first; path == NULL && s != NULL; s = s->next) {
+    for (const struct view_entry *s = list->first; path == NULL && s != NULL; s = s->next) {
         n_unused += is_unused(s);
     }
     list->has_had_too_many = list->has_had_too_many || n_unused >= UNUSED_MAX;
-    for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
+    for (struct view_entry **at = &list->first, *s; (s = *at) != NULL;) {
         if ((path != NULL ? is_at_or_below(s, path) : n_unused >= UNUSED_MAX) && is_unused(s)) {
             move_to(&closing, at);
         } else {
@@ -223,12 +224,12 @@ static void close_unused(struct shown_list *list, const char *path)
     close_all(closing);
 }
 
-static void close_retired(struct shown_list *list)
+static void close_retired(struct view_table *list)
 {
-    struct shown *closing = NULL;
+    struct view_entry *closing = NULL;
 
     pthread_mutex_lock(&list->finding);
-    for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
+    for (struct view_entry **at = &list->first, *s; (s = *at) != NULL;) {
         if (s->is_retired && is_unused(s)) {
             move_to(&closing, at);
         } else {
@@ -239,14 +240,14 @@ static void close_retired(struct shown_list *list)
     close_all(closing);
 }
 
-void shown_forget(struct shown_list *list, const char *path)
+void view_table_forget(struct view_table *list, const char *path)
 {
-    struct shown *s = shown_at(list, path);
+    struct view_entry *s = view_table_at(list, path);
 
     if (s != NULL) {
         view_expect_replacement(s->view);
     }
-    shown_put(s);
+    view_table_put(s);
     close_unused(list, path);
 }
 
@@ -258,9 +259,9 @@ static ino_t inode_of(const char *path)
 }
 
 /* Does the program use another view of the same inode? */
-static bool has_twin(struct shown_list *list, const struct shown *of)
+static bool has_twin(struct view_table *list, const struct view_entry *of)
 {
-    const struct shown *s;
+    const struct view_entry *s;
 
     pthread_mutex_lock(&list->finding);
     for (s = list->first; s != NULL; s = s->next) {
@@ -273,9 +274,9 @@ static bool has_twin(struct shown_list *list, const struct shown *of)
 }
 
 /* A view that keeps its connections apart is slower, so it also goes when its twin has. */
-void shown_forget_if_gone(struct shown_list *list, const char *path)
+void view_table_forget_if_gone(struct view_table *list, const char *path)
 {
-    struct shown *s = shown_at(list, path);
+    struct view_entry *s = view_table_at(list, path);
     bool is_outdated = false;
 
     if (s != NULL && view_retire_if_obsolete(s->view)) {
@@ -283,20 +284,20 @@ void shown_forget_if_gone(struct shown_list *list, const char *path)
     } else if (s != NULL) {
         is_outdated = s->real_inode != inode_of(path) || (s->has_twin && !has_twin(list, s));
     }
-    shown_put(s);
+    view_table_put(s);
     if (is_outdated) {
         close_unused(list, path);
     }
     close_retired(list);
 }
 
-static struct shown *make(struct shown_list *list, const char *path)
+static struct view_entry *make(struct view_table *list, const char *path)
 {
     const struct view_settings *settings = &list->settings;
     char first[REAL_PATH_SIZE];
     bool is_locked =
         settings->rules.locked_path != NULL && strcmp(settings->rules.locked_path, first_database(path, first)) == 0;
-    struct shown *s = calloc(1, sizeof *s + strlen(path) + 1);
+    struct view_entry *s = calloc(1, sizeof *s + strlen(path) + 1);
     struct err e;
     int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->rules.token : 0, settings->filter, &e)
                        : err_set(&e, DUST_NOMEM, "out of memory");
@@ -320,12 +321,12 @@ static struct shown *make(struct shown_list *list, const char *path)
     return s;
 }
 
-struct shown *shown_add(struct shown_list *list, const char *path, bool may_create)
+struct view_entry *view_table_add(struct view_table *list, const char *path, bool may_create)
 {
-    struct shown *s;
+    struct view_entry *s;
 
     pthread_mutex_lock(&list->adding);
-    s = shown_at(list, path);
+    s = view_table_at(list, path);
     if (s == NULL) {
         close_unused(list, NULL);
     }
@@ -340,12 +341,13 @@ struct shown *shown_add(struct shown_list *list, const char *path, bool may_crea
     return s;
 }
 
-int64_t shown_lend(struct shown_list *list, struct shown *s, const struct caller *c, enum view_file file, int flags)
+int64_t view_table_give_descriptor(
+    struct view_table *list, struct view_entry *s, const struct caller *c, enum view_file file, int flags)
 {
     return view_lend(s->view, c, file, flags, list->has_had_too_many ? PASSING_EAGER_BYTES : EAGER_BYTES);
 }
 
-bool shown_is_new_warning(struct shown_list *list, const char *path)
+bool view_table_is_new_warning(struct view_table *list, const char *path)
 {
     unsigned count = 0;
     bool is_new = false;

@@ -1,4 +1,4 @@
-/* shown - the databases that one run of a program has opened, each with its view.
+/* view_table - the databases that one run of a program has opened, each with its view.
  *
  * A view costs a thread, some twenty descriptors and a copy of the database, and keeps its database awake. So when one is added, those that are
  * unused are closed, if there are more than a few. One is unused if no call has it and the program has closed the file. It
@@ -10,11 +10,11 @@
  * Invariants
  *   - Of the views at one path, at most one is not retired.
  *   - An old connection shares nothing with a new one. SQLite shares locks and the WAL index by inode, which a rename keeps, so
- *     the new view then keeps its connections apart. SQLite also finds its journal by name: see shown_for_part.
+ *     the new view then keeps its connections apart. SQLite also finds its journal by name: see view_table_for_part.
  *
- * Any thread. What a function returns has to be given back with shown_put. */
-#ifndef DUST_TOOLS_VIEW_SHOWN_H
-#define DUST_TOOLS_VIEW_SHOWN_H
+ * Any thread. What a function returns has to be given back with view_table_put. */
+#ifndef DUST_TOOLS_VIEW_VIEW_TABLE_H
+#define DUST_TOOLS_VIEW_VIEW_TABLE_H
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -24,8 +24,8 @@
 #include "tools/view/filter.h"
 #include "tools/view/view.h"
 
-struct shown {
-    struct shown *next;
+struct view_entry {
+    struct view_entry *next;
     struct view *view;
     struct stat files[VIEW_FILES];
     ino_t real_inode;  /* another one means that the database was dropped or fetched again */
@@ -46,9 +46,9 @@ struct view_settings {
     void *ctx;
 };
 
-struct shown_list {
+struct view_table {
     struct view_settings settings;
-    struct shown *first; /* under `finding` */
+    struct view_entry *first; /* under `finding` */
     pthread_mutex_t adding, warning, finding;
     atomic_bool has_failed;          /* see fail_closed.h */
     atomic_bool has_confirmed_reads; /* a view has had them */
@@ -57,49 +57,51 @@ struct shown_list {
     struct named *named;          /* under `warning`: the files that a warning was printed for */
 };
 
-void shown_init(struct shown_list *list, struct view_settings settings);
+void view_table_init(struct view_table *list, struct view_settings settings);
 
 /* No other call may be under way. */
-void shown_free(struct shown_list *list);
+void view_table_free(struct view_table *list);
 
 /* NULL is fine. */
-void shown_put(struct shown *s);
+void view_table_put(struct view_entry *s);
 
 /* Never a retired one. */
-struct shown *shown_at(struct shown_list *list, const char *path);
+struct view_entry *view_table_at(struct view_table *list, const char *path);
 
 /* The one that the caller means with an open or a deletion of this file beside the database. It may be a retired one. */
-struct shown *shown_for_part(
-    struct shown_list *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion);
+struct view_entry *view_table_for_part(
+    struct view_table *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion);
 
 /* The cause of any that is stuck. It never waits for a view. */
-enum stuck_cause shown_stuck_cause(struct shown_list *list);
+enum stuck_cause view_table_stuck_cause(struct view_table *list);
 
 /* NULL unless there is exactly one. */
-struct shown *shown_only(struct shown_list *list);
+struct view_entry *view_table_only(struct view_table *list);
 
 /* Those that pass a test, which takes no mutex. Returns how many it has put into `out`. */
-size_t shown_select(struct shown_list *list, bool (*test)(const struct view *v), struct shown **out, size_t most);
+size_t view_table_select(
+    struct view_table *list, bool (*test)(const struct view *v), struct view_entry **out, size_t most);
 
 /* Does one have this file name, in any directory? */
-bool shown_has_name(struct shown_list *list, const char *name);
+bool view_table_has_name(struct view_table *list, const char *name);
 
 /* Retires the view at this path if it is of no use to a new connection, and closes the retired ones that are unused. */
-void shown_forget_if_gone(struct shown_list *list, const char *path);
+void view_table_forget_if_gone(struct view_table *list, const char *path);
 
 /* Closes the unused views at or below this path, whose databases are about to go or to get another content. */
-void shown_forget(struct shown_list *list, const char *path);
+void view_table_forget(struct view_table *list, const char *path);
 
 /* The one whose private file this is, or NULL. */
-struct shown *shown_with(struct shown_list *list, const struct stat *st, enum view_file *file);
+struct view_entry *view_table_with(struct view_table *list, const struct stat *st, enum view_file *file);
 
 /* Starts the member if need be. NULL: that failed, and the reason is printed. */
-struct shown *shown_add(struct shown_list *list, const char *path, bool may_create);
+struct view_entry *view_table_add(struct view_table *list, const char *path, bool may_create);
 
 /* Answers the program's open of one of its files. */
-int64_t shown_lend(struct shown_list *list, struct shown *s, const struct caller *c, enum view_file file, int flags);
+int64_t view_table_give_descriptor(
+    struct view_table *list, struct view_entry *s, const struct caller *c, enum view_file file, int flags);
 
 /* Is this the first time that it is asked for this path? */
-bool shown_is_new_warning(struct shown_list *list, const char *path);
+bool view_table_is_new_warning(struct view_table *list, const char *path);
 
 #endif
