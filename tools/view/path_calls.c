@@ -182,7 +182,8 @@ static int64_t open_database(struct view_table *list, const struct caller *c, co
         caller_take_ownership(c, path);
     }
     if (late_arrivals_allow_open(list->settings.rules.member, list->settings.rules.run, path)) {
-        answer = at < 0 ? view_table_give_descriptor(list, s, c, VIEW_DATABASE, flags) : view_lend_at(s->view, c, at);
+        answer = at < 0 ? view_table_give_descriptor(list, s, c, VIEW_DATABASE, flags)
+                        : view_give_descriptor_at(s->view, c, at);
     } else {
         answer = -EISDIR;
     }

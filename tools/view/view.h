@@ -91,13 +91,14 @@ void view_expect_replacement(struct view *v);
 /* Cuts it off for good if it is of no use to a new connection. Returns whether it is retired. */
 bool view_retire_if_obsolete(struct view *v);
 
-/* ---- lending.c ---- */
+/* ---- descriptor_passing.c ---- */
 
 /* Answers the program's open of one of the files. A database of up to `eager_bytes` is copied first. */
-int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes);
+int64_t view_give_descriptor(
+    struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes);
 
 /* Puts the database's file, for reading, in the place of a descriptor whose reads are trapped. Returns an answer. */
-int64_t view_lend_at(struct view *v, const struct caller *c, int number);
+int64_t view_give_descriptor_at(struct view *v, const struct caller *c, int number);
 
 /* Brings the database's file up to date, as far as the program's readers allow. Returns whether it has every commit. */
 bool view_complete_file(struct view *v);

@@ -344,7 +344,7 @@ struct view_entry *view_table_add(struct view_table *list, const char *path, boo
 int64_t view_table_give_descriptor(
     struct view_table *list, struct view_entry *s, const struct caller *c, enum view_file file, int flags)
 {
-    return view_lend(s->view, c, file, flags, list->has_had_too_many ? PASSING_EAGER_BYTES : EAGER_BYTES);
+    return view_give_descriptor(s->view, c, file, flags, list->has_had_too_many ? PASSING_EAGER_BYTES : EAGER_BYTES);
 }
 
 bool view_table_is_new_warning(struct view_table *list, const char *path)

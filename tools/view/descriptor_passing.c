@@ -97,7 +97,8 @@ static enum range range_of(const struct view *v, enum view_file file)
 
 /* The view makes all writes to the WAL and the journal, so one that it misses fails. The database's write locks need a
  * descriptor for writing. The kernel releases the lock on LOCK_BYTE_LENT with the program's last copy of the descriptor. */
-int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes)
+int64_t view_give_descriptor(
+    struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes)
 {
     int64_t answer = file == VIEW_DATABASE ? view_take_spare(v, c, flags & O_ACCMODE) : -1;
     int fd;
@@ -122,7 +123,7 @@ int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, i
     return answer;
 }
 
-int64_t view_lend_at(struct view *v, const struct caller *c, int number)
+int64_t view_give_descriptor_at(struct view *v, const struct caller *c, int number)
 {
     int fd = reopen(v->fds[VIEW_DATABASE], O_RDONLY);
     int64_t answer;
