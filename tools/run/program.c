@@ -11,7 +11,7 @@
 #include "tools/common/complain.h"
 #include "tools/run/own_sqlite.h"
 #include "tools/run/preloading.h"
-#include "tools/view/beacon.h"
+#include "tools/view/status_page.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
 

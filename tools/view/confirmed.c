@@ -248,9 +248,9 @@ static int confirm(struct view *v, const struct caller *c)
 /* In WAL mode, SHARED on the database is held for as long as the connection is open. */
 static bool begins_read(const struct view *v, enum view_file file, const struct flock *lock)
 {
-    return lock->l_type == F_RDLCK &&
-           (file == VIEW_INDEX ? lock_is_on_read_marks(lock)
-                               : lock->l_start == LOCK_BYTE_SHARED && (v->beacon->flags & BEACON_ROLLBACK) != 0);
+    return lock->l_type == F_RDLCK && (file == VIEW_INDEX ? lock_is_on_read_marks(lock)
+                                                          : lock->l_start == LOCK_BYTE_SHARED &&
+                                                                (v->status_page->flags & STATUS_PAGE_ROLLBACK) != 0);
 }
 
 static bool needs_confirmation(struct confirmed *r, pid_t process, int fd)

@@ -2,7 +2,7 @@
  *
  * Whether a descriptor's reads are trapped is fixed when it is opened. So the first open waits a moment for the copy of a
  * database that is not large. A larger one is filled by a thread, once the program has read much of it. From then on, new
- * descriptors are not trapped, nor are the old ones in a dynamically linked program (beacon.h). */
+ * descriptors are not trapped, nor are the old ones in a dynamically linked program (status_page.h). */
 #include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -157,7 +157,7 @@ int64_t view_share(struct view *v, const struct caller *c, int which)
 
     pthread_mutex_lock(&v->mutex);
     member_api->locate(v->shown, &page);
-    fd = reopen(which == SHARED_STORE ? page.fd : v->beacon_fd, O_RDONLY);
+    fd = reopen(which == SHARED_STORE ? page.fd : v->status_page_fd, O_RDONLY);
     answer = fd >= 0 ? caller_give(c, fd, -1, true) : -errno;
     view_unlock(v);
     if (fd >= 0) {

@@ -5,13 +5,13 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/view/beacon.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/listing.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/readers.h"
 #include "tools/view/real_file.h"
 #include "tools/view/sqlite_file.h"
+#include "tools/view/status_page.h"
 #include "tools/view/writers.h"
 
 #define ALL_BYTES ((uint64_t)INT64_MAX)

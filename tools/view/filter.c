@@ -17,9 +17,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tools/view/beacon.h"
 #include "tools/view/seccomp_library.h"
 #include "tools/view/sqlite_file.h"
+#include "tools/view/status_page.h"
 
 #ifndef SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
 #define SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV (1UL << 5)

@@ -9,9 +9,9 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "tools/view/beacon.h"
 #include "tools/view/range.h"
 #include "tools/view/sqlite_file.h"
+#include "tools/view/status_page.h"
 #include "vfs/store/read_lease.h"
 
 #define ENTRIES 4096U
@@ -21,10 +21,10 @@
 struct entry {
     atomic_flag is_in_use; /* a thread that finds it so takes the usual way */
     _Atomic int fd;
-    dev_t device; /* of the private file whose beacon is mapped */
+    dev_t device; /* of the private file whose status page is mapped */
     ino_t inode;
     uint32_t epoch; /* of the store that is mapped; 0: none is */
-    void *beacon, *store;
+    void *status_page, *store;
 };
 
 static struct entry entries[ENTRIES];
@@ -69,7 +69,7 @@ static bool release(struct entry *e, int saved, bool is_done)
 
 static bool has_flag(const struct entry *e, uint32_t flag)
 {
-    return e->beacon != NULL && (((const struct beacon *)e->beacon)->flags & flag) != 0;
+    return e->status_page != NULL && (((const struct status_page *)e->status_page)->flags & flag) != 0;
 }
 
 /* The number may have been closed and used again. False: it is not a view's. */
@@ -79,14 +79,14 @@ static bool identify(struct entry *e, int fd, struct stat *st)
         st->st_nlink != 0) {
         return false;
     }
-    if (e->fd == fd && e->device == st->st_dev && e->inode == st->st_ino && has_flag(e, BEACON_OPEN)) {
+    if (e->fd == fd && e->device == st->st_dev && e->inode == st->st_ino && has_flag(e, STATUS_PAGE_OPEN)) {
         return true;
     }
     e->epoch = 0;
     e->device = st->st_dev;
     e->inode = st->st_ino;
     e->fd = 0;
-    if (!map(fd, SHARED_BEACON, &e->beacon)) {
+    if (!map(fd, SHARED_STATUS_PAGE, &e->status_page)) {
         return false;
     }
     e->fd = fd;
@@ -95,7 +95,7 @@ static bool identify(struct entry *e, int fd, struct stat *st)
 
 static bool is_current(struct entry *e, int fd)
 {
-    const struct beacon *b = e->beacon;
+    const struct status_page *b = e->status_page;
     uint64_t shown = b->shown;
     uint32_t epoch = b->epoch;
 
@@ -133,7 +133,7 @@ static bool passes_on_index(struct entry *e, int fd, const struct flock *lock)
     if (lock->l_start == WAL_LOCK_IN_USE && !identify(e, fd, &st)) {
         e->fd = 0;
     }
-    return lock_is_on_read_marks(lock) && e->fd == fd && has_flag(e, BEACON_OWN_LOCKS) &&
+    return lock_is_on_read_marks(lock) && e->fd == fd && has_flag(e, STATUS_PAGE_OWN_LOCKS) &&
            (lock->l_type != F_RDLCK || may_read(e, fd));
 }
 
@@ -141,7 +141,7 @@ static bool passes_on_database(struct entry *e, int fd, const struct flock *lock
 {
     struct stat st;
 
-    return lock->l_type != F_WRLCK && identify(e, fd, &st) && has_flag(e, BEACON_ROLLBACK) && is_current(e, fd);
+    return lock->l_type != F_WRLCK && identify(e, fd, &st) && has_flag(e, STATUS_PAGE_ROLLBACK) && is_current(e, fd);
 }
 
 /* A lock that fails may have met the view's own, which a trapped call waits for. */
@@ -170,11 +170,11 @@ bool shortcut_fstat(int fd, void *out)
     if (e == NULL) {
         return false;
     }
-    if (!identify(e, fd, st) || !has_flag(e, BEACON_ROLLBACK) || !is_current(e, fd)) {
+    if (!identify(e, fd, st) || !has_flag(e, STATUS_PAGE_ROLLBACK) || !is_current(e, fd)) {
         return release(e, saved, false);
     }
-    st->st_dev = ((const struct beacon *)e->beacon)->device;
-    st->st_ino = ((const struct beacon *)e->beacon)->inode;
+    st->st_dev = ((const struct status_page *)e->status_page)->device;
+    st->st_ino = ((const struct status_page *)e->status_page)->inode;
     st->st_nlink = 1;
     return release(e, saved, true);
 }
@@ -187,7 +187,7 @@ bool shortcut_pread(int fd, void *out, size_t n, off_t offset, ssize_t *result)
 
     return e != NULL &&
            release(e, saved,
-               identify(e, fd, &st) && has_flag(e, BEACON_WHOLE) &&
+               identify(e, fd, &st) && has_flag(e, STATUS_PAGE_WHOLE) &&
                    (*result = syscall(SYS_preadv2, fd, &(struct iovec){out, n}, 1, offset, 0, UNTRAPPED)) >= 0);
 }
 

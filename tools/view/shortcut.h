@@ -1,4 +1,4 @@
-/* shortcut - makes a reader's calls on a view without a trap, while the view's beacon allows that (beacon.h). Part of
+/* shortcut - makes a reader's calls on a view without a trap, while the view's status page allows that (status_page.h). Part of
  * libdust-retry.
  *
  * Each function returns false if the call has to be made in the usual way. They keep errno, never wait, and can be used in

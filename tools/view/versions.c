@@ -38,7 +38,7 @@ enum mirror_pace view_pace(const struct view *v)
 {
     bool can_move = v->form.is_wal && !v->is_exclusive && !v->is_cut_off;
 
-    if (!can_move || v->confirmed != NULL || v->beacon->lease_at == 0) {
+    if (!can_move || v->confirmed != NULL || v->status_page->lease_at == 0) {
         return MIRROR_HELD_BACK;
     }
     return v->state >= VIEW_WRITING && v->shown != v->writer ? MIRROR_WRITING : MIRROR_FOLLOWING;
@@ -49,9 +49,9 @@ void view_unlock(struct view *v)
     struct head_page page;
 
     member_api->set_pace(v->shown, view_pace(v));
-    v->beacon->shown = v->confirmed == NULL && !must_see_readers(v) ? member_api->locate(v->shown, &page) : 0;
-    v->beacon->flags = BEACON_OPEN | (v->confirmed == NULL ? BEACON_OWN_LOCKS : 0) |
-                       (v->copy.is_whole ? BEACON_WHOLE : 0) | (v->form.is_wal ? 0 : BEACON_ROLLBACK);
+    v->status_page->shown = v->confirmed == NULL && !must_see_readers(v) ? member_api->locate(v->shown, &page) : 0;
+    v->status_page->flags = STATUS_PAGE_OPEN | (v->confirmed == NULL ? STATUS_PAGE_OWN_LOCKS : 0) |
+                            (v->copy.is_whole ? STATUS_PAGE_WHOLE : 0) | (v->form.is_wal ? 0 : STATUS_PAGE_ROLLBACK);
     pthread_mutex_unlock(&v->mutex);
 }
 
@@ -120,8 +120,8 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     member_api->locate(before, &then);
     member_api->locate(f, &now);
     if (then.fd != now.fd) {
-        v->beacon->shown = 0;
-        v->beacon->epoch++;
+        v->status_page->shown = 0;
+        v->status_page->epoch++;
     }
     v->shown = f;
     if (facts.counter != v->facts.counter) {

@@ -45,7 +45,7 @@ static void *follow(void *arg)
         }
         pthread_mutex_lock(&v->mutex);
         view_tick_transaction(v);
-        if (v->beacon->lease_at != 0 && clock_ms() - kept_lease_ms >= KEEP_LEASE_MS && view_is_lent(v)) {
+        if (v->status_page->lease_at != 0 && clock_ms() - kept_lease_ms >= KEEP_LEASE_MS && view_is_lent(v)) {
             member_api->keep_lease(v->shown);
             kept_lease_ms = clock_ms();
         }
@@ -65,7 +65,7 @@ static void *follow(void *arg)
 /* It lets go of the mutex meanwhile, because the lease begins only when the view has moved. */
 static void await_lease(struct view *v)
 {
-    struct store *store = v->beacon->lease_at != 0 ? member_api->use_lease(v->shown) : NULL;
+    struct store *store = v->status_page->lease_at != 0 ? member_api->use_lease(v->shown) : NULL;
 
     if (store != NULL) {
         view_unlock(v);
@@ -124,23 +124,24 @@ static int open_member(struct view *v, uint64_t token, struct err *e)
                                              : err_set(e, DUST_IO, "cannot read the first page of the database");
 }
 
-static int open_beacon(struct view *v)
+static int open_status_page(struct view *v)
 {
     struct head_page page;
     struct stat real;
     void *map;
 
-    v->beacon_fd = memfd_create("dust-beacon", MFD_CLOEXEC);
-    if (v->beacon_fd < 0 || ftruncate(v->beacon_fd, sizeof *v->beacon) != 0 || stat(v->path, &real) != 0) {
+    v->status_page_fd = memfd_create("dust-beacon", MFD_CLOEXEC);
+    if (v->status_page_fd < 0 || ftruncate(v->status_page_fd, sizeof *v->status_page) != 0 ||
+        stat(v->path, &real) != 0) {
         return errno;
     }
-    map = mmap(NULL, sizeof *v->beacon, PROT_READ | PROT_WRITE, MAP_SHARED, v->beacon_fd, 0);
+    map = mmap(NULL, sizeof *v->status_page, PROT_READ | PROT_WRITE, MAP_SHARED, v->status_page_fd, 0);
     if (map == MAP_FAILED) {
         return errno;
     }
     member_api->locate(v->watcher.f, &page);
-    v->beacon = map;
-    *v->beacon = (struct beacon){.epoch = 1,
+    v->status_page = map;
+    *v->status_page = (struct status_page){.epoch = 1,
         .newest_at = page.newest_at,
         .ended_at = page.ended_at,
         .lease_at = page.lease_at,
@@ -164,7 +165,7 @@ static int open_files(struct view *v)
                           (v->fds[VIEW_JOURNAL] = open_unnamed(DATA_DIR(v->path))) < 0)) {
         return errno;
     }
-    return error == 0 ? open_beacon(v) : error;
+    return error == 0 ? open_status_page(v) : error;
 }
 
 static int start(struct view *v, struct err *e)
@@ -226,10 +227,10 @@ void view_close(struct view *v)
     if (v->has_filler) {
         pthread_join(v->filler, NULL);
     }
-    if (v->beacon != NULL) {
-        v->beacon->shown = 0;
-        v->beacon->flags = 0;
-        munmap(v->beacon, sizeof *v->beacon);
+    if (v->status_page != NULL) {
+        v->status_page->shown = 0;
+        v->status_page->flags = 0;
+        munmap(v->status_page, sizeof *v->status_page);
     }
     for (int i = 0; i < VIEW_PINS; i++) {
         member_file_close(&v->pins[i]);
@@ -240,7 +241,7 @@ void view_close(struct view *v)
     wal_index_close(&v->index);
     close_if_open(v->fds[VIEW_WAL]);
     close_if_open(v->fds[VIEW_JOURNAL]);
-    close_if_open(v->beacon_fd);
+    close_if_open(v->status_page_fd);
     view_forget_spares(v);
     pthread_mutex_destroy(&v->spares_mutex);
     pthread_mutex_destroy(&v->mutex);

@@ -109,7 +109,7 @@ bool view_is_lent(const struct view *v);
 /* How many descriptors of the file the caller's process has, up to `most`; that many if it cannot be inspected. */
 unsigned view_count_open(struct view *v, const struct caller *c, enum view_file file, unsigned most);
 
-/* Answers F_GET_SHARED (beacon.h). */
+/* Answers F_GET_SHARED (status_page.h). */
 int64_t view_share(struct view *v, const struct caller *c, int which);
 
 /* The program is about to read this range of a copy that was not whole. Returns whether the kernel can do that now. With

@@ -7,8 +7,8 @@
 #include <stdatomic.h>
 
 #include "tools/common/member_file.h"
-#include "tools/view/beacon.h"
 #include "tools/view/copy.h"
+#include "tools/view/status_page.h"
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
 
@@ -93,8 +93,8 @@ struct view {
     struct copy copy;
     struct wal_index index;
     struct confirmed *_Atomic confirmed; /* NULL: reads are local, and connections share their locks */
-    struct beacon *beacon;
-    int beacon_fd;
+    struct status_page *status_page;
+    int status_page_fd;
     struct member_file pins[VIEW_PINS], watcher;
     pthread_t follower, filler;
     bool has_follower;
@@ -151,7 +151,7 @@ struct view {
 /* Prints the text, unless it is the same as last time. Returns `error`. */
 int view_complain(struct view *v, int error, const char *text);
 
-/* Updates the beacon, and releases the mutex. */
+/* Updates the status page, and releases the mutex. */
 void view_unlock(struct view *v);
 
 /* A file that holds no version. */

@@ -1,6 +1,6 @@
-/* beacon - shared memory by which a dynamically linked program knows that a call on a view need not be trapped.
+/* status_page - shared memory by which a dynamically linked program knows that a call on a view need not be trapped.
  *
- * libdust-retry.so (shortcut.c) maps a view's beacon, and the first page of the member's page store, for reading. It gets
+ * libdust-retry.so (shortcut.c) maps a view's status page, and the first page of the member's page store, for reading. It gets
  * both with a trapped fcntl of its own. The view is *current* if `shown` is the newest version in that store, and the
  * read lease there has not expired. The member
  * changes the store before it acknowledges a commit, so a reader that begins after that is trapped, and the view catches up.
@@ -13,16 +13,16 @@
  *
  * Failure cases
  *   - The program cannot map one of the two: its calls are trapped.
- *   - The view is closed, and the number of its file is used again: the old beacon says that it is closed. */
-#ifndef DUST_TOOLS_VIEW_BEACON_H
-#define DUST_TOOLS_VIEW_BEACON_H
+ *   - The view is closed, and the number of its file is used again: the old status page says that it is closed. */
+#ifndef DUST_TOOLS_VIEW_STATUS_PAGE_H
+#define DUST_TOOLS_VIEW_STATUS_PAGE_H
 
 #include <stdatomic.h>
 #include <stdint.h>
 
 #include "vfs/util/untrapped.h"
 
-struct beacon {
+struct status_page {
     _Atomic uint64_t shown;
     _Atomic uint32_t epoch;
     _Atomic uint32_t flags;
@@ -31,15 +31,15 @@ struct beacon {
 };
 
 enum {
-    BEACON_OPEN = 1,
-    BEACON_WHOLE = 2,     /* the copy is */
-    BEACON_ROLLBACK = 4,  /* the journal mode */
-    BEACON_OWN_LOCKS = 8, /* the program holds its locks itself (confirmed.h) */
+    STATUS_PAGE_OPEN = 1,
+    STATUS_PAGE_WHOLE = 2,     /* the copy is */
+    STATUS_PAGE_ROLLBACK = 4,  /* the journal mode */
+    STATUS_PAGE_OWN_LOCKS = 8, /* the program holds its locks itself (confirmed.h) */
 };
 
 /* A command of fcntl, which returns a new descriptor of one of these. */
 #define F_GET_SHARED 0x64757374
-enum { SHARED_BEACON, SHARED_STORE };
+enum { SHARED_STATUS_PAGE, SHARED_STORE };
 
 /* The number of the lowest descriptor that can be a view's. */
 #define FIRST_DESCRIPTOR_VARIABLE "LIBDUST_RUN_FIRST_DESCRIPTOR"
