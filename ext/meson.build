@@ -7,7 +7,7 @@ dustext_sources = files(
   'util/sqlite_api.c',
   'util/target.c',
 
-  'member/added.c',
+  'member/added_registry.c',
   'member/adding.c',
   'member/begin.c',
   'member/classify.c',

@@ -4,7 +4,7 @@
 
 #include "ext/conn/conn.h"
 #include "ext/conn/savepoint.h"
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 #include "ext/member/environment.h"
 #include "ext/member/first_use.h"
 #include "ext/member/in_effect.h"
@@ -46,7 +46,7 @@ static void opened(struct dfile *f)
 
 static bool is_member(const char *path, int len)
 {
-    return registry_find(path, len) != NULL || added_is_open(path, len);
+    return registry_find(path, len) != NULL || added_registry_is_open(path, len);
 }
 
 static bool expects_member(struct sqlite_lib *lib, const char *path, const char *uri)

@@ -1,5 +1,5 @@
 /* Opening a file that belongs to a member, or turns out to: the member's first database is opened as any other (open.c),
- * which may start or join the cluster, and the file is then added to it (added.h).
+ * which may start or join the cluster, and the file is then added to it (added_registry.h).
  *
  * Invariant: a file joins as the first database only if the leader accepts its name. Otherwise the leader names the
  * right one, and this file becomes a database of its own. */
@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 #include "ext/member/open_impl.h"
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
@@ -53,13 +53,13 @@ static int add_through_connection(struct opening *op, struct hosted *first, stru
     struct start_options o = {.join = ""};
     int rv = prepare_unless_added(op, &o, e);
 
-    rv = rv == DUST_OK ? added_open(first, op->name, false, &op->h, e) : rv;
+    rv = rv == DUST_OK ? added_registry_open(first, op->name, false, &op->h, e) : rv;
     if (rv != DUST_NOTFOUND) {
         return rv;
     }
     o.join = NULL;
     rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? prepare_unless_added(op, &o, e) : DUST_OK;
-    return rv == DUST_OK ? added_open(first, op->name, true, &op->h, e) : rv;
+    return rv == DUST_OK ? added_registry_open(first, op->name, true, &op->h, e) : rv;
 }
 
 static int lacks_member(struct opening *op, struct err *e)
@@ -82,10 +82,11 @@ static int lacks_member(struct opening *op, struct err *e)
 static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
 {
     bool may_create = opening_may_write(op) && (op->flags & SQLITE_OPEN_CREATE) != 0;
-    int rv = added_open(first, op->name, may_create, &op->h, e);
+    int rv = added_registry_open(first, op->name, may_create, &op->h, e);
 
-    return rv == DUST_NOTFOUND && !may_create && opening_may_write(op) ? added_open(first, op->name, true, &op->h, e)
-                                                                       : rv;
+    return rv == DUST_NOTFOUND && !may_create && opening_may_write(op)
+               ? added_registry_open(first, op->name, true, &op->h, e)
+               : rv;
 }
 
 static int add_to(struct opening *op, struct hosted *first, struct err *e)
@@ -114,7 +115,7 @@ int adding_open(struct opening *op, struct err *e)
     struct hosted *first;
     int rv;
 
-    op->h = added_pin(op->name);
+    op->h = added_registry_pin(op->name);
     op->is_pinned = true;
     if (op->h != NULL || was_set_aside(op) ||
         (!opening_may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {

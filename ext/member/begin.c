@@ -17,7 +17,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 #include "ext/member/environment.h"
 #include "ext/member/new_cluster.h"
 #include "ext/member/kept.h"
@@ -377,7 +377,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
         rv = DUST_NOMEM;
     }
     if (rv == DUST_OK) {
-        opt->hooks = added_hooks(h);
+        opt->hooks = added_registry_hooks(h);
         rv = node_start(&node, db, opt, e);
     }
     if (rv != DUST_OK) {
@@ -562,7 +562,7 @@ int begin_joined(
     opt->self.starts = 1;
     opt->join_name = root->first;
     h = registry_entry(lib, db, o, e);
-    opt->hooks = added_hooks(h);
+    opt->hooks = added_registry_hooks(h);
     rv = h != NULL ? node_start(&node, db, opt, e) : DUST_NOMEM;
     if (rv != DUST_OK) {
         goto fail;

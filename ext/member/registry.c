@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 #include "ext/member/begin.h"
 #include "ext/member/close_guard.h"
 #include "ext/member/departure.h"
@@ -191,7 +191,7 @@ static void after_fork(void)
     applock_forked_all();
     sqlite_api_forked();
     registry.hooks->forked();
-    added_forked();
+    added_registry_forked();
     registry.copied.known = false;
     for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
         forget(h);
@@ -232,9 +232,9 @@ int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, st
         rv = err_set(e, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
     }
     if (rv == DUST_OK && first != inherited) {
-        rv = added_open(h, inherited->path, false, &h, e);
+        rv = added_registry_open(h, inherited->path, false, &h, e);
         if (rv == DUST_OK && (h->db->id != inherited->id || place_lost(&inherited->app_place, inherited->path))) {
-            added_unpin(h->db);
+            added_registry_unpin(h->db);
             rv = DUST_NOTFOUND;
         }
         rv = rv == DUST_NOTFOUND ? err_set(e, DUST_CLOSED, "%s", database_left_text(inherited)) : rv;
@@ -269,7 +269,7 @@ __attribute__((destructor)) static void at_exit(void)
         if (atomic_load(&h->gone) || atomic_load(&h->db->left)) {
             continue;
         }
-        added_stop(h);
+        added_registry_stop(h);
         attachment_stop(h->db);
         node = atomic_load(&h->node);
         if (node != NULL) {
@@ -459,7 +459,7 @@ int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
 void registry_unpin(struct database *db)
 {
     if (db->id != 0) {
-        added_unpin(db);
+        added_registry_unpin(db);
     } else {
         atomic_fetch_sub(&db->n_files, 1);
     }

@@ -15,7 +15,7 @@ enum inherited { INHERITED_NOT, INHERITED_EMPTY, INHERITED_CONTENT };
 
 struct hosted {
     struct hosted *next;
-    struct hosted *first; /* of an added database (added.h): its member; else NULL */
+    struct hosted *first; /* of an added database (added_registry.h): its member; else NULL */
     struct database *db;
     struct node *_Atomic node;       /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
     struct service *_Atomic service; /* for those attached; set before `node`, but in an added database on demand */
@@ -38,7 +38,7 @@ struct registry_hooks {
     int (*serve_call)(void *ctx, const uint8_t *body, size_t n, struct service_reply *r, struct err *e);
     /* Asks the host process for a checkpoint, through this connection. */
     int (*checkpoint)(struct hosted *h, struct dfile *f, struct err *e);
-    /* Has the host process call added_serve. DUST_EXISTS: that is this process. */
+    /* Has the host process call added_registry_serve. DUST_EXISTS: that is this process. */
     int (*open_in_host)(
         struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e);
     /* Runs in a forked child, before the registry forgets the parent's members. */

@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 #include "ext/member/begin.h"
 #include "ext/member/first_use.h"
 #include "ext/member/relocate.h"
@@ -232,7 +232,7 @@ static int host_and_serve(struct hosted *h, struct node_options *opt, struct err
     struct node *node;
     int rv;
 
-    opt->hooks = added_hooks(h);
+    opt->hooks = added_registry_hooks(h);
     rv = host(h->db, &h->given, opt, &node, e);
 
     if (rv != DUST_OK) {

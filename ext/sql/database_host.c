@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 #include "raft/databases/name_wait.h"
 #include "raft/databases/placement.h"
 #include "raft/identity/root.h"
@@ -214,9 +214,10 @@ static int open_for_client(struct hosted *h, const struct cell *args, uint64_t t
 {
     int64_t timeout_ms = cell_get_int(&args[2]);
     uint64_t id = 0;
-    int rv = args[0].type == CELL_TEXT && h->first == NULL && timeout_ms > 0 && timeout_ms <= CALL_WAIT_MAX_MS
-                 ? added_serve(h, args[0].text, cell_get_int(&args[1]) != 0, token, (uint32_t)timeout_ms, &id, e)
-                 : err_set(e, DUST_MISUSE, "malformed request from a client process");
+    int rv =
+        args[0].type == CELL_TEXT && h->first == NULL && timeout_ms > 0 && timeout_ms <= CALL_WAIT_MAX_MS
+            ? added_registry_serve(h, args[0].text, cell_get_int(&args[1]) != 0, token, (uint32_t)timeout_ms, &id, e)
+            : err_set(e, DUST_MISUSE, "malformed request from a client process");
 
     if (rv == DUST_OK) {
         cell_int(row_new(out), id);

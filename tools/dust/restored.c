@@ -6,7 +6,7 @@
  * Invariants
  *   - The directory is complete and on disk before the first database is in place.
  *   - While it exists, the member admits no other (raft/membership/admit.c) and creates no database
- *     (ext/member/added.c), and the command starts neither the archiver nor the program. So nobody takes a missing database for a new one.
+ *     (ext/member/added_registry.c), and the command starts neither the archiver nor the program. So nobody takes a missing database for a new one.
  *   - No file is replaced, and no link below the root is followed.
  *
  * Failure cases

@@ -17,7 +17,7 @@
  *   - The database was dropped, or its file removed: the entry is withdrawn, and its connections get an error.
  *   - The process forks: the child withdraws all entries, and never frees them.
  */
-#include "ext/member/added.h"
+#include "ext/member/added_registry.h"
 
 #include <pthread.h>
 #include <sqlite3ext.h>
@@ -48,9 +48,9 @@
 #define LISTEN_MS 200U /* for the host's new thread to listen */
 #define LISTEN_NS 200000
 
-struct added {
+struct added_database {
     struct hosted h;
-    struct added *next;
+    struct added_database *next;
     bool is_held, is_admitted, is_withdrawn;
     pthread_mutex_t serving; /* while h.service is started or stopped */
     bool is_stopped;         /* under `serving` */
@@ -58,18 +58,18 @@ struct added {
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct added *entries;
+static struct added_database *entries;
 
-static struct added *entry_of(const struct database *db)
+static struct added_database *entry_of(const struct database *db)
 {
     return db->owner;
 }
 
 /* ---- entries ---- */
 
-static int new_entry(struct hosted *first, const char *path, uint64_t id, struct added **out, struct err *e)
+static int new_entry(struct hosted *first, const char *path, uint64_t id, struct added_database **out, struct err *e)
 {
-    struct added *a = calloc(1, sizeof *a);
+    struct added_database *a = calloc(1, sizeof *a);
     int rv = a != NULL ? database_prepare(&a->h.db, first->lib->base, path, &first->db->options, e) : DUST_NOMEM;
 
     if (rv != DUST_OK) {
@@ -91,7 +91,7 @@ static int new_entry(struct hosted *first, const char *path, uint64_t id, struct
     return DUST_OK;
 }
 
-static void free_entry(struct added *a)
+static void free_entry(struct added_database *a)
 {
     if (a != NULL) {
         attachment_stop(a->h.db);
@@ -104,10 +104,10 @@ static void free_entry(struct added *a)
 }
 
 /* Releases the mutex, and frees the entry if nobody has it. */
-static void unlock_and_free(struct added *a)
+static void unlock_and_free(struct added_database *a)
 {
     bool is_unused = !a->is_held && atomic_load(&a->h.db->n_files) == 0 && !atomic_load(&a->h.gone);
-    struct added **at = &entries;
+    struct added_database **at = &entries;
 
     while (is_unused && *at != a) {
         at = &(*at)->next;
@@ -119,7 +119,7 @@ static void unlock_and_free(struct added *a)
     free_entry(is_unused ? a : NULL);
 }
 
-static bool is_over(struct added *a)
+static bool is_over(struct added_database *a)
 {
     bool has_left = atomic_load(&a->h.db->left) || atomic_load(&a->h.first->gone);
     struct store *store = a->is_held || has_left ? NULL : database_bound(a->h.db);
@@ -131,9 +131,9 @@ static bool is_over(struct added *a)
 }
 
 /* With the mutex. */
-static struct added *find(const char *path, size_t len)
+static struct added_database *find(const char *path, size_t len)
 {
-    for (struct added *a = entries; a != NULL; a = a->next) {
+    for (struct added_database *a = entries; a != NULL; a = a->next) {
         if (!a->is_withdrawn && strncmp(a->h.db->path, path, len) == 0 && a->h.db->path[len] == '\0') {
             a->is_withdrawn = is_over(a);
             if (!a->is_withdrawn) {
@@ -144,15 +144,15 @@ static struct added *find(const char *path, size_t len)
     return NULL;
 }
 
-static void insert(struct added *a)
+static void insert(struct added_database *a)
 {
     a->next = entries;
     entries = a;
 }
 
-static struct added *pin(const char *path)
+static struct added_database *pin(const char *path)
 {
-    struct added *a;
+    struct added_database *a;
 
     pthread_mutex_lock(&mutex);
     a = find(path, strlen(path));
@@ -164,7 +164,7 @@ static struct added *pin(const char *path)
     return a;
 }
 
-void added_unpin(struct database *db)
+void added_registry_unpin(struct database *db)
 {
     pthread_mutex_lock(&mutex);
     atomic_fetch_sub(&db->n_files, 1);
@@ -172,7 +172,7 @@ void added_unpin(struct database *db)
 }
 
 /* For an entry that the caller has pinned. A database stays awake for a while after its last connection. */
-static bool is_replaced_since_close(struct added *a)
+static bool is_replaced_since_close(struct added_database *a)
 {
     struct database *db = a->h.db;
 
@@ -185,18 +185,18 @@ static bool is_replaced_since_close(struct added *a)
     return replaced_since_close(&a->h);
 }
 
-struct hosted *added_pin(const char *path)
+struct hosted *added_registry_pin(const char *path)
 {
-    struct added *a = pin(path);
+    struct added_database *a = pin(path);
 
     if (a != NULL && (database_in_place(a->h.db, NULL) != DUST_OK || is_replaced_since_close(a))) {
-        added_unpin(a->h.db);
+        added_registry_unpin(a->h.db);
         return NULL;
     }
     return a != NULL ? &a->h : NULL;
 }
 
-bool added_is_open(const char *path, int len)
+bool added_registry_is_open(const char *path, int len)
 {
     bool is_open;
 
@@ -208,7 +208,7 @@ bool added_is_open(const char *path, int len)
 
 /* ---- serving client processes ---- */
 
-static int serve(struct added *a, struct err *e)
+static int serve(struct added_database *a, struct err *e)
 {
     int rv = DUST_OK;
 
@@ -222,7 +222,7 @@ static int serve(struct added *a, struct err *e)
     return rv;
 }
 
-static void stop_serving(struct added *a, void (*stop)(struct service *s))
+static void stop_serving(struct added_database *a, void (*stop)(struct service *s))
 {
     pthread_mutex_lock(&a->serving);
     a->is_stopped = true;
@@ -234,7 +234,7 @@ static void stop_serving(struct added *a, void (*stop)(struct service *s))
 
 static int acquire(void *ctx, const char *path, uint64_t id, struct database **out, struct err *e)
 {
-    struct added *fresh, *a;
+    struct added_database *fresh, *a;
     int rv = new_entry(ctx, path, id, &fresh, e);
 
     if (rv != DUST_OK) {
@@ -262,7 +262,7 @@ static int acquire(void *ctx, const char *path, uint64_t id, struct database **o
 
 static void admit(struct database *db, struct node *n)
 {
-    struct added *a = entry_of(db);
+    struct added_database *a = entry_of(db);
     struct err e;
 
     if (atomic_exchange(&a->h.node, n) != NULL) {
@@ -305,7 +305,7 @@ static void revoke_entry(struct database *db)
 
 static void release(struct database *db)
 {
-    struct added *a = entry_of(db);
+    struct added_database *a = entry_of(db);
 
     pthread_mutex_lock(&mutex);
     a->is_held = false;
@@ -313,7 +313,7 @@ static void release(struct database *db)
     unlock_and_free(a);
 }
 
-struct database_hooks added_hooks(struct hosted *first)
+struct database_hooks added_registry_hooks(struct hosted *first)
 {
     return (struct database_hooks){.ctx = first,
         .acquire = acquire,
@@ -346,7 +346,7 @@ static int prepare(void *lib, const char *path, struct err *e)
 
 static void reopen_if_replaced(struct hosted *first, const char *path)
 {
-    struct added *a = pin(path);
+    struct added_database *a = pin(path);
 
     if (a == NULL) {
         return;
@@ -354,12 +354,12 @@ static void reopen_if_replaced(struct hosted *first, const char *path)
     if (is_replaced_since_close(a)) {
         node_reopen_database(first->node, a->h.db->id, true);
     }
-    added_unpin(a->h.db);
+    added_registry_unpin(a->h.db);
 }
 
 /* DUST_AGAIN: it has gone back to sleep already. */
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
-    uint32_t timeout_ms, struct added **out, struct err *e)
+    uint32_t timeout_ms, struct added_database **out, struct err *e)
 {
     const struct import_hook hook = {
         .page_size = default_page_size, .prepare = prepare, .ctx = first->lib, .token = token};
@@ -399,17 +399,17 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
     *out = pin(path);
     if (*out != NULL && (database_in_place((*out)->h.db, NULL) != DUST_OK || is_replaced_since_close(*out))) {
         node_reopen_database(first->node, (*out)->h.db->id, false);
-        added_unpin((*out)->h.db);
+        added_registry_unpin((*out)->h.db);
         *out = NULL;
     }
     return *out != NULL ? DUST_OK : err_set(e, DUST_AGAIN, "%s keeps being closed; try again", path);
 }
 
-int added_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
+int added_registry_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
     uint64_t *id, struct err *e)
 {
     OFF_STACK(char, path, PATH_SIZE + DATABASE_NAME_MAX + 8);
-    struct added *a = NULL;
+    struct added_database *a = NULL;
     OFF_STACK(struct root, root, 1);
     int rv = database_name_check(name, strlen(name), e);
 
@@ -422,7 +422,7 @@ int added_serve(struct hosted *first, const char *name, bool may_create, uint64_
     if (a != NULL) {
         *id = a->h.db->id;
         rv = serve(a, e);
-        added_unpin(a->h.db);
+        added_registry_unpin(a->h.db);
     }
     return rv;
 }
@@ -431,7 +431,7 @@ int added_serve(struct hosted *first, const char *name, bool may_create, uint64_
 
 static int wake_again(void *ctx, struct err *e)
 {
-    struct added *a = ctx;
+    struct added_database *a = ctx;
     struct err why;
     uint64_t id = 0;
     int rv = registry_open_in_host(a->h.first, a->name, false, WAKE_MS, &id, &why);
@@ -444,7 +444,7 @@ static int wake_again(void *ctx, struct err *e)
 
 static int take_over(void *ctx, struct database *db, struct err *e)
 {
-    struct added *a = ctx;
+    struct added_database *a = ctx;
     int rv = node_open_database(a->h.first->node, a->name, db->path, NULL, WAKE_MS, e);
 
     if (rv == DUST_NOTFOUND || (rv == DUST_OK && atomic_load(&a->h.node) == NULL)) {
@@ -455,10 +455,10 @@ static int take_over(void *ctx, struct database *db, struct err *e)
 }
 
 static int attach(
-    struct hosted *first, const char *name, const char *path, uint64_t id, struct added **out, struct err *e)
+    struct hosted *first, const char *name, const char *path, uint64_t id, struct added_database **out, struct err *e)
 {
     uint64_t until = clock_ms() + LISTEN_MS;
-    struct added *a;
+    struct added_database *a;
     int rv = new_entry(first, path, id, &a, e);
 
     if (rv != DUST_OK) {
@@ -489,11 +489,11 @@ static int attach(
     return err_set(e, DUST_AGAIN, "the member's host process does not serve %s; try again", path);
 }
 
-int added_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e)
+int added_registry_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e)
 {
     uint32_t timeout_ms = first->db->options.timeout_ms;
     uint64_t until = clock_ms() + timeout_ms, id = 0, failed_id = 0, token = fencing_token_for(first->db->path);
-    struct added *a = NULL;
+    struct added_database *a = NULL;
     OFF_STACK(struct root, root, 1);
     int rv = root_load(first->db->path, root, e);
     const char *name = root_name_of(root, path);
@@ -521,9 +521,9 @@ int added_open(struct hosted *first, const char *path, bool may_create, struct h
 /* ---- the end of the process, and fork ---- */
 
 /* Pins the member's next entry after `a`, and unpins that. */
-static struct added *next_of(const struct hosted *first, struct added *a)
+static struct added_database *next_of(const struct hosted *first, struct added_database *a)
 {
-    struct added *next;
+    struct added_database *next;
 
     pthread_mutex_lock(&mutex);
     next = a != NULL ? a->next : entries;
@@ -535,14 +535,14 @@ static struct added *next_of(const struct hosted *first, struct added *a)
     }
     pthread_mutex_unlock(&mutex);
     if (a != NULL) {
-        added_unpin(a->h.db);
+        added_registry_unpin(a->h.db);
     }
     return next;
 }
 
-void added_stop(struct hosted *first)
+void added_registry_stop(struct hosted *first)
 {
-    for (struct added *a = next_of(first, NULL); a != NULL; a = next_of(first, a)) {
+    for (struct added_database *a = next_of(first, NULL); a != NULL; a = next_of(first, a)) {
         attachment_stop(a->h.db);
         stop_serving(a, service_stop);
     }
@@ -556,7 +556,7 @@ static bool is_parents(int fd, void *ctx)
     (void)ctx;
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     len = readlink(link, target, sizeof target);
-    for (const struct added *a = entries; a != NULL && len > 0; a = a->next) {
+    for (const struct added_database *a = entries; a != NULL && len > 0; a = a->next) {
         size_t n = strlen(a->h.db->dir);
 
         if (!atomic_load(&a->h.gone) && (size_t)len > n && memcmp(target, a->h.db->dir, n) == 0 && target[n] == '/') {
@@ -566,13 +566,13 @@ static bool is_parents(int fd, void *ctx)
     return false;
 }
 
-void added_forked(void)
+void added_registry_forked(void)
 {
     pthread_mutex_init(&mutex, NULL);
     if (entries != NULL) {
         fd_close_those(is_parents, NULL);
     }
-    for (struct added *a = entries; a != NULL; a = a->next) {
+    for (struct added_database *a = entries; a != NULL; a = a->next) {
         a->is_withdrawn = true;
         if (!atomic_exchange(&a->h.gone, true)) {
             service_forked(a->is_stopped ? NULL : a->h.service);
