@@ -8,7 +8,7 @@ dustext_sources = files(
   'util/target.c',
 
   'member/added_registry.c',
-  'member/adding.c',
+  'member/add_on_open.c',
   'member/begin.c',
   'member/classify.c',
   'member/close_guard.c',

@@ -133,7 +133,7 @@ static int start(struct opening *op, struct err *e)
         rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, &op->o, false, e) : rv;
     }
     rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
-    return rv == DUST_OK || (still_selects(op) && !adding_is_due(op, rv)) ? rv : DUST_AGAIN;
+    return rv == DUST_OK || (still_selects(op) && !add_on_open_is_due(op, rv)) ? rv : DUST_AGAIN;
 }
 
 /* Members may give their first database different names, and then only the program knows which file is meant. */
@@ -149,9 +149,9 @@ static int join(struct opening *op, struct err *e)
 
     if (rv == DUST_OK && op->name == op->uri && op->o.patterns != NULL && op->o.bootstrap_expect == 0 &&
         op->state == PATH_PLAIN && !placement_is_free(op->lib->base, op->name)) {
-        rv = adding_join_beside(op, e);
+        rv = add_on_open_join_beside(op, e);
         if (rv != DUST_NOTFOUND) {
-            return adding_is_due(op, rv) && !op->is_pinned ? DUST_AGAIN : rv;
+            return add_on_open_is_due(op, rv) && !op->is_pinned ? DUST_AGAIN : rv;
         }
         rv = DUST_OK;
     }
@@ -166,13 +166,14 @@ static int join(struct opening *op, struct err *e)
             op->first_name);
     }
     if (rv == DUST_REFUSED && op->first_name[0] != '\0') {
-        return !op->is_probe && (op->name == op->uri || is_directory_member(op->name)) ? adding_follow_redirect(op, e)
-                                                                                       : rv;
+        return !op->is_probe && (op->name == op->uri || is_directory_member(op->name))
+                   ? add_on_open_follow_redirect(op, e)
+                   : rv;
     }
     if (rv == DUST_NOLEADER && op->o.bootstrap_expect != 0) {
         return rv; /* its time is up, although it may have become the first member */
     }
-    return rv == DUST_OK || (still_selects(op) && !adding_is_due(op, rv)) ? rv : DUST_AGAIN;
+    return rv == DUST_OK || (still_selects(op) && !add_on_open_is_due(op, rv)) ? rv : DUST_AGAIN;
 }
 
 /* A start writes to the file before it takes the host lock. So it waits while another process has that lock, and may be
@@ -293,7 +294,7 @@ static action *const actions[PATH_STATE_COUNT][REQUEST_COUNT] = {
     [PATH_PLAIN]               = {open_plain,       open_plain,       start,             join},
     [PATH_COPY_OF_SINGLE]      = {open_plain,       make_plain,       make_plain,        make_plain},
     [PATH_COPY]                = {open_plain,       read_copy,        refuse_copy,       refuse_copy},
-    [PATH_ADDED]               = {adding_open,       adding_open,       adding_open,        adding_open},
+    [PATH_ADDED]               = {add_on_open,       add_on_open,       add_on_open,        add_on_open},
     [PATH_LEFTOVER]            = {resume,           resume,           start_on_leftover, join},
     [PATH_ABANDONED]           = {resume,           resume,           resume,            join},
     [PATH_MOVED]               = {release_old_name, release_old_name, release_old_name,  release_old_name},

@@ -1,4 +1,4 @@
-/* What open.c and adding.c share. */
+/* What open.c and add_on_open.c share. */
 #ifndef DUST_EXT_MEMBER_OPEN_IMPL_H
 #define DUST_EXT_MEMBER_OPEN_IMPL_H
 
@@ -39,19 +39,19 @@ int opening_run(struct opening *op, struct err *e);
 bool opening_may_write(const struct opening *op);
 int opening_read_with_warning(struct opening *op, const struct err *why);
 
-/* ---- adding.c ---- */
+/* ---- add_on_open.c ---- */
 
 /* The action for PATH_ADDED. */
-int adding_open(struct opening *op, struct err *e);
+int add_on_open(struct opening *op, struct err *e);
 
 /* The leader has named the cluster's first database. The member joins with that, and this file is added to it. */
-int adding_follow_redirect(struct opening *op, struct err *e);
+int add_on_open_follow_redirect(struct opening *op, struct err *e);
 
 /* A file with content cannot join, but can be imported once the member has joined with another. DUST_NOTFOUND: it has
  * the name of the cluster's first database, or the leader does not tell. */
-int adding_join_beside(struct opening *op, struct err *e);
+int add_on_open_join_beside(struct opening *op, struct err *e);
 
 /* Has another file got the address meanwhile, as the first database of a member that this one belongs to? */
-bool adding_is_due(struct opening *op, int rv);
+bool add_on_open_is_due(struct opening *op, int rv);
 
 #endif

@@ -110,7 +110,7 @@ static bool was_set_aside(const struct opening *op)
            database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
 }
 
-int adding_open(struct opening *op, struct err *e)
+int add_on_open(struct opening *op, struct err *e)
 {
     struct hosted *first;
     int rv;
@@ -155,7 +155,7 @@ static int link_to_first(struct opening *op, const char *name, struct err *e)
         e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name, op->name);
 }
 
-int adding_follow_redirect(struct opening *op, struct err *e)
+int add_on_open_follow_redirect(struct opening *op, struct err *e)
 {
     OFF_STACK(char, dir, PATH_SIZE);
     char name[DATABASE_NAME_MAX + 1];
@@ -177,7 +177,7 @@ int adding_follow_redirect(struct opening *op, struct err *e)
     return add_to(op, first, e);
 }
 
-int adding_join_beside(struct opening *op, struct err *e)
+int add_on_open_join_beside(struct opening *op, struct err *e)
 {
     struct hosted *first;
     struct stat st;
@@ -198,10 +198,10 @@ int adding_join_beside(struct opening *op, struct err *e)
         return DUST_NOTFOUND; /* a leader of 0.2.0 names no file. Any other refusal is repeated for the file itself */
     }
     choose_first(op, op->first_name);
-    return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : adding_follow_redirect(op, e);
+    return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : add_on_open_follow_redirect(op, e);
 }
 
-bool adding_is_due(struct opening *op, int rv)
+bool add_on_open_is_due(struct opening *op, int rv)
 {
     struct err why;
 
