@@ -88,7 +88,7 @@ static struct server *start(const struct http_options *options, char error[HTTP_
     s->options = *options;
     clock_gettime(CLOCK_REALTIME, &s->started);
     s->data.sequence_number = (uint64_t)s->started.tv_sec * NS_PER_SECOND + (uint64_t)s->started.tv_nsec;
-    s->first = (struct served){.server = s, .path = s->path};
+    s->first = (struct http_database){.server = s, .path = s->path};
     s->watchdog = watchdog_start(&s->stopping);
     s->first.sessions = s->watchdog != NULL ? sessions_new(&s->first) : NULL;
     if (s->first.sessions != NULL && check_options(options, error)) {

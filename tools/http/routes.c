@@ -146,7 +146,7 @@ static void admit_database(const struct route *route, struct http_request *r, si
         reply_error(r, MHD_HTTP_BAD_REQUEST, "%s", e.text);
     } else if (name_size != 0) {
         memcpy(r->database, r->path + 1, name_size);
-    } else if ((route->flags & TABLES) != 0 && served_is_directory(&r->server->first)) {
+    } else if ((route->flags & TABLES) != 0 && http_database_is_directory(&r->server->first)) {
         reply_error(r, MHD_HTTP_NOT_FOUND,
             "this member serves a directory, so the URL must name a database: /NAME%s. GET /databases lists them, and "
             "PUT /NAME/db creates one",

@@ -117,7 +117,7 @@ static void for_each_row(struct survey *s, const char *sql, void (*look)(struct 
     sqlite3_finalize(rows);
 }
 
-void load_warnings_init(struct load_warnings *w, struct served *d)
+void load_warnings_init(struct load_warnings *w, struct http_database *d)
 {
     struct server *server = d->server;
     char error[HTTP_ERROR_MAX];

@@ -16,7 +16,7 @@ struct load_warnings {
 };
 
 /* Looks at the database as it is now, without writing, and logs each warning. */
-void load_warnings_init(struct load_warnings *w, struct served *d);
+void load_warnings_init(struct load_warnings *w, struct http_database *d);
 void load_warnings_deinit(struct load_warnings *w);
 
 #endif

@@ -13,7 +13,7 @@ static bool choose_database(struct http_request *r, struct feed_query *q)
 
     if (all && r->database[0] != '\0') {
         reply_error(r, MHD_HTTP_BAD_REQUEST, "the URL has both a database's name and \"all\". Leave one of them out");
-    } else if (!all && served_is_directory(r->served)) {
+    } else if (!all && http_database_is_directory(r->served)) {
         reply_error(r, MHD_HTTP_NOT_FOUND,
             "this member serves a directory, so the URL must name a database: /NAME/changes. GET /databases lists "
             "them, and /changes?all follows all of them");

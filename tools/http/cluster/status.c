@@ -120,7 +120,7 @@ static void add_nodes(json_object *nodes, const struct view *v)
     }
 }
 
-static void add_store(json_object *store, const struct served *d, const struct view *v)
+static void add_store(json_object *store, const struct http_database *d, const struct view *v)
 {
     struct server *server = d->server;
     bool led = field_int(v->status, "leader_id") != 0;
@@ -183,7 +183,7 @@ static void add_process(json_object *root)
     put_text(part, "os", system.sysname);
 }
 
-static void add_rqlite(json_object *root, const struct served *d, const struct view *v)
+static void add_rqlite(json_object *root, const struct http_database *d, const struct view *v)
 {
     const struct server *server = d->server;
     json_object *part;

@@ -23,7 +23,7 @@ struct http_request {
     char *target;     /* the path and the query, as they were sent */
     struct spool body;
     char database[DATABASE_NAME_MAX + 1]; /* the name before the route in the path, or "" */
-    struct served *served;                /* that database while the handler runs; otherwise the first one */
+    struct http_database *served;         /* that database while the handler runs; otherwise the first one */
     uint64_t started_us;                  /* by clock_us(), when the body was complete */
     bool is_for_events;                   /* its route answers with server-sent events */
 

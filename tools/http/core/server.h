@@ -10,8 +10,8 @@
 #include <time.h>
 
 #include "tools/http/core/data_state.h"
+#include "tools/http/core/http_database.h"
 #include "tools/http/core/module.h"
-#include "tools/http/core/served.h"
 #include "tools/http/util/stats.h"
 
 /* The release of rqlite whose API this follows. Clients read it from X-Rqlite-Version. */
@@ -31,7 +31,7 @@ struct server {
     struct data_state data;
     struct users *users; /* NULL without --auth */
     struct watchdog *watchdog;
-    struct served first;
+    struct http_database first;
     struct serving *serving; /* the other databases */
     struct listener *listener;
 };

@@ -78,7 +78,7 @@ static unsigned count_waiters(const struct waiting_insert *w)
     return n;
 }
 
-static enum combined insert_all(struct served *d, struct waiting_insert *all)
+static enum combined insert_all(struct http_database *d, struct waiting_insert *all)
 {
     struct server *server = d->server;
     char error[HTTP_ERROR_MAX];
@@ -159,7 +159,7 @@ static void wait_in_list(struct combining *c, struct waiting_insert *w)
 }
 
 /* Releases the mutex while it inserts. */
-static void lead(struct served *d, struct waiting_insert *leader)
+static void lead(struct http_database *d, struct waiting_insert *leader)
 {
     if (leader->next == NULL) {
         leader->insert->has_room = true;
@@ -176,7 +176,7 @@ static void lead(struct served *d, struct waiting_insert *leader)
     }
 }
 
-enum combined combine_begin(struct served *d, struct insert *insert)
+enum combined combine_begin(struct http_database *d, struct insert *insert)
 {
     struct waiting_insert w = {.insert = insert, .state = WAITING, .result = COMBINED_ALONE};
 
@@ -197,7 +197,7 @@ enum combined combine_begin(struct served *d, struct insert *insert)
     return w.result;
 }
 
-void combine_end(struct served *d, const struct insert *insert)
+void combine_end(struct http_database *d, const struct insert *insert)
 {
     if (insert->has_room) {
         pthread_mutex_lock(&mutex);

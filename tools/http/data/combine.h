@@ -31,9 +31,9 @@ struct insert {
     bool has_room;           /* for combine_end */
 };
 
-enum combined combine_begin(struct served *d, struct insert *insert);
+enum combined combine_begin(struct http_database *d, struct insert *insert);
 
 /* Call it once the insert is over, also after it has run alone. */
-void combine_end(struct served *d, const struct insert *insert);
+void combine_end(struct http_database *d, const struct insert *insert);
 
 #endif

@@ -33,7 +33,7 @@ struct entry {
 
 struct queue {
     struct server *server;
-    struct served *served;
+    struct http_database *served;
     pthread_t thread;
     bool joined;
     _Atomic uint64_t deadline_ms, last_written;
@@ -81,7 +81,7 @@ static void write_batch(struct queue *q, struct write_job *job)
     struct session *session;
 
     while ((session = session_take_for_server(q->served, SESSION_WRITE, LEVEL_LOCAL, job->error)) == NULL) {
-        if (clock_ms() >= atomic_load(&q->deadline_ms) || served_is_gone(q->served->path, q->served->id)) {
+        if (clock_ms() >= atomic_load(&q->deadline_ms) || http_database_is_gone(q->served->path, q->served->id)) {
             return;
         }
         poll(NULL, 0, SESSION_RETRY_MS);
@@ -179,7 +179,7 @@ static void *run(void *arg)
 
 /* ---- for the server ---- */
 
-struct queue *queue_new(struct served *d)
+struct queue *queue_new(struct http_database *d)
 {
     struct queue *q = calloc(1, sizeof *q);
 

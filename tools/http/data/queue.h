@@ -47,7 +47,7 @@ struct queue_receipt {
 };
 
 /* NULL if there is no memory or no thread. */
-struct queue *queue_new(struct served *d);
+struct queue *queue_new(struct http_database *d);
 
 /* Refuses anything further, and starts the time limit for writing what is queued. NULL is fine, here and below. */
 void queue_begin_stop(struct queue *q);

@@ -523,7 +523,7 @@ static int lock_wait_ms(const struct write_job *job)
 void writer_run(struct write_job *job)
 {
     struct server *server = job->patience.server;
-    struct served *d = session_served(job->patience.session);
+    struct http_database *d = session_served(job->patience.session);
     struct writer w = {.job = job, .session = job->patience.session, .db = session_db(job->patience.session)};
     int64_t earlier_id = atomic_load(&d->last_insert_id);
 

@@ -94,7 +94,8 @@ static bool check_free(struct http_request *r, const char *path)
     struct found found;
 
     if ((!is_taken(path, "") && !is_taken(path, DATA_SUFFIX)) ||
-        (lookup_confirmed(r, &found) && found.exists && (has_content(&found) || !served_is_gone(path, found.id)))) {
+        (lookup_confirmed(r, &found) && found.exists &&
+            (has_content(&found) || !http_database_is_gone(path, found.id)))) {
         return true;
     }
     if (r->status == 0) {

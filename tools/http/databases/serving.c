@@ -24,7 +24,7 @@
 #define OPEN_MOST 256u /* each has a thread for its queue, and SQLite's caches */
 
 struct place {
-    struct served served; /* first, so that a request's pointer leads here */
+    struct http_database served; /* first, so that a request's pointer leads here */
     struct place *next;
     unsigned requests;
     uint64_t used_ms;
@@ -68,7 +68,7 @@ static struct place *place_new(struct server *server, const char *name, const st
     }
     snprintf(p->name, sizeof p->name, "%s", name);
     memcpy(p->path, found->path, sizeof p->path);
-    p->served = (struct served){.server = server, .id = found->id, .path = p->path};
+    p->served = (struct http_database){.server = server, .id = found->id, .path = p->path};
     p->served.sessions = sessions_new(&p->served);
     p->served.queue = p->served.sessions != NULL ? queue_new(&p->served) : NULL;
     if (p->served.queue == NULL) {
@@ -172,9 +172,9 @@ static struct place *find_or_add(struct serving *all, const char *name, const st
 
 /* ---- for requests ---- */
 
-static struct served *take_known(struct serving *all, const char *name)
+static struct http_database *take_known(struct serving *all, const char *name)
 {
-    struct served *d = NULL;
+    struct http_database *d = NULL;
 
     pthread_mutex_lock(&all->mutex);
     if (strcmp(name, all->first_name) == 0) {
@@ -233,7 +233,7 @@ static bool look_up(struct http_request *r, struct found *found)
     }
     until = clock_ms() + FILE_WAIT_MS;
     while (found->exists && !is_broken(found) &&
-           (strcmp(found->state, "importing") == 0 || served_is_gone(found->path, found->id))) {
+           (strcmp(found->state, "importing") == 0 || http_database_is_gone(found->path, found->id))) {
         if (clock_ms() >= until || atomic_load(&r->server->stopping)) {
             reply_error(r, 503,
                 "the database \"%s\" has no content on this member yet. Retry later. If its creation was interrupted, "
@@ -256,12 +256,12 @@ static bool look_up(struct http_request *r, struct found *found)
 
 bool serving_take(struct http_request *r)
 {
-    struct served *known = take_known(r->server->serving, r->database);
+    struct http_database *known = take_known(r->server->serving, r->database);
     struct found found;
 
     if (known != NULL) {
         r->served = known;
-        if (!served_is_gone(known->path, known->id)) {
+        if (!http_database_is_gone(known->path, known->id)) {
             return true;
         }
         serving_forget(r->server->serving, known->id);

@@ -21,12 +21,12 @@ static bool is_failure_of_member(int code)
 
 bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
 {
-    const struct served *d = session_served(p->session);
+    const struct http_database *d = session_served(p->session);
     int code = rc & 0xff;
     bool aborted = code == SQLITE_BUSY || code == SQLITE_INTERRUPT;
 
-    if (served_is_gone(d->path, d->id)) {
-        snprintf(error, HTTP_ERROR_MAX, SERVED_DROPPED);
+    if (http_database_is_gone(d->path, d->id)) {
+        snprintf(error, HTTP_ERROR_MAX, HTTP_DATABASE_DROPPED);
         return false;
     }
     if (!aborted && !(p->queued && is_failure_of_member(code))) {

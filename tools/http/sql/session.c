@@ -20,7 +20,7 @@ struct session {
     struct session *next; /* among the idle ones */
     enum session_kind kind;
     sqlite3 *db;
-    uint64_t stamp; /* served_stamp, from just before it was opened */
+    uint64_t stamp; /* http_database_stamp, from just before it was opened */
     sqlite3_stmt *kept;
     enum level level;
     uint64_t freshness_ms;
@@ -36,7 +36,7 @@ struct pool {
 };
 
 struct sessions {
-    struct served *served;
+    struct http_database *served;
     struct watchdog *watchdog; /* the server's */
     pthread_mutex_t mutex;
     unsigned in_use;
@@ -91,12 +91,12 @@ static void close_session(struct session *s)
 }
 
 /* Opening a file without a label could import it, and a link could lead to any file. */
-static bool may_open(const struct served *d, char error[HTTP_ERROR_MAX])
+static bool may_open(const struct http_database *d, char error[HTTP_ERROR_MAX])
 {
     char real[PATH_MAX];
 
-    if (served_is_gone(d->path, d->id)) {
-        snprintf(error, HTTP_ERROR_MAX, SERVED_DROPPED);
+    if (http_database_is_gone(d->path, d->id)) {
+        snprintf(error, HTTP_ERROR_MAX, HTTP_DATABASE_DROPPED);
         return false;
     }
     if (d->id != 0 && realpath(d->path, real) != NULL && strcmp(real, d->path) != 0) {
@@ -130,7 +130,7 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
     }
     s->all = all;
     s->kind = kind;
-    s->stamp = served_stamp(all->served);
+    s->stamp = http_database_stamp(all->served);
     if (sqlite3_open_v2(all->served->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
         configure(s) != SQLITE_OK) {
         snprintf(error, HTTP_ERROR_MAX, "cannot open the database: %s", sqlite3_errmsg(s->db));
@@ -138,7 +138,7 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
         return NULL;
     }
     if (!has_right_id(s)) {
-        snprintf(error, HTTP_ERROR_MAX, SERVED_DROPPED);
+        snprintf(error, HTTP_ERROR_MAX, HTTP_DATABASE_DROPPED);
         close_session(s);
         return NULL;
     }
@@ -164,7 +164,7 @@ static void return_to_pool(struct sessions *all, enum session_kind kind, struct 
 }
 
 struct session *session_take_for_server(
-    struct served *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
+    struct http_database *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
 {
     struct timespec until = deadline_in_ms(WAIT_MS);
     struct sessions *all = d->sessions;
@@ -182,7 +182,7 @@ struct session *session_take_for_server(
     pool->open += has_room;
     all->in_use += s != NULL || has_room;
     pthread_mutex_unlock(&all->mutex);
-    if (s != NULL && s->stamp != served_stamp(d)) {
+    if (s != NULL && s->stamp != http_database_stamp(d)) {
         close_session(s);
         has_room = true;
     }
@@ -208,7 +208,8 @@ struct session *session_take(struct http_request *r, enum session_kind kind, enu
     return session_take_of(r, r->served, kind, level);
 }
 
-struct session *session_take_of(struct http_request *r, struct served *d, enum session_kind kind, enum level level)
+struct session *session_take_of(
+    struct http_request *r, struct http_database *d, enum session_kind kind, enum level level)
 {
     char error[HTTP_ERROR_MAX];
     struct session *s = session_take_for_server(d, kind, level, error);
@@ -251,7 +252,7 @@ sqlite3 *session_db(const struct session *s)
     return s->db;
 }
 
-struct served *session_served(const struct session *s)
+struct http_database *session_served(const struct session *s)
 {
     return s->all->served;
 }
@@ -380,7 +381,7 @@ const char *session_error(struct session *s)
     return s->error;
 }
 
-struct sessions *sessions_new(struct served *d)
+struct sessions *sessions_new(struct http_database *d)
 {
     struct sessions *all = calloc(1, sizeof *all);
 

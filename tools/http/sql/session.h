@@ -45,11 +45,12 @@ struct session;
 struct session *session_take(struct http_request *r, enum session_kind kind, enum level level);
 
 /* The same for another database. */
-struct session *session_take_of(struct http_request *r, struct served *d, enum session_kind kind, enum level level);
+struct session *session_take_of(
+    struct http_request *r, struct http_database *d, enum session_kind kind, enum level level);
 
 /* The same without a request, so no client is watched. Returns NULL with the reason in `error`. */
 struct session *session_take_for_server(
-    struct served *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
+    struct http_database *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
 
 /* Rolls back what is open. All statements must have been finalized. NULL is fine. */
 void session_give(struct session *s);
@@ -58,7 +59,7 @@ void session_give(struct session *s);
 void session_discard(struct session *s);
 
 sqlite3 *session_db(const struct session *s);
-struct served *session_served(const struct session *s);
+struct http_database *session_served(const struct session *s);
 
 /* For read transactions that begin afterwards. `freshness_ms` counts only with LEVEL_FRESH. */
 void session_set_level(struct session *s, enum level level, uint64_t freshness_ms);
@@ -89,7 +90,7 @@ const char *session_error(struct session *s);
 
 /* ---- for the server ---- */
 
-struct sessions *sessions_new(struct served *d);
+struct sessions *sessions_new(struct http_database *d);
 
 bool sessions_are_in_use(struct sessions *all);
 

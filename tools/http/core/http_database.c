@@ -1,4 +1,4 @@
-#include "tools/http/core/served.h"
+#include "tools/http/core/http_database.h"
 
 #include <string.h>
 #include <sys/stat.h>
@@ -6,14 +6,14 @@
 #include "raft/identity/label.h"
 #include "vfs/util/data_dir.h"
 
-bool served_is_directory(const struct served *d)
+bool http_database_is_directory(const struct http_database *d)
 {
     const char *slash = strrchr(d->path, '/');
 
     return d->id == 0 && slash != NULL && strcmp(slash + 1, DIRECTORY_MEMBER) == 0;
 }
 
-bool served_is_gone(const char *path, uint64_t id)
+bool http_database_is_gone(const char *path, uint64_t id)
 {
     struct label label;
     int rv;
@@ -26,7 +26,7 @@ bool served_is_gone(const char *path, uint64_t id)
 }
 
 /* A rename replaces the label file. */
-uint64_t served_stamp(const struct served *d)
+uint64_t http_database_stamp(const struct http_database *d)
 {
     struct stat st;
 
