@@ -23,7 +23,7 @@ http_sources = files(
   'backup/load_unistr.c', 'backup/load_warnings.c',
   'cluster/cluster.c', 'cluster/cluster_change.c', 'cluster/cluster_view.c', 'cluster/metrics.c', 'cluster/status.c',
   'cluster/view_findings.c',
-  'databases/databases.c', 'databases/lookup.c', 'databases/serving.c',
+  'databases/databases.c', 'databases/lookup.c', 'databases/database_pool.c',
   'changes/changes.c', 'changes/event_stream.c',
   'console/console.c',
   'certificate.c', 'exchange.c', 'listener.c', 'module.c', 'routes.c',

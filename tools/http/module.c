@@ -10,7 +10,7 @@
 #include "tools/http/cluster/cluster.h"
 #include "tools/http/core/users.h"
 #include "tools/http/data/queue.h"
-#include "tools/http/databases/serving.h"
+#include "tools/http/databases/database_pool.h"
 #include "tools/http/listener.h"
 #include "tools/http/sql/session.h"
 #include "tools/http/util/endpoint.h"
@@ -33,12 +33,12 @@ static void stop(struct server *s)
     if (atomic_load(&s->attached)) {
         cluster_announce(s);
     }
-    serving_stop(s->serving);
+    database_pool_stop(s->database_pool);
     while (atomic_load(&s->stats.in_flight) != 0 && clock_ms() < until) {
         poll(NULL, 0, FINISH_POLL_MS);
     }
     listener_stop(s->listener);
-    serving_free(s->serving);
+    database_pool_free(s->database_pool);
     queue_free(s->first.queue);
     sessions_free(s->first.sessions);
     if (s->watchdog != NULL) {
@@ -145,8 +145,8 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
     }
     choose_url(s, session);
     session_give(session);
-    s->serving = serving_new(s); /* the listener has raised the limit on descriptors by now */
-    s->first.queue = s->serving != NULL ? queue_new(&s->first) : NULL;
+    s->database_pool = database_pool_new(s); /* the listener has raised the limit on descriptors by now */
+    s->first.queue = s->database_pool != NULL ? queue_new(&s->first) : NULL;
     if (s->first.queue == NULL) {
         snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory or threads have run out");
         return false;
@@ -161,7 +161,7 @@ static void tick(struct server *s)
 {
     cluster_announce(s);
     certificate_watch(s);
-    serving_close_idle(s->serving);
+    database_pool_close_idle(s->database_pool);
 }
 
 static void reload(struct server *s)

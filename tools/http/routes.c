@@ -18,8 +18,8 @@
 #include "tools/http/core/reply.h"
 #include "tools/http/core/users.h"
 #include "tools/http/data/data.h"
+#include "tools/http/databases/database_pool.h"
 #include "tools/http/databases/databases.h"
-#include "tools/http/databases/serving.h"
 
 enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8, PUT = 16 };
 
@@ -229,9 +229,9 @@ void route_run(const struct route *route, struct http_request *r)
     }
     if (r->database[0] == '\0' || (route->flags & MANAGES) != 0) {
         route->handler(r);
-    } else if (serving_take(r)) {
+    } else if (database_pool_take(r)) {
         route->handler(r);
-        serving_give(r);
+        database_pool_give(r);
     }
 }
 

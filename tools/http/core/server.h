@@ -32,7 +32,7 @@ struct server {
     struct users *users; /* NULL without --auth */
     struct watchdog *watchdog;
     struct http_database first;
-    struct serving *serving; /* the other databases */
+    struct database_pool *database_pool; /* the other databases */
     struct listener *listener;
 };
 

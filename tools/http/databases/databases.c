@@ -12,8 +12,8 @@
 #include "tools/http/core/access.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/core/users.h"
+#include "tools/http/databases/database_pool.h"
 #include "tools/http/databases/lookup.h"
-#include "tools/http/databases/serving.h"
 #include "tools/http/sql/member.h"
 #include "vfs/util/data_dir.h"
 
@@ -161,7 +161,7 @@ static void drop(struct http_request *r, uint64_t id)
     }
     sqlite3_finalize(stmt);
     session_give(s);
-    serving_forget(r->server->serving, id);
+    database_pool_forget(r->server->database_pool, id);
 }
 
 void databases_change(struct http_request *r)

@@ -1,4 +1,4 @@
-#include "tools/http/databases/serving.h"
+#include "tools/http/databases/database_pool.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -37,7 +37,7 @@ struct turn {
     struct turn *next;
 };
 
-struct serving {
+struct database_pool {
     struct server *server;
     unsigned open_max;
     pthread_mutex_t mutex; /* for all below, and for each place's `next`, `requests`, `used_ms` and `forgotten` */
@@ -87,7 +87,7 @@ static bool is_idle(const struct place *p)
 /* ---- the list; all under the mutex ---- */
 
 /* Closes the place that has been idle longest, if that is at least `idle_ms`. It releases the mutex meanwhile. */
-static bool close_oldest(struct serving *all, uint64_t idle_ms)
+static bool close_oldest(struct database_pool *all, uint64_t idle_ms)
 {
     struct place **oldest = NULL, *p;
     uint64_t now = clock_ms();
@@ -112,7 +112,7 @@ static bool close_oldest(struct serving *all, uint64_t idle_ms)
 }
 
 /* A database that has been renamed gets another place. */
-static struct place *find_place(const struct serving *all, uint64_t id, const char *name)
+static struct place *find_place(const struct database_pool *all, uint64_t id, const char *name)
 {
     struct place *p = all->places;
 
@@ -124,7 +124,7 @@ static struct place *find_place(const struct serving *all, uint64_t id, const ch
 
 /* Returns true once the database has a place, or there is room for one. Requests get room in the order of their arrival.
  */
-static bool await_room(struct serving *all, uint64_t id, const char *name)
+static bool await_room(struct database_pool *all, uint64_t id, const char *name)
 {
     uint64_t until = clock_ms() + ROOM_WAIT_MS;
     struct turn turn = {0}, **link = &all->line;
@@ -151,7 +151,8 @@ static bool await_room(struct serving *all, uint64_t id, const char *name)
 }
 
 /* Returns the place for this database, which is new if there was none. NULL: see `why`. */
-static struct place *find_or_add(struct serving *all, const char *name, const struct found *found, const char **why)
+static struct place *find_or_add(
+    struct database_pool *all, const char *name, const struct found *found, const char **why)
 {
     struct place *p;
 
@@ -172,7 +173,7 @@ static struct place *find_or_add(struct serving *all, const char *name, const st
 
 /* ---- for requests ---- */
 
-static struct http_database *take_known(struct serving *all, const char *name)
+static struct http_database *take_known(struct database_pool *all, const char *name)
 {
     struct http_database *d = NULL;
 
@@ -192,7 +193,7 @@ static struct http_database *take_known(struct serving *all, const char *name)
 
 static bool take_found(struct http_request *r, const struct found *found)
 {
-    struct serving *all = r->server->serving;
+    struct database_pool *all = r->server->database_pool;
     const char *why = NULL;
     struct place *p = NULL;
 
@@ -254,9 +255,9 @@ static bool look_up(struct http_request *r, struct found *found)
     return r->status == 0;
 }
 
-bool serving_take(struct http_request *r)
+bool database_pool_take(struct http_request *r)
 {
-    struct http_database *known = take_known(r->server->serving, r->database);
+    struct http_database *known = take_known(r->server->database_pool, r->database);
     struct found found;
 
     if (known != NULL) {
@@ -264,15 +265,15 @@ bool serving_take(struct http_request *r)
         if (!http_database_is_gone(known->path, known->id)) {
             return true;
         }
-        serving_forget(r->server->serving, known->id);
-        serving_give(r);
+        database_pool_forget(r->server->database_pool, known->id);
+        database_pool_give(r);
     }
     return look_up(r, &found) && take_found(r, &found);
 }
 
-void serving_give(struct http_request *r)
+void database_pool_give(struct http_request *r)
 {
-    struct serving *all = r->server->serving;
+    struct database_pool *all = r->server->database_pool;
 
     if (r->served != &r->server->first) {
         struct place *p = (struct place *)r->served;
@@ -285,7 +286,7 @@ void serving_give(struct http_request *r)
     }
 }
 
-void serving_forget(struct serving *all, uint64_t id)
+void database_pool_forget(struct database_pool *all, uint64_t id)
 {
     pthread_mutex_lock(&all->mutex);
     for (struct place *p = all->places; p != NULL; p = p->next) {
@@ -296,9 +297,9 @@ void serving_forget(struct serving *all, uint64_t id)
 
 /* ---- for the server ---- */
 
-struct serving *serving_new(struct server *server)
+struct database_pool *database_pool_new(struct server *server)
 {
-    struct serving *all = calloc(1, sizeof *all);
+    struct database_pool *all = calloc(1, sizeof *all);
     struct rlimit files = {0};
     rlim_t most;
 
@@ -306,7 +307,7 @@ struct serving *serving_new(struct server *server)
         return NULL;
     }
     getrlimit(RLIMIT_NOFILE, &files);
-    most = files.rlim_cur / SERVING_DESCRIPTORS;
+    most = files.rlim_cur / POOL_DESCRIPTORS;
     all->server = server;
     all->open_max = most < OPEN_LEAST ? OPEN_LEAST : most > OPEN_MOST ? OPEN_MOST : (unsigned)most;
     pthread_mutex_init(&all->mutex, NULL);
@@ -314,7 +315,7 @@ struct serving *serving_new(struct server *server)
     return all;
 }
 
-void serving_close_idle(struct serving *all)
+void database_pool_close_idle(struct database_pool *all)
 {
     pthread_mutex_lock(&all->mutex);
     while (close_oldest(all, IDLE_MS)) {
@@ -323,7 +324,7 @@ void serving_close_idle(struct serving *all)
 }
 
 /* All queues are told first, so that their time limits run together. */
-void serving_stop(struct serving *all)
+void database_pool_stop(struct database_pool *all)
 {
     if (all == NULL) {
         return;
@@ -340,7 +341,7 @@ void serving_stop(struct serving *all)
     }
 }
 
-void serving_free(struct serving *all)
+void database_pool_free(struct database_pool *all)
 {
     if (all == NULL) {
         return;
