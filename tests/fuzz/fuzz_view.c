@@ -174,10 +174,9 @@ void member_file_close(struct member_file *m)
     free(m->f);
 }
 
-int complain_warning(int code, const char *fmt, ...)
+void log_warning(const char *fmt, ...)
 {
     (void)fmt;
-    return code;
 }
 
 /* ---- the program ---- */

@@ -97,7 +97,7 @@ int complain(int code, const char *fmt, ...)
     return code;
 }
 
-int complain_warning(int code, const char *fmt, ...)
+void log_warning(const char *fmt, ...)
 {
     char prefix[PREFIX_SIZE];
     va_list ap;
@@ -106,7 +106,17 @@ int complain_warning(int code, const char *fmt, ...)
     fflush(stdout);
     print_to_log(make_prefix(complaints_have_times, "dust: warning: ", prefix), LOG_LEVEL_WARNING, fmt, ap);
     va_end(ap);
-    return code;
+}
+
+void log_notice(const char *fmt, ...)
+{
+    char prefix[PREFIX_SIZE];
+    va_list ap;
+
+    va_start(ap, fmt);
+    fflush(stdout);
+    print_to_log(make_prefix(complaints_have_times, "dust: ", prefix), LOG_LEVEL_INFO, fmt, ap);
+    va_end(ap);
 }
 
 void strip_extension_prefix(char *text)
@@ -137,5 +147,5 @@ void log_line(const char *line)
 
 void log_beside_program(const char *line)
 {
-    complain(EXIT_OK, "%s", line);
+    log_notice("%s", line);
 }

@@ -23,10 +23,12 @@ enum log_level { LOG_LEVEL_INFO, LOG_LEVEL_WARNING, LOG_LEVEL_ERROR };
 /* Print "dust: …" to stderr. Returns `code`. */
 int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
-/* The same with "warning: " before the text. */
-int complain_warning(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* These print in the same form, for what is no failure. log_warning puts "warning: " before the text. */
+void log_notice(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+void log_warning(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
-/* For `dust run`: makes both begin with the time, as log_event does, except for EXIT_USAGE. Call it before any thread starts. */
+/* For `dust run`: makes all three begin with the time, as log_event does, except for EXIT_USAGE. Call it before any
+ * thread starts. */
 void complain_with_times(void);
 
 /* "warning: " for a code of the member's that passes by itself, as during an election or a restart. Otherwise "error: ". */

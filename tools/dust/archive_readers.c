@@ -35,7 +35,7 @@ static void say(const char *line)
 static void warn(const char *line)
 {
     archive_clear_progress();
-    complain_warning(EXIT_OK, "%s", line);
+    log_warning("%s", line);
 }
 
 static int prepare(const struct request *r, const struct archive_module **module, struct archive_settings **settings)
@@ -49,7 +49,7 @@ static int prepare(const struct request *r, const struct archive_module **module
 /* The threads that download call it, and so it leaves the progress line alone. */
 static void warn_of_wait(const char *line)
 {
-    complain_warning(EXIT_OK, "%s", line);
+    log_warning("%s", line);
 }
 
 static struct reader reader_for(const struct request *r, const struct archive_settings *settings)

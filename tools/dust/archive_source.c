@@ -68,14 +68,14 @@ static int choose_among_known(struct request *r, const struct vid *cluster, stru
             best = c;
         }
         if (rv == DUST_REFUSED || (rv != DUST_OK && known.n > 1)) {
-            complain_warning(EXIT_OK, "%s: %s", c.url, c.failure.text);
+            log_warning("%s: %s", c.url, c.failure.text);
         }
     }
     if (best.url == NULL) {
         return complain(EXIT_FAILED, "no archive of %s can be read. Add --archive URL", r->args[0]);
     }
     if (known.n > 1) {
-        complain(EXIT_OK, "reading the archive %s. --archive chooses another", best.url);
+        log_notice("reading the archive %s. --archive chooses another", best.url);
     }
     r->urls[0] = best.url;
     r->n_urls = 1;

@@ -330,8 +330,8 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
         if (failed_looks > 1000 / LOOK_MS) {
             archiving_abandon();
             if (ready_was_removed(path)) {
-                return complain_warning(
-                    EXIT_MEMBER_FAILED, "stopping, because the member was removed from its cluster");
+                log_warning("stopping, because the member was removed from its cluster");
+                return EXIT_MEMBER_FAILED;
             }
             return complain(EXIT_MEMBER_FAILED, "stopping, because the member has failed or has left its cluster");
         }

@@ -52,7 +52,7 @@ static int back_up_one(const struct request *r, const char *path, const char *de
 
     rv = rv == EXIT_OK ? copy_to(db, "backing up", dest, say) : rv;
     if (rv == EXIT_BUSY && db != NULL && !r->stale) {
-        complain(EXIT_OK, "to copy the data that this member has, which may be out of date, add --stale");
+        log_notice("to copy the data that this member has, which may be out of date, add --stale");
     }
     sqlite3_close(db);
     return rv == EXIT_OK ? completeness : rv;
@@ -129,7 +129,7 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
     int rv = EXIT_OK;
 
     if (first_held > 1 && has_store(cells, n)) {
-        complain_warning(EXIT_OK,
+        log_warning(
             "%d of the databases are copied before the files, so the backup lacks any file that is deleted in between. "
             "Use an archive to restore both to the same moment",
             first_held - 1);
@@ -255,7 +255,7 @@ static int back_up_beside_store(const struct request *r, const char *path, const
         rv = copy_with_files(r, cells, n, dest);
         rv = rv == EXIT_OK ? behind_log_warn(db, path) : rv;
     } else if (rv == EXIT_OK) {
-        complain_warning(EXIT_OK, "this copy lacks the files of --files. Back up the member's directory as its owner");
+        log_warning("this copy lacks the files of --files. Back up the member's directory as its owner");
         rv = back_up_one(r, path, dest, true);
     }
     sqlite3_free_table(cells);

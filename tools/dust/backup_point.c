@@ -58,7 +58,8 @@ int backup_point_hold(struct backup_point *p)
             return rv;
         }
     }
-    return complain_warning(EXIT_OK, "the files change without pause, so they are a moment newer than the databases");
+    log_warning("the files change without pause, so they are a moment newer than the databases");
+    return EXIT_OK;
 }
 
 static int copy_pages(sqlite3 *db, const char *dest)

@@ -38,7 +38,8 @@ static int write_files(const struct request *r, sqlite3 *db, const char *store)
         return EXIT_OK;
     }
     if (!is_last) {
-        return complain_warning(EXIT_OK, "the files of --files may be out of date here: %s", e.text);
+        log_warning("the files of --files may be out of date here: %s", e.text);
+        return EXIT_OK;
     }
     return complain(EXIT_FAILED,
         "the last member has not left, because the files of --files may be out of date here: %s. Let your `dust run` "
@@ -51,7 +52,7 @@ static void name_blocked_databases(sqlite3 *db)
     for (char *path = NULL; (path = next_path(db, NEXT_BLOCKED, path)) != NULL;) {
         char *id = one_text(db, "SELECT id FROM temp.dust_databases WHERE path = ?", path);
 
-        complain_warning(EXIT_OK,
+        log_warning(
             "%s is blocked, so that file does not have the cluster's data. After the leave, that is in %s-dropped-%s",
             path, sqlite3_db_filename(db, "main"), id != NULL ? id : "ID");
         sqlite3_free(id);

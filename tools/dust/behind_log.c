@@ -13,7 +13,7 @@ static void warn_once(const char *path, const char *text)
 
     if (!has_warned) {
         has_warned = true;
-        complain_warning(EXIT_OK, "%s: %s", path, text);
+        log_warning("%s: %s", path, text);
     }
 }
 

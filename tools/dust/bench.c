@@ -209,7 +209,7 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
         in_time += clients[i].in_time;
         *errors += clients[i].errors;
         if (clients[i].errors != 0 && *errors == clients[i].errors) { /* of the first */
-            complain(EXIT_OK, "a statement failed while measuring '%s': %s", stage->work->name, clients[i].error);
+            log_notice("a statement failed while measuring '%s': %s", stage->work->name, clients[i].error);
         }
     }
     *per_second = ended > begun ? (double)in_time * 1e6 / (double)(ended - begun) : 0;

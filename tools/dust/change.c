@@ -93,8 +93,7 @@ static void print_later_role(sqlite3 *db, bool asks_for_vote)
     if (one_int(db, "SELECT count(*) FROM temp.dust_status WHERE name = 'promotion'", 1) != 0) {
         printf("It becomes a voter when it is next opened.\n");
     } else if (asks_for_vote) {
-        complain_warning(EXIT_OK,
-            "--role has no effect, because the member has the role of the one that it replaces. If the cluster needs "
+        log_warning("--role has no effect, because the member has the role of the one that it replaces. If the cluster needs "
             "another voter, run `dust promote %lld`",
             (long long)one_int(db, "SELECT dust_id()", 0));
     }
@@ -212,9 +211,9 @@ static int await_archives(const struct request *r, sqlite3 *db)
 
     while (are_archives_behind(db, index, clock_ms() - began)) {
         if (clock_ms() - began > limit_ms + LAG_KNOWN_MS) {
-            return complain_warning(others_archive ? EXIT_OK : EXIT_INCOMPLETE,
-                "the last transactions are not in every archive. Keep the database file, or check that another "
+            log_warning("the last transactions are not in every archive. Keep the database file, or check that another "
                 "member archives them");
+            return others_archive ? EXIT_OK : EXIT_INCOMPLETE;
         }
         sqlite3_sleep(ARCHIVE_LOOK_MS);
     }

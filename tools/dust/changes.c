@@ -48,7 +48,7 @@ static bool gives_up(struct printer *p, const struct err *e)
     }
     if (waited_ms >= PATIENCE_MS && !p->has_warned) {
         p->has_warned = true;
-        complain(EXIT_OK, "waiting: %s", e->text);
+        log_notice("waiting: %s", e->text);
     }
     return false;
 }
@@ -202,7 +202,7 @@ static void report_unknown_name(void *user, const char *text)
     struct printer *p = user;
 
     if (p->request->follow) {
-        complain_warning(EXIT_OK, "%s", text);
+        log_warning("%s", text);
     } else {
         complain(EXIT_FAILED, "%s", text);
         p->has_unknown_name = true;

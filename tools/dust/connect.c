@@ -343,11 +343,12 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         return rv;
     }
     if (is_checkpoint_only(*db)) {
-        complain(EXIT_OK, "%s: this user may not write to the member, and sees it as of its last checkpoint", path);
+        log_notice("%s: this user may not write to the member, and sees it as of its last checkpoint", path);
         return EXIT_OK;
     }
     if (dust_opener == OPENER_READER && is_plain(*db)) {
-        return complain_warning(EXIT_OK, "%s is read as a plain file. The cluster takes it when it is written to", path);
+        log_warning("%s is read as a plain file. The cluster takes it when it is written to", path);
+        return EXIT_OK;
     }
     /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
     confirm = leader_known(r, *db);
@@ -376,11 +377,11 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
     int rv = open_at(r, path, STALE, db);
 
     if (rv == EXIT_OK && is_checkpoint_only(*db)) {
-        complain(EXIT_OK, "%s: this user may not write to the member, and sees only what its files say", path);
+        log_notice("%s: this user may not write to the member, and sees only what its files say", path);
     } else if (rv == EXIT_OK && !leader_known(r, *db)) {
         char *why = one_text(*db, "SELECT value FROM temp.dust_status WHERE name = 'failure'", NULL);
 
-        complain(EXIT_OK, "%s: %s", path,
+        log_notice("%s: %s", path,
             why != NULL ? why
                         : "this member knows no leader, so its information may be out of date. Check that a majority of "
                           "the voters is running and reachable");

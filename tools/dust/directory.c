@@ -57,11 +57,11 @@ void directory_explain_access(const char *path)
         return;
     }
     if (errno == ENOENT) {
-        complain(EXIT_OK, "the directory %s does not exist. Create it for user %u, or mount a volume there", dir, user);
+        log_notice("the directory %s does not exist. Create it for user %u, or mount a volume there", dir, user);
     } else if (errno == EROFS) {
-        complain(EXIT_OK, "%s is on a read-only file system. Mount a writable volume there", dir);
+        log_notice("%s is on a read-only file system. Mount a writable volume there", dir);
     } else if (errno == EACCES) {
-        complain(EXIT_OK,
+        log_notice(
             "user %u may not write to %s. Run as its owner or, if it is meant for this user, run `chown -R %u %s` as "
             "root",
             user, dir, user, dir);

@@ -75,7 +75,7 @@ void flags_warn_of_future(const char *name, uint64_t time_us)
     char given_time[TIME_TEXT_SIZE], now[TIME_TEXT_SIZE];
 
     if (time_us > wall_clock_us() + 1000000) {
-        complain_warning(EXIT_OK, "%s: %s is in the future, as it is now %s. Check the time zone", name,
+        log_warning("%s: %s is in the future, as it is now %s. Check the time zone", name,
             time_text(time_us, given_time), time_text(wall_clock_us(), now));
     }
 }
@@ -405,7 +405,7 @@ static int check_repeats(const struct request *r)
                 r->command->name, flag->name);
         }
         if (flag->repeat == REPEAT_WARNS) {
-            complain_warning(EXIT_OK, "%s is given more than once, and only the last one counts", flag->name);
+            log_warning("%s is given more than once, and only the last one counts", flag->name);
         }
     }
     return EXIT_OK;

@@ -44,8 +44,9 @@ static int name_troubled(void *unused, int n, char **values, char **columns)
     (void)unused;
     (void)n;
     (void)columns;
-    return complain_warning(EXIT_OK, "the database %s is %s%s%s", values[0], values[1], values[2] != NULL ? ": " : "",
+    log_warning("the database %s is %s%s%s", values[0], values[1], values[2] != NULL ? ": " : "",
         values[2] != NULL ? values[2] : "");
+    return EXIT_OK;
 }
 
 static int print_table(const struct request *r, const char *path, const char *sql)
@@ -55,7 +56,7 @@ static int print_table(const struct request *r, const char *path, const char *sq
     int rv;
 
     if (silent_member_waits(first_database_named(path, first), why)) {
-        complain(EXIT_OK, "%s: this member is %s", path, why);
+        log_notice("%s: this member is %s", path, why);
     }
     rv = open_to_look(r, path, &db);
     if (rv == EXIT_OK) {

@@ -61,7 +61,7 @@ static void warn_of_misspelled_variables(const struct request *r)
         const char *entry = environ[i];
 
         if (misspelled_variable(entry, &e)) {
-            complain_warning(EXIT_OK, "%s", e.text);
+            log_warning("%s", e.text);
             snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, "="), entry);
             if (r->command->id != COMMAND_RUN) {
                 unsetenv(name);
@@ -82,8 +82,9 @@ static int read_variable(struct request *r, const struct member_option *opt)
         return EXIT_OK;
     }
     if (opt->scope == SCOPE_MEMBER && !has_flag(r->command, opt)) {
-        return complain_warning(EXIT_OK, "%s has no effect on `dust %s`. `dust serve` uses it",
-            option_spelling(opt, FORM_VARIABLE, name), r->command->name);
+        log_warning("%s has no effect on `dust %s`. `dust serve` uses it", option_spelling(opt, FORM_VARIABLE, name),
+            r->command->name);
+        return EXIT_OK;
     }
     rv = check(opt, FORM_VARIABLE, value, &o);
     if (rv == EXIT_OK && opt == option_named("timeout")) {
@@ -161,7 +162,7 @@ static void warn_without_patterns(const struct request *r)
     }
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
         if (opt->scope == SCOPE_MEMBER && r->values[opt - option_table] != NULL) {
-            complain_warning(EXIT_OK, "%s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
+            log_warning("%s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
                 option_spelling(opt, FORM_FLAG, flag), option_spelling(opt, FORM_VARIABLE, variable));
         }
     }
@@ -178,7 +179,7 @@ void member_options_warn_unless(const struct request *r, const char *name, const
     if (value != NULL && option_parse(opt, FORM_FLAG, value, &given, &e) == DUST_OK &&
         option_parse(opt, FORM_FLAG, usual, &expected, &e) == DUST_OK &&
         option_get(opt, &given) != option_get(opt, &expected)) {
-        complain_warning(EXIT_OK, "%s has no effect on %s", option_spelling(opt, FORM_FLAG, flag), where);
+        log_warning("%s has no effect on %s", option_spelling(opt, FORM_FLAG, flag), where);
     }
 }
 

@@ -22,8 +22,8 @@ static int read_http(struct plan *plan, const struct request *r)
         return complain(EXIT_USAGE, "%s has no effect without --http. Add --http HOST:PORT", flag);
     }
     if (!typed_is_blank(getenv("DUST_HTTP"))) {
-        complain_warning(EXIT_OK, "DUST_HTTP has no effect on `dust run`, because it may be meant for a `dust serve`. "
-                                  "Add --http HOST:PORT to serve HTTP here");
+        log_warning("DUST_HTTP has no effect on `dust run`, because it may be meant for a `dust serve`. "
+                    "Add --http HOST:PORT to serve HTTP here");
     }
     return EXIT_OK;
 }

@@ -45,7 +45,7 @@ bool complain_of_key_file(const char *failure)
     if (failure == NULL || strncmp(failure, option, strlen(option)) != 0) {
         return false;
     }
-    complain(EXIT_OK, "cannot use the cluster key: %s. Check --keyfile (DUST_KEYFILE)", failure + strlen(option));
+    log_notice("cannot use the cluster key: %s. Check --keyfile (DUST_KEYFILE)", failure + strlen(option));
     return true;
 }
 
@@ -60,12 +60,12 @@ int complain_sql(sqlite3 *db, const char *what)
     strip_extension_prefix(said);
     strip_extension_prefix(why);
     if (what == NULL || !complain_of_key_file(said)) {
-        complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "",
+        log_notice("%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "",
             said != NULL ? said : "out of memory", why != NULL ? ": " : "", why != NULL ? why : "");
     }
     if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {
-        complain(EXIT_OK, "the transaction may or may not have committed. Before you retry it, run "
-                          "`SELECT dust_outcome('ID')` with the id shown above");
+        log_notice("the transaction may or may not have committed. Before you retry it, run "
+                   "`SELECT dust_outcome('ID')` with the id shown above");
     }
     sqlite3_free(said);
     sqlite3_free(why);

@@ -94,8 +94,10 @@ int restore_variables_choose(const struct request *r)
             text);
     }
     if (asks_for_cluster || (!is_taken && takes_place_of_member(r, &bind))) {
-        return complain(EXIT_OK, "%s begins a new cluster at %s, because DUST_BIND is set", r->args[1], text);
+        log_notice("%s begins a new cluster at %s, because DUST_BIND is set", r->args[1], text);
+        return EXIT_OK;
     }
     forget_variables();
-    return complain(EXIT_OK, "DUST_BIND is left to its member. To begin a new cluster with %s, use --bind", r->args[1]);
+    log_notice("DUST_BIND is left to its member. To begin a new cluster with %s, use --bind", r->args[1]);
+    return EXIT_OK;
 }

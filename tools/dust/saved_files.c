@@ -70,7 +70,7 @@ int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SI
         if (move(out, earlier) != EXIT_OK) {
             return EXIT_FAILED;
         }
-        complain_warning(EXIT_OK, "the earlier %s is kept as %s. Delete it if it is not needed", out, earlier);
+        log_warning("the earlier %s is kept as %s. Delete it if it is not needed", out, earlier);
     }
     if (mkdir(out, S_IRWXU) != 0) {
         return complain(EXIT_FAILED, "cannot create %s: %s", out, strerror(errno));

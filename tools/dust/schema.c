@@ -16,7 +16,7 @@ void schema_warn_of_errors(sqlite3 *db, const char *path)
     if (sqlite3_exec(db, "PRAGMA writable_schema = RESET; SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL) !=
             SQLITE_OK &&
         strncmp(sqlite3_errmsg(db), MALFORMED, strlen(MALFORMED)) == 0) {
-        complain(EXIT_OK,
+        log_notice(
             "%s: SQLite %s cannot use this database: %s. Change that definition with the SQLite that wrote it, or load "
             "a backup",
             path, sqlite3_libversion(), sqlite3_errmsg(db));

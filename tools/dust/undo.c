@@ -194,7 +194,7 @@ static int print_sql(struct session *s)
 
     if (undo_print(&s->undo, s->db, s->mark, &s->outcome, &e) == DUST_OK) {
         if (s->outcome.n_conflicts != 0) {
-            complain(EXIT_OK, "the undo has conflicts, such as %s. The script changes nothing until you edit it",
+            log_notice("the undo has conflicts, such as %s. The script changes nothing until you edit it",
                 s->outcome.conflicts[0]);
         }
         return EXIT_OK;
@@ -295,7 +295,8 @@ static int check_batch(const struct session *s)
         "one. `dust diff --index %" PRIu64 " --rows` shows their rows. To undo all of them, add --all-requests",
         t->index, t->requests, t->index);
     if (!flags->applies && !flags->prints_sql) {
-        return complain_warning(EXIT_OK, "%s", text);
+        log_warning("%s", text);
+        return EXIT_OK;
     }
     if (flags->applies) {
         print_plan(&s->undo.set);

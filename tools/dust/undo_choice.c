@@ -196,8 +196,8 @@ static int await_archive(struct session *s)
                 end.index, needed, s->path, wanted->from.url);
         }
         if (!has_told && clock_ms() - began >= QUIET_WAIT_MS) {
-            complain(EXIT_OK, "waiting for the archive, which ends at index %" PRIu64 ", to reach %" PRIu64, end.index,
-                needed);
+            log_notice(
+                "waiting for the archive, which ends at index %" PRIu64 ", to reach %" PRIu64, end.index, needed);
             has_told = true;
         }
     }

@@ -24,13 +24,13 @@ static void say_nothing(const char *line)
 static void warn(const char *line)
 {
     archive_clear_progress();
-    complain_warning(EXIT_OK, "%s", line);
+    log_warning("%s", line);
 }
 
 /* The threads that download call it, and so it leaves the progress line alone. */
 static void warn_of_wait(const char *line)
 {
-    complain_warning(EXIT_OK, "%s", line);
+    log_warning("%s", line);
 }
 
 static void remove_directory(void)
@@ -113,9 +113,8 @@ int versions_find(struct versions *v, bool is_exact)
     }
     archive_clear_progress();
     if (f->earlier_matches != 0) {
-        complain_warning(EXIT_OK,
-            "the text matches at least %" PRIu64 " transactions. The newest, %" PRIu64 ", is taken; the one "
-            "before it is %" PRIu64 ". `dust history --grep` lists all, and --index chooses one",
+        log_warning("the text matches at least %" PRIu64 " transactions. The newest, %" PRIu64 ", is taken; the one "
+                    "before it is %" PRIu64 ". `dust history --grep` lists all, and --index chooses one",
             f->earlier_matches + 1, f->transaction.index, f->earlier_match);
     }
     return EXIT_OK;

@@ -18,7 +18,7 @@
 
 int cluster_complain(const char *action, const char *path, const struct err *e)
 {
-    complain(EXIT_OK, "cannot %s %s: %s", action, path, e->text);
+    log_notice("cannot %s %s: %s", action, path, e->text);
     return e->code == DUST_FULL      ? ENOSPC
            : e->code == DUST_REFUSED ? EPERM
            : e->code == DUST_TOOBIG  ? EFBIG
@@ -33,7 +33,7 @@ static int finish(sqlite3 *db, int rc, const char *action, const char *path)
     if (rc != SQLITE_OK) {
         snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
         strip_extension_prefix(why);
-        complain(EXIT_OK, "cannot %s %s: %s", action, path, why);
+        log_notice("cannot %s %s: %s", action, path, why);
     }
     sqlite3_close(db);
     return rc == SQLITE_OK ? 0 : (rc & 0xff) == SQLITE_FULL ? ENOSPC : CLUSTER_UNAVAILABLE;
@@ -133,7 +133,7 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
     }
     error = finish(db, rc, "get a majority of the cluster for", path);
     if (error == 0 && n_held == 0) {
-        complain(EXIT_OK,
+        log_notice(
             "cannot change %s: this program has lost its lock (dust run --lock), and another copy may be running. It "
             "has to exit",
             path);
@@ -144,7 +144,7 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
 
 int cluster_refuse_unknown(const char *path)
 {
-    complain(EXIT_OK,
+    log_notice(
         "%s was left as it is, because the cluster got that database while this member was behind, and the program "
         "may have taken it for missing. Start the program again",
         path);
@@ -216,7 +216,7 @@ static int call(const struct file_rules *rules, const char *first, const char *s
     int rc, error;
 
     if (!name_in_member(first, path, name) || (other != NULL && !name_in_member(first, other, other_name))) {
-        complain(EXIT_OK, "cannot %s %s: the path is not below the directory of the member %s", action, path, first);
+        log_notice("cannot %s %s: the path is not below the directory of the member %s", action, path, first);
         return EXDEV;
     }
     error = cluster_open(rules, first, &m); /* for member_api */

@@ -45,7 +45,7 @@ static int system_error(const char *action, const char *path)
 {
     int error = errno != 0 ? errno : EIO;
 
-    complain(EXIT_OK, "cannot %s %s: %s", action, path, strerror(error));
+    log_notice("cannot %s %s: %s", action, path, strerror(error));
     return error;
 }
 
@@ -311,7 +311,7 @@ bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
 
 int content_refuse_unsound(const char *path, const char *why)
 {
-    complain(EXIT_OK,
+    log_notice(
         "%s was not replaced, because the new file is not a sound SQLite database: %s. Put back a complete backup",
         path, why);
     return EPERM;
@@ -415,7 +415,7 @@ static int try_commit(struct content *c, struct replacement *r, struct err *e)
         return rv;
     }
     if (r->required_counter != NULL && *r->required_counter != c->counter) {
-        complain(EXIT_OK,
+        log_notice(
             "%s was not replaced, because a transaction has committed since the program began to change the file. "
             "Stop the other writers, and try again",
             c->path);
@@ -513,7 +513,7 @@ static int replace_by(
     }
     content_close(&c);
     if (error == EAGAIN) {
-        complain(EXIT_OK, "%s was not replaced, because the new file is still being written. Try again", path);
+        log_notice("%s was not replaced, because the new file is still being written. Try again", path);
         return EBUSY;
     }
     return error;

@@ -125,7 +125,7 @@ static enum tree_step count_database(void *ctx, const char *path, enum tree_kind
     struct move *m = ctx;
 
     if (kind == TREE_DIRECTORY && names_is_internal(path) && access(DATA_IN(path, DATA_LABEL), F_OK) != 0) {
-        complain(EXIT_OK,
+        log_notice(
             "cannot rename %s, because it holds the member's own data, %s. Rename the databases in it one by one",
             m->from, path);
         m->error = EBUSY;
@@ -300,7 +300,7 @@ static void name_copy(struct move *m, const struct copied *c)
     if (!names_is_member(c->path)) {
         rename(copy, c->path);
     } else if (c->is_dropped) {
-        complain(EXIT_OK, "the earlier content of %s is left as %s", c->path, copy);
+        log_notice("the earlier content of %s is left as %s", c->path, copy);
     } else {
         unlink(copy);
     }

@@ -121,8 +121,8 @@ int files_drop_copied(struct content *source, const char *copy)
     if (has_version(aside, source->counter) || (copy != NULL && rename(aside, copy) == 0)) {
         return 0;
     }
-    complain(EXIT_OK, "%s was renamed, but the new file may lack its last commits. Copy %s over the new file",
-        source->path, aside);
+    log_notice(
+        "%s was renamed, but the new file may lack its last commits. Copy %s over the new file", source->path, aside);
     return EIO;
 }
 
@@ -164,12 +164,12 @@ int files_truncate(const struct file_rules *rules, const char *path, int64_t siz
         return cluster_refuse_unknown(path);
     }
     if (is_file_store(path)) {
-        complain(EXIT_OK, STORE_IS_DUSTS, path);
+        log_notice(STORE_IS_DUSTS, path);
         return EPERM;
     }
     if (size != 0) {
-        complain(EXIT_OK, "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path,
-            (long long)size);
+        log_notice(
+            "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path, (long long)size);
         return EPERM;
     }
     return faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0 ? content_replace(rules, path, NULL, NULL) : errno;
@@ -184,8 +184,8 @@ int files_link(const struct file_rules *rules, const char *from, const char *to)
     if (exists(to) && !names_is_deleted(to)) {
         return EEXIST;
     }
-    complain(EXIT_OK, "cannot link %s to %s, because a replicated database has only one name. Copy or rename the file",
-        to, from);
+    log_notice(
+        "cannot link %s to %s, because a replicated database has only one name. Copy or rename the file", to, from);
     return EPERM;
 }
 
@@ -285,7 +285,7 @@ static int take_out(struct content *source, const char *copy, const char *to)
         error = give_up(source, to);
         if (error != 0 && error != CLUSTER_UNAVAILABLE &&
             renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {
-            complain(EXIT_OK, "a copy of %s is left as %s", source->path, copy);
+            log_notice("a copy of %s is left as %s", source->path, copy);
             return error;
         }
     }
@@ -376,12 +376,16 @@ int files_rename(const struct file_rules *rules, const char *from, const char *t
     if (error != 0 || !names_rename_matters(rules->patterns, from, to)) {
         return error != 0 ? error : FILES_PASS;
     }
-    if (names_is_journal(to) || names_is_journal(from)) {
-        return names_is_journal(from) ? ENOENT : (complain(EXIT_OK, NO_JOURNAL_BESIDE, to), EPERM);
+    if (names_is_journal(from)) {
+        return ENOENT;
+    }
+    if (names_is_journal(to)) {
+        log_notice(NO_JOURNAL_BESIDE, to);
+        return EPERM;
     }
     if (names_is_internal(from) || names_is_internal(to) || is_directory_member(from) || is_directory_member(to) ||
         is_file_store(from) || is_file_store(to)) {
-        complain(EXIT_OK, "cannot rename %s to %s, because dust is using that. Stop the member first", from, to);
+        log_notice("cannot rename %s to %s, because dust is using that. Stop the member first", from, to);
         return EBUSY;
     }
     error = check_rename(rules, from, to, flags);

@@ -108,7 +108,7 @@ static int stage_and_tell(struct opening *o)
         settle_unlock(o->first, notes);
     }
     if (error != 0) {
-        complain(EXIT_OK, "cannot prepare to overwrite %s: %s: %s", o->note.path, o->staged, strerror(error));
+        log_notice("cannot prepare to overwrite %s: %s: %s", o->note.path, o->staged, strerror(error));
         return error;
     }
     if (!o->has_watcher) {
@@ -217,11 +217,11 @@ int overwrite_open(const struct file_rules *rules, const char *path, int flags, 
 
     *fd = -1;
     if (names_is_journal(path)) {
-        complain(EXIT_OK, NO_JOURNAL_BESIDE, path);
+        log_notice(NO_JOURNAL_BESIDE, path);
         return EPERM;
     }
     if (is_file_store(path) && names_is_member(path)) {
-        complain(EXIT_OK, STORE_IS_DUSTS, path);
+        log_notice(STORE_IS_DUSTS, path);
         return EPERM;
     }
     if (!names_is_member(path) && !names_is_wanted(rules->patterns, path)) {

@@ -278,7 +278,7 @@ static int await_writer(const struct file_rules *rules, const char *first, const
             written_ms = clock_ms();
         }
         if (clock_ms() - began_ms >= WRITER_WAIT_MS) {
-            complain(EXIT_OK, "cannot open %s, because another process is still writing it. Try again later", path);
+            log_notice("cannot open %s, because another process is still writing it. Try again later", path);
             return EBUSY;
         }
         poll(NULL, 0, WRITER_LOOK_MS);

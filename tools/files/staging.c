@@ -104,7 +104,7 @@ int staging_check_restart(const char *first, const char *path, const char *stage
     if (lstat(DATA_FILE(first, DATA_SOCKET), &socket) != 0 || !is_earlier(file.st_ctim, socket.st_mtim)) {
         return 0;
     }
-    complain(EXIT_OK, "%s was not emptied, because the member was restarted before anything was written to it", path);
+    log_notice("%s was not emptied, because the member was restarted before anything was written to it", path);
     return ESTALE;
 }
 
@@ -232,8 +232,7 @@ static uint32_t required_counter(const struct watcher *w)
 
 static int refuse_gone(const struct watcher *w)
 {
-    complain(EXIT_OK, "%s was not replaced, because it was deleted or renamed before the new file was complete",
-        w->note.path);
+    log_notice("%s was not replaced, because it was deleted or renamed before the new file was complete", w->note.path);
     return ENOENT;
 }
 
@@ -267,7 +266,7 @@ static void settle_incomplete(struct watcher *w, enum pending_event event)
         end(w, REMOVED, content_refuse_unsound(w->note.path, w->finding));
     } else if (event == PENDING_USE || quiet_ms(w) >= NEXT_PIECE_MS) {
         if (!w->is_resumed) {
-            complain(EXIT_OK,
+            log_notice(
                 "%s keeps its content until the program completes the new file, which is not a sound SQLite database: "
                 "%s",
                 w->note.path, w->finding);

@@ -79,7 +79,7 @@ static bool is_worth_waiting(struct waiting *w)
     w->leader_ms = clock_ms();
     if (!w->has_logged && clock_ms() - w->began_ms >= QUIET_MS) {
         w->has_logged = true;
-        complain(EXIT_OK, "waiting for the member to catch up before starting the program");
+        log_notice("waiting for the member to catch up before starting the program");
     }
     return clock_ms() - w->moved_ms < STALLED_MS;
 }
@@ -128,7 +128,7 @@ static bool await_names(struct waiting *w, struct dfile *f, bool asks_leader, bo
             return false;
         }
         if (!is_worth_waiting(w)) {
-            complain(EXIT_OK, "starting the program, although the member has not caught up with its cluster");
+            log_notice("starting the program, although the member has not caught up with its cluster");
             return false;
         }
         poll(NULL, 0, RETRY_MS);

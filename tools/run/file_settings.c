@@ -28,8 +28,8 @@ static int check_flags(const struct request *r)
         return complain(
             EXIT_USAGE, "--files needs --lock NAME, because only one copy of the program may write the files");
     }
-    return complain_warning(
-        EXIT_OK, "DUST_FILES has no effect without --lock NAME: this `dust run` replicates no files");
+    log_warning("DUST_FILES has no effect without --lock NAME: this `dust run` replicates no files");
+    return EXIT_OK;
 }
 
 /* Keys must not reach an archive, and an archive must not be stored in itself. */

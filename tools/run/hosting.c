@@ -90,11 +90,11 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     sqlite3_close(db);
     strip_extension_prefix(why);
     if (rc != SQLITE_OK && strstr(why, logged) == NULL) {
-        complain(EXIT_OK, "%s", logged);
+        log_notice("%s", logged);
     }
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
         if (!complain_of_key_file(why)) {
-            complain(EXIT_OK, tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
+            log_notice(tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
         }
         memcpy(reported, why, sizeof reported);
     }
@@ -163,8 +163,8 @@ void hosting_reload_keys(const struct launch_plan *plan)
     }
     launch_plan_visit_members(plan, REACH_NEAR, reload_keys, &k);
     if (!k.has_member) {
-        complain_warning(EXIT_OK, "no member was found for the cluster keys, because --db names no directory with one. "
-                                  "Run `dust serve --keyfile` on it beside the program, and send that SIGHUP");
+        log_warning("no member was found for the cluster keys, because --db names no directory with one. "
+                    "Run `dust serve --keyfile` on it beside the program, and send that SIGHUP");
     }
 }
 

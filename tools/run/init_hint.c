@@ -37,7 +37,7 @@ void init_hint_print(const char *path, int status)
         return;
     }
     is_printed = true;
-    complain(EXIT_OK,
+    log_notice(
         "the program exited with %d. If it is an init that must be process 1, such as s6-overlay, keep it as the "
         "entrypoint, and put `dust run` into the application's service: see \"An init that must be process 1\" in "
         "docs/containers.md",

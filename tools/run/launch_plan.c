@@ -170,9 +170,9 @@ static void choose_for_several(struct launch_plan *plan, bool is_needed, char ou
         snprintf(out, REAL_PATH_SIZE, "%s", directory_member);
         plan->is_optional = !is_needed && r->join != NULL;
     } else if (r->may_bootstrap) {
-        complain_warning(EXIT_OK, "the member starts only when the program opens a database, and until then no "
-                                  "cluster forms. To start "
-                                  "it now, begin --db with a directory that this user may write to, as in './*.db'");
+        log_warning("the member starts only when the program opens a database, and until then no "
+                    "cluster forms. To start "
+                    "it now, begin --db with a directory that this user may write to, as in './*.db'");
     }
 }
 
@@ -293,7 +293,8 @@ static int check_member(struct launch_plan *plan)
 
     if (plan->member == NULL && flag == NULL && plan->host.archives && flags_any_given(r, GROUP_ARCHIVE) == NULL) {
         plan->host.archives = false; /* the variable may be meant for another command */
-        return complain_warning(EXIT_OK, "DUST_ARCHIVE has no effect: " NEEDS_ONE_MEMBER);
+        log_warning("DUST_ARCHIVE has no effect: " NEEDS_ONE_MEMBER);
+        return EXIT_OK;
     }
     if (plan->member == NULL && (flag != NULL || plan->host.archives)) {
         return complain(EXIT_USAGE, "%s: " NEEDS_ONE_MEMBER, flag != NULL ? flag : "--archive");
@@ -322,16 +323,14 @@ static void warn_of_mistakes(const struct launch_plan *plan)
     unsigned counts[2] = {0, 0};
 
     if (plan->patterns == NULL && (r->bind != NULL || r->join != NULL)) {
-        complain(
-            EXIT_OK, "warning: no database will become a member, because --db (DUST_DB) is missing. Add --db PATH");
+        log_notice("warning: no database will become a member, because --db (DUST_DB) is missing. Add --db PATH");
     }
     if (plan->patterns == NULL || r->bind != NULL) {
         return;
     }
     launch_plan_visit_members(plan, REACH_EXPANSION, count, counts);
     if (counts[true] == 0 || (counts[false] != 0 && plan->host.patterns == NULL)) {
-        complain_warning(
-            EXIT_OK, "no database will become a member, because --bind (DUST_BIND) is missing. Add --bind HOST:PORT");
+        log_warning("no database will become a member, because --bind (DUST_BIND) is missing. Add --bind HOST:PORT");
     }
 }
 

@@ -224,7 +224,7 @@ void monitor_name_other_databases(void)
             char path[MONITOR_NAME_SIZE];
 
             snprintf(path, sizeof path, "%.*s", MONITOR_NAME_SIZE - 1, shared->to_name[i].path);
-            complain(EXIT_OK, OTHER_DATABASE, path);
+            log_notice(OTHER_DATABASE, path);
         }
     }
 }
@@ -353,8 +353,7 @@ static bool starts_unjoined(int report_fd, const char *path)
     if (!has_data_file(path, "bootstrap")) { /* a cluster that has yet to form has no data */
         hosting_show_unjoined(path);
     }
-    complain(
-        EXIT_OK, "starting the program, although %s has not joined its cluster yet. Opening it waits for that", path);
+    log_notice("starting the program, although %s has not joined its cluster yet. Opening it waits for that", path);
     return true;
 }
 
@@ -439,9 +438,8 @@ int monitor_start(const struct launch_plan *plan)
             strerror(errno));
     }
     if (!started) {
-        complain_warning(EXIT_OK,
-            "cannot start a process to keep the member running (%s), so it runs only once the program has "
-            "opened the database",
+        log_warning("cannot start a process to keep the member running (%s), so it runs only once the program has "
+                    "opened the database",
             strerror(errno));
     }
     if (m.report_fd < 0) {

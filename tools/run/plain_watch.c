@@ -309,13 +309,12 @@ static void log_file(const char *path)
     char *command;
 
     if (watch.first[0] == '\0' && !placeholder_exists(path)) {
-        complain_warning(EXIT_OK, PLAIN_FILE_PROBLEM ". " PLAIN_FILE_CAUSE, path);
+        log_warning(PLAIN_FILE_PROBLEM ". " PLAIN_FILE_CAUSE, path);
         return;
     }
     command = command_for(path);
     if (command != NULL) {
-        complain_warning(
-            EXIT_OK, PLAIN_FILE_PROBLEM ". " PLAIN_FILE_CAUSE ". %s %s", path, plain_files_remedy(path), command);
+        log_warning(PLAIN_FILE_PROBLEM ". " PLAIN_FILE_CAUSE ". %s %s", path, plain_files_remedy(path), command);
     }
     sqlite3_free(command);
 }
@@ -370,7 +369,7 @@ static void report_due_files(void)
         }
     }
     if (count > LINES_MAX) {
-        complain_warning(EXIT_OK, "the same holds for %u more", count - LINES_MAX);
+        log_warning("the same holds for %u more", count - LINES_MAX);
     }
 }
 

@@ -129,10 +129,10 @@ static int choose_way(struct program *program, bool has_own_sqlite, enum filter_
                 program->path, e.text);
         }
         if (traits.has_own_sqlite) {
-            complain_warning(EXIT_OK, "%s has its own SQLite, which dust cannot reach here: %s. " LINK_INSTEAD,
-                program->path, e.text);
+            log_warning(
+                "%s has its own SQLite, which dust cannot reach here: %s. " LINK_INSTEAD, program->path, e.text);
         } else {
-            complain_warning(EXIT_OK,
+            log_warning(
                 "dust replicates only those programs that %s starts which use the system's libsqlite3, because the "
                 "view "
                 "is not available: %s",

@@ -195,14 +195,14 @@ static int await_lock(struct loop *l)
         }
         if (rv == DUST_AGAIN && h->waits && holder_of(h) != named && holder_of(h) != 0) {
             named = holder_of(h);
-            complain(EXIT_OK, "waiting for the lock %s, which member %llu holds", h->name, (unsigned long long)named);
+            log_notice("waiting for the lock %s, which member %llu holds", h->name, (unsigned long long)named);
         } else if (rv != DUST_AGAIN && rv != logged && now - failing_ms >= QUIET_MS) {
             logged = rv;
-            complain(EXIT_OK, "waiting for the lock %s: %s", h->name, e.text);
+            log_notice("waiting for the lock %s: %s", h->name, e.text);
         }
     }
     if (h->token != 0 && (named != 0 || logged != DUST_OK)) {
-        complain(EXIT_OK, "took the lock %s; starting the program", h->name);
+        log_notice("took the lock %s; starting the program", h->name);
     }
     return EXIT_OK;
 }
@@ -308,19 +308,18 @@ static const char *describe_stuck(enum stuck_cause cause)
 static void log_change_of_stuck(const struct loop *l, enum stuck_cause cause)
 {
     if (cause == STUCK_NOT) {
-        complain(EXIT_OK, "the program no longer needs a restart");
+        log_notice("the program no longer needs a restart");
     } else if (!l->supervision.restarts) {
-        complain_warning(EXIT_OK, "the program is failing, because %s. With --restart, dust would restart it",
-            describe_stuck(cause));
+        log_warning("the program is failing, because %s. With --restart, dust would restart it", describe_stuck(cause));
     }
 }
 
 static void log_change_of_health(const struct loop *l, enum program_state before)
 {
     if (l->supervision.state == PROGRAM_FAILING && before != PROGRAM_FAILING) {
-        complain_warning(EXIT_OK, "the program fails its health check: %s", l->report.problem);
+        log_warning("the program fails its health check: %s", l->report.problem);
     } else if (l->supervision.state == PROGRAM_RUNNING && before != PROGRAM_RUNNING) {
-        complain(EXIT_OK, "the program passes its health check");
+        log_notice("the program passes its health check");
     }
 }
 
@@ -331,17 +330,17 @@ static void act_on_verdict(struct loop *l, struct run *run)
         [OBSTACLE_SLOW_DISK] = "the disk is slow"};
 
     if (run->verdict == VERDICT_OBSTRUCTED) {
-        complain_warning(EXIT_OK, "stopping the program and passing the lock %s on, because %s on this member",
-            l->claim.name, obstacles[l->advice.obstacle]);
+        log_warning("stopping the program and passing the lock %s on, because %s on this member", l->claim.name,
+            obstacles[l->advice.obstacle]);
         stop_with_grace(l, run, MOVE_GRACE_MS);
     } else if (run->verdict == VERDICT_STUCK) {
         snprintf(l->last_ending, sizeof l->last_ending, "%s", describe_stuck(run->stuck));
-        complain_warning(EXIT_OK, "stopping the program, because %s", l->last_ending);
+        log_warning("stopping the program, because %s", l->last_ending);
         stop_with_grace(l, run, HUNG_GRACE_MS);
     } else if (run->verdict != VERDICT_KEEP) {
         snprintf(l->last_ending, sizeof l->last_ending, "it %s its health check: %.*s",
             run->verdict == VERDICT_HUNG ? "kept failing" : "never passed", (int)PROBLEM_SIZE, l->report.problem);
-        complain_warning(EXIT_OK, "stopping the program, because %s", l->last_ending);
+        log_warning("stopping the program, because %s", l->last_ending);
         stop_with_grace(l, run, run->verdict == VERDICT_HUNG ? HUNG_GRACE_MS : MOVE_GRACE_MS);
     }
 }
@@ -395,7 +394,7 @@ static void keep_lock(struct loop *l, struct run *run)
     }
     run->is_lost = news == CLAIM_LOST;
     if (news == CLAIM_ASKED_TO_MOVE && run->kill_ms == 0) {
-        complain(EXIT_OK, "stopping the program, because the lock %s is to move to another member", l->claim.name);
+        log_notice("stopping the program, because the lock %s is to move to another member", l->claim.name);
         stop_with_grace(l, run, MOVE_GRACE_MS);
     } else if (news == CLAIM_KEPT && is_time_to_lead(l, run)) {
         run->has_led = true;
@@ -410,7 +409,7 @@ static void watch(struct loop *l, struct run *run)
         launcher_signal(l->settings.launcher, SIGKILL);
     }
     if (run->kill_ms == 0 && sync_phase() == SYNC_FAILED && !l->has_left) {
-        complain_warning(EXIT_OK, "stopping the program, because its files can no longer be stored");
+        log_warning("stopping the program, because its files can no longer be stored");
         run->verdict = VERDICT_OBSTRUCTED;
         stop_with_grace(l, run, HUNG_GRACE_MS);
     }
@@ -442,7 +441,7 @@ static bool open_for_view(const char *path, bool may_create)
         return false;
     }
     if (placeholder_use(path, &e) != DUST_OK) {
-        complain(EXIT_OK, "%s", e.text);
+        log_notice("%s", e.text);
         return false;
     }
     return true;
@@ -503,20 +502,20 @@ static void back_off(struct loop *l)
     l->restarted_ms = clock_ms();
     l->next_start_ms = l->restarted_ms + ms;
     if (l->claim.name != NULL) {
-        complain(EXIT_OK, "releasing the lock %s. This member does not take it again for %llu s", l->claim.name,
+        log_notice("releasing the lock %s. This member does not take it again for %llu s", l->claim.name,
             (unsigned long long)ms / 1000);
     } else {
-        complain(EXIT_OK, "starting the program again in %llu s", (unsigned long long)ms / 1000);
+        log_notice("starting the program again in %llu s", (unsigned long long)ms / 1000);
     }
 }
 
 static void log_end(const struct loop *l, const struct run *run, const struct program_end *end)
 {
     if (end->has_lapsed && !l->has_left) {
-        complain(EXIT_OK, "stopped the program, because %s",
+        log_notice("stopped the program, because %s",
             run->is_lost ? "another member has taken its lock" : "a majority did not confirm its lock in time");
     } else if (end->left_processes && run->kill_ms == 0 && signals_stop_signal() == 0) {
-        complain(EXIT_OK, "stopped the processes that the program left behind%s",
+        log_notice("stopped the processes that the program left behind%s",
             end->status == 0 ? ". With --lock, --health or --restart, run it in the foreground" : "");
     }
     if (!end->has_lapsed && run->kill_ms == 0 && signals_stop_signal() == 0) {
@@ -548,7 +547,7 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     }
     if (!is_unhealthy) {
         snprintf(l->last_ending, sizeof l->last_ending, "it %s", describe_ending(end->status, ending));
-        complain_warning(EXIT_OK, "the program %s", ending);
+        log_warning("the program %s", ending);
     }
     back_off(l);
     return true;
@@ -565,7 +564,7 @@ static void store_last_files(struct loop *l)
 
         if (is_hurried || claim_renew(&l->claim) == CLAIM_LOST ||
             clock_boot_ms() >= claim_deadline(&l->claim).stop_ms) {
-            complain_warning(EXIT_OK, "the program's last changes to its files may not be stored");
+            log_warning("the program's last changes to its files may not be stored");
             return;
         }
         signals_limit_next_step();
@@ -663,8 +662,7 @@ static void stay_while_needed(struct loop *l, uint64_t limit_ms)
     for (; is_needed(l, finished_ms) && clock_ms() - finished_ms < limit_ms; report(l, PROGRAM_FINISHED)) {
         if (!has_said && l->advice.others_use_lock && clock_ms() - finished_ms >= QUIET_MS) {
             has_said = true;
-            complain(
-                EXIT_OK, "keeping the member running, because a program on another member needs it for a majority");
+            log_notice("keeping the member running, because a program on another member needs it for a majority");
         }
         signals_limit_next_step();
         l->settings.tick(l->settings.ctx);
@@ -700,7 +698,8 @@ static int run_until_done(struct loop *l)
         l->claim.token = 0;
     }
     if (l->has_left) {
-        return W_EXITCODE(complain(EXIT_OK, "stopping, because the member has left its cluster"), 0);
+        log_notice("stopping, because the member has left its cluster");
+        return W_EXITCODE(EXIT_OK, 0);
     }
     if (signals_stop_signal() == 0) {
         own_start_finished(end.status);

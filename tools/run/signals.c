@@ -68,7 +68,7 @@ static void note_stop(int number)
 static void note_sigwinch(void)
 {
     if (state.sigwinch_ms == 0 && !state.is_running) {
-        complain(EXIT_OK, "ignoring SIGWINCH. If it is meant to stop this container, set STOPSIGNAL SIGTERM");
+        log_notice("ignoring SIGWINCH. If it is meant to stop this container, set STOPSIGNAL SIGTERM");
     }
     state.sigwinch_ms = clock_ms();
 }
@@ -77,8 +77,8 @@ static void note_sigwinch(void)
 static void pass_on(int number, bool asks_for_reload)
 {
     if (asks_for_reload && process_has_default_action(state.program, number)) {
-        complain(EXIT_OK, "this SIGHUP only reloads dust's changed files, because it would kill the program. The next "
-                          "one is passed on");
+        log_notice("this SIGHUP only reloads dust's changed files, because it would kill the program. The next "
+                   "one is passed on");
         return;
     }
     launcher_pass_on(state.launcher, number);

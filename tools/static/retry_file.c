@@ -144,8 +144,9 @@ int preloading_find_retry(char path[PATH_MAX])
         return EXIT_OK;
     }
     path[0] = '\0';
-    return complain_warning(EXIT_OK,
+    log_warning(
         "cannot write " RETRY_LIBRARY " to /run, /tmp or /dev. Without it, a dynamically linked program reads more "
         "slowly, and a signal can make its SQLite report an error. Mount a tmpfs with the option exec at /run, or run "
         "dust as the program's user");
+    return EXIT_OK;
 }

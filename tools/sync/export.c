@@ -99,7 +99,7 @@ static bool name_files(struct sync *s, struct sql *db, const char *query, const 
     bool has_any = false;
 
     for (sqlite3_stmt *row = sql_query(db, query, ""); row != NULL; row = sql_next(db, row)) {
-        complain_warning(EXIT_OK, "%s %s", paths_full(s, sql_text(row, 0), path), problem);
+        log_warning("%s %s", paths_full(s, sql_text(row, 0), path), problem);
         has_any = true;
     }
     return has_any;

@@ -44,7 +44,7 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
         .ctx = &h->cut.capture.watcher};
 
     if (!d->is_seeded && d->is_offered) {
-        complain(EXIT_OK, "storing the files in %s before the program starts", d->path);
+        log_notice("storing the files in %s before the program starts", d->path);
     }
     if (compares_all || !d->is_seeded || !d->is_known) {
         follow_all(s, d, &f);
@@ -72,8 +72,7 @@ static void settle_directories(struct sync *s, struct holder *h, bool offers, bo
         const struct sync_directory *d = &s->directories[--s->n_directories];
 
         if (d->is_seeded) {
-            complain_warning(
-                EXIT_OK, "the files in %s are no longer replicated, because --files does not name it", d->path);
+            log_warning("the files in %s are no longer replicated, because --files does not name it", d->path);
         }
         close(d->fd);
     }
@@ -112,7 +111,7 @@ static void name_lost_files(struct sync *s)
     char path[FULL_PATH_SIZE];
 
     for (; row != NULL; row = sql_next(&s->store, row)) {
-        complain_warning(EXIT_OK,
+        log_warning(
             "%s is missing or incomplete: it is larger than --files-max, and member %s had not finished storing it. "
             "Copy "
             "it from that machine, which sets it aside when it returns",

@@ -66,7 +66,7 @@ static void report(struct sync *s, struct reporting *r, enum sync_wait wait, con
         problem = "";
     }
     if (problem[0] != '\0' && strcmp(problem, r->logged) != 0) {
-        complain_warning(EXIT_OK, "%s: %s",
+        log_warning("%s: %s",
             r->status.is_holder ? "cannot store the program's files"
                                 : "this member leaves the lock to others because of its files",
             problem);

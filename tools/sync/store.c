@@ -105,7 +105,7 @@ bool sync_store_discard_leftover(const char *path)
         snprintf(to, sizeof to, "%s" DROPPED_SUFFIX "0.%u", path, ++n);
     } while (access(to, F_OK) == 0);
     if (is_leftover && rename(path, to) == 0) {
-        complain(EXIT_OK,
+        log_notice(
             "%s is left over from a former cluster, and the files may be newer. It is now %s, which you can delete",
             path, to);
     }

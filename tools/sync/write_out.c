@@ -87,8 +87,8 @@ static void set_aside(struct sync *s, struct write_out *w, struct location *at)
     }
     at->st.st_mode = 0;
     if (++w->n_set_aside <= LOGGED_MAX) {
-        complain_warning(EXIT_OK, "%s is not as the cluster has it, so it was set aside as %s%s",
-            paths_full(s, at->key, from), to, w->n_set_aside == LOGGED_MAX ? ". More files may follow" : "");
+        log_warning("%s is not as the cluster has it, so it was set aside as %s%s", paths_full(s, at->key, from), to,
+            w->n_set_aside == LOGGED_MAX ? ". More files may follow" : "");
     }
 }
 

@@ -69,7 +69,7 @@ int64_t path_resolve_for(struct view_table *list, const struct caller *c, int di
         return ANSWER_PASS;
     }
     if (error == EXDEV && view_table_is_new_warning(list, path)) {
-        complain(EXIT_OK,
+        log_notice(
             "process %d may not use %s, because that is on a mount of its own, where dust cannot tell whether it is a "
             "member. Give it the path that `dust run` has, or start `dust run` in the same mount namespace",
             c->thread, path);
@@ -141,7 +141,7 @@ static int64_t refuse_writing(struct view_table *list, const struct caller *c, c
         return ANSWER_PASS;
     }
     if (view_table_is_new_warning(list, "user")) {
-        complain(EXIT_OK,
+        log_notice(
             "warning: process %d has changed to a user that may not write to %s. Give that user the file and its "
             "directory, or start `dust run` as that user",
             c->thread, path);
@@ -205,12 +205,12 @@ static int64_t open_beside_real_file(struct view_table *list, const struct calle
     }
     if (!is_wanted(list, path)) {
         if ((flags & (O_NOFOLLOW | O_CREAT)) == (O_NOFOLLOW | O_CREAT) && view_table_is_new_warning(list, path)) {
-            complain(EXIT_OK, OTHER_DATABASE, path);
+            log_notice(OTHER_DATABASE, path);
         }
         return ANSWER_PASS;
     }
     if (view_table_is_new_warning(list, path)) {
-        complain(EXIT_OK,
+        log_notice(
             "process %d may not write to %s, because it has opened the file in a way that dust does not know, and its "
             "commits would not be replicated. The view needs SQLite 3.31 or later, with its usual VFS",
             c->thread, path);
@@ -298,7 +298,7 @@ static int64_t open_for_others(
         return -ENOENT;
     }
     if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && view_table_is_new_warning(list, path)) {
-        complain(EXIT_OK,
+        log_notice(
             "%s was opened for reading only, because the call did not come from SQLite 3.31 or later. Writes through "
             "it will fail",
             path);
@@ -327,8 +327,7 @@ static int64_t open_unknown(struct view_table *list, const struct caller *c, int
         return ANSWER_PASS;
     }
     if (caller_is_waiting(c) && view_table_is_new_warning(list, "")) {
-        complain(
-            EXIT_OK, "process %d may not open a file that could be a database, because " CANNOT_INSPECT, c->thread);
+        log_notice("process %d may not open a file that could be a database, because " CANNOT_INSPECT, c->thread);
     }
     return -EACCES;
 }
@@ -471,7 +470,7 @@ static bool refuses_to_create(const struct caller *c, struct open_call call, con
         caller_is_command(c)) {
         return false;
     }
-    complain(EXIT_OK, RESERVED_NAME, path);
+    log_notice(RESERVED_NAME, path);
     return true;
 }
 

@@ -241,7 +241,7 @@ int64_t reader_lock(const struct reader *r)
         return reader_update_file(r->list, r->path) == 0 ? ANSWER_PASS : -EAGAIN;
     }
     if (view_table_is_new_warning(r->list, DATA_DIR(r->path))) {
-        complain(EXIT_OK, TAKEN_FOR_COPIER, r->path);
+        log_notice(TAKEN_FOR_COPIER, r->path);
     }
     return -EPERM;
 }

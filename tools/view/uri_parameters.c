@@ -52,7 +52,7 @@ void uri_parameters_warn(struct view_table *list, const struct caller *c, uint64
 
     for (size_t i = 0; i < n; i++) {
         if (view_table_is_new_warning(list, option_spelling(found[i], FORM_FLAG, flag))) {
-            complain_warning(EXIT_OK,
+            log_warning(
                 "the URI parameter %s has no effect on a program with its own SQLite or under the static command. Only "
                 "the flags of `dust run`, such as --consistency, and their variables reach dust",
                 found[i]->name);

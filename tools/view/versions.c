@@ -16,7 +16,7 @@ int view_complain(struct view *v, int error, const char *text)
 {
     if (strcmp(text, v->reported) != 0) {
         snprintf(v->reported, sizeof v->reported, "%s", text);
-        complain_warning(EXIT_OK, "%s: %s", v->path, text);
+        log_warning("%s: %s", v->path, text);
     }
     return error;
 }

@@ -303,7 +303,7 @@ static struct view_entry *make(struct view_table *list, const char *path)
                        : err_set(&e, DUST_NOMEM, "out of memory");
 
     if (s == NULL || rv != DUST_OK) {
-        complain(EXIT_OK, "%s: %s", path, e.text);
+        log_notice("%s: %s", path, e.text);
         free(s);
         return NULL;
     }
@@ -311,7 +311,7 @@ static struct view_entry *make(struct view_table *list, const char *path)
     s->real_inode = inode_of(path);
     s->has_twin = has_twin(list, s);
     if (s->has_twin && view_keep_connections_apart(s->view, &e) != DUST_OK) {
-        complain(EXIT_OK, "%s: %s", path, e.text);
+        log_notice("%s: %s", path, e.text);
         close_all(s);
         return NULL;
     }
