@@ -36,8 +36,10 @@ def test_a_blocked_database(box):
     assert "dust start" in run("sql", "SELECT 1", box.path("b/unrelated.db"), code=None)
     member.stop()
     assert "is blocked" in run("sql", "SELECT * FROM t", blocked, code=None)
-    kept = re.search(r"After the leave, that is in (\S+)", run("leave", own, code=None))[1]
-    assert plain(kept, "SELECT * FROM t") == [(1,)]
+    said = run("leave", own, code=None)
+    kept = re.search(r"After the leave, that is in (\S+)", said)
+    assert kept, said
+    assert plain(kept[1], "SELECT * FROM t") == [(1,)]
 
 
 @pytest.mark.parametrize("command", [

@@ -8,6 +8,7 @@
 #include "vfs/util/sync_names.h"
 
 #define LOOK_MS 100
+#define CATCH_UP_MS 5000
 #define NEXT_PATH "SELECT min(path) FROM temp.dust_databases WHERE path > ifnull(?, '') AND "
 #define NEXT_BLOCKED NEXT_PATH "state = 'blocked'"
 #define NEXT_STORE NEXT_PATH "path GLOB '*/" FILE_STORE_PREFIX "*" FILE_STORE_SUFFIX "'"
@@ -59,8 +60,32 @@ static void name_blocked_databases(sqlite3 *db)
     }
 }
 
+/* Only a member that can have added databases has a root. */
+static bool is_catching_up(sqlite3 *db)
+{
+    if (one_int(db, "SELECT count(*) FROM temp.dust_status WHERE name = 'root'", 0) == 0) {
+        return false;
+    }
+    if (one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'caught_up'", 1) == 0) {
+        return true;
+    }
+    return one_int(db, "SELECT count(*) FROM temp.dust_databases WHERE state = 'catching up'", 0) != 0;
+}
+
+/* The command may have started the member just now. It then has to learn which databases it has, and which are blocked. */
+static void await_databases(const struct request *r, sqlite3 *db)
+{
+    int limit_ms = r->timeout_ms < CATCH_UP_MS ? r->timeout_ms : CATCH_UP_MS;
+    uint64_t until_ms = clock_ms() + (uint64_t)limit_ms;
+
+    while (is_catching_up(db) && clock_ms() < until_ms) {
+        sqlite3_sleep(LOOK_MS);
+    }
+}
+
 int before_leave(const struct request *r, sqlite3 *db)
 {
+    await_databases(r, db);
     for (char *path = NULL; (path = next_path(db, NEXT_STORE, path)) != NULL;) {
         if (is_file_store(path) && write_files(r, db, path) != EXIT_OK) {
             sqlite3_free(path);
