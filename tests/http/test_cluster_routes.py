@@ -103,6 +103,14 @@ def test_a_new_server_lists_the_leader_at_once(box, server):
     assert urls(b, "nonvoters") == {server.address: server.url, b.address: b.url}
 
 
+def test_a_member_that_cannot_list_the_members_gives_no_empty_list(server):
+    os.rename(server.path, server.path + ".moved")
+    wait_until("it is offline", lambda: server.get("/status?key=dust.status.role").json == "recovering")
+    wait_until("it lists nobody", lambda: server.get("/status?key=store.nodes").json == [])
+    reply = server.get("/nodes")
+    assert reply.status == 503 and "is no longer the file" in reply.text
+
+
 def test_a_member_without_http_is_not_reachable(servers):
     a, b, c = servers
     wait_for_urls([a], servers)

@@ -12,8 +12,9 @@
 #include "tools/http/sql/session.h"
 #include "vfs/util/clock.h"
 
-#define STARTUP_S 5     /* for so long after the server's start, URLs may still be on their way */
-#define URL_WAIT_MS 500 /* for those */
+#define STARTUP_S 5       /* for so long after the server's start, URLs may still be on their way */
+#define URL_WAIT_MS 500   /* for those */
+#define LIST_WAIT_MS 5000 /* for a member that is stalled by its disk */
 #define POLL_US 20000
 #define READY_MS 2000
 #define READY_SYNC_MS 30000
@@ -80,16 +81,37 @@ static bool awaits_url(const struct view *v)
 static bool read_members(struct http_request *r, struct view *v)
 {
     bool is_new = time(NULL) - r->server->started.tv_sec < STARTUP_S;
-    uint64_t until = clock_ms() + URL_WAIT_MS;
+    uint64_t began_ms = clock_ms(), listed_ms = began_ms;
 
     while (view_read(r, VIEW_MEMBERS, v)) {
-        if (!is_new || !awaits_url(v) || clock_ms() >= until) {
+        bool is_empty = json_object_array_length(v->members) == 0;
+        uint64_t now_ms = clock_ms();
+        bool waits;
+
+        if (is_empty) {
+            listed_ms = now_ms;
+            waits = field_is(v->status, "failure", "") && now_ms - began_ms < LIST_WAIT_MS;
+        } else {
+            waits = is_new && awaits_url(v) && now_ms - listed_ms < URL_WAIT_MS;
+        }
+        if (!waits || r->server->stopping) {
             return true;
         }
         view_free(v);
         usleep(POLL_US);
     }
     return false;
+}
+
+static const char *why_no_members(const struct view *v)
+{
+    if (!field_is(v->status, "failure", "")) {
+        return field_text(v->status, "failure");
+    }
+    if (!field_is(v->status, "slow", "")) {
+        return field_text(v->status, "slow");
+    }
+    return "this member is not running";
 }
 
 static void put_seconds(json_object *object, const char *key, int64_t ms)
@@ -156,6 +178,11 @@ void cluster_nodes(struct http_request *r)
     struct view v;
 
     if (!read_members(r, &v)) {
+        return;
+    }
+    if (json_object_array_length(v.members) == 0) {
+        reply_error(r, 503, "cannot list the members here, so ask another server: %s", why_no_members(&v));
+        view_free(&v);
         return;
     }
     result = json_object_new_object();
