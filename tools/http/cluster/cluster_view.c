@@ -144,6 +144,62 @@ static bool read_table(
     return rc == SQLITE_DONE && *table != NULL;
 }
 
+static const char archives_sql[] =
+    "SELECT *, strftime('%s', snapshot_time) + 0 AS snapshot_s, strftime('%s', last_error_time) + 0 AS "
+    "last_error_s, state IN ('starting', 'uploading', 'standby') AS up FROM temp.dust_archives";
+
+/* The status says at once whether there is any lock. */
+static const char locks_sql[] =
+    "SELECT * FROM temp.dust_locks WHERE (SELECT max(name GLOB 'lock:*') FROM temp.dust_status) ORDER BY name";
+
+static const char database_sums_sql[] =
+    "SELECT count(*) AS n, sum(state = 'awake') AS awake, sum(state = 'failed') AS failed, "
+    "sum(state = 'blocked') AS blocked, sum(bytes) AS bytes FROM temp.dust_databases";
+
+/* Most tables are optional: an offline member lists no members, and an older host process lacks the newer tables. */
+static bool read_parts(struct session *s, unsigned parts, struct view *v, char error[HTTP_ERROR_MAX])
+{
+    const struct {
+        enum view_part part;
+        enum { OPTIONAL, REQUIRED } need;
+        enum shape shape;
+        json_object **out;
+        const char *sql;
+    } tables[] = {
+        {VIEW_STATUS, REQUIRED, SHAPE_PAIRS, &v->status, "SELECT name, value FROM temp.dust_status"},
+        {VIEW_MEMBERS, OPTIONAL, SHAPE_ROWS, &v->members, "SELECT * FROM temp.dust_members ORDER BY id"},
+        {VIEW_METRICS, REQUIRED, SHAPE_PAIRS, &v->metrics, "SELECT name, value FROM temp.dust_metrics"},
+        {VIEW_HISTOGRAMS, OPTIONAL, SHAPE_ROWS, &v->histograms, "SELECT * FROM temp.dust_histograms"},
+        {VIEW_ARCHIVES, OPTIONAL, SHAPE_ROWS, &v->archives, archives_sql},
+        {VIEW_HEALTH, OPTIONAL, SHAPE_ROWS, &v->health, "SELECT * FROM temp.dust_health"},
+        {VIEW_HEALTH, OPTIONAL, SHAPE_ROWS, &v->reports, "SELECT * FROM temp.dust_reports"},
+        {VIEW_HEALTH, OPTIONAL, SHAPE_ROWS, &v->starts, "SELECT * FROM temp.dust_starts"},
+        {VIEW_PROGRAMS, OPTIONAL, SHAPE_ROWS, &v->programs, "SELECT * FROM temp.dust_programs ORDER BY member, name"},
+        {VIEW_FEEDS, OPTIONAL, SHAPE_ROWS, &v->feeds, "SELECT * FROM temp.dust_feeds"},
+        {VIEW_LOCKS, OPTIONAL, SHAPE_ROWS, &v->locks, locks_sql},
+        {VIEW_DATABASES, REQUIRED, SHAPE_ROWS, &v->databases, "SELECT * FROM temp.dust_databases ORDER BY name"},
+        {VIEW_TROUBLED_DATABASES, OPTIONAL, SHAPE_ROWS, &v->databases, TROUBLED_DATABASES},
+        {VIEW_DATABASE_SUMS, OPTIONAL, SHAPE_ROWS, &v->database_sums, database_sums_sql},
+    };
+
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+        bool is_wanted = tables[i].part == VIEW_STATUS || (parts & tables[i].part) != 0;
+        bool is_read;
+
+        if (!is_wanted) {
+            continue;
+        }
+        is_read = read_table(s, tables[i].sql, tables[i].shape, tables[i].out, error);
+        if (*tables[i].out == NULL) {
+            return false; /* Memory has run out. */
+        }
+        if (!is_read && tables[i].need == REQUIRED) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool view_read(struct http_request *r, unsigned parts, struct view *v)
 {
     struct session *s = session_take(r, SESSION_OWN, LEVEL_STALE);
@@ -154,59 +210,7 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
     if (s == NULL) {
         return false;
     }
-    ok = read_table(s, "SELECT name, value FROM temp.dust_status", SHAPE_PAIRS, &v->status, error);
-    if (ok && (parts & VIEW_MEMBERS) != 0) {
-        read_table(s, "SELECT * FROM temp.dust_members ORDER BY id", SHAPE_ROWS, &v->members, error);
-        ok = v->members != NULL;
-    }
-    if (ok && (parts & VIEW_METRICS) != 0) {
-        ok = read_table(s, "SELECT name, value FROM temp.dust_metrics", SHAPE_PAIRS, &v->metrics, error);
-    }
-    if (ok && (parts & VIEW_HISTOGRAMS) != 0) { /* an older host process does not have this table */
-        read_table(s, "SELECT * FROM temp.dust_histograms", SHAPE_ROWS, &v->histograms, error);
-        ok = v->histograms != NULL;
-    }
-    if (ok && (parts & VIEW_ARCHIVES) != 0) { /* nor this one */
-        read_table(s,
-            "SELECT *, strftime('%s', snapshot_time) + 0 AS snapshot_s, strftime('%s', last_error_time) + 0 AS "
-            "last_error_s, state IN ('starting', 'uploading', 'standby') AS up FROM temp.dust_archives",
-            SHAPE_ROWS, &v->archives, error);
-        ok = v->archives != NULL;
-    }
-    if (ok && (parts & VIEW_HEALTH) != 0) { /* nor this one */
-        read_table(s, "SELECT * FROM temp.dust_health", SHAPE_ROWS, &v->health, error);
-        read_table(s, "SELECT * FROM temp.dust_reports", SHAPE_ROWS, &v->reports, error);
-        read_table(s, "SELECT * FROM temp.dust_starts", SHAPE_ROWS, &v->starts, error);
-        ok = v->health != NULL && v->reports != NULL && v->starts != NULL;
-    }
-    if (ok && (parts & VIEW_PROGRAMS) != 0) { /* nor this one */
-        read_table(s, "SELECT * FROM temp.dust_programs ORDER BY member, name", SHAPE_ROWS, &v->programs, error);
-        ok = v->programs != NULL;
-    }
-    if (ok && (parts & VIEW_FEEDS) != 0) { /* nor this one */
-        read_table(s, "SELECT * FROM temp.dust_feeds", SHAPE_ROWS, &v->feeds, error);
-        ok = v->feeds != NULL;
-    }
-    if (ok && (parts & VIEW_LOCKS) != 0) { /* the status says at once whether there is any */
-        read_table(s,
-            "SELECT * FROM temp.dust_locks WHERE (SELECT max(name GLOB 'lock:*') FROM temp.dust_status) ORDER BY name",
-            SHAPE_ROWS, &v->locks, error);
-        ok = v->locks != NULL;
-    }
-    if (ok && (parts & VIEW_DATABASES) != 0) {
-        ok = read_table(s, "SELECT * FROM temp.dust_databases ORDER BY name", SHAPE_ROWS, &v->databases, error);
-    }
-    if (ok && (parts & VIEW_TROUBLED_DATABASES) != 0) { /* an older host process does not have this table */
-        read_table(s, TROUBLED_DATABASES, SHAPE_ROWS, &v->databases, error);
-        ok = v->databases != NULL;
-    }
-    if (ok && (parts & VIEW_DATABASE_SUMS) != 0) { /* an older host process does not have this table */
-        read_table(s,
-            "SELECT count(*) AS n, sum(state = 'awake') AS awake, sum(state = 'failed') AS failed, "
-            "sum(state = 'blocked') AS blocked, sum(bytes) AS bytes FROM temp.dust_databases",
-            SHAPE_ROWS, &v->database_sums, error);
-        ok = v->database_sums != NULL;
-    }
+    ok = read_parts(s, parts, v, error);
     session_give(s);
     if (!ok) {
         view_free(v);
