@@ -183,6 +183,7 @@ class Check:
             for build, is_made in zip(self.builds, made):
                 if is_made.result():
                     usable.append(build)
+                    os.sync()  # or the members' flushes would wait for the disk to write the downloads and the build
                     self.run_python(build)
                     self.run_programs(build, "unit")
                     self.run_programs(build, "fuzz")
