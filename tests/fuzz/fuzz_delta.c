@@ -87,7 +87,7 @@ static void try_garbage(struct input *in, uint32_t size, uint8_t how)
 
 static void try_pages(struct input *in, uint32_t size, uint8_t how, bool zeros)
 {
-    uint8_t *old = must_alloc(size), *new, *out = must_alloc(delta_bound(size)), *page, *delta;
+    uint8_t *old = must_alloc(size), *new, *out = must_alloc(size), *page, *delta;
     size_t len;
 
     fill(old, size, zeros ? 0 : how);

@@ -8,13 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* How many bytes delta_encode may write, whatever the pages hold. */
-static inline size_t delta_bound(uint32_t page_size)
-{
-    return page_size;
-}
-
-/* Write into `out` (delta_bound(page_size) bytes, overlapping neither page) what turns `old` into `new`, both
+/* Write into `out` (page_size bytes, overlapping neither page) what turns `old` into `new`, both
  * of page_size bytes: a multiple of 64, at most 65536. `old` may be NULL, for a page of zeros. Returns the
  * number of bytes written, less than page_size; 0 if the pages are equal; page_size if the difference is no
  * smaller than the page, and then `out` holds nothing of use: keep the page itself. */

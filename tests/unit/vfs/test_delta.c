@@ -103,8 +103,7 @@ static void round_trip(const uint8_t *from, uint32_t n)
 
     memset(out, 0xee, sizeof out);
     len = delta_encode(from, new, n, out);
-    assert_true(len <= delta_bound(n));
-    assert_int_equal(delta_bound(n), n);
+    assert_true(len <= n);
     if (from != NULL) {
         memcpy(page, from, n);
     } else {
