@@ -170,16 +170,6 @@ static const struct raft_server *best_spare(const struct node *n)
     return best;
 }
 
-static unsigned count_voters(const struct node *n)
-{
-    unsigned count = 0;
-
-    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
-        count += n->raft.configuration.servers[i].role == RAFT_VOTER;
-    }
-    return count;
-}
-
 /* A spare that an operator or a leader of 0.3.0 has promoted, and whose voter has not been retired. */
 static const struct raft_server *unfinished_spare(const struct node *n)
 {
@@ -189,7 +179,7 @@ static const struct raft_server *unfinished_spare(const struct node *n)
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
         found = s->role == RAFT_VOTER && is_up(n, s) && health_table_has(n, s->id, HEALTH_SPARE) ? s : found;
     }
-    return count_voters(n) % 2 == 0 ? found : NULL;
+    return change_count_voters(n) % 2 == 0 ? found : NULL;
 }
 
 /* The option may be given on the spare or on the voters. */
@@ -234,7 +224,8 @@ static void begin_if_due(struct node *n)
     spare = longest != NULL && spare == NULL ? best_spare(n) : spare;
     if (spare != NULL && replace_after_ms(n, spare->id) != 0 && longest->ms >= replace_after_ms(n, spare->id)) {
         p->substitute = spare->id;
-        roles_set_retiring(n, longest->id, spare->role == RAFT_VOTER ? count_voters(n) - 1 : roles_shape(n)->voters);
+        roles_set_retiring(
+            n, longest->id, spare->role == RAFT_VOTER ? change_count_voters(n) - 1 : roles_shape(n)->voters);
         report_warning(&n->db->report,
             "member %llu has been down for %llu s, so the spare %llu takes its place as a voter",
             (unsigned long long)longest->id, (unsigned long long)(longest->ms / 1000), (unsigned long long)spare->id);
@@ -249,7 +240,7 @@ static void take_next_step(struct node *n)
     struct requester nobody = {0};
     struct health_line retired = {.id = voter, .age_ms = UINT32_MAX};
 
-    if (is_voter(n, voter) && count_voters(n) > shape->voters) {
+    if (is_voter(n, voter) && change_count_voters(n) > shape->voters) {
         change_lead(n, &nobody, CHANGE_RETIRE, voter);
     } else if (is_voter(n, voter) && !is_up(n, inside_server(&n->raft, voter)) && is_up(n, spare) &&
                spares_is_spare(n, spare)) {

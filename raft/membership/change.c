@@ -184,7 +184,7 @@ void change_tick(struct node *n)
     }
 }
 
-static unsigned voters(const struct node *n)
+unsigned change_count_voters(const struct node *n)
 {
     unsigned count = 0;
 
@@ -394,7 +394,7 @@ void change_lead(struct node *n, struct requester *a, int kind, raft_id id)
     int rv = 0;
 
     if (what == CHANGE_TRANSFER && id == 0) { /* to anybody */
-        if (voters(n) < 2) {
+        if (change_count_voters(n) < 2) {
             requester_answer(n, a, RPC_CHANGE_REPLY, DUST_OK, NULL);
         } else if (next == 0) {
             requester_answer(n, a, RPC_CHANGE_REPLY, DUST_BUSY, "no other voter is up");
@@ -440,7 +440,7 @@ void change_lead(struct node *n, struct requester *a, int kind, raft_id id)
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_OK, NULL);
         return;
     }
-    if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && s->role == RAFT_VOTER && voters(n) == 1) {
+    if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && s->role == RAFT_VOTER && change_count_voters(n) == 1) {
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED,
             "the member is the cluster's only voter, and nothing can be committed without it: promote another member "
             "first");

@@ -69,6 +69,9 @@ void change_not_begun(struct node *n, int status, const struct raft_server *befo
 
 /* ---- on any member ---- */
 
+/* How many voters does the current configuration have? */
+unsigned change_count_voters(const struct node *n);
+
 /* Was this member demoted on purpose? Then its own request for promotion is refused. */
 bool change_was_demoted(const struct node *n, raft_id id);
 
