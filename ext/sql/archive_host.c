@@ -264,14 +264,6 @@ int archive_fill_table(struct hosted *h, const struct cell *args, struct rows *r
     return DUST_OK;
 }
 
-static struct cell *status_value(struct rows *r, const char *name)
-{
-    struct cell *c = row_new(r);
-
-    cell_text(r, &c[0], name);
-    return &c[1];
-}
-
 void archive_add_status(struct hosted *h, struct rows *r)
 {
     unsigned n;
@@ -283,15 +275,15 @@ void archive_add_status(struct hosted *h, struct rows *r)
         failed = list[i].error_us > failed->error_us ? &list[i] : failed;
         snprintf(name, sizeof name, "archive_%u", i + 1);
         snprintf(line, sizeof line, "%s: %s", list[i].url, state_names[list[i].state]);
-        cell_text(r, status_value(r, name), line);
+        cell_text(r, row_new_named(r, name), line);
     }
     if (n != 0) {
-        cell_int(status_value(r, "archive_index"), slowest->archived_index);
-        cell_int(status_value(r, "archive_lag_ms"), slowest->lag_ms);
+        cell_int(row_new_named(r, "archive_index"), slowest->archived_index);
+        cell_int(row_new_named(r, "archive_lag_ms"), slowest->lag_ms);
     }
     if (n != 0 && failed->error_us != 0) {
         snprintf(line, sizeof line, "%s %s: %s", time_text(failed->error_us, time), failed->url, failed->error);
-        cell_text(r, status_value(r, "archive_last_error"), line);
+        cell_text(r, row_new_named(r, "archive_last_error"), line);
     }
     free(list);
 }

@@ -62,14 +62,6 @@ int databases_fill_table(struct hosted *h, const struct cell *args, struct rows 
     return rv;
 }
 
-static struct cell *status_value(struct rows *r, const char *name)
-{
-    struct cell *c = row_new(r);
-
-    cell_text(r, &c[0], name);
-    return &c[1];
-}
-
 void databases_add_status(struct hosted *h, struct rows *r)
 {
     const char *first = member_of(h)->db->path;
@@ -82,11 +74,11 @@ void databases_add_status(struct hosted *h, struct rows *r)
         return;
     }
     if (h->first != NULL && root_name_of(&root, h->db->path) != NULL) {
-        cell_text(r, status_value(r, "database"), root_name_of(&root, h->db->path));
+        cell_text(r, row_new_named(r, "database"), root_name_of(&root, h->db->path));
     }
-    cell_int(status_value(r, "database_id"), h->db->id);
-    cell_text(r, status_value(r, "first_database"), first);
-    cell_text(r, status_value(r, "root"), root.dir[0] != '\0' ? root.dir : "/");
+    cell_int(row_new_named(r, "database_id"), h->db->id);
+    cell_text(r, row_new_named(r, "first_database"), first);
+    cell_text(r, row_new_named(r, "root"), root.dir[0] != '\0' ? root.dir : "/");
     if (node_databases(h->node, &list, &n, NULL) != DUST_OK) {
         return;
     }
@@ -94,8 +86,8 @@ void databases_add_status(struct hosted *h, struct rows *r)
         n_shown += !is_hidden(&root, &list[i]);
         n_awake += !is_hidden(&root, &list[i]) && strcmp(list[i].state, "awake") == 0;
     }
-    cell_int(status_value(r, "databases"), n_shown);
-    cell_int(status_value(r, "databases_awake"), n_awake);
+    cell_int(row_new_named(r, "databases"), n_shown);
+    cell_int(row_new_named(r, "databases_awake"), n_awake);
     node_databases_free(list, n);
 }
 

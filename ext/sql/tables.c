@@ -77,18 +77,12 @@ static int fill_members(struct hosted *h, const struct cell *args, struct rows *
 
 static void status_int(struct rows *r, const char *name, uint64_t v)
 {
-    struct cell *c = row_new(r);
-
-    cell_text(r, &c[0], name);
-    cell_int(&c[1], v);
+    cell_int(row_new_named(r, name), v);
 }
 
 static void status_text(struct rows *r, const char *name, const char *v)
 {
-    struct cell *c = row_new(r);
-
-    cell_text(r, &c[0], name);
-    cell_text(r, &c[1], v);
+    cell_text(r, row_new_named(r, name), v);
 }
 
 /* The processes that are attached, and what they hold. */

@@ -21,6 +21,14 @@ struct cell *row_new(struct rows *r)
     return &r->cells[r->n++ * r->columns];
 }
 
+struct cell *row_new_named(struct rows *r, const char *name)
+{
+    struct cell *c = row_new(r);
+
+    cell_text(r, &c[0], name);
+    return &c[1];
+}
+
 void cell_int(struct cell *c, uint64_t v)
 {
     c->type = CELL_INT;

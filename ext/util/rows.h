@@ -23,6 +23,10 @@ struct rows {
 
 /* A new row, of NULLs; never NULL itself. `columns` has been set, at most 24. */
 struct cell *row_new(struct rows *r);
+
+/* Adds a row of a name and a value, and returns the cell for the value. */
+struct cell *row_new_named(struct rows *r, const char *name);
+
 void cell_int(struct cell *c, uint64_t v);
 
 /* The whole number in it, also as text; 0 for none. -1, which no caller takes, for what is no whole number: an address
