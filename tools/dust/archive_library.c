@@ -88,3 +88,9 @@ void archive_clear_progress(void)
         progress.next_ms = 0;
     }
 }
+
+void archive_warn(const char *line)
+{
+    archive_clear_progress();
+    log_warning("%s", line);
+}

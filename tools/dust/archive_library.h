@@ -19,4 +19,7 @@ void archive_show_progress(const char *what, uint64_t done, uint64_t total);
 /* Removes that line from a terminal, before something else is printed. */
 void archive_clear_progress(void);
 
+/* Removes that line, and logs a warning. */
+void archive_warn(const char *line);
+
 #endif

@@ -32,12 +32,6 @@ static void say(const char *line)
     fflush(stdout);
 }
 
-static void warn(const char *line)
-{
-    archive_clear_progress();
-    log_warning("%s", line);
-}
-
 static int prepare(const struct request *r, const struct archive_module **module, struct archive_settings **settings)
 {
     const char *url = r->args[0];
@@ -181,8 +175,9 @@ static void choose_point(
 static void go_before_range(const struct archive_settings *settings, struct restore_request *request)
 {
     if (settings->wanted != WANTED_END) {
-        warn("this restores the state before the range, so what was written after its end is left out too. `dust undo` "
-             "keeps that");
+        archive_warn(
+            "this restores the state before the range, so what was written after its end is left out too. `dust undo` "
+            "keeps that");
     }
     request->wanted = settings->since_kind;
     request->value = settings->since_value;
@@ -190,7 +185,7 @@ static void go_before_range(const struct archive_settings *settings, struct rest
 
 int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out)
 {
-    struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = warn};
+    struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = archive_warn};
     struct archive_settings *settings;
     struct restored restored;
     struct err e;
@@ -256,7 +251,8 @@ static void show_no_progress(const char *what, uint64_t done, uint64_t total)
 
 int run_history(struct request *r)
 {
-    struct history_request request = {.end = {.force = true, .warn = warn}, .json = r->json, .warn = warn};
+    struct history_request request = {
+        .end = {.force = true, .warn = archive_warn}, .json = r->json, .warn = archive_warn};
     const struct archive_module *module;
     struct archive_settings *settings;
     struct err e;

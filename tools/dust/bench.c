@@ -16,6 +16,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/clock.h"
 
 #define CLIENTS_MAX 512
 #define STAGES_MAX 16
@@ -89,14 +90,6 @@ static double times_ms(const struct times *t, double part)
     return bucket_ms(i);
 }
 
-static uint64_t now_us(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
-}
-
 /* ---- a stage ---- */
 
 struct stage {
@@ -129,7 +122,7 @@ static void *run_client(void *arg)
     pthread_mutex_lock(&c->stage->gate);
     pthread_mutex_unlock(&c->stage->gate);
     while (!atomic_load(&stage->over)) {
-        uint64_t t = now_us();
+        uint64_t t = clock_us();
         int rc;
 
         chance = chance * 6364136223846793005u + 1442695040888963407u;
@@ -144,7 +137,7 @@ static void *run_client(void *arg)
             rc = sqlite3_step(stmt);
         } while (rc == SQLITE_ROW);
         if (rc == SQLITE_DONE) {
-            times_add(&c->times, now_us() - t);
+            times_add(&c->times, clock_us() - t);
             c->in_time += !atomic_load(&stage->over);
         } else {
             snprintf(c->error, sizeof c->error, "%s", sqlite3_errmsg(c->db));
@@ -195,13 +188,13 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
         }
         rv = started == n ? EXIT_OK : complain(EXIT_FAILED, "cannot start %d threads. Use fewer --clients", n);
         atomic_store(&stage->over, rv != EXIT_OK);
-        begun = now_us();
+        begun = clock_us();
         pthread_mutex_unlock(&stage->gate);
         if (rv == EXIT_OK) {
             stop_wait((int)r->bench_ms);
         }
         atomic_store(&stage->over, true);
-        ended = now_us();
+        ended = clock_us();
     }
     for (int i = 0; i < started; i++) {
         pthread_join(clients[i].thread, NULL);

@@ -21,12 +21,6 @@ static void say_nothing(const char *line)
     (void)line;
 }
 
-static void warn(const char *line)
-{
-    archive_clear_progress();
-    log_warning("%s", line);
-}
-
 /* The threads that download call it, and so it leaves the progress line alone. */
 static void warn_of_wait(const char *line)
 {
@@ -65,7 +59,7 @@ int versions_begin(const struct request *r, const char *url, struct versions *v)
             .databases = selection_or_null(&s->databases),
             .mode = 0600,
             .say = say_nothing,
-            .warn = warn,
+            .warn = archive_warn,
             .progress = archive_show_progress,
         };
     }

@@ -48,6 +48,15 @@ static inline void *interpose_find(void *_Atomic *next, const char *name)
     return *next;
 }
 
+/* Unlike interpose_find, this looks only in the libraries that come after this one. */
+static inline void *interpose_find_next(void *_Atomic *next, const char *name)
+{
+    if (*next == NULL) {
+        *next = dlsym(RTLD_NEXT, name);
+    }
+    return *next;
+}
+
 /* Begins the definition of NAME, and defines next_NAME(), which returns the function to pass the call on to. That is looked up at
  * the start, because dlsym() is not safe in a signal handler. */
 /* NOLINTBEGIN(bugprone-macro-parentheses,bugprone-reserved-identifier): the arguments are types, lists and the C library's names */

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/util/folder.h"
 #include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
@@ -262,17 +263,6 @@ static bool is_replicated(const struct file_rules *rules, const char *path)
            (rules->patterns == NULL && directory_member_above(path, first));
 }
 
-static void flush_directory_of(const char *path)
-{
-    char dir[PATH_SIZE];
-    int fd = open(names_directory_of(path, dir), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-
-    if (fd >= 0) {
-        (void)fsync(fd);
-        close(fd);
-    }
-}
-
 /* The copy gets its name first, so that a crash leaves both names rather than none. It keeps that name if the deletion may still
  * take effect. */
 static int take_out(struct content *source, const char *copy, const char *to)
@@ -281,7 +271,7 @@ static int take_out(struct content *source, const char *copy, const char *to)
     int error = is_exchanged ? 0 : move(copy, to);
 
     if (error == 0) {
-        flush_directory_of(to);
+        (void)folder_flush_parent(to, NULL);
         error = give_up(source, to);
         if (error != 0 && error != CLUSTER_UNAVAILABLE &&
             renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {

@@ -30,14 +30,6 @@
     X(renameat2, int, -1, (int a, const char *b, int at, const char *path, int c), (a, b, at, path, c), ONTO(at))
 /* clang-format on */
 
-static void *resolve(void *_Atomic *next, const char *name)
-{
-    if (*next == NULL) {
-        *next = dlsym(RTLD_NEXT, name);
-    }
-    return *next;
-}
-
 /* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are types and lists */
 #define DEFINE(...) DEFINE_WITH(__VA_ARGS__)
 #define DEFINE_WITH(name, type, failure, parameters, arguments, then)                                                  \
@@ -46,7 +38,7 @@ static void *resolve(void *_Atomic *next, const char *name)
     INTERPOSE_INNER(name)                                                                                              \
     type inner_##name parameters                                                                                       \
     {                                                                                                                  \
-        type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
+        type(*next) parameters = (type(*) parameters)interpose_find_next(&next_##name, #name);                         \
         type result;                                                                                                   \
                                                                                                                        \
         if (next == NULL) {                                                                                            \
@@ -65,7 +57,7 @@ __attribute__((constructor)) static void set_up(void)
 {
     int saved = errno;
 
-#define RESOLVE(name, ...) resolve(&next_##name, #name);
+#define RESOLVE(name, ...) interpose_find_next(&next_##name, #name);
     INTERPOSED(RESOLVE)
     dlerror();
     errno = saved;

@@ -92,14 +92,6 @@ static bool opens_at_once(int dirfd, const char *path)
     X(freopen, opens_at_once(AT_FDCWD, a)) X(freopen64, opens_at_once(AT_FDCWD, a))
 /* clang-format on */
 
-static void *resolve(void *_Atomic *next, const char *name)
-{
-    if (*next == NULL) {
-        *next = dlsym(RTLD_NEXT, name);
-    }
-    return *next;
-}
-
 static long call_uninterrupted(void *function, bool is_brief, void *const arguments[5])
 {
     long (*next)(void *, ...) = (long (*)(void *, ...))function;
@@ -127,7 +119,7 @@ static long call_uninterrupted(void *function, bool is_brief, void *const argume
     INTERPOSE_EXPORT(type, name, parameters)                                                                           \
     type inner_##name parameters                                                                                       \
     {                                                                                                                  \
-        type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
+        type(*next) parameters = (type(*) parameters)interpose_find_next(&next_##name, #name);                         \
         type result = 0;                                                                                               \
                                                                                                                        \
         if (shortcut) {                                                                                                \
@@ -149,7 +141,7 @@ REPEATED(DEFINE_REPEATED)
     INTERPOSE_EXPORT(long, name, (void *a, void *b, void *c, void *d, void *e))                                        \
     long inner_##name(void *a, void *b, void *c, void *d, void *e)                                                     \
     {                                                                                                                  \
-        if (resolve(&next_##name, #name) == NULL) {                                                                    \
+        if (interpose_find_next(&next_##name, #name) == NULL) {                                                        \
             errno = ENOSYS;                                                                                            \
             return -1;                                                                                                 \
         }                                                                                                              \
@@ -161,7 +153,7 @@ UNINTERRUPTED(DEFINE_UNINTERRUPTED)
 /* dlsym() is not safe in a signal handler. */
 __attribute__((constructor)) static void resolve_early(void)
 {
-#define RESOLVE(name, ...) resolve(&next_##name, #name);
+#define RESOLVE(name, ...) interpose_find_next(&next_##name, #name);
     REPEATED(RESOLVE)
     UNINTERRUPTED(RESOLVE)
     dlerror();
