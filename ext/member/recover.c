@@ -85,8 +85,8 @@ static int copy_to(struct recovery *r, const struct source *in, int out, const c
         if (!read_at(in, buf, n, at)) {
             if (!r->force) {
                 rv = err_set(e, DUST_IO,
-                    "cannot read all of %s. If there is no other member to recover from, use dust_recover(src, dest, "
-                    "'force') to copy the readable parts",
+                    "cannot read all of %s. If there is no other member to recover from, use " FORCED_RECOVERY
+                    " to copy the readable parts",
                     in->name);
                 break;
             }
@@ -301,8 +301,8 @@ static int check_pages(struct recovery *r, struct err *e)
 
         if (rc == SQLITE_CORRUPT) {
             rv = err_set(e, DUST_CORRUPT,
-                "page %u of %s is corrupt. If there is no other member to recover from, use dust_recover(src, dest, "
-                "'force') to copy the page as it is",
+                "page %u of %s is corrupt. If there is no other member to recover from, use " FORCED_RECOVERY
+                " to copy the page as it is",
                 pgno, r->src);
         } else if (rc != SQLITE_OK) {
             rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, r->dest);
@@ -330,8 +330,8 @@ static int use_log(struct recovery *r, struct err *e)
     }
     snprintf(why, sizeof why, "%s", e->text);
     return err_set(e, rv,
-        "cannot replay the log. If there is no other member to recover from, use dust_recover(src, dest, 'force') to "
-        "copy the database and the readable part of the log. Error in %s-dust: %s",
+        "cannot replay the log. If there is no other member to recover from, use " FORCED_RECOVERY
+        " to copy the database and the readable part of the log. Error in %s-dust: %s",
         r->src, why);
 }
 
@@ -364,7 +364,7 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
                    : err_set(e, DUST_CORRUPT,
                          "%s is missing, or is not the file that the log goes on from. Recover it from another "
                          "member%s",
-                         r->src, content->n_pages != 0 ? ", or use 'force' to copy it as it is" : "");
+                         r->src, content->n_pages != 0 ? ", or use " FORCED_RECOVERY " to copy it as it is" : "");
     }
     return rv;
 }
@@ -469,7 +469,7 @@ int recovery_check_majority(const struct recovery *r, struct err *e)
     return err_set(e, DUST_REFUSED,
         "the cluster is not lost: something is listening at %s, which with this member makes a majority of its %u "
         "voters. Open %s instead of recovering it. If the listeners are not members of this cluster, use "
-        "dust_recover(src, dest, 'force')",
+        FORCED_RECOVERY,
         who, r->found.voters, r->src);
 }
 
@@ -589,7 +589,7 @@ int recover_run(
         }
         snprintf(said, ERR_TEXT_MAX,
             "%.150s is a plain database%s: version %s, %u pages; the log %s entry %llu of term %llu, %llu transactions "
-            "after the last checkpoint. Run dust_start on it to create a new cluster",
+            "after the last checkpoint. To create a new cluster from it, use `dust serve --bind` or dust_start",
             r->dest, unread, vid_hex(&r->found.head.id, hex), r->found.head.n_pages,
             r->log_lost ? "could not be read completely; the readable part ended at" : "ended at",
             (unsigned long long)r->found.last_index, (unsigned long long)r->found.last_term,

@@ -8,6 +8,8 @@
 #include "raft/node/salvage.h"
 #include "vfs/util/path.h"
 
+#define FORCED_RECOVERY "`dust recover --force` or dust_recover(src, dest, 'force')"
+
 struct recovery {
     struct sqlite_lib *lib;
     char src[PATH_SIZE], dest[PATH_SIZE];

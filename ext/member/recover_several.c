@@ -93,8 +93,8 @@ static int read_log(struct several *s, struct err *e)
     }
     rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, &s->name_records, e);
     if (rv != DUST_OK && rv != DUST_NOMEM) {
-        err_add(e, ". With 'force' the readable part of the log is used. Without a log, move each file away from its "
-                   "-dust directory and recover it by itself");
+        err_add(e, ". With " FORCED_RECOVERY " the readable part of the log is used. "
+                   "Without a log, move each file away from its -dust directory and recover it by itself");
     }
     return rv == DUST_OK && !log->force ? recovery_check_majority(log, e) : rv;
 }

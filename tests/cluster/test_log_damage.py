@@ -367,7 +367,7 @@ def test_of_the_only_member(box):
     w = box.worker()
     w.open(":memory:")
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("r1.db"))
-    assert "is corrupt" in e.text and "force" in e.text, e
+    assert "is corrupt" in e.text and "--force" in e.text, e
     assert e.text.endswith("the disk corrupted them"), e  # without the advice that leads back to dust_recover
     assert not os.path.exists(box.path("r1.db"))
     said = w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("r2.db"))
@@ -380,7 +380,7 @@ def test_of_the_only_member(box):
     flip(middle.path, middle.at + 100)
     refused(m)
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("r3.db"))
-    assert "is corrupt" in e.text and "force" in e.text, e
+    assert "is corrupt" in e.text and "--force" in e.text, e
     said = w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("r4.db"))
     assert "could not be read completely; the readable part ended at entry %d" % (middle.first - 1) in said
     some = [r[0] for r in plain(box.path("r4.db"), "SELECT v FROM t ORDER BY id")]
@@ -402,7 +402,7 @@ def test_after_an_end(box):
     w = box.worker()
     w.open(":memory:")
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("r1.db"))
-    assert batch.name in e.text and m.path in e.text and "force" in e.text, e
+    assert batch.name in e.text and m.path in e.text and "--force" in e.text, e
     assert not os.path.exists(box.path("r1.db")) and not os.path.exists(box.path("r1.db-dust"))
     assert "could not be read" in w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("r2.db"))
     assert [r[0] for r in plain(box.path("r2.db"), "SELECT v FROM t ORDER BY id")] == ALL

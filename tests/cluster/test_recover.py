@@ -105,7 +105,7 @@ def test_not_on_a_live_cluster(box):
     c.sql("INSERT INTO t(v) VALUES(2)")  # its locks are what they were
     c.kill9()
     e = w.error("SELECT dust_recover(?, ?)", c.path, new)
-    assert a.address in e.text and b.address in e.text and "majority" in e.text, e
+    assert a.address in e.text and b.address in e.text and "majority" in e.text and "--force" in e.text, e
     assert not os.path.exists(new) and not os.path.exists(new + "-dust")
     b.kill9()
     e = w.error("SELECT dust_recover(?, ?)", c.path, new)
@@ -222,7 +222,7 @@ def test_a_sector_that_cannot_be_read(box):
             except sqlite3.Error as e:
                 result.append(str(e))
         """, [m.path, box.path("new.db"), at])
-    assert "cannot read all of" in said[0] and "force" in said[0] and "zeros in place of" in said[1], said
+    assert "cannot read all of" in said[0] and "--force" in said[0] and "zeros in place of" in said[1], said
     rows = plain(box.path("new.db"), "SELECT v FROM t ORDER BY id")
     assert len(rows[0][0]) == 100000 and rows[0][0].count(b"x") == 100000 - 512 and rows[1] == ("after it",)
 
@@ -241,7 +241,7 @@ def test_damaged_pages(box):
     w = box.worker()
     w.open(":memory:")
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("new.db"))
-    assert e.name == "SQLITE_CORRUPT" and "page %d " % (at // 4096 + 1) in e.text and "force" in e.text, e
+    assert e.name == "SQLITE_CORRUPT" and "page %d " % (at // 4096 + 1) in e.text and "--force" in e.text, e
     assert not os.path.exists(box.path("new.db"))
     w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("new.db"))
     rows = plain(box.path("new.db"), "SELECT id, v FROM t")

@@ -92,7 +92,7 @@ def test_several_databases(box, site):
     create(site, "later.db", 5)
     corrupt(site, *lost)
     refusal = tool.run("recover", site.dir, box.path("new"), code=1)
-    assert "force" in refusal and "otherwise use dust_recover" not in refusal
+    assert "--force" in refusal and "otherwise use dust_recover" not in refusal
     said = tool.run("recover", "--force", site.dir, box.path("new"))
     assert "could not be read completely" in said
     assert {name: values(box.path("new/" + name)) for name in os.listdir(box.path("new"))} == {

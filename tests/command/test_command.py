@@ -358,9 +358,10 @@ def test_restore_and_recover(box, served):
         s.end()
     with open(a, "rb") as f, open(box.path("bare.db"), "wb") as g:
         g.write(f.read())  # with the marks of its cluster, and without its folder
-    run("restore", box.path("bare.db"), box.path("new-bare.db"), "--bind", "127.0.0.1:0")
+    assert "dust_start" not in run("restore", box.path("bare.db"), box.path("new-bare.db"), "--bind", "127.0.0.1:0")
     assert sql(box.path("new-bare.db"), "SELECT count(*) FROM t") == [[2]]
-    assert "plain database" in run("recover", served.paths[1], box.path("left.db"))
+    said = run("recover", served.paths[1], box.path("left.db"))
+    assert "plain database" in said and "dust serve" in said
     assert plain(box.path("left.db"), "SELECT count(*) FROM t") == [(2,)]
     with open(box.path("junk.db"), "w") as f:
         f.write("this is no database" * 100)

@@ -197,7 +197,7 @@ int run_restore(struct request *r)
         return rv;
     }
     rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real), beside, &outcome)
-         : has_marks(from, false) && !is_member(from) ? recovered(from, path, false, true)
+         : has_marks(from, false) && !is_member(from) ? recovered(from, path, false, false)
                                                         : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
