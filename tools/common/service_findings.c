@@ -69,7 +69,7 @@ static void check_own_archive(struct exam *x, size_t row)
     if (is(state, "stopped")) {
         f.problem = say("The archive %s has stopped", target);
         f.advice = say("Its archiver has ended or hangs. Start it again, with --archive-key if it had one:");
-        f.command = say("dust archive %s --to %z", x->db, shell_word(target));
+        f.command = say("dust archive %s --archive %z", x->db, shell_word(target));
     } else if (!is(state, "starting") && !is(state, "uploading") && !is(state, "standby")) {
         f.problem = say("The archive %s is %s", target, is(state, "refused") ? "refused" : "failing");
         f.advice = say("New transactions are not backed up. The cause: %s. Until that is mended, keep a copy:",
@@ -118,7 +118,7 @@ static void check_archives(struct exam *x)
                         say("No member %shas an archive", reporting < x->n_members ? "that reports its health " : ""),
                         say("Replication does not protect against a bad DELETE, or the loss of all disks. Back up "
                             "continuously, with --archive or with:"),
-                        say("dust archive %s --to s3://BUCKET/PREFIX", x->db)});
+                        say("dust archive %s --archive s3://BUCKET/PREFIX", x->db)});
     }
 }
 

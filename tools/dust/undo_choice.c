@@ -192,7 +192,7 @@ static int await_archive(struct session *s)
         if (clock_ms() - began >= (uint64_t)s->request->timeout_ms) {
             return complain(EXIT_BUSY,
                 "the archive ends at index %" PRIu64 ", before %" PRIu64 ", so it may lack the transaction. Run `dust "
-                "archive %s --to %s --once`, and try again",
+                "archive %s --archive %s --once`, and try again",
                 end.index, needed, s->path, wanted->from.url);
         }
         if (!has_told && clock_ms() - began >= QUIET_WAIT_MS) {

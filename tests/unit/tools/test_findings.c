@@ -147,14 +147,14 @@ static void test_versions_and_the_write_lock(void **state)
 static void test_archives(void **state)
 {
     (void)state;
-    EXPECT("advice no_archive 0: dust archive a.db --to s3://BUCKET/PREFIX", A("target", NULL));
+    EXPECT("advice no_archive 0: dust archive a.db --archive s3://BUCKET/PREFIX", A("target", NULL));
     EXPECT("", A("target", NULL), H(1, "archive_lag_ms", "60000"));
     EXPECT("warning archive_behind 2: dust doctor a.db", H(1, "archive_lag_ms", "60001"));
     EXPECT(
         "warning archive_behind 1: dust backup backup.db a.db", A("lag_ms", "60001"), H(0, "archive_lag_ms", "60001"));
     EXPECT("warning archive_starting 1: dust backup backup.db a.db", A("state", "starting"));
     EXPECT("critical archive_failing 1: dust backup backup.db a.db", A("state", "refused"));
-    EXPECT("critical archive_failing 1: dust archive a.db --to 'file:///a b'", A("state", "stopped"));
+    EXPECT("critical archive_failing 1: dust archive a.db --archive 'file:///a b'", A("state", "stopped"));
 }
 
 #define F(row, column, value) ((struct fact){FACTS_FEEDS, row, column, value})
