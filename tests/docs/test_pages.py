@@ -4,31 +4,13 @@ import subprocess
 
 import pytest
 
-from manual import PAGES, README, ROOT, headings, prose
+from manual import PAGES, README, ROOT, broken_links, faults_of_installed_manual, links, prose
 
 # The manual links to these for the design of each part, and they link back.
 FOLDER_READMES = sorted(path for top in ("vfs", "raft", "ext", "tools", "tests")
                         for path in (ROOT / top).rglob("README.md"))
 
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-
-
-def links(page):
-    """(file, anchor) of each link or image that points into the repository."""
-    for target in re.findall(r"\]\(([^)\s]+)\)", prose(page.read_text())):
-        if "://" not in target:
-            path, _, anchor = target.partition("#")
-            yield (page.parent / path).resolve() if path else page, anchor
-
-
-def anchors(page):
-    """The anchors that GitHub gives to the page's headings."""
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in headings(page.read_text())}
-
-
-def broken_links(page):
-    return [f"{path}#{anchor}" for path, anchor in links(page)
-            if not path.exists() or (anchor and anchor not in anchors(path))]
 
 
 @pytest.mark.parametrize("page", PAGES + FOLDER_READMES, ids=lambda page: str(page.relative_to(ROOT)))
@@ -39,9 +21,7 @@ def test_links_resolve(page):
 def test_links_resolve_in_the_installed_manual(tmp_path):
     """The deb and the tarball get their manual from this script."""
     subprocess.run([ROOT / "tools/packaging/copy-manual", tmp_path], check=True)
-    installed = set(tmp_path.rglob("*.md"))
-    assert {tmp_path / page.relative_to(ROOT) for page in PAGES} <= installed
-    assert [link for page in sorted(installed) for link in broken_links(page)] == []
+    assert faults_of_installed_manual(tmp_path) == []
 
 
 @each_page
@@ -66,3 +46,9 @@ def test_readme_links_to_every_page():
 
 def test_readme_has_fewer_than_1000_words():
     assert len(README.read_text().split()) < 1000
+
+
+def test_manual_and_folder_readmes_have_at_most_62000_words():
+    """They count together, so that moving text does not help. Cut what stands twice."""
+    pages = set(PAGES + FOLDER_READMES) - {README}
+    assert sum(len(page.read_text().split()) for page in pages) <= 62_000

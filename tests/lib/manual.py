@@ -49,3 +49,28 @@ def table_rows(text: str) -> Iterator[list[str]]:
     for line in text.splitlines():
         if line.startswith("|"):
             yield [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
+
+
+def links(page: Path) -> Iterator[tuple[Path, str]]:
+    """(file, anchor) of each link or image that points into the repository."""
+    for target in re.findall(r"\]\(([^)\s]+)\)", prose(page.read_text())):
+        if "://" not in target:
+            path, _, anchor = target.partition("#")
+            yield (page.parent / path).resolve() if path else page, anchor
+
+
+def anchors(page: Path) -> set[str]:
+    """The anchors that GitHub gives to the page's headings."""
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in headings(page.read_text())}
+
+
+def broken_links(page: Path) -> list[str]:
+    return [f"{path}#{anchor}" for path, anchor in links(page)
+            if not path.exists() or (anchor and anchor not in anchors(path))]
+
+
+def faults_of_installed_manual(folder: Path) -> list[str]:
+    """The pages that a copy of the manual lacks, and its links that lead nowhere."""
+    installed = sorted(folder.rglob("*.md"))
+    missing = [page.name for page in PAGES if folder / page.relative_to(ROOT) not in installed]
+    return missing + [link for page in installed for link in broken_links(page)]
