@@ -62,7 +62,7 @@ static const struct flag own_flags[] = {
     {"--index", "N", "history", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "only transactions up to this log index"},
     {"--at", "TIME", "history", ARCHIVE(TIME, value), .help = "only transactions up to this time"},
     {"--table", "NAME", "history", ARCHIVE(TABLES, tables), .help = "only changes of this table, with counts",
-        .more = "It needs no recorded SQL, but room for a copy of the databases."},
+        .more = "It needs no recorded SQL, but room for up to two copies of the databases."},
     {"--index", "N", "diff undo", ARCHIVE(NUMBER, value), .max = INT64_MAX, .repeat = REPEAT_ONLY_IN_RANGE,
         .help = "the transaction with this log index"},
     {"--before", "TEXT", "diff undo", ARCHIVE(TEXT, before), .syntax = SYNTAX_SQL, .repeat = REPEAT_ONLY_IN_RANGE,
