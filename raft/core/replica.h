@@ -67,7 +67,7 @@ int replica_save_note(struct replica *r, const struct file_note *note, struct er
 /* On the leader: does this member hold the write lease of any database? */
 bool replicas_leased_to(const struct node *n, raft_id member);
 
-/* Who has held the write lock of any database for longest. */
+/* Returns the writer that has held a write lock for longest. Its `grant` is 0 if no database has a writer. */
 struct turn_holder replicas_oldest_writer(const struct node *n);
 
 /* What happens to the member happens to all its databases: turn_refuse, database_caught_up and database_strayed. */

@@ -59,10 +59,7 @@ struct member_wait *member_wait_new(void)
 /* A member that has just started may serve reads before it has said which release it runs. */
 static bool runs_older_release(const struct node *n, raft_id id)
 {
-    char version[RELEASE_TEXT_MAX];
-
-    features_version(n, id, version);
-    return version[0] != '\0' && !features_member_has(n, id, FEATURE_MEMBER_WAIT);
+    return features_member_lacks(n, id, FEATURE_MEMBER_WAIT);
 }
 
 /* ---- on the leader ---- */
