@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import fresh_root
+from manual import faults_of_installed_manual
 from native_support import HERE, HTTP_MEMBER_OUTPUT, THREE_MEMBERS_OUTPUT, VERSION, run
 
 RELEASES = ["bookworm", "trixie"]
@@ -70,6 +71,7 @@ def test_deb_survives_the_kill_of_the_leader_and_can_be_removed(roots, release):
     assert inside(root, "dust run -- sqlite3 :memory: 'SELECT dust_version()'") == f"{VERSION}\n"
     assert inside(root, "/packages/http_member.sh dust") == HTTP_MEMBER_OUTPUT
     assert inside(root, "dpkg --verify dust") == ""
+    assert faults_of_installed_manual(root / "usr/share/doc/dust") == []
 
     inside(root, "dpkg --purge dust")
     assert inside(root, "find /usr /etc -name 'dust*' -o -name 'libdust*'") == ""
