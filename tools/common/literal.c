@@ -69,23 +69,51 @@ void literal_append_blob(sqlite3_str *out, const unsigned char *bytes, int n)
     sqlite3_str_appendall(out, "'");
 }
 
-/* A NUL would end the SQL text, and the sqlite3 shell drops a carriage return at the end of a line. Text that has
- * either is written with escapes, which replace() undoes. */
-static void append_text(sqlite3_str *out, const char *text, int n)
+static const char *escape_of(char special)
 {
-    bool escaped = strcspn(text, "\r") < (size_t)n;
+    switch (special) {
+    case '\'':
+        return "''";
+    case '\r':
+        return "\\r";
+    case '\\':
+        return "\\s";
+    default:
+        return "\\0";
+    }
+}
 
-    sqlite3_str_appendall(out, escaped ? "replace(replace(replace('" : "'");
-    for (const char *p = text, *end = text + n; p < end; p++) {
-        int plain = (int)strcspn(p, escaped ? "'\r\\" : "'");
+/* Escapes each NUL, and each of the characters in `special`. */
+static void append_escaped(sqlite3_str *out, const char *text, int n, const char *special)
+{
+    const char *end = text + n;
+
+    for (const char *p = text; p < end; p++) {
+        int plain = (int)strcspn(p, special);
 
         sqlite3_str_append(out, p, plain);
         p += plain;
         if (p < end) {
-            sqlite3_str_appendall(out, *p == '\'' ? "''" : *p == '\r' ? "\\r" : *p == '\\' ? "\\s" : "\\0");
+            sqlite3_str_appendall(out, escape_of(*p));
         }
     }
-    sqlite3_str_appendall(out, escaped ? "','\\0',char(0)),'\\r',char(13)),'\\s','\\')" : "'");
+}
+
+/* A NUL would end the SQL text, and the sqlite3 shell drops a carriage return at the end of a line. Text that has
+ * either is written with escapes, which replace() undoes. */
+static void append_text(sqlite3_str *out, const char *text, int n)
+{
+    bool has_nul_or_return = strcspn(text, "\r") < (size_t)n;
+
+    if (has_nul_or_return) {
+        sqlite3_str_appendall(out, "replace(replace(replace('");
+        append_escaped(out, text, n, "'\r\\");
+        sqlite3_str_appendall(out, "','\\0',char(0)),'\\r',char(13)),'\\s','\\')");
+    } else {
+        sqlite3_str_appendall(out, "'");
+        append_escaped(out, text, n, "'");
+        sqlite3_str_appendall(out, "'");
+    }
 }
 
 int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt *parser)

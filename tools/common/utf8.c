@@ -1,18 +1,61 @@
 #include "tools/common/utf8.h"
 
+/* Returns 0 if no character begins with this byte. */
+static size_t size_from_first_byte(unsigned char first)
+{
+    if (first < 0x80) {
+        return 1;
+    }
+    if (first < 0xc2) {
+        return 0;
+    }
+    if (first < 0xe0) {
+        return 2;
+    }
+    if (first < 0xf0) {
+        return 3;
+    }
+    if (first < 0xf5) {
+        return 4;
+    }
+    return 0;
+}
+
+static bool is_continuation(unsigned char byte)
+{
+    return (byte & 0xc0) == 0x80;
+}
+
+/* The second byte's range excludes overlong forms, surrogates and everything beyond U+10FFFF. */
+static bool is_second_byte_in_range(const unsigned char *character)
+{
+    switch (character[0]) {
+    case 0xe0:
+        return character[1] >= 0xa0;
+    case 0xed:
+        return character[1] <= 0x9f;
+    case 0xf0:
+        return character[1] >= 0x90;
+    case 0xf4:
+        return character[1] <= 0x8f;
+    default:
+        return true;
+    }
+}
+
 size_t utf8_character_size(const unsigned char *p, size_t left)
 {
-    size_t n = *p < 0x80 ? 1 : *p < 0xc2 ? 0 : *p < 0xe0 ? 2 : *p < 0xf0 ? 3 : *p < 0xf5 ? 4 : 0;
-    /* The second byte's range excludes overlong forms, surrogates and everything beyond U+10FFFF. */
-    unsigned low = *p == 0xe0 ? 0xa0 : *p == 0xf0 ? 0x90 : 0x80;
-    unsigned high = *p == 0xed ? 0x9f : *p == 0xf4 ? 0x8f : 0xbf;
+    size_t size = size_from_first_byte(p[0]);
 
-    for (size_t i = 1; i < n; i++, low = 0x80, high = 0xbf) {
-        if (i >= left || p[i] < low || p[i] > high) {
+    for (size_t i = 1; i < size; i++) {
+        if (i >= left || !is_continuation(p[i])) {
+            return 0;
+        }
+        if (i == 1 && !is_second_byte_in_range(p)) {
             return 0;
         }
     }
-    return n;
+    return size;
 }
 
 size_t utf8_valid_size(const void *text, size_t size)
@@ -47,7 +90,7 @@ size_t utf8_part_size(const unsigned char *text, size_t size, size_t wanted)
 {
     size_t n = wanted < size ? wanted : size;
 
-    while (n < size && n < wanted + UTF8_CHARACTER_MAX - 1 && (text[n] & 0xc0) == 0x80) {
+    while (n < size && n < wanted + UTF8_CHARACTER_MAX - 1 && is_continuation(text[n])) {
         n++;
     }
     return n;
@@ -61,7 +104,7 @@ struct text_place utf8_place(const char *text, size_t offset)
         if (text[i] == '\n') {
             place = (struct text_place){place.line + 1, 1};
         } else {
-            place.column += ((unsigned char)text[i] & 0xc0) != 0x80;
+            place.column += !is_continuation((unsigned char)text[i]);
         }
     }
     return place;
