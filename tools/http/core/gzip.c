@@ -65,45 +65,83 @@ bool gzip_stream(struct stream *stream)
 }
 
 struct unpacker {
+    int fd;
+    uint64_t offset; /* the file has been read up to here */
+    bool has_stream_ended;
     z_stream z;
     Bytef in[BUFFER_BYTES], out[BUFFER_BYTES];
 };
 
+/* Reads more of the file if zlib has used up its input. Returns 0 or an errno. */
+static int refill_input(struct unpacker *u)
+{
+    ssize_t n;
+
+    if (u->z.avail_in != 0) {
+        return 0;
+    }
+    n = pread(u->fd, u->in, sizeof u->in, (off_t)u->offset);
+    if (n < 0) {
+        return errno;
+    }
+    u->offset += (uint64_t)n;
+    u->z.next_in = u->in;
+    u->z.avail_in = (uInt)n;
+    return 0;
+}
+
+/* Adds at most one buffer of output to the spool. Returns the same codes as unpack. */
+static int unpack_buffer(struct unpacker *u, struct spool *to, uint64_t limit)
+{
+    size_t size;
+    bool is_stored;
+    int error, rc;
+
+    if (u->has_stream_ended) {
+        inflateReset(&u->z); /* gzip files may be concatenated */
+    }
+    error = refill_input(u);
+    if (error != 0) {
+        return error;
+    }
+    u->z.next_out = u->out;
+    u->z.avail_out = sizeof u->out;
+    rc = inflate(&u->z, Z_NO_FLUSH);
+    if (rc == Z_MEM_ERROR) {
+        return ENOMEM;
+    }
+    if (rc != Z_OK && rc != Z_STREAM_END) {
+        return EBADMSG;
+    }
+    u->has_stream_ended = rc == Z_STREAM_END;
+    size = sizeof u->out - u->z.avail_out;
+    if (to->size + size > limit) {
+        return EMSGSIZE;
+    }
+    is_stored = spool_add(to, u->out, size);
+    if (!is_stored) {
+        return to->error;
+    }
+    return 0;
+}
+
+static bool has_input_left(const struct unpacker *u, uint64_t file_size)
+{
+    return u->z.avail_in > 0 || u->offset < file_size;
+}
+
 /* Returns 0, or an errno: EBADMSG for damaged input, EMSGSIZE for too much output. */
 static int unpack(struct unpacker *u, struct http_request *r, struct spool *to, uint64_t limit)
 {
-    int fd = spool_file(&r->body);
-    int rc = Z_OK;
-    uint64_t offset = 0;
-
-    if (fd < 0) {
+    u->fd = spool_file(&r->body);
+    if (u->fd < 0) {
         return r->body.error;
     }
-    while (rc != Z_STREAM_END || u->z.avail_in > 0 || offset < r->body.size) {
-        if (rc == Z_STREAM_END) {
-            inflateReset(&u->z); /* gzip files may be concatenated */
-        }
-        if (u->z.avail_in == 0) {
-            ssize_t n = pread(fd, u->in, sizeof u->in, (off_t)offset);
+    while (!u->has_stream_ended || has_input_left(u, r->body.size)) {
+        int error = unpack_buffer(u, to, limit);
 
-            if (n < 0) {
-                return errno;
-            }
-            offset += (uint64_t)n;
-            u->z.next_in = u->in;
-            u->z.avail_in = (uInt)n;
-        }
-        u->z.next_out = u->out;
-        u->z.avail_out = sizeof u->out;
-        rc = inflate(&u->z, Z_NO_FLUSH);
-        if (rc != Z_OK && rc != Z_STREAM_END) {
-            return rc == Z_MEM_ERROR ? ENOMEM : EBADMSG;
-        }
-        if (to->size + sizeof u->out - u->z.avail_out > limit) {
-            return EMSGSIZE;
-        }
-        if (!spool_add(to, u->out, sizeof u->out - u->z.avail_out)) {
-            return to->error;
+        if (error != 0) {
+            return error;
         }
         if (atomic_load(&r->server->stopping)) {
             return ECANCELED;

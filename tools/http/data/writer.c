@@ -111,6 +111,12 @@ static int add_rows_result(struct writer *w, sqlite3_stmt *stmt)
 
 /* ---- transactions ---- */
 
+/* The writer has begun a transaction that the request did not ask for. */
+static bool is_in_implicit_transaction(const struct writer *w)
+{
+    return w->owner == OURS && !w->job->transaction;
+}
+
 /* Returns the extended code of the call that has just failed, and keeps its text. */
 static int note_failure(struct writer *w)
 {
@@ -347,7 +353,7 @@ static bool breaks_deferred_key(const struct writer *w)
     int broken = 0, unused;
 
     sqlite3_db_status(w->db, SQLITE_DBSTATUS_DEFERRED_FKS, &broken, &unused, 0);
-    return w->owner == OURS && !w->job->transaction && broken != 0;
+    return is_in_implicit_transaction(w) && broken != 0;
 }
 
 /* After these errors SQLite has undone what the statement's ON CONFLICT clause asks for. After others, it may not have
@@ -445,36 +451,71 @@ static bool prepare(struct writer *w, enum sql_kind kind, bool needs_ours, sqlit
     return rc == SQLITE_OK;
 }
 
+/* Returns why the statement must not run, or NULL if it may. */
+static const char *refusal_of(const struct writer *w, const char *sql, enum sql_kind kind)
+{
+    bool ends_transaction_early = w->job->transaction && kind == SQL_END;
+    bool has_expired = sql == w->starts_anew && w->starts_anew_expired;
+
+    if (!ends_transaction_early && !has_expired) {
+        return NULL;
+    }
+    if (kind == SQL_END) {
+        return "cannot use COMMIT or ROLLBACK with the parameter `transaction`";
+    }
+    return TIMED_OUT;
+}
+
+/* Takes over the statement. If it fails, the savepoint keeps the earlier writes of the transaction. */
+static void execute_in_savepoint(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum sql_kind kind)
+{
+    int rc = run_own(w, "SAVEPOINT " SAVEPOINT);
+
+    if (rc != SQLITE_OK) {
+        sqlite3_finalize(stmt);
+        retry_or_give_up(w, rc);
+        return;
+    }
+    execute(w, sql, stmt, kind);
+    if (w->owner != OURS) {
+        return; /* the savepoint has ended with the transaction */
+    }
+    rc = run_own(w, "RELEASE " SAVEPOINT);
+    if (rc != SQLITE_OK) {
+        retry_or_give_up(w, rc);
+    }
+}
+
 static void run_statement(struct writer *w)
 {
     const char *sql = w->at.script.sql;
     enum sql_kind kind = sql_kind(sql);
-    bool ordinary = kind == SQL_READ || kind == SQL_ROWS || kind == SQL_SCHEMA, has_savepoint;
+    bool is_ordinary = kind == SQL_READ || kind == SQL_ROWS || kind == SQL_SCHEMA;
+    bool may_join_transaction = is_ordinary && sql != w->starts_anew;
+    bool needs_ours = is_ordinary || w->job->transaction;
+    bool is_prepared, needs_savepoint;
     sqlite3_stmt *stmt = NULL;
-    int rc;
+    const char *refusal;
 
-    if (w->owner == OURS && !w->job->transaction && (!ordinary || sql == w->starts_anew)) {
+    if (is_in_implicit_transaction(w) && !may_join_transaction) {
         commit(w);
         return;
     }
-    if ((w->job->transaction && kind == SQL_END) || (sql == w->starts_anew && w->starts_anew_expired)) {
-        set_error(w, kind == SQL_END ? "cannot use COMMIT or ROLLBACK with the parameter `transaction`" : TIMED_OUT);
+    refusal = refusal_of(w, sql, kind);
+    if (refusal != NULL) {
+        set_error(w, refusal);
         fail_statement(w, sql, SQLITE_ERROR, false);
         return;
     }
-    if (!prepare(w, kind, ordinary || w->job->transaction, &stmt)) {
+    is_prepared = prepare(w, kind, needs_ours, &stmt);
+    if (!is_prepared) {
         return;
     }
-    has_savepoint = w->owner == OURS && w->ours_has_writes && !w->job->transaction && kind != SQL_READ;
-    rc = has_savepoint ? run_own(w, "SAVEPOINT " SAVEPOINT) : SQLITE_OK;
-    if (rc == SQLITE_OK) {
-        execute(w, sql, stmt, kind);
-        rc = has_savepoint && w->owner == OURS ? run_own(w, "RELEASE " SAVEPOINT) : SQLITE_OK;
+    needs_savepoint = is_in_implicit_transaction(w) && w->ours_has_writes && kind != SQL_READ;
+    if (needs_savepoint) {
+        execute_in_savepoint(w, sql, stmt, kind);
     } else {
-        sqlite3_finalize(stmt);
-    }
-    if (rc != SQLITE_OK) {
-        retry_or_give_up(w, rc);
+        execute(w, sql, stmt, kind);
     }
 }
 
