@@ -201,36 +201,92 @@ static int add_bucket(struct aws_endpoint *p, const char *bucket, bool in_host, 
                                       : err_set(e, DUST_MISUSE, "the S3 endpoint is too long. Use a shorter one");
 }
 
+/* The endpoint does not include the bucket yet. */
+static int find_s3_endpoint(
+    const struct aws_config *c, struct service *s, bool *is_accelerated, struct aws_endpoint *p, struct err *e)
+{
+    char amazon[ENDPOINT_URL_MAX];
+    int rv = read_service(c, "AWS_ENDPOINT_URL_S3", "s3.endpoint_url", s, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (s->url != NULL) {
+        return aws_endpoint_of_url(c, s->url, s->url_setting, p, e);
+    }
+    rv = amazon_s3(c, s, amazon, is_accelerated, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return aws_endpoint_of_url(c, amazon, s->url_setting, p, e);
+}
+
+static const char *choose_style(const struct aws_config *c, const char *style_in_url)
+{
+    const char *style;
+
+    if (style_in_url[0] != '\0') {
+        return style_in_url;
+    }
+    style = aws_setting(c, NULL, "s3.addressing_style");
+    if (style == NULL) {
+        style = aws_setting(c, NULL, "addressing_style");
+    }
+    if (style == NULL) {
+        style = "auto";
+    }
+    return style;
+}
+
+static bool is_known_style(const char *style)
+{
+    return strcmp(style, "auto") == 0 || strcmp(style, "path") == 0 || strcmp(style, "virtual") == 0;
+}
+
+static bool is_bucket_in_host(
+    const struct service *s, const struct aws_endpoint *p, const char *bucket, const char *style)
+{
+    bool is_amazon = s->url == NULL;
+
+    if (p->is_address) {
+        return false;
+    }
+    if (is_amazon) {
+        /* Amazon's certificates do not cover a bucket with a dot in its name. */
+        return consists_of(bucket, LOWER_CASE DIGITS "-") && strcmp(style, "path") != 0;
+    }
+    return consists_of(bucket, LOWER_CASE DIGITS "-.") && strcmp(style, "virtual") == 0;
+}
+
 int aws_endpoint_of_bucket(const struct aws_config *c, const char *bucket, const char *url, const char *style,
     struct aws_endpoint *p, struct err *e)
 {
-    struct service s = {.url = url[0] != '\0' ? url : NULL, .url_setting = "the endpoint in an s3:// URL"};
-    bool url_wants_host = strcmp(style, "virtual") == 0, is_accelerated = false, can_be_in_host, in_host;
-    char amazon[ENDPOINT_URL_MAX];
-    int rv = read_service(c, "AWS_ENDPOINT_URL_S3", "s3.endpoint_url", &s, e);
+    struct service s = {.url_setting = "the endpoint in an s3:// URL"};
+    bool url_wants_host = strcmp(style, "virtual") == 0;
+    bool is_accelerated = false;
+    bool in_host, can_accelerate;
+    int rv;
 
-    rv = rv == DUST_OK && s.url == NULL ? amazon_s3(c, &s, amazon, &is_accelerated, e) : rv;
-    rv = rv == DUST_OK ? aws_endpoint_of_url(c, s.url != NULL ? s.url : amazon, s.url_setting, p, e) : rv;
+    if (url[0] != '\0') {
+        s.url = url;
+    }
+    rv = find_s3_endpoint(c, &s, &is_accelerated, p, e);
     if (rv != DUST_OK) {
         return rv;
     }
     snprintf(p->region, sizeof p->region, "%s", s.region);
-    style = style[0] != '\0' ? style : aws_setting(c, NULL, "s3.addressing_style");
-    style = style != NULL ? style : aws_setting(c, NULL, "addressing_style");
-    style = style != NULL ? style : "auto";
-    if (strcmp(style, "auto") != 0 && strcmp(style, "path") != 0 && strcmp(style, "virtual") != 0) {
+    style = choose_style(c, style);
+    if (!is_known_style(style)) {
         return err_set(e, DUST_MISUSE, "addressing_style must be auto, path or virtual");
     }
-    /* Amazon's certificates do not cover a bucket with a dot in its name. */
-    can_be_in_host =
-        !p->is_address && consists_of(bucket, s.url != NULL ? LOWER_CASE DIGITS "-." : LOWER_CASE DIGITS "-");
-    in_host = can_be_in_host && (strcmp(style, "virtual") == 0 || (strcmp(style, "auto") == 0 && s.url == NULL));
+    in_host = is_bucket_in_host(&s, p, bucket, style);
     if (url_wants_host && !in_host) {
         return err_set(e, DUST_MISUSE,
             "the bucket %.100s cannot be part of a host name at %.200s. Remove addressing_style=virtual from the URL",
             bucket, p->origin);
     }
-    if (is_accelerated && (s.is_fips || !in_host)) {
+    can_accelerate = !s.is_fips && in_host;
+    if (is_accelerated && !can_accelerate) {
         return err_set(e, DUST_MISUSE,
             "use_accelerate_endpoint does not work with use_fips_endpoint, with addressing_style = path, or with a dot "
             "in the bucket's name. Remove it from the AWS profile \"%.100s\"",

@@ -84,35 +84,65 @@ static uint64_t usual_step(const struct numbers *sorted, uint64_t keep_ms)
     return sorted->n != 0 && sorted->at[0] < keep_ms * 1000 ? sorted->at[0] : keep_ms * 1000;
 }
 
+/* Here and below, a step ends at the snapshot `next`, or at the present if that is NULL. */
+static uint64_t step_after(const struct snapshot_id *id, const struct snapshot_id *next, uint64_t now_us)
+{
+    uint64_t until_us = next != NULL ? next->time_us : now_us;
+
+    if (until_us <= id->time_us) {
+        return 0;
+    }
+    return until_us - id->time_us;
+}
+
+/* Returns how much of a step counts, by the table at the top of this file. */
+static uint64_t confirmed_part(
+    const struct ages *g, const struct snapshot_id *next, uint64_t step_us, uint64_t longest_us)
+{
+    bool has_seen_it_appear;
+
+    if (next == NULL) {
+        return as_watched(step_us, clock_ms() - g->seen_ms);
+    }
+    has_seen_it_appear = !g->is_inherited && snapshot_id_equal(next, &g->newest);
+    if (has_seen_it_appear) {
+        return as_watched(step_us, g->waited_ms);
+    }
+    if (step_us > longest_us) {
+        return 0;
+    }
+    return step_us;
+}
+
 int ages_find_base(
     const struct ages *g, const struct snapshot_list *snapshots, uint64_t keep_ms, struct base *out, struct err *e)
 {
     struct numbers places = {.at = NULL}, steps = {.at = NULL};
-    uint64_t now_us = wall_clock_us(), age_us = 0;
-    bool is_listed = find_plausible(snapshots, now_us, &places, &steps);
+    uint64_t now_us = wall_clock_us();
+    bool has_memory = find_plausible(snapshots, now_us, &places, &steps);
     uint64_t longest_us = 2 * usual_step(&steps, keep_ms) + CLOCK_TOLERANCE_US;
     const struct snapshot_id *next = NULL;
+    uint64_t age_us = 0;
 
     *out = (struct base){.id = NULL};
-    for (size_t i = is_listed ? places.n : 0; i-- > 0 && out->id == NULL;) {
-        const struct snapshot_id *id = &snapshots->at[places.at[i]].id;
-        uint64_t until_us = next != NULL ? next->time_us : now_us;
-        uint64_t step_us = until_us > id->time_us ? until_us - id->time_us : 0, counted_us;
+    for (size_t left = places.n; has_memory && left > 0; left--) {
+        const struct snapshot_id *id = &snapshots->at[places.at[left - 1]].id;
+        uint64_t step_us = step_after(id, next, now_us);
+        uint64_t counted_us = confirmed_part(g, next, step_us, longest_us);
 
-        if (next == NULL) {
-            counted_us = as_watched(step_us, clock_ms() - g->seen_ms);
-        } else if (!g->is_inherited && snapshot_id_equal(next, &g->newest)) {
-            counted_us = as_watched(step_us, g->waited_ms);
-        } else {
-            counted_us = step_us <= longest_us ? step_us : 0;
-        }
         age_us += counted_us;
         out->doubted_us += step_us - counted_us;
-        out->id = age_us >= keep_ms * 1000 ? id : NULL;
         out->now_us = id->time_us + age_us;
+        if (age_us >= keep_ms * 1000) {
+            out->id = id;
+            break;
+        }
         next = id;
     }
     numbers_free(&places);
     numbers_free(&steps);
-    return is_listed ? DUST_OK : out_of_memory(e);
+    if (!has_memory) {
+        return out_of_memory(e);
+    }
+    return DUST_OK;
 }

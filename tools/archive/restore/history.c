@@ -296,46 +296,73 @@ static int follow_table(struct walk *w, struct account *a, const struct step *st
 
 /* ---- the walk ---- */
 
-/* In a shared log a transaction is listed at its last chunk, when it is known to commit. */
-static int on_step(struct walk *w, const struct step *step, struct err *e)
+static int follow_unshared_log(struct walk *w, const struct step *step, struct err *e)
 {
     struct history *h = w->ctx;
-    char number[32];
-    const char *name;
-    struct account *a;
-    enum effect effect;
-    int rv;
 
-    if (!step->is_shared && h->request->table != NULL) {
+    if (h->request->table != NULL) {
         return follow_table(w, &h->alone, step, NULL, e);
     }
-    if (!step->is_shared) {
-        return step->entry.part == 0 ? print_transaction(h, step, step->record.transaction_index, NULL, e) : DUST_OK;
+    if (step->entry.part == 0) {
+        return print_transaction(h, step, step->record.transaction_index, NULL, e);
     }
-    rv = ledger_follow(&h->ledger, step, &effect, &a, e);
-    if (rv != DUST_OK || effect == EFFECT_NONE || step->kind == ENVELOPE_WITHDRAW) {
-        return rv;
-    }
-    if (effect == EFFECT_RENAME) {
-        return print_transaction(h, step, step->record.index, step->renaming.to, e);
-    }
-    if (h->request->end.databases == NULL && is_file_store(a->name)) {
-        return DUST_OK;
-    }
-    if (a->name[0] == '\0') {
+    return DUST_OK;
+}
+
+/* In a shared log a transaction is listed at its last chunk, when it is known to commit. */
+static int follow_database(
+    struct walk *w, struct account *a, const struct step *step, enum effect effect, struct err *e)
+{
+    struct history *h = w->ctx;
+    bool is_first_chunk = step->entry.part == 0;
+    const char *name = a->name;
+    char number[32];
+
+    if (name[0] == '\0') {
         snprintf(number, sizeof number, "database %" PRIu64, a->id);
+        name = number;
     }
-    name = a->name[0] != '\0' ? a->name : number;
     if (effect == EFFECT_DROP) {
         copies_drop(&h->copies, a->id);
     }
     if (h->request->table != NULL && step->kind == ENVELOPE_CHUNK) {
         return follow_table(w, a, step, name, e);
     }
-    if (effect == EFFECT_CHUNK) {
-        return step->entry.part == 0 ? keep_beginning(a, step, e) : DUST_OK;
+    if (effect != EFFECT_CHUNK) {
+        const struct step *first = is_first_chunk ? step : a->data;
+
+        return print_transaction(h, first, step->record.index, name, e);
     }
-    return print_transaction(h, step->entry.part == 0 ? step : a->data, step->record.index, name, e);
+    if (is_first_chunk) {
+        return keep_beginning(a, step, e);
+    }
+    return DUST_OK;
+}
+
+static int on_step(struct walk *w, const struct step *step, struct err *e)
+{
+    struct history *h = w->ctx;
+    struct account *a;
+    enum effect effect;
+    int rv;
+
+    if (!step->is_shared) {
+        return follow_unshared_log(w, step, e);
+    }
+    rv = ledger_follow(&h->ledger, step, &effect, &a, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (effect == EFFECT_NONE || step->kind == ENVELOPE_WITHDRAW) {
+        return DUST_OK;
+    }
+    if (effect == EFFECT_RENAME) {
+        return print_transaction(h, step, step->record.index, step->renaming.to, e);
+    }
+    if (h->request->end.databases == NULL && is_file_store(a->name)) {
+        return DUST_OK; /* it is listed only if the request names it */
+    }
+    return follow_database(w, a, step, effect, e);
 }
 
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)

@@ -146,33 +146,94 @@ static int read_chunk(struct replay *p, const uint64_t place[2], struct entry *c
     return entry_decode(p->chunk.data, place[1], chunk, e);
 }
 
+/* A database that has no copy in the snapshot gets its page size from its first chunk. */
+static int learn_page_size(struct replay *p, struct backlog *b, struct err *e)
+{
+    struct entry chunk = {.page_size = 0};
+    int rv;
+
+    if (b->page_size != 0) {
+        return DUST_OK;
+    }
+    if (b->committed == 0) {
+        return err_set(e, DUST_CORRUPT, "the archive has no pages for one of its databases");
+    }
+    rv = read_chunk(p, b->chunks.at, &chunk, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    b->page_size = chunk.page_size;
+    return DUST_OK;
+}
+
+static int check_chunk(struct entry_check *check, const struct entry *chunk, struct err *e)
+{
+    int rv;
+
+    if (chunk->part == 0) {
+        rv = entry_check_begin(check, chunk, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    rv = entry_check_add(check, chunk, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (chunk->last) {
+        return entry_check_end(check, e);
+    }
+    return DUST_OK;
+}
+
+static int apply_committed_chunks(struct replay *p, const struct backlog *b, struct image *image, struct err *e)
+{
+    struct entry_check check = {.begun = false};
+    struct entry chunk = {.page_size = 0};
+
+    for (size_t i = 0; i < b->committed; i += 2) {
+        int rv = read_chunk(p, b->chunks.at + i, &chunk, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        rv = check_chunk(&check, &chunk, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        rv = image_apply(image, &chunk, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    return image_finish(image, e);
+}
+
+static void drop_committed_chunks(struct backlog *b)
+{
+    if (b->committed == 0) {
+        return;
+    }
+    b->chunks.n -= b->committed;
+    memmove(b->chunks.at, b->chunks.at + b->committed, b->chunks.n * sizeof *b->chunks.at);
+    b->committed = 0;
+}
+
 static int apply_backlog(struct replay *p, struct backlog *b, struct new_file *file, struct err *e)
 {
     struct image image = {.file = NULL};
-    struct entry_check check = {.begun = false};
-    struct entry chunk = {.page_size = 0};
-    int rv = b->page_size == 0 && b->committed != 0 ? read_chunk(p, b->chunks.at, &chunk, e) : DUST_OK;
+    int rv = learn_page_size(p, b, e);
 
-    b->page_size = b->page_size != 0 ? b->page_size : chunk.page_size;
-    if (b->page_size == 0) {
-        return rv != DUST_OK ? rv : err_set(e, DUST_CORRUPT, "the archive has no pages for one of its databases");
+    if (rv != DUST_OK) {
+        return rv;
     }
-    rv = rv == DUST_OK ? image_init(&image, file, b->page_size, b->n_pages, e) : rv;
-    for (size_t i = 0; rv == DUST_OK && i < b->committed; i += 2) {
-        rv = read_chunk(p, b->chunks.at + i, &chunk, e);
-        rv = rv == DUST_OK && chunk.part == 0 ? entry_check_begin(&check, &chunk, e) : rv;
-        rv = rv == DUST_OK ? entry_check_add(&check, &chunk, e) : rv;
-        rv = rv == DUST_OK && chunk.last ? entry_check_end(&check, e) : rv;
-        rv = rv == DUST_OK ? image_apply(&image, &chunk, e) : rv;
+    rv = image_init(&image, file, b->page_size, b->n_pages, e);
+    if (rv == DUST_OK) {
+        rv = apply_committed_chunks(p, b, &image, e);
     }
-    rv = rv == DUST_OK ? image_finish(&image, e) : rv;
     b->n_pages = image.n_pages;
     image_free(&image);
-    if (b->committed != 0) {
-        b->chunks.n -= b->committed;
-        memmove(b->chunks.at, b->chunks.at + b->committed, b->chunks.n * sizeof *b->chunks.at);
-        b->committed = 0;
-    }
+    drop_committed_chunks(b);
     return rv;
 }
 
@@ -330,27 +391,73 @@ static int check_all_found(const struct replay *p, const struct restored *found,
     return DUST_OK;
 }
 
-int replay_finish(struct replay *p, struct restored *out, struct err *e)
+static bool has_several_names(const struct replay *p)
 {
     const struct selection *names = p->request->databases;
-    const struct selection *several = names != NULL && names->n > 1 ? names : NULL;
-    struct restored found = {.cluster = p->ledger.cluster, .files = calloc(p->ledger.n, sizeof *found.files)};
-    int rv = found.files != NULL ? DUST_OK : out_of_memory(e);
 
-    for (size_t i = 0; rv == DUST_OK && i < p->ledger.n; i++) {
-        struct account *a = &p->ledger.at[i];
+    return names != NULL && names->n > 1;
+}
 
+static bool belongs_in_result(const struct replay *p, const struct account *a)
+{
+    if (!is_wanted(p, a) || !a->has_content) {
+        return false;
+    }
+    if (has_several_names(p)) {
+        return selection_has(p->request->databases, a->name);
+    }
+    return true;
+}
+
+/* Completes the database's file and adds it to `found`, or deletes it if it is not wanted. */
+static int finish_database(struct replay *p, struct account *a, struct restored *found, struct err *e)
+{
+    int rv;
+
+    if (!belongs_in_result(p, a)) {
+        forget(p, a, false);
+        return DUST_OK;
+    }
+    rv = catch_up(p, a, true, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return add_to_result(a, found, e);
+}
+
+static int finish_databases(struct replay *p, struct restored *found, struct err *e)
+{
+    int rv;
+
+    for (size_t i = 0; i < p->ledger.n; i++) {
         p->request->progress("restoring the databases", i, p->ledger.n);
-        if (is_wanted(p, a) && a->has_content && (several == NULL || selection_has(several, a->name))) {
-            rv = catch_up(p, a, true, e);
-            rv = rv == DUST_OK ? add_to_result(a, &found, e) : rv;
-        } else {
-            forget(p, a, false);
+        rv = finish_database(p, &p->ledger.at[i], found, e);
+        if (rv != DUST_OK) {
+            return rv;
         }
     }
-    rv = rv == DUST_OK && several != NULL ? check_all_found(p, &found, e) : rv;
-    rv = rv == DUST_OK && found.n == 0 ? no_such_database(p, only_name(p), e) : rv;
-    rv = rv == DUST_OK ? flush_directory_of(p->spool_path, e) : rv;
+    if (has_several_names(p)) {
+        rv = check_all_found(p, found, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (found->n == 0) {
+        return no_such_database(p, only_name(p), e);
+    }
+    return flush_directory_of(p->spool_path, e);
+}
+
+int replay_finish(struct replay *p, struct restored *out, struct err *e)
+{
+    struct restored found = {.cluster = p->ledger.cluster};
+    int rv;
+
+    found.files = calloc(p->ledger.n, sizeof *found.files);
+    if (found.files == NULL) {
+        return out_of_memory(e);
+    }
+    rv = finish_databases(p, &found, e);
     if (rv != DUST_OK) {
         free(found.files);
         return rv;

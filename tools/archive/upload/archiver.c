@@ -227,28 +227,52 @@ static bool has_own_archive(const struct archiver *a)
 }
 
 /* A restore needs neither `latest` nor the record of the stop, so a target that stalls is not waited for to take them. */
+static bool needs_nothing_more(const struct destination *d, bool has_stalled)
+{
+    const struct archiver *a = d->archiver;
+    bool has_ended_cleanly = d->is_settled && d->has_signed_off;
+    bool accepts_nothing = has_stalled || d->is_refused;
+
+    if (is_complete(d) && (has_stalled || has_ended_cleanly)) {
+        return true;
+    }
+    if (a->is_goal_blank && accepts_nothing) {
+        return true;
+    }
+    return d->is_foreign && has_own_archive(a); /* these commits never belonged there */
+}
+
+static bool is_hopeless(const struct destination *d, uint64_t elapsed_ms)
+{
+    if (d->is_refused) {
+        return !d->has_successor && elapsed_ms >= FINISH_ASKING_MS;
+    }
+    if (d->failures[JOB_MEMBER] != 0) {
+        return true;
+    }
+    return !d->archiver->has_goal && elapsed_ms >= FINISH_NO_GOAL_MS;
+}
+
 static int last_upload_result(const struct destination *d)
 {
     const struct archiver *a = d->archiver;
-    uint64_t now = clock_ms(), begun_ms = a->has_goal ? a->goal.at_ms : a->goal_ms;
-    bool has_stalled = now - (d->moved_ms > begun_ms ? d->moved_ms : begun_ms) >= FINISH_STALLED_MS;
+    uint64_t now = clock_ms();
+    uint64_t begun_ms = a->has_goal ? a->goal.at_ms : a->goal_ms;
+    uint64_t moved_ms = d->moved_ms > begun_ms ? d->moved_ms : begun_ms;
+    uint64_t elapsed_ms = now - begun_ms;
+    bool has_stalled = now - moved_ms >= FINISH_STALLED_MS;
+    bool takes_too_long = has_stalled || elapsed_ms >= FINISH_MOVING_MS;
 
-    if (is_complete(d) && (has_stalled || (d->is_settled && d->has_signed_off))) {
+    if (needs_nothing_more(d, has_stalled)) {
         return DUST_OK;
     }
-    if (a->is_goal_blank && (has_stalled || d->is_refused)) {
-        return DUST_OK;
-    }
-    if (d->is_foreign && has_own_archive(a)) {
-        return DUST_OK; /* these commits never belonged there */
-    }
-    if (d->has_successor && (has_stalled || now - begun_ms >= FINISH_MOVING_MS)) {
+    if (d->has_successor && takes_too_long) {
         return DUST_MOVED;
     }
-    if (d->is_refused) {
-        return d->has_successor || now - begun_ms < FINISH_ASKING_MS ? DUST_AGAIN : DUST_IO;
+    if (is_hopeless(d, elapsed_ms)) {
+        return DUST_IO;
     }
-    return d->failures[JOB_MEMBER] != 0 || (!a->has_goal && now - begun_ms >= FINISH_NO_GOAL_MS) ? DUST_IO : DUST_AGAIN;
+    return DUST_AGAIN;
 }
 
 int archiver_finish(struct archiver *a, bool is_thorough)

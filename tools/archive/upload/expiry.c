@@ -277,35 +277,83 @@ static int borrow_retention(struct archive *a, const struct ancestry *y, uint64_
     return rv;
 }
 
+/* Reads the retention of the generation that `a` is in. Its `written_us` becomes the time of the generation's last write. */
+static int read_retention(struct archive *a, const struct ancestry *y, struct retention *out, struct err *e)
+{
+    unsigned number = a->generation.number;
+    struct header latest = {.written_us = 0};
+    int rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
+
+    if (rv != DUST_OK && rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    rv = retention_get(a, number, out, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (latest.written_us > out->written_us) {
+        out->written_us = latest.written_us;
+    }
+    if (out->keep_ms == 0) {
+        return borrow_retention(a, y, &out->keep_ms, e);
+    }
+    return DUST_OK;
+}
+
+/* An earlier generation is kept for its own retention or for the archiver's, whichever is longer. */
+static uint64_t time_to_keep(const struct expiry_limits *limits, uint64_t own_ms, const struct snapshot_list *snapshots)
+{
+    if (own_ms == 0 && !limits->is_keep_given) {
+        own_ms = retention_infer(snapshots);
+    }
+    if (own_ms > limits->keep_ms) {
+        return own_ms;
+    }
+    return limits->keep_ms;
+}
+
+/* Lists the generation's snapshots in `r`, and sets *is_old. */
+static int examine_generation(struct removal *r, const struct ancestry *y, size_t place, bool *is_old, struct err *e)
+{
+    bool is_rival = r->archive->generation.number == y->limits->rival;
+    struct retention retention;
+    uint64_t last_us, keep_ms;
+    int rv = read_retention(r->archive, y, &retention, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = list_snapshots(r, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    last_us = retention.written_us;
+    if (!is_rival && last_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+        last_us = 0; /* its clock was wrong */
+    }
+    keep_ms = time_to_keep(y->limits, retention.keep_ms, &r->snapshots);
+    return check_is_old(y, place, last_us, keep_ms, is_old, e);
+}
+
 /* `a` is in the generation at this place. A damaged generation is not deleted, and does not set *is_kept. */
 static int expire_generation(
     struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, bool *is_kept, struct err *e)
 {
-    const struct expiry_limits *limits = y->limits;
     unsigned number = a->generation.number;
     struct removal r = {.expiry = x, .archive = a};
-    struct header latest = {.written_us = 0};
-    struct retention retention;
-    uint64_t last_us, keep_ms;
     bool is_old = false;
-    int rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
+    int rv = examine_generation(&r, y, place, &is_old, e);
 
-    rv = rv == DUST_OK || rv == DUST_NOTFOUND ? retention_get(a, number, &retention, e) : rv;
-    rv = rv == DUST_OK && retention.keep_ms == 0 ? borrow_retention(a, y, &retention.keep_ms, e) : rv;
-    rv = rv == DUST_OK ? list_snapshots(&r, e) : rv;
-    if (rv == DUST_OK) {
-        last_us = latest.written_us > retention.written_us ? latest.written_us : retention.written_us;
-        if (number != limits->rival && last_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
-            last_us = 0; /* its clock was wrong */
-        }
-        keep_ms = retention.keep_ms != 0 || limits->is_keep_given ? retention.keep_ms : retention_infer(&r.snapshots);
-        rv = check_is_old(y, place, last_us, keep_ms > limits->keep_ms ? keep_ms : limits->keep_ms, &is_old, e);
-    }
     *is_kept = rv == DUST_OK && !is_old;
     snprintf(r.what, sizeof r.what, "deleting generation %u, which ended longer ago than the retention", number);
-    rv = rv == DUST_OK && is_old ? remove_generation(&r, e) : rv;
+    if (rv == DUST_OK && is_old) {
+        rv = remove_generation(&r, e);
+    }
     removal_free(&r);
-    return is_damage(rv) ? DUST_OK : rv;
+    if (is_damage(rv)) {
+        return DUST_OK;
+    }
+    return rv;
 }
 
 /* `latest` is the last object to go. */

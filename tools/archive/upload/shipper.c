@@ -530,32 +530,76 @@ static bool is_at_head(const struct shipper *s)
                           : end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
 }
 
-static int step(struct shipper *s, bool *has_more, struct err *e)
+static int prepare_step(struct shipper *s, struct err *e)
+{
+    int rv;
+
+    if (s->db == NULL) {
+        rv = source_open(s->options, &s->db, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (!s->is_attached) {
+        rv = attach(s, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (s->now.snapshot != 0) {
+        return appender_confirm_start(&s->appender, e);
+    }
+    return DUST_OK;
+}
+
+static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
 {
     bool takes_over;
-    int rv = s->db == NULL ? source_open(s->options, &s->db, e) : DUST_OK;
+    int rv;
 
-    rv = rv == DUST_OK && !s->is_attached ? attach(s, e) : rv;
-    rv = rv == DUST_OK && s->now.snapshot != 0 ? appender_confirm_start(&s->appender, e) : rv;
-    if (rv != DUST_OK || !s->tail.exists) {
-        return rv == DUST_OK ? begin_from_snapshot(s, e) : rv;
+    if (s->is_uploader && tail_is_stale(s)) {
+        rv = update_tail(s, e); /* this may make the member a standby */
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    takes_over = appender_must_bridge(&s->appender);
+    if (!s->is_uploader && !takes_over) {
+        rv = stand_by(s, &takes_over, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (s->is_uploader || takes_over) {
+        return ship(s, has_more, e);
+    }
+    return DUST_OK;
+}
+
+static int step(struct shipper *s, bool *has_more, struct err *e)
+{
+    int rv = prepare_step(s, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (!s->tail.exists) {
+        return begin_from_snapshot(s, e);
     }
     if (is_at_head(s)) {
         s->is_checked = true;
         return tidy_up(s, e);
     }
-    rv = s->is_checked ? DUST_OK : check_history(s, e);
-    if (rv == DUST_OK && s->is_checked && s->now.has_finished) {
+    if (!s->is_checked) {
+        rv = check_history(s, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (s->is_checked && s->now.has_finished) {
         return tidy_up(s, e);
     }
-    if (rv == DUST_OK && s->is_uploader && tail_is_stale(s)) {
-        rv = update_tail(s, e);
-    }
-    takes_over = appender_must_bridge(&s->appender);
-    if (rv == DUST_OK && !s->is_uploader && !takes_over) {
-        rv = stand_by(s, &takes_over, e);
-    }
-    return rv == DUST_OK && (s->is_uploader || takes_over) ? ship(s, has_more, e) : rv;
+    return ship_or_stand_by(s, has_more, e);
 }
 
 /* A step that has only attached, or only read, does not show that the target accepts objects again. */
