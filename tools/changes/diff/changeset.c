@@ -210,35 +210,72 @@ static int on_schema(void *user, const struct schema_change *change, struct err 
     return DUST_OK;
 }
 
+static bool stores_rows(const struct db_object *o)
+{
+    return o->kind == KIND_TABLE || o->kind == KIND_SHADOW || o->kind == KIND_SQLITE_TABLE;
+}
+
+/* Only an undo wants the rows of a table that `to` lacks. */
+static bool wants_dropped_table(const struct pass *p, const struct db_object *o)
+{
+    const struct changeset *c = p->set;
+
+    if (!c->is_undo || o == NULL) {
+        return false;
+    }
+    return changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && p->kind != PASS_REFILL;
+}
+
+/* A table that is refilled gets its rows from that pass, and from no other. */
+static bool wants_table(const struct pass *p, const struct db_object *o)
+{
+    const struct changeset *c = p->set;
+    bool is_refill = p->kind == PASS_REFILL;
+
+    return changeset_writes(c, o) && c->is_refilled[o - c->to.at] == is_refill;
+}
+
+static void note_changed_table(struct changeset *c, const struct db_object *o)
+{
+    if (o->kind == KIND_SHADOW && table_is_chosen(c->only_tables, o)) {
+        c->is_index_changed[o->owner - c->to.at] = true;
+    }
+    if (o->kind == KIND_SQLITE_TABLE) {
+        c->is_refilled[o - c->to.at] = true;
+    }
+}
+
 static int begin_table(struct pass *p, const char *name, struct err *e)
 {
     struct changeset *c = p->set;
     const struct db_object *o = objects_find(&c->to, name);
-    bool is_refill = p->kind == PASS_REFILL;
+    bool is_dropped = false;
+    bool is_altered;
 
     free(p->table);
     p->table = strdup(name);
     if (p->table == NULL) {
         return out_of_memory(e);
     }
-    if (p->kind == PASS_ALTERED || (o != NULL && altered_table(c, o) != NULL)) {
-        p->is_wanted = p->kind == PASS_ALTERED && o != NULL && altered_table(c, o) != NULL;
-        return p->is_wanted ? add_table(c, o, false, e) : DUST_OK;
-    }
-    if (o == NULL || (o->kind != KIND_TABLE && o->kind != KIND_SHADOW && o->kind != KIND_SQLITE_TABLE)) {
+    is_altered = o != NULL && altered_table(c, o) != NULL;
+    if (p->kind == PASS_ALTERED) {
+        p->is_wanted = is_altered;
+    } else if (is_altered) {
+        p->is_wanted = false;
+    } else if (o == NULL || !stores_rows(o)) {
+        is_dropped = true;
         o = objects_find(&c->from, name);
-        p->is_wanted =
-            c->is_undo && o != NULL && changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && !is_refill;
-        return p->is_wanted ? add_table(c, o, true, e) : DUST_OK;
+        p->is_wanted = wants_dropped_table(p, o);
+    } else {
+        if (p->kind == PASS_CHANGES) {
+            note_changed_table(c, o);
+        }
+        p->is_wanted = wants_table(p, o);
     }
-    if (o->kind == KIND_SHADOW && !is_refill && table_is_chosen(c->only_tables, o)) {
-        c->is_index_changed[o->owner - c->to.at] = true;
+    if (!p->is_wanted) {
+        return DUST_OK;
     }
-    if (o->kind == KIND_SQLITE_TABLE && !is_refill) {
-        c->is_refilled[o - c->to.at] = true;
-    }
-    p->is_wanted = changeset_writes(c, o) && c->is_refilled[o - c->to.at] == is_refill;
-    return p->is_wanted ? add_table(c, o, false, e) : DUST_OK;
+    return add_table(c, o, is_dropped, e);
 }
 
 /* ---- the file ---- */

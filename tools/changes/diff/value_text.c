@@ -26,21 +26,50 @@ static void append_unit(sqlite3_str *out, uint32_t unit, int encoding)
     sqlite3_str_appendf(out, "%04X", encoding == SQLITE_UTF16BE ? unit : (unit & 0xff) << 8 | unit >> 8);
 }
 
+static unsigned count_following_bytes(uint8_t first)
+{
+    if (first < 0xe0) {
+        return 1;
+    }
+    if (first < 0xf0) {
+        return 2;
+    }
+    return 3;
+}
+
+/* Decodes one character of UTF-8 without checking it, and returns its size. `left` is at least 1. */
+static size_t decode_character(const uint8_t *text, size_t left, uint32_t *code)
+{
+    unsigned following;
+    size_t size = 1;
+
+    if (text[0] < 0x80) {
+        *code = text[0];
+        return size;
+    }
+    following = count_following_bytes(text[0]);
+    *code = text[0] & (0x3fu >> following);
+    while (size <= following && size < left) {
+        *code = *code << 6 | (text[size] & 0x3fu);
+        size++;
+    }
+    return size;
+}
+
 /* The text was converted from UTF-16, so it is well-formed but for halves of surrogate pairs. */
 static void append_utf16(sqlite3_str *out, const uint8_t *text, size_t n, int encoding)
 {
     sqlite3_str_appendall(out, "X'");
     for (size_t i = 0; i < n;) {
-        unsigned more = text[i] < 0x80 ? 0 : text[i] < 0xe0 ? 1 : text[i] < 0xf0 ? 2 : 3;
-        uint32_t code = text[i++] & (more == 0 ? 0x7fu : 0x3fu >> more);
+        uint32_t code;
 
-        for (; more > 0 && i < n; more--) {
-            code = code << 6 | (text[i++] & 0x3fu);
-        }
-        if (code > 0xffff) {
+        i += decode_character(text + i, n - i, &code);
+        if (code > 0xffff) { /* it needs a surrogate pair */
             append_unit(out, 0xd800 + ((code - 0x10000) >> 10), encoding);
+            append_unit(out, 0xdc00 + (code & 0x3ff), encoding);
+        } else {
+            append_unit(out, code, encoding);
         }
-        append_unit(out, code > 0xffff ? 0xdc00 + (code & 0x3ff) : code, encoding);
     }
     sqlite3_str_appendall(out, "'");
 }

@@ -82,24 +82,94 @@ static bool wants_oldest(const struct feed_reader *r)
     return r->has_cursor && r->read.index == 0 && r->read.cluster == 0;
 }
 
+static uint64_t first_key_after(uint64_t index)
+{
+    return (index + 1) << PIECE_BITS;
+}
+
+/* The store no longer has the transaction at the floor, so only its version can be compared. */
+static int locate_at_floor(struct feed_reader *r, const struct feed_progress *p, struct err *e)
+{
+    const struct feed_cursor *c = &r->read;
+    bool has_both_versions = c->version != 0 && p->floor.version != 0;
+
+    if (r->next_key == 0) {
+        r->next_key = first_key_after(c->index);
+    }
+    if (has_both_versions && c->version != p->floor.version) {
+        return other_history(e);
+    }
+    return DUST_OK;
+}
+
+/* Skips the parts that the cursor has passed. The statement stands as for check_cursor. */
+static int find_next_key(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
+{
+    const struct feed_cursor *c = &r->read;
+
+    if (c->part == 0) {
+        r->next_key = first_key_after(c->index);
+        return DUST_OK;
+    }
+    while (column_number(stmt, EVENT_PART) < c->part) {
+        bool has_row, is_same_transaction;
+        int rv = feed_store_step(&r->store, stmt, &has_row, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        is_same_transaction = has_row && column_number(stmt, EVENT_KEY) >> PIECE_BITS == c->index;
+        if (!is_same_transaction) {
+            return other_history(e);
+        }
+    }
+    r->next_key = column_number(stmt, EVENT_KEY);
+    return DUST_OK;
+}
+
+static int locate_in_store(struct feed_reader *r, struct err *e)
+{
+    uint64_t key = r->read.index << PIECE_BITS;
+    sqlite3_stmt *stmt = feed_store_bind(&r->store, SQL_EVENTS_GET, &key, 1);
+    bool has_row;
+    int rv = feed_store_step(&r->store, stmt, &has_row, e);
+
+    if (rv == DUST_OK) {
+        rv = check_cursor(&r->read, stmt, has_row, e);
+    }
+    if (rv == DUST_OK && r->next_key == 0) {
+        rv = find_next_key(r, stmt, e);
+    }
+    sqlite3_reset(stmt);
+    return rv;
+}
+
+static bool is_before_floor(const struct feed_cursor *c, const struct feed_progress *p)
+{
+    if (c->index == p->floor.index) {
+        return c->part != 0;
+    }
+    return c->index < p->floor.index;
+}
+
 /* Sets next_key, unless the feed has not come as far as the cursor. */
 static int locate(struct feed_reader *r, const struct feed_progress *p, struct err *e)
 {
     struct feed_cursor *c = &r->read;
-    sqlite3_stmt *stmt;
-    bool has_row;
-    int rv;
+    bool names_cluster = r->has_cursor && c->cluster != 0;
 
-    if (r->has_cursor && c->cluster != 0 && c->cluster != p->floor.cluster) {
+    if (names_cluster && c->cluster != p->floor.cluster) {
         return is_foreign("another cluster, or from before this one was restored", e);
     }
-    if (!r->has_cursor || wants_oldest(r)) {
-        *c = r->has_cursor ? p->floor : p->last;
+    if (!r->has_cursor) {
+        *c = p->last;
+    } else if (wants_oldest(r)) {
+        *c = p->floor;
     }
     r->has_cursor = true;
     r->is_restored = lineage_is_restored(&p->cluster);
     c->cluster = p->floor.cluster;
-    if (c->index < p->floor.index || (c->index == p->floor.index && c->part != 0)) {
+    if (is_before_floor(c, p)) {
         return too_old(c, "this member keeps the changes after index", p->floor.index, e);
     }
     if (c->index > p->index) {
@@ -107,22 +177,9 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
         return DUST_OK;
     }
     if (c->index == p->floor.index) {
-        r->next_key = r->next_key != 0 ? r->next_key : (c->index + 1) << PIECE_BITS;
-        return c->version == 0 || p->floor.version == 0 || c->version == p->floor.version ? DUST_OK : other_history(e);
+        return locate_at_floor(r, p, e);
     }
-    stmt = feed_store_bind(&r->store, SQL_EVENTS_GET, (uint64_t[]){c->index << PIECE_BITS}, 1);
-    rv = feed_store_step(&r->store, stmt, &has_row, e);
-    rv = rv == DUST_OK ? check_cursor(c, stmt, has_row, e) : rv;
-    while (rv == DUST_OK && r->next_key == 0 && c->part != 0 && column_number(stmt, EVENT_PART) < c->part) {
-        rv = feed_store_step(&r->store, stmt, &has_row, e);
-        rv = rv == DUST_OK && (!has_row || column_number(stmt, EVENT_KEY) >> PIECE_BITS != c->index) ? other_history(e)
-                                                                                                     : rv;
-    }
-    if (rv == DUST_OK && r->next_key == 0) {
-        r->next_key = c->part != 0 ? column_number(stmt, EVENT_KEY) : (c->index + 1) << PIECE_BITS;
-    }
-    sqlite3_reset(stmt);
-    return rv;
+    return locate_in_store(r, e);
 }
 
 static struct stored_piece read_piece(sqlite3_stmt *stmt, uint32_t cluster)

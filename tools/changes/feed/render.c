@@ -206,20 +206,34 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
     return end - at >= 2 ? at + 2 : end;
 }
 
+static bool is_mark_of_other_form(const struct renderer *r, uint8_t mark)
+{
+    if (r->form == FORM_OWN) {
+        return mark == MARK_RQLITE;
+    }
+    return mark == MARK_OWN;
+}
+
 static void put_changes(struct job *j)
 {
-    const uint8_t *at = j->p->text, *end = at + j->p->len;
+    const uint8_t *at = j->p->text;
+    const uint8_t *end = at + j->p->len;
     struct renderer *r = j->r;
 
     while (at < end) {
         const uint8_t *mark = next_mark(at, end);
 
-        put_stored(j, at, r->is_wanted && !r->is_hidden ? (size_t)(mark - at) : 0);
-        if (mark < end && (*mark == MARK_ROW || *mark == MARK_SCHEMA)) {
+        if (r->is_wanted && !r->is_hidden) {
+            put_stored(j, at, (size_t)(mark - at));
+        }
+        if (mark == end) {
+            return;
+        }
+        if (*mark == MARK_ROW || *mark == MARK_SCHEMA) {
             at = begin_change(j, mark, end);
         } else {
-            r->is_hidden = mark < end ? *mark == (r->form == FORM_OWN ? MARK_RQLITE : MARK_OWN) : r->is_hidden;
-            at = mark < end ? mark + 1 : end;
+            r->is_hidden = is_mark_of_other_form(r, *mark);
+            at = mark + 1;
         }
     }
 }

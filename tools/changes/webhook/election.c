@@ -113,39 +113,80 @@ static bool may_compete(const struct election *el, enum candidacy candidacy)
            (el->free_ms == 0 || now - el->free_ms >= wait_ms);
 }
 
+/* The holder learns from this that a rival is waiting. */
+static void note_holder(struct election *el, const struct lock_row *holder, enum candidacy candidacy)
+{
+    el->free_ms = 0;
+    if (holder->member != el->claim.seen.member) {
+        el->had_sender = true;
+    }
+    if (candidacy == CANDIDACY_GAP) {
+        member_api->share_progress(el->claim.file.f, holder->token, RIVAL_WITH_GAP);
+    } else if (candidacy != CANDIDACY_NONE) {
+        member_api->share_progress(el->claim.file.f, holder->token, RIVAL_COMPLETE);
+    }
+}
+
+static bool is_round_due(const struct election *el)
+{
+    bool is_uninformed = el->delivered == 0 || el->answered_ms == 0;
+
+    return is_uninformed || clock_ms() - el->shared_ms >= SHARE_MS;
+}
+
+static bool has_been_free_for(const struct election *el, unsigned ms)
+{
+    return el->free_ms != 0 && clock_ms() - el->free_ms >= ms;
+}
+
+static void begin_holding(struct election *el)
+{
+    bool is_new_webhook;
+
+    share(el);
+    is_new_webhook = el->delivered == 0 && !el->is_restored && !el->had_sender;
+    if (is_new_webhook) {
+        election_note_delivered(el, el->start);
+        share(el);
+    }
+    el->news = CLAIM_KEPT;
+    el->renewed_ms = 0;
+    el->free_ms = 0;
+}
+
 /* It reads the table as for a change, which is refused until all members are upgraded. An older member gets no round then. */
 int election_try(struct election *el, enum candidacy candidacy, struct err *e)
 {
-    struct lock_claim *h = &el->claim;
-    int rv = member_api->read_locks(h->file.f, true, &h->seen, e);
-    const struct lock_row *row = rv == DUST_OK ? lock_table_find(&h->seen.table, h->name) : NULL;
+    struct lock_claim *claim = &el->claim;
+    const struct lock_row *holder;
+    int rv = member_api->read_locks(claim->file.f, true, &claim->seen, e);
 
-    el->free_ms = rv != DUST_OK || row != NULL ? 0 : el->free_ms != 0 ? el->free_ms : clock_ms();
     if (rv != DUST_OK) {
+        el->free_ms = 0;
         return rv == DUST_AGAIN ? DUST_BUSY : rv;
     }
-    el->had_sender = el->had_sender || (row != NULL && row->member != h->seen.member);
-    if (row != NULL && candidacy != CANDIDACY_NONE) {
-        member_api->share_progress(h->file.f, row->token, candidacy == CANDIDACY_GAP ? RIVAL_WITH_GAP : RIVAL_COMPLETE);
+    holder = lock_table_find(&claim->seen.table, claim->name);
+    if (holder != NULL) {
+        note_holder(el, holder, candidacy);
+    } else if (el->free_ms == 0) {
+        el->free_ms = clock_ms();
     }
-    if (el->delivered == 0 || el->answered_ms == 0 || clock_ms() - el->shared_ms >= SHARE_MS) {
+    if (is_round_due(el)) {
         share(el);
     }
-    if (row == NULL && candidacy == CANDIDACY_GAP) {
+    if (holder == NULL && candidacy == CANDIDACY_GAP) {
         compare_gaps(el);
     }
-    el->is_last_resort = el->free_ms != 0 && clock_ms() - el->free_ms >= GAP_WAIT_MS && candidacy == CANDIDACY_GAP;
-    rv = may_compete(el, candidacy) ? claim_try(h, e) : DUST_AGAIN;
-    if (rv == DUST_OK) {
-        share(el);
-        if (el->delivered == 0 && !el->is_restored && !el->had_sender) {
-            election_note_delivered(el, el->start);
-            share(el);
-        }
-        el->news = CLAIM_KEPT;
-        el->renewed_ms = el->free_ms = 0;
+    el->is_last_resort = has_been_free_for(el, GAP_WAIT_MS) && candidacy == CANDIDACY_GAP;
+    if (!may_compete(el, candidacy)) {
+        return DUST_AGAIN;
     }
-    return rv;
+    rv = claim_try(claim, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    begin_holding(el);
+    return DUST_OK;
 }
 
 /* ---- holding ---- */

@@ -371,15 +371,66 @@ static bool is_feed_down(int rv)
     return rv == DUST_NOLEADER || rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_MISUSE;
 }
 
+/* A batch stays until all of it has been delivered, or a smaller one is needed. */
+static int prepare_batch(struct webhook *w, struct err *e)
+{
+    int rv = DUST_OK;
+
+    if (w->batch.n == 0) {
+        rv = fill(w, e);
+    }
+    w->body = &w->batch.body;
+    w->cause = CAUSE_OTHER;
+    return rv;
+}
+
+static int send_batch(struct webhook *w, struct err *e)
+{
+    notice_backlog(&w->notices, w->election.delivered, w->batch.time_us);
+    if (w->batch.n == 0) {
+        return DUST_OK;
+    }
+    return http(w, e);
+}
+
+static void finish_attempt(struct webhook *w, int rv, const struct err *e)
+{
+    bool should_resign;
+
+    if (rv == DUST_OK) {
+        note_success(w);
+        return;
+    }
+    if (rv == DUST_INTERRUPTED || rv == DUST_TOOBIG) {
+        return; /* these need no pause */
+    }
+    should_resign = back_off(w, e);
+    if (should_resign) {
+        w->candidacy = CANDIDACY_FAILING;
+    }
+}
+
+static void log_lock_news(struct webhook *w)
+{
+    if (w->election.news == CLAIM_LOST) {
+        notice_resigning(&w->notices, "this one could not renew the lock in time");
+    } else if (w->election.news != CLAIM_KEPT) {
+        notice_resigning(&w->notices, "the lock is to move");
+    }
+}
+
 /* Sends until this member has to resign, and sets `candidacy`. Returns an error if the feed has to be opened again. */
 static int send_changes(struct webhook *w, struct err *e)
 {
     w->candidacy = CANDIDACY_READY;
-    while (w->candidacy == CANDIDACY_READY && may_go_on(w)) {
-        int rv = w->batch.n == 0 ? fill(w, e) : DUST_OK;
+    while (w->candidacy == CANDIDACY_READY) {
+        bool may_send = may_go_on(w); /* this also renews the lock */
+        int rv;
 
-        w->body = &w->batch.body;
-        w->cause = CAUSE_OTHER;
+        if (!may_send) {
+            break;
+        }
+        rv = prepare_batch(w, e);
         if (rv == DUST_STALE) {
             w->candidacy = CANDIDACY_GAP;
             notice_lacking(&w->notices);
@@ -390,19 +441,11 @@ static int send_changes(struct webhook *w, struct err *e)
             return rv;
         }
         if (rv == DUST_OK) {
-            notice_backlog(&w->notices, w->election.delivered, w->batch.time_us);
-            rv = w->batch.n != 0 ? http(w, e) : DUST_OK;
+            rv = send_batch(w, e);
         }
-        if (rv == DUST_OK) {
-            note_success(w);
-        } else if (rv != DUST_INTERRUPTED && rv != DUST_TOOBIG && back_off(w, e)) {
-            w->candidacy = CANDIDACY_FAILING;
-        }
+        finish_attempt(w, rv, e);
     }
-    if (w->election.news != CLAIM_KEPT) {
-        notice_resigning(&w->notices,
-            w->election.news == CLAIM_LOST ? "this one could not renew the lock in time" : "the lock is to move");
-    }
+    log_lock_news(w);
     return DUST_OK;
 }
 
