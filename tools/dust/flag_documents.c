@@ -136,32 +136,52 @@ static void print_table_row(const struct flag *flag)
     printf(" | %s |\n", meaning_of(flag, meaning));
 }
 
+/* A subcommand that takes none of the library's options gets no row. */
+static void print_options_row(const struct command *c)
+{
+    bool has_begun = false;
+
+    for (size_t i = 0; i < option_count; i++) {
+        if (!command_is_among(c, option_table[i].subcommands)) {
+            continue;
+        }
+        if (has_begun) {
+            fputs(", ", stdout);
+        } else {
+            printf("| `%s` | ", c->name);
+        }
+        printf("`%s`", flag_at(i)->name);
+        has_begun = true;
+    }
+    if (has_begun) {
+        fputs(" |\n", stdout);
+    }
+}
+
+static void print_group_table(enum flag_group group)
+{
+    printf("\n#### %s\n\n", flag_group_title(group));
+    fputs("| Flag, variable | Default | Subcommands | Meaning |\n|---|---|---|---|\n", stdout);
+    for (size_t i = 0; flag_at(i) != NULL; i++) {
+        const struct flag *flag = flag_at(i);
+
+        if (flag->group == group) {
+            print_table_row(flag);
+        }
+    }
+}
+
 /* The library's options have their own table, so this only says which subcommands take them. */
 static void print_markdown(void)
 {
-    const struct flag *flag;
-
     fputs("| Subcommand | Options |\n|---|---|\n", stdout);
     for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
-        size_t n = 0;
-
-        for (size_t i = 0; i < option_count && !command_is_among(c, "serve run"); i++) {
-            if (command_is_among(c, option_table[i].subcommands)) {
-                printf(n == 0 ? "| `%s` | " : ", ", c->name);
-                printf("`%s`", flag_at(i)->name);
-                n++;
-            }
+        if (!command_is_among(c, "serve run")) {
+            print_options_row(c);
         }
-        fputs(n != 0 ? " |\n" : "", stdout);
     }
     for (enum flag_group group = GROUP_ARCHIVE; group < GROUPS; group++) {
-        printf("\n#### %s\n\n", flag_group_title(group));
-        fputs("| Flag, variable | Default | Subcommands | Meaning |\n|---|---|---|---|\n", stdout);
-        for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
-            if (flag->group == group) {
-                print_table_row(flag);
-            }
-        }
+        print_group_table(group);
     }
 }
 

@@ -161,9 +161,39 @@ bool member_state_has_failed(const struct member_state *s)
 
 /* ---- logging ---- */
 
+static void log_host_process(int64_t pid)
+{
+    if (pid == getpid()) {
+        host_log("this process hosts the member");
+    } else if (pid != 0) {
+        host_log("process %lld hosts the member; this process takes over if that one exits", (long long)pid);
+    }
+}
+
+static void log_cluster_changes(const struct member_state *was, const struct member_state *now)
+{
+    bool has_leader = now->leader[0] != '\0';
+    bool knows_members = now->members[0] != '\0';
+
+    if (strcmp(now->role, was->role) != 0) {
+        host_log("role: %s", now->role);
+    }
+    if (strcmp(now->leader, was->leader) != 0) {
+        host_log("leader: %s", has_leader ? now->leader : "none");
+    }
+    if (now->stays_cut_off && !was->stays_cut_off) {
+        host_log("warning: " CUT_OFF_TEXT);
+    }
+    if (strcmp(now->members, was->members) != 0 && knows_members) {
+        host_log("members: %s", now->members);
+    }
+}
+
 void member_state_log_changes(const struct member_state *was, const struct member_state *now, const char *name)
 {
-    if (now->self[0] != '\0' && was->self[0] == '\0') {
+    bool has_learned_identity = now->self[0] != '\0' && was->self[0] == '\0';
+
+    if (has_learned_identity) {
         host_log("%s: %s", name, now->self);
     }
     if (now->is_leaving && !was->is_leaving) {
@@ -175,21 +205,8 @@ void member_state_log_changes(const struct member_state *was, const struct membe
     if (now->is_half_left && !was->is_half_left) {
         host_log("warning: the member is out of its cluster, but its file is not plain yet. Run `dust leave` again");
     }
-    if (now->host_pid != was->host_pid && now->host_pid == getpid()) {
-        host_log("this process hosts the member");
-    } else if (now->host_pid != was->host_pid && now->host_pid != 0) {
-        host_log("process %lld hosts the member; this process takes over if that one exits", (long long)now->host_pid);
+    if (now->host_pid != was->host_pid) {
+        log_host_process(now->host_pid);
     }
-    if (strcmp(now->role, was->role) != 0) {
-        host_log("role: %s", now->role);
-    }
-    if (strcmp(now->leader, was->leader) != 0) {
-        host_log("leader: %s", now->leader[0] != '\0' ? now->leader : "none");
-    }
-    if (now->stays_cut_off && !was->stays_cut_off) {
-        host_log("warning: " CUT_OFF_TEXT);
-    }
-    if (strcmp(now->members, was->members) != 0 && now->members[0] != '\0') {
-        host_log("members: %s", now->members);
-    }
+    log_cluster_changes(was, now);
 }

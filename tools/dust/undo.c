@@ -220,15 +220,8 @@ static int report_conflicts(const struct undo_outcome *o)
         o->n_conflicts, o->n_conflicts == 1 ? "" : "s");
 }
 
-static void report_success(const struct session *s)
+static void print_extra_steps(const struct undo_outcome *o)
 {
-    const struct undo_outcome *o = &s->outcome;
-    const struct selection *tables = &s->versions.settings->tables;
-    const char *where = tables->n == 1 ? " in the table " : " in the tables ";
-    uint64_t first = s->span.first.index, last = s->span.last.index;
-    char indexes[SUBJECT_SIZE];
-    bool is_one = first == last;
-
     if (o->rebuilt != 0) {
         print_line("  rebuild %u full-text index%s", o->rebuilt, o->rebuilt == 1 ? "" : "es");
     }
@@ -236,10 +229,36 @@ static void report_success(const struct session *s)
         print_line("  give %" PRIu64 " row%s a new rowid, because the old one has been taken since", o->new_rowids,
             o->new_rowids == 1 ? "" : "s");
     }
-    if (s->versions.settings->applies) {
-        print_line("Transaction%s %s %s undone%s%s.", is_one ? "" : "s", indexes_text(first, last, indexes),
-            is_one ? "is" : "are", tables->n != 0 ? where : "", tables_text(tables));
-    } else if (s->is_one_of_several) {
+}
+
+static void report_applied(const struct session *s)
+{
+    const struct selection *tables = &s->versions.settings->tables;
+    uint64_t first = s->span.first.index;
+    uint64_t last = s->span.last.index;
+    const char *where = "";
+    char indexes[SUBJECT_SIZE];
+
+    if (tables->n == 1) {
+        where = " in the table ";
+    } else if (tables->n > 1) {
+        where = " in the tables ";
+    }
+    indexes_text(first, last, indexes);
+    if (first == last) {
+        print_line("Transaction %s is undone%s%s.", indexes, where, tables_text(tables));
+    } else {
+        print_line("Transactions %s are undone%s%s.", indexes, where, tables_text(tables));
+    }
+}
+
+static void report_dry_run(const struct session *s)
+{
+    uint64_t last = s->span.last.index;
+    bool has_several_requests = s->span.last.requests != 0;
+    bool was_chosen_by_text = s->request->n == 2;
+
+    if (s->is_one_of_several) {
         print_line("There are no conflicts.");
     } else if (s->is_range) {
         print_line("There are no conflicts. Nothing was changed: to undo exactly this range, run this with --since "
@@ -248,8 +267,17 @@ static void report_success(const struct session *s)
     } else {
         print_line("There are no conflicts. Nothing was changed: to undo it, run this with --index %" PRIu64
                    " --apply%s%s.",
-            last, s->span.last.requests != 0 ? " --all-requests" : "",
-            s->request->n == 2 ? " in place of the text" : "");
+            last, has_several_requests ? " --all-requests" : "", was_chosen_by_text ? " in place of the text" : "");
+    }
+}
+
+static void report_success(const struct session *s)
+{
+    print_extra_steps(&s->outcome);
+    if (s->versions.settings->applies) {
+        report_applied(s);
+    } else {
+        report_dry_run(s);
     }
 }
 
