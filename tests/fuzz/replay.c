@@ -2,6 +2,8 @@
  *
  *     fuzz_NAME FOLDER [--mutations N] [--seed S] [--keep FILE]
  *
+ * In the file found.hex, each line is an input in hexadecimal, and counts as a file of its own.
+ *
  * Output is TAP: one test for the files, one for the mutations. The inputs are run in a child process, which leaves the
  * input at hand in shared memory; when it dies, the parent says at which input, and puts that into FILE. The same seed
  * and the same files give the same mutations. The default seed is DUST_SEED, or 1. */
@@ -14,6 +16,7 @@
 
 #define INPUT_MAX ((size_t)1 << 17)
 #define FILES_MAX 4096
+#define PACK_NAME "found.hex"
 
 struct file {
     char name[256];
@@ -48,21 +51,48 @@ static int by_name(const void *a, const void *b)
     return strcmp(((const struct file *)a)->name, ((const struct file *)b)->name);
 }
 
-static bool read_file(const char *folder, const char *name, struct file *out)
+static struct file *add_file(const char *name)
+{
+    struct file *file = &files[n_files++];
+
+    check(n_files <= FILES_MAX);
+    snprintf(file->name, sizeof file->name, "%s", name);
+    file->data = must_alloc(INPUT_MAX);
+    return file;
+}
+
+static void read_pack(FILE *f)
+{
+    char *line = NULL, name[32];
+    size_t room = 0;
+    ssize_t len;
+
+    for (unsigned number = 1; (len = getline(&line, &room, f)) > 0; number++) {
+        struct file *file;
+
+        snprintf(name, sizeof name, PACK_NAME ":%04u", number);
+        file = add_file(name);
+        check(sodium_hex2bin(file->data, INPUT_MAX, line, (size_t)len, "\r\n", &file->len, NULL) == 0);
+    }
+    free(line);
+}
+
+static void read_file(const char *folder, const char *name)
 {
     char path[4096];
     FILE *f;
 
     snprintf(path, sizeof path, "%s/%s", folder, name);
-    snprintf(out->name, sizeof out->name, "%s", name);
     f = fopen(path, "rb");
-    if (f == NULL) {
-        return false;
+    check(f != NULL);
+    if (strcmp(name, PACK_NAME) == 0) {
+        read_pack(f);
+    } else {
+        struct file *file = add_file(name);
+
+        file->len = fread(file->data, 1, INPUT_MAX, f);
     }
-    out->data = must_alloc(INPUT_MAX);
-    out->len = fread(out->data, 1, INPUT_MAX, f);
     fclose(f);
-    return true;
 }
 
 static bool read_corpus(const char *folder)
@@ -74,9 +104,9 @@ static bool read_corpus(const char *folder)
     if (d == NULL || files == NULL) {
         return false;
     }
-    while (n_files < FILES_MAX && (entry = readdir(d)) != NULL) {
+    while ((entry = readdir(d)) != NULL) {
         if (entry->d_name[0] != '.') {
-            n_files += read_file(folder, entry->d_name, &files[n_files]);
+            read_file(folder, entry->d_name);
         }
     }
     closedir(d);
