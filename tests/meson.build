@@ -80,6 +80,7 @@ endforeach
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',
   'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire', 'database_name', 'envelope', 'label', 'listing', 'shape',
+  'messages',
 ]
 foreach name : fuzz
   test(name,
@@ -94,6 +95,19 @@ foreach name : fuzz
     timeout: 300,
   )
 endforeach
+
+# The small files of a data directory, including the command's.
+test('data_dir',
+  executable('fuzz_data_dir', 'fuzz/fuzz_data_dir.c', 'fuzz/replay.c', '../tools/dust/known_archives.c',
+    include_directories: root,
+    link_with: [dustcommon, dustraft, dustvfs],
+    dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
+  ),
+  args: [meson.current_source_dir() / 'fuzz' / 'corpus' / 'data_dir', '--mutations', '20000', '--keep', 'fuzz_data_dir.input'],
+  protocol: 'tap',
+  suite: 'fuzz',
+  timeout: 300,
+)
 
 # The HTTP server's decoders, with the sources that each needs.
 fuzz_http = {'body': ['sql/body', 'util/dates', 'util/json_input', 'util/keywords', 'util/output'],

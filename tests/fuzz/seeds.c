@@ -5,21 +5,26 @@
  * The folders must exist. How each target reads its input stands at the top of its file. */
 #include <sqlite3.h>
 
+#include "raft/identity/bootstrap_file.h"
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/identity/shape.h"
+#include "raft/identity/start_record.h"
 #include "raft/net/bundle.h"
 #include "raft/net/channel.h"
 #include "raft/net/fetch.h"
 #include "raft/net/health_line.h"
+#include "raft/net/probe.h"
 #include "raft/net/roster.h"
 #include "raft/net/wire.h"
 #include "raft/storage/batch.h"
 #include "raft/storage/descriptor.h"
 #include "raft/storage/envelope.h"
 #include "raft/storage/listing.h"
+#include "raft/storage/names_file.h"
 #include "raft/storage/snapshot.h"
 #include "raft/storage/termfile.h"
+#include "tests/fuzz/data_dir_files.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/view_steps.h"
 #include "tools/archive/format/manifest.h"
@@ -1143,6 +1148,97 @@ static void view_seeds(void)
     save("view");
 }
 
+/* ---- messages ---- */
+
+static void save_slots(struct note note)
+{
+    len = 0;
+    add_number((uint32_t)note.code, 4);
+    add_number(note.term, 8);
+    add_number(note.req, 8);
+    for (unsigned i = 0; i < 8; i++) {
+        add_number(note.num[i], 8);
+    }
+    add(note.id, sizeof note.id);
+    add_number(note.text_len, 1);
+    add(note.text, note.text_len);
+    add(note.data, note.data_len);
+    save("messages");
+}
+
+static void messages_seeds(void)
+{
+    const struct join_request join = {.request = 3, .incarnation = 4, .address = "127.0.0.1:4001", .address_len = 14};
+
+    save_slots(probe_encode(&join, 5));
+    save_slots(release_probe_encode(RPC_FETCH, (struct release){.features = 7, .version = 4096}));
+    for (len = 0; len < 300; len++) { /* every slot has a value of its own */
+        buf[len] = (uint8_t)(len + 1);
+    }
+    save("messages");
+}
+
+/* ---- data_dir ---- */
+
+static void save_data_file(enum input_kind kind, const char *name)
+{
+    FILE *f = fopen(DATA_IN(temp_data_dir, name), "rb");
+
+    check(f != NULL);
+    begin(kind);
+    len += fread(buf + 1, 1, sizeof buf - 1, f);
+    fclose(f);
+    save("data_dir");
+}
+
+static void save_data_text(enum input_kind kind, const char *text)
+{
+    begin(kind);
+    add(text, strlen(text));
+    save("data_dir");
+}
+
+static void data_dir_seeds(void)
+{
+    static struct start_records starts;
+    const struct bootstrap_file bootstraps[] = {{.nonce = UINT64_MAX, .expect = 3, .formed = true},
+        {.nonce = 7, .expect = 5, .founder = 8, .ballot = 9, .address = "127.0.0.1:4001"}};
+    char longest[DATABASE_NAME_MAX + 1] = "";
+    size_t size = NAMES_FILE_HEAD_SIZE;
+    uint8_t names[512];
+
+    temp_data_dir_create();
+    for (unsigned i = 0; i < 2; i++) {
+        check(bootstrap_file_save(temp_data_dir, &bootstraps[i], NULL) == DUST_OK);
+        save_data_file(INPUT_BOOTSTRAP, "bootstrap");
+    }
+    save_data_text(INPUT_ROOT, "1\n");
+
+    memset(longest, 'x', DATABASE_NAME_MAX);
+    size += stored_name_write(0, "old", "new/place", names + size);
+    size += stored_name_write(7, "a/b.db", "", names + size);
+    size += stored_name_write(9, longest, "", names + size);
+    check(names_file_save(temp_data_dir, 42, names, size, NULL) == DUST_OK);
+    save_data_file(INPUT_NAMES, DATA_OTHERS "/names");
+    save_data_file(INPUT_NAMES_SUMMED, DATA_OTHERS "/names");
+
+    check(start_records_add(&starts, &(struct start_record){{START_SERVE, [START_PATH] = "/srv/app.db"}}));
+    check(start_records_add(&starts, &(struct start_record){{START_LOCK, "web", [START_PROGRAM] = " ./app"}}));
+    begin(INPUT_START_RECORDS);
+    add(starts.bytes, starts.size);
+    save("data_dir");
+
+    begin(INPUT_LAST_STOP);
+    for (uint8_t id = 2; id <= 10; id += 2) {
+        add_number(id, 8);
+        add(&(struct vid){{id, 1}}, sizeof(struct vid));
+    }
+    save("data_dir");
+
+    save_data_text(INPUT_ARCHIVES, "s3://bucket/app\t/etc/app.key\nfile:///backup\t\n");
+    save_data_text(INPUT_SYNC_STATUS, "/srv/app/uploads\n/srv/app/media\n");
+}
+
 /* Keys and nonces that are the same each time. */
 static const char *no_name(void)
 {
@@ -1207,5 +1303,7 @@ int main(int argc, char **argv)
     archive_seeds();
     row_change_seeds();
     view_seeds();
+    messages_seeds();
+    data_dir_seeds();
     return 0;
 }
