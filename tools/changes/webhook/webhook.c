@@ -286,7 +286,7 @@ static bool learn_size(struct webhook *w, struct err *e)
 
 /* DUST_TOOBIG: a smaller request can follow at once. A trial with parts does not pause, so that a receiver that is just failing
  * is unlikely to recover during it. */
-static int http(struct webhook *w, struct err *e)
+static int post_batch(struct webhook *w, struct err *e)
 {
     bool is_one_transaction = w->batch.n == 1;
     int rv = choose_body(w, e);
@@ -390,7 +390,7 @@ static int send_batch(struct webhook *w, struct err *e)
     if (w->batch.n == 0) {
         return DUST_OK;
     }
-    return http(w, e);
+    return post_batch(w, e);
 }
 
 static void finish_attempt(struct webhook *w, int rv, const struct err *e)
