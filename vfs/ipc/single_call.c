@@ -5,6 +5,15 @@
 
 #define HOST_MS 8000U /* for a host process to answer a greeting, or for another to take over */
 #define LOOK_MS 2000U /* between two checks that it is still at work */
+#define TRIES_MAX 3U
+
+struct exchange {
+    const void *body;
+    size_t size;
+    bool (*rows)(void *ctx, const struct link_msg *m);
+    void *ctx;
+    bool may_repeat; /* it becomes false once the caller has seen rows */
+};
 
 static int connect_to_host(struct database *db, uint64_t until_ms, struct link *l, struct err *e)
 {
@@ -49,34 +58,76 @@ static int receive(struct database *db, struct link *l, struct link_msg *m, stru
     return rv;
 }
 
+/* Passes rows to the caller until another message comes, which is left in *m. */
+static int receive_rows(struct database *db, struct link *l, struct exchange *x, struct link_msg *m, struct err *e)
+{
+    for (;;) {
+        int rv = receive(db, l, m, e);
+        bool is_taken;
+
+        if (rv != DUST_OK || m->type != LINK_ROWS) {
+            return rv;
+        }
+        x->may_repeat = false;
+        is_taken = x->rows(x->ctx, m);
+        if (!is_taken) {
+            return DUST_NOMEM;
+        }
+    }
+}
+
+/* Returns DUST_OK if the host process has replied. Its reply, which may be an error, is then in *e. */
+static int call_once(struct database *db, struct link *l, struct exchange *x, struct err *e)
+{
+    struct link_msg m = {.type = LINK_ROWS};
+    bool is_valid;
+    int rv;
+
+    l->number++;
+    rv = link_send(l, LINK_CALL, x->body, x->size, NULL, 0, clock_ms() + HOST_MS);
+    if (rv != DUST_OK) {
+        return DUST_CLOSED;
+    }
+    rv = receive_rows(db, l, x, &m, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (m.type != LINK_REPLY) {
+        return DUST_CLOSED;
+    }
+    is_valid = link_get_reply(&m, e);
+    if (!is_valid) {
+        return DUST_CLOSED;
+    }
+    return DUST_OK;
+}
+
 int single_call(struct database *db, const void *body, size_t n, bool repeat,
     bool (*rows)(void *ctx, const struct link_msg *m), void *ctx, struct err *e)
 {
-    int rv = DUST_CLOSED;
+    struct exchange x = {.body = body, .size = n, .rows = rows, .ctx = ctx, .may_repeat = repeat};
 
-    for (unsigned tries = 0; rv == DUST_CLOSED && (tries == 0 || (repeat && tries < 3)); tries++) {
+    for (unsigned tries = 0; tries < TRIES_MAX; tries++) {
         struct link l = {.fd = -1};
-        struct link_msg m = {.type = LINK_ROWS};
+        int rv = connect_to_host(db, clock_ms() + HOST_MS, &l, e);
 
-        rv = connect_to_host(db, clock_ms() + HOST_MS, &l, e);
         if (rv != DUST_OK) {
             return rv;
         }
-        l.number++;
-        rv = link_send(&l, LINK_CALL, body, n, NULL, 0, clock_ms() + HOST_MS) == DUST_OK ? DUST_OK : DUST_CLOSED;
-        while (rv == DUST_OK && (rv = receive(db, &l, &m, e)) == DUST_OK && m.type == LINK_ROWS) {
-            repeat = false;
-            rv = rows(ctx, &m) ? DUST_OK : DUST_NOMEM;
-        }
-        if (rv == DUST_OK && m.type == LINK_REPLY && link_get_reply(&m, e)) {
-            link_close(&l);
+        rv = call_once(db, &l, &x, e);
+        link_close(&l);
+        if (rv == DUST_OK) {
             return e->code;
         }
-        link_close(&l);
-        rv = rv == DUST_OK ? DUST_CLOSED : rv;
-    }
-    if (rv != DUST_CLOSED) {
-        return rv == DUST_NOMEM ? err_set(e, rv, "out of memory") : rv;
+        if (rv == DUST_NOMEM) {
+            return err_set(e, rv, "out of memory");
+        }
+        if (rv != DUST_CLOSED) {
+            return rv;
+        }
+        if (!x.may_repeat) {
+            break;
+        }
     }
     return err_set(e, DUST_UNKNOWN,
         "this member's host process exited during the call, so its outcome is unknown: check whether the call "

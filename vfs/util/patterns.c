@@ -256,24 +256,50 @@ bool patterns_add_absolute(const char *list, char *out, size_t size)
     return n < size;
 }
 
+/* Joins an absolute directory and the first n bytes of `rest`, without a final slash. Returns whether that fits. */
+static bool join_path(const char *directory, const char *rest, size_t n, char out[PATH_SIZE])
+{
+    bool is_root = directory[1] == '\0';
+    const char *separator = "/";
+    int length;
+
+    if (n != 0 && rest[n - 1] == '/') {
+        n--;
+    }
+    if (n == 0 || is_root) {
+        separator = "";
+    }
+    length = snprintf(out, PATH_SIZE, "%s%s%.*s", directory, separator, (int)n, rest);
+    return length < PATH_SIZE;
+}
+
+/* Returns the length up to and including the last slash in the first n bytes, or 0 if there is none. */
+static size_t directory_length(const char *text, size_t n)
+{
+    while (n != 0 && text[n - 1] != '/') {
+        n--;
+    }
+    return n;
+}
+
 /* Resolves as much of the first n bytes of `text` as exists. */
 static bool resolve(const char *text, size_t n, char out[PATH_SIZE])
 {
+    size_t end = directory_length(text, n);
     char real[PATH_SIZE + 2];
 
-    for (size_t end = n;; end--) {
-        if (end == 0 || text[end - 1] == '/') {
-            snprintf(real, sizeof real, "%.*s.", (int)end, text);
-            if (path_resolve(real, real)) {
-                size_t rest = n - end - (n > end && text[n - 1] == '/');
+    for (;;) {
+        bool exists;
 
-                return snprintf(out, PATH_SIZE, "%s%s%.*s", rest != 0 && real[1] == '\0' ? "" : real,
-                           rest != 0 ? "/" : "", (int)rest, text + end) < PATH_SIZE;
-            }
+        snprintf(real, sizeof real, "%.*s.", (int)end, text);
+        exists = path_resolve(real, real);
+        if (exists) {
+            return join_path(real, text + end, n - end, out);
         }
         if (end == 0) {
             return false;
         }
+        end = directory_length(text, end - 1);
     }
 }
 
