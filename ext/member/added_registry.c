@@ -185,11 +185,16 @@ static bool is_replaced_since_close(struct added_database *a)
     return replaced_since_close(&a->h);
 }
 
+static bool has_lost_its_file(struct added_database *a)
+{
+    return database_in_place(a->h.db, NULL) != DUST_OK || is_replaced_since_close(a);
+}
+
 struct hosted *added_registry_pin(const char *path)
 {
     struct added_database *a = pin(path);
 
-    if (a != NULL && (database_in_place(a->h.db, NULL) != DUST_OK || is_replaced_since_close(a))) {
+    if (a != NULL && has_lost_its_file(a)) {
         added_registry_unpin(a->h.db);
         return NULL;
     }
@@ -357,52 +362,103 @@ static void reopen_if_replaced(struct hosted *first, const char *path)
     added_registry_unpin(a->h.db);
 }
 
-/* DUST_AGAIN: it has gone back to sleep already. */
+/* Says whether an open may create a database that the cluster lacks, or why not. */
+enum creation { CREATION_ALLOWED, CREATION_NOT_ASKED, CREATION_AWAITS_RESTORE, CREATION_NOT_A_DATABASE };
+
+static bool is_other_file(const struct hosted *first, const char *path)
+{
+    return unmark_inspect(first->db->base, path).kind == FILE_OTHER;
+}
+
+static enum creation judge_creation(const struct hosted *first, const char *path, bool may_create)
+{
+    bool is_other;
+
+    if (!may_create) {
+        return CREATION_NOT_ASKED;
+    }
+    is_other = is_other_file(first, path);
+    if (root_awaits_restored(first->db->path) && access(path, F_OK) != 0) {
+        return CREATION_AWAITS_RESTORE;
+    }
+    if (is_other) {
+        return CREATION_NOT_A_DATABASE;
+    }
+    return CREATION_ALLOWED;
+}
+
+/* The cluster has no such database. Returns the error that the open gets. */
+static int handle_not_found(
+    struct hosted *first, const char *path, enum creation creation, uint32_t timeout_ms, struct err *e)
+{
+    if (creation == CREATION_NOT_ASKED) {
+        int rv = former_file_await(first->node, path, timeout_ms, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (creation == CREATION_AWAITS_RESTORE) {
+        return err_set(e, DUST_BUSY,
+            "%s cannot be created until the member has all of its restored databases. `dust serve %s` adds them", path,
+            first->db->path);
+    }
+    if (creation == CREATION_NOT_A_DATABASE) {
+        if (!is_other_file(first, path)) { /* it went while it was inspected */
+            return err_set(e, DUST_AGAIN, "%s keeps being dropped; try again", path);
+        }
+        return err_set(
+            e, DUST_REFUSED, "%s cannot be added to the member: it is not a SQLite database, or cannot be read", path);
+    }
+    return DUST_NOTFOUND;
+}
+
+static int pin_awake(struct hosted *first, const char *path, struct added_database **out, struct err *e)
+{
+    struct added_database *a = pin(path);
+
+    if (a != NULL && has_lost_its_file(a)) {
+        node_reopen_database(first->node, a->h.db->id, false);
+        added_registry_unpin(a->h.db);
+        a = NULL;
+    }
+    *out = a;
+    if (a == NULL) {
+        return err_set(e, DUST_AGAIN, "%s keeps being closed; try again", path);
+    }
+    return DUST_OK;
+}
+
+/* Returns DUST_AGAIN if the database has gone back to sleep already. */
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
     uint32_t timeout_ms, struct added_database **out, struct err *e)
 {
-    const struct import_hook hook = {
+    const struct import_hook import = {
         .page_size = default_page_size, .prepare = prepare, .ctx = first->lib, .token = token};
-    bool is_database = !may_create || unmark_inspect(first->db->base, path).kind != FILE_OTHER;
-    bool may_be_restored = may_create && root_awaits_restored(first->db->path) && access(path, F_OK) != 0;
+    enum creation creation = judge_creation(first, path, may_create);
+    const struct import_hook *hook = creation == CREATION_ALLOWED ? &import : NULL;
     int rv = moved_database_follow(first, name, path, token, timeout_ms, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
     reopen_if_replaced(first, path);
-    rv = node_open_database(
-        first->node, name, path, may_create && is_database && !may_be_restored ? &hook : NULL, timeout_ms, e);
+    rv = node_open_database(first->node, name, path, hook, timeout_ms, e);
+    if (rv == DUST_OK) {
+        return pin_awake(first, path, out, e);
+    }
+    if (rv == DUST_NOTFOUND) {
+        return handle_not_found(first, path, creation, timeout_ms, e);
+    }
     if (rv == DUST_REPLACED && !may_create && access(path, F_OK) == 0) {
-        return e->code = DUST_NOTFOUND; /* a reader gets the file as it is, and a writer asks again */
+        e->code = DUST_NOTFOUND; /* a reader gets the file as it is, and a writer asks again */
+        return DUST_NOTFOUND;
     }
-    if (rv == DUST_NOTFOUND && !may_create) {
-        int waited = former_file_await(first->node, path, timeout_ms, e);
-
-        return waited != DUST_OK ? waited : rv;
+    if (rv == DUST_EXISTS || rv == DUST_REPLACED) {
+        e->code = DUST_REFUSED;
+        return DUST_REFUSED;
     }
-    if (rv == DUST_NOTFOUND && may_be_restored) {
-        return err_set(e, DUST_BUSY,
-            "%s cannot be created until the member has all of its restored databases. `dust serve %s` adds them", path,
-            first->db->path);
-    }
-    if (rv == DUST_NOTFOUND && !is_database && unmark_inspect(first->db->base, path).kind != FILE_OTHER) {
-        return err_set(e, DUST_AGAIN, "%s keeps being dropped; try again", path); /* it went while it was inspected */
-    }
-    if (rv == DUST_NOTFOUND && !is_database) {
-        return err_set(
-            e, DUST_REFUSED, "%s cannot be added to the member: it is not a SQLite database, or cannot be read", path);
-    }
-    if (rv != DUST_OK) {
-        return rv == DUST_EXISTS || rv == DUST_REPLACED ? e->code = DUST_REFUSED : rv;
-    }
-    *out = pin(path);
-    if (*out != NULL && (database_in_place((*out)->h.db, NULL) != DUST_OK || is_replaced_since_close(*out))) {
-        node_reopen_database(first->node, (*out)->h.db->id, false);
-        added_registry_unpin((*out)->h.db);
-        *out = NULL;
-    }
-    return *out != NULL ? DUST_OK : err_set(e, DUST_AGAIN, "%s keeps being closed; try again", path);
+    return rv;
 }
 
 int added_registry_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,

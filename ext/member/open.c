@@ -122,6 +122,24 @@ static bool is_prepared_by_connection(const struct opening *op)
     return op->plain != NULL && op->state == PATH_PLAIN;
 }
 
+/* A failure becomes DUST_AGAIN if the table now selects another action, or the file can be added to a member. */
+static int outcome_of_new_member(struct opening *op, int rv)
+{
+    bool is_to_be_added;
+
+    if (rv == DUST_OK) {
+        return DUST_OK;
+    }
+    if (!still_selects(op)) {
+        return DUST_AGAIN;
+    }
+    is_to_be_added = add_on_open_is_due(op, rv);
+    if (is_to_be_added) {
+        return DUST_AGAIN;
+    }
+    return rv;
+}
+
 static int start(struct opening *op, struct err *e)
 {
     int rv;
@@ -133,7 +151,7 @@ static int start(struct opening *op, struct err *e)
         rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, &op->o, false, e) : rv;
     }
     rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
-    return rv == DUST_OK || (still_selects(op) && !add_on_open_is_due(op, rv)) ? rv : DUST_AGAIN;
+    return outcome_of_new_member(op, rv);
 }
 
 /* Members may give their first database different names, and then only the program knows which file is meant. */
@@ -143,37 +161,77 @@ static bool gives_way(const struct opening *op)
            !patterns_match_name(op->o.patterns, patterns_file_name(op->first_name));
 }
 
-static int join(struct opening *op, struct err *e)
+static bool may_join_beside(const struct opening *op)
 {
-    int rv = is_prepared_by_connection(op) ? op->plain->prepare(op->plain->ctx, &op->o, e) : DUST_OK;
-
-    if (rv == DUST_OK && op->name == op->uri && op->o.patterns != NULL && op->o.bootstrap_expect == 0 &&
-        op->state == PATH_PLAIN && !placement_is_free(op->lib->base, op->name)) {
-        rv = add_on_open_join_beside(op, e);
-        if (rv != DUST_NOTFOUND) {
-            return add_on_open_is_due(op, rv) && !op->is_pinned ? DUST_AGAIN : rv;
-        }
-        rv = DUST_OK;
+    if (op->name != op->uri || op->o.patterns == NULL || op->o.bootstrap_expect != 0) {
+        return false;
     }
-    op->first_name[0] = '\0';
-    op->o.first_name = op->first_name;
-    op->o.patterns = op->is_probe ? "*" : op->o.patterns;
-    rv = rv == DUST_OK ? registry_join(op->lib, op->name, &op->o, &op->h, e) : rv;
-    if (rv == DUST_REFUSED && op->first_name[0] != '\0' && gives_way(op)) {
-        return err_set(e, rv,
+    return op->state == PATH_PLAIN && !placement_is_free(op->lib->base, op->name);
+}
+
+/* The cluster has refused the join, and has told the name of its first database. */
+static int handle_redirect(struct opening *op, struct err *e)
+{
+    if (gives_way(op)) {
+        return err_set(e, DUST_REFUSED,
             "the cluster's first database, %s, does not match DUST_DB. So the member joins only when the program opens "
             "its file",
             op->first_name);
     }
+    if (op->is_probe) {
+        return DUST_REFUSED;
+    }
+    if (op->name == op->uri || is_directory_member(op->name)) {
+        return add_on_open_follow_redirect(op, e);
+    }
+    return DUST_REFUSED;
+}
+
+/* A cluster that redirects the join will leave the name of its first database in op->first_name. */
+static void set_join_options(struct opening *op)
+{
+    op->first_name[0] = '\0';
+    op->o.first_name = op->first_name;
+    if (op->is_probe) {
+        op->o.patterns = "*";
+    }
+}
+
+static int outcome_of_join_beside(struct opening *op, int rv)
+{
+    bool is_to_be_added = add_on_open_is_due(op, rv);
+
+    if (is_to_be_added && !op->is_pinned) {
+        return DUST_AGAIN;
+    }
+    return rv;
+}
+
+static int join(struct opening *op, struct err *e)
+{
+    int rv = DUST_OK;
+
+    if (is_prepared_by_connection(op)) {
+        rv = op->plain->prepare(op->plain->ctx, &op->o, e);
+    }
+    if (rv == DUST_OK && may_join_beside(op)) {
+        int beside = add_on_open_join_beside(op, e);
+
+        if (beside != DUST_NOTFOUND) {
+            return outcome_of_join_beside(op, beside);
+        }
+    }
+    set_join_options(op);
+    if (rv == DUST_OK) {
+        rv = registry_join(op->lib, op->name, &op->o, &op->h, e);
+    }
     if (rv == DUST_REFUSED && op->first_name[0] != '\0') {
-        return !op->is_probe && (op->name == op->uri || is_directory_member(op->name))
-                   ? add_on_open_follow_redirect(op, e)
-                   : rv;
+        return handle_redirect(op, e);
     }
     if (rv == DUST_NOLEADER && op->o.bootstrap_expect != 0) {
         return rv; /* its time is up, although it may have become the first member */
     }
-    return rv == DUST_OK || (still_selects(op) && !add_on_open_is_due(op, rv)) ? rv : DUST_AGAIN;
+    return outcome_of_new_member(op, rv);
 }
 
 /* A start writes to the file before it takes the host lock. So it waits while another process has that lock, and may be
