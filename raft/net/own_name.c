@@ -71,40 +71,77 @@ static int wait_for(struct name *name, bool must_be_local, uint64_t until, struc
     return why->code;
 }
 
-int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e)
+static uint64_t deadline_after(uint32_t timeout_ms)
 {
-    uint32_t limit_ms = wait->timeout_ms > LEAST_WAIT_MS ? wait->timeout_ms : LEAST_WAIT_MS;
-    uint64_t until = wait->timeout_ms != 0 ? clock_ms() + limit_ms : UINT64_MAX;
-    const char *texts[] = {wait->bind, wait->keyed || strcmp(wait->advertise, wait->bind) == 0 ? "" : wait->advertise};
+    if (timeout_ms == 0) {
+        return UINT64_MAX;
+    }
+    if (timeout_ms < LEAST_WAIT_MS) {
+        return clock_ms() + LEAST_WAIT_MS;
+    }
+    return clock_ms() + timeout_ms;
+}
+
+/* A member listens on one name, and may advertise another. */
+struct name_use {
+    bool must_be_local;
+    const char *verb, *remedy; /* the error has these words */
+};
+
+static const struct name_use for_listening = {
+    .must_be_local = true,
+    .verb = "listen",
+    .remedy = "Check the *name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise",
+};
+
+static const struct name_use for_advertising = {
+    .must_be_local = false,
+    .verb = "advertise",
+    .remedy = "Without a cluster key, the name has to resolve to a loopback address",
+};
+
+/* Does nothing unless `text` has a host name. The answer is left in name->answer. */
+static int resolve_name(const struct own_name_wait *wait, const char *text, const struct name_use *use, uint64_t until,
+    struct name *name, struct err *e)
+{
     struct address address;
-    OFF_STACK(struct name, name, 1);
     struct err why;
+    int rv = address_parse(text, &address, NULL);
 
-    out->n = 0;
-    for (unsigned i = 0; i < 2; i++) {
-        bool is_bind = i == 0;
-        int rv;
-
-        if (address_parse(texts[i], &address, NULL) != DUST_OK || !address.is_name) {
-            continue;
-        }
-        name_init(name, &address, !wait->keyed, wait->report);
-        rv = wait_for(name, is_bind, until, &why);
-        name_deinit(name);
-        if (rv == DUST_REFUSED) {
-            return err_set(e, rv, "%s", why.text);
-        }
-        if (rv != DUST_OK) {
-            return err_set(e, DUST_NOTFOUND, "cannot %s after waiting %u ms: %s. %s", is_bind ? "listen" : "advertise",
-                wait->timeout_ms, why.text,
-                is_bind ? "Check the *name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise"
-                        : "Without a cluster key, the name has to resolve to a loopback address");
-        }
-        if (is_bind) {
-            *out = name->answer;
-        }
+    if (rv != DUST_OK || !address.is_name) {
+        return DUST_OK;
+    }
+    name_init(name, &address, !wait->keyed, wait->report);
+    rv = wait_for(name, use->must_be_local, until, &why);
+    name_deinit(name);
+    if (rv == DUST_REFUSED) {
+        return err_set(e, rv, "%s", why.text);
+    }
+    if (rv != DUST_OK) {
+        return err_set(e, DUST_NOTFOUND, "cannot %s after waiting %u ms: %s. %s", use->verb, wait->timeout_ms, why.text,
+            use->remedy);
     }
     return DUST_OK;
+}
+
+int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e)
+{
+    uint64_t until = deadline_after(wait->timeout_ms);
+    OFF_STACK(struct name, name, 1);
+    int rv;
+
+    out->n = 0;
+    rv = resolve_name(wait, wait->bind, &for_listening, until, name, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (address_is_name(wait->bind)) {
+        *out = name->answer;
+    }
+    if (wait->keyed || strcmp(wait->advertise, wait->bind) == 0) {
+        return DUST_OK;
+    }
+    return resolve_name(wait, wait->advertise, &for_advertising, until, name, e);
 }
 
 int own_name_check_loopback(const struct address *address, struct err *e)

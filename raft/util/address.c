@@ -6,6 +6,7 @@
 
 #define QUOTE_MAX 80
 #define LABEL_MAX 63
+#define HOST_SIZE (ADDRESS_NAME_MAX + 2) /* a name may end with a dot */
 #define NAME_TOO_LONG "the host is longer than 253 characters"
 
 /* Make a user's text safe to show in a message: shorten it and replace control characters. */
@@ -77,49 +78,98 @@ static const char *name_fault(const char *host)
     return NULL;
 }
 
+/* Copies the host without its brackets, and sets a->port. Returns what is wrong with the text, or NULL. */
+static const char *split_address(const char *text, char host[HOST_SIZE], struct address *a)
+{
+    const char *first = text;
+    const char *colon = strrchr(text, ':');
+    const char *end = colon;
+    bool has_valid_port;
+    size_t length;
+
+    if (a->is_v6) {
+        first = text + 1;
+        end = strchr(text, ']');
+        if (end == NULL) {
+            return "the closing bracket is missing";
+        }
+        colon = end + 1;
+    }
+    if (colon == NULL || *colon != ':') {
+        return "there is no port directly after the host";
+    }
+    has_valid_port = parse_port(colon + 1, &a->port);
+    if (!has_valid_port) {
+        return "the port is not a number from 0 to 65535";
+    }
+    length = (size_t)(end - first);
+    if (length == 0) {
+        return "there is no host before the port";
+    }
+    if (!a->is_v6 && memchr(first, ':', length) != NULL) {
+        return "an IPv6 address must be in brackets";
+    }
+    if (length >= HOST_SIZE) {
+        return NAME_TOO_LONG;
+    }
+    memcpy(host, first, length);
+    host[length] = '\0';
+    return NULL;
+}
+
+static void make_lower_case(char *text)
+{
+    for (char *c = text; *c != '\0'; c++) {
+        if (*c >= 'A' && *c <= 'Z') {
+            *c = (char)(*c - 'A' + 'a');
+        }
+    }
+}
+
+static bool is_localhost(const char *host)
+{
+    return strcmp(host, "localhost") == 0 || strcmp(host, "localhost.") == 0;
+}
+
+/* Stores the host in *a, as an IP address or as a name. Returns what is wrong with it, or NULL. */
+static const char *parse_host(const char *host, struct address *a)
+{
+    int family = a->is_v6 ? AF_INET6 : AF_INET;
+    const char *fault;
+    bool is_ip;
+
+    if (!a->is_v6 && is_localhost(host)) {
+        host = "127.0.0.1";
+    }
+    is_ip = inet_pton(family, host, a->ip) == 1;
+    if (is_ip) {
+        return NULL;
+    }
+    if (a->is_v6) {
+        return "the text in brackets is not an IPv6 address";
+    }
+    fault = name_fault(host);
+    if (fault != NULL) {
+        return fault;
+    }
+    a->is_name = true;
+    memcpy(a->text, host, strlen(host) + 1);
+    return NULL;
+}
+
 int address_parse(const char *text, struct address *out, struct err *e)
 {
     struct address a = {.is_v6 = text[0] == '['};
-    const char *colon = strrchr(text, ':'), *first = text + a.is_v6, *end = colon, *fault;
-    char host[ADDRESS_NAME_MAX + 2];
+    char host[HOST_SIZE];
+    const char *fault = split_address(text, host, &a);
 
-    if (a.is_v6) {
-        end = strchr(text, ']');
-        if (end == NULL) {
-            return bad_address(e, text, "the closing bracket is missing");
-        }
-        colon = end[1] == ':' ? end + 1 : NULL;
+    if (fault != NULL) {
+        return bad_address(e, text, fault);
     }
-    if (colon == NULL) {
-        return bad_address(e, text, "there is no port directly after the host");
-    }
-    if (!parse_port(colon + 1, &a.port)) {
-        return bad_address(e, text, "the port is not a number from 0 to 65535");
-    }
-    if (end == first) {
-        return bad_address(e, text, "there is no host before the port");
-    }
-    if (!a.is_v6 && memchr(text, ':', (size_t)(end - text)) != NULL) {
-        return bad_address(e, text, "an IPv6 address must be in brackets");
-    }
-    if ((size_t)(end - first) >= sizeof host) {
-        return bad_address(e, text, NAME_TOO_LONG);
-    }
-    memcpy(host, first, (size_t)(end - first));
-    host[end - first] = '\0';
-    for (char *c = host; *c != '\0'; c++) {
-        *c = (char)(*c >= 'A' && *c <= 'Z' ? *c - 'A' + 'a' : *c);
-    }
-    if (!a.is_v6 && (strcmp(host, "localhost") == 0 || strcmp(host, "localhost.") == 0)) {
-        memcpy(host, "127.0.0.1", sizeof "127.0.0.1");
-    }
-    if (inet_pton(a.is_v6 ? AF_INET6 : AF_INET, host, a.ip) != 1) {
-        fault = a.is_v6 ? "the text in brackets is not an IPv6 address" : name_fault(host);
-        if (fault != NULL) {
-            return bad_address(e, text, fault);
-        }
-        a.is_name = true;
-        memcpy(a.text, host, strlen(host) + 1);
+    make_lower_case(host);
+    fault = parse_host(host, &a);
+    if (fault != NULL) {
+        return bad_address(e, text, fault);
     }
     address_set_text(&a);
     *out = a;

@@ -13,32 +13,72 @@ static int refuse(const char *text, const char *why, struct err *e)
     return err_set(e, DUST_MISUSE, "address '%.80s': %s; " ADDRESS_EXAMPLES, text, why);
 }
 
+static char printable_lower_case(unsigned char c)
+{
+    if (c < 0x20 || c == 0x7f) {
+        return '?';
+    }
+    if (c >= 'A' && c <= 'Z') {
+        return (char)(c - 'A' + 'a');
+    }
+    return (char)c;
+}
+
+static bool is_ascii(const char *text)
+{
+    for (const char *c = text; *c != '\0'; c++) {
+        if ((unsigned char)*c >= 0x80) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool has_tcp_scheme(const char *text)
+{
+    return strncmp(text, SCHEME, strlen(SCHEME)) == 0;
+}
+
+/* Returns NULL if the text has none of the common mistakes. */
+static const char *typing_mistake(const char *text)
+{
+    if (!is_ascii(text) && strchr(text, ':') != NULL) {
+        return "it contains a character that is not ASCII, such as a typographic quote or space";
+    }
+    if (strpbrk(text, ",;") != NULL) {
+        return "one address is expected here, not a list";
+    }
+    if (strchr(text, ' ') != NULL) {
+        return "it contains a space";
+    }
+    if (strpbrk(text, "\"'") != NULL) {
+        return "it contains an unmatched quote";
+    }
+    if (!has_tcp_scheme(text) && strstr(text, "://") != NULL) {
+        return "members use plain TCP, so the only prefix that is allowed is " SCHEME;
+    }
+    return NULL;
+}
+
 static int read_span(const char *text, size_t n, struct address *out, struct err *e)
 {
-    char copy[TYPED_MAX] = "", *start = copy;
-    bool ascii = true;
+    char copy[TYPED_MAX] = "";
+    const char *start = copy;
+    const char *mistake;
 
     text = typed_trim(text, &n);
-    n = n < sizeof copy ? n : sizeof copy - 1; /* no address is that long, so what is left is refused too */
+    if (n >= sizeof copy) {
+        n = sizeof copy - 1; /* no address is that long, so what is left is refused too */
+    }
     for (size_t i = 0; i < n; i++) {
-        unsigned char c = (unsigned char)text[i];
-
-        ascii = ascii && c < 0x80;
-        copy[i] = (char)(c < 0x20 || c == 0x7f ? '?' : c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
+        copy[i] = printable_lower_case((unsigned char)text[i]);
     }
-    if (!ascii && strchr(copy, ':') != NULL) {
-        return refuse(copy, "it contains a character that is not ASCII, such as a typographic quote or space", e);
+    mistake = typing_mistake(copy);
+    if (mistake != NULL) {
+        return refuse(copy, mistake, e);
     }
-    if (strpbrk(copy, ",;") != NULL) {
-        return refuse(copy, "one address is expected here, not a list", e);
-    }
-    if (strpbrk(copy, " \"'") != NULL) {
-        return refuse(copy, strchr(copy, ' ') != NULL ? "it contains a space" : "it contains an unmatched quote", e);
-    }
-    if (strncmp(copy, SCHEME, strlen(SCHEME)) == 0) {
+    if (has_tcp_scheme(copy)) {
         start += strlen(SCHEME);
-    } else if (strstr(copy, "://") != NULL) {
-        return refuse(copy, "members use plain TCP, so the only prefix that is allowed is " SCHEME, e);
     }
     if (n > 0 && copy[n - 1] == '/') {
         copy[n - 1] = '\0';
