@@ -591,44 +591,98 @@ int catalog_apply(struct node *n, raft_index index, const struct envelope *v, st
 
 /* ---- Raft snapshots ---- */
 
-static int adopt(struct node *n, raft_index index, const struct descriptor *d)
+/* An id is the index of the entry that created the database, so rows beyond the catalog's index are a snapshot's. */
+static void remove_added_rows(struct node *n)
 {
     struct catalog *c = n->catalog;
-    unsigned i = 0;
+
+    while (c->n != 0 && c->rows[c->n - 1]->listing.id > c->index) {
+        catalog_remove(n, c->rows[c->n - 1]);
+    }
+}
+
+/* Adds a row for each database that only the snapshot has, or none if memory runs out. */
+static int add_missing_rows(struct node *n, const struct descriptor *d)
+{
     struct listing l;
     size_t at = 0;
 
-    if (index <= c->index) {
-        return DUST_OK;
-    }
-    if (d->has_catalog && (!begin_use(c) || !renames_adopt(n, index, d))) {
-        return DUST_NOMEM;
-    }
-    while (listing_read(d->listings, d->listings_len, &at, &l)) { /* first all that can fail */
-        if (catalog_find(n, l.id) == NULL && add_row(n, &l) == NULL) {
-            while (c->n != 0 && c->rows[c->n - 1]->listing.id > c->index) {
-                catalog_remove(n, c->rows[c->n - 1]);
-            }
+    while (listing_read(d->listings, d->listings_len, &at, &l)) {
+        const struct catalog_row *row = catalog_find(n, l.id);
+
+        if (row == NULL) {
+            row = add_row(n, &l);
+        }
+        if (row == NULL) {
+            remove_added_rows(n);
             return DUST_NOMEM;
         }
     }
-    c->digest = (struct vid){{0}};
-    for (at = 0; i < c->n; i++) {
-        struct catalog_row *row = c->rows[i];
-        size_t next = at;
+    return DUST_OK;
+}
 
-        if (listing_read(d->listings, d->listings_len, &next, &l) && l.id == row->listing.id) {
+/* Takes all steps of an adoption that can fail. */
+static int prepare_adoption(struct node *n, raft_index index, const struct descriptor *d)
+{
+    if (d->has_catalog) {
+        bool has_memory = begin_use(n->catalog);
+
+        if (!has_memory) {
+            return DUST_NOMEM;
+        }
+        has_memory = renames_adopt(n, index, d);
+        if (!has_memory) {
+            return DUST_NOMEM;
+        }
+    }
+    return add_missing_rows(n, d);
+}
+
+static void adopt_listing(struct node *n, struct catalog_row *row, const struct listing *l)
+{
+    if (strcmp(row->listing.name, l->name) != 0) {
+        name_records_begin_move(n, row);
+    }
+    row->listing = *l;
+    set_stream(n->catalog, row, (struct stream){.next_chunk = 0});
+    mix(&n->catalog->digest, &l->head);
+}
+
+/* Each row takes its listing from the snapshot, or is dropped if it has none. Both are in the order of their ids. */
+static void adopt_listings(struct node *n, raft_index index, const struct descriptor *d)
+{
+    struct catalog *c = n->catalog;
+    size_t at = 0;
+
+    c->digest = (struct vid){{0}};
+    for (unsigned i = 0; i < c->n; i++) {
+        struct catalog_row *row = c->rows[i];
+        struct listing l;
+        size_t next = at;
+        bool has_listing = listing_read(d->listings, d->listings_len, &next, &l);
+
+        if (has_listing && l.id == row->listing.id) {
             at = next;
-            if (strcmp(row->listing.name, l.name) != 0) {
-                name_records_begin_move(n, row);
-            }
-            row->listing = l;
-            set_stream(c, row, (struct stream){.next_chunk = 0});
-            mix(&c->digest, &l.head);
+            adopt_listing(n, row, &l);
         } else if (row->dropped_at == 0) {
             drop_row(n, row, index);
         }
     }
+}
+
+static int adopt(struct node *n, raft_index index, const struct descriptor *d)
+{
+    struct catalog *c = n->catalog;
+    int rv;
+
+    if (index <= c->index) {
+        return DUST_OK;
+    }
+    rv = prepare_adoption(n, index, d);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    adopt_listings(n, index, d);
     c->index = index;
     if (c->is_in_use) {
         heads_begin(c->digests, index, &c->digest);

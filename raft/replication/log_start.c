@@ -11,37 +11,84 @@
 #include "raft/storage/log.h"
 #include "vfs/store/commit_time.h"
 
-/* Follow the rule through the log from `head` on: the index of the entry that makes version `want`, 0 if none does. */
-static int find_version(struct replica *r, struct vid head, const struct vid *want, raft_index after, raft_index start,
-    const struct raft_entry *entries, size_t n_entries, raft_index *found, struct err *e)
+/* The entries were loaded from disk. Those after the index `after` lead on from the version `head`. */
+struct loaded_log {
+    const struct raft_entry *entries;
+    size_t n_entries;
+    raft_index start; /* entries[0] has this index */
+    raft_index after;
+    struct vid head;
+    bool has_snapshot;
+};
+
+/* Counts the entries up to the index `after`. */
+static size_t count_skipped(const struct loaded_log *log)
+{
+    size_t count = 0;
+
+    while (count < log->n_entries && log->start + count <= log->after) {
+        count++;
+    }
+    return count;
+}
+
+/* Fills *chunk only if the envelope holds one. */
+static int decode_command(const struct raft_buffer *buf, struct envelope *v, struct entry *chunk, struct err *e)
+{
+    int rv = envelope_read(buf->base, buf->len, v, e);
+
+    if (rv != DUST_OK || v->kind != ENVELOPE_CHUNK) {
+        return rv;
+    }
+    return entry_decode(v->body, v->len, chunk, e);
+}
+
+/* Moves *head on by one chunk. Returns true if the chunk completes the version `want`. */
+static bool step_towards(
+    const struct vid *want, struct vid *head, struct stream *stream, const struct entry *chunk, bool may_lack_parent)
+{
+    bool is_applied;
+
+    if (may_lack_parent && vid_equal(&chunk->id, want)) {
+        *head = chunk->parent; /* the file has this transaction, so it was applied */
+    }
+    is_applied = chain_step(head, stream, chunk);
+    return is_applied && vid_equal(head, want);
+}
+
+/* Repeats the parent check from `head` on. *found is the index of the entry that makes `want`, or 0 if none does. */
+static int find_version(struct replica *r, const struct loaded_log *log, struct vid head, const struct vid *want,
+    raft_index *found, struct err *e)
 {
     struct stream stream = {.next_chunk = 0};
     bool is_past_gap = false;
 
     *found = 0;
-    for (size_t i = 0; i < n_entries; i++) {
+    for (size_t i = count_skipped(log); i < log->n_entries; i++) {
+        const struct raft_entry *entry = &log->entries[i];
+        raft_index index = log->start + i;
         struct envelope v;
-        struct entry entry;
+        struct entry chunk;
         struct err why;
+        bool is_reached;
+        int rv;
 
-        is_past_gap = is_past_gap || (start + i > after && log_is_gap(&entries[i]));
-        if (start + i <= after || entries[i].type != RAFT_COMMAND) {
+        is_past_gap = is_past_gap || log_is_gap(entry);
+        if (entry->type != RAFT_COMMAND) {
             continue;
         }
-        retention_count(r->node, entries[i].buf.len);
-        if (envelope_read(entries[i].buf.base, entries[i].buf.len, &v, &why) != DUST_OK ||
-            (v.kind == ENVELOPE_CHUNK && entry_decode(v.body, v.len, &entry, &why) != DUST_OK)) {
-            return err_set(e, why.code, "entry %llu of the log in %s/raft: %s", (unsigned long long)(start + i),
-                r->db->dir, why.text);
+        retention_count(r->node, entry->buf.len);
+        rv = decode_command(&entry->buf, &v, &chunk, &why);
+        if (rv != DUST_OK) {
+            return err_set(
+                e, why.code, "entry %llu of the log in %s/raft: %s", (unsigned long long)index, r->db->dir, why.text);
         }
         if (v.kind != ENVELOPE_CHUNK || v.database != r->id) {
             continue;
         }
-        if (is_past_gap && *found == 0 && vid_equal(&entry.id, want)) {
-            head = entry.parent; /* the file has this transaction, so it took effect */
-        }
-        if (chain_step(&head, &stream, &entry) && vid_equal(&head, want)) {
-            *found = start + i;
+        is_reached = step_towards(want, &head, &stream, &chunk, is_past_gap && *found == 0);
+        if (is_reached) {
+            *found = index;
         }
     }
     return DUST_OK;
@@ -62,13 +109,12 @@ static bool was_elsewhere(const struct replica *r, const struct vid *file)
 }
 
 /* … and to a later one? Then a backup was copied over it. Replaying the log would silently undo that. */
-static bool is_rolled_back(struct replica *r, const struct vid *file, raft_index after, raft_index start,
-    const struct raft_entry *entries, size_t n_entries)
+static bool is_rolled_back(struct replica *r, const struct vid *file, const struct loaded_log *log)
 {
     raft_index found = 0;
 
     if (was_elsewhere(r, file) && !vid_none(file)) {
-        find_version(r, *file, &r->node->opt.checkpointed, after, start, entries, n_entries, &found, NULL);
+        find_version(r, log, *file, &r->node->opt.checkpointed, &found, NULL);
         retention_reset(r->node);
     }
     return found != 0;
@@ -97,17 +143,101 @@ static void find_newest_time(struct replica *r, const struct raft_entry *entries
     }
 }
 
+/* The log and the named locks go on from the snapshot. */
+static int begin_at_snapshot(
+    struct replica *r, const struct raft_snapshot *snapshot, struct loaded_log *log, struct err *e)
+{
+    struct node *n = r->node;
+    struct descriptor descriptor;
+    int rv = DUST_CORRUPT;
+
+    if (snapshot->n_bufs == 1) {
+        rv = descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &descriptor);
+    }
+    if (rv != DUST_OK) {
+        return err_set(e, rv,
+            "the snapshot in %s/raft is not a dust snapshot, or was written by a newer version of dust", r->db->dir);
+    }
+    if (!vid_equal(&descriptor.cluster, &n->self.cluster)) {
+        return err_set(e, DUST_CORRUPT,
+            "the log in %s/raft and the file %s/member belong to different clusters. Restore the matching files. "
+            "Or, if the rest of the cluster is healthy, run dust_remove(id) on another member, delete this "
+            "database and its data directory, and join again",
+            r->db->dir, r->db->dir);
+    }
+    named_locks_begin(n, &descriptor.id, descriptor.locks, descriptor.locks_len);
+    log->head = descriptor.id;
+    log->after = snapshot->index;
+    log->has_snapshot = true;
+    return DUST_OK;
+}
+
+/* Explains why the log does not lead to the file's version. */
+static int refuse_file(
+    const struct replica *r, const struct loaded_log *log, const struct head_info *file, struct err *e)
+{
+    char want[VID_HEX_SIZE], have[VID_HEX_SIZE];
+    bool is_empty = file->n_pages == 0;
+
+    if (is_empty && log->has_snapshot) {
+        return err_set(e, DUST_REPLACED, "it is empty");
+    }
+    if (!is_empty && was_elsewhere(r, &file->id)) {
+        return err_set(e, DUST_REPLACED, "it is an older copy, or from another cluster");
+    }
+    return err_set(e, DUST_CORRUPT,
+        "%s is at version %s, which the log in %s/raft does not lead to (it starts at %s): the database or its data "
+        "directory was replaced. Restore the matching files. Or, if the rest of the cluster is healthy, run "
+        "dust_remove(id) on another member, delete this database and its data directory, and join again",
+        r->db->path, vid_hex(&file->id, want), r->db->dir, vid_hex(&log->head, have));
+}
+
+/* Tells the applier which entries the file holds already. */
+static int skip_to_file(struct replica *r, const struct loaded_log *log, const struct head_info *file, struct err *e)
+{
+    struct applier *a = r->applier;
+    bool is_older_copy = is_rolled_back(r, &file->id, log);
+
+    if (is_older_copy) {
+        return err_set(e, DUST_REPLACED, "it is an older copy");
+    }
+    a->skip_until = noted_index(replica_note(r), &file->id);
+    if (a->skip_until == 0 || a->skip_until < log->after) {
+        int rv = find_version(r, log, log->head, &file->id, &a->skip_until, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (a->skip_until != 0) {
+        heads_begin(&a->heads, a->skip_until, &file->id);
+        return DUST_OK;
+    }
+    if (vid_equal(&file->id, &log->head)) {
+        heads_begin(&a->heads, log->after, &file->id);
+        return DUST_OK;
+    }
+    return refuse_file(r, log, file, e);
+}
+
+/* node/salvage.c reads an added database as if it were the first. Its log goes on from what the catalog has saved. */
+static void begin_at_row(const struct replica *r, struct loaded_log *log, struct head_info *file)
+{
+    log->head = r->row->saved;
+    log->after = r->row->saved_until;
+    if (file->n_pages == 0) {
+        file->id = catalog_seed(&r->node->self.cluster, r->id);
+    }
+}
+
 int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, struct err *e)
 {
+    struct loaded_log log = {.entries = entries, .n_entries = n_entries, .start = start};
     struct node *n = r->node;
     struct applier *a = r->applier;
-    char want[VID_HEX_SIZE], have[VID_HEX_SIZE];
-    struct descriptor descriptor;
     struct head_info file;
-    struct vid head;
-    raft_index after = 0;
-    int rv;
+    bool is_new;
 
     store_agreed(r->db->store, &file);
     a->skip_until = 0;
@@ -119,66 +249,29 @@ int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft
     }
     named_locks_begin(n, &n->self.cluster, NULL, 0);
     if (n->opt.mode == NODE_JOIN) {
-        return DUST_OK; /* nothing yet: a snapshot will be installed first */
+        return DUST_OK; /* a snapshot will be installed first */
     }
+    is_new = n->opt.mode == NODE_BOOTSTRAP || (file.n_pages == 0 && n_entries == 0);
     if (snapshot != NULL) {
-        rv = snapshot->n_bufs == 1 ? descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &descriptor)
-                                   : DUST_CORRUPT;
+        int rv = begin_at_snapshot(r, snapshot, &log, e);
+
         if (rv != DUST_OK) {
-            return err_set(e, rv,
-                "the snapshot in %s/raft is not a dust snapshot, or was written by a newer version of dust",
-                r->db->dir);
+            return rv;
         }
-        if (!vid_equal(&descriptor.cluster, &n->self.cluster)) {
-            return err_set(e, DUST_CORRUPT,
-                "the log in %s/raft and the file %s/member belong to different clusters. Restore the matching files. "
-                "Or, if the rest of the cluster is healthy, run dust_remove(id) on another member, delete this "
-                "database and its data directory, and join again",
-                r->db->dir, r->db->dir);
-        }
-        named_locks_begin(n, &descriptor.id, descriptor.locks, descriptor.locks_len);
-        head = descriptor.id;
-        after = snapshot->index;
-    } else if (n->opt.mode == NODE_BOOTSTRAP || (file.n_pages == 0 && n_entries == 0)) {
-        return DUST_OK; /* nothing here yet */
+    } else if (is_new) {
+        return DUST_OK;
     } else {
-        head = n->self.cluster; /* the version of a cluster's first database has the cluster's id */
+        log.head = n->self.cluster; /* the version of a cluster's first database has the cluster's id */
     }
-    if (r->row != NULL) { /* node/salvage.c reads an added database as if it were the first */
-        head = r->row->saved;
-        after = r->row->saved_until;
-        file.id = file.n_pages != 0 ? file.id : catalog_seed(&n->self.cluster, r->id);
+    if (r->row != NULL) {
+        begin_at_row(r, &log, &file);
     }
     if (n->opt.refetch && file.n_pages == 0) {
-        a->skip_until = after; /* what is fetched has to be at least as new as the log's start */
+        a->skip_until = log.after; /* what is fetched has to be at least as new as the log's start */
         applier_set_lost(r);
         return DUST_OK;
     }
-    if (is_rolled_back(r, &file.id, after, start, entries, n_entries)) {
-        return err_set(e, DUST_REPLACED, "it is an older copy");
-    }
-    a->skip_until = noted_index(replica_note(r), &file.id);
-    if (a->skip_until != 0 && a->skip_until >= after) {
-        heads_begin(&a->heads, a->skip_until, &file.id);
-        return DUST_OK;
-    }
-    rv = find_version(r, head, &file.id, after, start, entries, n_entries, &a->skip_until, e);
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    if (a->skip_until != 0 || vid_equal(&file.id, &head)) {
-        heads_begin(&a->heads, a->skip_until != 0 ? a->skip_until : after, &file.id);
-        return DUST_OK;
-    }
-    if (file.n_pages == 0 ? snapshot != NULL : was_elsewhere(r, &file.id)) {
-        return err_set(
-            e, DUST_REPLACED, file.n_pages == 0 ? "it is empty" : "it is an older copy, or from another cluster");
-    }
-    return err_set(e, DUST_CORRUPT,
-        "%s is at version %s, which the log in %s/raft does not lead to (it starts at %s): the database or its data "
-        "directory was replaced. Restore the matching files. Or, if the rest of the cluster is healthy, run "
-        "dust_remove(id) on another member, delete this database and its data directory, and join again",
-        r->db->path, vid_hex(&file.id, want), r->db->dir, vid_hex(&head, have));
+    return skip_to_file(r, &log, &file, e);
 }
 
 static raft_index search_log(const struct node *n, const struct catalog_row *row, const struct vid *file)

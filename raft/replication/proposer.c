@@ -279,50 +279,91 @@ static bool is_fenced_off(struct node *n, struct sequence *q, const struct entry
     return state != TOKEN_HELD;
 }
 
+/* Proposes a full batch at once, so that no chunk waits long behind the others. Returns whether a chunk may be added. */
+static bool make_room(struct node *n, size_t len)
+{
+    if (n->proposer->batch_bytes + len <= BATCH_BYTES) {
+        return true;
+    }
+    if (n->disputed || n->unconfirmed) {
+        return false;
+    }
+    flush(n);
+    return n->proposer->ready;
+}
+
+static void advance_sequence(struct node *n, struct sequence *q, const struct entry *entry)
+{
+    q->taken_ms = node_now(n);
+    q->stream = entry->id;
+    if (entry->part == 0) {
+        q->stream_token = entry->token;
+        q->stream_ms = q->taken_ms;
+    }
+    if (!entry->last) {
+        q->stream_next = entry->part + 1;
+        return;
+    }
+    q->stream_next = 0;
+    q->tail = entry->id;
+    q->proposed[q->n_proposed % PROPOSED_MAX] = entry->id;
+    q->n_proposed++;
+}
+
+/* The chunk is the next one of its sequence. Returns whether it is in the batch now. */
+static bool take_chunk(struct node *n, struct sequence *q, const struct envelope *chunk, const struct entry *entry)
+{
+    bool is_fenced = is_fenced_off(n, q, entry);
+    bool has_room;
+    int rv;
+
+    if (is_fenced) {
+        return false;
+    }
+    has_room = make_room(n, chunk->len);
+    if (!has_room) {
+        return false;
+    }
+    rv = add_to_batch(n, chunk);
+    if (rv != DUST_OK) {
+        return false;
+    }
+    if (q->database == 0) {
+        named_locks_proposed(n, entry);
+    }
+    advance_sequence(n, q, entry);
+    return true;
+}
+
+static bool begins_at_tail(const struct sequence *q, const struct entry *entry)
+{
+    if (entry->part != 0) {
+        return false;
+    }
+    return vid_equal(&entry->parent, &q->tail) || BUG(PARENT);
+}
+
+/* Returns true if the chunk is accepted, or was before. */
 static bool offer(struct node *n, struct sequence *q, const struct envelope *chunk, const struct entry *entry)
 {
-    struct proposer *s = n->proposer;
+    bool has_unfinished = q->stream_next != 0;
 
-    if (q->stream_next != 0 && vid_equal(&q->stream, &entry->id)) {
+    if (has_unfinished && vid_equal(&q->stream, &entry->id)) {
         if (entry->part < q->stream_next) {
             return true; /* it is proposed already */
         }
         if (entry->part > q->stream_next) {
             return false;
         }
-    } else if (entry->part != 0 || (!vid_equal(&entry->parent, &q->tail) && !BUG(PARENT))) {
+        return take_chunk(n, q, chunk, entry);
+    }
+    if (!begins_at_tail(q, entry)) {
         return was_proposed(q, &entry->id);
-    } else if (q->stream_next != 0 && node_now(n) - q->taken_ms < n->raft.election_timeout) {
+    }
+    if (has_unfinished && node_now(n) - q->taken_ms < n->raft.election_timeout) {
         return false; /* another with the same parent is arriving, and each would keep displacing the other */
     }
-    if (is_fenced_off(n, q, entry)) {
-        return false;
-    }
-    if (s->batch_bytes + chunk->len > BATCH_BYTES) {
-        if (n->disputed || n->unconfirmed) {
-            return false;
-        }
-        flush(n); /* so that none waits long behind the others */
-        if (!s->ready) {
-            return false;
-        }
-    }
-    if (add_to_batch(n, chunk) != DUST_OK) {
-        return false;
-    }
-    if (q->database == 0) {
-        named_locks_proposed(n, entry);
-    }
-    q->stream_token = entry->part == 0 ? entry->token : q->stream_token;
-    q->taken_ms = node_now(n);
-    q->stream_next = entry->last ? 0 : entry->part + 1;
-    q->stream = entry->id;
-    q->stream_ms = entry->part == 0 ? q->taken_ms : q->stream_ms;
-    if (entry->last) {
-        q->tail = entry->id;
-        q->proposed[q->n_proposed++ % PROPOSED_MAX] = entry->id;
-    }
-    return true;
+    return take_chunk(n, q, chunk, entry);
 }
 
 bool proposer_offer(struct node *n, uint64_t database, const void *data, size_t len)
