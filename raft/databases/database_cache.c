@@ -496,23 +496,48 @@ static bool is_unused(const struct replica *r)
     return !is_needed(r) && !is_going(r->node, r->row);
 }
 
+static bool may_begin_closing(const struct replica *r)
+{
+    return r->node->database_cache->n_closing < CLOSING_MAX && !is_at_work(r);
+}
+
+static bool is_replaying(const struct replica *r)
+{
+    return applier_replay_from(r) != 0 && is_running(r->node);
+}
+
 static void close_if_possible(struct replica *r)
 {
     struct node *n = r->node;
     struct task *t;
+    bool is_retired;
 
-    if (n->database_cache->n_closing >= CLOSING_MAX || is_at_work(r) || !log_leads_to_head(r) ||
-        (applier_replay_from(r) != 0 && is_running(n)) || (t = new_task(n, r->row)) == NULL) {
+    if (!may_begin_closing(r) || !log_leads_to_head(r) || is_replaying(r)) {
         return;
     }
-    if (n->opt.hooks.retire(r->db)) {
+    t = new_task(n, r->row);
+    if (t == NULL) {
+        return;
+    }
+    is_retired = n->opt.hooks.retire(r->db);
+    if (is_retired) {
         begin_closing(t);
     } else {
         free(t);
     }
 }
 
-/* Closes it although it may have connections. */
+/* A dropped database waits until the log has stored its head. Any other gives its transactions in flight MISPLACED_MS
+ * to end. */
+static bool awaits_last_transactions(const struct replica *r, bool is_dropped, uint64_t since_ms)
+{
+    if (is_dropped) {
+        return is_running(r->node) && !log_leads_to_head(r);
+    }
+    return submit_count(r) != 0 && node_now(r->node) - since_ms < MISPLACED_MS;
+}
+
+/* Closes the database although it may have connections. */
 static void revoke_if_possible(struct replica *r)
 {
     struct node *n = r->node;
@@ -530,10 +555,11 @@ static void revoke_if_possible(struct replica *r)
     if (submit_awaits_holders(r)) {
         return;
     }
-    if (n->database_cache->n_closing >= CLOSING_MAX || is_at_work(r) ||
-        (applier_replay_from(r) != 0 && is_running(n)) ||
-        (!is_dropped && submit_count(r) != 0 && node_now(n) - since_ms < MISPLACED_MS) ||
-        (is_dropped && is_running(n) && !log_leads_to_head(r)) || (t = new_task(n, r->row)) == NULL) {
+    if (!may_begin_closing(r) || is_replaying(r) || awaits_last_transactions(r, is_dropped, since_ms)) {
+        return;
+    }
+    t = new_task(n, r->row);
+    if (t == NULL) {
         return;
     }
     r->is_revoked = true;
@@ -797,35 +823,68 @@ static void check_places(struct node *n)
     }
 }
 
+static bool is_visit_over(const struct catalog_row *row)
+{
+    if (row->failure != NULL || row->dropped_at != 0) {
+        return true;
+    }
+    if (row->replica == NULL) {
+        return false; /* it has yet to wake up */
+    }
+    return applier_lags(row->replica) || scrub_round_is_over(row->replica);
+}
+
+/* The catalog must not be empty. */
+static struct catalog_row *next_to_visit(const struct node *n)
+{
+    uint64_t last_id = n->database_cache->patrolled;
+
+    if (last_id == 0) {
+        /* A member that is restarted often begins somewhere else each time. */
+        return catalog_at(n, (unsigned)n->boot % catalog_size(n));
+    }
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        if (catalog_at(n, i)->listing.id > last_id) {
+            return catalog_at(n, i);
+        }
+    }
+    return catalog_at(n, 0);
+}
+
+static uint64_t patrol_pause_ms(const struct node *n)
+{
+    uint64_t share_ms = n->db->options.scrub_interval_ms / (catalog_count(n) + 1);
+
+    if (share_ms < PATROL_MS) {
+        return PATROL_MS;
+    }
+    return share_ms;
+}
+
 /* The scrub visits one database after the other, spread over its interval. That also finds a file that was deleted. */
 static void patrol(struct node *n)
 {
     struct database_cache *w = n->database_cache;
     struct catalog_row *row = catalog_find(n, w->patrolled);
-    uint64_t pause_ms = n->db->options.scrub_interval_ms / (catalog_count(n) + 1);
-    unsigned i = 0;
+    bool has_begun = w->patrol_ms != 0; /* the patrol begins with a pause */
 
     if (row != NULL && row->is_scrubbed) {
-        row->is_scrubbed =
-            row->failure == NULL && row->dropped_at == 0 &&
-            (row->replica == NULL || (!applier_lags(row->replica) && !scrub_round_is_over(row->replica)));
-        if (row->is_scrubbed) {
+        if (is_visit_over(row)) {
+            row->is_scrubbed = false;
+        } else {
             catalog_enqueue(n, row, QUEUE_BACKGROUND);
         }
         return;
     }
-    if (w->patrol_ms == 0 || node_now(n) >= w->patrol_ms) {
-        while (i < catalog_size(n) && catalog_at(n, i)->listing.id <= w->patrolled) {
-            i++;
-        }
-        if (w->patrol_ms != 0 && catalog_size(n) != 0) {
-            /* A member that is restarted often begins somewhere else each time. */
-            row = catalog_at(n, (w->patrolled != 0 ? i : (unsigned)n->boot) % catalog_size(n));
-            w->patrolled = row->listing.id;
-            row->is_scrubbed = row_has_content(row);
-        }
-        w->patrol_ms = node_now(n) + (pause_ms > PATROL_MS ? pause_ms : PATROL_MS);
+    if (has_begun && node_now(n) < w->patrol_ms) {
+        return;
     }
+    if (has_begun && catalog_size(n) != 0) {
+        row = next_to_visit(n);
+        w->patrolled = row->listing.id;
+        row->is_scrubbed = row_has_content(row);
+    }
+    w->patrol_ms = node_now(n) + patrol_pause_ms(n);
 }
 
 void database_cache_tick(struct node *n)

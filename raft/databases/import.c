@@ -36,6 +36,7 @@
 #include "vfs/util/off_stack.h"
 
 #define RESEND_MS 500U
+#define RESEND_DOUBLINGS_MAX 2U
 #define CALL_MS 2000U
 
 /* arg[0]: the id. */
@@ -225,38 +226,92 @@ static void send_run(struct node *n, struct job *job)
     call_answer(call, DUST_OK, NULL, 0, NULL);
 }
 
+struct progress {
+    uint32_t sent, applied; /* they count chunks, and applied <= sent */
+    uint32_t stalls;        /* this many waits in a row have ended without a new chunk */
+};
+
+static bool awaits_content(const struct row_status *status)
+{
+    return !status->is_dropped && vid_none(&status->listing.born);
+}
+
+/* Returns 0 if the chunks that are being applied belong to another transaction. */
+static uint32_t count_applied(const struct sealed *sealed, const struct row_status *status)
+{
+    if (!vid_equal(&status->stream.id, &sealed->id)) {
+        return 0;
+    }
+    return status->stream.next_chunk;
+}
+
+static void note_progress(struct progress *p, uint32_t applied)
+{
+    p->stalls = 0;
+    p->applied = applied;
+    if (p->sent < applied) {
+        p->sent = applied;
+    }
+}
+
+/* The same leader wants the rest of the chunks, and a new one wants all of them. So the two are tried in turn. */
+static void note_stall(struct progress *p, uint32_t applied)
+{
+    p->stalls++;
+    if (p->stalls % 2 == 1) {
+        p->applied = applied;
+    } else {
+        p->applied = 0;
+    }
+    p->sent = p->applied;
+}
+
+/* Sends up to PARTS_AHEAD chunks beyond those that are applied, and waits for *status to change. */
+static int send_and_watch(
+    struct node *n, const struct sealed *sealed, struct progress *p, struct row_status *status, struct err *e)
+{
+    const uint64_t arg[CALL_ARGS] = {status->listing.id};
+    uint32_t doublings = p->stalls < RESEND_DOUBLINGS_MAX ? p->stalls : RESEND_DOUBLINGS_MAX;
+
+    while (p->sent < sealed->n_parts && p->sent < p->applied + PARTS_AHEAD) {
+        int rv = jobs_call_bytes(
+            n, send_run, arg, sealed->parts[p->sent].data, sealed->parts[p->sent].len, CALL_MS, NULL, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        p->sent++;
+    }
+    return requests_watch(n, RESEND_MS << doublings, status, e);
+}
+
 static int send_chunks(
     struct node *n, const struct sealed *sealed, uint32_t timeout_ms, struct row_status *status, struct err *e)
 {
-    const uint64_t arg[CALL_ARGS] = {status->listing.id};
+    struct progress progress = {.sent = 0};
     uint64_t until = clock_ms() + timeout_ms;
-    uint32_t sent = 0, applied = 0, stalls = 0;
-    int rv = DUST_OK;
 
-    while (rv == DUST_OK && !status->is_dropped && vid_none(&status->listing.born)) {
+    while (awaits_content(status)) {
         uint32_t before = status->stream.next_chunk;
+        int rv = send_and_watch(n, sealed, &progress, status, e);
 
-        for (; rv == DUST_OK && sent < sealed->n_parts && sent < applied + PARTS_AHEAD; sent++) {
-            rv = jobs_call_bytes(n, send_run, arg, sealed->parts[sent].data, sealed->parts[sent].len, CALL_MS, NULL, e);
+        if (rv != DUST_OK) {
+            return rv;
         }
-        rv = rv == DUST_OK ? requests_watch(n, RESEND_MS << (stalls < 2 ? stalls : 2), status, e) : rv;
         if (status->stream.next_chunk != before) {
-            applied = vid_equal(&status->stream.id, &sealed->id) ? status->stream.next_chunk : 0;
-            sent = sent > applied ? sent : applied;
+            note_progress(&progress, count_applied(sealed, status));
             until = clock_ms() + timeout_ms;
-            stalls = 0;
-        } else if (rv == DUST_OK && !status->is_dropped && vid_none(&status->listing.born)) {
-            /* The same leader wants the rest, and a new one wants all of them. */
-            sent = applied = ++stalls % 2 == 1 && vid_equal(&status->stream.id, &sealed->id) ? before : 0;
+        } else if (awaits_content(status)) {
+            note_stall(&progress, count_applied(sealed, status));
             if (clock_ms() >= until) {
-                rv = err_set(e, DUST_NOLEADER,
+                return err_set(e, DUST_NOLEADER,
                     "the database %s has not reached a majority of the members in %u ms. Check dust_members, and open "
                     "it again",
                     status->listing.name, timeout_ms);
             }
         }
     }
-    return rv;
+    return DUST_OK;
 }
 
 int import_run(

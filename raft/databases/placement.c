@@ -637,46 +637,94 @@ int placement_blocked_error(const char *path, struct err *e)
         patterns_file_name(path), quote, path, quote);
 }
 
+/* Finds the owner of the database's own path, and clears up after an earlier database, a move or a lost import. */
+static int prepare_own_path(struct placement *p, struct paths *paths, enum owner *owner, struct err *e)
+{
+    int rv = find_own_path(p, paths, owner, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = clear_own_path(p, owner, e);
+    if (rv != DUST_OK || *owner != OWNER_THIS) {
+        return rv;
+    }
+    rv = end_move(p, paths, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (has_lost_import(p, &p->label)) {
+        *owner = OWNER_NONE;
+        return give_back(p, paths->own, e);
+    }
+    return DUST_OK;
+}
+
+static bool is_own_path_free(const struct placement *p, const struct paths *paths, enum owner owner)
+{
+    if (owner == OWNER_OTHER) {
+        return false;
+    }
+    return placement_is_free(p->first->base, paths->own) || is_own_blank(p, owner);
+}
+
+static void use_stand_in(struct placement *p, const struct paths *paths)
+{
+    memcpy(p->path, paths->stand_in, sizeof p->path);
+    p->is_stand_in = true;
+}
+
+/* The database takes its own path if that is free, and the stand-in's otherwise. */
+static int take_path(struct placement *p, const struct paths *paths, enum owner owner, bool has_stand_in, struct err *e)
+{
+    int rv;
+
+    if (!is_own_path_free(p, paths, owner)) {
+        use_stand_in(p, paths);
+        return DUST_OK;
+    }
+    if (!has_stand_in) {
+        return empty_file(paths->own, e);
+    }
+    rv = move_in(p, paths, e);
+    if (rv != DUST_OK && exists(paths->stand_in, DATA_SUFFIX)) {
+        use_stand_in(p, paths); /* it stays where it is */
+        return DUST_OK;
+    }
+    return rv;
+}
+
 int placement_open(struct placement *p, struct err *e)
 {
-    bool has_stand_in, is_free;
     OFF_STACK(struct paths, paths, 1);
+    bool has_stand_in;
     enum owner owner;
-    int rv = find_own_path(p, paths, &owner, e);
+    int rv = prepare_own_path(p, paths, &owner, e);
 
-    rv = rv == DUST_OK ? clear_own_path(p, &owner, e) : rv;
-    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(p, paths, e) : rv;
-    if (rv == DUST_OK && owner == OWNER_THIS && has_lost_import(p, &p->label)) {
-        rv = give_back(p, paths->own, e);
-        owner = OWNER_NONE;
-    }
     if (rv != DUST_OK) {
         return rv;
     }
     has_stand_in = exists(paths->stand_in, "");
-    if (!has_stand_in && !p->avoids_own_path && is_own_file(p, owner)) {
-        return complete(p, paths, owner == OWNER_THIS, e);
+    if (!has_stand_in) {
+        if (!p->avoids_own_path && is_own_file(p, owner)) {
+            return complete(p, paths, owner == OWNER_THIS, e);
+        }
+        if (p->is_alone && is_replacement(p, owner)) {
+            return replaced(p, e);
+        }
+        if (p->must_exist) {
+            return not_there(p, paths, e);
+        }
     }
-    if (!has_stand_in && p->is_alone && is_replacement(p, owner)) {
-        return replaced(p, e);
+    rv = take_path(p, paths, owner, has_stand_in, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
-    if (!has_stand_in && p->must_exist) {
-        return not_there(p, paths, e);
+    rv = find_owner(p, paths, p->path, &p->label, &owner, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
-    is_free = owner != OWNER_OTHER && (placement_is_free(p->first->base, paths->own) || is_own_blank(p, owner));
-    if (is_free && has_stand_in) {
-        rv = move_in(p, paths, e);
-        is_free = rv == DUST_OK || !exists(paths->stand_in, DATA_SUFFIX); /* else it stays where it is */
-        rv = is_free ? rv : DUST_OK;
-    } else if (is_free) {
-        rv = empty_file(paths->own, e);
-    }
-    if (!is_free) {
-        memcpy(p->path, paths->stand_in, sizeof p->path);
-        p->is_stand_in = true;
-    }
-    rv = rv == DUST_OK ? find_owner(p, paths, p->path, &p->label, &owner, e) : rv;
-    return rv == DUST_OK ? complete(p, paths, owner == OWNER_THIS, e) : rv;
+    return complete(p, paths, owner == OWNER_THIS, e);
 }
 
 /* Is there nothing left of the earlier database but its data directory? */

@@ -119,6 +119,67 @@ static bool is_arriving(struct node *n, const struct replica *r, struct call *ca
            (r != NULL && checkpointer_busy(r) && !checkpointer_has_failed(r));
 }
 
+/* wake_run resets failed_ms when a call begins, so an earlier failure does not count. */
+static bool has_new_failure(const struct catalog_row *row)
+{
+    return row->failure != NULL && row->failed_ms != 0;
+}
+
+static bool has_failed_to_wake(const struct catalog_row *row)
+{
+    return has_new_failure(row) && row->state == ROW_ASLEEP && row->failure->code != DUST_AGAIN;
+}
+
+static void answer_failure(struct call *call, const struct err *failure)
+{
+    int code = failure->code;
+
+    if (code == DUST_NOTFOUND) {
+        code = DUST_REFUSED;
+    }
+    call_answer(call, code, failure->text, 0, NULL);
+}
+
+/* Does another file have the database's path? */
+static bool is_blocked(const struct catalog_row *row)
+{
+    const struct replica *r = row->replica;
+
+    if (r == NULL || row->move != MOVE_IN_PLACE) {
+        return false;
+    }
+    return r->is_stand_in && r->misplaced_ms == 0;
+}
+
+static bool is_only_copy_misplaced(const struct node *n, const struct catalog_row *row)
+{
+    const struct replica *r = row->replica;
+
+    if (r == NULL || row->move != MOVE_IN_PLACE) {
+        return false;
+    }
+    return r->misplaced_ms != 0 && !r->is_replaced && atomic_load(&n->db->alone);
+}
+
+static void admit_or_wait(struct node *n, struct call *call, struct catalog_row *row)
+{
+    bool is_admitted = database_cache_admit(row);
+
+    if (is_admitted) {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    } else if (is_blocked(row)) {
+        call_answer(call, DUST_EXISTS, NULL, 0, NULL);
+    } else if (clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else if (is_only_copy_misplaced(n, row)) {
+        call_answer(call, DUST_MOVED, NULL, 0, NULL);
+    } else if (call->num != 0) { /* pages have arrived during the call */
+        call_answer(call, DUST_OK, NULL, call->num, NULL);
+    } else {
+        call_answer(call, DUST_BUSY, NULL, 0, NULL);
+    }
+}
+
 /* The answer's number is 0 if the database is usable, and 1 if it is worth waiting longer. */
 static void wake_run(struct node *n, struct job *job)
 {
@@ -141,28 +202,15 @@ static void wake_run(struct node *n, struct job *job)
         call->arg[WAKE_BEGUN_MS] = node_now(n);
         row->failed_ms = 0;
     }
-    if (row->failure != NULL && row->state == ROW_ASLEEP && row->failed_ms != 0 && row->failure->code != DUST_AGAIN) {
-        call_answer(
-            call, row->failure->code == DUST_NOTFOUND ? DUST_REFUSED : row->failure->code, row->failure->text, 0, NULL);
+    if (has_failed_to_wake(row)) {
+        answer_failure(call, row->failure);
         return;
     }
-    if (row->failure == NULL || row->failed_ms == 0) {
+    if (!has_new_failure(row)) {
         catalog_want(n, row);
     }
     call->num |= is_arriving(n, row->replica, call);
-    if (database_cache_admit(row)) {
-        call_answer(call, DUST_OK, NULL, 0, NULL);
-    } else if (row->replica != NULL && row->replica->is_stand_in && row->replica->misplaced_ms == 0 &&
-               row->move == MOVE_IN_PLACE) {
-        call_answer(call, DUST_EXISTS, NULL, 0, NULL);
-    } else if (clock_ms() < call->deadline_ms) {
-        call_park(n, call);
-    } else if (row->replica != NULL && row->replica->misplaced_ms != 0 && row->move == MOVE_IN_PLACE &&
-               !row->replica->is_replaced && atomic_load(&n->db->alone)) {
-        call_answer(call, DUST_MOVED, NULL, 0, NULL);
-    } else {
-        call_answer(call, call->num != 0 ? DUST_OK : DUST_BUSY, NULL, call->num, NULL);
-    }
+    admit_or_wait(n, call, row);
 }
 
 /* It is opened again if its stand-in can move into place. */
@@ -249,38 +297,80 @@ static int wake_or_start_over(struct node *n, const struct listing *l, const cha
     return rv == DUST_OK ? DUST_STALE : rv;
 }
 
-/* DUST_STALE: the catalog has moved on meanwhile, so the open begins again, with all of its time. */
+static int find_or_create(struct node *n, const char *name, const char *path, uint64_t token, uint32_t timeout_ms,
+    struct row_status *out, struct err *e)
+{
+    struct envelope create = {.kind = ENVELOPE_CREATE, .body = (const uint8_t *)name, .len = strlen(name)};
+    const struct request_terms terms = {.token = token};
+    int rv = requests_find(n, name, 0, out, e);
+
+    if (rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    if (!placement_is_free(n->db->base, path)) {
+        create.database = n->db->origin; /* this member has a file to import */
+    }
+    rv = requests_propose(n, &create, &terms, timeout_ms, e);
+    if (rv == DUST_OK) {
+        rv = requests_find(n, name, ATTEMPT_MS, out, e);
+    }
+    if (rv == DUST_NOTFOUND) {
+        return err_set(
+            e, DUST_AGAIN, "the cluster has not created %s in time. Check dust_members, then try again", path);
+    }
+    return rv;
+}
+
+/* A database without content gets it from another member's import, or from this one's. It may be dropped meanwhile. */
+static int ensure_content(struct node *n, const char *name, const struct import_hook *hook, uint32_t timeout_ms,
+    struct row_status *status, struct err *e)
+{
+    if (vid_none(&status->listing.born) && status->awaits_other) {
+        int rv = await_importer(n, timeout_ms, status, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    if (!vid_none(&status->listing.born) || status->is_dropped) {
+        return DUST_OK;
+    }
+    if (hook == NULL) {
+        return err_set(e, DUST_NOTFOUND, "the database %s has no content yet", name);
+    }
+    return import_run(n, hook, timeout_ms, status, e);
+}
+
+/* Returns DUST_STALE if the catalog has moved on meanwhile. The open then begins again, with all of its time. */
 static int open_once(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
-    struct envelope create = {.kind = ENVELOPE_CREATE, .body = (const uint8_t *)name, .len = strlen(name)};
     struct row_status status;
-    int rv = hook != NULL ? requests_find(n, name, 0, &status, e) : find_in_cluster(n, name, timeout_ms, &status, e);
+    int rv;
 
-    if (rv == DUST_NOTFOUND && hook != NULL) {
-        create.database = placement_is_free(n->db->base, path) ? 0 : n->db->origin;
-        rv = requests_propose(n, &create, &(struct request_terms){.token = hook->token}, timeout_ms, e);
-        rv = rv == DUST_OK ? requests_find(n, name, ATTEMPT_MS, &status, e) : rv;
-        if (rv == DUST_NOTFOUND) {
-            return err_set(
-                e, DUST_AGAIN, "the cluster has not created %s in time. Check dust_members, then try again", path);
-        }
+    if (hook != NULL) {
+        rv = find_or_create(n, name, path, hook->token, timeout_ms, &status, e);
+    } else {
+        rv = find_in_cluster(n, name, timeout_ms, &status, e);
     }
-    if (rv == DUST_OK && status.is_reserved) {
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (status.is_reserved) {
         rv = import_await(n, status.listing.id, e);
-        return rv == DUST_OK ? DUST_STALE : rv;
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        return DUST_STALE;
     }
-    if (rv == DUST_OK && vid_none(&status.listing.born) && status.awaits_other) {
-        rv = await_importer(n, timeout_ms, &status, e);
+    rv = ensure_content(n, name, hook, timeout_ms, &status, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
-    if (rv == DUST_OK && vid_none(&status.listing.born) && !status.is_dropped) {
-        rv = hook != NULL ? import_run(n, hook, timeout_ms, &status, e)
-                          : err_set(e, DUST_NOTFOUND, "the database %s has no content yet", name);
-    }
-    if (rv == DUST_OK && status.is_dropped) {
+    if (status.is_dropped) {
         return err_set(e, DUST_AGAIN, "the database %s has just been dropped; try again", name);
     }
-    return rv == DUST_OK ? wake_or_start_over(n, &status.listing, path, hook, timeout_ms, e) : rv;
+    return wake_or_start_over(n, &status.listing, path, hook, timeout_ms, e);
 }
 
 int node_open_database(struct node *n, const char *name, const char *path, const struct import_hook *hook,

@@ -209,29 +209,76 @@ static bool is_target(const struct plan *p, const struct catalog_row *row)
     return p->renaming.is_directory ? name_is_below(row->listing.name, p->renaming.to) : row->listing.id == p->witness;
 }
 
-/* The answer's number is how many have yet to arrive. */
+/* The files first leave their old path, and then arrive at the new one. */
+static unsigned count_steps_left(const struct catalog_row *row)
+{
+    if (row->move == MOVE_IN_PLACE) {
+        return 0;
+    }
+    if (row->move == MOVE_LEAVING) {
+        return 2;
+    }
+    return 1;
+}
+
+static bool is_stuck(const struct catalog_row *row)
+{
+    if (row->move == MOVE_IN_PLACE) {
+        return row->has_stand_in;
+    }
+    return row->failure != NULL;
+}
+
+static bool is_directory_pending(struct node *n, const struct plan *p)
+{
+    if (!p->renaming.is_directory) {
+        return false;
+    }
+    return name_records_directory(n) != NULL || !name_records_are_saved(n);
+}
+
+static void answer_stuck(struct call *call, const struct catalog_row *row, unsigned steps_left)
+{
+    const char *why = "another file is in the way. Move that away";
+    int code = DUST_BUSY;
+
+    if (row->failure != NULL) {
+        why = row->failure->text;
+    }
+    if (row->move == MOVE_IN_PLACE && steps_left == 0) {
+        code = DUST_EXISTS;
+    }
+    call_answer(call, code, why, 0, NULL);
+}
+
+/* The answer's number is how many steps are left until all files have arrived. */
 static void arrived_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
     struct plan p = plan_of(call);
-    unsigned left = p.renaming.is_directory && (name_records_directory(n) != NULL || !name_records_are_saved(n));
     const struct catalog_row *stuck = NULL;
+    unsigned steps_left = 0;
 
+    if (is_directory_pending(n, &p)) {
+        steps_left++;
+    }
     for (unsigned i = 0; i < catalog_size(n); i++) {
         const struct catalog_row *row = catalog_at(n, i);
 
-        if (row->dropped_at == 0 && is_target(&p, row)) {
-            left += (row->move != MOVE_IN_PLACE) + (row->move == MOVE_LEAVING);
-            stuck = (row->move == MOVE_IN_PLACE ? row->has_stand_in : row->failure != NULL) ? row : stuck;
+        if (row->dropped_at != 0 || !is_target(&p, row)) {
+            continue;
+        }
+        steps_left += count_steps_left(row);
+        if (is_stuck(row)) {
+            stuck = row;
         }
     }
-    if (left != 0 && may_wait(n, call)) {
+    if (steps_left != 0 && may_wait(n, call)) {
         call_park(n, call);
     } else if (stuck != NULL) {
-        call_answer(call, stuck->move == MOVE_IN_PLACE && left == 0 ? DUST_EXISTS : DUST_BUSY,
-            stuck->failure != NULL ? stuck->failure->text : "another file is in the way. Move that away", 0, NULL);
+        answer_stuck(call, stuck, steps_left);
     } else {
-        call_answer(call, DUST_OK, NULL, left, NULL);
+        call_answer(call, DUST_OK, NULL, steps_left, NULL);
     }
 }
 
