@@ -383,11 +383,53 @@ void lease_leader_poll(struct replica *r)
     offer_early_commits(r);
 }
 
+/* A member goes to the end of the queue when it begins to want the lease. */
+static void note_writers(struct replica *r, struct applicant *a, const struct lease_request *request)
+{
+    struct lease_leader *l = r->lease_leader;
+    bool wants = request->waiting_writers != 0;
+    bool is_writing = wants || a->in_flight != 0;
+
+    if (wants && !a->wants) {
+        l->last_position++;
+        a->position = l->last_position;
+    }
+    a->wants = wants;
+    a->waiting = (unsigned)request->waiting_writers;
+    if (is_writing && applicant_is_quick(r->node, a)) {
+        l->quick_writer_ms = node_now(r->node);
+    }
+    a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
+}
+
+static void note_release(struct replica *r, struct applicant *holder, const struct vid *head)
+{
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
+
+    /* A member that never took up the lease repeats its release with every request. That is not progress. */
+    if (!l->released) {
+        l->revoked_ms = node_now(n);
+    }
+    l->released = true;
+    l->released_head = *head;
+    if (l->taken) {
+        return;
+    }
+    if (l->revoked) {
+        holder->penalty_ms = node_now(n) + (uint64_t)PENALTY_TIMEOUTS * n->raft.election_timeout;
+    }
+    if (holder->in_flight == 0) {
+        take_back(r); /* nothing was written under this grant, and nothing older is in flight */
+    }
+}
+
 void lease_leader_update(struct replica *r, raft_id from, const struct lease_request *request)
 {
     struct node *n = r->node;
     struct lease_leader *l = r->lease_leader;
     struct applicant *a = applicant_of(r, from);
+    bool is_holder, has_held_grant, releases_grant;
 
     if (a == NULL) {
         return;
@@ -400,32 +442,16 @@ void lease_leader_update(struct replica *r, raft_id from, const struct lease_req
     a->in_flight = (unsigned)request->in_flight;
     a->held = request->held_grant;
     a->last_held = request->last_held_grant;
-    if (from == r->lease_holder && (a->held == l->grant || a->last_held == l->grant) && !l->taken) {
+    is_holder = from == r->lease_holder;
+    has_held_grant = a->held == l->grant || a->last_held == l->grant;
+    if (is_holder && has_held_grant && !l->taken) {
         l->taken = true;
         l->granted_ms = node_now(n);
     }
-    if (request->waiting_writers != 0 && !a->wants) {
-        a->position = ++l->last_position;
-    }
-    a->wants = request->waiting_writers != 0;
-    a->waiting = (unsigned)request->waiting_writers;
-    if ((a->wants || a->in_flight != 0) && applicant_is_quick(n, a)) {
-        l->quick_writer_ms = node_now(n);
-    }
-    a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
-    if (request->released_grant != 0 && request->released_grant == l->grant && from == r->lease_holder) {
-        /* A member that never took up the lease repeats its release with every request. That is not progress. */
-        if (!l->released) {
-            l->revoked_ms = node_now(n);
-        }
-        l->released = true;
-        l->released_head = request->head;
-        if (!l->taken && l->revoked) {
-            a->penalty_ms = node_now(n) + (uint64_t)PENALTY_TIMEOUTS * n->raft.election_timeout;
-        }
-        if (!l->taken && a->in_flight == 0) {
-            take_back(r); /* nothing was written under this grant, and nothing older is in flight */
-        }
+    note_writers(r, a, request);
+    releases_grant = request->released_grant != 0 && request->released_grant == l->grant;
+    if (is_holder && releases_grant) {
+        note_release(r, a, &request->head);
     }
 }
 

@@ -232,38 +232,51 @@ static void take_in(struct node *n, struct requester *a, const struct join_reque
     }
 }
 
-static void leader_join(struct node *n, struct requester *a, const struct join_request *request)
+/* Returns the id that this leader has given to the process, if that is still a member's. Otherwise it returns 0. */
+static raft_id find_joined(struct node *n, uint64_t boot, const char *address)
 {
-    uint64_t boot = request->incarnation;
-    struct admit *j = n->admit;
-    bool vacated = false;
+    const struct admit *j = n->admit;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (j->joined[i].id != 0 && j->joined[i].boot == boot && strcmp(j->joined[i].address, a->address) == 0 &&
-            inside_server(&n->raft, j->joined[i].id) != NULL) {
-            reply_joined(n, a, boot, j->joined[i].id);
-            return;
-        }
-    }
-    if (change_running(n, CHANGE_JOIN) && j->joiner_boot == boot) {
-        return; /* asked twice: the answer is on its way */
-    }
-    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
-        const struct raft_server *s = &n->raft.configuration.servers[i];
+        raft_id id = j->joined[i].id;
+        bool is_same_process = id != 0 && j->joined[i].boot == boot && strcmp(j->joined[i].address, address) == 0;
 
-        if (strcmp(node_address(n, s), a->address) != 0) {
-            vacated = vacated || strcmp(s->address, a->address) == 0;
-        } else if (is_untold(n, s, boot)) {
-            take_in(n, a, request, s->id, s);
-            return;
-        } else {
-            if (starts_known(&n->starts, s->id) != boot) { /* else it is a late request of that very member */
-                replace(n, a, boot, i);
-            }
-            return;
+        if (is_same_process && inside_server(&n->raft, id) != NULL) {
+            return id;
         }
     }
-    if (vacated) {
+    return 0;
+}
+
+/* The process has the address of the i-th member. */
+static void join_at_used_address(struct node *n, struct requester *a, const struct join_request *request, unsigned i)
+{
+    const struct raft_server *s = &n->raft.configuration.servers[i];
+    uint64_t boot = request->incarnation;
+
+    if (is_untold(n, s, boot)) {
+        take_in(n, a, request, s->id, s);
+        return;
+    }
+    if (starts_known(&n->starts, s->id) == boot) {
+        return; /* it is a late request of that very member */
+    }
+    replace(n, a, boot, i);
+}
+
+static bool is_in_configuration(const struct node *n, const char *address)
+{
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        if (strcmp(n->raft.configuration.servers[i].address, address) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void join_at_free_address(struct node *n, struct requester *a, const struct join_request *request)
+{
+    if (is_in_configuration(n, a->address)) {
         requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN,
             "a member has moved away from this address, and its new address is not committed yet");
         return;
@@ -282,6 +295,29 @@ static void leader_join(struct node *n, struct requester *a, const struct join_r
         return;
     }
     take_in(n, a, request, raft_last_index(&n->raft) + 1, NULL);
+}
+
+static void leader_join(struct node *n, struct requester *a, const struct join_request *request)
+{
+    uint64_t boot = request->incarnation;
+    raft_id id = find_joined(n, boot, a->address);
+
+    if (id != 0) {
+        reply_joined(n, a, boot, id);
+        return;
+    }
+    if (change_running(n, CHANGE_JOIN) && n->admit->joiner_boot == boot) {
+        return; /* the process has asked twice, and the answer is on its way */
+    }
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        const char *address = node_address(n, &n->raft.configuration.servers[i]);
+
+        if (strcmp(address, a->address) == 0) {
+            join_at_used_address(n, a, request, i);
+            return;
+        }
+    }
+    join_at_free_address(n, a, request);
 }
 
 /* The texts of join_request.names, each "" if it is missing. */

@@ -282,39 +282,71 @@ static void become_founder(struct node *n, const struct census *s)
     node_set_up(n);
 }
 
+static bool has_waited_for_silent(const struct node *n, const struct census *s)
+{
+    return s->silent == 0 || n->ticks * TICK_MS >= GRACE_MS;
+}
+
+/* Should another member be the founder rather than this one? */
+static bool yields_to_best(const struct bootstrap *b, const struct census *s, const struct probe_reply *own)
+{
+    if (s->best == NULL || own->has_data) {
+        return false;
+    }
+    return !b->able || is_better(&s->best->reply, own);
+}
+
+/* This member gives up its own ballot, and promises as soon as the other is a candidate with the same N. */
+static void support(struct node *n, const struct contact *best)
+{
+    struct bootstrap *b = n->bootstrap;
+    bool is_candidate = best->reply.ballot != 0;
+
+    b->ballot = 0;
+    if (is_candidate && best->reply.expect == b->file.expect) {
+        promise(n, best);
+    }
+}
+
+static void campaign(struct node *n, const struct census *s)
+{
+    struct bootstrap *b = n->bootstrap;
+
+    if (!b->able) {
+        b->ballot = 0;
+    } else if (b->ballot == 0) {
+        b->ballot = random_name();
+    } else if (is_quorum(b, s, s->promised, s->promised_listed)) {
+        become_founder(n, s);
+    }
+}
+
 static void decide(struct node *n)
 {
     struct bootstrap *b = n->bootstrap;
     struct census s = take_census(n);
     struct probe_reply own = own_state(n);
-    bool quorum = is_quorum(b, &s, s.seen, s.seen_listed);
+    bool sees_quorum = is_quorum(b, &s, s.seen, s.seen_listed);
 
     if (s.with_data > 1) {
         refuse_databases(n);
     }
     if (b->refuse_ms != 0) {
-        refuse_in(n, quorum ? LINGER_MS : CONFLICT_MS);
+        refuse_in(n, sees_quorum ? LINGER_MS : CONFLICT_MS);
         return;
     }
     if (b->file.founder != 0) {
-        return;
+        return; /* this member has promised already */
     }
-    b->able = quorum && (s.silent == 0 || n->ticks * TICK_MS >= GRACE_MS);
+    b->able = sees_quorum && has_waited_for_silent(n, &s);
     if (s.forming != NULL && n->opt.has_data) {
         refuse_to_join(n, s.forming->advertised, 0);
     } else if (s.forming != NULL) {
         promise(n, s.forming);
-    } else if (s.best != NULL && !own.has_data && (!b->able || is_better(&s.best->reply, &own))) {
-        b->ballot = 0;
-        if (s.best->reply.ballot != 0 && s.best->reply.expect == b->file.expect) {
-            promise(n, s.best);
-        }
-    } else if (!b->able) {
-        b->ballot = 0;
-    } else if (b->ballot == 0) {
-        b->ballot = random_name();
-    } else if (is_quorum(b, &s, s.promised, s.promised_listed)) {
-        become_founder(n, &s);
+    } else if (yields_to_best(b, &s, &own)) {
+        support(n, s.best);
+    } else {
+        campaign(n, &s);
     }
 }
 

@@ -578,17 +578,15 @@ static void start_over_soon(struct node *n)
     t->asked_ms = node_now(n) - RETRY_MS + START_OVER_MS;
 }
 
-void receiver_received(struct node *n, const struct note *note)
+static bool is_awaited_reply(const struct transfer *t, const struct note *note)
+{
+    return t->state == FETCHING && !t->start_over && fetch_reply_answers(note, t->session, t->next_pgno);
+}
+
+static void handle_refusal(struct node *n, const struct note *note)
 {
     struct transfer *t = &n->receiver->transfer;
-    struct fetch_reply r;
-    const uint8_t *page;
-    uint32_t pgno;
-    struct err e;
 
-    if (t->state != FETCHING || t->start_over || !fetch_reply_answers(note, t->session, t->next_pgno)) {
-        return;
-    }
     if (note->code == DUST_NOTFOUND && t->replica->row != NULL) {
         t->replica->row->is_doomed = true;
         stop_receiving(n, true);
@@ -599,13 +597,64 @@ void receiver_received(struct node *n, const struct note *note)
         stop_receiving(n, true);
         return;
     }
-    if (note->code != DUST_OK) {
-        n->events->transfer_refused(n, note);
-        t->asked_ms = node_now(n) - RETRY_MS / 2; /* repeat the request a little later */
+    n->events->transfer_refused(n, note);
+    t->asked_ms = node_now(n) - RETRY_MS / 2; /* the request is repeated a little later */
+}
+
+/* Did the earlier replies of this session describe another version? */
+static bool has_version_changed(const struct transfer *t, const struct fetch_reply *r)
+{
+    if (!t->known) {
+        return false;
+    }
+    return !vid_equal(&t->head.id, &r->id) || t->head.n_pages != r->n_pages;
+}
+
+/* Keeps the reply's pages, and asks for the next ones if there are any. */
+static void take_reply(struct node *n, struct fetch_reply *r)
+{
+    struct transfer *t = &n->receiver->transfer;
+    const uint8_t *page;
+    uint32_t pgno;
+    struct err e;
+
+    if (!t->known) {
+        t->known = true;
+        t->head = (struct head_info){.index = r->index, .id = r->id, .n_pages = r->n_pages};
+    }
+    while (fetch_reply_next(r, &pgno, &page)) {
+        int rv = take_page(n, pgno, page, &e);
+
+        if (rv != DUST_OK) {
+            report_err(&n->db->report, &e);
+            stop_receiving(n, true);
+            return;
+        }
+    }
+    t->tries = 0;
+    t->next_pgno += r->n;
+    if (t->next_pgno > t->head.n_pages) {
+        all_fetched(n);
+    } else {
+        request_pages(n);
+    }
+}
+
+void receiver_received(struct node *n, const struct note *note)
+{
+    struct transfer *t = &n->receiver->transfer;
+    struct fetch_reply r;
+    bool is_valid;
+
+    if (!is_awaited_reply(t, note)) {
         return;
     }
-    if (!fetch_reply_decode(note, t->next_pgno, t->replica->db->page_size, &r) ||
-        (t->known && (!vid_equal(&t->head.id, &r.id) || t->head.n_pages != r.n_pages))) {
+    if (note->code != DUST_OK) {
+        handle_refusal(n, note);
+        return;
+    }
+    is_valid = fetch_reply_decode(note, t->next_pgno, t->replica->db->page_size, &r);
+    if (!is_valid || has_version_changed(t, &r)) {
         start_over_soon(n);
         return;
     }
@@ -617,24 +666,7 @@ void receiver_received(struct node *n, const struct note *note)
         }
         return;
     }
-    if (!t->known) {
-        t->known = true;
-        t->head = (struct head_info){.index = r.index, .id = r.id, .n_pages = r.n_pages};
-    }
-    while (fetch_reply_next(&r, &pgno, &page)) {
-        if (take_page(n, pgno, page, &e) != DUST_OK) {
-            report_err(&n->db->report, &e);
-            stop_receiving(n, true);
-            return;
-        }
-    }
-    t->tries = 0;
-    t->next_pgno += r.n;
-    if (t->next_pgno > t->head.n_pages) {
-        all_fetched(n);
-    } else {
-        request_pages(n);
-    }
+    take_reply(n, &r);
 }
 
 void receiver_tick(struct node *n)
