@@ -91,7 +91,7 @@ struct name_use {
 static const struct name_use for_listening = {
     .must_be_local = true,
     .verb = "listen",
-    .remedy = "Check the *name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise",
+    .remedy = "Check the name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise",
 };
 
 static const struct name_use for_advertising = {
