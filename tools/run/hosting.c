@@ -177,31 +177,59 @@ static void settle_files(const char *path)
     settle_unwatched(&rules, first);
 }
 
+/* Returns whether a signal has asked this process to stop. */
+static bool await_next_tick(const char *path, bool is_behind)
+{
+    bool awaits_data = hosting_awaits_data(path);
+    int pause_ms = LOOK_MS;
+
+    if (awaits_data || is_behind) {
+        pause_ms = DATA_LOOK_MS;
+    }
+    return stop_wait(pause_ms) != 0;
+}
+
+static enum host_news tick(const struct launch_plan *plan, const char *path, pid_t program, bool *is_behind)
+{
+    bool has_changed_file = reload_watch_is_due();
+    enum host_news news;
+
+    if (has_changed_file) {
+        host_reload();
+    }
+    settle_files(path);
+    news = host_tick();
+    if (news == HOST_MUST_NOT_RUN && program != 0) { /* the program would serve the wrong data */
+        kill(program, SIGTERM);
+    }
+    if (news != HOST_RUNS) {
+        *is_behind = false;
+        return news;
+    }
+    *is_behind = catch_up_follow(plan, path, host_member());
+    if (member_state_is_ready(host_member())) { /* until then, files wait for their import */
+        plain_watch_tick_in_host(plan, path);
+    }
+    return news;
+}
+
 /* A member that has failed is left running, because the program may be able to do without it. */
 int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void))
 {
     enum host_news news = HOST_RUNS;
     bool is_behind = false;
 
-    while (news != HOST_MEMBER_HAS_LEFT &&
-           stop_wait(hosting_awaits_data(path) || is_behind ? DATA_LOOK_MS : LOOK_MS) == 0) {
+    while (news != HOST_MEMBER_HAS_LEFT) {
+        bool is_asked_to_stop = await_next_tick(path, is_behind);
+
+        if (is_asked_to_stop) {
+            break;
+        }
         if (is_over != NULL && is_over()) {
             break;
         }
-        if (news == HOST_MUST_NOT_RUN) {
-            continue;
-        }
-        if (reload_watch_is_due()) {
-            host_reload();
-        }
-        settle_files(path);
-        news = host_tick();
-        is_behind = news == HOST_RUNS && catch_up_follow(plan, path, host_member());
-        if (news == HOST_RUNS && member_state_is_ready(host_member())) { /* until then, files wait for their import */
-            plain_watch_tick_in_host(plan, path);
-        }
-        if (news == HOST_MUST_NOT_RUN && program != 0) { /* it would serve the wrong data */
-            kill(program, SIGTERM);
+        if (news != HOST_MUST_NOT_RUN) {
+            news = tick(plan, path, program, &is_behind);
         }
     }
     if (news != HOST_MEMBER_HAS_LEFT && news != HOST_MUST_NOT_RUN) {

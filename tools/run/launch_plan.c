@@ -280,31 +280,65 @@ static int check_lock(const struct request *r)
     return EXIT_OK;
 }
 
-/* For the flags that need the member to run from the start. An archive can wait for it. */
-static int check_member(struct launch_plan *plan)
+/* Returns a flag that needs the member to run from the start, or NULL. An archive can wait for the member. */
+static const char *flag_that_needs_member(const struct plan *host)
 {
-    const struct request *r = plan->host.request;
-    const char *flag = supervising_flag(r) != NULL      ? supervising_flag(r)
-                       : plan->host.http.listen != NULL ? "--http"
-                       : plan->host.has_feed            ? (r->changes ? "--changes" : "--webhook")
-                       : plan->host.restores            ? "--restore-if-empty"
-                                                        : NULL;
+    const char *flag = supervising_flag(host->request);
+
+    if (flag != NULL) {
+        return flag;
+    }
+    if (host->http.listen != NULL) {
+        return "--http";
+    }
+    if (host->has_feed) {
+        return host->request->changes ? "--changes" : "--webhook";
+    }
+    if (host->restores) {
+        return "--restore-if-empty";
+    }
+    return NULL;
+}
+
+static int check_without_member(struct plan *host, const char *flag)
+{
+    if (flag != NULL) {
+        return complain(EXIT_USAGE, "%s: " NEEDS_ONE_MEMBER, flag);
+    }
+    if (!host->archives) {
+        return EXIT_OK;
+    }
+    if (flags_any_given(host->request, GROUP_ARCHIVE) != NULL) {
+        return complain(EXIT_USAGE, "--archive: " NEEDS_ONE_MEMBER);
+    }
+    host->archives = false; /* the variable may be meant for another command */
+    log_warning("DUST_ARCHIVE has no effect: " NEEDS_ONE_MEMBER);
+    return EXIT_OK;
+}
+
+static bool can_start_member(const struct launch_plan *plan)
+{
     char first[REAL_PATH_SIZE];
 
-    if (plan->member == NULL && flag == NULL && plan->host.archives && flags_any_given(r, GROUP_ARCHIVE) == NULL) {
-        plan->host.archives = false; /* the variable may be meant for another command */
-        log_warning("DUST_ARCHIVE has no effect: " NEEDS_ONE_MEMBER);
+    if (plan->host.request->bind != NULL || is_member(plan->member)) {
+        return true;
+    }
+    return !plan->host.restores && directory_member_above(plan->member, first);
+}
+
+static int check_member(struct launch_plan *plan)
+{
+    const char *flag = flag_that_needs_member(&plan->host);
+    int exit_code;
+
+    if (plan->member == NULL) {
+        return check_without_member(&plan->host, flag);
+    }
+    if (flag == NULL || can_start_member(plan)) {
         return EXIT_OK;
     }
-    if (plan->member == NULL && (flag != NULL || plan->host.archives)) {
-        return complain(EXIT_USAGE, "%s: " NEEDS_ONE_MEMBER, flag != NULL ? flag : "--archive");
-    }
-    if (flag == NULL || r->bind != NULL || is_member(plan->member) ||
-        (!plan->host.restores && directory_member_above(plan->member, first))) {
-        return EXIT_OK;
-    }
-    return complain(plan->host.restores ? EXIT_USAGE : EXIT_NO_MEMBER,
-        "%s needs --bind HOST:PORT, because %s is not a member yet", flag, plan->member);
+    exit_code = plan->host.restores ? EXIT_USAGE : EXIT_NO_MEMBER;
+    return complain(exit_code, "%s needs --bind HOST:PORT, because %s is not a member yet", flag, plan->member);
 }
 
 /* `counts` has the databases that are not members, and those that are. */

@@ -54,7 +54,7 @@ struct monitor {
     int report_fd;  /* for the first host process; -1 if the program does not wait for it */
     bool first_has_exited;
     uint64_t last_seen_ms;
-    struct child hosts[HOSTS_MAX + 1]; /* the one after the last is written to */
+    struct child hosts[HOSTS_MAX];
     unsigned n_hosts;
 };
 
@@ -130,44 +130,109 @@ static pid_t fork_host(void)
     return pid;
 }
 
-/* A planned_member_fn. */
+/* A path turns into a link or an added database if the cluster that it joins has another first database. */
+static struct child *find_host(struct monitor *m, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    for (unsigned i = 0; i < m->n_hosts; i++) {
+        struct child *h = &m->hosts[i];
+
+        if (strcmp(h->path, path) == 0 || strcmp(first_database(h->path, first), path) == 0) {
+            return h;
+        }
+    }
+    return NULL;
+}
+
+/* Returns NULL if the table is full, or if there is no memory. */
+static struct child *add_host(struct monitor *m, const char *path, bool may_create)
+{
+    unsigned limit = m->serves ? 1 : HOSTS_MAX;
+    struct child *h;
+
+    if (m->n_hosts >= limit) {
+        return NULL;
+    }
+    h = &m->hosts[m->n_hosts];
+    h->path = strdup(path);
+    if (h->path == NULL) {
+        return NULL;
+    }
+    h->may_create = may_create;
+    m->n_hosts++;
+    return h;
+}
+
+/* Returns false while the process runs. *status changes only if this call has reaped it. */
+static bool reap_host(const struct child *h, int *status)
+{
+    if (h->pid == 0) {
+        return true;
+    }
+    return waitpid(h->pid, status, WNOHANG) != 0;
+}
+
+/* Returns the pid, or 0 if the fork has failed. */
+static pid_t start_host(struct host_process process)
+{
+    pid_t pid = fork_host();
+
+    if (pid < 0) {
+        return 0;
+    }
+    if (pid == 0) {
+        shared = NULL; /* the child does not inherit the segment */
+        host_process_run(process);
+    }
+    return pid;
+}
+
+static bool is_member_with_file(const char *path)
+{
+    struct stat st;
+
+    return is_member(path) && placeholder_stat(path, &st) == 0;
+}
+
+static void close_report(struct monitor *m)
+{
+    if (m->report_fd >= 0) {
+        close(m->report_fd);
+        m->report_fd = -1;
+    }
+}
+
+/* This planned_member_fn starts a host process for the member, unless one is running. */
 static void keep_hosted(void *ctx, const char *path, bool may_create)
 {
     struct monitor *m = ctx;
-    struct child *h = m->hosts;
     pid_t monitor = getpid();
     pid_t program = m->first_has_exited ? 0 : shared->program;
-    char first[REAL_PATH_SIZE];
+    struct child *h = find_host(m, path);
     int status = -1;
+    bool is_gone;
 
-    /* A path turns into a link or an added database if the cluster that it joins has another first database. */
-    while (
-        h < m->hosts + m->n_hosts && strcmp(h->path, path) != 0 && strcmp(first_database(h->path, first), path) != 0) {
-        h++;
+    if (h == NULL) {
+        h = add_host(m, path, may_create);
     }
-    if (h == m->hosts + m->n_hosts) {
-        h->path = m->n_hosts < (m->serves ? 1 : HOSTS_MAX) ? strdup(path) : NULL;
-        if (h->path == NULL) {
-            return;
-        }
-        h->may_create = may_create;
-        m->n_hosts++;
-    }
-    if (h->pid != 0 && waitpid(h->pid, &status, WNOHANG) == 0) {
+    if (h == NULL) {
         return;
     }
-    h->was_member = h->was_member || status == 0 || (is_member(path) && has_marks(path, false));
-    may_create = may_create && !h->was_member;
-    h->pid = may_create || (is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0) ? fork_host() : -1;
-    if (h->pid == 0) {
-        shared = NULL; /* it is not inherited */
-        host_process_run((struct host_process){m->plan, path, may_create, monitor, program, m->report_fd});
+    is_gone = reap_host(h, &status);
+    if (!is_gone) {
+        return;
     }
-    h->pid = h->pid > 0 ? h->pid : 0;
-    if (m->report_fd >= 0 &&
-        m->plan->host.patterns != NULL) { /* it is found first, and the program waits for it alone */
-        close(m->report_fd);
-        m->report_fd = -1;
+    h->pid = 0;
+    if (!h->was_member) {
+        h->was_member = status == 0 || (is_member(path) && has_marks(path, false));
+    }
+    may_create = may_create && !h->was_member;
+    if (may_create || is_member_with_file(path)) {
+        h->pid = start_host((struct host_process){m->plan, path, may_create, monitor, program, m->report_fd});
+    }
+    if (m->plan->host.patterns != NULL) { /* the plan's member is found first, and the program waits for it alone */
+        close_report(m);
     }
 }
 
@@ -185,10 +250,7 @@ static uint64_t search(struct monitor *m, bool deep)
     unsigned n_before = m->n_hosts;
 
     launch_plan_visit_members(m->plan, deep ? REACH_NEAR : REACH_EXPANSION, keep_hosted, m);
-    if (m->report_fd >= 0) {
-        close(m->report_fd);
-        m->report_fd = -1;
-    }
+    close_report(m);
     took_ms = m->n_hosts != n_before || deep ? 0 : clock_ms() - began_ms;
     return clock_ms() + (took_ms * SEARCH_PAUSE < SEARCH_MAX_MS ? took_ms * SEARCH_PAUSE : SEARCH_MAX_MS);
 }
@@ -229,51 +291,121 @@ void monitor_name_other_databases(void)
     }
 }
 
-static void watch(struct monitor *m)
+struct schedule {
+    uint64_t check_ms;  /* the host processes are next checked at this time */
+    uint64_t search_ms; /* no search for members begins before this time */
+    bool has_searched;
+};
+
+static bool is_search_due(const struct monitor *m, const struct schedule *schedule)
 {
-    const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
-    uint64_t check_ms = clock_ms() + (m->report_fd >= 0 ? 0 : START_DELAY_MS), search_ms = 0;
-    bool first_search = true;
+    if (!schedule->has_searched) {
+        return true;
+    }
+    if (clock_ms() < schedule->search_ms) {
+        return false;
+    }
+    return m->plan->host.patterns == NULL || !is_member(m->plan->member);
+}
+
+static void check_hosts_if_due(struct monitor *m, struct schedule *schedule)
+{
+    if (clock_ms() < schedule->check_ms) {
+        return;
+    }
+    restart_hosts(m);
+    if (is_search_due(m, schedule)) {
+        bool is_deep = !schedule->has_searched;
+
+        schedule->search_ms = search(m, is_deep);
+        schedule->has_searched = true;
+    }
+    schedule->check_ms = clock_ms() + SEARCH_MS;
+}
+
+static void handle_reloads(const struct monitor *m)
+{
+    bool has_changed_file = false;
+
+    if (m->n_hosts == 0) {
+        has_changed_file = reload_watch_is_due();
+    }
+    if (has_changed_file) {
+        hosting_reload_keys(m->plan);
+    }
+    if (hung_up) {
+        hung_up = 0;
+        signal_hosts(m, SIGHUP);
+    }
+}
+
+/* Two signals that arrive together count as one, and a host process that archives drops any but the monitor's. So the
+ * monitor repeats its signal. Returns the status of the process, or 0 if there was none. */
+static int await_serving_host(const struct monitor *m)
+{
     int status = 0;
 
-    m->last_seen_ms = clock_ms();
-    while ((!terminated || m->serves) && atomic_load(&shared->state) == MONITOR_RUNNING) {
-        if (!program_runs(m)) {
-            if (clock_ms() - m->last_seen_ms > EXEC_MS) {
-                break;
-            }
-        } else if (clock_ms() >= check_ms) {
-            restart_hosts(m);
-            if (first_search ||
-                (clock_ms() >= search_ms && (m->plan->host.patterns == NULL || !is_member(m->plan->member)))) {
-                search_ms = search(m, first_search);
-            }
-            first_search = false;
-            check_ms = clock_ms() + SEARCH_MS;
+    for (;;) {
+        bool is_gone = reap_host(&m->hosts[0], &status);
+
+        if (is_gone) {
+            return status;
         }
-        plain_watch_tick_without_member(m->plan);
-        if (m->n_hosts == 0 && reload_watch_is_due()) {
-            hosting_reload_keys(m->plan);
-        }
-        if (hung_up) {
-            hung_up = 0;
-            signal_hosts(m, SIGHUP);
-        }
-        syscall(SYS_futex, &shared->state, FUTEX_WAIT, MONITOR_RUNNING, &look, NULL, 0);
-        monitor_name_other_databases();
-    }
-    monitor_name_other_databases();
-    signal_hosts(m, SIGTERM);
-    /* Two signals that arrive together count as one, and a host process that archives drops any but the monitor's. */
-    while (m->serves && m->hosts[0].pid != 0 && waitpid(m->hosts[0].pid, &status, WNOHANG) == 0) {
         poll(NULL, 0, RESEND_MS);
         signal_hosts(m, SIGTERM);
+    }
+}
+
+static void stop_hosts(const struct monitor *m)
+{
+    int status = 0;
+    pid_t reaped;
+
+    signal_hosts(m, SIGTERM);
+    if (m->serves) {
+        status = await_serving_host(m);
     }
     if (status == 0) {
         atomic_store(&shared->is_upload_due, false);
     }
-    while (wait(NULL) > 0 || errno == EINTR) {
+    do {
+        reaped = wait(NULL);
+    } while (reaped > 0 || errno == EINTR);
+}
+
+static bool is_asked_to_stop(const struct monitor *m)
+{
+    if (terminated && !m->serves) {
+        return true;
     }
+    return atomic_load(&shared->state) != MONITOR_RUNNING;
+}
+
+static void watch(struct monitor *m)
+{
+    const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
+    struct schedule schedule = {.check_ms = clock_ms()};
+    bool program_waits = m->report_fd >= 0;
+
+    if (!program_waits) {
+        schedule.check_ms += START_DELAY_MS;
+    }
+    m->last_seen_ms = clock_ms();
+    while (!is_asked_to_stop(m)) {
+        bool is_running = program_runs(m);
+
+        if (is_running) {
+            check_hosts_if_due(m, &schedule);
+        } else if (clock_ms() - m->last_seen_ms > EXEC_MS) {
+            break;
+        }
+        plain_watch_tick_without_member(m->plan);
+        handle_reloads(m);
+        syscall(SYS_futex, &shared->state, FUTEX_WAIT, MONITOR_RUNNING, &look, NULL, 0);
+        monitor_name_other_databases();
+    }
+    monitor_name_other_databases();
+    stop_hosts(m);
 }
 
 static void run_monitor(struct monitor *m)

@@ -19,38 +19,71 @@
 #define LINK_INSTEAD                                                                                                   \
     "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
 
-/* As execvp looks for it. */
-static int find_program(const char *name, char out[PATH_MAX])
+/* Joins the first directory of *list and `name`, and moves *list past that directory. An empty entry means the current
+ * directory. Returns false if the result is too long. */
+static bool next_candidate(const char **list, const char *name, char out[PATH_MAX])
 {
-    const char *path = getenv("PATH");
-    bool there = false;
+    int n = (int)strcspn(*list, ":");
+    int length;
+
+    if (n == 0) {
+        length = snprintf(out, PATH_MAX, "./%s", name);
+    } else {
+        length = snprintf(out, PATH_MAX, "%.*s/%s", n, *list, name);
+    }
+    *list += n;
+    if (**list == ':') {
+        (*list)++;
+    }
+    return length < PATH_MAX;
+}
+
+static bool is_file(const char *path)
+{
     struct stat st;
 
-    if (strchr(name, '/') != NULL) {
-        snprintf(out, PATH_MAX, "%s", name);
-        return access(out, F_OK) != 0 ? complain(EXIT_NOT_FOUND, "there is no program %s. Check the path", name)
-               : access(out, X_OK) != 0
-                   ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: %s", name, strerror(errno))
-                   : EXIT_OK;
-    }
-    path = path != NULL ? path : "/usr/bin:/bin";
-    for (; *path != '\0'; path += strcspn(path, ":"), path += *path == ':') {
-        int n = (int)strcspn(path, ":");
+    return stat(path, &st) == 0 && !S_ISDIR(st.st_mode);
+}
 
-        if (snprintf(out, PATH_MAX, "%.*s/%s", n == 0 ? 1 : n, n == 0 ? "." : path, name) >= PATH_MAX) {
-            continue;
-        }
-        if (stat(out, &st) != 0 || S_ISDIR(st.st_mode)) {
+static int search_path(const char *name, char out[PATH_MAX])
+{
+    const char *list = getenv("PATH");
+    bool has_found_file = false;
+
+    if (list == NULL) {
+        list = "/usr/bin:/bin";
+    }
+    while (*list != '\0') {
+        bool fits = next_candidate(&list, name, out);
+
+        if (!fits || !is_file(out)) {
             continue;
         }
         if (access(out, X_OK) == 0) {
             return EXIT_OK;
         }
-        there = true;
+        has_found_file = true;
     }
-    return there
-               ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: the file in PATH lacks execute permission", name)
-               : complain(EXIT_NOT_FOUND, "there is no program %s in PATH", name);
+    if (has_found_file) {
+        return complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: the file in PATH lacks execute permission", name);
+    }
+    return complain(EXIT_NOT_FOUND, "there is no program %s in PATH", name);
+}
+
+/* It looks for the program as execvp does. */
+static int find_program(const char *name, char out[PATH_MAX])
+{
+    if (strchr(name, '/') == NULL) {
+        return search_path(name, out);
+    }
+    snprintf(out, PATH_MAX, "%s", name);
+    if (access(out, F_OK) != 0) {
+        return complain(EXIT_NOT_FOUND, "there is no program %s. Check the path", name);
+    }
+    if (access(out, X_OK) != 0) {
+        return complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: %s", name, strerror(errno));
+    }
+    return EXIT_OK;
 }
 
 static bool is_privileged(const char *path)
@@ -101,45 +134,79 @@ static int choose_preload(struct program *program, struct program_traits traits)
     return choose_library(program, preloading_find_run);
 }
 
-/* A program that was not said to need the view may also load dust itself, so it still runs where there is none. */
-static int choose_way(struct program *program, bool has_own_sqlite, enum filter_scope scope)
+/* It gives the program the view's filter, if that works on this machine. Returns a DUST_ code. */
+static int prepare_view(struct program *program, enum filter_scope scope, struct err *e)
 {
     static struct filter filter;
-    struct program_traits traits = has_own_sqlite ? (struct program_traits){0} : program_traits_of(program->path);
-    enum fit fit = has_own_sqlite ? FIT_NONE : preloading_fit(program->path);
-    struct err e;
+    char first[16];
+    int rv = filter_make(&filter, scope, e);
 
-    if ((fit != FIT_GOOD || traits.has_own_sqlite) && !is_privileged(program->path)) {
-        if (filter_make(&filter, scope, &e) == DUST_OK && filter_try(&filter, &e) == DUST_OK) {
-            char first[16];
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = filter_try(&filter, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    snprintf(first, sizeof first, "%d", filter.first);
+    setenv(FIRST_DESCRIPTOR_VARIABLE, first, 1); /* without it, reads are only slower */
+    program->filter = &filter;
+    return DUST_OK;
+}
 
-            snprintf(first, sizeof first, "%d", filter.first);
-            setenv(FIRST_DESCRIPTOR_VARIABLE, first, 1); /* without it, reads are only slower */
-            program->filter = &filter;
-            return choose_library(program, preloading_find_retry);
-        }
-        if (has_own_sqlite || (traits.has_own_sqlite && (traits.is_static || fit == FIT_NONE))) {
-            return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s. " LINK_INSTEAD, e.text);
-        }
-        if (fit == FIT_NONE) {
-            return complain(EXIT_FAILED,
-                "cannot run %s here, because the static command needs the view: %s. For a program that uses glibc and "
-                "the "
-                "system's libsqlite3, install dust from its deb or tarball, which need no view",
-                program->path, e.text);
-        }
-        if (traits.has_own_sqlite) {
-            log_warning(
-                "%s has its own SQLite, which dust cannot reach here: %s. " LINK_INSTEAD, program->path, e.text);
-        } else {
-            log_warning(
-                "dust replicates only those programs that %s starts which use the system's libsqlite3, because the "
-                "view "
-                "is not available: %s",
-                program->path, e.text);
-        }
+static int refuse_own_sqlite(const char *why)
+{
+    return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s. " LINK_INSTEAD, why);
+}
+
+/* A program that was not said to need the view may also load dust itself, so it still runs where there is none. */
+static int choose_without_view(struct program *program, struct program_traits traits, enum fit fit, const char *why)
+{
+    bool can_preload = !traits.is_static && fit != FIT_NONE;
+
+    if (traits.has_own_sqlite && !can_preload) {
+        return refuse_own_sqlite(why);
+    }
+    if (fit == FIT_NONE) {
+        return complain(EXIT_FAILED,
+            "cannot run %s here, because the static command needs the view: %s. For a program that uses glibc and "
+            "the system's libsqlite3, install dust from its deb or tarball, which need no view",
+            program->path, why);
+    }
+    if (traits.has_own_sqlite) {
+        log_warning("%s has its own SQLite, which dust cannot reach here: %s. " LINK_INSTEAD, program->path, why);
+    } else {
+        log_warning("dust replicates only those programs that %s starts which use the system's libsqlite3, because "
+                    "the view is not available: %s",
+            program->path, why);
     }
     return choose_preload(program, traits);
+}
+
+static int choose_way(struct program *program, bool is_view_required, enum filter_scope scope)
+{
+    struct program_traits traits = {0};
+    enum fit fit = FIT_NONE;
+    bool is_preload_enough;
+    struct err e;
+    int rv;
+
+    if (!is_view_required) {
+        traits = program_traits_of(program->path);
+        fit = preloading_fit(program->path);
+    }
+    is_preload_enough = fit == FIT_GOOD && !traits.has_own_sqlite;
+    if (is_preload_enough || is_privileged(program->path)) {
+        return choose_preload(program, traits);
+    }
+    rv = prepare_view(program, scope, &e);
+    if (rv == DUST_OK) {
+        return choose_library(program, preloading_find_retry);
+    }
+    if (is_view_required) {
+        return refuse_own_sqlite(e.text);
+    }
+    return choose_without_view(program, traits, fit, e.text);
 }
 
 int program_find(struct program *program, char **args, bool has_own_sqlite, enum filter_scope scope)

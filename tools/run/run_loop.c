@@ -167,42 +167,85 @@ static const char *why_not_taken(void)
     return sync_may_take_lock() ? "a majority of the voters does not answer" : "the files of --files are not ready";
 }
 
-/* Returns an exit code. EXIT_OK without a token: this process is to end. */
+struct lock_wait {
+    uint64_t began_ms, tried_ms;
+    uint64_t failing_since_ms; /* no try has returned DUST_AGAIN since this time */
+    uint64_t logged_holder;    /* it is 0 until the log has named a holder */
+    int logged_error;          /* it is DUST_OK until the log has named an error */
+};
+
+/* The last try has failed with `rv`. Returns EXIT_OK if the wait goes on. */
+static int check_may_wait(const struct loop *l, const struct lock_wait *w, int rv, const struct err *e)
+{
+    const struct lock_claim *h = &l->claim;
+    bool has_timed_out = !h->waits && w->tried_ms - w->began_ms >= NO_WAIT_MS;
+
+    if (rv == DUST_EXISTS) {
+        return complain(EXIT_BUSY, "another process holds the lock %s, so the program was not started", h->name);
+    }
+    if (sync_is_refused() && !l->request->restart) {
+        return complain(EXIT_FAILED, "the program was not started, because its files cannot be replicated");
+    }
+    if (is_hopeless(rv, w->tried_ms - w->failing_since_ms) || has_timed_out) {
+        const char *why = rv == DUST_AGAIN ? why_not_taken() : e->text;
+
+        return complain(EXIT_FAILED, "cannot take the lock %s: %s", h->name, why);
+    }
+    return EXIT_OK;
+}
+
+static void log_new_holder(struct lock_claim *h, struct lock_wait *w)
+{
+    uint64_t holder = holder_of(h);
+
+    if (holder != 0 && holder != w->logged_holder) {
+        w->logged_holder = holder;
+        log_notice("waiting for the lock %s, which member %llu holds", h->name, (unsigned long long)holder);
+    }
+}
+
+static void log_reason_to_wait(struct lock_claim *h, struct lock_wait *w, int rv, const struct err *e)
+{
+    bool is_new_error = rv != DUST_AGAIN && rv != w->logged_error;
+    bool has_lasted = w->tried_ms - w->failing_since_ms >= QUIET_MS;
+
+    if (rv == DUST_AGAIN && h->waits) {
+        log_new_holder(h, w);
+    } else if (is_new_error && has_lasted) {
+        w->logged_error = rv;
+        log_notice("waiting for the lock %s: %s", h->name, e->text);
+    }
+}
+
+/* Returns an exit code. If that is EXIT_OK and the claim has no token, this process is to end. */
 static int await_lock(struct loop *l)
 {
-    struct lock_claim *h = &l->claim;
-    uint64_t began_ms = clock_ms(), failing_ms = began_ms, named = 0;
-    int logged = DUST_OK;
+    uint64_t began_ms = clock_ms();
+    struct lock_wait w = {.began_ms = began_ms, .failing_since_ms = began_ms, .logged_error = DUST_OK};
+    bool has_logged_wait;
     struct err e;
 
-    for (; !is_to_end(l); poll(NULL, 0, CLAIM_LOOK_MS)) {
+    while (!is_to_end(l)) {
         int rv = try_lock(l, &e);
-        uint64_t now = clock_ms();
+        int exit_code;
 
-        failing_ms = rv == DUST_AGAIN ? now : failing_ms;
+        w.tried_ms = clock_ms();
         if (rv == DUST_OK) {
             break;
         }
-        if (rv == DUST_EXISTS) {
-            return complain(EXIT_BUSY, "another process holds the lock %s, so the program was not started", h->name);
+        if (rv == DUST_AGAIN) {
+            w.failing_since_ms = w.tried_ms;
         }
-        if (sync_is_refused() && !l->request->restart) {
-            return complain(EXIT_FAILED, "the program was not started, because its files cannot be replicated");
+        exit_code = check_may_wait(l, &w, rv, &e);
+        if (exit_code != EXIT_OK) {
+            return exit_code;
         }
-        if (is_hopeless(rv, now - failing_ms) || (!h->waits && now - began_ms >= NO_WAIT_MS)) {
-            return complain(
-                EXIT_FAILED, "cannot take the lock %s: %s", h->name, rv == DUST_AGAIN ? why_not_taken() : e.text);
-        }
-        if (rv == DUST_AGAIN && h->waits && holder_of(h) != named && holder_of(h) != 0) {
-            named = holder_of(h);
-            log_notice("waiting for the lock %s, which member %llu holds", h->name, (unsigned long long)named);
-        } else if (rv != DUST_AGAIN && rv != logged && now - failing_ms >= QUIET_MS) {
-            logged = rv;
-            log_notice("waiting for the lock %s: %s", h->name, e.text);
-        }
+        log_reason_to_wait(&l->claim, &w, rv, &e);
+        poll(NULL, 0, CLAIM_LOOK_MS);
     }
-    if (h->token != 0 && (named != 0 || logged != DUST_OK)) {
-        log_notice("took the lock %s; starting the program", h->name);
+    has_logged_wait = w.logged_holder != 0 || w.logged_error != DUST_OK;
+    if (l->claim.token != 0 && has_logged_wait) {
+        log_notice("took the lock %s; starting the program", l->claim.name);
     }
     return EXIT_OK;
 }
@@ -670,6 +713,47 @@ static void stay_while_needed(struct loop *l, uint64_t limit_ms)
     }
 }
 
+static void stay_after_last_run(struct loop *l, const struct program_end *end)
+{
+    if (l->claim.name == NULL || end->has_lapsed) {
+        return;
+    }
+    if (signals_stop_signal() != 0) {
+        stay_while_needed(l, STOP_STAY_MS);
+    } else if (end->status == 0) {
+        stay_while_needed(l, UINT64_MAX);
+    } else if (WIFEXITED(end->status)) {
+        stay_while_needed(l, stay_after_failure_ms(l));
+    }
+}
+
+/* Returns whether the program is to run again. */
+static bool run_unless_ending(struct loop *l, struct program_end *end)
+{
+    bool may_launch = false;
+
+    if (!l->has_left) {
+        may_launch = signals_launching();
+    }
+    if (!may_launch) {
+        *end = (struct program_end){.status = signals_stop_signal()};
+        return false;
+    }
+    return run_program(l, end);
+}
+
+static void release_after_run(struct loop *l, const struct program_end *end, bool runs_again)
+{
+    bool abandons_lock = end->has_lapsed && !runs_again;
+
+    sync_release();
+    if (l->claim.token != 0 && !abandons_lock) {
+        signals_limit_next_step();
+        claim_release(&l->claim);
+    }
+    l->claim.token = 0;
+}
+
 static int run_until_done(struct loop *l)
 {
     struct program_end end = {.status = 0};
@@ -684,18 +768,8 @@ static int run_until_done(struct loop *l)
         if (rv != EXIT_OK) {
             return W_EXITCODE(rv, 0);
         }
-        if (!l->has_left && signals_launching()) {
-            runs_again = run_program(l, &end);
-        } else {
-            runs_again = false;
-            end = (struct program_end){.status = signals_stop_signal()};
-        }
-        sync_release();
-        if (l->claim.token != 0 && (!end.has_lapsed || runs_again)) {
-            signals_limit_next_step();
-            claim_release(&l->claim);
-        }
-        l->claim.token = 0;
+        runs_again = run_unless_ending(l, &end);
+        release_after_run(l, &end, runs_again);
     }
     if (l->has_left) {
         log_notice("stopping, because the member has left its cluster");
@@ -704,11 +778,7 @@ static int run_until_done(struct loop *l)
     if (signals_stop_signal() == 0) {
         own_start_finished(end.status);
     }
-    if (l->claim.name != NULL && signals_stop_signal() != 0 && !end.has_lapsed) {
-        stay_while_needed(l, STOP_STAY_MS);
-    } else if (l->claim.name != NULL && WIFEXITED(end.status) && !end.has_lapsed) {
-        stay_while_needed(l, end.status == 0 ? UINT64_MAX : stay_after_failure_ms(l));
-    }
+    stay_after_last_run(l, &end);
     return end.status;
 }
 
