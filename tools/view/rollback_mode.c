@@ -320,34 +320,74 @@ static int lock_shared(struct view *v, const struct caller *c)
     return v->state == VIEW_COMMITTING || copy_is_stale(&v->copy) ? EAGAIN : 0;
 }
 
-int rollback_mode_lock(struct view *v, const struct caller *c, const struct flock *lock)
+static int lock_to_read(struct view *v, const struct caller *c, const struct flock *lock)
 {
-    if (!rollback_mode_settle(v) && lock->l_type != F_UNLCK) {
-        return EAGAIN;
+    if (lock->l_start == LOCK_BYTE_SHARED) {
+        return lock_shared(v, c);
     }
-    if (lock->l_type == F_WRLCK && v->is_cut_off) {
+    if (lock->l_start == LOCK_BYTE_PENDING) {
+        early_lock_take(v, c);
+    }
+    return 0;
+}
+
+static int lock_to_write(struct view *v, const struct caller *c, const struct flock *lock)
+{
+    if (v->is_cut_off) {
         return view_refuse_cut_off(v);
     }
-    if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_PENDING) {
-        early_lock_take(v, c);
-        return 0;
+    if (lock->l_start == LOCK_BYTE_RESERVED) {
+        bool is_renewed = view_renew_grant(v, c);
+
+        if (is_renewed) {
+            return 0;
+        }
+        return begin_writing(v, c);
     }
-    if (lock->l_type == F_UNLCK && lock_covers(lock, LOCK_BYTE_SHARED)) {
+    if (lock->l_start == LOCK_BYTE_SHARED && v->state == VIEW_IDLE) {
+        return lock_shared(v, c); /* the VFS unix-excl takes only this lock */
+    }
+    return 0;
+}
+
+static bool releases_writers_lock(const struct view *v, const struct caller *c, const struct flock *lock)
+{
+    if (v->state != VIEW_WRITING || !lock_covers(lock, LOCK_BYTE_RESERVED)) {
+        return false;
+    }
+    if (lock->l_len == 2) { /* only a writer releases just PENDING and RESERVED */
+        return true;
+    }
+    return (int)c->args[0] == v->txn.fd && is_writers(v, c);
+}
+
+static void unlock(struct view *v, const struct caller *c, const struct flock *lock)
+{
+    if (lock_covers(lock, LOCK_BYTE_SHARED)) {
         early_lock_release(v, c);
         view_note_unlock(v, c);
     }
-    if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_SHARED) {
-        return lock_shared(v, c);
-    }
-    if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_RESERVED) {
-        return view_renew_grant(v, c) ? 0 : begin_writing(v, c);
-    }
-    if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_SHARED && v->state == VIEW_IDLE) {
-        return lock_shared(v, c); /* the only lock that the VFS unix-excl takes */
-    }
-    if (lock->l_type == F_UNLCK && v->state == VIEW_WRITING && lock_covers(lock, LOCK_BYTE_RESERVED) &&
-        (lock->l_len == 2 || ((int)c->args[0] == v->txn.fd && is_writers(v, c)))) {
+    if (releases_writers_lock(v, c, lock)) {
         drop_transaction(v, 0);
+    }
+}
+
+int rollback_mode_lock(struct view *v, const struct caller *c, const struct flock *lock)
+{
+    bool is_settled = rollback_mode_settle(v);
+
+    if (lock->l_type == F_UNLCK) {
+        unlock(v, c, lock);
+        return 0;
+    }
+    if (!is_settled) {
+        return EAGAIN;
+    }
+    if (lock->l_type == F_RDLCK) {
+        return lock_to_read(v, c, lock);
+    }
+    if (lock->l_type == F_WRLCK) {
+        return lock_to_write(v, c, lock);
     }
     return 0;
 }

@@ -24,38 +24,85 @@
 
 /* ---- following the member ---- */
 
+struct follow_state {
+    uint64_t index, kept_lease_ms;
+    bool has_advanced;  /* the last wait has changed `index` */
+    bool was_held_back; /* the view was behind, but had to keep quiet */
+    bool is_awaited;    /* commits wait for the view, so it does not gather them */
+};
+
+static void await_commits(struct view *v, struct follow_state *f)
+{
+    unsigned wait_ms = f->was_held_back ? GATHER_MS : TICK_MS;
+    uint64_t before = f->index;
+    struct err e;
+    int rv = member_api->wait(v->watcher.f, &f->index, wait_ms, &e);
+
+    f->has_advanced = f->index != before;
+    if (member_api->has_left(v->watcher.f)) { /* its index stays behind the member's, so the wait ends at once */
+        poll(NULL, 0, TICK_MS);
+    } else if (rv != DUST_OK) {
+        poll(NULL, 0, (int)wait_ms);
+    } else if (f->has_advanced && !f->is_awaited) {
+        poll(NULL, 0, GATHER_MS);
+    }
+}
+
+/* The caller holds the mutex. */
+static void keep_lease_if_due(struct view *v, struct follow_state *f)
+{
+    bool is_due = v->status_page->lease_at != 0 && clock_ms() - f->kept_lease_ms >= KEEP_LEASE_MS;
+
+    if (is_due && view_is_lent(v)) {
+        member_api->keep_lease(v->shown);
+        f->kept_lease_ms = clock_ms();
+    }
+}
+
+static bool is_quiet(const struct view *v)
+{
+    return clock_ms() < v->quiet_until_ms;
+}
+
+/* The caller holds the mutex. */
+static void plan_next_wait(struct view *v, struct follow_state *f)
+{
+    bool is_following = view_pace(v) == MIRROR_FOLLOWING;
+
+    f->is_awaited = is_following && (!f->has_advanced || !member_api->is_newest(v->shown));
+    f->was_held_back = is_quiet(v) && !member_api->is_newest(v->shown);
+}
+
+/* The caller holds the mutex. */
+static void refresh_unless_quiet(struct view *v, const struct follow_state *f)
+{
+    bool is_refreshed;
+
+    if (is_quiet(v)) {
+        view_settle(v);
+        return;
+    }
+    is_refreshed = view_refresh(v);
+    if (is_refreshed && v->form.is_wal && !f->has_advanced) {
+        wal_tidy(v);
+    }
+}
+
 static void *follow(void *arg)
 {
     struct view *v = arg;
-    uint64_t index = 0, kept_lease_ms = 0;
-    bool was_held_back = false, is_awaited = false;
-    struct err e;
+    struct follow_state f = {.index = 0};
 
     while (!v->is_closing) {
-        uint64_t before = index;
-        int rv = member_api->wait(v->watcher.f, &index, was_held_back ? GATHER_MS : TICK_MS, &e);
-
-        if (member_api->has_left(v->watcher.f)) { /* its index stays behind the member's, so the wait ends at once */
-            poll(NULL, 0, TICK_MS);
-        } else if (rv != DUST_OK || (index != before && !is_awaited)) {
-            poll(NULL, 0, rv == DUST_OK || was_held_back ? GATHER_MS : (int)TICK_MS);
-        }
+        await_commits(v, &f);
         if (v->confirmed != NULL) {
             confirmed_sweep(v->confirmed);
         }
         pthread_mutex_lock(&v->mutex);
         view_tick_transaction(v);
-        if (v->status_page->lease_at != 0 && clock_ms() - kept_lease_ms >= KEEP_LEASE_MS && view_is_lent(v)) {
-            member_api->keep_lease(v->shown);
-            kept_lease_ms = clock_ms();
-        }
-        is_awaited = view_pace(v) == MIRROR_FOLLOWING && (index == before || !member_api->is_newest(v->shown));
-        was_held_back = clock_ms() < v->quiet_until_ms && !member_api->is_newest(v->shown);
-        if (clock_ms() < v->quiet_until_ms) {
-            view_settle(v);
-        } else if (view_refresh(v) && v->form.is_wal && index == before) {
-            wal_tidy(v);
-        }
+        keep_lease_if_due(v, &f);
+        plan_next_wait(v, &f);
+        refresh_unless_quiet(v, &f);
         view_tick_stuck(v);
         view_unlock(v);
     }

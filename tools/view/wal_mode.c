@@ -304,23 +304,75 @@ static int check_wal_write(struct view *v, const uint8_t *bytes, size_t n, uint6
     return view_refuse_if(v, written_check_wal(bytes, n, offset, v->facts.page_size));
 }
 
-static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
+static uint64_t end_of_commit_frame(const struct view *v)
 {
-    uint64_t frame_bytes = WAL_FRAME_HEADER_BYTES + v->facts.page_size;
+    return frame_offset(v, v->commit_frame + 1);
+}
+
+/* SQLite corrects checksums, or pads the WAL. */
+static int write_after_commit(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    bool is_beyond_commit = offset + n > end_of_commit_frame(v);
     int error;
 
-    if (v->state == VIEW_COMMITTED) { /* SQLite corrects checksums, or pads the WAL */
-        if (offset + n > frame_offset(v, v->commit_frame + 1) && committed_frames(v) >= v->commit_frame) {
-            return view_refuse_unlocked_write(v);
-        }
-        error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
-        return error != 0 ? EIO : 0; /* SQLITE_FULL would tell the program that nothing was committed */
+    if (is_beyond_commit && committed_frames(v) >= v->commit_frame) {
+        return view_refuse_unlocked_write(v);
+    }
+    error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
+    if (error != 0) {
+        return EIO; /* SQLITE_FULL would tell the program that nothing was committed */
+    }
+    return 0;
+}
+
+static int check_writer(struct view *v)
+{
+    bool may_write;
+
+    if (v->state == VIEW_WRITING) {
+        return 0;
     }
     if (v->state > VIEW_WRITING) {
         return EIO;
     }
-    if (v->state != VIEW_WRITING && !may_write_without_grant(v)) {
+    may_write = may_write_without_grant(v);
+    if (!may_write) {
         return view_refuse_unlocked_write(v);
+    }
+    return 0;
+}
+
+/* A frame begins with its page number. The size of the database follows, which is 0 except in a commit frame. */
+static void note_if_frame_header(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    uint64_t frame_bytes = WAL_FRAME_HEADER_BYTES + v->facts.page_size;
+    uint64_t offset_in_frames = offset - WAL_HEADER_BYTES;
+    bool begins_frame = offset_in_frames % frame_bytes == 0;
+
+    if (!begins_frame || n < 2 * sizeof(uint32_t)) {
+        return;
+    }
+    v->commit_pgno = get_be32(bytes);
+    v->commit_pages = get_be32(bytes + sizeof(uint32_t));
+    if (v->commit_pages == 0) {
+        v->commit_frame = 0;
+    } else {
+        v->commit_frame = (uint32_t)(offset_in_frames / frame_bytes) + 1;
+    }
+}
+
+static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    bool restarts_wal = offset < WAL_HEADER_BYTES;
+    bool completes_commit;
+    int error;
+
+    if (v->state == VIEW_COMMITTED) {
+        return write_after_commit(v, bytes, n, offset);
+    }
+    error = check_writer(v);
+    if (error != 0) {
+        return error;
     }
     v->txn.has_written = true;
     error = check_wal_write(v, bytes, n, offset);
@@ -328,17 +380,19 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
         return error;
     }
     error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
-    if (error != 0 || offset < WAL_HEADER_BYTES) {
+    if (restarts_wal) {
+        v->exclusive_frames = 0;
+    }
+    if (error != 0 || restarts_wal) {
         v->commit_frame = 0;
-        v->exclusive_frames = offset < WAL_HEADER_BYTES ? 0 : v->exclusive_frames;
         return error;
     }
-    if ((offset - WAL_HEADER_BYTES) % frame_bytes == 0 && n >= 8) {
-        v->commit_pgno = get_be32(bytes);
-        v->commit_pages = get_be32(bytes + 4);
-        v->commit_frame = v->commit_pages != 0 ? (uint32_t)((offset - WAL_HEADER_BYTES) / frame_bytes) + 1 : 0;
+    note_if_frame_header(v, bytes, n, offset);
+    completes_commit = v->commit_frame != 0 && offset + n == end_of_commit_frame(v);
+    if (completes_commit) {
+        return commit(v, c);
     }
-    return v->commit_frame != 0 && offset + n == frame_offset(v, v->commit_frame + 1) ? commit(v, c) : 0;
+    return 0;
 }
 
 static bool is_checkpointing(const struct view *v)
