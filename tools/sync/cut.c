@@ -57,33 +57,81 @@ static void note_if_busy(struct cut *c, const struct change *change)
  * file with hard links counts too, because any event may be about it. */
 enum listing { LISTED_NOTHING, LISTED_NEW, LISTED_OLD };
 
+static void enter_round(struct change *change, unsigned round)
+{
+    bool is_first_read = change->round == 0;
+    bool was_in_previous_round = change->round == round - 1;
+
+    if (is_first_read) {
+        change->is_new = round > 1 && (change->taken_mask & IN_CREATE) != 0;
+    }
+    if ((change->taken_mask & IN_MOVED_TO) != 0) {
+        change->is_new = false;
+    }
+    if (was_in_previous_round) {
+        change->streak++;
+    } else {
+        change->streak = 1;
+    }
+    change->round = round;
+}
+
+static uint32_t mask_to_read(const struct cut *c, const struct change *change)
+{
+    bool was_written_and_closed = change->taken_mask == (IN_MODIFY | IN_CLOSE_WRITE);
+
+    if (was_written_and_closed && is_busy(c, change)) {
+        return IN_MODIFY; /* some programs open their log for each line */
+    }
+    return change->taken_mask;
+}
+
+/* Returns whether the path was found. */
+static bool read_path(struct sync *s, struct capture *capture, const char *key, uint32_t mask)
+{
+    bool may_go_on;
+
+    capture->has_listed = false;
+    capture->has_read_link = false;
+    may_go_on = sync_tend(s);
+    if (!may_go_on) {
+        return false;
+    }
+    return capture_path(s, capture, key, mask);
+}
+
+static void mark_for_retry(struct sync *s, struct capture *capture, const char *key, uint32_t mask)
+{
+    if (capture->has_listed) {
+        mask |= CHANGE_BELOW;
+    }
+    watcher_mark(s, &capture->watcher, key, mask);
+}
+
+static bool counts_as_listing(const struct cut *c, const struct change *change)
+{
+    if (c->capture.has_listed) {
+        return true;
+    }
+    return c->capture.has_read_link && !is_busy(c, change);
+}
+
 static enum listing read_round(struct sync *s, struct cut *c)
 {
-    struct watcher *w = &c->capture.watcher;
     enum listing listing = LISTED_NOTHING;
 
     c->round++;
-    for (struct change *change = watcher_take(w); change != NULL; change = change->next_taken) {
-        uint32_t mask = change->taken_mask;
-        bool counts_as_listing;
+    for (struct change *change = watcher_take(&c->capture.watcher); change != NULL; change = change->next_taken) {
+        uint32_t mask;
 
-        if (change->round == 0) {
-            change->is_new = c->round > 1 && (mask & IN_CREATE) != 0;
-        }
-        change->is_new = change->is_new && (mask & IN_MOVED_TO) == 0;
-        change->streak = change->round == c->round - 1 ? change->streak + 1 : 1;
-        change->round = c->round;
-        if (mask == (IN_MODIFY | IN_CLOSE_WRITE) && is_busy(c, change)) {
-            mask = IN_MODIFY; /* some programs open their log for each line */
-        }
-        c->capture.has_listed = c->capture.has_read_link = false;
-        change->was_found = sync_tend(s) && capture_path(s, &c->capture, change->key, mask);
-        counts_as_listing = c->capture.has_listed || (c->capture.has_read_link && !is_busy(c, change));
-        if (counts_as_listing && listing != LISTED_OLD) {
+        enter_round(change, c->round);
+        mask = mask_to_read(c, change);
+        change->was_found = read_path(s, &c->capture, change->key, mask);
+        if (counts_as_listing(c, change) && listing != LISTED_OLD) {
             listing = change->is_new ? LISTED_NEW : LISTED_OLD;
         }
         if (!sync_ok(s)) {
-            watcher_mark(s, w, change->key, mask | (c->capture.has_listed ? CHANGE_BELOW : 0));
+            mark_for_retry(s, &c->capture, change->key, mask);
         }
     }
     return listing;
@@ -114,32 +162,48 @@ struct verdict {
     const struct change *obstacle;       /* a conflict that is never accepted beside other changes */
 };
 
+static bool is_busy_under_either_name(const struct cut *c, const struct change *change)
+{
+    if (is_busy(c, change)) {
+        return true;
+    }
+    return change->renamed_to != NULL && is_busy(c, change->renamed_to);
+}
+
+static void judge_change(const struct cut *c, const struct change *change, enum listing listing, struct verdict *v)
+{
+    bool is_busy_path = is_busy_under_either_name(c, change);
+    bool is_conflict = listing == LISTED_OLD || conflicts(c, change);
+    bool may_have_been_read = is_conflict || listing == LISTED_NEW;
+    bool is_new_path = change->is_new && (change->mask & IN_MOVED_TO) == 0;
+    bool is_written_in_place = (change->mask & ~(uint32_t)WRITES_IN_PLACE) == 0;
+
+    if (!is_busy_path && change->first_event < v->first_other) {
+        v->first_other = change->first_event;
+    }
+    if (may_have_been_read && change->last_event > v->last_conflict) {
+        v->last_conflict = change->last_event;
+    }
+    if (!is_conflict) {
+        return;
+    }
+    if (is_new_path && listing != LISTED_OLD) {
+        v->has_new_conflict = true;
+    } else if (!is_busy_path || !is_written_in_place) {
+        v->obstacle = change;
+    }
+}
+
 static struct verdict judge_round(struct cut *c, enum listing listing)
 {
     struct verdict v = {.first_other = UINT64_MAX, .has_new_conflict = listing == LISTED_NEW};
 
     for (const struct change *change = c->capture.watcher.pending; change != NULL; change = change->next) {
-        bool is_busy_path;
-
         if (is_not_waited_for(c, change)) {
             continue;
         }
         note_if_busy(c, change);
-        is_busy_path = is_busy(c, change) || (change->renamed_to != NULL && is_busy(c, change->renamed_to));
-        if (!is_busy_path && change->first_event < v.first_other) {
-            v.first_other = change->first_event;
-        }
-        if ((listing != LISTED_NOTHING || conflicts(c, change)) && change->last_event > v.last_conflict) {
-            v.last_conflict = change->last_event;
-        }
-        if (listing != LISTED_OLD && !conflicts(c, change)) {
-            continue;
-        }
-        if (listing != LISTED_OLD && change->is_new && (change->mask & IN_MOVED_TO) == 0) {
-            v.has_new_conflict = true;
-        } else if (!is_busy_path || (change->mask & ~(uint32_t)WRITES_IN_PLACE) != 0) {
-            v.obstacle = change;
-        }
+        judge_change(c, change, listing, &v);
     }
     return v;
 }

@@ -54,39 +54,61 @@ static void write_status(struct sync *s, struct reporting *r)
     sync_status_write(&r->file, s->settings->first, &r->status);
 }
 
-static void report(struct sync *s, struct reporting *r, enum sync_wait wait, const char *problem, bool may_pass)
+static void log_if_new(struct reporting *r, const char *problem)
+{
+    if (problem[0] == '\0' || strcmp(problem, r->logged) == 0) {
+        return;
+    }
+    if (r->status.is_holder) {
+        log_warning("cannot store the program's files: %s", problem);
+    } else {
+        log_warning("this member leaves the lock to others because of its files: %s", problem);
+    }
+    snprintf(r->logged, sizeof r->logged, "%s", problem);
+}
+
+/* The status names one file that was set aside, and keeps that name while the file exists. */
+static void find_set_aside(struct sync *s, struct sync_status *status)
 {
     char path[FULL_PATH_SIZE];
+    struct stat st;
+
+    if (lstat(status->set_aside, &st) != 0) {
+        status->set_aside[0] = '\0';
+    }
+    for (unsigned i = 0; i < s->n_directories && status->set_aside[0] == '\0'; i++) {
+        const char *root = set_aside_path(s, &s->directories[i], path);
+
+        tree_walk(root, SET_ASIDE_DEPTH, find_file, status->set_aside);
+    }
+}
+
+static void report(struct sync *s, struct reporting *r, enum sync_wait wait, const char *problem, bool may_pass)
+{
     uint64_t now_ms = clock_ms();
+    bool holder_will_retry = r->status.is_holder && may_pass;
+    bool is_too_early, is_due;
 
     if (wait == SYNC_WAIT_NONE || r->problem_ms == 0) {
         r->problem_ms = now_ms;
     }
-    if (wait == SYNC_WAIT_NONE || (may_pass && now_ms - r->problem_ms < QUIET_MS)) {
+    is_too_early = may_pass && now_ms - r->problem_ms < QUIET_MS;
+    if (wait == SYNC_WAIT_NONE || is_too_early) {
         problem = "";
     }
-    if (problem[0] != '\0' && strcmp(problem, r->logged) != 0) {
-        log_warning("%s: %s",
-            r->status.is_holder ? "cannot store the program's files"
-                                : "this member leaves the lock to others because of its files",
-            problem);
-        snprintf(r->logged, sizeof r->logged, "%s", problem);
-    }
+    log_if_new(r, problem);
     r->status.wait = wait;
     snprintf(r->status.problem, sizeof r->status.problem, "%s", problem);
-    if (now_ms - r->written_ms >= REPORT_MS || problem[0] != '\0') {
-        r->written_ms = now_ms;
-        if (lstat(r->status.set_aside, &(struct stat){0}) != 0) {
-            r->status.set_aside[0] = '\0';
-        }
-        for (unsigned i = 0; i < s->n_directories && r->status.set_aside[0] == '\0'; i++) {
-            tree_walk(set_aside_path(s, &s->directories[i], path), SET_ASIDE_DEPTH, find_file, r->status.set_aside);
-        }
-        if (!(r->status.is_holder && may_pass)) {
-            tell_members(s, &r->status);
-        }
-        write_status(s, r);
+    is_due = now_ms - r->written_ms >= REPORT_MS || problem[0] != '\0';
+    if (!is_due) {
+        return;
     }
+    r->written_ms = now_ms;
+    find_set_aside(s, &r->status);
+    if (!holder_will_retry) {
+        tell_members(s, &r->status);
+    }
+    write_status(s, r);
 }
 
 void reporting_begin_following(struct sync *s, struct reporting *r)

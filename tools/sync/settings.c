@@ -53,23 +53,62 @@ const char *path_below(const char *directory, const char *path)
     return strncmp(directory, path, n) == 0 && (path[n] == '\0' || path[n] == '/') ? path + n : NULL;
 }
 
+/* The component is the first `n` bytes of `name`. */
+static void apply_component(char path[PATH_MAX], const char *name, size_t n)
+{
+    size_t length = strlen(path);
+    bool is_current = n == 1 && name[0] == '.';
+    bool is_parent = n == 2 && strncmp(name, "..", n) == 0;
+
+    if (is_current) {
+        return;
+    }
+    if (!is_parent) {
+        snprintf(path + length, PATH_MAX - length, "/%.*s", (int)n, name);
+    } else if (length != 0) {
+        *strrchr(path, '/') = '\0';
+    }
+}
+
+/* The root directory becomes an empty text, so that a slash and a name can follow. */
+static void copy_as_prefix(const char *path, char out[PATH_MAX])
+{
+    if (strcmp(path, "/") == 0) {
+        out[0] = '\0';
+    } else {
+        snprintf(out, PATH_MAX, "%s", path);
+    }
+}
+
+/* A path that does not exist stays as it is. */
+static void follow_links(char path[PATH_MAX])
+{
+    char buffer[PATH_MAX];
+    const char *real = realpath(path, buffer);
+
+    if (real != NULL) {
+        copy_as_prefix(real, path);
+    }
+}
+
 /* The path need not exist. A link at its end is followed only with `follows`. The root directory becomes an empty text. */
 static void resolve(const char *base, const char *path, bool follows, char out[PATH_MAX])
 {
-    char real[PATH_MAX];
+    if (path[0] == '/') {
+        base = "/";
+    }
+    copy_as_prefix(base, out);
+    path += strspn(path, "/");
+    while (*path != '\0') {
+        size_t n = strcspn(path, "/");
+        bool is_last;
 
-    snprintf(out, PATH_MAX, "%s", path[0] == '/' || strcmp(base, "/") == 0 ? "" : base);
-    for (path += strspn(path, "/"); *path != '\0';) {
-        size_t n = strcspn(path, "/"), length = strlen(out);
-
-        if (n == 2 && strncmp(path, "..", n) == 0) {
-            *(length != 0 ? strrchr(out, '/') : out) = '\0';
-        } else if (n != 1 || path[0] != '.') {
-            snprintf(out + length, PATH_MAX - length, "/%.*s", (int)n, path);
-        }
-        path += n + strspn(path + n, "/");
-        if ((follows || *path != '\0') && realpath(out, real) != NULL) {
-            snprintf(out, PATH_MAX, "%s", real[1] != '\0' ? real : "");
+        apply_component(out, path, n);
+        path += n;
+        path += strspn(path, "/");
+        is_last = *path == '\0';
+        if (follows || !is_last) {
+            follow_links(out);
         }
     }
 }

@@ -86,39 +86,60 @@ static void note_if_refused(const struct sync *s)
 
 /* ---- following ---- */
 
+/* A pass goes over all the directories once. */
+struct follow_pass {
+    bool compares_all, is_last_holder, scans;
+    bool has_skipped; /* entries were left out, because a kept file stands in their directory's place */
+    uint64_t scan_ms; /* the scans have taken this long */
+};
+
 /* The member that last held the lock keeps its local files until the next holder is known. A directory that is no longer
  * replicated still gets the changes that were stored before. */
+static void follow_directory(struct sync *s, struct sync_directory *d, struct follow_pass *pass)
+{
+    struct follow f = {.out.keeps_local = !d->is_seeded || pass->is_last_holder};
+
+    if (d->is_seeded && pass->compares_all) {
+        manifest_add_directory(s, d);
+        follow_all(s, d, &f);
+    } else if (d->is_known && s->local.seq != s->stored.seq) {
+        follow_changes(s, d, &f);
+    }
+    if (!d->is_seeded) {
+        return;
+    }
+    if (pass->scans || f.out.lacks_parent) {
+        uint64_t began_ms = clock_ms();
+
+        follow_scan(s, d, &f);
+        pass->scan_ms += clock_ms() - began_ms;
+    }
+    if (pass->is_last_holder && f.out.lacks_parent) {
+        pass->has_skipped = true;
+    }
+}
+
 static void follow_directories(struct worker *w)
 {
     struct sync *s = &w->sync;
-    bool compares_all = w->compared_epoch != s->stored.epoch || s->local.seq < s->stored.pruned_seq;
-    bool is_last_holder = s->stored.holder == s->member;
-    bool scans = !is_last_holder && (compares_all || clock_ms() >= w->next_scan_ms);
-    bool has_skipped = false; /* entries below a kept file that stands in their directory's place */
-    uint64_t scan_ms = 0;
+    bool is_new_epoch = w->compared_epoch != s->stored.epoch;
+    bool has_missed_changes = s->local.seq < s->stored.pruned_seq;
+    struct follow_pass pass = {
+        .compares_all = is_new_epoch || has_missed_changes, .is_last_holder = s->stored.holder == s->member};
 
-    for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
-        struct follow f = {.out.keeps_local = !d->is_seeded || is_last_holder};
-
-        if (d->is_seeded && compares_all) {
-            manifest_add_directory(s, d);
-            follow_all(s, d, &f);
-        } else if (d->is_known && s->local.seq != s->stored.seq) {
-            follow_changes(s, d, &f);
-        }
-        if (d->is_seeded && (scans || f.out.lacks_parent)) {
-            uint64_t began_ms = clock_ms();
-
-            follow_scan(s, d, &f);
-            scan_ms += clock_ms() - began_ms;
-        }
-        has_skipped = has_skipped || (d->is_seeded && is_last_holder && f.out.lacks_parent);
+    if (!pass.is_last_holder) {
+        pass.scans = pass.compares_all || clock_ms() >= w->next_scan_ms;
     }
-    if (scans || is_last_holder) {
-        w->next_scan_ms = is_last_holder ? 0 : clock_ms() + SCAN_MS + SCAN_SHARE * scan_ms;
+    for (unsigned i = 0; i < s->n_directories; i++) {
+        follow_directory(s, &s->directories[i], &pass);
+    }
+    if (pass.is_last_holder) {
+        w->next_scan_ms = 0;
+    } else if (pass.scans) {
+        w->next_scan_ms = clock_ms() + SCAN_MS + SCAN_SHARE * pass.scan_ms;
     }
     if (sync_ok(s)) {
-        w->compared_epoch = has_skipped ? 0 : s->stored.epoch;
+        w->compared_epoch = pass.has_skipped ? 0 : s->stored.epoch;
         s->local.seq = s->stored.seq;
     }
     manifest_save(s);
