@@ -43,31 +43,68 @@ static int fail(int fd, int error)
     return -1;
 }
 
+static int open_staged(const char *file, int flags)
+{
+    struct helper_answer answer = helper_ask(HELPER_OVERWRITE, file, NULL, flags);
+    int fd_flags = (flags & O_CLOEXEC) != 0 ? FD_CLOEXEC : 0;
+
+    if (answer.fd < 0) {
+        int error = answer.error > 0 ? answer.error : EIO;
+
+        return fail(-1, error);
+    }
+    fcntl(answer.fd, F_SETFD, fd_flags);
+    return answer.fd;
+}
+
 /* A file under a new name is written in place. Nothing waits for its note but the cluster, so the open goes on without one. */
+static int open_in_place(const char *file, int flags, int mode, struct pending *p)
+{
+    int fd = open(file, flags | NOT_SQLITES, mode);
+    const char *member;
+
+    if (fd < 0) {
+        return fd;
+    }
+    snprintf(p->path, sizeof p->path, "%s", file);
+    member = placeholder_exists(file) ? file : program.member;
+    (void)pending_begin(member, p, fd);
+    return fd;
+}
+
+static bool needs_staging(const char *file)
+{
+    if (names_is_journal(file)) {
+        return true;
+    }
+    return names_is_member(file) && !placeholder_exists(file);
+}
+
 static int open_to_write(const char *file, int flags, int mode)
 {
     struct pending p = {.token = program.token, .run = program.run, .writer = getpid()};
-    int error = program.has_view || names_is_database(file) ? 0 : program_settle(PENDING_POLL, file), fd;
-    bool is_staged = names_is_journal(file) || (names_is_member(file) && !placeholder_exists(file));
+    bool is_staged, keeps_content;
+    int error = 0, fd;
 
+    if (!program.has_view && !names_is_database(file)) {
+        error = program_settle(PENDING_POLL, file);
+    }
+    is_staged = needs_staging(file);
     if (error != 0) {
         return fail(-1, error);
     }
-    if (is_staged && !program.has_view) {
-        struct helper_answer answer = helper_ask(HELPER_OVERWRITE, file, NULL, flags);
-
-        if (answer.fd < 0) {
-            return fail(-1, answer.error > 0 ? answer.error : EIO);
-        }
-        fd = answer.fd;
-        fcntl(fd, F_SETFD, (flags & O_CLOEXEC) != 0 ? FD_CLOEXEC : 0);
-    } else if ((fd = open(file, flags | NOT_SQLITES, mode)) >= 0 && !program.has_view) {
-        snprintf(p.path, sizeof p.path, "%s", file);
-        (void)pending_begin(placeholder_exists(file) ? file : program.member, &p, fd);
+    if (program.has_view) {
+        fd = open(file, flags | NOT_SQLITES, mode);
+    } else if (is_staged) {
+        fd = open_staged(file, flags);
+    } else {
+        fd = open_in_place(file, flags, mode, &p);
     }
-    if (fd >= 0) {
-        opened_for_writing(fd, is_staged && (flags & O_TRUNC) == 0 ? file : NULL);
+    if (fd < 0) {
+        return fd;
     }
+    keeps_content = is_staged && (flags & O_TRUNC) == 0;
+    opened_for_writing(fd, keeps_content ? file : NULL);
     return fd;
 }
 
