@@ -148,6 +148,14 @@ def test_the_probe_follows_the_check_and_a_short_failure_stops_nothing(box):
     assert len(starts(box)) == 1
 
 
+def test_the_log_says_once_why_a_check_has_not_passed_yet(box):
+    run = dust_run(box, "--db", "a.db", "--bind", address(), "--health", "test -e well", "--", "cat")
+    said(run, "has not passed its health check yet: the command")
+    Path(box.path("well")).touch()
+    said(run, "passes its health check")
+    assert sum("has not passed" in line for line in run.stderr) == 1
+
+
 @pytest.mark.sanitize
 def test_without_a_lock_it_is_restarted_in_place_and_its_own_exit_passes_through(box):
     m = Machine(box, "a").start("--health", "grep well {port} || exec sleep 100")

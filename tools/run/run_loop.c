@@ -319,7 +319,7 @@ struct run {
     uint64_t began_ms, looked_ms;
     uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
     enum verdict verdict;
-    bool has_led, is_lost;
+    bool has_led, is_lost, has_logged_slow_start;
 };
 
 static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
@@ -363,6 +363,17 @@ static void log_change_of_health(const struct loop *l, enum program_state before
         log_warning("the program fails its health check: %s", l->report.problem);
     } else if (l->supervision.state == PROGRAM_RUNNING && before != PROGRAM_RUNNING) {
         log_notice("the program passes its health check");
+    }
+}
+
+/* Most programs fail their first checks, so the log waits a moment before it gives the reason. */
+static void log_slow_start(const struct loop *l, struct run *run, const struct check_result *check)
+{
+    bool is_slow = l->supervision.state == PROGRAM_STARTING && clock_ms() - run->began_ms >= QUIET_MS;
+
+    if (is_slow && check->is_known && !run->has_logged_slow_start) {
+        run->has_logged_slow_start = true;
+        log_notice("the program has not passed its health check yet: %s", check->why);
     }
 }
 
@@ -416,6 +427,7 @@ static void judge(struct loop *l, struct run *run)
     } else {
         log_change_of_health(l, before);
     }
+    log_slow_start(l, run, &o.check);
     act_on_verdict(l, run);
 }
 
