@@ -111,6 +111,7 @@ dustvfs_sources = files(
   'file/vfs.c',
   'file/waiting.c',
   'file/wal_answer.c',
+  'file/write_state.c',
 )
 dustvfs = static_library('dustvfs', dustvfs_sources,
   include_directories: root,

@@ -379,7 +379,7 @@ static bool may_call(struct args *a, const struct callable *what)
     }
     for (struct dfile *f = a->c->files; what->columns != 0 && strcmp(what->name, "dust_outcome") == 0 && f != NULL;
          f = f->next) {
-        if (f->writing || f->has_turn) {
+        if (write_is_active(f->write_state) || f->has_turn) {
             err_set(&e, DUST_MISUSE,
                 "dust_outcome(id): a write transaction is open on this connection: commit or roll back first");
             fail(a, &e);

@@ -79,7 +79,7 @@ int file_header_agreed(struct dfile *f, const uint8_t *page)
     const uint8_t *lasting = page + HEADER_LASTING;
     int rv = DUST_OK;
 
-    if (f->writing) {
+    if (write_is_active(f->write_state)) {
         return SQLITE_OK; /* the transaction's own; SQLite forgets it with that */
     }
     if (f->snap_ahead && memcmp(lasting, f->lasting, sizeof f->lasting) != 0) {
@@ -177,7 +177,7 @@ bool file_writes_others_only(const struct dfile *f)
         /* (what VACUUM copies to has such a name, and is undone by VACUUM itself) */
         n += strncmp(name, "vacuum_", 7) != 0 && api->txn_state(f->conn, name) == SQLITE_TXN_WRITE;
     }
-    return n > f->writing;
+    return n > write_is_active(f->write_state);
 }
 
 const char *file_wal_before(const struct dfile *f)

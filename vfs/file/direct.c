@@ -105,7 +105,7 @@ int direct_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
 
 static bool is_readable(struct dfile *f)
 {
-    return f->snap.seq != 0 && !f->displaced && store_state(f->store) == STORE_LIVE;
+    return f->snap.seq != 0 && f->write_state != WRITE_DISPLACED && store_state(f->store) == STORE_LIVE;
 }
 
 bool direct_is_newest(struct dfile *f)
@@ -172,7 +172,8 @@ uint64_t direct_size(struct dfile *f)
 int direct_read(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e)
 {
     uint32_t size = f->db->page_size;
-    uint32_t n_pages = f->writing && f->txn.n_pages > f->snap.n_pages ? f->txn.n_pages : f->snap.n_pages;
+    uint32_t n_pages =
+        write_is_active(f->write_state) && f->txn.n_pages > f->snap.n_pages ? f->txn.n_pages : f->snap.n_pages;
     int rc = SQLITE_OK;
 
     for (uint8_t *to = out; n > 0 && rc == SQLITE_OK;) {
@@ -205,10 +206,10 @@ int direct_commit(struct dfile *f, struct err *e)
     uint64_t since_us = clock_us();
     int rv = outcome(f, file_commit(f), since_us, e);
 
-    if (rv == DUST_OK && !f->committed) {
+    if (rv == DUST_OK && !write_is_committed(f->write_state)) {
         rv = err_set(e, DUST_MISUSE, "cannot commit: the transaction has not advanced the change counter");
     }
-    f->accepted = f->committed;
+    write_state_accept(f);
     file_unlock(f, rv == DUST_OK ? SQLITE_LOCK_SHARED : SQLITE_LOCK_NONE);
     return rv;
 }
@@ -255,7 +256,8 @@ static void compare_pages(struct dfile *older, struct dfile *newer, struct liste
     uint8_t *then = malloc(2 * (size_t)l->page_size);
 
     for (uint32_t pgno = 1; pgno <= older->snap.n_pages && pgno <= newer->snap.n_pages; pgno++) {
-        if (then == NULL || older->displaced || file_read_page(older, pgno, 0, l->page_size, then) != SQLITE_OK ||
+        if (then == NULL || older->write_state == WRITE_DISPLACED ||
+            file_read_page(older, pgno, 0, l->page_size, then) != SQLITE_OK ||
             file_read_page(newer, pgno, 0, l->page_size, then + l->page_size) != SQLITE_OK ||
             memcmp(then, then + l->page_size, l->page_size) != 0) {
             tell_page(l, pgno);

@@ -60,7 +60,7 @@ static void unpin_after_peek(struct dfile *f, bool pinned)
 
 static uint32_t n_pages_of(struct dfile *f)
 {
-    return f->writing ? f->txn.n_pages : layout_visible_pages(f);
+    return write_is_active(f->write_state) ? f->txn.n_pages : layout_visible_pages(f);
 }
 
 static void pager_saw(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, const uint8_t *buf)
@@ -102,7 +102,7 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
     bool pinned, first_page = offset < HEADER_SIZE;
     int rc, left = n;
 
-    if (offset == 24 && n == 16 && f->snap.seq != 0 && !f->writing) {
+    if (offset == 24 && n == 16 && f->snap.seq != 0 && !write_is_active(f->write_state)) {
         answer_pager(f, out);
         return SQLITE_OK;
     }
@@ -130,8 +130,8 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
             break;
         }
         rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_guarded(f, pgno, within, part, buf, first_page);
-        f->snap_lost = f->writing && rc == SQLITE_BUSY_SNAPSHOT;
-        f->torn = f->torn || (f->writing && rc != SQLITE_OK);
+        f->snap_lost = write_is_active(f->write_state) && rc == SQLITE_BUSY_SNAPSHOT;
+        f->torn = f->torn || (write_is_active(f->write_state) && rc != SQLITE_OK);
         if (rc == SQLITE_IOERR_CORRUPTFS) {
             rc = SQLITE_IOERR_READ; /* of the other SQLite says "malformed", and nobody has seen the page */
         }
@@ -196,7 +196,7 @@ static int without_lock(struct dfile *f)
  * it could not put back would stay there, and be written with the next transaction. */
 static int write_failed(struct dfile *f, int rc)
 {
-    f->failed = true;
+    write_state_move(f, WRITE_FAILED);
     if (rc == SQLITE_FULL || (rc & 0xff) == SQLITE_IOERR) {
         return rc;
     }
@@ -208,10 +208,10 @@ int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset)
     uint32_t size = f->db->page_size;
     const uint8_t *buf = in;
 
-    if (!f->writing) {
+    if (!write_is_active(f->write_state)) {
         return without_lock(f);
     }
-    if (f->committed) { /* the old pages, in vain: see file_unlock */
+    if (write_is_committed(f->write_state)) { /* the old pages, in vain: see file_unlock */
         f->layered.wrote_late = true;
         pager_saw(f, (uint32_t)((uint64_t)offset / size) + 1, (uint32_t)((uint64_t)offset % size), (uint32_t)n, buf);
         return SQLITE_OK;
@@ -276,10 +276,10 @@ static int f_truncate(sqlite3_file *file, sqlite3_int64 size)
 {
     struct dfile *f = file_of(file);
 
-    if (!f->writing) {
+    if (!write_is_active(f->write_state)) {
         return without_lock(f);
     }
-    if (!f->committed) { /* after the commit point the new size is part of the version already */
+    if (!write_is_committed(f->write_state)) { /* after the commit point the new size is part of the version */
         txn_truncate(&f->txn, (uint32_t)((size + f->db->page_size - 1) / f->db->page_size));
     }
     return SQLITE_OK;
@@ -332,7 +332,7 @@ static int agreed_too(struct dfile *f)
     struct err lost;
     int rv;
 
-    if (!f->writing) {
+    if (!write_is_active(f->write_state)) {
         return SQLITE_OK;
     }
     /* Nothing was changed. What the program saw meanwhile has to be true all the same. */
@@ -365,9 +365,9 @@ static int agreed_too(struct dfile *f)
 /* SQLite lowers the lock next, unless it means to keep it. The transaction is over all the same. */
 static int commit_phase_two(struct dfile *f)
 {
-    int rc = f->committed ? layered_check_whole(f) : agreed_too(f);
+    int rc = write_is_committed(f->write_state) ? layered_check_whole(f) : agreed_too(f);
 
-    f->accepted = f->committed;
+    write_state_accept(f);
     file_unlock(f, SQLITE_LOCK_SHARED);
     return rc;
 }

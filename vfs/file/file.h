@@ -9,7 +9,7 @@
  *
  * In WRITING, FCNTL_SYNC is the commit point (seal.c), and FCNTL_COMMIT_PHASETWO says that SQLite takes it for
  * committed. Everything is used by one thread at a time, under the mutex of SQLite's connection.
- * Under another VFS the commit point is later (layered.h). */
+ * Under another VFS the commit point is later (layered.h). write_state.h has the states of a write transaction. */
 #ifndef DUST_VFS_FILE_H
 #define DUST_VFS_FILE_H
 
@@ -23,6 +23,7 @@
 #include "vfs/file/stuck_sign.h"
 #include "vfs/file/upgrade.h"
 #include "vfs/file/waiting.h"
+#include "vfs/file/write_state.h"
 #include "vfs/file/sqltext.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/txn.h"
@@ -121,15 +122,11 @@ struct dfile {
 
     struct txn txn;
     struct layered layered;
-    bool writing;    /* RESERVED or more */
-    bool torn;       /* … and a page could not be read: a statement may have ended in its middle */
-    bool snap_lost;  /* … because the snapshot is gone: no page is read any more */
-    bool failed;     /* … and a write has failed, or the commit: SQLite is to roll back */
-    bool displaced;  /* `snap` is not what the pager has cached of, and a statement may be under way */
-    bool committed;  /* the commit point was passed: `next_snap` holds the new version */
-    bool accepted;   /* … and SQLite has not rolled back since */
-    bool undone;     /* the last transaction did not end so, for the statement hook */
-    bool refused;    /* a commit was; likewise */
+    enum write_state write_state;
+    bool torn;      /* The write transaction could not read a page, so a statement may have stopped partway. */
+    bool snap_lost; /* It is torn because its snapshot is gone, and reads no more pages. */
+    bool undone;    /* The last write transaction ended without being accepted. The statement hook clears this. */
+    bool refused;   /* SQLite got an error for a commit. The statement hook clears this. */
     struct snap next_snap;
     struct vid next_id; /* of the version committed */
     uint64_t next_after;
@@ -283,7 +280,10 @@ int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, 
  * belong to SQLite's page 1. */
 int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, bool first_page);
 
-/* … as app.db has them. For store_read, with the file as `ctx`. */
+/* Read the first n bytes of a page as the write transaction found it. Returns a SQLite code. */
+int file_read_original(struct dfile *f, uint32_t pgno, uint32_t n, void *buf);
+
+/* Read bytes as app.db has them. For store_read, with the file as `ctx`. */
 int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset);
 
 /* Room for one page, which would be too large for the stack. The file keeps it. A read of a part of a page overwrites it.

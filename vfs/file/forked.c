@@ -33,9 +33,8 @@ int file_rejoin(struct dfile *f, struct err *e)
     f->peek = NULL;
     f->remote = (struct remote){.link.fd = -1};
     f->snap = f->next_snap = (struct snap){.seq = 0};
-    f->snap_ahead = f->has_turn = f->has_place = f->by_hook = f->writing = f->torn = f->failed = f->committed = false;
-    f->snap_lost = f->before_read = false;
-    f->txn = (struct txn){.store = NULL};
+    f->snap_ahead = f->has_turn = f->has_place = f->by_hook = f->before_read = false;
+    write_state_forget(f);
     f->layered = (struct layered){.kind = f->layered.kind};
     f->pager_seq = f->pager_seq != 0 ? UINT64_MAX : 0; /* of another store */
     f->unconfirmed_ms = 0;

@@ -83,7 +83,7 @@ static bool is_unlocked_first(struct dfile *f)
 
 bool layered_announce(struct dfile *f, bool has_super_journal)
 {
-    if (!f->writing || !has_layer(f)) {
+    if (!write_is_active(f->write_state) || !has_layer(f)) {
         return false;
     }
     f->layered.commit = !has_super_journal && is_unlocked_first(f) ? LAYERED_ANNOUNCED : LAYERED_SHARED;
@@ -97,7 +97,8 @@ int layered_sync(struct dfile *f)
 
 bool layered_postpone(struct dfile *f)
 {
-    if (!f->writing || f->committed || (f->layered.commit == LAYERED_IDLE && f->txn.n == 0) || !has_layer(f)) {
+    if (!write_is_uncommitted(f->write_state) || (f->layered.commit == LAYERED_IDLE && f->txn.n == 0) ||
+        !has_layer(f)) {
         return false;
     }
     f->layered.commit = LAYERED_DUE;
@@ -130,16 +131,18 @@ int layered_unlock(struct dfile *f, int level)
     bool is_due = f->layered.commit == LAYERED_DUE;
     int rc;
 
-    if (!f->writing || f->committed || level != SQLITE_LOCK_SHARED) { /* NONE comes after an error, or at a close */
+    /* NONE comes after an error, or at a close. */
+    if (!write_is_uncommitted(f->write_state) || level != SQLITE_LOCK_SHARED) {
         return SQLITE_OK;
     }
     if (is_due) {
         rc = file_commit(f);
-        rc = rc == SQLITE_OK && !f->committed ? refuse(f) : rc;
+        rc = rc == SQLITE_OK && !write_is_committed(f->write_state) ? refuse(f) : rc;
     } else {
-        rc = !f->failed && f->txn.n != 0 && has_layer(f) && file_has_commit(f) ? refuse(f) : SQLITE_OK;
+        rc =
+            f->write_state == WRITE_OPEN && f->txn.n != 0 && has_layer(f) && file_has_commit(f) ? refuse(f) : SQLITE_OK;
     }
-    f->accepted = f->committed;
+    write_state_accept(f);
     f->pager_differs = f->pager_differs || rc != SQLITE_OK;
     return rc == SQLITE_OK ? rc : fit_to_unlock(f, rc);
 }

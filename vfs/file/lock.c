@@ -101,7 +101,7 @@ static bool keep_turn_to_write(struct dfile *f)
 
 void file_at_work(struct dfile *f)
 {
-    if (!(f->writing || f->before_read) || f->committed || f->forked) {
+    if (!(write_is_active(f->write_state) || f->before_read) || write_is_committed(f->write_state) || f->forked) {
         return;
     }
     lock_info_note_work(f->store);
@@ -284,7 +284,10 @@ static int lock_shared(struct dfile *f)
         if (rc != SQLITE_OK) {
             return rc;
         }
-        f->snap_ahead = f->displaced = false;
+        if (f->write_state == WRITE_DISPLACED) {
+            write_state_move(f, WRITE_IDLE);
+        }
+        f->snap_ahead = false;
         f->snap_id = (struct vid){{0}};
         f->speculation.read_seq = 0;
         if (before_read && f->has_turn && !f->by_hook && !keep_lock_to_read(f)) {
@@ -410,7 +413,7 @@ static int refuse_second(struct dfile *f)
 {
     struct dfile *g = f->conn != NULL ? f->lib->host->files_of(f->lib, f->conn) : NULL;
 
-    while (g != NULL && (g == f || !g->writing)) {
+    while (g != NULL && (g == f || !write_is_active(g->write_state))) {
         g = g->next;
     }
     return g == NULL ? SQLITE_OK
@@ -429,7 +432,7 @@ static int lock_reserved(struct dfile *f)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (f->displaced) {
+    if (f->write_state == WRITE_DISPLACED) {
         return SQLITE_BUSY_SNAPSHOT;
     }
     if (f->upgrade.is_refused) {
@@ -474,8 +477,7 @@ static int lock_reserved(struct dfile *f)
         }
     }
     txn_begin(&f->txn, f->store, layout_visible_pages(f));
-    f->writing = true;
-    f->committed = false;
+    write_state_move(f, WRITE_OPEN);
     return SQLITE_OK;
 }
 
@@ -523,7 +525,7 @@ int file_lock(struct dfile *f, int level)
     if (f->lock == SQLITE_LOCK_NONE) {
         rc = lock_shared(f);
     }
-    if (rc == SQLITE_OK && level >= SQLITE_LOCK_RESERVED && !f->writing && !f->naming_wal) {
+    if (rc == SQLITE_OK && level >= SQLITE_LOCK_RESERVED && !write_is_active(f->write_state) && !f->naming_wal) {
         f->upgrade.has_asked_to_write = true;
         rc = lock_reserved(f);
     }
@@ -565,8 +567,7 @@ static void move_on(struct dfile *f)
     }
     f->snap = f->next_snap;
     f->snap_ahead = f->speculation.is_unconfirmed = false;
-    f->displaced = f->remote.resent; /* found in the log, it may have others on top */
-    f->pager_seq = f->displaced ? UINT64_MAX : f->snap.seq;
+    f->pager_seq = f->remote.resent ? UINT64_MAX : f->snap.seq;
 }
 
 /* The transaction was one over several files, and SQLite could not commit another of them, so it has rolled back here too:
@@ -585,7 +586,6 @@ static void step_back(struct dfile *f)
         store_unpin(f->next_store, &f->next_snap);
     }
     f->pager_seq = UINT64_MAX;
-    f->displaced = true; /* for statements under way: the pager has put nothing back if the super-journal was gone already */
     file_set_unknown(f, &f->next_id, f->next_after);
     err_set(&e, DUST_UNKNOWN,
         "the transaction was committed in this database, but failed to commit in another database that it wrote to. "
@@ -597,23 +597,30 @@ static void step_back(struct dfile *f)
 /* Leave WRITING: to the version committed, or back to where the transaction began. */
 static void end_writing(struct dfile *f)
 {
-    if (!f->writing) {
+    enum write_state next = WRITE_IDLE;
+
+    if (!write_is_active(f->write_state)) {
         return;
     }
-    if (f->accepted) {
+    if (f->write_state == WRITE_ACCEPTED) {
         move_on(f);
-    } else if (f->committed) {
+        if (f->remote.resent) {
+            next = WRITE_DISPLACED; /* found in the log, it may have others on top */
+        }
+    } else if (f->write_state == WRITE_COMMITTED) {
         step_back(f);
+        /* For statements under way: the pager has put nothing back if the super-journal was gone already. */
+        next = WRITE_DISPLACED;
     } else {
         txn_reset(&f->txn);
     }
-    f->undone = !f->accepted;
+    f->undone = f->write_state != WRITE_ACCEPTED;
     if (f->pager_differs) {
         f->pager_seq = UINT64_MAX;
     }
-    f->snap_lost = false;
     f->layered = (struct layered){.kind = f->layered.kind};
-    f->writing = f->torn = f->failed = f->committed = f->accepted = f->pager_differs = f->remote.resent = false;
+    f->torn = f->snap_lost = f->pager_differs = f->remote.resent = false;
+    write_state_move(f, next);
     sqltext_forget(&f->sql);
     file_pass_turn(f);
 }
@@ -659,7 +666,7 @@ int file_await_turn(struct dfile *f)
 
     f->hooked = true;
     file_at_work(f);
-    if (rv != DUST_OK || f->has_turn || f->writing) {
+    if (rv != DUST_OK || f->has_turn || write_is_active(f->write_state)) {
         return DUST_OK; /* (the lock says why) */
     }
     file_bind(f);
@@ -695,7 +702,8 @@ void file_drop_torn_pages(struct dfile *f)
 void file_return_turn(struct dfile *f)
 {
     f->in_vain = false;
-    if (!f->writing && !f->forked && !(f->before_read && f->lib->api->get_autocommit(f->conn) == 0)) {
+    if (!write_is_active(f->write_state) && !f->forked &&
+        !(f->before_read && f->lib->api->get_autocommit(f->conn) == 0)) {
         if (f->has_place && !f->has_turn) { /* nobody would wait at it */
             file_leave_queue(f);
         }

@@ -179,17 +179,11 @@ static void found_damage(struct dfile *f, uint32_t pgno, bool in_pages)
 }
 
 /* *seq gets the version that changed the page last, if the page comes from the page store. */
-static int read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, uint64_t *seq)
+static int read_snapshot(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, uint64_t *seq)
 {
-    uint32_t node = f->writing && !f->committed ? txn_find(&f->txn, pgno) : 0;
     int rv;
 
-    file_at_work(f);
-    if (node != 0) {
-        store_frame_read(f->store, node, offset, buf, n);
-        return SQLITE_OK;
-    }
-    if (f->displaced) {
+    if (f->write_state == WRITE_DISPLACED) {
         return file_refuse(f, DUST_VOID,
             "this statement's read snapshot is no longer valid: the previous transaction committed, but then its "
             "COMMIT reported an error or another process became the host. Run the statement again");
@@ -211,6 +205,28 @@ static int read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n
         found_damage(f, pgno, rv == DUST_CORRUPT);
     }
     return rv < 0 ? -rv : sqlite_code(rv);
+}
+
+static int read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, uint64_t *seq)
+{
+    uint32_t node = write_is_uncommitted(f->write_state) ? txn_find(&f->txn, pgno) : 0;
+
+    file_at_work(f);
+    if (node != 0) {
+        store_frame_read(f->store, node, offset, buf, n);
+        return SQLITE_OK;
+    }
+    return read_snapshot(f, pgno, offset, n, buf, seq);
+}
+
+int file_read_original(struct dfile *f, uint32_t pgno, uint32_t n, void *buf)
+{
+    uint64_t seq;
+
+    if (f->before_read) { /* such a transaction renews the write lock with every read */
+        file_at_work(f);
+    }
+    return read_snapshot(f, pgno, 0, n, buf, &seq);
 }
 
 int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf)

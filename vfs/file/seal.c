@@ -27,18 +27,6 @@
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
-/* The page as the transaction found it, in buf. */
-static int old_page(struct dfile *f, uint32_t pgno, uint8_t *buf)
-{
-    bool writing = f->writing;
-    int rc;
-
-    f->writing = false;
-    rc = file_read_page(f, pgno, 0, f->db->page_size, buf);
-    f->writing = writing;
-    return rc;
-}
-
 /* 1. True if page 1 is among the pages written and its change counter is a new one. `before` gets the parent's header. */
 static int is_commit(struct dfile *f, uint8_t before[HEADER_SIZE], bool *yes)
 {
@@ -53,9 +41,7 @@ static int is_commit(struct dfile *f, uint8_t before[HEADER_SIZE], bool *yes)
     store_frame_read(f->store, node, 0, after, sizeof after);
     memset(before, 0, HEADER_SIZE);
     if (f->snap.n_pages > 0) {
-        f->writing = false;
-        rc = file_read_page(f, 1, 0, HEADER_SIZE, before);
-        f->writing = true;
+        rc = file_read_original(f, 1, HEADER_SIZE, before);
     }
     *yes = rc == SQLITE_OK && (header_change_counter(before) != header_change_counter(after) ||
                                   header_is_placeholder(before) || f->locks != NULL);
@@ -132,7 +118,7 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
     rv = seal_begin(&seal, &meta, ENTRY_PART_MAX, e);
     for (uint32_t i = 0; rv == DUST_OK && i < n; i++) {
         bool kept, is_new = pages[i].pgno > f->snap.n_pages;
-        int rc = is_new ? SQLITE_OK : old_page(f, pages[i].pgno, old);
+        int rc = is_new ? SQLITE_OK : file_read_original(f, pages[i].pgno, f->db->page_size, old);
 
         if (damage_in(-rc) != NULL || f->locks != NULL) { /* the page has to be in the entry although it is unchanged */
             replaced(old, store_frame(f->store, pages[i].node), f->db->page_size);
@@ -302,30 +288,16 @@ static bool changes_schema(const struct dfile *f, const uint8_t before[HEADER_SI
     return memcmp(before + HEADER_LASTING, after, sizeof after) != 0;
 }
 
-int file_commit(struct dfile *f)
+/* 2 to 4, unless the transaction may not commit. Returns a SQLite code. */
+static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
 {
-    uint8_t before[HEADER_SIZE];
     struct vid id = {{0}};
     uint64_t after = 0;
     uint32_t n_pages;
     struct err e;
-    bool yes, is_schema_change;
+    bool is_schema_change;
     int rv;
 
-    if (f->committed) {
-        return SQLITE_OK; /* SQLite rolls back what is agreed on already: see file_unlock */
-    }
-    rv = is_commit(f, before, &yes);
-    if (rv == SQLITE_OK && f->failed && (yes || (txn_find(&f->txn, 1) == 0 && f->txn.n_pages != 0))) {
-        return not_rolled_back(f);
-    }
-    if (rv != SQLITE_OK) {
-        return rv;
-    }
-    f->failed = yes; /* until it has succeeded; or it is a rollback that was one */
-    if (!yes) {
-        return SQLITE_OK;
-    }
     if (fencing_await_files(f, &e) != DUST_OK) {
         return file_fail(f, &e, true);
     }
@@ -368,12 +340,41 @@ int file_commit(struct dfile *f)
     if (rv != DUST_OK) {
         return failed(f, rv, &id, after, &e);
     }
-    f->committed = true;
-    f->failed = false;
+    write_state_move(f, WRITE_COMMITTED);
     f->next_id = id;
     f->next_after = after;
     if (is_schema_change) {
         other_members_await_schema(f);
     }
     return SQLITE_OK;
+}
+
+int file_commit(struct dfile *f)
+{
+    uint8_t before[HEADER_SIZE];
+    bool yes;
+    int rc;
+
+    if (write_is_committed(f->write_state)) {
+        return SQLITE_OK; /* SQLite rolls back what is agreed on already: see file_unlock */
+    }
+    rc = is_commit(f, before, &yes);
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    if (f->write_state == WRITE_FAILED) {
+        if (yes || (txn_find(&f->txn, 1) == 0 && f->txn.n_pages != 0)) {
+            return not_rolled_back(f);
+        }
+        write_state_move(f, WRITE_OPEN);
+    }
+    if (!yes) {
+        return SQLITE_OK;
+    }
+    write_state_move(f, WRITE_COMMITTING);
+    rc = try_commit(f, before);
+    if (f->write_state != WRITE_COMMITTED) {
+        write_state_move(f, WRITE_FAILED);
+    }
+    return rc;
 }

@@ -84,7 +84,8 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
     struct speculation *s = &f->speculation;
     int rv;
 
-    if (BUG(ROW) || f->upgrade.is_comparing || (f->writing && (s->in_write || f->options.speculative_reads))) {
+    if (BUG(ROW) || f->upgrade.is_comparing ||
+        (write_is_active(f->write_state) && (s->in_write || f->options.speculative_reads))) {
         return DUST_OK;
     }
     if (is_unconfirmed(f) && (rv = confirm(f)) != DUST_OK) {
