@@ -37,6 +37,7 @@
  *   - The folder is moved, and another one is in its place: what is open goes on, and no other file is used. */
 #include "raft/storage/log.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -53,6 +54,9 @@
 /* With the mutex. f is empty, and open. */
 static void use_file(struct log *l, struct log_file *f)
 {
+    assert(f->fd >= 0);
+    assert(!f->is_mapped);
+    assert(*l->files.live_tail == NULL);
     *f = (struct log_file){.number = f->number, .fd = f->fd, .bytes = f->bytes};
     *l->files.live_tail = f;
     l->files.live_tail = &f->next;
@@ -87,6 +91,7 @@ static int next_file(struct log *l, struct err *e)
     int rv;
 
     pthread_mutex_lock(&l->mutex);
+    assert((l->files.idle != NULL) == (l->files.n_idle > 0));
     if (l->files.idle != NULL) {
         f = pop(&l->files.idle);
         l->files.n_idle--;
@@ -192,6 +197,7 @@ static void free_files(struct log *l)
         struct log_file *f = pop(&s->live);
         struct log_file **list = s->n_idle < LOG_FREE_MAX && !f->is_mapped ? &s->idle : &s->doomed;
 
+        assert(f->fd < 0); /* only the current file is open for writing */
         s->n_idle += list == &s->idle;
         f->next = *list;
         *list = f;
@@ -306,6 +312,8 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     bool is_large;
     int rv;
 
+    assert(l->failure.code == DUST_OK); /* no batch follows one that may not be durable */
+    assert(l->life != 0);
     if (!suits(f, at)) {
         rv = next_file(l, e);
         if (rv != DUST_OK) {
@@ -322,6 +330,9 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     b.floor = l->floor;
     pthread_mutex_unlock(&l->mutex);
     whole = batch_seal(l->buf, &b, l->key);
+    assert(b.size <= BATCH_MAX);
+    assert(f->used % BATCH_BLOCK == 0); /* it shares no block with a durable batch */
+    assert(whole <= f->bytes - f->used);
     begun_us = clock_us();
     is_large = b.size >= SPILL_ENTRY_BYTES;
     rv = (is_large ? log_file_write_cached : log_file_write)(f, l->buf, whole, f->used, e);
@@ -416,6 +427,8 @@ static void write_queued(struct log *l)
 {
     struct log_op *ops = l->queue;
 
+    assert(!l->writing);
+    assert(l->seq >> BATCH_LIFE_SHIFT <= l->life); /* so the next batch gets a higher number */
     l->queue = NULL;
     l->queue_tail = &l->queue;
     l->called = false;
@@ -494,6 +507,7 @@ int log_start(struct log *l, uint64_t life, void (*wake)(void *), void *ctx, str
 {
     int rv;
 
+    assert(!l->begun);
     if (life <= l->seq >> BATCH_LIFE_SHIFT || life >> (64 - BATCH_LIFE_SHIFT) != 0) {
         return err_set(
             e, DUST_CORRUPT, "the log in %s is corrupt: it was opened more times than its `term` file records", l->dir);
@@ -542,6 +556,7 @@ void log_add(struct log *l, struct log_op *op)
 {
     op->next = NULL;
     pthread_mutex_lock(&l->mutex);
+    assert(*l->queue_tail == NULL);
     *l->queue_tail = op;
     l->queue_tail = &op->next;
     pthread_mutex_unlock(&l->mutex);

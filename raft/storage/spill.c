@@ -1,5 +1,6 @@
 #include "raft/storage/spill.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -54,6 +55,7 @@ static void *data_in_file(struct spill *s, raft_index index, const struct log_pl
         return NULL;
     }
     f->last = index > f->last ? index : f->last;
+    assert(s->lowest_last <= f->last);
     return (void *)(f->base + place->at);
 }
 
@@ -114,6 +116,7 @@ static void move_entries(struct spill *s, struct raft *r)
         if (!log_locate(s->log, i, entry->term, &place)) {
             continue;
         }
+        assert(i <= r->last_stored);
         s->has_freed = true;
         data = data_in_file(s, i, &place);
         if (data == NULL || !libraft_move((struct raft_entry *)entry, data)) {
@@ -139,6 +142,7 @@ static void unmap_files(struct spill *s, raft_index compacted)
             free(f);
         }
     }
+    assert((s->files != NULL) == (s->n_files > 0));
     scratch_free_in_background(&unused);
 }
 

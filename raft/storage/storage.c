@@ -11,6 +11,7 @@
  *      └──close──────────┴──────────────────────────────────────────────────────────────────────────────────▲ */
 #include "raft/storage/storage.h"
 
+#include <assert.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -103,6 +104,8 @@ static void tend_done(struct work *work)
 {
     struct storage *s = work->data;
 
+    assert(s->tending);
+    assert(s->jobs > 0);
     s->jobs--;
     s->tending = false;
     s->tend_ms = s->tended != DUST_OK ? uv_now(s->loop) + TEND_AGAIN_MS : 0;
@@ -141,6 +144,7 @@ static void job_end(struct job *j)
 {
     struct storage *s = j->storage;
 
+    assert(s->jobs > 0);
     free(j);
     s->jobs--;
     close_handles(s);
@@ -226,6 +230,7 @@ static void put_done(struct work *work)
     raft_index index = j->put.snapshot->index;
     bool installed = s->installing, stored = j->result == DUST_OK;
 
+    assert(s->jobs > 0);
     s->jobs--;
     if (stored && j->put.trailing != 0 && index > j->put.trailing) {
         log_release(s->log, index - j->put.trailing);
@@ -241,6 +246,7 @@ static void put_done(struct work *work)
 void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_put *req,
     const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
 {
+    assert(!s->installing);
     s->put = (struct job){.storage = s, .work.data = &s->put,
         .put = {.req = req, .cb = cb, .snapshot = snapshot, .trailing = trailing}};
     if (trailing == 0) {
@@ -295,6 +301,7 @@ void storage_append(struct storage *s, struct storage_append *a, const struct ra
         *s->held_tail = &a->op;
         s->held_tail = &a->op.next;
     } else {
+        assert(s->held == NULL); /* it overtakes no entries that wait for a snapshot */
         log_add(s->log, &a->op);
     }
 }
@@ -454,6 +461,8 @@ static int start(struct raft_io *io, unsigned ms, raft_io_tick_cb tick, raft_io_
     int rv;
 
     (void)recv; /* messages come another way */
+    assert(s->log != NULL);
+    assert(!s->started);
     s->tick = tick;
     rv = termfile_set(&s->term, s->term.term, s->term.vote, s->term.life + 1, &e);
     if (rv != DUST_OK) {
