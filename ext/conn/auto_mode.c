@@ -32,6 +32,7 @@
  *     and only the pages of that step count. */
 #include "ext/conn/auto_mode.h"
 
+#include <assert.h>
 #include <sqlite3ext.h>
 #include <stdlib.h>
 #include <string.h>
@@ -127,6 +128,9 @@ static void begin(struct conn *c, const char *sql)
         file_of(main_file) != f) {
         return;
     }
+    assert(c->reads->phase == PHASE_NONE);
+    assert(c->reads->n_controls == 0);
+    assert(c->reads->n_parked == 0);
     c->reads->phase = PHASE_READING;
     c->files->upgrade.has_asked_to_write = false;
     add_control(c, sql);
@@ -253,6 +257,8 @@ static void park(struct conn *c, sqlite3_stmt *ended)
     struct parking p = {.c = c};
     bool is_ready;
 
+    assert(r->phase == PHASE_READING);
+    assert(r->n_controls > 0); /* the transaction can be begun again */
     c->inside = true;
     is_ready =
         r->n_parked < STEPS_MAX && may_commit(c) && api->prepare_v2(c->db, "COMMIT", -1, &p.commit, NULL) == SQLITE_OK;
@@ -265,6 +271,7 @@ static void park(struct conn *c, sqlite3_stmt *ended)
     if (!is_ready) {
         fix_at_this_step(c);
     } else if (upgrade_park(c->files, commit_and_begin, &p)) {
+        assert(r->phase == PHASE_LOST || api->get_autocommit(c->db) == 0);
         r->steps[r->n_parked++].pages_end = c->files->upgrade.n_pages;
     }
     api->finalize(p.commit);
@@ -321,6 +328,7 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     r->newest = stmt;
     r->newest_from = f->upgrade.n_reads;
+    assert(r->n_parked <= STEPS_MAX);
     step = &r->steps[r->n_parked];
     step->query = step->query != 0 ? step->query : query;
     if (begins_with(sql, "PRAGMA")) { /* the transaction cannot move now, so only a lock at its first read helps */
@@ -471,6 +479,7 @@ static bool move(struct conn *c, bool may_compare_rows)
     struct dfile *f = c->files;
     bool has_moved;
 
+    assert(upgrade_is_parked(f));
     if (!upgrade_try(f)) {
         return false;
     }
@@ -479,6 +488,7 @@ static bool move(struct conn *c, bool may_compare_rows)
     if (has_moved) {
         upgrade_accept(f);
         f->upgrade.is_refused = !compare_rows(c, again);
+        assert(may_compare_rows || !f->upgrade.is_refused); /* a move for a query never makes it fail */
     } else {
         upgrade_cancel(f);
     }

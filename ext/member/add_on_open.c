@@ -3,6 +3,7 @@
  *
  * Invariant: a file joins as the first database only if the leader accepts its name. Otherwise the leader names the
  * right one, and this file becomes a database of its own. */
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,6 +35,7 @@ static int open_first(struct opening *op, bool is_probe, struct hosted **out, st
         .is_probe = is_probe};
     rv = opening_run(inner, e);
     *out = rv == DUST_OK ? inner->h : NULL;
+    assert(*out == NULL || atomic_load(&(*out)->db->n_files) > 0);
     memcpy(op->first_name, inner->first_name, sizeof op->first_name);
     free(inner);
     return rv;

@@ -11,6 +11,7 @@
  *   - A program that had passed restoring.h begins a cluster during the restore: the same. */
 #include "ext/member/new_cluster.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sqlite3ext.h>
@@ -244,6 +245,7 @@ static int check_or_restore(
         }
         rv = DUST_OK;
     }
+    assert(rv != DUST_OK || tables == 0);
     return rv == DUST_OK ? restore(lib, hooks, path, restored, has_directory, e) : rv;
 }
 

@@ -11,6 +11,7 @@
  * of our own only notes that the end is a regular one. The libraries that we use are taken down after us. */
 #include "ext/member/registry.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -332,6 +333,8 @@ int registry_serve(struct hosted *h, struct err *e)
 
 void registry_add(struct hosted *h, const char *address)
 {
+    assert(h->first == NULL); /* added databases have a registry of their own */
+    assert(h->next == NULL);
     snprintf(h->address, sizeof h->address, "%s", address);
     pthread_mutex_lock(&registry.list);
     h->next = atomic_load(&registry.first);
@@ -458,6 +461,7 @@ int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
 
 void registry_unpin(struct database *db)
 {
+    assert(atomic_load(&db->n_files) > 0);
     if (db->id != 0) {
         added_registry_unpin(db);
     } else {

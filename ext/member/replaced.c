@@ -15,6 +15,7 @@
  *   - The process dies between the two steps: the file is a plain database, and the log says what was set aside. */
 #include "ext/member/replaced.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -192,6 +193,7 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
     if (rv != DUST_OK) {
         return rv;
     }
+    assert(member_is_alone(&old->self));
     sqlite_api_logf(lib, SQLITE_NOTICE, "%s was deleted or replaced; its old data directory is now %s", path, old->dir);
     snprintf(old->keyfile, sizeof old->keyfile, "%s/key", old->dir);
     if (access(old->keyfile, F_OK) != 0) {

@@ -1,5 +1,6 @@
 #include "ext/member/restoring.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -80,6 +81,7 @@ int restoring_begin(const char *path, bool must_complete, struct err *e)
     if (rv != DUST_OK || !must_complete || exists(path, "-restoring")) {
         return rv;
     }
+    assert(atomic_load(&own.is_active));
     fd = open(with_suffix(path, "-restoring", name), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
     if (fd < 0) {
         return err_sys(e, errno, "cannot create %s", name);
