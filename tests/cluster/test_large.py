@@ -12,6 +12,7 @@ pytestmark = pytest.mark.disk  # on a tmpfs, the mapped files would count as mem
 
 SIZE_MB = int(os.environ.get("DUST_TEST_LARGE_MB", 160))
 PEAK_MB = 110  # above idle; less than one copy of the transaction
+RESEND_PEAK_MB = 130  # the usual 65 MB, and a full queue of 64 MB for a leader that is slow to read
 AFTER_MB = 40
 LONG = SIZE_MB * SLOW
 SANITIZED = bool(os.environ.get("DUST_PRELOAD"))
@@ -41,7 +42,8 @@ def scratch_files(pid):
 class Bounded:
     """Checks the memory of these processes during the block and after it."""
 
-    def __init__(self, *processes):
+    def __init__(self, *processes, peak_mb=PEAK_MB):
+        self.peak_mb = peak_mb
         self.idle = {p: memory_mb(p) for p in processes}
         self.peak = dict(self.idle)
         self.done = threading.Event()
@@ -61,7 +63,7 @@ class Bounded:
         if kind is not None or SANITIZED:
             return
         for p, idle in self.idle.items():
-            assert self.peak[p] - idle <= PEAK_MB, p.name
+            assert self.peak[p] - idle <= self.peak_mb, p.name
             wait_until("%s gives memory back" % p.name, lambda: memory_mb(p) - idle <= AFTER_MB, 30 * SLOW)
             print("%s: idle %d MB, peak %d MB, afterwards %d MB" % (p.name, idle, self.peak[p], memory_mb(p)))
 
@@ -149,7 +151,7 @@ def test_the_host_process_dies_during_the_commit(box):
     a, b, c = three(box, 1)
     w = client_of(box, a)
     start = b.index()
-    with Bounded(w, b, c):
+    with Bounded(w, peak_mb=RESEND_PEAK_MB), Bounded(b, c):
         commit = w.start("sql", conn="main", sql=FILL % (SIZE_MB * 1024), params=[])
         wait_until("half of the chunks are applied", lambda: b.index() > start + SIZE_MB, LONG)
         a.kill9()
