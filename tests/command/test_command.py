@@ -388,7 +388,7 @@ def test_a_member_without_a_leader_is_looked_at(box, served):
     run("sql", "CREATE TABLE t(x)", a)
     for s in served.serves[1:]:
         s.end(signal.SIGKILL)
-    wait_until("no leader", lambda: status(a)["leader_id"] == 0, 30)
+    wait_until("no leader", lambda: status(a)["role"] == "candidate", 30)
 
     def look(*args):
         began = time.monotonic()

@@ -312,7 +312,7 @@ def test_timeout_without_a_majority(box, served, spawn):
     for serve in served.serves[1:]:
         serve.end(signal.SIGKILL)
     assert "leader" in run("ready", a, code=1)
-    wait_until("no leader", lambda: status(a)["leader_id"] == 0, 30)
+    wait_until("no leader", lambda: status(a)["role"] == "candidate", 30)
     commands = [("sql", "INSERT INTO t VALUES(1)"), ("sql", "PRAGMA dust_consistency = linearizable; SELECT * FROM t"),
                 ("remove", "2"), ("promote", "2"), ("demote", "2"), ("transfer", "2")]
     for p in [spawn(*command, a, "--timeout", "200") for command in commands]:
