@@ -231,8 +231,10 @@ def test_saving_the_only_member_after_its_files_are_deleted(box, operator):
     program = box.member("program", path=str(operator.file("db1")))
     program.create()
     program.sql("CREATE TABLE orders AS SELECT 'tea' AS item")
+    program.freeze()  # or the member could rename a file while its directory is being deleted
     operator.file("db1").unlink()
     shutil.rmtree(operator.file("db1", "app.db-dust"))
+    program.thaw()
     wait_until("it is offline", lambda: program.one("SELECT dust_role()") == "recovering")
 
     saved = operator.file("db1", "saved.db")
