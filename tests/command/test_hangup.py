@@ -56,10 +56,11 @@ def test_a_member_that_waits_for_its_cluster_goes_on(box):
     joiner.says("leader: member")
 
 
-def test_dust_run_goes_on_while_it_waits_for_its_cluster(box):
+@pytest.mark.parametrize("flags", [[], ["--lock", "app"]], ids=["replaced", "stays"])
+def test_dust_run_goes_on_while_it_waits_for_its_cluster(box, flags):
     first = address()
-    joiner = Service(box, "run", "--db", box.path("b.db"), "--bind", address(), "--join", first, "--", "true")
-    wait_until("it waits", lambda: os.path.exists(box.path("b.db-dust")))
+    joiner = Service(box, "run", "--db", box.path("b.db"), "--bind", address(), "--join", first, *flags, "--", "true")
+    wait_until("it has begun", lambda: os.path.exists(box.path("b.db-dust")), every=0)
     joiner.hang_up()
     Service(box, "serve", box.path("a.db"), "--bind", first)
     assert joiner.exit_code() == 0

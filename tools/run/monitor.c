@@ -453,15 +453,6 @@ static void on_stop_while_waiting(int number)
     _exit(128 + number);
 }
 
-/* Only a terminal that is closed ends the wait. Any other SIGHUP asks the program to reload, which has not begun yet. */
-static void on_hang_up_while_waiting(int number, siginfo_t *info, void *context)
-{
-    (void)context;
-    if (info->si_code == SI_KERNEL) {
-        on_stop_while_waiting(number);
-    }
-}
-
 static bool has_data_file(const char *path, const char *name)
 {
     char first[REAL_PATH_SIZE];
@@ -499,16 +490,12 @@ static bool may_lose_race(const struct launch_plan *plan)
 static int await_report(int fd, const struct monitor *m)
 {
     const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
-    const struct sigaction go_on = {.sa_sigaction = on_hang_up_while_waiting, .sa_flags = SA_SIGINFO};
-    struct sigaction terminate, interrupt, hang_up;
+    struct sigaction terminate, interrupt;
     unsigned char code;
     ssize_t n = 0;
 
     sigaction(SIGTERM, &stop, &terminate);
     sigaction(SIGINT, &stop, &interrupt);
-    if (sigaction(SIGHUP, NULL, &hang_up) == 0 && hang_up.sa_handler != SIG_IGN) {
-        sigaction(SIGHUP, &go_on, NULL);
-    }
     if (m->serves || may_lose_race(m->plan) || !starts_unjoined(fd, m->plan->awaited)) {
         while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
         }
@@ -518,7 +505,6 @@ static int await_report(int fd, const struct monitor *m)
     }
     sigaction(SIGTERM, &terminate, NULL);
     sigaction(SIGINT, &interrupt, NULL);
-    sigaction(SIGHUP, &hang_up, NULL);
     close(fd);
     if (n != 1 && m->plan->host.restores) {
         return complain(EXIT_FAILED, "the process that was to restore the database has ended. Try again");

@@ -4,7 +4,9 @@
  * needs it to stay (foreground.h). docs/architecture.md draws the processes. */
 #include "tools/run/run.h"
 
+#include <signal.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/container_layer.h"
@@ -42,11 +44,33 @@ static void describe_start(const struct launch_plan *plan)
     own_start_describe(&plan->host, run);
 }
 
+/* Only a terminal that is closed ends the start. Any other SIGHUP asks the program to reload, which has not begun yet. */
+static void on_early_hang_up(int number, siginfo_t *info, void *context)
+{
+    (void)context;
+    if (info->si_code == SI_KERNEL) {
+        _exit(128 + number);
+    }
+}
+
+/* The program gets the action that this process inherited, because exec resets a handler. */
+static void survive_early_hang_up(void)
+{
+    const struct sigaction go_on = {.sa_sigaction = on_early_hang_up, .sa_flags = SA_SIGINFO | SA_RESTART};
+    struct sigaction inherited;
+
+    if (sigaction(SIGHUP, NULL, &inherited) == 0 && inherited.sa_handler != SIG_IGN) {
+        sigaction(SIGHUP, &go_on, NULL);
+    }
+}
+
 int run_run(struct request *r)
 {
     static struct launch_plan plan;
-    int rv = launch_plan_make(&plan, r);
+    int rv;
 
+    survive_early_hang_up();
+    rv = launch_plan_make(&plan, r);
     if (rv != EXIT_OK) {
         return rv;
     }
