@@ -73,18 +73,31 @@ static bool holds_other_version(struct database *db, struct file_facts *file)
     return file->kind != FILE_OTHER && base.n_pages != 0; /* a corrupt header is for the repair */
 }
 
-static bool replaced_under_host(struct database *db)
+static bool looks_replaced(struct database *db)
 {
     struct file_facts file;
-    bool replaced = database_in_place(db, NULL) != DUST_OK;
 
-    /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. */
-    if (!replaced && pthread_mutex_trylock(&db->fold_mutex) == 0) {
-        replaced = !db->held && !db->half_folded &&
-                   (holds_other_version(db, &file) || (file.kind == FILE_MARKED && backup_copy_is(db, &file.id)));
-        pthread_mutex_unlock(&db->fold_mutex);
+    return holds_other_version(db, &file) || (file.kind == FILE_MARKED && backup_copy_is(db, &file.id));
+}
+
+static bool replaced_under_host(struct database *db)
+{
+    bool is_replaced;
+
+    if (database_in_place(db, NULL) != DUST_OK) {
+        return true;
     }
-    return replaced;
+    /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. So a file that
+     * looks replaced is judged under the mutex. No other open waits for a checkpoint or for the scrub. */
+    if (pthread_mutex_trylock(&db->fold_mutex) != 0) {
+        if (replaced_is_used(db->path) || !looks_replaced(db)) {
+            return false;
+        }
+        pthread_mutex_lock(&db->fold_mutex);
+    }
+    is_replaced = !db->held && !db->half_folded && looks_replaced(db);
+    pthread_mutex_unlock(&db->fold_mutex);
+    return is_replaced;
 }
 
 /* The versions can be compared only if no pages are being fetched, which is so in a single-member cluster. */

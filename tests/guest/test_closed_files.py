@@ -3,10 +3,12 @@ import os
 import re
 import shutil
 import sqlite3
+import time
+from pathlib import Path
 
 import pytest
 
-from cluster import address, plain, wait_until
+from cluster import SLOW, address, plain, wait_until
 from tool import run
 
 ENV = {"DUST_DB": "*/app.db", "DUST_BIND": "127.0.0.1:0"}
@@ -118,6 +120,27 @@ def test_a_backup_is_put_in_its_place(box, next_user, backup, put):
     second.open(path)
     assert second.one("SELECT dust_leader()") == at
     assert second.one("SELECT dust_status('key')") not in ("none", None)
+
+
+def test_a_backup_is_put_in_its_place_during_a_scrub(box):
+    w, path = box.worker(env=dict(ENV, DUST_SCRUB_RATE="102400", DUST_SCRUB_INTERVAL="0")), box.path("app.db")
+    write(w, path, "saved")
+    w.open(path)
+    w.sql("CREATE TABLE filler AS SELECT zeroblob(32000000)")
+    w.close()
+
+    def bytes_read():
+        return int(Path("/proc/%d/io" % w.pid).read_text().split()[1])
+
+    with open(path, "r+b") as file:
+        saved = file.read(2 * 4096)  # the other pages stay the same, so `rsync --inplace` would write only these
+        write(w, path, "mistake")
+        before, deadline = bytes_read(), time.monotonic() + 30 * SLOW
+        while bytes_read() < before + 100_000:  # a round takes some milliseconds, so this does not pause
+            assert time.monotonic() < deadline, "the scrub does not begin"
+        os.pwrite(file.fileno(), saved, 0)
+    write(w, path, "later")
+    assert read(w, path) == ["saved", "later"]
 
 
 @pytest.mark.parametrize("put", [shutil.copy, os.rename])
