@@ -303,9 +303,13 @@ UNSEEN_LOCK = """
 """
 
 
+def write_lock(mode):
+    return [3, 120] if mode == "wal" else [0, 0x40000001]
+
+
 def begin_with_a_stall(program, member, mode):
     """To the view, the program gets its lock from the kernel only after the grant has been given up."""
-    lock = [3, 120] if mode == "wal" else [0, 0x40000001]
+    lock = write_lock(mode)
     program.sql("BEGIN IMMEDIATE")
     program.py(UNSEEN_LOCK, [*lock, False])
     member.script("BEGIN IMMEDIATE; ROLLBACK")
@@ -321,6 +325,26 @@ def test_a_writer_that_stalls_as_it_gets_the_lock_commits(box, member, mode):
     program.sql("COMMIT")
     assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 10
     assert program.stderr == []
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.quiet
+def test_a_writer_that_waits_for_a_processor_keeps_the_lock(box, member, mode):
+    """To the view, a thread that computes looks the same as one that waits for a processor."""
+    program = in_mode(box, member.path, mode)
+    program.sql("BEGIN IMMEDIATE")
+    other = member.start("py", conn="main", code="conn.execute(arg)", arg="INSERT INTO t VALUES('second')")
+    program.py(UNSEEN_LOCK + """
+    import time
+    end = time.monotonic() + 0.4
+    while time.monotonic() < end:
+        pass
+    fcntl.lockf(sys.low, fcntl.LOCK_EX, 1, byte)
+    """, [*write_lock(mode), False])
+    program.sql("INSERT INTO t VALUES('first')")
+    program.sql("COMMIT")
+    member.get(other)
+    assert member.sql("SELECT x FROM t") == [("first",), ("second",)]
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete", "memory"])

@@ -57,6 +57,14 @@ bool process_is_stopped(pid_t pid)
     return read_stat(pid, text)[0] == 'T';
 }
 
+bool thread_is_active(pid_t thread)
+{
+    char text[STAT_SIZE];
+    char state = read_stat(thread, text)[0];
+
+    return state == 'R' || state == 'D';
+}
+
 /* The signals that a thread waits for do not show as blocked meanwhile. */
 static bool waits_for_signals(pid_t pid)
 {

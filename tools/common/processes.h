@@ -15,6 +15,9 @@ struct pids {
 /* By a signal, and not by a debugger. */
 bool process_is_stopped(pid_t pid);
 
+/* Is this thread running, or waiting only for a processor or for the disk? */
+bool thread_is_active(pid_t thread);
+
 /* Does it neither catch, ignore, block nor wait for this signal? False if /proc does not say. */
 bool process_has_default_action(pid_t pid, int number);
 

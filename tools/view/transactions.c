@@ -12,6 +12,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/common/processes.h"
 #include "tools/view/identity.h"
 #include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
@@ -26,6 +27,7 @@
 #define QUEUED_MS 150U      /* SQLite's own handler sleeps 100 ms at most */
 #define QUIET_WAIT_MS 2000U /* a shorter wait is logged only if the program gives up */
 #define KEPT_MS 30U
+#define GRANT_MAX_MS 2000U
 #define COUNT_MS 500U
 #define READS_PER_SIGN 256U
 
@@ -95,6 +97,7 @@ bool view_renew_grant(struct view *v, const struct caller *c)
         return false;
     }
     v->txn.granted_ms = clock_ms();
+    v->txn.granted_to = *c;
     return true;
 }
 
@@ -229,6 +232,7 @@ static int begin(struct view *v, const struct caller *c, bool was_resumed)
     }
     view_set_state(v, VIEW_WRITING);
     v->txn = (struct view_transaction){.granted_ms = clock_ms(),
+        .granted_to = *c,
         .counted_ms = clock_ms(),
         .parent_counter = get_be32(counter),
         .thread = c->thread,
@@ -320,10 +324,25 @@ void view_end(struct view *v, bool is_kept)
     view_set_state(v, is_kept ? VIEW_KEPT : VIEW_IDLE);
 }
 
+/* On a busy machine, or under a CPU quota, the answer may not have been sent yet, or the program has not run since. The
+ * two are tested in the order in which they happen. */
+static bool may_be_about_to_lock(const struct view_transaction *txn)
+{
+    return !txn->has_written && (caller_is_waiting(&txn->granted_to) || thread_is_active(txn->granted_to.thread));
+}
+
 bool view_grant_is_old(const struct view *v)
 {
-    return (v->state == VIEW_WRITING && clock_ms() - v->txn.granted_ms >= GRANT_MS) || v->state == VIEW_COMMITTED ||
-           v->state == VIEW_FAILED;
+    uint64_t age_ms;
+
+    if (v->state != VIEW_WRITING) {
+        return v->state == VIEW_COMMITTED || v->state == VIEW_FAILED;
+    }
+    age_ms = clock_ms() - v->txn.granted_ms;
+    if (age_ms < GRANT_MS) {
+        return false;
+    }
+    return age_ms >= GRANT_MAX_MS || !may_be_about_to_lock(&v->txn);
 }
 
 /* ---- from time to time ---- */

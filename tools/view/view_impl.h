@@ -40,6 +40,7 @@ struct version_facts {
 /* What is known of the program's transaction. */
 struct view_transaction {
     uint64_t granted_ms;
+    struct caller granted_to;
     uint32_t parent_counter;
     pid_t thread; /* that made the last call for it, */
     int fd;       /* and its descriptor */
