@@ -1,4 +1,6 @@
 """Programs under `dust run`. With --builtin-sqlite nothing is preloaded, so Python's SQLite counts as its own."""
+import contextlib
+import glob
 import os
 import signal
 
@@ -33,8 +35,8 @@ def is_running(pid):
 
 def children(pid):
     found = []
-    for task in os.listdir("/proc/%d/task" % pid):
-        with open("/proc/%d/task/%s/children" % (pid, task)) as file:
+    for path in glob.glob("/proc/%d/task/*/children" % pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(path) as file:  # the thread has ended
             found += map(int, file.read().split())
     return found
 
