@@ -121,6 +121,7 @@ def test_a_large_transaction_and_a_join(site, writer):
 
 
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+@pytest.mark.quiet
 def test_a_vacuum_beside_another_host_process(box, way):
     members = box.cluster(3)
     run = dust_run(box, "--db", members[0].path, "--lock", "app", *way, *server(members[0].path))
