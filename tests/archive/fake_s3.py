@@ -7,7 +7,7 @@ import threading
 import urllib.parse
 from xml.sax.saxutils import escape
 
-from cluster import SLOW
+from cluster import SLOW, Late
 
 PAGE = 7  # keys in a listing
 TOKEN = "1/+&= "  # begins a continuation token, which therefore has to be encoded
@@ -142,7 +142,8 @@ class HeldRequest:
             return self.goes_on.set
 
     def wait(self):
-        assert self.arrived.wait(120 * SLOW), f"no {self.method} of {self.part}"
+        if not self.arrived.wait(120 * SLOW):
+            raise Late(f"no {self.method} of {self.part}")
 
     def release(self):
         """Returns when the server has carried it out."""

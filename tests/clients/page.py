@@ -4,6 +4,7 @@ from pathlib import Path
 
 import tool
 from cluster import LIB, SLOW, address, child_env, wait_until
+from deadline import within
 from language_packages import Packages
 from manual import ROOT, blocks
 from terminal import Terminal
@@ -54,7 +55,7 @@ class Reader:
         """Runs the example twice: it joins the cluster, and then it returns to a cluster that has moved on."""
         joining = self.follow(heading)
         assert joining.output == "from a\n"
-        assert joining.quiet_seconds < PROMPTLY
+        within(joining.quiet_seconds, PROMPTLY)
         self.expect_notes(["from a", note])
         members = {address for address, in self.sql("a", "SELECT address FROM dust_members")}
         assert members == set(self.addresses.values())
@@ -62,7 +63,7 @@ class Reader:
         self.write("b", "INSERT INTO notes(body) VALUES('from b')")
         returning = self.follow(heading)
         assert returning.output == "from b\n"
-        assert returning.quiet_seconds < PROMPTLY
+        within(returning.quiet_seconds, PROMPTLY)
         self.expect_notes(["from a", note, "from b", note])
 
         self.follow("Clean up")

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster import SLOW
+from cluster import SLOW, Late
 
 END = "--- end of the commands ---"
 EXITED = "--- bash exits ---"  # its output does not end then, because the members that it started hold the pipe
@@ -49,7 +49,7 @@ class Terminal:
             try:
                 when, line = self.lines.get(timeout=timeout * SLOW)
             except queue.Empty:
-                raise AssertionError(self._report("did not end", commands, output)) from None
+                raise Late(self._report("did not end", commands, output)) from None
             assert EXITED not in line, self._report(f"exited with status {self.bash.wait()}", commands, output)
             if line == END + "\n":
                 errors = STATUS.sub("", self.errors.read_text())

@@ -5,6 +5,7 @@ import pytest
 
 import better_sqlite3
 from cluster import plain, wait_until
+from deadline import within
 from page import PROMPTLY
 
 OPEN = """
@@ -43,7 +44,7 @@ def test_exit(reader, ending):
     for _ in range(runs):
         result = reader.terminal.run("node exit.js\n", timeout=30)
         assert result.output == "written\n"
-        assert result.quiet_seconds < PROMPTLY
+        within(result.quiet_seconds, PROMPTLY)
     wait_until("the writes arrive on b",
                lambda: reader.sql("b", "SELECT count(*), sum(length(data)) FROM blobs") == [[runs, runs * size]], 20)
 
@@ -71,6 +72,6 @@ def test_checkpoints_go_on_while_the_thread_pool_is_busy(reader):
     wait_until("an automatic checkpoint", lambda: "after dust_checkpoint" in notes_in_the_file(), 20, every=0.2)
     assert log.read_text() == "written\n"
 
-    assert reader.terminal.run("wait $node 3>fifo\n").quiet_seconds < PROMPTLY
+    within(reader.terminal.run("wait $node 3>fifo\n").quiet_seconds, PROMPTLY)
     assert log.read_text() == "written\nthe pool is free\n"
     reader.expect_notes(["from a", "before dust_checkpoint", "after dust_checkpoint"])

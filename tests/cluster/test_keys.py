@@ -8,6 +8,7 @@ import time
 import pytest
 
 from cluster import SLOW, Box, SqlError, free_port, wait_until
+from deadline import within
 from tap import Tap, messages
 
 MARKER = "not to be read on the way"
@@ -112,7 +113,7 @@ def test_a_follower_that_returns_disturbs_nobody(box):
         index = a.index()
         c.one("SELECT dust_wait(?, 10000)", index)
         c.sql("INSERT INTO t VALUES (1)")
-        assert time.monotonic() - t < 5
+        within(time.monotonic() - t, 5)
     box.settle(a, b, c)
     assert a.status()["term"] == term and a.role() == "leader"
 

@@ -5,6 +5,7 @@ import time
 import pytest
 
 from cluster import SqlError, plain, scaled, wait_until
+from deadline import within
 
 
 def check_rows(box, members, whos, killed=()):
@@ -281,7 +282,7 @@ def test_a_leader_that_is_gone_is_not_waited_for(box):
     begun = time.monotonic()
     leader.kill9()
     wait_until("another one leads", lambda: any(m.role() == "leader" for m in others), 60)
-    assert time.monotonic() - begun < 28
+    within(time.monotonic() - begun, 28)
     others[0].sql("INSERT INTO t VALUES(2)", timeout=30)
     leader.restart()
     box.same_files(*members)
@@ -297,6 +298,6 @@ def test_nor_if_the_only_one_that_can_win_asks_too_early(box):
     begun = time.monotonic()
     behind.thaw()
     wait_until("it leads", lambda: first.role() == "leader", 90)
-    assert time.monotonic() - begun < 28
+    within(time.monotonic() - begun, 28)
     first.sql("INSERT INTO t VALUES(2)", timeout=30)
     box.same_files(first, behind)

@@ -8,6 +8,7 @@ import pytest
 
 import tool
 from cluster import Dead, Late, SLOW, SqlError, free_port, hold_up_checkpoint, plain, scaled, wait_until
+from deadline import within
 from tap import Tap
 
 
@@ -363,7 +364,7 @@ def test_the_leader_goes_while_another_one_is_down(box, how):
     members[1].kill9()
     start = time.monotonic()
     leader.one("SELECT dust_leave()" if how == "leave" else "SELECT dust_demote(dust_id())")
-    assert time.monotonic() - start < 8 * SLOW
+    within(time.monotonic() - start, 8 * SLOW)
     members[2].sql("INSERT INTO t VALUES(1)")
 
 

@@ -4,6 +4,7 @@ import time
 import pytest
 
 from cluster import SLOW, scaled, wait_until
+from deadline import within
 
 
 @pytest.mark.sanitize
@@ -45,7 +46,7 @@ def test_long_reader(box, trace):
         assert m.sql(query, conn="reader") != first[m]
     print("%d commits; a reader's slowest answer %.3f s; a writer's %.3f s" % (
         a.index() - start, max(took), max(s["worst"] for s in states)))
-    assert sorted(took)[len(took) * 99 // 100] < 2 * SLOW
+    within(sorted(took)[len(took) * 99 // 100], 2 * SLOW)
     box.same_files(*members)
     # What the reader held is given back.
     for m in members:

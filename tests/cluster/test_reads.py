@@ -6,6 +6,7 @@ import time
 import pytest
 
 from cluster import SLOW, SqlError, plain, scaled, wait_until
+from deadline import within
 
 
 def three(box, **args):
@@ -109,7 +110,7 @@ def test_levels_without_a_majority(box):
     start = time.monotonic()
     e = a.error("SELECT count(*) FROM t", conn="linearizable")
     assert e.name == "SQLITE_BUSY", e
-    assert time.monotonic() - start < 10 * SLOW
+    within(time.monotonic() - start, 10 * SLOW)
     assert "pages" in a.one("SELECT dust_backup(?)", box.path("local.db"), conn="local")
     a.error("SELECT dust_backup(?)", box.path("linearizable.db"), conn="linearizable")
     wait_until("the leader has noticed", lambda: a.one("SELECT dust_leader()", conn="stale") is None, 20)
@@ -180,7 +181,7 @@ def test_local_waits_at_the_start_and_says_so(box):
     start = time.monotonic()
     e = a.error("SELECT count(*) FROM t")
     assert e.name == "SQLITE_BUSY"
-    assert time.monotonic() - start < 15 * SLOW
+    within(time.monotonic() - start, 15 * SLOW)
     assert "leader" in a.one("SELECT dust_status('connection_error')")
     members[1].restart(open_=False)
     members[1].get(members[1].start("open", conn="main", path=members[1].path), 60)
@@ -209,7 +210,7 @@ def test_without_a_leader_the_functions_tell_why(box):
             assert "\nleader_id 0\n" in p.one("SELECT dust_status()", conn=level)
             assert p.sql("SELECT dust_status('connection_error'), dust_status('x'), dust_status(NULL)", conn=level) == [
                 (None, None, None)]
-            assert time.monotonic() - began < 2 * SLOW
+            within(time.monotonic() - began, 2 * SLOW)
         for what in ("t", "dust_status"):
             assert p.error("SELECT count(*) FROM " + what).name == "SQLITE_BUSY"
             assert "no leader is known" in p.one("SELECT dust_status('connection_error')")
@@ -434,7 +435,7 @@ def test_an_ordinary_conflict_while_another_member_waits(box):
     time.sleep(0.2)  # a slice, after which the turn is called back
     start = time.monotonic()
     assert leader.error("INSERT INTO t(v) VALUES('now')", conn="two").name == "SQLITE_BUSY"
-    assert time.monotonic() - start < 2 * SLOW
+    within(time.monotonic() - start, 2 * SLOW)
     leader.sql("COMMIT")
     others[0].get(f)
 

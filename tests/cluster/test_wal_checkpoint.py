@@ -5,6 +5,7 @@ import time
 import pytest
 
 from cluster import hold_up_checkpoint, plain
+from deadline import within
 
 MODES = ["", "(PASSIVE)", "(full)", " = RESTART", "('truncate')"]
 ROW = [(0, -1, -1)]
@@ -69,7 +70,7 @@ def test_a_plain_reader_makes_the_waiting_modes_fail_and_does_not_delay_a_passiv
         program.sql("INSERT INTO t VALUES(1)", conn="c")
         began = time.monotonic()
         assert program.sql("PRAGMA wal_checkpoint", conn="c") == ROW
-        assert time.monotonic() - began < 4  # dust_checkpoint() waits for 5 s
+        within(time.monotonic() - began, 4)  # dust_checkpoint() waits for 5 s
         for mode in ["FULL", "RESTART", "TRUNCATE"]:
             error = program.error("PRAGMA wal_checkpoint(%s)" % mode, conn="c")
             assert error.name == "SQLITE_BUSY" and "a program without dust is reading" in str(error)

@@ -11,6 +11,7 @@ import time
 import pytest
 
 from cluster import LIB, SLOW, address, child_env, plain, wait_until
+from deadline import within
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
 NAMES = ["serve", "run", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes", "sql",
@@ -175,7 +176,7 @@ def test_serve_ends_in_good_order(box, served):
     fast.end()
     print("ended in %.2f s" % took)
     assert errors == []
-    assert took < 8 * SLOW  # the unit gives it 10 s
+    within(took, 8 * SLOW)  # the unit gives it 10 s
     assert served.serves[leader].said("transferred leadership to member")
     assert sql(other, "SELECT count(*) FROM t") == [[sum(done)]]
     assert plain(served.paths[leader], "PRAGMA integrity_check") == [("ok",)]  # complete, and nobody has it open
@@ -270,7 +271,7 @@ def test_log_follow(box, served):
     t = time.monotonic()
     while "'now'" not in (seen[-1]["statements"] or ""):
         seen.append(json.loads(p.stdout.readline()))
-    assert time.monotonic() - t < 2 * SLOW
+    within(time.monotonic() - t, 2 * SLOW)
     assert [e["idx"] for e in seen] == sorted({e["idx"] for e in seen})
     p.send_signal(signal.SIGINT)
     assert p.wait(20 * SLOW) == 0
@@ -395,7 +396,7 @@ def test_a_member_without_a_leader_is_looked_at(box, served):
         p = subprocess.run([DUST, *args], capture_output=True, text=True, env=child_env(), stdin=subprocess.DEVNULL,
                            timeout=100 * SLOW)
         assert p.returncode == 0 and "knows no leader" in p.stderr, p
-        assert time.monotonic() - began < 4 * SLOW
+        within(time.monotonic() - began, 4 * SLOW)
         return json.loads(p.stdout)
 
     for hosted_here in (False, True):

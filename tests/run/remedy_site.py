@@ -118,7 +118,7 @@ class Machine:
             return [f for f in seen if f["check"] == check and text in f["problem"] + f["advice"] + f["command"]]
         with contextlib.suppress(Late):
             return wait_until(check, find, timeout, every=timeout / 60)[0]
-        raise AssertionError(f"{self.folder} finds no {check} with {text!r}, but {seen}")
+        raise Late(f"{self.folder} finds no {check} with {text!r}, but {seen}")
 
     def preload_faults(self, below):
         (self.folder / "control").write_bytes(bytes(4096))

@@ -10,6 +10,7 @@ import pytest
 
 import tool
 from cluster import PYTHON, Process, address, wait_until
+from deadline import within
 from programs import children, dust_run, said, signal_all, tree
 from tool import DUST
 
@@ -189,7 +190,8 @@ def test_a_second_signal_or_the_limit_ends_the_wait(box):
     signal_all([run.pid for run in runs], signal.SIGTERM)
     said(first, "keeping the member running")
     assert stop([first]) < 2 and second.alive()
-    assert second.end() == -signal.SIGTERM and time.monotonic() - began < GRACE_S
+    assert second.end() == -signal.SIGTERM
+    within(time.monotonic() - began, GRACE_S)
 
 
 @pytest.mark.parametrize("flags", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])

@@ -4,6 +4,7 @@ import time
 import pytest
 
 from cluster import SLOW, plain, scaled
+from deadline import within
 
 
 @pytest.fixture(params=[False, True], ids=["hook", "no hook"])
@@ -68,12 +69,13 @@ def test_busy_at_once_and_after_a_while(two):
     two.sql("INSERT INTO t(x) VALUES(1)")
     t = time.monotonic()
     assert two.error("INSERT INTO t(x) VALUES(2)", conn="hasty").name.startswith("SQLITE_BUSY")
-    assert time.monotonic() - t < 0.7 * SLOW
+    within(time.monotonic() - t, 0.7 * SLOW)
     assert two.error("BEGIN IMMEDIATE", conn="hasty").name.startswith("SQLITE_BUSY")
     assert two.error("BEGIN EXCLUSIVE", conn="hasty").name.startswith("SQLITE_BUSY")
     t = time.monotonic()
     assert two.error("INSERT INTO t(x) VALUES(2)", conn="patient").name.startswith("SQLITE_BUSY")
-    assert 0.8 < time.monotonic() - t < 5 * SLOW
+    assert 0.8 < time.monotonic() - t
+    within(time.monotonic() - t, 5 * SLOW)
     assert two.one("SELECT count(*) FROM t", conn="hasty") == 1  # reading goes on
     assert two.one("PRAGMA busy_timeout", conn="patient") == 1000
     two.sql("COMMIT")
@@ -95,7 +97,7 @@ def test_busy_at_once_within_a_transaction(box, where):
     t = time.monotonic()
     for _ in range(8):
         assert w.error("INSERT INTO t VALUES(1)", conn="hasty").name == "SQLITE_BUSY"
-    assert time.monotonic() - t < 7 * SLOW
+    within(time.monotonic() - t, 7 * SLOW)
 
 
 def test_waiting_writers_come_in_turn(two):
@@ -137,7 +139,7 @@ def test_readers_while_a_writer_is_at_it(two):
     t = time.monotonic()
     for _ in range(50):
         assert two.one("SELECT x FROM t", conn="two") == 0
-    assert time.monotonic() - t < 2 * SLOW
+    within(time.monotonic() - t, 2 * SLOW)
     two.sql("COMMIT")
     assert two.one("SELECT x FROM t", conn="two") == "new"
 

@@ -4,6 +4,7 @@ import time
 import pytest
 
 from cluster import SqlError, scaled, wait_until
+from deadline import within
 
 
 def test_commit_and_rollback(m):
@@ -267,7 +268,7 @@ def test_an_old_snapshot_does_not_wait(m):
     m.sql("BEGIN IMMEDIATE", conn="holds")
     start = time.monotonic()
     assert m.error("INSERT INTO t VALUES(2)").name == "SQLITE_BUSY_SNAPSHOT"
-    assert time.monotonic() - start < 10
+    within(time.monotonic() - start, 10)
     m.sql("ROLLBACK", conn="holds")
 
 
