@@ -27,7 +27,6 @@
 
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
-#include "raft/databases/backup_copy.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
@@ -40,46 +39,6 @@
 
 /* ---- noticing ---- */
 
-bool replaced_is_used(const char *path)
-{
-    int fd = fd_high(open(DATA_DIR(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    return used;
-}
-
-/* Reads the header into *file. Is it neither the checkpointed version, nor the one that a running checkpoint writes, nor the
- * head? The header is read again if a checkpoint has ended meanwhile. */
-static bool holds_other_version(struct database *db, struct file_facts *file)
-{
-    struct store *store = database_bound(db);
-    struct head_info before, base, head;
-    bool is_known;
-
-    do {
-        store_base(store, &before);
-        *file = unmark_inspect(db->base, db->path);
-        store_agreed(store, &head);
-        is_known = store_stands_on(store, &file->id) || vid_equal(&file->id, &head.id);
-        store_base(store, &base);
-    } while (base.seq != before.seq);
-    store_close(store);
-    if (file->kind == FILE_MARKED) {
-        return !is_known;
-    }
-    return file->kind != FILE_OTHER && base.n_pages != 0; /* a corrupt header is for the repair */
-}
-
-static bool looks_replaced(struct database *db)
-{
-    struct file_facts file;
-
-    return holds_other_version(db, &file) || (file.kind == FILE_MARKED && backup_copy_is(db, &file.id));
-}
-
 static bool replaced_under_host(struct database *db)
 {
     bool is_replaced;
@@ -90,12 +49,12 @@ static bool replaced_under_host(struct database *db)
     /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. So a file that
      * looks replaced is judged under the mutex. No other open waits for a checkpoint or for the scrub. */
     if (pthread_mutex_trylock(&db->fold_mutex) != 0) {
-        if (replaced_is_used(db->path) || !looks_replaced(db)) {
+        if (replaced_is_used(db->path) || !replaced_file_is_found(db)) {
             return false;
         }
         pthread_mutex_lock(&db->fold_mutex);
     }
-    is_replaced = !db->held && !db->half_folded && looks_replaced(db);
+    is_replaced = !db->held && !db->half_folded && replaced_file_is_found(db);
     pthread_mutex_unlock(&db->fold_mutex);
     return is_replaced;
 }
@@ -106,7 +65,7 @@ static bool replaced_under_client(struct database *db)
     struct file_facts file;
     struct member self;
 
-    return holds_other_version(db, &file) &&
+    return replaced_file_has_other_version(db, &file) &&
            (file.kind != FILE_MARKED || (member_load(db->dir, &self, NULL) == DUST_OK && member_is_alone(&self)));
 }
 

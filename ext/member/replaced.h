@@ -5,10 +5,8 @@
 #include <stdbool.h>
 
 #include "ext/member/registry.h"
+#include "raft/health/replaced_file.h"
 #include "vfs/util/path.h"
-
-/* Does any process have a connection to the member at this path? */
-bool replaced_is_used(const char *path);
 
 /* For a member that this process has no connection to: is the file at its path no longer the member's database? */
 bool replaced_since_close(struct hosted *h);

@@ -20,7 +20,7 @@
 #include "ext/member/replaced.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
-#include "raft/databases/backup_copy.h"
+#include "raft/health/backup_copy.h"
 #include "raft/identity/root.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"

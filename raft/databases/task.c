@@ -5,10 +5,10 @@
 #include <unistd.h>
 
 #include "raft/core/state.h"
-#include "raft/databases/backup_copy.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/last_stop.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/health/backup_copy.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
 #include "vfs/ipc/takeover.h"

@@ -9,13 +9,16 @@
  *
  * Failure cases
  *   - The saved progress is missing or unreadable, or the last round seems to end in the future: a round starts now.
- *   - A checkpoint is running, or has failed half way: the step is skipped, and its bytes are not made up for. */
+ *   - A checkpoint is running, or has failed half way: the step is skipped, and its bytes are not made up for.
+ *   - The file was overwritten while it had no connection: a repair would undo a user's restore, so the scrub stops there, and
+ *     the next open judges the file. */
 #include "raft/health/scrub.h"
 
 #include <stdlib.h>
 #include <time.h>
 
 #include "raft/core/state.h"
+#include "raft/health/replaced_file.h"
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
 
@@ -58,6 +61,15 @@ static void load_progress(struct scrub *s, const struct database *db)
     }
 }
 
+static void judge_bad_page(struct scrub *s, struct database *db, uint32_t pgno)
+{
+    if (!db->held && !replaced_is_used(db->path) && replaced_file_is_found(db)) {
+        s->has_finished = true; /* so that an added database can go to sleep */
+        return;
+    }
+    database_found_damage(db, pgno, "app.db");
+}
+
 /* The caller holds fold_mutex, so no checkpoint changes the pages or their checksums. */
 static void read_pages(struct scrub *s, struct database *db, const struct head_info *base)
 {
@@ -75,7 +87,7 @@ static void read_pages(struct scrub *s, struct database *db, const struct head_i
         /* A page that is in the page store is read from there, and the next checkpoint overwrites it in app.db. */
         if (!store_has(db->store, pgno, base->seq) &&
             damage_in(-database_read_base(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size)) != NULL) {
-            database_found_damage(db, pgno, "app.db");
+            judge_bad_page(s, db, pgno);
             s->progress.pages_done--; /* so that a restart finds the page again if it has not been repaired */
             break;
         }

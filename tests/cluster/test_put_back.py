@@ -298,6 +298,21 @@ def test_a_larger_cluster_blocks_the_file_and_names_the_command(box, member, way
         assert plain(c.file(name + "-replaced"), "SELECT x FROM t") == [("saved",), ("mistake",)]
 
 
+def test_the_scrub_does_not_repair_a_backup_away(box):
+    """The scrub is slow, so it keeps the database awake, and meets the backup's pages before any open does."""
+    a, b = sites(box, 2, env={"DUST_SCRUB_RATE": "256"})
+    path = Path(b.file("x.db"))
+    b.once("x.db", "CREATE TABLE t AS SELECT randomblob(2000000) AS x")
+    backup = path.read_bytes()
+    b.once("x.db", "UPDATE t SET x = randomblob(2000000)")
+    sums = Path(b.file("x.db-dust/sums"))
+    before = sums.read_bytes()
+    wait_until("the scrub has begun", lambda: sums.read_bytes() != before)
+    path.write_bytes(backup)
+    wait_until("it is noticed", lambda: b.states()["x.db"] == "blocked" or path.read_bytes() != backup, 60, 0.2)
+    assert b.states()["x.db"] == "blocked" and path.read_bytes() == backup
+
+
 def test_the_command_changes_nothing_for_a_file_that_is_not_sound(box):
     a, b = sites(box, 2)
     add(b, "x.db", "kept")

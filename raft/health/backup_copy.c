@@ -1,4 +1,4 @@
-#include "raft/databases/backup_copy.h"
+#include "raft/health/backup_copy.h"
 
 #include <stdlib.h>
 

@@ -2,8 +2,8 @@
  *
  * Such a copy keeps the header marker, so it can name the very version that the member has last written. But its change
  * counter and its schema cookie begin again at 1, which would otherwise pass for a corrupt first page. */
-#ifndef DUST_RAFT_DATABASES_BACKUP_COPY_H
-#define DUST_RAFT_DATABASES_BACKUP_COPY_H
+#ifndef DUST_RAFT_HEALTH_BACKUP_COPY_H
+#define DUST_RAFT_HEALTH_BACKUP_COPY_H
 
 #include "vfs/db/database.h"
 
