@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <linux/close_range.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@
 
 #define OPENED_MEANWHILE_MAX 64u /* by dust's threads, above the highest marked descriptor */
 
+/* Calls use atomic_load, because GCC 12 reads an atomic pointer plainly when it calls through it. */
 static struct {
     int (*_Atomic close)(int fd);
     int (*_Atomic close_range)(unsigned first, unsigned last, int flags);
@@ -41,7 +43,7 @@ static int guard_close(int fd)
     if (owner == FD_OWNER_DUST && !own_fds_is_inside() && getpid() == guarded_pid) {
         return 0;
     }
-    return real.close(fd);
+    return atomic_load(&real.close)(fd);
 }
 
 /* For the calls that are no cancellation points, as close() is. */
@@ -70,13 +72,14 @@ static unsigned close_shared_part(unsigned first, unsigned last)
 static int guard_close_range(unsigned first, unsigned last, int flags)
 {
     if (first > last || ((unsigned)flags & CLOSE_RANGE_CLOEXEC) != 0 || getpid() != guarded_pid) {
-        return real.close_range(first, last, flags);
+        return atomic_load(&real.close_range)(first, last, flags);
     }
-    if (real.close_range(UINT_MAX, UINT_MAX, flags) != 0) { /* the kernel checks the flags, and unshares if asked to */
+    /* The kernel checks the flags, and unshares if asked to. */
+    if (atomic_load(&real.close_range)(UINT_MAX, UINT_MAX, flags) != 0) {
         return -1;
     }
     first = close_shared_part(first, last);
-    return first <= last ? real.close_range(first, last, 0) : 0;
+    return first <= last ? atomic_load(&real.close_range)(first, last, 0) : 0;
 }
 
 static void guard_closefrom(int first)
@@ -84,7 +87,7 @@ static void guard_closefrom(int first)
     if (getpid() == guarded_pid) {
         first = (int)close_shared_part(first > 0 ? (unsigned)first : 0, INT_MAX);
     }
-    real.closefrom(first);
+    (atomic_load(&real.closefrom))(first);
 }
 
 static bool may_replace(int fd, int onto)
@@ -98,12 +101,12 @@ static bool may_replace(int fd, int onto)
 
 static int guard_dup2(int fd, int onto)
 {
-    return may_replace(fd, onto) ? real.dup2(fd, onto) : -1;
+    return may_replace(fd, onto) ? atomic_load(&real.dup2)(fd, onto) : -1;
 }
 
 static int guard_dup3(int fd, int onto, int flags)
 {
-    return may_replace(fd, onto) ? real.dup3(fd, onto, flags) : -1;
+    return may_replace(fd, onto) ? atomic_load(&real.dup3)(fd, onto, flags) : -1;
 }
 
 /* Every argument is passed on as the register that it came in. */
@@ -115,7 +118,7 @@ static long guard_syscall(long number, long a, long b, long c, long d, long e, l
     if (number == SYS_close_range && real.close_range != NULL) {
         return guard_close_range((unsigned)a, (unsigned)b, (int)c);
     }
-    return real.syscall(number, a, b, c, d, e, f);
+    return atomic_load(&real.syscall)(number, a, b, c, d, e, f);
 }
 
 static bool is_in_libc(void *function)
