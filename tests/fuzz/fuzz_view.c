@@ -12,6 +12,7 @@
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/view_steps.h"
 #include "tools/common/complain.h"
+#include "tools/common/processes.h"
 #include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/format/mark.h"
@@ -177,6 +178,13 @@ void member_file_close(struct member_file *m)
 void log_warning(const char *fmt, ...)
 {
     (void)fmt;
+}
+
+/* The program is this very thread. It counts as asleep, so that its grants can expire. */
+bool thread_is_active(pid_t thread)
+{
+    (void)thread;
+    return false;
 }
 
 /* ---- the program ---- */
