@@ -4,9 +4,11 @@ import http.server
 import json
 import sqlite3
 import ssl
+import struct
 import threading
 import time
 from dataclasses import dataclass
+from pathlib import Path
 
 import tool
 from cluster import SLOW, free_port, wait_until
@@ -162,6 +164,14 @@ def holder_of(nodes):
         return [node for node in nodes if node.sql(
             "SELECT 1 FROM dust_locks WHERE name = ? AND member = dust_id() AND state = 'held'", LOCK)]
     return wait_until("a sender", find, 60)[0]
+
+
+def await_position(nodes, index):
+    """The members learn the sender's position five times a second. One that has just joined, and knows only a position
+    from before its feed begins, would report a gap."""
+    def known_by(node):  # see `struct shared` in tools/changes/feed/state.c
+        return struct.unpack_from("Q", Path(node.data_dir, "changes-state").read_bytes(), 8)[0]
+    wait_until("all members know the position", lambda: min(map(known_by, nodes)) >= index)
 
 
 def findings(node):

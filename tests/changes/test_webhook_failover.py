@@ -10,7 +10,7 @@ import tool
 from archived import Daemon
 from cluster import PYTHON, Process, scaled, wait_until
 from feeds import SCHEMA, Follower, Node, changes, cluster_of
-from receiver import LOCK, Receiver, holder_of, insert, lines, member_id
+from receiver import LOCK, Receiver, await_position, holder_of, insert, lines, member_id
 
 TABLE = "CREATE TABLE t(id INTEGER PRIMARY KEY, v)"
 
@@ -26,7 +26,7 @@ def nodes(box, receiver):
     """The first of them sends, and has delivered the rows 1 and 2."""
     nodes = cluster_of(box, "--webhook", receiver.url)
     holder = holder_of(nodes)
-    holder.script(TABLE)
+    await_position(nodes, holder.script(TABLE))
     for rowid in 1, 2:
         insert(holder, rowid)
         receiver.await_id(rowid)

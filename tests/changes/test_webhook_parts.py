@@ -5,7 +5,7 @@ import pytest
 
 from cluster import wait_until
 from feeds import Node, cluster_of
-from receiver import Receiver, findings, holder_of, insert, lines
+from receiver import Receiver, await_position, findings, holder_of, insert, lines
 
 TABLE = "CREATE TABLE t(id INTEGER PRIMARY KEY, v)"
 TEXT = '"},{\\'
@@ -126,11 +126,12 @@ def test_another_member_completes_a_transaction_with_other_cuts(box, receiver):
     nodes = cluster_of(box, "--webhook", receiver.url)
     holder = holder_of(nodes)
     receiver.answer = lambda request: 413 if request.size > 50_000 else 503 if len(receiver.messages) >= 2 else 200
-    holder.script(TABLE)
+    await_position(nodes, holder.script(TABLE))
     insert_many(holder, 1, 3000)
     wait_until("two parts", lambda: len(receiver.messages) >= 2)
     holder.kill()
     receiver.answer = lambda request: 413 if request.size > 20_000 else 200
     assert receiver.await_id(3000) == list(range(1, 3001)) and len(receiver.senders()) >= 2
+    assert receiver.errors() == []
     assert len({(message["index"], event["new_row_id"]) for request in receiver.requests if request.size <= 50_000
                 for message in request.envelope["payload"] for event in message["events"]}) == 3000
