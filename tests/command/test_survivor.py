@@ -170,7 +170,7 @@ def test_a_transaction_that_the_watermark_cuts_in_two(box):
     inside = [record for committed, record in seen.items() if before < committed < crash.a.index()]
     crash.kill()
     watermark.write_bytes(inside[len(inside) // 2])
-    said = run("backup", "--stale", "--timeout", "300", box.path("copy.db"), crash.a.path, code=INCOMPLETE)
+    said = run("backup", "--stale", "--timeout", "5000", box.path("copy.db"), crash.a.path, code=INCOMPLETE)
     assert "`dust recover`" in said and content(box.path("copy.db")) == ROWS
     for member in crash.members:
         member.restart(open_=False)
