@@ -1,4 +1,5 @@
-/* replaced_file - tells a database file that was overwritten while it was closed from one that is corrupt. Any thread. */
+/* replaced_file - detects that a closed database file was overwritten, so that it is not mistaken for a corrupt one.
+ * Any thread may call these functions. */
 #ifndef DUST_RAFT_HEALTH_REPLACED_FILE_H
 #define DUST_RAFT_HEALTH_REPLACED_FILE_H
 

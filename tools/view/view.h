@@ -12,9 +12,9 @@
  *   KEPT ──it asks again──▶ WRITING;  KEPT ──a moment later──▶ IDLE
  *   ACQUIRING ──the grant is for one of the first reads of a new database (early_lock.c)──▶ KEPT
  *
- * A program may also write without a grant: with locking_mode=EXCLUSIVE it asks for no lock, and one that is stopped just after
- * a grant, or gets no processor for 2 s, is taken for dead. It holds the kernel's lock, so the view cannot have moved. The cluster
- * is asked then.
+ * A program can also write without holding the cluster's write lock. With locking_mode=EXCLUSIVE, it does not ask for it.
+ * The view also releases that lock if the program is suspended just after getting it, or is not scheduled for 2 s. In both
+ * cases the program holds the kernel's lock when it writes, so the view cannot have moved. The view then asks the cluster.
  *
  * Invariants
  *   - The program reads only committed versions, in their order, and its own transaction.
