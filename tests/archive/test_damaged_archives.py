@@ -163,7 +163,7 @@ def test_keys(box, url):
 
     Path(other).write_text(Path(other).read_text() + Path(key).read_text())
     assert "ok: " in dust("verify", url, "--archive-key", other)
-    rewrite_header(folder_of(url) / objects(url, "/log/")[-1], 56, b"\0")
+    rewrite_header(folder_of(url) / objects(url, "/log/")[-1], 56, bytes(8))  # the time at which it was written
     assert "changed without the key" in not_restored(box, url, "--archive-key", key)
 
 
