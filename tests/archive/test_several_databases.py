@@ -234,6 +234,22 @@ def test_an_idle_database_is_neither_opened_nor_uploaded_again_and_outlives_its_
     assert "has the database idle7.db" in dust("verify", url)
 
 
+@pytest.mark.parametrize("names", [["first.db"], ["first.db", "x.db"]], ids=["one", "several"])
+def test_a_snapshot_does_not_wait_for_the_next_upload_of_the_log(box, url, a, names):
+    def has_snapshot_beside_writes():
+        for name in names:
+            fill(a, name, 2)
+        return len(objects(url, "/snapshots/")) > 1
+
+    archive_once(a, url)
+    for name in names:
+        fill(a, name, 1)
+    archive_once(a, url)
+    archiver(box, a, url, "--archive-interval", "1h", "--snapshot-every", "3s")
+    wait_until("another snapshot", has_snapshot_beside_writes, every=0.05)
+    assert "ok: " in dust("verify", url)
+
+
 def next_snapshot(a, url):
     count = len(objects(url, "/snapshots/"))
     wait_until("a snapshot", lambda: archive_once(a, url, "--snapshot-every", "1s") is not None

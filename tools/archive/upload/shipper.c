@@ -43,7 +43,7 @@ _Static_assert(LOG_OBJECT_BYTES + LOG_RECORDS_MAX <= OBJECT_BODY_MAX, "a log obj
 /* A copy of what is shared, for one step. */
 struct situation {
     struct node_version head;
-    uint64_t shipped_ms, keep_ms;
+    uint64_t shipped_ms, keep_ms, urgent_index;
     uint64_t snapshot; /* as in struct header */
     bool is_finishing; /* it is to upload without delay */
     bool has_finished;
@@ -93,6 +93,7 @@ static void look_around(struct shipper *s)
     s->now = (struct situation){.head = d->archiver->head,
         .shipped_ms = d->shipped_ms,
         .keep_ms = d->keep_ms,
+        .urgent_index = d->urgent_index,
         .snapshot = d->has_snapshot ? d->snapshot.index + 1 : 0,
         .is_finishing = d->archiver->has_goal,
         .has_finished = has_finished(d),
@@ -488,11 +489,25 @@ static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
     return rv;
 }
 
+/* The clock counts from the machine's start, which may be less than an interval ago. */
+static bool interval_has_passed(const struct shipper *s)
+{
+    return s->uploaded_ms == 0 || clock_ms() - s->uploaded_ms >= s->options->interval_ms;
+}
+
+static bool upload_is_due(const struct shipper *s)
+{
+    if (s->now.is_finishing) {
+        return !s->now.has_finished;
+    }
+    return interval_has_passed(s) || s->tail.header.to.head_index < s->now.urgent_index;
+}
+
 static int ship(struct shipper *s, bool *has_more, struct err *e)
 {
     int rv = read_records(s, e);
     bool is_full = s->records.len >= LOG_OBJECT_BYTES;
-    bool is_due = s->now.is_finishing ? !s->now.has_finished : clock_ms() - s->uploaded_ms >= s->options->interval_ms;
+    bool is_due = upload_is_due(s);
 
     if (rv == DUST_NOTFOUND && s->records.len == 0) {
         return go_on_after_gap(s, e);
@@ -511,7 +526,7 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
 static int tidy_up(struct shipper *s, struct err *e)
 {
     bool is_current = s->tail.is_marked && s->tail.header.snapshot >= s->now.snapshot;
-    bool has_paused = s->now.is_finishing || clock_ms() - s->uploaded_ms >= s->options->interval_ms;
+    bool has_paused = s->now.is_finishing || interval_has_passed(s);
     int rv;
 
     if (!s->is_uploader || is_current || !has_paused) {

@@ -94,11 +94,15 @@ static bool await_log(struct snapshotter *s, struct node_version *v)
         destination_lock(s->d);
         tail = s->d->progress.tail;
         s->d->awaited = v->is_shared ? v->index : 0;
+        s->d->urgent_index = v->index;
         destination_unlock(s->d);
         if (!v->is_shared && vid_equal(&tail.to.at.head, &v->id)) {
             v->index = tail.to.head_index; /* members can give different indexes for one version */
         }
     } while (tail.to.head_index < v->index && clock_ms() < until && destination_await_tick(s->d, &s->tick));
+    destination_lock(s->d);
+    s->d->urgent_index = 0;
+    destination_unlock(s->d);
     return tail.to.head_index >= v->index && tail.chain_start <= v->index;
 }
 
