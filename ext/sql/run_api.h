@@ -64,7 +64,7 @@ struct run_api {
     bool (*is_newest)(struct dfile *f);
     uint64_t (*locate)(struct dfile *f, struct head_page *out);
     void (*set_shown)(struct dfile *f, bool is_shown);
-    void (*set_pace)(struct dfile *f, enum mirror_pace pace);
+    void (*set_following)(struct dfile *f, bool is_following);
     void (*tell_moved)(struct dfile *f);
     struct store *(*use_lease)(struct dfile *f);
     void (*await_lease)(struct store *s);
@@ -74,6 +74,7 @@ struct run_api {
     int (*write)(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);
     void (*describe)(struct dfile *f, const char *text);
     int (*commit)(struct dfile *f, struct err *e);
+    int (*commit_through)(struct dfile *f, const struct dfile *mirror, struct err *e);
     void (*changes)(struct dfile *older, struct dfile *newer, direct_changed_fn changed, void *ctx);
 
     /* Waits until the member has applied an entry after *index, and updates that. */

@@ -399,7 +399,9 @@ raft_index read_lease_visible(struct replica *r, raft_index awaited)
         m->awaited_ms = node_now(n);
     }
     if (m->state == READ_LEASE_HELD || m->answer.request != 0) {
-        return lesser(visible, mirrors_shown_index(r->db->store));
+        raft_index by_views = mirrors_shown_index(r->db->store); /* it can go back after a checkpoint */
+
+        return lesser(visible, by_views > m->shown ? by_views : m->shown);
     }
     return visible;
 }

@@ -81,8 +81,9 @@ static int write_bytes(struct dfile *f, const void *bytes, size_t n, uint64_t of
     return DUST_OK;
 }
 
-static int commit(struct dfile *f, struct err *e)
+static int commit(struct dfile *f, const struct dfile *mirror, struct err *e)
 {
+    (void)mirror;
     check(header_valid(f->page) && size_of(f) != 0 && size_of(f) <= backed_bytes + PAGE_SIZE_MAX);
     if (!has_majority || header_change_counter(f->page) != header_change_counter(head.page) + 1) {
         return err_set(e, DUST_VOID, "it was aborted");
@@ -135,12 +136,6 @@ static void ignore_shown(struct dfile *f, bool is_shown)
     (void)f, (void)is_shown;
 }
 
-static void ignore_pace(struct dfile *f, enum mirror_pace pace)
-{
-    (void)f;
-    (void)pace;
-}
-
 static const struct run_api in_memory = {.confirms_reads = never,
     .holds_lease = never,
     .has_left = never,
@@ -153,11 +148,11 @@ static const struct run_api in_memory = {.confirms_reads = never,
     .is_newest = is_newest,
     .locate = locate,
     .set_shown = ignore_shown,
-    .set_pace = ignore_pace,
+    .set_following = ignore_shown,
     .size = size_of,
     .read = read_bytes,
     .write = write_bytes,
-    .commit = commit,
+    .commit_through = commit,
     .changes = tell_changes,
     .wait = wait_for_close};
 

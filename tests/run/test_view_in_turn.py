@@ -242,3 +242,18 @@ def test_a_view_that_cannot_move_costs_the_other_readers_their_lease_only_once(b
         wait_until("it has it again", lambda: c.sql("SELECT * FROM t") and lease(c) == "held")
     finally:
         signal_all(processes, signal.SIGCONT)
+
+
+def test_a_commit_waits_for_a_view_whose_writer_has_lost_the_lock(box):
+    """The view cannot show that commit, so its member must have lost the lease when the commit returns."""
+    a = box.member("a").create()
+    box.member("b").join(a)
+    c = box.member("c", env={"DUST_IDLE_TIMEOUT": "500"}).join(a)
+    a.sql("CREATE TABLE t(x)")
+    program = view(box, c.path)
+    wait_until("it has a lease", lambda: lease(c) == "held")
+    program.sql("BEGIN IMMEDIATE")
+    a.sql(INSERT)
+    wait_until("it is without the lease", lambda: lease(c) != "held", timeout=5)
+    program.sql("ROLLBACK")
+    assert program.one("SELECT count(*) FROM t") == 1

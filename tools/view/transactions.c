@@ -298,7 +298,7 @@ int view_commit(struct view *v, uint32_t n_pages)
     member_api->set_shown(v->shown, false); /* a schema change would wait for this very view */
     view_unlock(v);
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
-    rv = rv == DUST_OK ? member_api->commit(v->writer, &e) : rv;
+    rv = rv == DUST_OK ? member_api->commit_through(v->writer, v->shown, &e) : rv;
     pthread_mutex_lock(&v->mutex);
     pthread_mutex_lock(&v->copy.mutex); /* this may use the file, as the copy does */
     member_api->set_shown(v->shown, true);

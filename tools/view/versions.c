@@ -34,21 +34,18 @@ static bool must_see_readers(struct view *v)
 }
 
 /* In WAL mode a reader beside another takes no lock, so only the writers' wait keeps it up to date. */
-enum mirror_pace view_pace(const struct view *v)
+bool view_is_following(const struct view *v)
 {
     bool can_move = v->form.is_wal && !v->is_exclusive && !v->is_cut_off;
 
-    if (!can_move || v->confirmed != NULL || v->status_page->lease_at == 0) {
-        return MIRROR_HELD_BACK;
-    }
-    return v->state >= VIEW_WRITING && v->shown != v->writer ? MIRROR_WRITING : MIRROR_FOLLOWING;
+    return can_move && v->confirmed == NULL && v->status_page->lease_at != 0;
 }
 
 void view_unlock(struct view *v)
 {
     struct head_page page;
 
-    member_api->set_pace(v->shown, view_pace(v));
+    member_api->set_following(v->shown, view_is_following(v));
     v->status_page->shown = v->confirmed == NULL && !must_see_readers(v) ? member_api->locate(v->shown, &page) : 0;
     v->status_page->flags = STATUS_PAGE_OPEN | (v->confirmed == NULL ? STATUS_PAGE_OWN_LOCKS : 0) |
                             (v->copy.is_whole ? STATUS_PAGE_WHOLE : 0) | (v->form.is_wal ? 0 : STATUS_PAGE_ROLLBACK);
@@ -131,9 +128,9 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     v->stuck = (struct stuck){0};
     v->is_cut_off = v->is_retired;
     member_api->set_shown(f, true);
-    member_api->set_pace(f, view_pace(v));
-    member_api->set_pace(before, MIRROR_HELD_BACK);
-    if (f != v->writer && view_pace(v) != MIRROR_HELD_BACK) {
+    member_api->set_following(f, view_is_following(v));
+    member_api->set_following(before, false);
+    if (f != v->writer && view_is_following(v)) {
         member_api->tell_moved(f);
     }
     copy_set_source(&v->copy, f, facts.size);

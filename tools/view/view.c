@@ -67,7 +67,7 @@ static bool is_quiet(const struct view *v)
 /* The caller holds the mutex. */
 static void plan_next_wait(struct view *v, struct follow_state *f)
 {
-    bool is_following = view_pace(v) == MIRROR_FOLLOWING;
+    bool is_following = view_is_following(v) && v->state < VIEW_WRITING;
 
     f->is_awaited = is_following && (!f->has_advanced || !member_api->is_newest(v->shown));
     f->was_held_back = is_quiet(v) && !member_api->is_newest(v->shown);

@@ -167,7 +167,7 @@ bool view_measure(struct dfile *f, struct version_facts *out);
 void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts);
 
 /* Do commits wait for the view to show them? */
-enum mirror_pace view_pace(const struct view *v);
+bool view_is_following(const struct view *v);
 void view_set_form(struct view *v, struct header_form form);
 
 /* Shows the newest version, if SQLite's locks allow that. Returns whether it is shown. In WRITING it needs `is_granting`: the

@@ -136,9 +136,9 @@ void direct_set_shown(struct dfile *f, bool is_shown)
     mirror_mark(f->store, &f->snap, is_shown);
 }
 
-void direct_set_pace(struct dfile *f, enum mirror_pace pace)
+void direct_set_following(struct dfile *f, bool is_following)
 {
-    mirror_set_pace(f->store, &f->snap, pace);
+    mirror_set_following(f->store, &f->snap, is_following);
 }
 
 void direct_tell_moved(struct dfile *f)
@@ -211,6 +211,16 @@ int direct_commit(struct dfile *f, struct err *e)
     }
     write_state_accept(f);
     file_unlock(f, rv == DUST_OK ? SQLITE_LOCK_SHARED : SQLITE_LOCK_NONE);
+    return rv;
+}
+
+int direct_commit_through(struct dfile *f, const struct dfile *mirror, struct err *e)
+{
+    int rv;
+
+    f->mirror = mirror;
+    rv = direct_commit(f, e);
+    f->mirror = NULL;
     return rv;
 }
 

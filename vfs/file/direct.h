@@ -15,7 +15,6 @@
 #include <stdint.h>
 
 #include "vfs/store/head_page.h"
-#include "vfs/store/mirror.h"
 #include "vfs/util/err.h"
 
 struct dfile;
@@ -50,7 +49,7 @@ uint64_t direct_locate(struct dfile *f, struct head_page *out);
 void direct_set_shown(struct dfile *f, bool is_shown);
 
 /* Says whether commits wait for it under a read lease, and tells the member that one need not wait any longer. */
-void direct_set_pace(struct dfile *f, enum mirror_pace pace);
+void direct_set_following(struct dfile *f, bool is_following);
 void direct_tell_moved(struct dfile *f);
 
 /* A program begins to read (vfs/store/read_lease.h). Unless the result is NULL, it has to be passed to
@@ -73,6 +72,9 @@ void direct_describe(struct dfile *f, const char *text);
 
 /* Page 1 must have a new change counter, and the new size. DUST_UNKNOWN: the transaction may still commit. */
 int direct_commit(struct dfile *f, struct err *e);
+
+/* The same for the program that is shown `mirror`, which the commit then does not wait for. */
+int direct_commit_through(struct dfile *f, const struct dfile *mirror, struct err *e);
 
 /* Commits a transaction that changes no data, and replaces the table of named locks with this encoded one. */
 int direct_commit_locks(struct dfile *f, const uint8_t *table, size_t len, struct err *e);

@@ -119,6 +119,7 @@ struct dfile {
     struct stuck_sign stuck_sign;
     const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */
     size_t locks_len;
+    const struct dfile *mirror; /* through which the commit under way was written (direct.h); or NULL */
 
     struct txn txn;
     struct layered layered;

@@ -24,6 +24,7 @@
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
 #include "vfs/store/lock_tokens.h"
+#include "vfs/store/mirror.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -166,6 +167,9 @@ static int stage(struct dfile *f, struct commit *commit, struct sealed **sealed,
         nodes[i] = pages[i].node;
     }
     rv = seal_txn(f, &parent, n_pages, pages, n, sealed, e);
+    if (rv == DUST_OK && f->mirror != NULL && f->mirror->store == f->store) {
+        mirror_note_own_commit(f->store, f->mirror->snap.slot, &(*sealed)->id);
+    }
     if (rv != DUST_OK || store_attached(f->store)) {
         goto done;
     }

@@ -1,6 +1,7 @@
 #include "vfs/store/mirror.h"
 
 #include "vfs/store/store_impl.h"
+#include "vfs/util/bytes.h"
 
 void mirror_mark(struct store *s, const struct snap *snap, bool is_shown)
 {
@@ -21,8 +22,7 @@ bool mirrors_have(const struct store *s, uint64_t seq)
     return true;
 }
 
-/* The mark is twice the snapshot's number, and one more for a writer. */
-void mirror_set_pace(struct store *s, const struct snap *snap, enum mirror_pace pace)
+void mirror_set_following(struct store *s, const struct snap *snap, bool is_following)
 {
     if (snap->seq == 0) {
         return;
@@ -30,14 +30,24 @@ void mirror_set_pace(struct store *s, const struct snap *snap, enum mirror_pace 
     if (atomic_load(&s->readers->had_mirror) == 0) {
         atomic_store(&s->readers->had_mirror, 1);
     }
-    atomic_store(
-        &s->slots[snap->slot].following, pace == MIRROR_HELD_BACK ? 0 : 2 * snap->seq + (pace == MIRROR_WRITING));
+    atomic_store(&s->slots[snap->slot].following, is_following ? snap->seq : 0);
+}
+
+/* An id is a hash, so half of it tells the few versions apart that a mirror can lack. */
+static uint64_t short_id(const struct vid *id)
+{
+    return get64(id->b);
+}
+
+void mirror_note_own_commit(struct store *s, uint32_t slot, const struct vid *id)
+{
+    atomic_store(&s->slots[slot].own_commit, short_id(id));
 }
 
 void mirrors_give_up_on_laggards(struct store *s)
 {
     for (uint32_t slot = 0; slot < n_slots(s); slot++) {
-        uint64_t seq = atomic_load(&s->slots[slot].following) / 2;
+        uint64_t seq = atomic_load(&s->slots[slot].following);
 
         if (seq != 0 && seq < atomic_load(&s->head->agreed)) {
             atomic_store(&s->slots[slot].given_up, seq);
@@ -50,13 +60,36 @@ static bool is_awaited(const struct store *s, uint32_t slot, uint64_t seq)
     return seq == slot_seq(s, slot) && seq != atomic_load(&s->slots[slot].given_up);
 }
 
-static uint64_t least_mark(const struct store *s, uint64_t least)
+/* The index before the first commit that a mirror lacks. The caller holds the mutex. */
+static uint64_t index_shown_by(const struct store *s, uint64_t seq, uint64_t own_commit)
+{
+    uint64_t index = UINT64_MAX;
+
+    for (const struct version *v = s->agreed; v != NULL && v->seq > seq; v = v->prev) {
+        if (short_id(&v->id) == own_commit) {
+            return index;
+        }
+        index = v->index - 1;
+    }
+    if (s->base.seq > seq && short_id(&s->base.id) != own_commit) {
+        return 0; /* a checkpoint has merged the versions, and their indexes are not known */
+    }
+    return index;
+}
+
+static uint64_t least_shown_index(struct store *s, uint64_t least)
 {
     for (uint32_t slot = 0; slot < n_slots(s); slot++) {
-        uint64_t mark = atomic_load(&s->slots[slot].following);
+        uint64_t seq = atomic_load(&s->slots[slot].following), index;
 
-        if (mark != 0 && mark < least && is_awaited(s, slot, mark / 2)) {
-            least = mark;
+        if (seq == 0 || seq >= atomic_load(&s->head->agreed) || !is_awaited(s, slot, seq)) {
+            continue;
+        }
+        pthread_mutex_lock(&s->mutex);
+        index = index_shown_by(s, seq, atomic_load(&s->slots[slot].own_commit));
+        pthread_mutex_unlock(&s->mutex);
+        if (index < least) {
+            least = index;
         }
     }
     return least;
@@ -64,26 +97,11 @@ static uint64_t least_mark(const struct store *s, uint64_t least)
 
 uint64_t mirrors_shown_index(struct store *s)
 {
-    uint64_t before_next = UINT64_MAX, before_second = UINT64_MAX, mark;
-
     if (atomic_load(&s->readers->had_mirror) == 0) {
         return UINT64_MAX;
     }
-    mark = least_mark(s, least_mark(s, UINT64_MAX)); /* one pass can miss a mirror that moves to another slot */
-    if (mark / 2 >= atomic_load(&s->head->agreed)) {
-        return UINT64_MAX;
-    }
-    pthread_mutex_lock(&s->mutex);
-    for (const struct version *v = s->agreed; v != NULL && v->seq > mark / 2; v = v->prev) {
-        before_second = before_next;
-        before_next = v->index - 1;
-    }
-    if (s->base.seq > mark / 2) { /* a checkpoint has merged the versions, and their indexes are not known */
-        before_second = before_next;
-        before_next = 0;
-    }
-    pthread_mutex_unlock(&s->mutex);
-    return mark % 2 == 0 ? before_next : before_second;
+    /* One pass can miss a mirror that moves to another slot. */
+    return least_shown_index(s, least_shown_index(s, UINT64_MAX));
 }
 
 void mirrors_set_awaited(struct store *s)

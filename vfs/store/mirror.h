@@ -13,19 +13,19 @@
 
 struct snap;
 struct store;
+struct vid;
 
 void mirror_mark(struct store *s, const struct snap *snap, bool is_shown);
 
 /* Do all of them show this version, or a later one? */
 bool mirrors_have(const struct store *s, uint64_t seq);
 
-enum mirror_pace {
-    MIRROR_HELD_BACK, /* it moves only when the program lets it, so no commit waits for it */
-    MIRROR_FOLLOWING,
-    MIRROR_WRITING, /* the next version is its own, which it shows as soon as that commit returns */
-};
+/* No commit waits for a mirror that is not following, because it moves only when the program lets it. */
+void mirror_set_following(struct store *s, const struct snap *snap, bool is_following);
 
-void mirror_set_pace(struct store *s, const struct snap *snap, enum mirror_pace pace);
+/* The mirror in this slot has written the transaction, and shows it only after the commit has returned. So that commit
+ * does not wait for it. All others do, because a writer can lose or give up the write lock at any moment. */
+void mirror_note_own_commit(struct store *s, uint32_t slot, const struct vid *id);
 
 /* The log index up to which they all show every commit; UINT64_MAX if none lacks any. In the host process. */
 uint64_t mirrors_shown_index(struct store *s);

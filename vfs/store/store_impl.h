@@ -94,8 +94,8 @@ struct store_slot {         /* a cache line of its own: each reader writes its s
     _Atomic uint64_t seq;   /* snapshot held, 0 for none; or what it is offered by (SLOT_OFFERED) */
     _Atomic uint32_t owner; /* STORE_HOST, or the number of an attached process; 0 for free */
     _Atomic uint32_t dead; /* the version with this seq (its low half), which was held here, has become void; 0: none */
-    _Atomic uint64_t shown, following, given_up; /* see mirror.h */
-    uint64_t unused[3];
+    _Atomic uint64_t shown, following, given_up, own_commit; /* see mirror.h */
+    uint64_t unused[2];
 };
 
 struct store_node {

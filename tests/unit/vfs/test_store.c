@@ -804,6 +804,31 @@ static void the_next_reader_in_a_mirrors_slot_is_none(void **state)
     }
 }
 
+static void only_its_own_commit_does_not_wait_for_a_mirror(void **state)
+{
+    struct vid aborted = id_of(99), own = id_of(1);
+    struct snap snap;
+    uint32_t slot;
+
+    (void)state;
+    assert_int_equal(store_slot_take(store, &slot, NULL), DUST_OK);
+    store_pin(store, slot, &snap);
+    mirror_set_following(store, &snap, true);
+    store_publish(store, stage(1), 10);
+    mirror_note_own_commit(store, slot, &aborted);
+    assert_int_equal(mirrors_shown_index(store), 9);
+    mirror_note_own_commit(store, slot, &own);
+    assert_int_equal(mirrors_shown_index(store), UINT64_MAX);
+    fold();
+    assert_int_equal(mirrors_shown_index(store), UINT64_MAX);
+    store_publish(store, stage(2), 20);
+    assert_int_equal(mirrors_shown_index(store), 19);
+    fold();
+    assert_in_range(mirrors_shown_index(store), 0, 19);
+    store_unpin(store, &snap);
+    store_slot_give(store, slot);
+}
+
 static void no_slot_left(void **state)
 {
     struct head_info at;
@@ -889,6 +914,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_host_from_elsewhere, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_host_that_stands_still, set_up, tear_down),
         cmocka_unit_test_setup_teardown(the_next_reader_in_a_mirrors_slot_is_none, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(only_its_own_commit_does_not_wait_for_a_mirror, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_slot_left, set_up, tear_down),
         cmocka_unit_test_setup_teardown(not_there_yet, set_up, tear_down),
     };
