@@ -39,7 +39,7 @@ struct destination {
     sqlite3 *handed;     /* a read snapshot from the shipper, which the snapshotter is to upload; or NULL */
     struct pinned handed_snapshot;
 
-    uint64_t awaited; /* the last snapshot needs the log up to this index, even if that is after the goal */
+    uint64_t awaited;      /* the last snapshot needs the log up to this index, even if that is after the goal */
     uint64_t urgent_index; /* a snapshot waits for the log up to here, so the interval does not apply; 0: none */
 
     uint64_t keep_ms; /* the retention; 0: not known yet */
