@@ -162,8 +162,7 @@ static struct task *new_task(struct node *n, struct catalog_row *row)
     size_t n_name_records = 0;
     struct task *t;
 
-    for (const struct name_record *name_record = row->name_records; name_record != NULL;
-         name_record = name_record->next) {
+    for (const struct name_record *record = row->name_records; record != NULL; record = record->next) {
         n_name_records++;
     }
     t = calloc(1, sizeof *t + n_name_records * sizeof t->formers[0]);
@@ -660,10 +659,9 @@ static void move_if_possible(struct node *n, struct catalog_row *row)
     }
     t->n_moves = row->n_moves;
     t->is_parked = row->move == MOVE_PARKED;
-    for (const struct name_record *name_record = row->name_records; name_record != NULL && !t->is_parked;
-         name_record = name_record->next) {
-        if (strcmp(name_record->name, row->listing.name) != 0) {
-            snprintf(t->formers[t->n_formers++], sizeof t->formers[0], "%s", name_record->name);
+    for (const struct name_record *record = row->name_records; record != NULL && !t->is_parked; record = record->next) {
+        if (strcmp(record->name, row->listing.name) != 0) {
+            snprintf(t->formers[t->n_formers++], sizeof t->formers[0], "%s", record->name);
         }
     }
     catalog_set_state(row, ROW_CLOSING);

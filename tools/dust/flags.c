@@ -33,10 +33,11 @@ static bool was_replaced[FLAGS_MAX];
 /* Returns zeroed memory. Nothing has been begun while flags are read, so it exits if there is none. */
 static char *new_text(size_t len)
 {
-    static struct kept_text {
+    struct kept_text {
         struct kept_text *next;
         char text[];
-    } * all;
+    };
+    static struct kept_text *all;
     struct kept_text *kept = calloc(1, sizeof *kept + len + 1);
 
     if (kept == NULL) {

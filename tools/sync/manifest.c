@@ -121,6 +121,7 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
 
 bool manifest_open(struct sync *s)
 {
+    static const char query[] = "SELECT name FROM directory";
     char path[DATA_PATH_SIZE], name[PATH_MAX];
 
     data_file(path, sizeof path, s->settings->first, SYNC_FILE_PREFIX "%s" SYNC_MANIFEST_SUFFIX, s->settings->lock);
@@ -137,8 +138,7 @@ bool manifest_open(struct sync *s)
     for (const char *rest = s->settings->names; list_next(&rest, name);) {
         open_directory(s, name, true);
     }
-    for (sqlite3_stmt *row = sql_query(&s->manifest, "SELECT name FROM directory", ""); row != NULL;
-         row = sql_next(&s->manifest, row)) {
+    for (sqlite3_stmt *row = sql_query(&s->manifest, query, ""); row != NULL; row = sql_next(&s->manifest, row)) {
         open_directory(s, sql_text(row, 0), false);
     }
     if (sync_ok(s)) {
