@@ -4,10 +4,12 @@
  *   plain_calls remove        removes data/sub with nftw()
  *   plain_calls WAY           writes data/a.db to stdout through a stream */
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
 #include <glob.h>
 #include <signal.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,9 +21,18 @@
 
 static int n_visited;
 
+static void *or_exit(void *opened)
+{
+    if (opened == NULL) {
+        perror("cannot open it");
+        exit(1);
+    }
+    return opened;
+}
+
 static int by_readdir(void)
 {
-    DIR *dir = opendir("data");
+    DIR *dir = or_exit(opendir("data"));
     int n = 0;
 
     while (readdir(dir) != NULL) {
@@ -33,7 +44,7 @@ static int by_readdir(void)
 
 static int by_readdir_r(void)
 {
-    DIR *dir = opendir("data");
+    DIR *dir = or_exit(opendir("data"));
     struct dirent room, *d;
     int n = 0;
 
@@ -118,15 +129,22 @@ static FILE *open_stream(const char *way)
         return stdin;
     }
     if (strcmp(way, "fdopen") == 0) {
-        return fdopen(open(DATABASE, O_RDONLY), "r");
+        int fd = open(DATABASE, O_RDONLY);
+
+        return fd >= 0 ? fdopen(fd, "r") : NULL;
     }
-    stream = fopen(DATABASE, "r");
+    stream = or_exit(fopen(DATABASE, "r"));
     if (strcmp(way, "freopen") == 0) {
         return freopen(DATABASE, "r", stream);
     }
-    if (strcmp(way, "rewind") == 0 && fread(header, sizeof header, 1, stream) == 1) {
-        fseek(stream, 0, SEEK_END);
-        rewind(stream);
+    if (strcmp(way, "rewind") == 0) {
+        bool is_at_end = fread(header, sizeof header, 1, stream) == 1 && fseek(stream, 0, SEEK_END) == 0;
+
+        errno = 0;
+        rewind(stream); // NOLINT(bugprone-unsafe-functions): this call is what is tested
+        if (errno != 0 || !is_at_end) {
+            exit(1);
+        }
     }
     return stream;
 }
@@ -135,13 +153,15 @@ static int copy(FILE *stream)
 {
     char *line = NULL;
     size_t size = 0;
+    bool has_failed;
     ssize_t n;
 
     while ((n = getline(&line, &size, stream)) > 0) {
         fwrite(line, 1, (size_t)n, stdout);
     }
     free(line);
-    return ferror(stream) || fclose(stream) != 0;
+    has_failed = ferror(stream);
+    return fclose(stream) != 0 || has_failed;
 }
 
 int main(int argc, char **argv)
@@ -153,5 +173,5 @@ int main(int argc, char **argv)
     if (strcmp(argv[1], "remove") == 0) {
         return nftw("data/sub", remove_entry, 8, FTW_DEPTH | FTW_PHYS) != 0;
     }
-    return copy(open_stream(argv[1]));
+    return copy(or_exit(open_stream(argv[1])));
 }

@@ -58,7 +58,9 @@ static int with_own_environment(char **argv)
     } else if (is("system")) {
         return system(argv[2]);
     } else if (is("popen")) {
-        return pclose(popen(argv[2], "w"));
+        FILE *input = popen(argv[2], "w");
+
+        return input != NULL ? pclose(input) : -1;
     }
     wait(&status);
     return status;

@@ -55,7 +55,7 @@ static bool copy(int fd)
     struct stat st;
     ssize_t n;
 
-    if (fstat(fd, &st) != 0) {
+    if (fd < 0 || fstat(fd, &st) != 0) {
         return false;
     }
     if (is("mmap")) {

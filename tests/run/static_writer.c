@@ -19,7 +19,7 @@ int main(int argc, char **argv)
     }
     while ((n = read(0, bytes, sizeof bytes)) > 0 && write(fd, bytes, (size_t)n) == n) {
     }
-    if (n != 0 || ftruncate(fd, lseek(fd, 0, SEEK_CUR)) != 0) {
+    if (fd < 0 || n != 0 || ftruncate(fd, lseek(fd, 0, SEEK_CUR)) != 0) {
         return 1;
     }
     if (close(fd) != 0) {

@@ -65,12 +65,14 @@ void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct 
 {
     DIR *stream = opendir(DATA_DIR(first));
     struct sync_status status;
+    int directory;
 
     if (stream == NULL) {
         return;
     }
-    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
-        if (fnmatch(SYNC_FILE_PREFIX "*" SUFFIX, d->d_name, 0) == 0 && read_status(dirfd(stream), d->d_name, &status)) {
+    directory = dirfd(stream);
+    for (const struct dirent *d; directory >= 0 && (d = readdir(stream)) != NULL;) {
+        if (fnmatch(SYNC_FILE_PREFIX "*" SUFFIX, d->d_name, 0) == 0 && read_status(directory, d->d_name, &status)) {
             visit(ctx, &status);
         }
     }

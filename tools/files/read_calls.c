@@ -142,7 +142,7 @@ FILE *read_open_stream(int fd)
     FILE *stream;
 
     if (!program.has_glibc || !is_real(fd)) {
-        return fdopen(fd, "r");
+        return fdopen(fd, "r"); // NOLINT(clang-analyzer-unix.StdCLibraryFunctions): the caller has opened it
     }
     stream = fopencookie((void *)(intptr_t)fd, "r", functions); // NOLINT(performance-no-int-to-ptr)
     if (stream != NULL) {

@@ -44,7 +44,10 @@ static int create_parents(char *path, size_t start)
         *slash = '/';
         path = slash + 1;
         if (above >= 0) {
+            int saved = errno;
+
             close(above);
+            errno = saved;
         }
     }
     return parent;
@@ -55,20 +58,19 @@ static bool move_aside(struct sync *s, const struct location *at, time_t time_s,
     const struct sync_directory *d = paths_directory_of(s, at->key);
     size_t start = strlen(set_aside_path(s, d, to));
     size_t n = start + strftime(to + start, NAME_MAX, "/%Y-%m-%dT%H-%M-%SZ/", gmtime_r(&time_s, &(struct tm){0}));
-    bool is_moved = false;
-    int parent;
+    int parent, error = EEXIST;
 
     snprintf(to + n, FULL_PATH_SIZE - n, "%s%s", patterns_file_name(d->path), at->key + ROOT_KEY_LENGTH);
     parent = create_parents(to, start);
     if (parent < 0) {
         return false;
     }
-    errno = EEXIST;
     if (fstatat(parent, at->name, &(struct stat){0}, AT_SYMLINK_NOFOLLOW) != 0) {
-        is_moved = renameat(at->parent, at->name, parent, at->name) == 0;
+        error = renameat(at->parent, at->name, parent, at->name) == 0 ? 0 : errno;
     }
     close(parent);
-    return is_moved;
+    errno = error;
+    return error == 0;
 }
 
 static void set_aside(struct sync *s, struct write_out *w, struct location *at)
