@@ -43,6 +43,29 @@ def test_a_short_outage_loses_nothing_and_is_reported(box, fake_s3, url):
     assert values(box, URL) == list(range(3000)) and "gap" not in dust("verify", URL)
 
 
+def test_it_also_backs_off_if_the_outage_begins_right_after_a_snapshot(box, fake_s3):
+    """Then the search for snapshots fails too, beside the uploads of the log."""
+    snapshots, refusals = [], []
+
+    def fault(method, key):
+        if snapshots:
+            refusals.append(time.monotonic())
+            return 503, "SlowDown"
+        if method == "PUT" and "/snapshots/" in key:
+            snapshots.append(key)
+
+    a = table_member(box)
+    fake_s3.fault = fault
+    archiver(box, a, URL)
+    wait_until("the outage", lambda: refusals)
+    insert(a, 1)
+    wait_until("it has lasted", lambda: refusals[-1] - refusals[0] > 12)
+    assert len(refusals) < 10 + 3 * (refusals[-1] - refusals[0])
+    fake_s3.heal()
+    wait_archived(a, URL)
+    assert values(box, URL) == [1]
+
+
 @pytest.mark.parametrize("how", ["down", "hanging"])
 def test_a_long_outage_leaves_a_gap_and_a_short_log(box, fake_s3, how):
     a, failing, go_on = table_member(box), threading.Event(), threading.Event()

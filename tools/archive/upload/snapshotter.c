@@ -29,6 +29,7 @@
 #include "vfs/util/wall_clock.h"
 
 #define REPEAT_MS 1500u      /* a request that fails */
+#define OUTAGE_MS 5000u      /* is added to the pause after a failure, while the log fails too */
 #define SURVEY_SOON_MS 500u  /* while a snapshot is due */
 #define STALLED_MS 15000u    /* without a new piece from another member */
 #define OWN_STALLED_MS 1000u /* … from an earlier archiver of this one */
@@ -356,6 +357,14 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
                (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tail.to.at.index != s->surveyed_index));
 }
 
+/* Each attempt repeats its requests. In an outage, the shipper's single ones are enough to notice the end. */
+static bool may_retry(struct snapshotter *s, int last_result, uint64_t retry_ms)
+{
+    bool is_outage = last_result == DUST_AGAIN && log_is_failing(s);
+
+    return destination_may_retry(s->d, JOB_SNAPSHOTS, is_outage ? retry_ms + OUTAGE_MS : retry_ms);
+}
+
 void *snapshotter_run(void *destination)
 {
     struct destination *d = destination;
@@ -376,8 +385,7 @@ void *snapshotter_run(void *destination)
         struct pinned pinned;
         sqlite3 *handed;
 
-        if (look_around(&s, &handed, &pinned) &&
-            (handed != NULL || destination_may_retry(d, JOB_SNAPSHOTS, retry_ms))) {
+        if (look_around(&s, &handed, &pinned) && (handed != NULL || may_retry(&s, rv, retry_ms))) {
             rv = handed != NULL ? upload(&s, handed, &pinned, NULL, NULL, &e) : survey(&s, &e);
             /* A survey that only waits does not show that snapshots work again. */
             retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;
