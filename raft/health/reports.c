@@ -13,6 +13,7 @@
 #include "raft/health/start_table.h"
 #include "raft/membership/features.h"
 #include "raft/replication/archivers.h"
+#include "vfs/store/mirror.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -76,6 +77,16 @@ static struct health_line begin_line(struct node *n)
     return line;
 }
 
+static bool lacks_read_lease(const struct node *n)
+{
+    FOR_EACH_REPLICA (r, n) {
+        if (read_lease_state(r->db->store) == READ_LEASE_HELD && mirrors_are_held_back(r->db->store)) {
+            return true;
+        }
+    }
+    return read_lease_state(n->db->store) >= READ_LEASE_BEHIND;
+}
+
 static void finish_line(struct node *n, struct health_line *line)
 {
     struct turn_holder holder = replicas_oldest_writer(n);
@@ -90,7 +101,7 @@ static void finish_line(struct node *n, struct health_line *line)
         line->flags |= HEALTH_WRITING;
         line->write_lock_ms = capped(clock_ms() - holder.since_ms);
     }
-    if (read_lease_state(n->db->store) >= READ_LEASE_BEHIND) {
+    if (lacks_read_lease(n)) {
         line->flags |= HEALTH_NO_READ_LEASE;
     }
     if (archivers_lag(n, &lag_ms)) {

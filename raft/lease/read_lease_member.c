@@ -28,7 +28,7 @@
  *   - The leader changes: the lease runs on, and the member reports to the new leader at once.
  *   - A database is paused or replays the log: it has no lease meanwhile, and holds up no commit.
  *   - A view cannot move: the member falls behind. After STUCK_VIEW_TICKS it stops waiting for that view, so that its other
- *     readers have a lease again.
+ *     readers have a lease again. The status and the doctor report no lease until the view has moved.
  *   - This machine's clock stops with the machine: reads can miss commits until the member has read its socket. */
 #include "raft/lease/read_lease_member.h"
 

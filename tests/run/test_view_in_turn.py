@@ -8,8 +8,9 @@ import sys
 import pytest
 
 import old_release
+import tool
 from cluster import ROOT, free_port, scaled, wait_until
-from programs import signal_all, through_view, tree
+from programs import said, signal_all, through_view, tree
 from sites import agree, sites
 
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
@@ -232,16 +233,22 @@ def test_a_view_waits_for_a_member_that_was_paused(box, members, mode):
 
 
 def test_a_view_that_cannot_move_costs_the_other_readers_their_lease_only_once(box, members):
-    a, _, c = members
+    a, b, c = members
     processes = tree(view(box, c.path).pid)
+    wait_until("only the view reads", lambda: lease(b) == "idle")
     c.sql("PRAGMA dust_consistency = local")
     signal_all(processes, signal.SIGSTOP)
     try:
         a.sql(INSERT)
         wait_until("it loses the lease", lambda: lease(c) != "held")
-        wait_until("it has it again", lambda: c.sql("SELECT * FROM t") and lease(c) == "held")
+        wait_until("commits wait for it again", lambda: c.sql("SELECT * FROM t") and waits(a, 20) == 20)
+        for _ in range(ROUNDS):
+            a.sql(INSERT)
+            assert c.one("SELECT count(*) FROM t") == a.one("SELECT count(*) FROM t")
+        assert lease(c) == "behind"
     finally:
         signal_all(processes, signal.SIGCONT)
+    wait_until("the view has caught up", lambda: lease(c) == "held")
 
 
 def test_a_commit_waits_for_a_view_whose_writer_has_lost_the_lock(box):
@@ -257,3 +264,31 @@ def test_a_commit_waits_for_a_view_whose_writer_has_lost_the_lock(box):
     wait_until("it is without the lease", lambda: lease(c) != "held", timeout=5)
     program.sql("ROLLBACK")
     assert program.one("SELECT count(*) FROM t") == 1
+
+
+@pytest.mark.parametrize("holder", ["idle writer", "checkpoint"])
+def test_a_program_that_holds_its_view_back_is_reported(box, holder):
+    a = box.member("a").create()
+    c = box.member("c", env={"DUST_IDLE_TIMEOUT": "500"}).join(a)
+    a.sql("CREATE TABLE t(x)")
+    program = view(box, c.path)
+    wait_until("it has a lease", lambda: lease(c) == "held")
+    if holder == "idle writer":
+        program.sql("BEGIN IMMEDIATE")
+    else:
+        program.script("BEGIN; SELECT * FROM t")
+        a.sql(INSERT)
+        program.open(c.path, conn="other", timeout=100)
+        program.start("sql", conn="other", sql="PRAGMA wal_checkpoint(TRUNCATE)", params=[])
+
+    def commits_wait():
+        return waits(a, 20) == 20
+    wait_until("the member loses its lease", lambda: not commits_wait() and lease(c) != "held")
+    wait_until("the member stops waiting for the view", commits_wait)
+    assert lease(c) == "behind"
+    said(program, "keeps SQLite's write lock")
+    wait_until("the doctor says so", lambda: "no_read_lease" in tool.run("doctor", "--json", a.path, code=None))
+    program.sql("ROLLBACK")
+    wait_until("the view has caught up", lambda: lease(c) == "held")
+    assert program.one("SELECT count(*) FROM t") == a.one("SELECT count(*) FROM t")
+    wait_until("the finding ends", lambda: a.one("SELECT max(lacks_read_lease) FROM dust_reports") == 0)

@@ -12,6 +12,8 @@
  *
  * Failure cases
  *   - The program only forgets an old connection, or closes it after an error: the view is not stuck.
+ *   - The program keeps the WAL's write lock while others commit: that is only logged, because it ends with the transaction
+ *     or the checkpoint.
  *   - No database has the name any more: nor is it stuck then, because a restart could only create an empty one.
  *
  * Any thread. */
@@ -116,10 +118,26 @@ static bool is_held_back(const struct view *v)
     return v->stuck.held_back_ms != 0 && clock_ms() - v->stuck.held_back_ms >= HELD_BACK_MS;
 }
 
+static void note_write_lock(struct view *v)
+{
+    if (!v->form.is_wal || !wal_index_is_locked(&v->index)) {
+        v->stuck.write_locked_ms = 0;
+    } else if (v->stuck.write_locked_ms == 0) {
+        v->stuck.write_locked_ms = clock_ms();
+    } else if (clock_ms() - v->stuck.write_locked_ms >= HELD_BACK_MS && !v->stuck.is_write_lock_logged) {
+        v->stuck.is_write_lock_logged = true;
+        view_complain(v, 0,
+            "the program keeps SQLite's write lock, in a transaction that has timed out or in a checkpoint that waits "
+            "for readers. Until that ends, its connections miss what others commit. If it does not end, restart the "
+            "program");
+    }
+}
+
 void view_note_held_back(struct view *v)
 {
     bool keeps_lock = v->stuck.stale_writer != 0 || view_is_locked_exclusively(v);
 
+    note_write_lock(v);
     if (!keeps_lock) {
         v->stuck.held_back_ms = 0;
     } else if (v->stuck.held_back_ms == 0) {

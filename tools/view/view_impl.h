@@ -78,6 +78,8 @@ struct stuck {
     uint64_t held_back_ms; /* since when a lock that the program keeps is in the way */
     pid_t stale_writer;    /* a process that was refused the write lock for its old version, and has not unlocked */
     bool is_logged;
+    uint64_t write_locked_ms; /* since when the program's write lock on the WAL is in the way */
+    bool is_write_lock_logged;
     uint64_t first_refused_ms, last_refused_ms; /* the program's calls while the view is cut off */
 };
 

@@ -55,6 +55,18 @@ void mirrors_give_up_on_laggards(struct store *s)
     }
 }
 
+bool mirrors_are_held_back(const struct store *s)
+{
+    for (uint32_t slot = 0; slot < n_slots(s); slot++) {
+        uint64_t seq = atomic_load(&s->slots[slot].following);
+
+        if (seq != 0 && seq == slot_seq(s, slot) && seq == atomic_load(&s->slots[slot].given_up)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_awaited(const struct store *s, uint32_t slot, uint64_t seq)
 {
     return seq == slot_seq(s, slot) && seq != atomic_load(&s->slots[slot].given_up);

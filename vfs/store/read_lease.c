@@ -1,5 +1,6 @@
 #include "vfs/store/read_lease.h"
 
+#include "vfs/store/mirror.h"
 #include "vfs/store/store_impl.h"
 
 #define FIRST_PAUSE_NS 100000L
@@ -20,7 +21,7 @@ const char *read_lease_describe(const struct store *s)
     static const char *const names[] = {"off", "idle", "held", "unanswered", "behind", "slow"};
     enum read_lease_state state = read_lease_state(s);
 
-    if (state == READ_LEASE_HELD && !read_lease_is_held(s)) {
+    if (state == READ_LEASE_HELD && (!read_lease_is_held(s) || mirrors_are_held_back(s))) {
         state = READ_LEASE_BEHIND;
     }
     return names[state <= READ_LEASE_SLOW ? state : READ_LEASE_OFF];

@@ -48,7 +48,8 @@ static inline bool read_lease_has_expired(uint64_t word)
 
 enum read_lease_state read_lease_state(const struct store *s);
 
-/* The state for dust_status. A lease that has expired, because the event loop is held up, is "behind". */
+/* The state for dust_status. A lease that has expired, because the event loop is held up, is "behind". So is one
+ * that does not cover all readers, because a mirror is held back. */
 const char *read_lease_describe(const struct store *s);
 
 /* Is it held at this moment? */
