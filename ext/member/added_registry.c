@@ -176,7 +176,7 @@ static bool is_replaced_since_close(struct added_database *a)
 {
     struct database *db = a->h.db;
 
-    if (atomic_load(&a->h.node) == NULL || replaced_is_used(db->path)) {
+    if (atomic_load(&a->h.node) == NULL || users_of_member(db->path)) {
         return false;
     }
     if (access(db->dir, F_OK) != 0) { /* the locks that show the connections have gone with it */

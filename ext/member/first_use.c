@@ -71,7 +71,7 @@ int first_use_migrate(struct database *db, struct err *e)
     if (opener() != OPENER_RUN || is_missing(DATA_IN(db->dir, DATA_UNUSED))) {
         return DUST_OK;
     }
-    if (!placeholder_exists(db->path) && !replaced_is_used(db->path)) {
+    if (!placeholder_exists(db->path) && !users_of_member(db->path)) {
         rv = checkpoint_recover(db->base, db->path, e);
         if (rv != DUST_OK) {
             return rv;

@@ -274,7 +274,7 @@ static int release_old_name(struct opening *op, struct err *e)
     if (old == NULL) {
         return DUST_AGAIN;
     }
-    if (!replaced_is_used(op->name)) {
+    if (!users_of_member(op->name)) {
         if (registry_pin(old, replaced_since_close) != DUST_OK) {
             return DUST_AGAIN;
         }

@@ -49,7 +49,7 @@ static bool replaced_under_host(struct database *db)
     /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. So a file that
      * looks replaced is judged under the mutex. No other open waits for a checkpoint or for the scrub. */
     if (pthread_mutex_trylock(&db->fold_mutex) != 0) {
-        if (replaced_is_used(db->path) || !replaced_file_is_found(db)) {
+        if (users_of_member(db->path) || !replaced_file_is_found(db)) {
             return false;
         }
         pthread_mutex_lock(&db->fold_mutex);
@@ -77,12 +77,12 @@ bool replaced_since_close(struct hosted *h)
         return false; /* a dust_leave() that failed half way has to be run again */
     }
     if (placeholder_exists(db->path)) { /* what is at the path does not count */
-        return attachment_is_host(db) && database_in_place(db, NULL) != DUST_OK && !replaced_is_used(db->path);
+        return attachment_is_host(db) && database_in_place(db, NULL) != DUST_OK && !users_of_member(db->path);
     }
     if (attachment_is_host(db)) {
-        return replaced_under_host(db) && !replaced_is_used(db->path);
+        return replaced_under_host(db) && !users_of_member(db->path);
     }
-    return !replaced_is_used(db->path) && replaced_under_client(db) && !replaced_is_used(db->path);
+    return !users_of_member(db->path) && replaced_under_client(db) && !users_of_member(db->path);
 }
 
 static bool is_single_member(const char *path)

@@ -1,24 +1,7 @@
 #include "raft/health/replaced_file.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <unistd.h>
-
 #include "raft/health/backup_copy.h"
 #include "vfs/ipc/attachment.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/fd.h"
-
-bool replaced_is_used(const char *path)
-{
-    int fd = fd_high(open(DATA_DIR(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    return used;
-}
 
 /* The header is read again if a checkpoint has ended meanwhile. */
 bool replaced_file_has_other_version(struct database *db, struct file_facts *file)

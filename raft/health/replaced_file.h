@@ -8,9 +8,6 @@
 #include "vfs/db/database.h"
 #include "vfs/disk/unmark.h"
 
-/* Does any process have a connection to the member at this path? */
-bool replaced_is_used(const char *path);
-
 /* Reads the header into *file. Is it neither the checkpointed version, nor the one that a running checkpoint writes, nor the
  * head? */
 bool replaced_file_has_other_version(struct database *db, struct file_facts *file);

@@ -63,7 +63,7 @@ static void load_progress(struct scrub *s, const struct database *db)
 
 static void judge_bad_page(struct scrub *s, struct database *db, uint32_t pgno)
 {
-    if (!db->held && !replaced_is_used(db->path) && replaced_file_is_found(db)) {
+    if (!db->held && !users_of_member(db->path) && replaced_file_is_found(db)) {
         s->has_finished = true; /* so that an added database can go to sleep */
         return;
     }

@@ -1,8 +1,10 @@
 #include "vfs/db/users.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 
@@ -27,6 +29,17 @@ static bool is_locked(int dir_fd, off_t from)
 bool users_of_directory(int dir_fd)
 {
     return is_locked(dir_fd, 0);
+}
+
+bool users_of_member(const char *path)
+{
+    int fd = fd_high(open(DATA_DIR(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return used;
 }
 
 void users_init(struct users *u)

@@ -57,4 +57,7 @@ bool users_remove(struct users *u, bool is_bystander);
  * caller's own, so connections of this process count too. */
 bool users_of_directory(int dir_fd);
 
+/* Does any process have a connection to the member at this path? */
+bool users_of_member(const char *path);
+
 #endif
