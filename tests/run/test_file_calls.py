@@ -261,8 +261,10 @@ def test_without_a_majority_each_fails_and_changes_nothing(box, way):
     three = Three(box, PATTERN)
     three.run(way, PREPARE)
     three.lose_majority()
-    script = "".join(f"({change} || echo refused) &\n" for change in CHANGES if change != "mv kept data/c.db") + "wait"
-    text = three.run(way, script + "; mv kept data/c.db || echo refused", code=None)
+    # Beside a new database, the other calls would each try to import it first, in turn and for 10 s.
+    together = "".join(f"({change} || echo refused) &\n" for change in CHANGES if "c.db" not in change)
+    in_turn = "".join(f"{change} || echo refused\n" for change in CHANGES if "c.db" in change)
+    text = three.run(way, f"{together}wait\n{in_turn}", code=None)
     assert text.startswith("refused\n" * len(CHANGES)), text
     assert_unchanged(box.path("m0"))
 
