@@ -121,6 +121,19 @@ def test_a_new_member_with_a_wrong_key(box):
     finds(a.path, "wrong_key")
 
 
+def test_a_member_that_hears_another_is_not_told_that_its_key_is_wrong(box):
+    """Two of five voters have no leader, and a stranger contacts one of them."""
+    box.make_key()
+    a, b, *lost = box.cluster(5)
+    wait_until("all vote", lambda: a.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 5)
+    for member in lost:
+        member.kill9()
+    finds(a.path, "no_leader")
+    Service(box, "serve", "new.db", "--bind", address(), "--join", a.address, "--keyfile", box.make_key("other.key"))
+    wait_until("it suspects another", lambda: "A process with" in finds(a.path, "wrong_key")["problem"], every=0.3)
+    assert finds(a.path, "wrong_key")["level"] == "critical"
+
+
 def test_a_member_with_data_is_told_how_to_keep_it(box):
     a, own = Served(box, "a"), address()
     subprocess.run(["sqlite3", box.path("b.db"), "CREATE TABLE newer(x)"], check=True)

@@ -146,9 +146,9 @@ def wrong_key(site):
     c.key.write_text(new_key())
     shutil.copy(c.key, c.folder / site.data_directory / "key")
     c.start()
-    b.finds("wrong_key", c.address)
+    b.finds("wrong_key", "at " + c.address)
     c.finds("wrong_key", "This member's key")
-    return Remedy(a, c, says=c.address, before=lambda: (put_key_back(site, c), c.kill()),
+    return Remedy(a, c, says="at " + c.address, before=lambda: (put_key_back(site, c), c.kill()),
                   after=lambda: site.is_served or said(c.processes[-1], "waiting for the lock"))
 
 

@@ -55,14 +55,29 @@ static void add_wrong_key(struct exam *x, enum finding_level level, long long me
                              remedy_restart_with_key(x, member)});
 }
 
+/* That one shares a key with this member. */
+static bool hears_other_member(const struct exam *x)
+{
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+
+        if (!m.is_self && m.is_up) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Followers do not talk to each other, so without a leader no member is suspected for its silence. */
 static void check_wrong_keys(struct exam *x)
 {
+    bool has_leader = exam_has_leader(x);
     size_t before = x->out->n;
 
     if (!is_key_refused(x)) {
         return;
     }
-    if (!exam_has_leader(x)) {
+    if (!has_leader && !hears_other_member(x)) {
         add_wrong_key(x, FINDING_CRITICAL, x->self,
             say("This member's key (%s) differs from that of the members that contact it",
                 text(x, FACTS_STATUS, 0, "key")));
@@ -71,13 +86,13 @@ static void check_wrong_keys(struct exam *x)
     for (size_t i = 0; i < x->n_members; i++) {
         struct listed_member m = exam_member_at(x, i);
 
-        if (may_have_other_key(x, &m)) {
+        if (has_leader && may_have_other_key(x, &m)) {
             add_wrong_key(x, FINDING_WARNING, m.id,
                 say("Member %lld at %s is running, but seems to have a wrong key", m.id, m.address));
         }
     }
     if (x->out->n == before) {
-        findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_WRONG_KEY, 0,
+        findings_add(x->out, (struct finding){has_leader ? FINDING_WARNING : FINDING_CRITICAL, CHECK_WRONG_KEY, 0,
                                  say("A process with a wrong key contacts the cluster"),
                                  say("If it is a new member, start it again with the cluster's key file. To see the "
                                      "fingerprints of both keys:"),
