@@ -182,6 +182,7 @@ const struct run_api run_api = {
     .pin = direct_pin,
     .pin_confirmed = direct_pin_confirmed,
     .queue = direct_queue,
+    .ping_host = direct_ping_host,
     .begin = direct_begin,
     .release = direct_release,
     .is_newest = direct_is_newest,

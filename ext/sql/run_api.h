@@ -59,6 +59,7 @@ struct run_api {
     int (*pin)(struct dfile *f, struct err *e);
     int (*pin_confirmed)(struct dfile *f, struct err *e);
     int (*queue)(struct dfile *f, uint32_t timeout_ms, struct err *e);
+    bool (*ping_host)(struct dfile *f, uint32_t timeout_ms);
     int (*begin)(struct dfile *f, uint32_t timeout_ms, struct err *e);
     void (*release)(struct dfile *f);
     bool (*is_newest)(struct dfile *f);

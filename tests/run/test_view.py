@@ -1,5 +1,6 @@
 """A program with its own SQLite reads and writes a member through `dust run --builtin-sqlite` (tools/view/view.h)."""
 import os
+import time
 
 import pytest
 
@@ -345,6 +346,31 @@ def test_a_writer_that_waits_for_a_processor_keeps_the_lock(box, member, mode):
     program.sql("COMMIT")
     member.get(other)
     assert member.sql("SELECT x FROM t") == [("first",), ("second",)]
+
+
+@pytest.mark.parametrize("writes_before, was_refused", [(0, False), (3, False), (3, True)])
+@pytest.mark.quiet
+def test_a_slow_host_process_is_not_taken_for_another_writer(box, member, writes_before, was_refused):
+    program = through_view(box, member.path, timeout=0)
+    if was_refused:
+        member.sql("BEGIN IMMEDIATE")
+        assert program.error("BEGIN IMMEDIATE").name == "SQLITE_BUSY"
+        member.sql("ROLLBACK")
+    for _ in range(writes_before):
+        program.sql("INSERT INTO t VALUES('before')")
+    program.script("BEGIN; SELECT * FROM t")
+    member.freeze()
+    write = program.start("sql", conn="main", sql="INSERT INTO t VALUES('late')", params=[])
+    time.sleep(0.4)  # the length of the pause
+    member.thaw()
+    program.get(write)
+    program.sql("COMMIT")
+    assert member.one("SELECT count(*) FROM t") == writes_before + 1
+
+    member.freeze()
+    assert program.error("INSERT INTO t VALUES('never')").name == "SQLITE_BUSY"
+    member.thaw()
+    member.sql("INSERT INTO t VALUES('another writer')")
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete", "memory"])

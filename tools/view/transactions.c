@@ -22,6 +22,8 @@
 #define ALONE_WAIT_MS 5000U /* it outlasts an election */
 #define SHARED_WAIT_MS 100U /* it outlasts a hand-over of the write lease */
 #define SLICE_MS 20U
+#define PING_MS 1000U
+#define PINGS 2 /* one for a new connection to the host process, and one for the request */
 #define RETRY_SLICE_MS 1U
 #define RETRY_WITHIN_MS 500U
 #define QUEUED_MS 150U      /* SQLite's own handler sleeps 100 ms at most */
@@ -142,6 +144,24 @@ static uint32_t patience_ms(struct view *v, const struct caller *c, bool is_retr
     return is_retry ? SLICE_MS : ALONE_WAIT_MS;
 }
 
+/* A host process that is slow to answer must not be taken for another writer. A retry does not wait for it again. */
+static int queue_for_lock(struct view *v, struct dfile *f, uint32_t slice_ms, bool is_retry, struct err *e)
+{
+    int rv = member_api->queue(f, slice_ms, e);
+
+    if (is_retry && v->has_ping_failed) {
+        return rv;
+    }
+    for (int i = 0; i < PINGS && rv == DUST_BUSY && member_api->holds_lease(f); i++) {
+        v->has_ping_failed = !member_api->ping_host(f, PING_MS);
+        if (v->has_ping_failed) {
+            break;
+        }
+        rv = member_api->queue(f, RETRY_SLICE_MS, e);
+    }
+    return rv;
+}
+
 /* Without the mutex. A connection may be opened meanwhile, so the limit is looked at again and again. Another
  * writer on this member is one that a plain file could have too, and is left to the busy handler. */
 static int await_lock(struct view *v, struct dfile *f, const struct caller *c, bool is_retry, struct err *e)
@@ -150,7 +170,7 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
 
     for (uint64_t began_ms = clock_ms(), elsewhere_ms = began_ms;; slice_ms = SLICE_MS) {
         uint64_t asked_ms = clock_ms();
-        int rv = member_api->queue(f, slice_ms, e);
+        int rv = queue_for_lock(v, f, slice_ms, is_retry, e);
 
         rv = rv == DUST_OK ? member_api->begin(f, SLICE_MS, e) : rv;
         elsewhere_ms = member_api->holds_lease(f) ? elsewhere_ms : clock_ms();
@@ -205,6 +225,7 @@ static int acquire(struct view *v, const struct caller *c)
     int rv = ask_cluster(v, c, is_retry, &e);
 
     if (rv == DUST_OK) {
+        v->refused_ms = 0;
         return 0;
     }
     v->refused_ms = clock_ms();

@@ -113,7 +113,8 @@ struct view {
     struct dfile *shown;  /* the database file with the WAL on top of it */
     struct version_facts facts;
     struct header_form form;
-    uint64_t refused_ms;    /* when the write lock was last not to be had */
+    uint64_t refused_ms;    /* when the write lock was last refused; 0 once it has been granted again */
+    bool has_ping_failed;   /* used only in ACQUIRING, without the mutex */
     uint64_t behind_ms;     /* when another's commit was last shown */
     uint64_t kept_until_ms; /* in QUEUED and KEPT */
     uint64_t

@@ -69,6 +69,11 @@ int direct_queue(struct dfile *f, uint32_t timeout_ms, struct err *e)
     return rv == DUST_BUSY ? outcome(f, waiting_refuse(f), since_us, e) : DUST_OK;
 }
 
+bool direct_ping_host(struct dfile *f, uint32_t timeout_ms)
+{
+    return store_attached(f->store) && remote_ping(f, timeout_ms);
+}
+
 static int try_to_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
 {
     uint64_t since_us = clock_us();

@@ -339,6 +339,25 @@ bool remote_turn_keep(struct dfile *f, bool sure)
     return f->remote.turn || old_turn_counts(f) || turn_keep(&f->db->turn, &f->ticket);
 }
 
+/* A host process of any release answers LINK_KEEP, and changes nothing for a file that is still in the queue. */
+bool remote_ping(struct dfile *f, uint32_t timeout_ms)
+{
+    uint64_t until_ms = clock_ms() + timeout_ms;
+    struct pack none = {.p = NULL};
+    struct link_msg answer;
+    uint32_t number;
+    struct err e;
+
+    if (remote_connected(f, until_ms, &e) != DUST_OK) {
+        return false;
+    }
+    number = ++f->remote.link.number;
+    if (remote_say(f, LINK_KEEP, &none, until_ms) != DUST_OK) {
+        return false;
+    }
+    return remote_answer(f, number, &answer, until_ms) == DUST_OK;
+}
+
 /* ---- reads ---- */
 
 int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e)

@@ -34,6 +34,9 @@ bool remote_has_turn(const struct dfile *f); /* or a place in the queue, or one 
 bool remote_turn_held(struct dfile *f);
 bool remote_turn_keep(struct dfile *f, bool sure);
 
+/* Returns whether the host process answers in time. The file keeps its place in the queue either way. */
+bool remote_ping(struct dfile *f, uint32_t timeout_ms);
+
 /* As replicator.confirm_read. */
 int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e);
 
