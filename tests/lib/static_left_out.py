@@ -26,6 +26,7 @@ LEFT_OUT = {
         "run/test_remedies.py::test_remedy[clock]",
         "run/test_remedies.py::test_remedy[feed_behind]",
         "run/test_remedies.py::test_remedy[member_slow]",
+        "run/test_remedies.py::test_remedy[no_read_lease]",
         "run/test_supervision.py::test_the_lock_leaves_a_slow_disk",
         "run/test_sync_barrier.py",
         "run/test_sync_sequences.py::test_each_copy_finds_a_state_that_the_promise_allows",

@@ -8,6 +8,7 @@ import pytest
 
 import tool
 from cluster import SLOW, address, child_env
+from static_left_out import is_static
 from sync_machines import FILES, Machines, describe
 
 STORE = ".dust.app.files"
@@ -124,7 +125,12 @@ def test_history_diff_undo_and_an_earlier_point(box, db):
     m.stop()
     history = tool.as_json("history", url)
     assert STORE not in str(history)
-    index, = (row["index"] for row in history if "DELETE" in row["statements"])
+    if is_static():  # it always uses the view, which records no SQL text
+        index = max(row["index"] for row in history if "dust_locks" not in row["statements"])
+        before_deletion = ["--index", index - 1]
+    else:
+        index, = (row["index"] for row in history if "DELETE" in row["statements"])
+        before_deletion = ["--before", "delete from"]
     assert "1 deleted" in dust("diff", url)
     if "*" not in db:
         assert "1 deleted" in dust("diff", url, "--since", index - 1)
@@ -132,7 +138,7 @@ def test_history_diff_undo_and_an_earlier_point(box, db):
     of_store = tool.as_json("history", url, "--database", STORE)[-1]["index"]
     for path in m.data, m.data / STORE:
         assert "cannot be undone" in dust("undo", path, "--archive", url, "--index", of_store, "--apply", code=1)
-    dust("restore", url, f"{m.folder}/out/", "--before", "delete from", "--bind", address())
+    dust("restore", url, f"{m.folder}/out/", *before_deletion, "--bind", address())
     lost.check(m.folder / "out")
 
 
