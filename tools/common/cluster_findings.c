@@ -55,7 +55,7 @@ static void add_wrong_key(struct exam *x, enum finding_level level, long long me
                              remedy_restart_with_key(x, member)});
 }
 
-/* That one shares a key with this member. */
+/* Two members can hear each other only if they share a key. */
 static bool hears_other_member(const struct exam *x)
 {
     for (size_t i = 0; i < x->n_members; i++) {

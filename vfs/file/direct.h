@@ -33,8 +33,8 @@ int direct_pin_confirmed(struct dfile *f, struct err *e);
  * its place in the queue, and may get the lock, until direct_release. */
 int direct_queue(struct dfile *f, uint32_t timeout_ms, struct err *e);
 
-/* After DUST_BUSY from direct_queue: waits until the host process has read this file's requests. False: it has not in time,
- * or this process is the host. */
+/* After DUST_BUSY from direct_queue: waits until the host process has read this file's requests. Returns false
+ * after a timeout, or if this process is the host. */
 bool direct_ping_host(struct dfile *f, uint32_t timeout_ms);
 
 /* Takes the write lock, and holds the version on which the next transaction commits. DUST_BUSY: not within that time. */

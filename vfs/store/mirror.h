@@ -33,7 +33,7 @@ uint64_t mirrors_shown_index(struct store *s);
 /* Those that lack a commit now count as held back, until they move. In the host process. */
 void mirrors_give_up_on_laggards(struct store *s);
 
-/* Does any count as held back? Its program then reads without the member's lease. */
+/* Is any mirror held back? Its program then reads without the member's lease. */
 bool mirrors_are_held_back(const struct store *s);
 
 /* Does the host process know the CONFIRM_ values of vfs/db/replicator.h? One of an older release does not. */
