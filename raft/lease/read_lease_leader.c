@@ -20,6 +20,8 @@
  *   - A holder is paused or cut off, or its disk hangs: commits wait once, until its record ends.
  *   - A holder's connection is closed: its process counts as ended, and is not waited for. If only the connection has
  *     broken, reads there can miss commits for the rest of the lease.
+ *   - A new leader cannot reach a member, and has not heard it lately: commits wait once, because the member may hold a
+ *     lease from the earlier leader.
  *   - A holder is removed from the cluster: it is not waited for.
  *   - Messages are reordered: a release ends only the requests that it names. */
 #include "raft/lease/read_lease_leader.h"
@@ -42,7 +44,6 @@
 
 #define LATE_TICKS 10U
 #define SILENT_MS 10      /* a member without a connection has ended if it is also silent for this long */
-#define CONNECT_MS 100U   /* for a new leader to reach a member that it has never heard */
 #define PROMPT_COMMITS 2U /* an entry is shown promptly within this many times its commit's duration, */
 #define PROMPT_US 5000U   /* and this much more */
 #define STRIKES_MAX 16U
@@ -78,7 +79,6 @@ struct record {
 
 struct read_lease_leader {
     raft_term term;
-    uint64_t elected_ms;
     raft_index highest_told;
     raft_index polled_last; /* the end of the log at the last poll */
     raft_index commit_at_tick[LATE_TICKS];
@@ -101,7 +101,9 @@ static bool is_holder(const struct record *h, uint64_t now)
     return now < h->holds_until_ms && !h->has_ended;
 }
 
-static bool has_ended(struct node *n, const struct record *h, uint64_t now)
+/* A missing connection proves nothing about a member that was not heard lately. The watchdog closes the connection to
+ * such a member, and the member may have moved to another address. */
+static bool has_ended(struct node *n, const struct record *h)
 {
     const struct raft_server *member = inside_server(&n->raft, h->id);
     int64_t silent_ms;
@@ -110,7 +112,7 @@ static bool has_ended(struct node *n, const struct record *h, uint64_t now)
         return member == NULL;
     }
     silent_ms = peers_last_heard_ms(n->peers, node_address(n, member));
-    return silent_ms < 0 ? now - n->read_lease_leader->elected_ms >= CONNECT_MS : silent_ms >= SILENT_MS;
+    return silent_ms >= SILENT_MS && silent_ms < PEER_WATCHDOG_MS;
 }
 
 static struct read_lease_leader *state_in_this_term(struct node *n)
@@ -124,13 +126,12 @@ static struct read_lease_leader *state_in_this_term(struct node *n)
     }
     memset(l, 0, sizeof *l);
     l->term = n->raft.current_term;
-    l->elected_ms = clock_ms();
     for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS && !BUG(SUCCESSOR); i++) {
         struct record *h = &l->records[l->n_records++];
 
         h->id = conf->servers[i].id;
-        h->holds_until_ms = l->elected_ms + READ_LEASE_OVER_MS;
-        h->has_ended = has_ended(n, h, l->elected_ms) || features_member_lacks(n, h->id, FEATURE_READ_LEASE);
+        h->holds_until_ms = clock_ms() + READ_LEASE_OVER_MS;
+        h->has_ended = has_ended(n, h) || features_member_lacks(n, h->id, FEATURE_READ_LEASE);
     }
     return l;
 }
@@ -233,7 +234,7 @@ void read_lease_leader_tick(struct node *n)
     FOR_EACH_RECORD (h, l) {
         bool was_late = h->is_late;
 
-        h->has_ended = h->has_ended || (is_holder(h, now) && has_ended(n, h, now));
+        h->has_ended = h->has_ended || (is_holder(h, now) && has_ended(n, h));
         h->is_late = is_holder(h, now) && h->shown < l->overdue;
         if (h->is_late && !was_late) {
             note_stall(n, h, now);

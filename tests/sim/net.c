@@ -306,8 +306,10 @@ const char *__wrap_nn_strerror(int error)
 /* Of NN_STAT_CURRENT_CONNECTIONS, the only one asked for. */
 uint64_t __wrap_nn_get_statistic(int s, int statistic)
 {
+    bool has_tried = sockets[s].to != sockets[s].machine; /* see nn_connect */
+
     (void)statistic;
-    if (!sockets[s].connected && !sockets[s].believed) {
+    if (has_tried && !sockets[s].connected && !sockets[s].believed) {
         leases_disconnected(sockets[s].to);
     }
     return sockets[s].connected || sockets[s].believed;
@@ -442,6 +444,9 @@ int __wrap_nn_shutdown(int i, int endpoint)
     struct socket *s = &sockets[i];
 
     (void)endpoint;
+    if (s->believed) {
+        leases_disconnected(s->to);
+    }
     if (s->to != NULL) {
         s->connected = s->dumb = s->believed = false;
         drop_out(s, chance(3000));
