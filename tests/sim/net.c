@@ -444,9 +444,6 @@ int __wrap_nn_shutdown(int i, int endpoint)
     struct socket *s = &sockets[i];
 
     (void)endpoint;
-    if (s->believed) {
-        leases_disconnected(s->to);
-    }
     if (s->to != NULL) {
         s->connected = s->dumb = s->believed = false;
         drop_out(s, chance(3000));
