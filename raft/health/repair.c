@@ -217,7 +217,7 @@ void repair_tick(struct replica *r)
     /* (A leader that has been silent, or has no majority, has them still. The only voter has others waiting.) */
     p->in_vain += p->asked && (p->refused || node_is_leader(n));
     p->tries = p->asked && p->from_standby ? 0 : p->tries + p->refused;
-    is_leader_untried = !node_is_leader(n) && !p->refused; /* the last handover may have been the one that helps */
+    is_leader_untried = !node_is_leader(n) && !p->refused; /* the current leader may have the page */
     p->asked = p->refused = false;
     p->from_standby = node_is_leader(n) && needs_standby(r);
     if (p->in_vain > IN_VAIN_MAX * n->raft.configuration.n && can_do_without(r) && !is_leader_untried) {

@@ -20,8 +20,8 @@
  *   - A holder is paused or cut off, or its disk hangs: commits wait once, until its record ends.
  *   - A holder's connection is closed: its process counts as ended, and is not waited for. If only the connection has
  *     broken, reads there can miss commits for the rest of the lease.
- *   - A new leader cannot reach a member, and has not heard it lately: commits wait once, because the member may hold a
- *     lease from the earlier leader.
+ *   - A new leader cannot reach a member, and has not heard from it lately: commits wait once, because the member may
+ *     hold a lease from the earlier leader.
  *   - A holder is removed from the cluster: it is not waited for.
  *   - Messages are reordered: a release ends only the requests that it names. */
 #include "raft/lease/read_lease_leader.h"
@@ -101,8 +101,8 @@ static bool is_holder(const struct record *h, uint64_t now)
     return now < h->holds_until_ms && !h->has_ended;
 }
 
-/* A missing connection proves nothing about a member that was not heard lately. The watchdog closes the connection to
- * such a member, and the member may have moved to another address. */
+/* After a long silence, a missing connection does not show that the member has ended: the watchdog may have closed it,
+ * or the member may have moved to another address. */
 static bool has_ended(struct node *n, const struct record *h)
 {
     const struct raft_server *member = inside_server(&n->raft, h->id);

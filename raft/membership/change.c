@@ -217,7 +217,7 @@ static raft_id next_up(const struct node *n, raft_id after, int role, bool is_sl
         const struct raft_server *s = &conf->servers[i];
         bool fits = s->id != n->self.id && s->role == role && health_table_has(n, s->id, HEALTH_SLOW) == is_slow;
         raft_index match = fits && change_answers_now(n, s) ? inside_match(&n->raft, i) : 0;
-        bool needs_snapshot = inside_term(&n->raft, match) == 0; /* an AppendEntries has to name that term */
+        bool needs_snapshot = inside_term(&n->raft, match) == 0; /* AppendEntries needs the previous entry's term */
 
         if (match > best_match && !needs_snapshot) {
             best = s;
