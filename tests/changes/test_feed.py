@@ -88,6 +88,17 @@ def test_tables_can_be_chosen(box):
     assert 'there is no table "absent"' in tool.run("changes", a.path, "--table", "absent", code=1)
 
 
+@pytest.mark.parametrize("has_cursor", [False, True])
+def test_a_dropped_table_can_be_chosen_while_the_feed_is_behind(box, has_cursor):
+    a = Node(box, "a")
+    start = a.script(SCHEMA)
+    slow_to_decode = ROWS % (300000, "i / 7.0")
+    a.script(slow_to_decode + "; CREATE TABLE brief(x); INSERT INTO brief VALUES(1); DROP TABLE brief")
+    events = changes(a.path, "--table", "brief", *["--after", start] * has_cursor)
+    assert [c["op"] for e in events for c in e["schema"] + e["changes"]] == ["create", "insert", "drop", "delete"]
+    assert 'there is no table "absent"' in refusal(1, a.path, "--table", "absent")
+
+
 def test_following_begins_at_the_present(box):
     a = Node(box, "a")
     before = a.script(SCHEMA)

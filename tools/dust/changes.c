@@ -77,27 +77,69 @@ static int find_end(struct printer *p, struct err *e)
     return rv;
 }
 
-/* A feed that catches up removes its oldest events many at a time, also those that the reader has not reached. So the reader
- * starts again once the feed has come as far as the end. Whatever stops this wait is reported while printing. */
-static int reopen_at_oldest(struct printer *p, struct err *e)
+/* Does this result of feed_reader_next mean that the reader has had all that the feed holds for now? */
+static bool is_drained(int rv)
+{
+    return rv == DUST_AGAIN || rv == DUST_NOTFOUND || rv == DUST_NOLEADER;
+}
+
+/* Says why a running feed that has come as far as `index` has not reached the end. */
+static int explain_lag(const struct printer *p, uint64_t index, struct err *e)
+{
+    if (index < p->after.index) {
+        return err_set(e, DUST_NOLEADER,
+            "this member has not reached the cursor's index, %" PRIu64 ". Check the cursor, and `dust status`",
+            p->after.index);
+    }
+    return err_set(e, DUST_AGAIN, "the change feed is behind its member. Try again, or give a longer --timeout");
+}
+
+/* Waits until the feed has come as far as the end, for as long as it makes progress. */
+static int await_end(struct printer *p, bool waits_if_stopped, struct err *e)
 {
     const struct feed_cursor end = {.index = p->end};
     struct feed_query query = p->query;
     struct feed_reader *probe;
-    struct feed_piece piece;
     uint64_t index = 0;
+    int rv;
 
     query.after = &end;
     p->since_ms = clock_ms();
-    if (feed_reader_open(&query, &probe, e) == DUST_OK) {
-        while (feed_reader_next(probe, &piece, e) == DUST_AGAIN && feed_reader_index(probe) < p->end &&
-               clock_ms() - p->since_ms < (uint64_t)p->request->timeout_ms) {
-            p->since_ms = feed_reader_index(probe) > index ? clock_ms() : p->since_ms;
-            index = feed_reader_index(probe);
-            feed_reader_wait(probe, LOOK_MS);
+    rv = feed_reader_open(&query, &probe, e);
+    while (rv == DUST_OK) {
+        struct feed_piece piece;
+
+        rv = feed_reader_next(probe, &piece, e);
+        if (!is_drained(rv)) {
+            break;
         }
-        feed_reader_close(probe);
+        if (feed_reader_index(probe) > index) {
+            index = feed_reader_index(probe);
+            p->since_ms = clock_ms();
+        }
+        if (index >= p->end) {
+            rv = DUST_OK;
+            break;
+        }
+        if (rv == DUST_AGAIN) {
+            rv = explain_lag(p, index, e);
+        } else if (!waits_if_stopped) {
+            break;
+        }
+        if (!gives_up(p, e)) {
+            feed_reader_wait(probe, LOOK_MS);
+            rv = DUST_OK;
+        }
     }
+    feed_reader_close(probe);
+    return rv == DUST_STALE ? DUST_OK : rv; /* the feed is past the end */
+}
+
+/* A feed that catches up removes its oldest events many at a time, also those that the reader has not reached. So the reader
+ * starts again once the feed has come as far as the end. Whatever stops this wait is reported while printing. */
+static int reopen_at_oldest(struct printer *p, struct err *e)
+{
+    await_end(p, false, e);
     feed_reader_close(p->reader);
     return open_reader(p, e);
 }
@@ -134,12 +176,8 @@ static int await_more(struct printer *p, int reason, struct err *e)
     if (is_output_closed() || index >= p->end) {
         return DUST_OK;
     }
-    if (reason == DUST_AGAIN && index < p->after.index) {
-        err_set(e, DUST_NOLEADER,
-            "this member has not reached the cursor's index, %" PRIu64 ". Check the cursor, and `dust status`",
-            p->after.index);
-    } else if (reason == DUST_AGAIN && !p->request->follow) {
-        err_set(e, reason, "the change feed is behind its member. Try again, or give a longer --timeout");
+    if (reason == DUST_AGAIN && (index < p->after.index || !p->request->follow)) {
+        explain_lag(p, index, e);
     } else if (reason == DUST_AGAIN) {
         p->since_ms = clock_ms();
         p->has_warned = false;
@@ -164,7 +202,7 @@ static int print_events(struct printer *p, struct err *e)
         if (rv == DUST_OK) {
             p->since_ms = clock_ms();
             rv = print_piece(p, &piece) ? DUST_OK : DUST_AGAIN;
-        } else if (rv == DUST_AGAIN || rv == DUST_NOTFOUND || rv == DUST_NOLEADER) {
+        } else if (is_drained(rv)) {
             rv = await_more(p, rv, e);
         }
     }
@@ -209,6 +247,36 @@ static void report_unknown_name(void *user, const char *text)
     }
 }
 
+static void note_absent_name(void *user, const char *text)
+{
+    bool *has_absent_name = user;
+
+    (void)text;
+    *has_absent_name = true;
+}
+
+/* A name that was dropped or renamed is only in the events, and the feed may be behind the databases. So a name is refused only
+ * after all events up to the end have been searched. */
+static int check_names(struct printer *p, struct err *e)
+{
+    bool has_absent_name = false;
+    int rv;
+
+    if (p->request->follow) {
+        filter_check(&p->query, FILTER_SEARCH_BRIEF_MS, report_unknown_name, p);
+        return DUST_OK;
+    }
+    filter_check(&p->query, FILTER_SEARCH_NONE, note_absent_name, &has_absent_name);
+    if (!has_absent_name) {
+        return DUST_OK;
+    }
+    rv = await_end(p, true, e);
+    if (rv == DUST_OK) {
+        filter_check(&p->query, FILTER_SEARCH_ALL, report_unknown_name, p);
+    }
+    return rv;
+}
+
 int run_changes(struct request *r)
 {
     static char first[REAL_PATH_SIZE], buffer[1 << 20];
@@ -232,14 +300,14 @@ int run_changes(struct request *r)
     p.query.after = r->after != NULL || !r->follow ? &p.after : NULL;
     rv = choose_database(&p, r->args[0], &e);
     rv = rv == DUST_OK ? open_reader(&p, &e) : rv;
+    rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
     if (rv == DUST_OK) {
-        filter_check(&p.query, report_unknown_name, &p);
+        rv = check_names(&p, &e);
     }
     if (p.has_unknown_name) {
         feed_reader_close(p.reader);
         return EXIT_FAILED;
     }
-    rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
     if (rv == DUST_OK && !r->follow && p.after.index == 0 && feed_reader_index(p.reader) < p.end) {
         rv = reopen_at_oldest(&p, &e);
     }

@@ -9,7 +9,6 @@
 
 #define NAME_SIZE 256u
 #define OPENED_MAX 200u /* to look into, which wakes them */
-#define SEARCH_MS 2000u /* in the kept events */
 
 struct search {
     const char *wanted;
@@ -90,26 +89,26 @@ static void search_databases(struct search *s, const struct feed_query *q, bool 
 }
 
 /* `table` may be NULL. What belongs to no table passes every filter, so that does not count for one. */
-static bool is_in_events(const struct feed_query *q, const char *table)
+static bool is_in_events(const struct feed_query *q, const char *table, uint64_t search_ms)
 {
     static const char field[] = "\"table\":\"";
     const struct feed_cursor oldest = {.index = 0};
     const struct feed_query all = {q->path, FORM_OWN, q->database, &table, table != NULL, &oldest};
-    uint64_t until = clock_ms() + SEARCH_MS;
+    uint64_t start_ms = clock_ms();
     struct feed_reader *reader;
     bool is_found = false;
     struct err e;
 
-    if (feed_reader_open(&all, &reader, &e) != DUST_OK) {
+    if (search_ms == FILTER_SEARCH_NONE || feed_reader_open(&all, &reader, &e) != DUST_OK) {
         return false;
     }
-    while (!is_found && clock_ms() < until) {
+    while (!is_found && clock_ms() - start_ms < search_ms) {
         struct feed_piece piece;
         int rv = feed_reader_next(reader, &piece, &e);
 
         if (rv == DUST_OK) {
             is_found = table == NULL || memmem(piece.text, piece.len, field, strlen(field)) != NULL;
-        } else if (rv != DUST_AGAIN || feed_reader_index(reader) != 0) {
+        } else if (rv != DUST_AGAIN || !feed_reader_has_more(reader)) {
             break;
         }
     }
@@ -127,7 +126,8 @@ static void report(const struct search *s, const char *kind, void (*warn)(void *
     warn(user, text);
 }
 
-void filter_check(const struct feed_query *q, void (*warn)(void *user, const char *text), void *user)
+void filter_check(
+    const struct feed_query *q, uint64_t search_ms, void (*warn)(void *user, const char *text), void *user)
 {
     bool is_first = q->database != NULL && q->database[0] == '\0';
 
@@ -135,7 +135,7 @@ void filter_check(const struct feed_query *q, void (*warn)(void *user, const cha
         struct search s = search_for(q->database);
 
         search_databases(&s, q, false);
-        if (!s.may_exist && !is_in_events(q, NULL)) {
+        if (!s.may_exist && !is_in_events(q, NULL, search_ms)) {
             report(&s, "database", warn, user);
             return;
         }
@@ -148,7 +148,7 @@ void filter_check(const struct feed_query *q, void (*warn)(void *user, const cha
         } else {
             search_databases(&s, q, true);
         }
-        if (!s.may_exist && !is_in_events(q, s.wanted)) {
+        if (!s.may_exist && !is_in_events(q, s.wanted, search_ms)) {
             report(&s, "table", warn, user);
         }
     }

@@ -343,6 +343,11 @@ int feed_reader_next(struct feed_reader *r, struct feed_piece *out, struct err *
     return DUST_OK;
 }
 
+bool feed_reader_has_more(const struct feed_reader *r)
+{
+    return r->has_more;
+}
+
 void feed_reader_wait(struct feed_reader *r, unsigned ms)
 {
     if (!r->has_more) {

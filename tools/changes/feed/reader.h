@@ -52,6 +52,9 @@ void feed_reader_close(struct feed_reader *r);
  * DUST_NOLEADER  the feed cannot go on for now, and all of it has been read; another member may have more */
 int feed_reader_next(struct feed_reader *r, struct feed_piece *out, struct err *e);
 
+/* After DUST_AGAIN: does the feed hold events that the reader has not looked at yet? */
+bool feed_reader_has_more(const struct feed_reader *r);
+
 /* After DUST_AGAIN or DUST_NOLEADER: waits until there may be more, or for at most `ms`. */
 void feed_reader_wait(struct feed_reader *r, unsigned ms);
 

@@ -312,7 +312,7 @@ static int stream_open(struct event_stream *s, const struct http_request *r, con
     }
     put(s, RETRY_LINE);
     head = s->text.len;
-    filter_check(q, put_warning, s);
+    filter_check(q, FILTER_SEARCH_BRIEF_MS, put_warning, s);
     if (s->text.len == head) {
         put_cursor(s, NULL);
     }
