@@ -216,7 +216,7 @@ def test_takeovers(box, trace):
     n = value(living[0], "SELECT n FROM counter WHERE id = 0")
     print("%d takeovers, %d acknowledged by those that lived, %d in all, %.1f s at most" % (kills, acked, n, longest))
     assert n >= acked
-    box.same_files(b, c)
+    box.same_files(b, c, writer=living[0])
     assert b.one("SELECT n FROM counter WHERE id = 0") == value(living[0], "SELECT n FROM counter WHERE id = 0")
     for w in living:
         assert w.end() == 0
@@ -642,7 +642,7 @@ def test_a_host_that_ends(box):
         pass
     r = w.get(job, 60)
     assert r["errors"] == []
-    box.same_files(b, c)
+    box.same_files(b, c, writer=w)
     assert c.one("SELECT n FROM counter WHERE id = 0") == r["done"]
 
 

@@ -72,7 +72,7 @@ def test_workers_outlive_their_parent(box, how):
     p.p.stdin.close()
     said = p.rest()
     assert len(said) == 2 and all(x["errors"] == [] for x in said), said
-    box.same_files(b, c)
+    box.same_files(b, c, writer=w)
     assert value(c) >= sum(x["done"] for x in said)
     assert w.end() == 0
     a.restart()
@@ -220,7 +220,7 @@ def test_a_child_of_a_program_with_no_file_left(box):
         assert w.one("SELECT value FROM dust_status WHERE name = 'host_pid'") == w.pid
     finally:
         os.kill(child, signal.SIGKILL)
-    box.same_files(b, c)
+    box.same_files(b, c, writer=w)
     assert value(b) == 2
 
 

@@ -50,7 +50,7 @@ def test_a_reader_for_the_whole_run(box):
     print("%d kills, %d reads" % (kills, reads))
     assert back == 0 and reads > 100
     assert w.get(job, 60)["errors"] == []
-    box.same_files(b, c)
+    box.same_files(b, c, writer=w)
     assert value(reader, "SELECT n FROM counter WHERE id = 0") == c.one("SELECT n FROM counter WHERE id = 0")
 
 

@@ -571,8 +571,13 @@ class Box:
             return heads if len(set(heads.values())) == 1 else None
         return next(iter(wait_until("equal heads", equal, timeout).values()))
 
-    def same_files(self, *members, timeout=60.0):
-        """After a checkpoint on each, the files are the same, page for page. Gives the head."""
+    def same_files(self, *members, timeout=60.0, writer=None):
+        """After a checkpoint on each, the files are the same, page for page. Gives the head.
+
+        If another member wrote last, `writer` is one of its processes: it may be the only member that knows of the commit."""
+        if writer is not None:
+            index = writer.one("SELECT dust_index()")
+            wait_until("the last commit has arrived", lambda: members[0].index() >= index, timeout)
         head = self.settle(*members, timeout=timeout)
         for m in members:
             got = m.checkpoint(timeout=timeout)
