@@ -77,13 +77,13 @@ static int find_end(struct printer *p, struct err *e)
     return rv;
 }
 
-/* Does this result of feed_reader_next mean that the reader has had all that the feed holds for now? */
+/* True if this result of feed_reader_next means "no event for now". */
 static bool is_drained(int rv)
 {
     return rv == DUST_AGAIN || rv == DUST_NOTFOUND || rv == DUST_NOLEADER;
 }
 
-/* Says why a running feed that has come as far as `index` has not reached the end. */
+/* Sets the error for a running feed that has only reached `index`. */
 static int explain_lag(const struct printer *p, uint64_t index, struct err *e)
 {
     if (index < p->after.index) {
@@ -94,7 +94,7 @@ static int explain_lag(const struct printer *p, uint64_t index, struct err *e)
     return err_set(e, DUST_AGAIN, "the change feed is behind its member. Try again, or give a longer --timeout");
 }
 
-/* Waits until the feed has come as far as the end, for as long as it makes progress. */
+/* Waits until the feed reaches `p->end`. The timeout restarts whenever the feed makes progress. */
 static int await_end(struct printer *p, bool waits_if_stopped, struct err *e)
 {
     const struct feed_cursor end = {.index = p->end};
