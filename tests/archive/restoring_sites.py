@@ -6,7 +6,8 @@ import shutil
 from pathlib import Path
 
 from backups import Daemon, dust
-from cluster import LIB, SHELL, Process, address, wait_until
+from cluster import LIB, SHELL, Process, wait_until
+from machines import Site
 
 
 def remove_member(path):
@@ -40,15 +41,14 @@ class Application(Process):
         return output.strip() if status == 0 and not self.stderr else None
 
 
-class Site:
+class RestoringSite(Site):
     """Members that all have the same command line."""
 
     def __init__(self, box, url, n=1, name="m", flags=()):
-        self.box, self.paths = box, [box.path(f"{name}{i}.db") for i in range(n)]
-        self.binds = binds = [address() for _ in range(n)]
-        together = ["--join", ",".join(binds), "--bootstrap-expect", n] if n > 1 else []
-        self.lines = [["serve", path, "--bind", bind, "--archive", url, "--restore-if-empty", *together, *flags]
-                      for path, bind in zip(self.paths, binds)]
+        super().__init__(box, [f"{name}{i}" for i in range(n)])
+        self.paths = [machine.file("app.db") for machine in self]
+        self.lines = [["serve", path, *machine.member_flags(), "--archive", url, "--restore-if-empty", *flags]
+                      for path, machine in zip(self.paths, self)]
 
     def start(self):
         self.servers = [Daemon(self.box, *line, name=line[1]) for line in self.lines]
@@ -81,7 +81,7 @@ class Site:
 
 
 def site_with_data(box, url, n=1, **how):
-    site = Site(box, url, n, **how).start().archived()
+    site = RestoringSite(box, url, n, **how).start().archived()
     site.sql("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
     assert site.restores() == 0
     return site.archived()

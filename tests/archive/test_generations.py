@@ -7,7 +7,7 @@ import pytest
 from backups import (DUST, archive_once, attempt, clock, dust, history, insert, not_restored, now, objects, refused,
                      table_member, values)
 from cluster import SHELL, address, plain, wait_until
-from restoring_sites import Site, remove_member, site_with_data
+from restoring_sites import RestoringSite, remove_member, site_with_data
 
 
 def go_on(box, url, path, value):
@@ -77,7 +77,7 @@ def test_an_ancestor_does_not_continue_the_archive_of_its_successor(box, url, lo
 
 def test_a_test_copy_neither_displaces_nor_expires_a_cluster_that_writes(box, url):
     production = site_with_data(box, url, flags=["--snapshot-every", "4s"])
-    copy = Site(box, url, name="copy", flags=["--keep", "1s"]).start()
+    copy = RestoringSite(box, url, name="copy", flags=["--keep", "1s"]).start()
     wait_until("the copy is archived", lambda: objects(url, "0002/snapshots"))
     for site, value in ((production, "production"), (copy, "copy")):
         site.sql(f"INSERT INTO t VALUES('{value}')")
@@ -101,7 +101,7 @@ def test_a_test_copy_neither_displaces_nor_expires_a_cluster_that_writes(box, ur
 def test_beside_an_idle_cluster_a_restore_has_to_choose(box, url):
     flags = ["--keep", "2s"]
     production = site_with_data(box, url, flags=flags)
-    copy = Site(box, url, name="copy", flags=flags).start()
+    copy = RestoringSite(box, url, name="copy", flags=flags).start()
     production.servers[0].says("another cluster was restored from this archive")
     wait_until("the copy knows", lambda: "another cluster" in copy.servers[0].log())
     assert values(box, url) == [1]
@@ -117,7 +117,7 @@ def test_beside_an_idle_cluster_a_restore_has_to_choose(box, url):
 @pytest.mark.parametrize("old_writes", [False, True])
 def test_a_deployment_with_an_overlap(box, url, old_writes):
     old = site_with_data(box, url, flags=["--snapshot-every", "1s"])
-    new = Site(box, url, name="new").start()
+    new = RestoringSite(box, url, name="new").start()
     old.servers[0].says("another cluster was restored from this archive")
     if old_writes:
         old.sql("INSERT INTO t VALUES('old')")

@@ -9,14 +9,14 @@ import pytest
 import old_release
 from backups import Daemon, dust, history, not_restored, refused
 from cluster import address, wait_until
-from sites import Site
+from directories import Directory
 from test_several_databases import (archive_once, archiver, fill, index, next_snapshot, restore_all, restore_one,
                                     values_in)
 
 
 @pytest.fixture
 def a(box, url):
-    site = Site(box, "a", env={"DUST_SCRUB_INTERVAL": "24h"}).use("first.db")
+    site = Directory(box, "a", env={"DUST_SCRUB_INTERVAL": "24h"}).use("first.db")
     fill(site, "first.db", 1)
     fill(site, "x.db", 2)
     fill(site, "acme/main.db", 3)

@@ -9,7 +9,7 @@ import pytest
 
 from backups import Daemon, attempt, clock, dust, folder_of, history, now, objects, refused, snapshot_of, values
 from cluster import PYTHON, SHELL, SLOW, address, plain, wait_until
-from restoring_sites import Application, Site, remove_member, site_with_data
+from restoring_sites import Application, RestoringSite, remove_member, site_with_data
 
 S3 = "s3://b/p"
 START_UP = "CREATE TABLE IF NOT EXISTS t(x); SELECT count(*) FROM t"
@@ -26,7 +26,7 @@ def test_a_lost_cluster_comes_back_and_goes_on_archiving(box, url, n):
         site.sql(f"INSERT INTO t VALUES({value})", n - 1)
         wait_until("all have it", lambda: site.sql("SELECT x FROM t") == list(range(1, value + 1)))
         site.archived()
-    assert not [name for name in os.listdir(box.dir) if "-restor" in name]
+    assert not list(Path(box.dir).glob("*/*-restor*"))
     assert values(box, url) == [1, 2, 3] and "generation 3" in dust("verify", url)
     assert [row["generation"] for row in history(url)] == [1, 1, 2, 3]
     assert values(box, url, "--at", times[0]) == values(box, url, "--generation", 1) == [1]
@@ -39,7 +39,7 @@ def test_a_member_that_can_join_or_has_data_does_not_restore(box, url):
     site.servers[0] = Daemon(box, *site.lines[0]).says("leader: member")
     assert site.sql("SELECT x FROM t") == [1] and site.restores() == 0 and objects(url, "clusters") == ["clusters/0001"]
 
-    alone = Site(box, url + "-own", name="alone")
+    alone = RestoringSite(box, url + "-own", name="alone")
     plain(alone.paths[0], "CREATE TABLE t AS SELECT 'mine' AS x")
     assert alone.start().sql("SELECT x FROM t") == ["mine"]
 
@@ -64,12 +64,12 @@ def test_an_archive_that_cannot_be_read_never_gives_an_empty_cluster(box, url, f
     os.rename(box.path("away"), folder_of(url) / name)
     assert "is not encrypted" in refused(*site.lines[0], "--archive-key", box.make_key())
     fake_s3.fault = lambda method, key: (403, "AccessDenied")
-    assert "AccessDenied" in refused(*Site(box, "s3://b/p").lines[0])
+    assert "AccessDenied" in refused(*RestoringSite(box, "s3://b/p").lines[0])
     fake_s3.fault = lambda method, key: (503, "SlowDown")
-    assert "SlowDown" in refused(*Site(box, "s3://b/p").lines[0], "--timeout", "300")
-    application = Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]})
+    assert "SlowDown" in refused(*RestoringSite(box, "s3://b/p").lines[0], "--timeout", "300")
+    application = Application(box, site.paths[0], START_UP, {"DUST_BIND": site.addresses[0]})
     assert application.result() is None and "has not finished" in "".join(application.stderr)
-    assert [name for name in os.listdir(box.dir) if name.startswith("m0")] == ["m0.db-restoring"]
+    assert os.listdir(site[0].folder) == ["app.db-restoring"]
     assert site.start().sql("SELECT x FROM t") == [1]
 
 
@@ -113,7 +113,7 @@ def test_a_directory_that_may_not_be_mounted_is_not_taken_for_a_first_start(box,
         folder.parent.mkdir()
     if how == "dead link":
         folder.symlink_to(box.path("nowhere"))
-    site = Site(box, folder.as_uri())
+    site = RestoringSite(box, folder.as_uri())
     assert "may not be mounted" in refused(*site.lines[0]) and not os.path.exists(site.paths[0])
     Path(os.path.realpath(folder)).mkdir(parents=True)
     site.start().archived()
@@ -134,9 +134,9 @@ def test_an_application_waits_for_the_restore(box, fake_s3, n, loads_first, is_m
     site.servers = [Daemon(box, *line) for line in site.lines]
     download.wait()
     applications = []
-    for path, bind in zip(site.paths, site.binds):
-        socket.create_connection(("127.0.0.1", int(bind.split(":")[1]))).close()  # as a liveness probe does
-        env = {"DUST_BIND": bind} | ({"DUST_JOIN": ",".join(site.binds), "DUST_BOOTSTRAP_EXPECT": "3"} if n > 1 else {})
+    for path, machine in zip(site.paths, site):
+        socket.create_connection(("127.0.0.1", int(machine.bind.split(":")[1]))).close()  # as a liveness probe does
+        env = machine.member_variables()
         applications.append(Application(box, path, START_UP, env if is_member else None, loads_first).has_tried())
     download.release()
     assert [a.result() for a in applications] == ["1"] * n, [a.stderr for a in applications]
@@ -154,7 +154,7 @@ def test_an_application_is_refused_after_a_restore_was_interrupted(box, fake_s3,
         server.p.send_signal(how)
         server.p.wait(60 * SLOW)
     download.release()
-    for path, bind in zip(site.paths, site.binds):
+    for path, bind in zip(site.paths, site.addresses):
         assert Application(box, path, START_UP, {"DUST_BIND": bind}).result() is None
         assert "has not finished" in refused("start", path, "--bind", bind)
     assert site.start().sql("SELECT x FROM t") == [1]
@@ -200,14 +200,14 @@ def test_a_database_without_tables_is_empty(box, url, sql, n):
 
 def test_a_member_without_tables_is_empty_too(box, url):
     site = lost_site(box, url)
-    dust("start", site.paths[0], "--bind", site.binds[0])
+    dust("start", site.paths[0], "--bind", site.addresses[0])
     assert site.start().archived().sql("SELECT x FROM t") == [1]
 
 
 @pytest.mark.parametrize("is_member", [True, False])
 def test_what_an_application_created_before_the_start_is_refused(box, url, is_member):
     site = lost_site(box, url)
-    env = {"DUST_BIND": site.binds[0]} if is_member else None
+    env = {"DUST_BIND": site.addresses[0]} if is_member else None
     assert Application(box, site.paths[0], START_UP, env).result() == "0"
     before = snapshot_of(url)
     assert "was not restored" in refused(*site.lines[0]) and snapshot_of(url) == before
@@ -217,7 +217,7 @@ def test_what_an_application_created_before_the_start_is_refused(box, url, is_me
 
 def test_a_member_starts_while_its_archive_hangs_and_stops_if_that_is_not_its_own(box, fake_s3):
     site = lost_site(box, S3)
-    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]}).result()
+    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.addresses[0]}).result()
     fake_s3.fault = lambda method, key: (503, "SlowDown")
     site.start()
     fake_s3.heal()
@@ -231,12 +231,12 @@ def test_a_member_starts_while_its_archive_hangs_and_stops_if_that_is_not_its_ow
 
 
 def run(site, url, sql, *flags, env=None):
-    return attempt("run", "--db", site.paths[0], "--bind", site.binds[0], "--archive", url, *flags, "--", SHELL,
+    return attempt("run", "--db", site.paths[0], "--bind", site.addresses[0], "--archive", url, *flags, "--", SHELL,
                    site.paths[0], sql, env=env)
 
 
 def test_dust_run_restores_and_archives(box, url):
-    site = Site(box, url)
+    site = RestoringSite(box, url)
     for value in (1, 2, 3):
         done = run(site, url, f"{START_UP}; INSERT INTO t VALUES({value})", "--restore-if-empty")
         assert (done.returncode, done.stdout) == (0, f"{value - 1}\n"), done.stderr
@@ -251,7 +251,7 @@ def test_dust_run_restores_and_archives(box, url):
 @pytest.mark.parametrize("is_member", [True, False])
 def test_dust_run_refuses_a_foreign_file_in_one_line(box, url, is_member):
     site = lost_site(box, url)
-    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]} if is_member else None).result()
+    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.addresses[0]} if is_member else None).result()
     done = run(site, url, START_UP, "--restore-if-empty")
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1), done.stderr
     assert "was not restored" in done.stderr
@@ -259,13 +259,13 @@ def test_dust_run_refuses_a_foreign_file_in_one_line(box, url, is_member):
 
 def test_the_wait_for_a_thread_does_not_depend_on_the_wall_clock(box, fake_s3):
     site = lost_site(box, S3)
-    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]}).result()
+    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.addresses[0]}).result()
     done = run(site, S3, START_UP, "--restore-if-empty", env=clock("-1d"))
     assert (done.returncode, done.stdout) == (1, "") and "was not restored" in done.stderr, done.stderr
 
 
 def test_dust_run_archives_what_a_short_program_wrote(box, url):
-    site = Site(box, url)
+    site = RestoringSite(box, url)
     for value in (1, 2):
         assert run(site, url, f"{START_UP}; INSERT INTO t VALUES({value})").returncode == 0
         assert values(box, url)[-1] == value
@@ -289,7 +289,7 @@ def run_writer(box, site, value):
 
 
 def test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm(box, url):
-    site = Site(box, url)
+    site = RestoringSite(box, url)
     program = run_writer(box, site, "last")
     holder = site.sql("SELECT value AS x FROM dust_status WHERE name = 'host_pid'")[0]
     monitor = int(Path(f"/proc/{holder}/stat").read_text().rpartition(")")[2].split()[1])
@@ -302,7 +302,7 @@ def test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm(bo
 
 @pytest.mark.parametrize("repeat", range(3))
 def test_dust_run_archives_the_last_writes_after_another_instance_has_exited(box, url, repeat):
-    site = Site(box, url)
+    site = RestoringSite(box, url)
     for program in [run_writer(box, site, value) for value in ("old", "new")]:
         program.p.terminate()
         assert program.end() == 0

@@ -12,7 +12,7 @@ import old_release
 from backups import (Daemon, attempt, dust, folder_of, history, not_restored, now, objects, refused, report,
                      wait_for_state)
 from cluster import address, plain, wait_until
-from sites import Site, agree, sites
+from directories import Directory, agree, directories
 
 _numbers = itertools.count()
 
@@ -68,7 +68,7 @@ def restore_one(box, url, name, *flags):
 
 @pytest.fixture
 def a(box):
-    site = Site(box, "a", pattern="*.db:*/*.db", env={"DUST_SCRUB_INTERVAL": "24h"}).use("first.db")
+    site = Directory(box, "a", pattern="*.db:*/*.db", env={"DUST_SCRUB_INTERVAL": "24h"}).use("first.db")
     fill(site, "first.db", 1)
     return site
 
@@ -128,7 +128,7 @@ for thread in threads:
 def test_all_are_restored_to_one_moment_under_concurrent_writers(box, url):
     """Each writer goes round its databases in order, so at any moment their counts differ by at most one. Two more
     write transactions of several chunks, which are interleaved with everything else."""
-    a, b, c = members = sites(box)
+    a, b, c = members = directories(box)
     rounds = [["first.db", "p.db", "q.db"], ["r.db", "s.db", "t.db"]]
     for name in rounds[0] + rounds[1] + ["large1.db", "large2.db"]:
         fill(a, name)
@@ -303,7 +303,7 @@ def test_databases_may_change_and_be_dropped_while_a_snapshot_is_taken(box, fake
 
 
 def test_transactions_that_are_cut_short_by_a_crash_are_left_out(box, url):
-    members = sites(box)
+    members = directories(box)
     fill(members[0], "x.db", 0)
     archive_once(members[0], url)
     for victim in members:
@@ -338,7 +338,7 @@ def test_a_log_that_is_larger_than_the_spool_is_restored(box, url, a):
 
 
 def test_a_survivor_without_a_majority_uploads_what_it_has(box, url):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "x.db", 1)
     archive_once(a, url)
     fill(a, "x.db", 2)
@@ -380,7 +380,7 @@ def test_restarts_and_new_members_leave_no_gap(box, url, a):
     fill(a, "x.db", 2)
     running = archiver(box, a, url)
     await_archived(a, url)
-    b = Site(box, "b", join=a, pattern="*.db:*/*.db").use("first.db")
+    b = Directory(box, "b", join=a, pattern="*.db:*/*.db").use("first.db")
     standby = archiver(box, b, url)
     wait_for_state(b, url, "standby", "uploading")
     running.stop()

@@ -9,7 +9,7 @@ import pytest
 from archived import Archived, archive_once, attempt, dust, history, refused
 from backups import now
 from cluster import address
-from sites import sites
+from directories import directories
 
 
 def counts(url, table, *flags):
@@ -83,7 +83,7 @@ def test_the_counts_are_those_of_diff(box, page_size):
 
 
 def test_several_databases_and_a_gap(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     url = "file://" + box.path("archive")
 
     def write(name, sql):

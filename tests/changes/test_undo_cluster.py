@@ -9,7 +9,7 @@ import pytest
 from archived import Archived, Daemon, dust, history, refused
 from backups import DUST, wait_archived
 from cluster import SLOW, child_env, wait_until
-from sites import sites
+from directories import directories
 
 SHOP = """
 CREATE TABLE customers(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, region);
@@ -95,7 +95,7 @@ def test_a_delete_of_10000_rows_with_cascades_is_undone_under_writers(box):
 
 
 def test_several_databases_and_transactions_of_several_chunks(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     url, first, second = "file://" + box.path("archive"), a.file("first.db"), a.file("second.db")
     fill = "CREATE TABLE t AS SELECT value AS n, randomblob(900000) AS x FROM json_each('[1, 2, 3, 4, 5, 6, 7, 8]')"
     a.sql(fill)

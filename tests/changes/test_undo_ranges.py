@@ -5,7 +5,7 @@ import pytest
 
 from archived import Archived, Daemon, dust, refused
 from backups import now
-from sites import sites
+from directories import directories
 from tool import DUST
 
 SHOP = """
@@ -145,7 +145,7 @@ def test_wrong_ranges(box):
 
 
 def test_a_directory(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     url = "file://" + box.path("archive")
     undo = "undo", a.dir, "--archive", url
 

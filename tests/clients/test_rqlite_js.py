@@ -21,7 +21,7 @@ USERS = [{"username": "ann", "password": "secret", "perms": ["execute", "query",
          {"username": "rita", "password": "reads", "perms": ["query"]}]
 
 
-class Site:
+class ServedCluster:
     """Three members, of which the client uses a follower first."""
 
     def __init__(self, box, node_modules, with_users):
@@ -63,7 +63,7 @@ def node_modules():
 
 @pytest.fixture(params=[False, True], ids=["open", "users"])
 def site(request, box, node_modules):
-    return Site(box, node_modules, with_users=request.param)
+    return ServedCluster(box, node_modules, with_users=request.param)
 
 
 def test_writes_and_reads_through_a_follower(site):
@@ -81,7 +81,7 @@ def test_backup_and_load_through_a_follower(site):
 
 
 def test_wrong_login_and_missing_permission(box, node_modules):
-    site = Site(box, node_modules, with_users=True)
+    site = ServedCluster(box, node_modules, with_users=True)
     for login in "", "ann:wrong", "rita:reads":
         site.run("unauthorized", login=login)
     assert site.leader.rows("SELECT name FROM sqlite_schema") == []

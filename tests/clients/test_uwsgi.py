@@ -53,7 +53,7 @@ def application(environ, respond):
 """
 
 
-class Site:
+class UwsgiContainers:
     def __init__(self, network, code, line):
         self.network, self.line = network, line
         self.machines, self.acknowledged = {}, set()
@@ -101,7 +101,7 @@ class Site:
 @pytest.mark.parametrize("code", [PLAIN, DJANGO, SQLALCHEMY], ids=["dust run", "django", "sqlalchemy"])
 def test_a_site_survives_reloads_and_a_kill(box, code):
     with contextlib.closing(Network(Path(box.dir), Path(LIB).parent)) as network:
-        site = Site(network, code, LINE if code == PLAIN else LINE.partition(" -- ")[2])
+        site = UwsgiContainers(network, code, LINE if code == PLAIN else LINE.partition(" -- ")[2])
         for name in NAMES:
             site.write(name)
         wait_until("all vote", lambda: site.count_voters("one") == 3, 60, 0.2)

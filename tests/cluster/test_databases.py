@@ -8,7 +8,7 @@ import sqlite3
 import pytest
 
 from cluster import LIB, SqlError, plain, wait_until
-from sites import Site, agree, sites
+from directories import Directory, agree, directories
 
 
 def make(path, rows=3, mode="delete", size=10):
@@ -36,7 +36,7 @@ def content(path):
 
 
 def test_a_new_database_appears_on_all_members_and_keeps_its_own_data(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(b, "queue.db", "q")
     fill(c, "cache.db", "c")
     fill(a, "queue.db", "again")
@@ -49,14 +49,14 @@ def test_a_new_database_appears_on_all_members_and_keeps_its_own_data(box):
 
 
 def test_nothing_is_added_on_disk_until_there_is_a_second_database(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "first.db", 1)
     assert not {"databases", "root"} & set(os.listdir(a.file("first.db-dust")))
     assert a.sql("SELECT id, name, state FROM dust_databases") == [(0, "first.db", "awake")]
 
 
 def test_each_database_has_its_own_write_lock(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     fill(a, "x.db")
     fill(a, "y.db")
     a.use("x.db", "x").sql("BEGIN IMMEDIATE", conn="x")
@@ -68,7 +68,7 @@ def test_each_database_has_its_own_write_lock(box):
 
 
 def test_a_transaction_writes_to_one_database(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "x.db")
     fill(a, "first.db")
     a.sql("ATTACH ? AS x", a.file("x.db"))
@@ -80,14 +80,14 @@ def test_a_transaction_writes_to_one_database(box):
 
 
 def test_a_new_database_can_choose_its_page_size(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     b.use("x.db", "x").script("PRAGMA page_size=16384; PRAGMA journal_mode=WAL; CREATE TABLE t(x)", conn="x")
     assert a.once("x.db", "PRAGMA page_size") == [(16384,)]
 
 
 @pytest.mark.parametrize("mode,rows", [("delete", 3), ("wal", 3), ("delete", 2000)])
 def test_an_existing_file_is_imported(box, mode, rows):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     make(b.file("old.db"), rows, mode, size=10000)
     wanted = plain(b.file("old.db"), "SELECT count(*), hex(max(x)) FROM t")
     for m in b, a, c:
@@ -96,7 +96,7 @@ def test_an_existing_file_is_imported(box, mode, rows):
 
 
 def test_a_copy_of_a_database_is_imported_as_another(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     fill(a, "template.db", 1)
     shutil.copy(a.file("template.db"), a.file("tenant.db"))
     fill(a, "tenant.db", 2)
@@ -104,7 +104,7 @@ def test_a_copy_of_a_database_is_imported_as_another(box):
 
 
 def test_a_file_that_is_no_database_is_refused_and_leaves_no_name(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     with open(a.file("notes.db"), "w") as f:
         f.write("not a database\n" * 100)
     assert "not a SQLite database" in str(a.open_error(a.file("notes.db")))
@@ -114,7 +114,7 @@ def test_a_file_that_is_no_database_is_refused_and_leaves_no_name(box):
 
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_a_conflict_is_refused_and_overwrites_nothing(box, mode):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     make(b.file("x.db"), mode=mode)
     before = content(b.file("x.db"))
     fill(a, "x.db", "cluster")
@@ -135,7 +135,7 @@ def test_what_a_plain_program_writes_before_the_first_checkpoint_stays(box):
             program.execute("CREATE TABLE t AS SELECT 'mine' AS x")
             return True
 
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     program = sqlite3.connect(b.file("x.db"), isolation_level=None)
     program.execute("BEGIN")
     program.execute("SELECT * FROM sqlite_master")
@@ -151,7 +151,7 @@ def test_what_a_plain_program_writes_before_the_first_checkpoint_stays(box):
 
 
 def test_members_that_create_one_name_at_once_get_one_database(box):
-    members = sites(box)
+    members = directories(box)
     for i in range(5):
         code = "c = connect(arg); c.execute('CREATE TABLE IF NOT EXISTS t(x)'); c.execute('INSERT INTO t VALUES (1)')"
         started = [m.start("py", conn="main", code=code, arg=m.file("%d.db" % i)) for m in members]
@@ -161,7 +161,7 @@ def test_members_that_create_one_name_at_once_get_one_database(box):
 
 
 def test_of_two_imports_of_one_name_one_wins_and_the_other_file_stays(box):
-    members = sites(box)[1:]
+    members = directories(box)[1:]
     for rows, m in enumerate(members, 100):
         make(m.file("x.db"), rows, size=10000)
     code = "result = connect(arg).execute('SELECT count(*) FROM t').fetchone()[0]"
@@ -178,7 +178,7 @@ def test_of_two_imports_of_one_name_one_wins_and_the_other_file_stays(box):
 
 
 def test_a_dropped_database_is_set_aside_everywhere_and_its_name_is_free(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "x.db", "old")
     agree(a, b, c)
     c.use("x.db", "x")
@@ -198,7 +198,7 @@ def test_a_dropped_database_is_set_aside_everywhere_and_its_name_is_free(box):
 
 @pytest.mark.parametrize("compacted", [False, True])
 def test_a_member_that_was_away_follows_drops_and_creates(box, compacted):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     for name in "same", "changed", "gone", "reborn":
         fill(a, name + ".db", "old")
     agree(a, b, c)
@@ -218,20 +218,20 @@ def test_a_member_that_was_away_follows_drops_and_creates(box, compacted):
 
 
 def test_a_member_that_joins_later_gets_every_database(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     for i in range(70):
         fill(a, "%d.db" % i, i)
     a.compact()
-    b = Site(box, "b", join=a).use("first.db")
+    b = Directory(box, "b", join=a).use("first.db")
     agree(a, b)
     assert [plain(b.file("%d.db" % i), "SELECT x FROM t") for i in range(70)] == [[(i,)] for i in range(70)]
 
 
 @pytest.mark.parametrize("has_content", [False, True])
 def test_a_member_that_opens_another_file_first_joins_with_the_right_one(box, has_content):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "first.db", "production")
-    b = Site(box, "b", join=a)
+    b = Directory(box, "b", join=a)
     if has_content:
         make(b.file("test.db"))
     b.use("test.db").script("DROP TABLE IF EXISTS t; CREATE TABLE t(x); INSERT INTO t VALUES ('test')")
@@ -240,8 +240,8 @@ def test_a_member_that_opens_another_file_first_joins_with_the_right_one(box, ha
 
 
 def test_patterns_may_span_directories(box):
-    a = Site(box, "a", pattern="db/*.db:storage/*.db")
-    b = Site(box, "b", join=a, pattern="db/*.db:storage/*.db")
+    a = Directory(box, "a", pattern="db/*.db:storage/*.db")
+    b = Directory(box, "b", join=a, pattern="db/*.db:storage/*.db")
     for path in a.file("db"), a.file("storage/tenants"), b.file("storage"):
         os.makedirs(path)
     a.use("db/first.db")
@@ -252,7 +252,7 @@ def test_patterns_may_span_directories(box):
 
 
 def test_a_link_below_the_root_is_not_followed(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     os.mkdir(box.path("elsewhere"))
     os.symlink(box.path("elsewhere"), b.file("sub"))
     os.symlink(box.path("elsewhere/y"), b.file("y.db"))
@@ -265,7 +265,7 @@ def test_a_link_below_the_root_is_not_followed(box):
 
 
 def test_a_name_that_is_too_long_is_refused(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     assert "200" in str(a.open_error(a.file("x" * 200 + ".db")))
 
 
@@ -282,7 +282,7 @@ def test_a_uri_can_name_the_member(box):
 
 
 def test_an_idle_database_sleeps_and_wakes_again(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     before = [(m.threads(), len(os.listdir("/proc/%d/fd" % m.pid))) for m in (a, b)]
     for i in range(80):
         fill(a, "%d.db" % i, i)
@@ -297,7 +297,7 @@ def test_an_idle_database_sleeps_and_wakes_again(box):
 
 
 def test_more_databases_can_be_in_use_than_stay_awake_unused(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     for i in range(70):
         b.use("%d.db" % i, str(i)).sql("CREATE TABLE t(x)", conn=str(i))
     for i in range(70):
@@ -308,7 +308,7 @@ def test_more_databases_can_be_in_use_than_stay_awake_unused(box):
 @pytest.mark.parametrize("state", ["awake", "asleep"])
 @pytest.mark.parametrize("what", ["x.db", "x.db-dust", "x.db*"])
 def test_deleted_files_are_fetched_again(box, state, what):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "x.db", 1)
     a.compact()
     assert values(b, "x.db") == [1]
@@ -325,7 +325,7 @@ def test_deleted_files_are_fetched_again(box, state, what):
 
 
 def test_an_old_copy_in_place_of_a_database_is_left_alone(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     fill(b, "x.db", 1)
     old = content(b.file("x.db"))
     fill(b, "x.db", 2)
@@ -338,7 +338,7 @@ def test_an_old_copy_in_place_of_a_database_is_left_alone(box):
 
 
 def test_a_single_member_says_what_to_do_about_a_deleted_file(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "x.db", 1)
     fill(a, "y.db", 2)
     a.await_state("x.db", "asleep")
@@ -355,7 +355,7 @@ def test_a_single_member_says_what_to_do_about_a_deleted_file(box):
 
 
 def test_a_single_member_does_not_start_over_without_its_first_database(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "x.db", 1)
     a.end()
     os.remove(a.file("first.db"))
@@ -365,7 +365,7 @@ def test_a_single_member_does_not_start_over_without_its_first_database(box):
 
 
 def test_a_corrupt_page_is_repaired_and_stops_no_other_database(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     make(a.file("x.db"), 50, size=1000)
     wanted = values(a, "x.db")
     fill(a, "y.db")
@@ -387,7 +387,7 @@ def test_a_corrupt_page_is_repaired_and_stops_no_other_database(box):
 
 
 def test_a_client_process_takes_over_with_its_open_databases(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     clients = [box.worker("client%d" % i, env=a.env) for i in range(2)]
     for client in clients:
         for name in "xy":
@@ -403,7 +403,7 @@ def test_a_client_process_takes_over_with_its_open_databases(box):
 
 
 def test_a_forked_child_goes_on_with_an_inherited_connection(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     fill(a, "x.db")
     a.use("x.db", "x").py("""
         import os
@@ -421,7 +421,7 @@ def test_a_forked_child_goes_on_with_an_inherited_connection(box):
 
 
 def test_all_members_are_killed_and_nothing_is_lost(box):
-    members = sites(box)
+    members = directories(box)
     for i in range(10):
         members[i % 3].use("%d.db" % i, str(i)).script("CREATE TABLE t(x); INSERT INTO t VALUES (%d)" % i, conn=str(i))
     for m in members:
@@ -433,7 +433,7 @@ def test_all_members_are_killed_and_nothing_is_lost(box):
 
 
 def test_the_files_are_complete_when_the_program_ends(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     a.use("x.db", "x").script("CREATE TABLE t(x); INSERT INTO t VALUES (1)", conn="x")
     b.sql("SELECT dust_wait(?, 10000)", a.one("SELECT dust_index()"))
     b.end()
@@ -442,7 +442,7 @@ def test_the_files_are_complete_when_the_program_ends(box):
 
 @pytest.mark.parametrize("n", [1, 3])
 def test_leaving_makes_every_file_a_plain_database(box, n):
-    members = sites(box, n)
+    members = directories(box, n)
     leaver = members[-1]
     for i in range(40):
         fill(members[0], "%d.db" % i, i)
@@ -457,7 +457,7 @@ def test_leaving_makes_every_file_a_plain_database(box, n):
 @pytest.fixture
 def survivor(box):
     """A member of a lost cluster. Its databases are in their files, partly in the log, and only in the log."""
-    a, b, c = sites(box, env={"DUST_CHECKPOINT_AGE": "0"})
+    a, b, c = directories(box, env={"DUST_CHECKPOINT_AGE": "0"})
     fill(a, "first.db", "first")
     fill(a, "old.db", "old")
     fill(a, "dropped.db", "dropped")
@@ -501,7 +501,7 @@ def test_recovering_goes_on_without_a_database_that_is_lost(box, survivor):
 
 
 def test_a_sleeping_database_can_be_read_without_a_leader(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(b, "x.db", 1)
     b.await_state("x.db", "asleep")
     a.kill9()
@@ -521,7 +521,7 @@ def test_members_in_one_directory_do_not_share_a_file(box):
 
 
 def test_a_single_member_refuses_a_database_that_was_replaced_while_open(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "x.db", 1)
     a.use("x.db", conn="x")
     os.rename(a.file("x.db"), a.file("away"))
@@ -532,7 +532,7 @@ def test_a_single_member_refuses_a_database_that_was_replaced_while_open(box):
 
 
 def test_an_empty_database_does_not_displace_an_import_that_is_held_up(box):
-    a, b, c = sites(box, env={"DUST_TIMEOUT": "1000"})
+    a, b, c = directories(box, env={"DUST_TIMEOUT": "1000"})
     make(c.file("x.db"), 3000, size=10000)
     c.start("py", conn="main", code="connect(arg).execute('SELECT 1 FROM t')", arg=c.file("x.db"))
     wait_until("the import", lambda: os.path.exists(c.file("x.db-dust")), every=0.001)
@@ -574,7 +574,7 @@ for writer in threading.writers:
 @pytest.mark.parametrize("process,is_slow", [("client", False), ("client", True), ("host", True)])
 def test_opens_and_commits_that_meet_a_drop_log_no_error(box, process, is_slow):
     """A commit blamed the majority. An open failed with an I/O error, or called the files replaced or incomplete."""
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     client = box.worker("client", env={**a.env, **({"LD_PRELOAD": SLOW_LOOKUPS} if is_slow else {})}, load=False)
     client.py(LISTEN_TO_LOG)
     client.call("load", lib=LIB, conn="loader")
@@ -601,7 +601,7 @@ def test_opens_and_commits_that_meet_a_drop_log_no_error(box, process, is_slow):
 
 
 def test_a_name_that_was_dropped_often_is_free_soon_after_a_restart(box):
-    a, = sites(box, 1, env={"DUST_TIMEOUT": "5000"})
+    a, = directories(box, 1, env={"DUST_TIMEOUT": "5000"})
     for i in range(12):
         fill(a, "x.db", i)
         a.sql("SELECT dust_drop('x.db')")
@@ -612,14 +612,14 @@ def test_a_name_that_was_dropped_often_is_free_soon_after_a_restart(box):
 
 
 def test_a_dropped_file_stays_plain_although_the_pattern_matches_it(box):
-    a, = sites(box, 1, pattern="*")
+    a, = directories(box, 1, pattern="*")
     fill(a, "x.db", 1)
     assert values(a, "x.db-dropped-%d" % a.one("SELECT dust_drop('x.db')")) == [1]
     assert list(a.states()) == ["first.db"]
 
 
 def test_those_who_may_only_read_the_first_database_cannot_read_the_log_of_the_others(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     for m in a, b:
         os.chmod(m.file("first.db"), 0o644)
     fill(a, "private.db", 1)
@@ -630,7 +630,7 @@ def test_those_who_may_only_read_the_first_database_cannot_read_the_log_of_the_o
 
 @pytest.mark.parametrize("leftover", ["x.db-wal", "x.db-dust/photo.jpg"])
 def test_other_files_of_that_name_are_named_and_left_alone(box, leftover):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     os.makedirs(os.path.dirname(b.file(leftover)), exist_ok=True)
     with open(b.file(leftover), "w") as f:
         f.write("mine")
@@ -642,7 +642,7 @@ def test_other_files_of_that_name_are_named_and_left_alone(box, leftover):
 
 
 def test_a_plain_reader_of_one_database_stops_no_other(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "x.db", 1)
     reader = sqlite3.connect(a.file("x.db"), isolation_level=None)
     reader.execute("BEGIN")
@@ -659,7 +659,7 @@ def test_a_plain_reader_of_one_database_stops_no_other(box):
 
 
 def test_other_databases_commit_between_the_chunks_of_a_large_transaction(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "large.db")
     fill(b, "small.db")
     b.use("small.db", "small")

@@ -6,17 +6,17 @@ import os
 import pytest
 
 from cluster import Box, Worker, plain, wait_until
-from sites import Site, agree, sites
+from directories import Directory, agree, directories
 
 
-def fill(site: Site, name: str, value: str) -> int:
+def fill(site: Directory, name: str, value: str) -> int:
     """Returns the database's id."""
     site.once(name, "CREATE TABLE IF NOT EXISTS t(x)")
     site.once(name, "INSERT INTO t VALUES (?)", value)
     return int(site.once(name, "SELECT dust_status('database_id')")[0][0])
 
 
-def forget_commits_after(site: Site, index: int) -> None:
+def forget_commits_after(site: Directory, index: int) -> None:
     """The file `promise` is not flushed, so a power loss can take it back (raft/storage/promise.h has the format)."""
     with open(site.file("first.db-dust/promise"), "r+b") as f:
         body = bytearray(f.read(48))
@@ -25,13 +25,13 @@ def forget_commits_after(site: Site, index: int) -> None:
         f.write(body + hashlib.blake2b(body, digest_size=16).digest())
 
 
-def restart_without_waiting(site: Site) -> None:
+def restart_without_waiting(site: Directory) -> None:
     Worker.__init__(site, site.box, site.name, env=site.env)
     site.open("file:%s?consistency=stale" % site.file("first.db"), uri=True)
 
 
 def test_a_drop_on_a_member_that_is_catching_up_drops_the_newest_database_of_that_name(box: Box) -> None:
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "x.db", "old")
     agree(a, b, c)
     c.kill9()
@@ -52,7 +52,7 @@ def test_a_drop_on_a_member_that_is_catching_up_drops_the_newest_database_of_tha
 @pytest.mark.parametrize("forgotten", ["the content", "the name"])
 def test_a_dropped_database_is_set_aside_by_a_member_that_has_forgotten_it(
         box: Box, forgotten: str, creator: str) -> None:
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "other.db", "other")
     id_ = fill(a if creator == "a" else c, "x.db", "old")
     c.once("x.db", "SELECT dust_checkpoint() FROM t")
@@ -72,7 +72,7 @@ def test_a_dropped_database_is_set_aside_by_a_member_that_has_forgotten_it(
 
 def test_a_database_that_was_dropped_after_the_snapshot_is_not_reported_as_damaged(box: Box) -> None:
     """Until the log brings the drop, the member has an empty copy of it."""
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     c.kill9()
     fill(a, "x.db", "old")
     a.compact()
@@ -86,7 +86,7 @@ def test_a_database_that_was_dropped_after_the_snapshot_is_not_reported_as_damag
 @pytest.mark.parametrize("is_created_again", [False, True])
 def test_a_leader_that_has_forgotten_a_drop_brings_a_follower_up_to_date(box: Box, is_created_again: bool) -> None:
     """It cannot commit anything until the follower has its snapshot, which lists the database."""
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     c.kill9()
     fill(a, "x.db", "old")
     a.compact()
@@ -106,7 +106,7 @@ def test_a_leader_that_has_forgotten_a_drop_brings_a_follower_up_to_date(box: Bo
 
 @pytest.mark.parametrize("is_dropped", [False, True])
 def test_a_file_that_has_moved_into_place_and_kept_its_old_name_too(box: Box, is_dropped: bool) -> None:
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     id_ = fill(a, "x.db", "old")
     c.once("x.db", "SELECT dust_checkpoint() FROM t")
     assert c.end() == 0

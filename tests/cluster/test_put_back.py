@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from cluster import PYTHON, address, copy_folder, plain, wait_until
+from directories import Directory, agree, directories
 from services import Service, is_ready
-from sites import Site, agree, sites
 from tool import run, sql
 
 
@@ -89,7 +89,7 @@ def run_advice(error, code=0):
 
 @pytest.mark.parametrize("member", ["stopped", "killed", "compacted", "running"])
 def test_a_single_member_takes_the_file(box, member):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     names = save_and_spoil(a, WAYS)
     if member == "compacted":
         a.compact()
@@ -112,7 +112,7 @@ def test_a_single_member_takes_the_file(box, member):
 
 @pytest.mark.parametrize("name", ["first.db", "x.db"])
 def test_a_backup_of_the_last_checkpoint_is_not_taken_for_corruption(box, name):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     add(a, name, "saved")
     assert a.end() == 0
     by_backup_api(a.file(name), box.path("backup"))
@@ -121,7 +121,7 @@ def test_a_backup_of_the_last_checkpoint_is_not_taken_for_corruption(box, name):
 
 
 def test_a_single_member_starts_over_with_a_deleted_or_emptied_file(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     losses = {"deleted.db": os.remove, "emptied.db": lambda path: os.truncate(path, 0), "all.db": remove_all}
     for name in losses:
         add(a, name, "old")
@@ -138,7 +138,7 @@ def test_a_single_member_starts_over_with_a_deleted_or_emptied_file(box):
 @pytest.mark.parametrize("way", ["cp", "vacuum"])
 @pytest.mark.parametrize("missing", [100, 8192])
 def test_a_single_member_gives_nothing_up_for_a_backup_that_is_cut_short(box, way, missing):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     add(a, "x.db", "saved" * 5000)
     assert a.end() == 0
     BACKUPS[way](a.file("x.db"), box.path("backup"))
@@ -158,7 +158,7 @@ def test_a_single_member_gives_nothing_up_for_a_backup_that_is_cut_short(box, wa
 
 
 def test_a_deleted_file_that_nobody_opens_does_not_make_the_log_grow(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     add(a, "x.db", "kept")
     assert a.end() == 0
     os.rename(a.file("x.db"), box.path("away"))
@@ -168,7 +168,7 @@ def test_a_deleted_file_that_nobody_opens_does_not_make_the_log_grow(box):
 
 
 def test_a_single_member_gives_nothing_up_for_a_file_that_is_cut_short(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     add(a, "x.db", bytes(20000))
     run("backup", box.path("plain"), a.file("x.db"))
     before = a.heads()
@@ -182,7 +182,7 @@ def test_a_single_member_gives_nothing_up_for_a_file_that_is_cut_short(box):
 
 @pytest.mark.parametrize("flaw", ["old checksums", "corrupt label"])
 def test_a_crash_is_no_put_back(box, flaw):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     add(a, "x.db", 1)
     copy_folder(a.file("x.db-dust"), box.path("earlier"))
     add(a, "x.db", 2)
@@ -197,7 +197,7 @@ def test_a_crash_is_no_put_back(box, flaw):
 
 
 def test_processes_that_open_the_file_at_once_all_get_it(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     names = save_and_spoil(a, ["cp"])
     put_back(a, names)
     workers = [a] + [box.worker("w%d" % i, env=a.env) for i in range(3)]
@@ -277,8 +277,8 @@ def test_the_archive_and_the_feed_follow(box, is_stopped):
 
 @pytest.mark.parametrize("member, way", [("stopped", "cp"), ("compacted", "mv"), ("running", "cp"), ("stopped", "rm")])
 def test_a_larger_cluster_blocks_the_file_and_names_the_command(box, member, way):
-    a, b = sites(box, 2)
-    c = Site(box, "c c", join=a).use("first.db")
+    a, b = directories(box, 2)
+    c = Directory(box, "c c", join=a).use("first.db")
     names = save_and_spoil(c, [way])
     if member == "compacted":
         c.compact()
@@ -300,7 +300,7 @@ def test_a_larger_cluster_blocks_the_file_and_names_the_command(box, member, way
 
 def test_the_scrub_does_not_repair_a_backup_away(box):
     """The scrub is slow, so it keeps the database awake, and meets the backup's pages before any open does."""
-    a, b = sites(box, 2, env={"DUST_SCRUB_RATE": "256"})
+    a, b = directories(box, 2, env={"DUST_SCRUB_RATE": "256"})
     path = Path(b.file("x.db"))
     b.once("x.db", "CREATE TABLE t AS SELECT randomblob(2000000) AS x")
     backup = path.read_bytes()
@@ -314,7 +314,7 @@ def test_the_scrub_does_not_repair_a_backup_away(box):
 
 
 def test_the_command_changes_nothing_for_a_file_that_is_not_sound(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     add(b, "x.db", "kept")
     plain(box.path("backup"), "CREATE TABLE t AS SELECT zeroblob(20000)")
     os.truncate(box.path("backup"), 8192)
@@ -325,7 +325,7 @@ def test_the_command_changes_nothing_for_a_file_that_is_not_sound(box):
 
 
 def test_the_command_works_if_the_backup_was_put_back_on_every_member(box):
-    a, b = sites(box, 2, env={"DUST_TIMEOUT": "3s"})
+    a, b = directories(box, 2, env={"DUST_TIMEOUT": "3s"})
     add(a, "x.db", "saved")
     shutil.copy(a.file("x.db"), box.path("backup"))
     add(b, "x.db", "mistake")
@@ -346,7 +346,7 @@ def test_the_command_works_if_the_backup_was_put_back_on_every_member(box):
 @pytest.mark.parametrize("size", [1, 3])
 @pytest.mark.parametrize("is_compacted", [False, True])
 def test_a_backup_comes_with_its_checksums(box, size, is_compacted):
-    a, *others = sites(box, size)
+    a, *others = directories(box, size)
     add(a, "x.db", "saved")
     assert a.end() == 0
     shutil.copy(a.file("x.db"), box.path("backup"))
@@ -365,7 +365,7 @@ def test_a_backup_comes_with_its_checksums(box, size, is_compacted):
 
 
 def test_a_garbled_record_of_the_last_stop_has_no_effect(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     add(a, "x.db", "saved")
     assert a.end() == 0
     a.restart().use("x.db", conn="x").sql("INSERT INTO t VALUES ('only in the log')", conn="x")
@@ -377,7 +377,7 @@ def test_a_garbled_record_of_the_last_stop_has_no_effect(box):
 
 def test_an_import_leaves_no_checkpoint_to_come(box):
     """One that corrects the header marker would change the directory afterwards, which makes tar fail."""
-    a, _ = sites(box, 2)
+    a, _ = directories(box, 2)
     for name in "w.db", "x.db", "y.db", "z.db":
         plain(a.file(name), "CREATE TABLE t(x)")
         a.use(name, conn=name)

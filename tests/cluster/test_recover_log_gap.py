@@ -6,7 +6,7 @@ import pytest
 import raftlog
 import tool
 from cluster import plain
-from sites import sites
+from directories import directories
 
 
 def write(site, name, *values):
@@ -43,7 +43,7 @@ def values(path):
 
 @pytest.fixture
 def site(box):
-    only, = sites(box, 1, env={"DUST_CHECKPOINT_AGE": "0"})
+    only, = directories(box, 1, env={"DUST_CHECKPOINT_AGE": "0"})
     create(only, "first.db")
     return only
 

@@ -9,7 +9,7 @@ import pytest
 
 import tool
 from cluster import PYTHON, SqlError, address, copy_folder, plain, wait_until
-from sites import Site, agree, sites
+from directories import Directory, agree, directories
 from test_databases_restart import forget_commits_after, restart_without_waiting
 
 PATTERN = "*.db:*/*.db:*/*/*.db"
@@ -50,7 +50,7 @@ def await_files(site, *names):
 
 
 def test_a_database_gets_its_new_name_on_all_members_without_being_fetched(box):
-    a, b, c = members = sites(box)
+    a, b, c = members = directories(box)
     fill(a, "old.db", 1)
     agree(*members)
     inodes = [inode(m, "old.db") for m in members]
@@ -66,7 +66,7 @@ def test_a_database_gets_its_new_name_on_all_members_without_being_fetched(box):
 
 
 def test_open_connections_get_an_error_in_the_host_and_in_a_client(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     fill(a, "old.db", 1)
     client = box.worker("client")
     client.open(a.file("old.db"), conn="old")
@@ -89,7 +89,7 @@ def test_open_connections_get_an_error_in_the_host_and_in_a_client(box):
 
 
 def test_a_directory_takes_its_databases_and_what_was_set_aside_and_leaves_other_files(box):
-    a, b, c = members = sites(box, pattern=PATTERN)
+    a, b, c = members = directories(box, pattern=PATTERN)
     for name in "acme/x.db", "acme/deep/y.db", "acme/gone.db", "acme2/x.db":
         fill(a, name, name)
     agree(*members)
@@ -117,7 +117,7 @@ def test_a_directory_takes_its_databases_and_what_was_set_aside_and_leaves_other
     ("d", "n" * 198, "1 to 200 bytes"), ("d", "1/2/3/4/5/6/7/8", "deep"), ("x.db", "notes.txt", "exists"),
     ("x.db", None, "expected the name")])
 def test_a_rename_that_cannot_be_is_refused(box, old, new, words):
-    a, = sites(box, 1, pattern=PATTERN)
+    a, = directories(box, 1, pattern=PATTERN)
     for name in "x.db", "y.db", "d/x.db", "e/x.db":
         fill(a, name)
     with open(a.file("notes.txt"), "w") as f:
@@ -128,7 +128,7 @@ def test_a_rename_that_cannot_be_is_refused(box, old, new, words):
 
 
 def test_without_a_majority_nothing_is_renamed(box):
-    a, b = sites(box, 2, env={"DUST_TIMEOUT": "2s"})
+    a, b = directories(box, 2, env={"DUST_TIMEOUT": "2s"})
     fill(a, "old.db", 1)
     wait_until("two voters", lambda: a.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 2)
     b.kill9()
@@ -167,7 +167,7 @@ def assert_shuffled(site, inodes):
 
 @pytest.mark.parametrize("compacted", [False, True])
 def test_a_member_that_was_away_follows(box, compacted):
-    a, b, c = sites(box, pattern=PATTERN)
+    a, b, c = directories(box, pattern=PATTERN)
     fill_all(a)
     agree(a, b, c)
     inodes = {new: inode(c, old) for new, old in SHUFFLED.items()}
@@ -183,7 +183,7 @@ def test_a_member_that_was_away_follows(box, compacted):
 
 @pytest.mark.parametrize("then", ["restart", "compact", "lose the traces"])
 def test_a_cluster_of_one_keeps_everything_when_its_log_is_applied_again(box, then):
-    a, = sites(box, 1, pattern=PATTERN)
+    a, = directories(box, 1, pattern=PATTERN)
     fill_all(a)
     inodes = {new: inode(a, old) for new, old in SHUFFLED.items()}
     shuffle(a)
@@ -198,7 +198,7 @@ def test_a_cluster_of_one_keeps_everything_when_its_log_is_applied_again(box, th
 
 @pytest.mark.parametrize("moved", [[], [""], ["", "-dust"]])
 def test_a_move_that_was_interrupted_is_completed(box, moved):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "old.db", 1)
     agree(a, b, c)
     before = inode(c, "old.db")
@@ -212,7 +212,7 @@ def test_a_move_that_was_interrupted_is_completed(box, moved):
 
 
 def test_another_file_in_the_way_stays_and_the_member_keeps_a_stand_in(box):
-    a, b = sites(box, 2)
+    a, b = directories(box, 2)
     fill(a, "old.db", 1)
     agree(a, b)
     sqlite3.connect(b.file("new.db"), isolation_level=None).executescript("CREATE TABLE mine(x)").close()
@@ -227,7 +227,7 @@ def test_another_file_in_the_way_stays_and_the_member_keeps_a_stand_in(box):
 
 
 def test_of_two_renames_at_once_one_wins(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     fill(a, "0.db", 1)
     for i in range(10):
         calls = [(m, m.start("sql", conn="main", sql="SELECT dust_rename('%d.db', '%d.db')" % (i, i + 1), params=[]))
@@ -246,7 +246,7 @@ def has_worked(m, call):
 
 
 def test_the_command_takes_paths(box):
-    a, b = sites(box, 2, pattern=PATTERN)
+    a, b = directories(box, 2, pattern=PATTERN)
     fill(a, "d/x.db", 1)
     fill(a, "d/y.db", 2)
     assert "Renamed d/x.db to d/z.db" in tool.run("rename", a.file("d/x.db"), a.file("d/z.db"))
@@ -259,10 +259,10 @@ def test_the_command_takes_paths(box):
 @pytest.mark.parametrize("is_client", [False, True])
 @pytest.mark.parametrize("sql", ["SELECT dust_rename('x.db', 'y.db')", "SELECT dust_drop('x.db')"])
 def test_a_program_that_has_lost_its_lock_changes_nothing(box, sql, is_client):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "x.db", 1)
     fence = {"LIBDUST_FENCE": "12345:" + os.path.realpath(box.path("b/first.db"))}
-    b = Site(box, "b", join=a, env={} if is_client else fence).use("first.db")
+    b = Directory(box, "b", join=a, env={} if is_client else fence).use("first.db")
     program = box.worker("client", env=fence) if is_client else b
     for name in "first.db", "x.db":
         program.open(b.file(name), conn=name)
@@ -272,9 +272,9 @@ def test_a_program_that_has_lost_its_lock_changes_nothing(box, sql, is_client):
 
 @pytest.mark.parametrize("is_client", [False, True])
 def test_a_program_that_has_lost_its_lock_creates_nothing(box, is_client):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fence = {"LIBDUST_FENCE": "12345:" + os.path.realpath(box.path("b/first.db"))}
-    b = Site(box, "b", join=a, env={} if is_client else fence).use("first.db")
+    b = Directory(box, "b", join=a, env={} if is_client else fence).use("first.db")
     program = box.worker("client", env={**b.env, **fence}) if is_client else b
     assert "has lost its lock" in str(program.open_error(b.file("x.db")))
     assert set(agree(a, b)) == {"first.db"}
@@ -290,7 +290,7 @@ def test_the_holder_of_a_lock_creates_renames_and_drops(box):
 
 
 def test_recover_finds_files_that_have_not_moved_yet(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "old.db", 1)
     a.compact()
     shutil.copytree(a.file("old.db-dust"), box.path("label"), ignore=shutil.ignore_patterns("socket", "pages"))
@@ -310,7 +310,7 @@ def test_databases_on_another_file_system_than_the_log_are_renamed(box):
     volume = os.path.realpath(box.path("a/volume"))
     os.makedirs(volume)
     mount = ["unshare", "-rm", "sh", "-c", 'mount --bind "$0" "$0" && exec "$@"', volume]
-    a = Site(box, "a", pattern=PATTERN, prefix=mount, env={"DUST_TIMEOUT": "3s"}).use("first.db")
+    a = Directory(box, "a", pattern=PATTERN, prefix=mount, env={"DUST_TIMEOUT": "3s"}).use("first.db")
     fill(a, "volume/old.db", 1)
     rename(a, "volume/old.db", "volume/new.db")
     assert values(a, "volume/new.db") == [1]
@@ -326,7 +326,7 @@ def test_databases_on_another_file_system_than_the_log_are_renamed(box):
 def test_a_file_that_cannot_be_renamed_holds_up_no_snapshot(box, mode):
     if subprocess.run(["unshare", "-rm", "true"], capture_output=True).returncode != 0:
         pytest.skip("no mount namespace")
-    a, b, c = sites(box, pattern=PATTERN)
+    a, b, c = directories(box, pattern=PATTERN)
     fill(c, "volume/old.db", 1)
     assert c.end() == 0
     rename(a, "volume/old.db", "new.db")
@@ -342,7 +342,7 @@ def test_a_file_that_cannot_be_renamed_holds_up_no_snapshot(box, mode):
 
 
 def test_a_copy_into_place_that_was_interrupted_is_finished(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "x.db", 1)
     stand_in = a.file("first.db-dust/databases/%s" % a.one("SELECT max(id) FROM dust_databases"))
     assert a.end() == 0
@@ -353,7 +353,7 @@ def test_a_copy_into_place_that_was_interrupted_is_finished(box):
 
 
 def test_leaving_after_a_rename_gives_plain_files(box):
-    a, = sites(box, 1)
+    a, = directories(box, 1)
     fill(a, "old.db", 1)
     rename(a, "old.db", "new.db")
     a.sql("SELECT dust_leave()")
@@ -362,7 +362,7 @@ def test_leaving_after_a_rename_gives_plain_files(box):
 
 
 def test_a_large_directory_is_renamed(box):
-    a, b = sites(box, 2, pattern=PATTERN)
+    a, b = directories(box, 2, pattern=PATTERN)
     for i in range(200):
         fill(a, "old/%d.db" % i)
     assert rename(b, "old", "new") == 200
@@ -372,7 +372,7 @@ def test_a_large_directory_is_renamed(box):
 
 @pytest.mark.parametrize("has_leader", [False, True])
 def test_a_member_that_has_forgotten_its_renames_keeps_its_files(box, has_leader):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     for name in "a.db", "b.db":
         fill(a, name, name)
     agree(a, b, c)

@@ -4,13 +4,13 @@ import shutil
 
 import pytest
 
-from sites import sites
+from directories import directories
 from test_rename import PATTERN, await_files, fill, rename, values
 
 
 def stopped(box):
     """A cluster of one. Its log is compacted, or it would make the files again that are moved away."""
-    a, = sites(box, 1, pattern=PATTERN)
+    a, = directories(box, 1, pattern=PATTERN)
     for name in "acme/x.db", "acme/deep/y.db":
         fill(a, name, name)
     a.compact()
@@ -24,7 +24,7 @@ def names(site):
 
 @pytest.mark.parametrize("is_client", [False, True])
 def test_opening_one_database_of_a_moved_directory_renames_all(box, is_client):
-    a, b, c = sites(box, pattern=PATTERN)
+    a, b, c = directories(box, pattern=PATTERN)
     for name in "acme/x.db", "acme/deep/y.db":
         fill(a, name, name)
     for name in names(a):

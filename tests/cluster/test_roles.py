@@ -1,42 +1,33 @@
 """A cluster keeps its shape through repairs, and the roles that an operator gives (raft/membership/roles.h)."""
 import os
-import shutil
 from pathlib import Path
 
 import pytest
 
 import old_release
 from cluster import address, wait_until
+from machines import Machine
 from services import Service
 from tool import as_json, run, sql
 
 NO_EFFECT = "the option `role` has no effect"
 
 
-class Machine:
+class RoleMachine(Machine):
     """One command line, which never changes, and a disk."""
 
     def __init__(self, box, name, own, *flags, program=None):
-        self.box, self.name, self.address, self.flags = box, name, own, flags
-        self.program = program
-        self.path = box.path(name + "/app.db")
+        super().__init__(box, name, own)
+        self.flags, self.program, self.path = flags, program, self.file("app.db")
 
     def start(self, *more):
-        os.makedirs(os.path.dirname(self.path), exist_ok=True)
-        self.service = Service(self.box, "serve", self.path, "--bind", self.address, *self.flags, *more, name=self.name,
+        self.service = Service(self.box, "serve", self.path, *self.member_flags(), *self.flags, *more, name=self.name,
                                program=self.program)
+        self.processes.append(self.service)
         return self
 
     def up(self, *more):
         self.start(*more).service.up()
-        return self
-
-    def kill(self):
-        self.service.kill9()
-        return self
-
-    def lose_disk(self):
-        shutil.rmtree(os.path.dirname(self.kill().path))
         return self
 
     def members(self):
@@ -51,13 +42,13 @@ class Fleet:
         addresses = [address() for _ in range(voters)]
         self.box = box
         self.flags = ["--join", ",".join(addresses), "--bootstrap-expect", voters, "--replace-after", replace_after]
-        self.voters = [Machine(box, "v%d" % i, own, *self.flags).start() for i, own in enumerate(addresses)]
+        self.voters = [RoleMachine(box, "v%d" % i, own, *self.flags).start() for i, own in enumerate(addresses)]
         self.spare = self.add("s", "--role", "spare")
         has_roles(voter=self.voters, spare=[self.spare])
         wait_until("all know the shape", lambda: all(os.path.exists(m.path + "-dust/shape") for m in self.voters))
 
     def add(self, name, *flags):
-        return Machine(self.box, name, address(), *self.flags, *flags).up()
+        return RoleMachine(self.box, name, address(), *self.flags, *flags).up()
 
 
 def has_roles(**expected):
@@ -158,7 +149,7 @@ def test_refetch_and_join_keep_the_roles(box):
     c.up()
     has_roles(voter=[a, b, fleet.spare], spare=[c])
 
-    os.makedirs(os.path.dirname(c.lose_disk().path))
+    c.lose_disk()
     said = run("join", c.path, "--bind", c.address, "--join", a.address, "--role", "voter", code=None)
     assert ", spare." in said and "--role has no effect" in said and "becomes a voter" not in said
     c.up()
@@ -233,15 +224,15 @@ def test_only_voters_form_a_cluster_and_the_others_say_so(box):
     own = address()
     flags = ["--bootstrap-expect", "1", "--role", "spare"]
     assert "only a voter begins" in run("serve", box.path("a.db"), "--bind", own, "--join", own, *flags, code=1)
-    Machine(box, "b", own, "--join", address(), *flags).start().service.says("start this member without `role`")
+    RoleMachine(box, "b", own, "--join", address(), *flags).start().service.says("start this member without `role`")
 
 
 def test_members_of_0_3_0_take_part(box):
     old = old_release.built("0.3.0", "dust")
-    a = Machine(box, "a", address(), "--replace-after", "2s").up()
-    b = Machine(box, "b", address(), "--join", a.address, "--replace-after", "2s", program=old).up()
-    c = Machine(box, "c", address(), "--join", a.address, program=old).up()
-    spare = Machine(box, "s", address(), "--join", a.address, "--role", "spare").up()
+    a = RoleMachine(box, "a", address(), "--replace-after", "2s").up()
+    b = RoleMachine(box, "b", address(), "--join", a.address, "--replace-after", "2s", program=old).up()
+    c = RoleMachine(box, "c", address(), "--join", a.address, program=old).up()
+    spare = RoleMachine(box, "s", address(), "--join", a.address, "--role", "spare").up()
     has_roles(voter=[a, b, c], spare=[spare])
     assert "needs every member to be upgraded" in run("demote", "2", "--role", "spare", a.path, code=1)
     c.lose_disk()

@@ -5,7 +5,7 @@ import pytest
 
 import old_release
 from cluster import Worker, scaled, wait_until
-from sites import sites
+from directories import directories
 from tool import DUST
 
 ROUNDS = scaled(25)
@@ -68,7 +68,7 @@ def test_a_view_whose_process_holds_the_read_lock_already(box):
 
 
 def test_an_added_database_that_is_asleep_or_awake(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     a.use("tenant.db")
     for n in range(ROUNDS):
         a.sql("CREATE TABLE t%d(x)" % n)

@@ -24,7 +24,7 @@ sys.stdin.read()'
 """
 
 
-class Site:
+class PrivateNetwork:
     """The namespaces, and the members that run in them. Its DNS server never answers."""
 
     def __init__(self, box):
@@ -99,7 +99,7 @@ class Site:
 
 @pytest.fixture
 def site(box):
-    s = Site(box)
+    s = PrivateNetwork(box)
     if not s.up:
         pytest.skip("no namespaces: " + s.holder.communicate()[1])
     yield s

@@ -51,7 +51,7 @@ CLOSINGS = {
 }
 
 
-class Site:
+class TwoVoters:
     """Two voters, so each commit needs the program's member and its connections."""
 
     def __init__(self, box, role):
@@ -81,7 +81,7 @@ class Site:
 
 @pytest.fixture(params=["host", "client", "preloaded"])
 def site(request, box):
-    return Site(box, request.param)
+    return TwoVoters(box, request.param)
 
 
 def test_it_goes_on_and_uses_the_numbers_again(site):

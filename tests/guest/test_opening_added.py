@@ -10,7 +10,7 @@ import manual
 import pytest
 
 from cluster import LIB, PYTHON, Process, SqlError, plain, wait_until
-from sites import Site, sites
+from directories import Directory, directories
 from test_opening import HOLD, PAGE, TABLE as FIRST_TABLE
 
 TABLE = list(manual.table_rows(manual.section(PAGE, "Opening an added database")))
@@ -22,7 +22,7 @@ class Scene:
 
     def __init__(self, box, size):
         self.box = box
-        self.site = sites(box, size, env={"DUST_TIMEOUT": "2s"})[-1]
+        self.site = directories(box, size, env={"DUST_TIMEOUT": "2s"})[-1]
         self.path = self.site.file("x.db")
         self.wait_s = 0.3
 
@@ -148,7 +148,7 @@ def test_cell(box, state, mode, action):
 @pytest.mark.parametrize("journal", ["wal", "delete"])
 @pytest.mark.parametrize("is_added", [True, False])
 def test_processes_that_load_dust_on_one_plain_file_take_turns(box, is_added, journal):
-    site = Site(box, "a")
+    site = Directory(box, "a")
     if is_added:
         site.use("first.db")
     plain(site.file("x.db"), "CREATE TABLE t(x)")

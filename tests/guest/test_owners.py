@@ -40,7 +40,7 @@ def attempt(sql, name=path):
 """
 
 
-class Site:
+class OwnedDatabase:
     """A database of OWNER in a directory that everyone may write, and a copy of dust that everyone may run."""
 
     def __init__(self, box):
@@ -106,7 +106,7 @@ class Site:
 
 @pytest.fixture
 def site(box):
-    s = Site(box)
+    s = OwnedDatabase(box)
     yield s
     for p in s.serving:
         p.kill()

@@ -92,7 +92,7 @@ class Process:
         self.socket.close()
 
 
-class Machine:
+class ArmEmulator:
     def __init__(self, folder: Path, files: Mapping[str, Path]) -> None:
         """`files` are copied to these paths on the machine."""
         self.initramfs, self.disk, self.console = folder / "initramfs", folder / "disk", folder / "console.log"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import fresh_root
-from arm_machine import GUEST_IP, HOST_IP, PATIENCE, Machine, Process
+from arm_machine import GUEST_IP, HOST_IP, PATIENCE, ArmEmulator, Process
 from cluster import child_env, wait_until
 from native_support import ROOT, attempt, run
 from tool import DUST
@@ -103,7 +103,7 @@ def key(commands, tmp_path):
 
 @pytest.fixture
 def machine(commands, key, only_loopback, tmp_path):
-    machine = Machine(tmp_path, {"/bin/dust": commands["aarch64"], "/key": key})
+    machine = ArmEmulator(tmp_path, {"/bin/dust": commands["aarch64"], "/key": key})
     try:
         machine.boot()
         yield machine

@@ -21,7 +21,7 @@ def bin(request, dist, tmp_path_factory):
     return pip_install_from(dist, python_with_frameworks(request.param), folder)
 
 
-class Site:
+class Project:
     """A copy of the project, as it would be on one machine."""
 
     def __init__(self, bin, folder, **options):
@@ -69,7 +69,7 @@ def new_site(bin, box):
     sites = []
 
     def make(**options):
-        sites.append(Site(bin, Path(box.path(f"site #{len(sites)}")), **options))
+        sites.append(Project(bin, Path(box.path(f"site #{len(sites)}")), **options))
         return sites[-1]
     yield make
     for site in sites:
@@ -169,7 +169,7 @@ def test_plain_off_linux_changes_nothing_on_linux(new_site):
 
 def test_plain_off_linux_does_not_hide_the_wheel_without_binaries(dist, tmp_path):
     bin = pip_install(python_with_frameworks("debian"), tmp_path / "env", only(dist, "*-any.whl"))
-    site = Site(bin, tmp_path / "site", plain_off_linux=True)
+    site = Project(bin, tmp_path / "site", plain_off_linux=True)
     for entry in ENTRIES:
         assert "has no binaries" in site.manage(*entry, how=failure)
     assert list(site.folder.glob("*.sqlite3*")) == []

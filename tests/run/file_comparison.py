@@ -104,7 +104,7 @@ class Comparison:
                 for name in self.on(machine, "listing", path=path)["result"]]
 
     def bring_back(self, member):
-        if member.pids:
+        if member.known_pids:
             return
         member.await_ready()
         self.counts["starts on a returning member"] += 1
@@ -164,7 +164,7 @@ class Comparison:
     def start_writer(self, operation, args):
         """Returns its database, or None if there is none or its member is away."""
         beside = operation.beside
-        if not beside or not self.members[beside.member].pids:
+        if not beside or not self.members[beside.member].known_pids:
             return None
         if operation.kill and operation.kill.member == beside.member:
             return None
@@ -215,7 +215,7 @@ class Comparison:
         found = self.perform(member, operation, args)
         outcome = written and self.on(self.members[operation.beside.member], "stop_writer")["result"]
         self.compare_result(member, name, args, found)
-        if written and member.pids and not self.has_failed:
+        if written and member.known_pids and not self.has_failed:
             self.check_writer(member, name, args, written, *outcome)
 
     def compare_result(self, member, name, args, found):
@@ -246,7 +246,7 @@ class Comparison:
         return name in ("write", "make_directory", "look") or os.path.exists(self.plain.file(args["path"]))
 
     def close_all(self):
-        for machine in [self.plain, *(member for member in self.members if member.pids)]:
+        for machine in [self.plain, *(member for member in self.members if member.known_pids)]:
             self.expect("closing all files", {"result": None}, self.on(machine, "close_all"))
 
     def run(self):
@@ -266,7 +266,7 @@ class Comparison:
             self.step(operation)
             if self.has_failed:
                 return
-            if member is not self.home and member.pids:
+            if member is not self.home and member.known_pids:
                 self.expect("closing all files", {"result": None}, self.on(member, "close_all"))
             last, restart_at = member, self.done + operation.kill.down_for if operation.kill else restart_at
         self.compare_everything()

@@ -4,8 +4,9 @@ import os
 import signal
 
 import tool
-from cluster import Dead, Late, Worker, address, wait_until
-from programs import is_running, signal_all
+from cluster import Dead, Late, address, wait_until
+from machines import Machine
+from process_tree import is_running, signal_all
 
 ENVIRONMENT = {"PYTHONPATH": os.path.dirname(os.path.abspath(__file__)), "PYTHONDONTWRITEBYTECODE": "1",
                "DUST_SCRUB_INTERVAL": "24h"}
@@ -21,19 +22,15 @@ def is_dust(pid):
         return False
 
 
-class Machine:
+class FileMachine(Machine):
     def __init__(self, box, name, launcher=()):
-        self.box, self.name, self.launcher = box, name, launcher
-        self.dir = os.path.realpath(box.path(name))
-        os.makedirs(self.file("data"))
+        super().__init__(box, name)
+        self.launcher, self.prefix = launcher, ["setsid"]
+        os.mkdir(self.file("data"))
         self.launch()
 
-    def file(self, path):
-        return os.path.join(self.dir, path)
-
     def launch(self):
-        self.program = Worker(self.box, self.name, load=False, env=ENVIRONMENT,
-                              prefix=["setsid", "env", "--chdir", self.dir, *self.launcher])
+        self.program = self.spawn_worker(*self.launcher, env=ENVIRONMENT)
 
     def perform(self, journal, name, **args):
         try:
@@ -45,20 +42,20 @@ class Machine:
             raise Late(f"{e}, to {name} with {args}") from None
 
 
-class Member(Machine):
+class Member(FileMachine):
     def __init__(self, box, name, flags):
-        self.pids = None  # of `dust run`, the program, any guardian, and the host; None until it is ready
+        self.known_pids = None  # of `dust run`, the program, any guardian, and the host; None until it is ready
         super().__init__(box, name, [tool.DUST, "run", "--db", "data/*.db", *flags, "--", *ENTRYPOINT])
 
     def await_ready(self):
         """Until it has committed a write. It is started again if it was killed."""
-        if self.pids:
+        if self.known_pids:
             return
         if not self.program.alive():
             self.restart()
         program = self.program.py("import os; result = os.getpid()")
         wait_until(f"{self.name} writes", lambda: "result" in self.perform("WAL", "write", **PROBE), 60)
-        self.pids = [self.program.pid, program, *wait_until(f"{self.name} has a host that stays", self.hosts)]
+        self.known_pids = [self.program.pid, program, *wait_until(f"{self.name} has a host that stays", self.hosts)]
 
     def first_listing(self, directory):
         """The databases that the program has found there in its first instant."""
@@ -69,7 +66,7 @@ class Member(Machine):
         """dust starts them for file operations, in sessions of their own."""
         for name in filter(str.isdigit, os.listdir("/proc")):
             with contextlib.suppress(OSError):
-                if os.readlink(f"/proc/{name}/cwd") == self.dir and is_dust(name):
+                if os.readlink(f"/proc/{name}/cwd") == str(self.folder) and is_dust(name):
                     yield int(name)
 
     def hosts(self):
@@ -84,7 +81,7 @@ class Member(Machine):
 
     def kill(self):
         """With the program's children, as a machine's failure does."""
-        pids, self.pids = self.pids or [self.program.pid], None
+        pids, self.known_pids = self.known_pids or [self.program.pid], None
         groups = set()
         for pid in pids[:2]:
             with contextlib.suppress(ProcessLookupError):
@@ -103,6 +100,7 @@ class Member(Machine):
     def restart(self):
         """The box would keep the pipes of a thousand programs open."""
         self.box.processes.remove(self.program)
+        self.processes.remove(self.program)
         with contextlib.suppress(OSError):
             self.program.p.stdin.close()
         self.launch()

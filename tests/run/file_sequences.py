@@ -18,7 +18,7 @@ sys.dont_write_bytecode = True
 
 from cluster import Box, Dead, Late  # noqa: E402
 from file_comparison import Comparison, Disagreement  # noqa: E402
-from file_machines import Machine, three_members  # noqa: E402
+from file_machines import FileMachine, three_members  # noqa: E402
 from file_operations import generate, mode_of  # noqa: E402
 
 ELECTION_MS = 300
@@ -66,7 +66,7 @@ class Bench:
 @contextlib.contextmanager
 def bench(box, mode, **how):
     with three_members(box, mode, ELECTION_MS) as members:
-        yield Bench(Machine(box, "plain"), members, **how)
+        yield Bench(FileMachine(box, "plain"), members, **how)
 
 
 def run_seeds(mode, seeds, options):

@@ -159,7 +159,7 @@ def recover(cluster):
     with Cluster(cluster.way, cluster.shape) as new:
         successor = new.machine()
         if cluster.shape == "directory":
-            os.rmdir(successor.dir)
+            os.rmdir(successor.folder)
         tool.run("recover", second.member, successor.member)
         successor.start().write("INSERT INTO t VALUES('new')")
         await_rows(new.join(), "SELECT x FROM t", [["first"], ["last"], ["new"]])

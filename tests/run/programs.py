@@ -1,9 +1,4 @@
 """Programs under `dust run`. With --builtin-sqlite nothing is preloaded, so Python's SQLite counts as its own."""
-import contextlib
-import glob
-import os
-import signal
-
 from cluster import Process, Worker, wait_until
 from tool import DUST
 
@@ -23,35 +18,6 @@ def dust_run(box, *arguments, env=None, name="run"):
 def said(process, text):
     return wait_until("%s says: %s" % (process.name, text),
                       lambda: [line for line in process.stderr if text in line])[0]
-
-
-def is_running(pid):
-    try:
-        with open("/proc/%d/stat" % pid) as file:
-            return file.read().rpartition(") ")[2][0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
-
-
-def children(pid):
-    found = []
-    for path in glob.glob("/proc/%d/task/*/children" % pid):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(path) as file:  # the thread has ended
-            found += map(int, file.read().split())
-    return found
-
-
-def tree(pid):
-    """The process and its descendants, from the top."""
-    return [pid] + [each for child in children(pid) for each in tree(child)]
-
-
-def signal_all(pids, number=signal.SIGKILL):
-    for pid in pids:
-        try:
-            os.kill(pid, number)
-        except ProcessLookupError:
-            pass
 
 
 def run_and_kill(program, path, script):

@@ -8,8 +8,8 @@ import struct
 import subprocess
 from pathlib import Path
 
-from cluster import DUST, LIB, SLOW, Late, Process, address, child_env, wait_until
-from sync_machines import kill_tree
+from cluster import DUST, LIB, SLOW, Late, wait_until
+from machines import Machine, Site
 
 ROWS = 20
 PRELOAD = os.path.join(os.path.dirname(LIB), "tests", "libfaults_preload.so")
@@ -31,16 +31,15 @@ def make_database(path, rows=ROWS):
         db.executemany("INSERT INTO kept VALUES(?)", [(n,) for n in range(rows)])
 
 
-class Machine:
-    def __init__(self, site, own_address):
-        self.site, self.address, self.folder = site, own_address, site.folder / f"m{len(site)}"
-        self.data, self.key = self.folder / "data", self.folder / "cluster.key"
-        self.prefix, self.processes = [], []
-        self.data.mkdir(parents=True)
-        shutil.copy(site.box.keyfile, self.key)
+class RemedyMachine(Machine):
+    def __init__(self, *place, site):
+        super().__init__(*place)
+        self.site, self.data, self.key = site, self.folder / "data", self.folder / "cluster.key"
+        self.data.mkdir()
+        shutil.copy(self.box.keyfile, self.key)
         (self.folder / "server").write_text(SERVER)
-        self.env = {"DUST_BIND": own_address, "DUST_JOIN": ",".join(site.addresses), "DUST_KEYFILE": str(self.key),
-                    "DUST_BOOTSTRAP_EXPECT": str(len(site.addresses)), "DUST_SCRUB_INTERVAL": "1h"}
+        self.env = {"DUST_BIND": self.address, "DUST_JOIN": ",".join(self.founders), "DUST_KEYFILE": str(self.key),
+                    "DUST_BOOTSTRAP_EXPECT": str(len(self.founders)), "DUST_SCRUB_INTERVAL": "1h"}
         self.use(DUST)
 
     def use(self, dust):
@@ -50,13 +49,9 @@ class Machine:
         """By another process, because a child of another thread could inherit the open file, and keep it busy."""
         subprocess.run(["sh", "-c", 'cat > "$0"; chmod +x "$0"', self.folder / name], input=script.encode(), check=True)
 
-    def argv(self, command):
-        return [*self.prefix, "env", "-C", str(self.folder), "sh", "-c", command]
-
-    def attempt(self, command):
-        argv = self.argv(command) if self.prefix else ["/bin/sh", "-c", command]
-        return subprocess.run(argv, cwd=self.folder, env=child_env(self.env), capture_output=True, text=True,
-                              stdin=subprocess.DEVNULL, timeout=100 * SLOW)
+    def argv(self, line):
+        """Its commands are lines for the shell."""
+        return super().argv("sh", "-c", line)
 
     def type(self, command):
         """As often as an election makes that necessary."""
@@ -71,10 +66,6 @@ class Machine:
             assert tries[-1].returncode == 0, tries[-1]
         return tries[-1].stdout
 
-    def spawn(self, command):
-        self.processes.append(Process(self.site.box, self.argv(command), self.env, str(self.folder)))
-        return self.processes[-1]
-
     def serve(self, flags=""):
         return self.spawn(f"exec dust serve {self.site.path} {flags}")
 
@@ -84,17 +75,8 @@ class Machine:
     def start(self, flags=""):
         return self.serve(flags) if self.site.is_served else self.run(flags)
 
-    def kill(self):
-        while self.processes:
-            kill_tree(self.processes.pop())
-
-    def stop_last(self):
-        process = self.processes.pop()
-        process.p.terminate()
-        process.p.wait(60 * SLOW)
-
     def rerun(self, *args, **options):
-        self.stop_last()
+        self.stop()
         self.run(*args, **options)
 
     def await_ready(self):
@@ -131,24 +113,21 @@ class Machine:
             os.pwrite(file.fileno(), struct.pack(form, value), offset)
 
 
-class Site(list):
+class RemedySite(Site):
     """The first machine has the database at the start."""
 
     def __init__(self, box, n, way, layout):
-        super().__init__()
-        self.box, self.folder = box, Path(box.path(f"{way}-{layout}"))
+        self.folder = Path(box.path(f"{way}-{layout}"))
+        super().__init__(box, [f"{self.folder.name}/m{i}" for i in range(n)], RemedyMachine, site=self)
         self.is_served, self.is_directory = way == "serve", layout == "directory"
         self.path, self.db = ("data", "data/*.db") if self.is_directory else ("data/app.db", "data/app.db")
         self.data_directory = "data/.member-dust" if self.is_directory else "data/app.db-dust"
-        self.addresses, self.databases = [address() for _ in range(n)], ["app.db"]
+        self.databases = ["app.db"]
         self.at_end = contextlib.ExitStack()
-        for each in self.addresses:
-            self.append(Machine(self, each))
         make_database(self[0].data / "app.db")
 
-    def add(self):
-        self.append(Machine(self, address()))
-        return self[-1]
+    def add_machine(self):
+        return self.add(f"{self.folder.name}/m{len(self)}")
 
     def start(self, flags=""):
         for machine in self:
@@ -196,5 +175,4 @@ class Site(list):
 
     def close(self):
         with self.at_end:
-            for machine in self:
-                machine.kill()
+            super().close()

@@ -1,15 +1,13 @@
 """Machines with nothing shared, each with `dust run --lock app`. The program runs the Python that it is
 sent."""
-import contextlib
 import hashlib
 import os
-import signal
 import stat
 import subprocess
 from pathlib import Path
 
-from cluster import SLOW, Worker, address, wait_until
-from programs import is_running, said, signal_all, tree
+from cluster import wait_until
+from machines import Machine, Site
 from tool import DUST
 
 FILES = ("--files", "data")
@@ -45,37 +43,27 @@ def slow_watcher(box):
     return {"LD_PRELOAD": f"{os.environ.get('DUST_PRELOAD', '')} {library}".strip()}
 
 
-def kill_tree(process):
-    """At one instant, as a machine's failure does."""
-    pids, found = None, set()
-    while found != pids and process.alive():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
-            pids, found = found, found | set(tree(process.pid))
-            signal_all(found, signal.SIGSTOP)
-    signal_all(found)
-    process.p.wait()
-    wait_until("its processes have gone", lambda: not any(map(is_running, found)))
+class SyncMachine(Machine):
+    def __init__(self, *place, db="data/*.db"):
+        super().__init__(*place)
+        self.db, self.data = db, self.folder / "data"
+        self.data.mkdir()
 
+    @property
+    def run(self):
+        """The program under `dust run`, if it was started."""
+        return self.process if self.processes else None
 
-class Machine:
-    def __init__(self, box, name, flags):
-        self.box, self.name, self.flags = box, name, flags
-        self.folder = Path(box.path(name))
-        self.data = self.folder / "data"
-        self.data.mkdir(parents=True)
-        self.run = None
+    def launcher(self, *flags):
+        return [DUST, "run", "--db", self.db, *self.member_flags(), "--lock", "app", *flags, "--"]
 
     def start(self, *flags, env=None, prefix=()):
-        self.run = Worker(self.box, self.name, load=False, env=env, prefix=[
-            *prefix, "env", "-C", str(self.folder), DUST, "run", *self.flags, "--lock", "app", *flags, "--",
-            "sh", "-c", f'echo {STARTED} >&2; exec "$@"', "sh"])
+        self.processes.clear()
+        self.spawn_worker(*prefix, *self.launcher(*flags), "sh", "-c", f'echo {STARTED} >&2; exec "$@"', "sh", env=env)
         self.starts_seen = 0
 
     def starts(self):
         return sum(STARTED in line for line in self.run.stderr) if self.run else 0
-
-    def says(self, text):
-        return said(self.run, text)
 
     def shell(self, script):
         """In the program, in `data`."""
@@ -83,15 +71,6 @@ class Machine:
 
     def commit(self):
         self.run.sql("INSERT INTO t VALUES(1)")
-
-    def kill(self):
-        kill_tree(self.run)
-        self.run = None
-
-    def stop(self):
-        self.run.p.terminate()
-        self.run.p.wait(60 * SLOW)
-        self.run = None
 
     def set_aside(self):
         """The contents by path."""
@@ -108,12 +87,9 @@ class Machine:
         wait_until(f"{self.name} has the files of {other.name}", is_equal, 60, 0.1)
 
 
-class Machines(list):
+class SyncSite(Site):
     def __init__(self, box, n=3, db="data/*.db"):
-        self.addresses = [address() for _ in range(n)]
-        cluster = ["--join", ",".join(self.addresses), "--bootstrap-expect", str(n)] if n > 1 else []
-        super().__init__(Machine(box, f"m{i}", ["--db", db, "--bind", name, *cluster])
-                         for i, name in enumerate(self.addresses))
+        super().__init__(box, [f"m{i}" for i in range(n)], SyncMachine, db=db)
 
     def start(self, *flags, **options):
         """Returns the holder."""
@@ -129,6 +105,3 @@ class Machines(list):
         holder.run.open(str(holder.data / "app.db"))
         holder.run.sql("CREATE TABLE IF NOT EXISTS t(x)")
         return holder
-
-    def besides(self, *machines):
-        return [m for m in self if m not in machines]

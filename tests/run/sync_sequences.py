@@ -20,9 +20,10 @@ HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "lib"), str(HERE.parent / "faults")]
 
 import tool  # noqa: E402
-from cluster import PYTHON, Box, Late, Process, free_port, wait_until  # noqa: E402
+from cluster import PYTHON, Box, Late, wait_until  # noqa: E402
 from faults import Network  # noqa: E402
-from sync_machines import FILES, Machine, slow_watcher  # noqa: E402
+from machines import Site  # noqa: E402
+from sync_machines import FILES, SyncMachine, slow_watcher  # noqa: E402
 
 DISK_MB = 400
 NAMES = "abc"
@@ -66,24 +67,16 @@ class Trial:
     """The box has a small file system for each of NAMES."""
 
     def __init__(self, box, net, seed):
-        self.box, self.net, self.seed, self.chance = box, net, seed, random.Random(seed)
+        self.box, self.seed, self.chance = box, seed, random.Random(seed)
         self.logs = Path(box.path("logs")).resolve()
         self.logs.mkdir()
         self.env = {**slow_watcher(box), "DUST_SCRUB_INTERVAL": "6h"}
-        self.known, self.machines = {}, []
-        fronts = [free_port() for _ in NAMES]
-        for name, front in zip(NAMES, fronts):
-            back = free_port()
-            net.listen(front, back, name)
-            self.machines.append(Machine(box, name, [
-                "--db", "data/*.db", "--bind", f"127.0.0.1:{back}", "--advertise", f"127.0.0.1:{front}", "--join",
-                ",".join(f"127.0.0.1:{port}" for port in fronts), "--bootstrap-expect", "3", "--election", "500",
-                "--lock", "app", *FILES, "--files-exclude", "*.noise", *(["--builtin-sqlite"] if seed % 2 else [])]))
+        self.known, self.machines = {}, Site(box, NAMES, SyncMachine, net)
 
     def start(self, machine):
-        launcher = ["env", "-C", machine.folder, tool.DUST, "run", *machine.flags, "--"]
-        program = [PYTHON, "-B", HERE / "sync_program.py", str(self.seed), self.logs]
-        machine.run = Process(self.box, launcher + program, self.env, machine.name)
+        way = ["--builtin-sqlite"] if self.seed % 2 else []
+        launcher = machine.launcher("--election", "500", *FILES, "--files-exclude", "*.noise", *way)
+        machine.spawn(*launcher, PYTHON, "-B", HERE / "sync_program.py", self.seed, self.logs, env=self.env)
 
     def copies(self):
         copies = [self.known.setdefault(path, Copy(path)) for path in self.logs.glob("*.log")]
@@ -104,11 +97,6 @@ class Trial:
         former = self.copies()[-1]
         yield self.holder()
         wait_until("the next copy starts", lambda: self.copies()[-1] is not former, 120)
-
-    def link(self, machine, state):
-        for other in set(NAMES) - {machine.name}:
-            self.net.link(machine.name, other, state)
-            self.net.link(other, machine.name, state)
 
     @contextlib.contextmanager
     def full_disk(self, machine):
@@ -145,14 +133,14 @@ class Trial:
 
     def cut_holder_off(self):
         with self.until_next_copy() as holder:
-            self.link(holder, self.chance.choice(["cut", "hold"]))
-        self.link(holder, "open")
+            self.machines.link(holder, self.chance.choice(["cut", "hold"]))
+        self.machines.link(holder, "open")
 
     def cut_standby_off(self):
         standby = self.standby()
-        self.link(standby, "cut")
+        self.machines.link(standby, "cut")
         self.await_commits(15)
-        self.link(standby, "open")
+        self.machines.link(standby, "open")
         self.kill_holder()
 
     def fill_holder(self):
@@ -212,12 +200,8 @@ def resize(folder, size_mb):
 def run_seed(box, seed, faults):
     with contextlib.closing(Network(seed, None)) as net:
         trial = Trial(box, net, seed)
-        try:
+        with trial.machines:
             return trial.run(faults)
-        finally:
-            for machine in trial.machines:
-                if machine.run and machine.run.alive():
-                    machine.kill()
 
 
 def main():

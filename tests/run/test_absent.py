@@ -15,7 +15,8 @@ import pytest
 import old_release
 import tool
 from cluster import LIB, PYTHON, SLOW, address, child_env, plain, wait_until
-from programs import dust_run, said, signal_all, tree
+from process_tree import signal_all, tree
+from programs import dust_run, said
 
 WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

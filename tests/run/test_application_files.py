@@ -4,7 +4,6 @@ Each test runs both ways, in a network namespace that has only loopback."""
 import json
 import os
 import shutil
-import subprocess
 import threading
 import urllib.request
 from pathlib import Path
@@ -13,8 +12,9 @@ import pytest
 
 import tool
 from applications import MEDIAWIKI, MediaWiki, answers
-from cluster import ROOT, SLOW, Process, address, child_env, free_port, plain, wait_until
-from programs import signal_all, tree
+from cluster import ROOT, SLOW, Process, free_port, plain, wait_until
+from machines import Site
+from process_tree import signal_all, tree
 
 pytestmark = pytest.mark.usefixtures("only_loopback")
 SET_UPS = pytest.mark.parametrize("n_members", [0, 3], ids=["plain", "dust"])
@@ -40,38 +40,34 @@ SYNCTHING_SETTINGS = """\
 API_KEY = "for-this-test-only"
 
 
-class Machines:
-    """A folder for each member, or one without dust. The application runs in the first, and the others stand by."""
+class HomeAndStandbys(Site):
+    """A machine for each member, or one without dust. The application runs on the first, and the others stand by."""
 
     def __init__(self, box, n_members, databases, *flags):
-        self.box, self.has_dust = box, n_members != 0
-        self.folders = [box.path(name) for name in "abc"[:max(n_members, 1)]]
+        super().__init__(box, "abc"[:max(n_members, 1)])
+        self.has_dust = n_members != 0
+        self.folders = [str(machine.folder) for machine in self]
         self.home = self.folders[0]
         self.dust_run = [tool.DUST, "run", "--db", databases, *flags]
-        self.addresses = [address() for _ in range(n_members)]
         self.directory = os.path.dirname(databases)
         for folder in self.folders:
-            os.makedirs(os.path.join(folder, self.directory))
+            os.makedirs(os.path.join(folder, self.directory), exist_ok=True)
 
-    def _start(self, i, command):
-        prefix = [*self.dust_run, "--bind", self.addresses[i], "--join", ",".join(self.addresses),
-                  "--bootstrap-expect", "3", "--"] if self.has_dust else []
-        process = Process(self.box, ["env", "--chdir", self.folders[i], *prefix, *command], {"HOME": self.folders[i]},
-                          os.path.basename(self.folders[i]))
+    def _start(self, machine, command):
+        launcher = [*self.dust_run, *machine.member_flags(), "--"] if self.has_dust else []
+        process = machine.spawn(*launcher, *command, env={"HOME": str(machine.folder)})
         threading.Thread(target=process.stderr.extend, args=[process.p.stdout], daemon=True).start()
         return process
 
     def stand_by(self):
-        for i in range(1, len(self.folders)):
-            self._start(i, ["cat"])
+        for machine in self[1:]:
+            self._start(machine, ["cat"])
 
     def start(self, *command):
-        return self._start(0, command)
+        return self._start(self[0], command)
 
     def run_beside(self, *command):
-        done = subprocess.run([*([*self.dust_run, "--"] if self.has_dust else []), *command], cwd=self.home,
-                              env=child_env(), input="", capture_output=True, text=True, timeout=120 * SLOW)
-        assert done.returncode == 0, done
+        self[0].output_of(*([*self.dust_run, "--"] if self.has_dust else []), *command)
 
     def files(self, pattern):
         """On each machine, the names of the files that match."""
@@ -93,7 +89,7 @@ def test_mediawiki_backs_up_a_complete_plain_and_writable_copy(box, n_members):
     wiki, port = MediaWiki(), free_port()
     if not wiki.is_installed():
         pytest.skip("Debian's packages of MediaWiki are not installed")
-    machines = Machines(box, n_members, wiki.databases)
+    machines = HomeAndStandbys(box, n_members, wiki.databases)
     wiki.install(machines.folders[::-1])
     machines.stand_by()
     server = machines.start(*wiki.command(machines.home, port))
@@ -158,7 +154,7 @@ def test_syncthing_removes_a_folder_and_a_new_one_starts_empty(box, n_members):
     program = shutil.which("syncthing", path=os.path.join(ROOT, "build", "syncthing", "bin"))
     if program is None:
         pytest.skip("syncthing 2 is not installed (tools/dev/fetch-conda)")
-    machines = Machines(box, n_members, "data/index-v2/*.db", "--builtin-sqlite")
+    machines = HomeAndStandbys(box, n_members, "data/index-v2/*.db", "--builtin-sqlite")
     machines.stand_by()
     syncthing = Syncthing(machines, program)
     former = syncthing.add(box.path("former"), "secret.txt", "plans.txt")

@@ -18,8 +18,9 @@ import pytest
 
 import tool
 from applications import Gitea, MediaWiki, Rails, Temporal
-from cluster import LIB, ROOT, SLOW, Process, child_env, free_port, wait_until
-from programs import is_running, signal_all, tree
+from cluster import ROOT, free_port, wait_until
+from machines import Machine, Site, share_programs
+from process_tree import is_running, signal_all
 
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
 from faults import Network  # noqa: E402
@@ -35,7 +36,7 @@ BETWEEN_REQUESTS_S = 0.25
 class Copy:
     """One run of the application."""
 
-    machine: "Machine"
+    machine: "ApplicationMachine"
     pid: int
     token: int
 
@@ -48,49 +49,34 @@ class Request:
     is_acknowledged: bool = False
 
 
-class Machine:
-    """A folder, a member behind the proxy, and a port for the application."""
+class ApplicationMachine(Machine):
+    """It runs everything as the user nobody, and has a port for the application."""
 
-    def __init__(self, box, name, application):
-        self.box, self.name, self.application = box, name, application
-        self.front, self.back, self.port = free_port(), free_port(), free_port(2)
-        self.folder = box.path(name)
-        self.path = os.path.join(self.folder, application.main)
-        self.run = None
+    def __init__(self, *place, application):
+        super().__init__(*place)
+        self.application, self.port = application, free_port(2)
+        self.path = self.file(application.main)
         self.flags, self.wrapper = [], []
-        os.makedirs(os.path.dirname(self.path))
-        application.configure(self.folder)
-        self.dust_run = ["setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups",
-                         "env", "--chdir", self.folder, "dust", "run", "--db", application.databases]
-        self.env = {"PATH": box.path("bin") + ":/usr/bin:/bin", "LD_LIBRARY_PATH": box.path("bin"),
-                    "HOME": self.folder, "USER": "nobody", "TMPDIR": self.folder, "DUST_SCRUB_INTERVAL": "6h"}
+        os.makedirs(os.path.dirname(self.path), exist_ok=True)
+        application.configure(str(self.folder))
+        self.prefix = ["setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups"]
+        self.dust_run = ["dust", "run", "--db", application.databases]
+        self.env = {"PATH": self.box.path("bin") + ":/usr/bin:/bin", "LD_LIBRARY_PATH": self.box.path("bin"),
+                    "HOME": str(self.folder), "USER": "nobody", "TMPDIR": str(self.folder), "DUST_SCRUB_INTERVAL": "6h"}
 
-    def start(self, machines):
-        self.run = Process(self.box, [
-            *self.dust_run, "--bind", "127.0.0.1:%d" % self.back, "--advertise", "127.0.0.1:%d" % self.front,
-            "--join", ",".join("127.0.0.1:%d" % each.front for each in machines), "--bootstrap-expect", "3",
-            "--lock", "app", *self.flags, "--", *self.wrapper, *self.application.command(self.folder, self.port)],
-            self.env, self.name)
-        threading.Thread(target=self.run.stderr.extend, args=[self.run.p.stdout], daemon=True).start()
+    def start(self):
+        run = self.spawn(*self.dust_run, *self.member_flags(), "--lock", "app", *self.flags, "--", *self.wrapper,
+                         *self.application.command(str(self.folder), self.port))
+        threading.Thread(target=run.stderr.extend, args=[run.p.stdout], daemon=True).start()
 
     def run_beside(self, command):
-        done = subprocess.run([*self.dust_run, "--", *command], env=child_env(self.env), stdin=subprocess.DEVNULL,
-                              capture_output=True, text=True, timeout=120 * SLOW)
-        assert done.returncode == 0, done
-        return done.stdout
+        return self.output_of(*self.dust_run, "--", *command)
 
     def heads(self):
         return tuple((row["name"], row["head"]) for row in tool.as_json("databases", self.path))
 
-    def processes(self):
-        """`dust run`, its launcher, the application and its children."""
-        while self.run is not None and self.run.alive():
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
-                return tree(self.run.pid)
-        return []
-
     def copy(self):
-        for pid in self.processes():
+        for pid in self.pids():
             with contextlib.suppress(OSError):
                 if Path("/proc/%d/exe" % pid).readlink().name.startswith(self.application.program):
                     token = Path("/proc/%d/environ" % pid).read_bytes().partition(b"DUST_LOCK_TOKEN=")[2]
@@ -98,24 +84,22 @@ class Machine:
         return None
 
 
-class Site:
+class ApplicationSite(Site):
     """Three machines, and a client for each."""
 
     def __init__(self, box, net, application):
-        self.net, self.application = net, application
-        self.machines = [Machine(box, name, application) for name in "abc"]
+        super().__init__(box, "abc", ApplicationMachine, net, application=application)
+        self.application = application
         self.requests = {}
         self.started = {}  # when each copy was first seen
         self.stopping = threading.Event()
-        self.clients = [threading.Thread(target=self._send, args=[machine]) for machine in self.machines]
-        for machine in self.machines:
-            net.listen(machine.front, machine.back, machine.name)
-        application.install([machine.folder for machine in self.machines])
+        self.clients = [threading.Thread(target=self._send, args=[machine]) for machine in self]
+        application.install([str(machine.folder) for machine in self])
         subprocess.run(["chown", "-R", "%d:%d" % (NOBODY, NOBODY), box.dir], check=True)
 
     def start(self):
-        for machine in self.machines:
-            machine.start(self.machines)
+        for machine in self:
+            machine.start()
         first = self.await_copy(0)
         self.application.prepare(first.machine)
         for client in self.clients:
@@ -140,8 +124,7 @@ class Site:
                 client.join()
 
     def close(self):
-        for machine in self.machines:
-            signal_all(machine.processes())
+        super().close()
         self.stop_clients()
 
     def ended(self, copy, since=0.0):
@@ -149,7 +132,7 @@ class Site:
 
     def await_copy(self, former_token):
         copy = wait_until("the next copy starts", lambda: [
-            copy for machine in self.machines if (copy := machine.copy()) and copy.token > former_token], 60, 0.05)[0]
+            copy for machine in self if (copy := machine.copy()) and copy.token > former_token], 60, 0.05)[0]
         self.started[copy] = time.monotonic()
         return copy
 
@@ -172,13 +155,7 @@ class Site:
         """Until the machine is back in the cluster, without a copy."""
         line = "waiting for the lock app, which member %d holds" % tool.status(holder.machine.path)["id"]
         wait_until("%s is %s" % (machine.name, line), lambda: machine.copy() is None and line in next(
-            (said for said in reversed(machine.run.stderr) if "waiting for the lock" in said), ""), 60, 0.1)
-
-    def link(self, machine, state):
-        for other in self.machines:
-            if other is not machine:
-                self.net.link(machine.name, other.name, state)
-                self.net.link(other.name, machine.name, state)
+            (said for said in reversed(machine.process.stderr) if "waiting for the lock" in said), ""), 60, 0.1)
 
     def check(self, has_late_requests=True):
         self.stop_clients()
@@ -186,7 +163,7 @@ class Site:
         late = {name for name, request in self.requests.items() if any(
             copy.token > request.copy.token and started < request.sent for copy, started in self.started.items())}
         assert late or not has_late_requests, "no request went to a former copy"
-        for machine in self.machines:
+        for machine in self:
             rows = tool.as_json("sql", "--consistency", "linearizable", self.application.stored, machine.path)
             stored = [name for row in rows for name in row.values()]
             assert acknowledged - set(stored) == set(), "acknowledged requests are lost"
@@ -199,7 +176,7 @@ class Site:
                 path = os.path.join(os.path.dirname(machine.path), name)
                 assert tool.sql(path, "SELECT count(*) > 0, dust_id() > 0 FROM " + table) == [[1, 1]]
                 assert tool.sql(path, "PRAGMA integrity_check") == [["ok"]]
-        wait_until("all members have the same databases", lambda: len({each.heads() for each in self.machines}) == 1)
+        wait_until("all members have the same databases", lambda: len({each.heads() for each in self}) == 1)
         print("%s: %d requests, %d acknowledged, %d stored, none lost; %d went to a former copy, which stored none" % (
             self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
 
@@ -212,11 +189,8 @@ def site(box, only_loopback, request):
         pytest.skip(f"Debian's packages of {request.param.__name__} are not installed")
     if program is None:
         pytest.skip(f"{name} is not installed (tools/dev/fetch-conda)")
-    os.mkdir(box.path("bin"))  # the user may be unable to reach the build
-    for file in [program, tool.DUST, *Path(LIB).parent.glob("libdust*.so")]:
-        if not str(file).startswith("/usr/bin/"):
-            shutil.copy(file, box.path("bin"))
-    with contextlib.closing(Network(1, None)) as net, contextlib.closing(Site(box, net, request.param())) as site:
+    share_programs(box, program)
+    with contextlib.closing(Network(1, None)) as net, ApplicationSite(box, net, request.param()) as site:
         yield site
 
 
@@ -224,13 +198,13 @@ def test_it_survives_a_kill_a_pause_and_a_cut(site):
     first = site.start()
 
     since = time.monotonic()
-    signal_all(first.machine.processes())
+    first.machine.kill()
     second = site.await_successor(first, "killed", since)
-    first.machine.start(site.machines)
+    first.machine.start()
     site.await_waiting(first.machine, second)
 
     since = time.monotonic()
-    foreground, launcher, *application = second.machine.processes()
+    foreground, launcher, *application = second.machine.pids()
     signal_all([foreground, launcher, *application], signal.SIGSTOP)
     third = site.await_successor(second, "paused", since)
     time.sleep(max(0, since + PAUSE_S - time.monotonic()))
@@ -254,7 +228,7 @@ def test_it_survives_a_kill_a_pause_and_a_cut(site):
 
 @pytest.mark.parametrize("site", [Gitea], indirect=True, ids=["gitea"])
 def test_it_survives_a_hang_a_crash_and_a_bad_release(site):
-    for machine in site.machines:
+    for machine in site:
         machine.flags = ["--health", "http://127.0.0.1:%d/api/healthz" % machine.port, "--restart", "--builtin-sqlite"]
         machine.wrapper = ["sh", "-c", 'test ! -e bad-release && exec "$@"', "sh"]
     first = site.start()
@@ -268,16 +242,16 @@ def test_it_survives_a_hang_a_crash_and_a_bad_release(site):
     signal_all([second.pid])
     third = site.await_successor(second, "crashed", since)
 
-    bad = next(machine for machine in site.machines if machine is not third.machine)
+    bad = site.besides(third.machine)[0]
     Path(bad.folder, "bad-release").touch()
     since = time.monotonic()
     tool.run("transfer", "--lock", "app", str(tool.status(bad.path)["id"]), bad.path, code=None)
     fourth = site.await_copy(third.token)
     site.await_writes(fourth)
     print("gitea, a bad release: the next copy started after %.1f s" % (site.started[fourth] - since))
-    assert fourth.machine is not bad and any("the program exited with 1" in line for line in bad.run.stderr)
+    assert fourth.machine is not bad and any("the program exited with 1" in line for line in bad.process.stderr)
 
-    assert all(machine.run.alive() for machine in site.machines)
+    assert all(machine.process.alive() for machine in site)
     assert [(m["id"], m["state"]) for m in tool.as_json("members", bad.path)] == [(n, "up") for n in members]
     assert "/repositories (such as" in tool.run("doctor", first.machine.path, code=1)
     site.check(has_late_requests=False)

@@ -7,7 +7,7 @@ import pytest
 
 import tool
 from cluster import Worker, wait_until
-from programs import is_running, signal_all, tree
+from process_tree import is_running, signal_all, tree
 from test_file_calls import ENV, PATTERN, WAYS, Three, alone, rows, shell
 
 

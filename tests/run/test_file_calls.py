@@ -11,7 +11,8 @@ import pytest
 
 import tool
 from cluster import PYTHON, address, child_env, plain, wait_until
-from programs import dust_run, said, signal_all, through_view, tree
+from process_tree import signal_all, tree
+from programs import dust_run, said, through_view
 
 WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 MODES = pytest.mark.parametrize("mode", ["delete", "wal"])

@@ -9,8 +9,8 @@ import pytest
 
 import tool
 from cluster import LIB, PYTHON, address, plain, wait_until
-from file_machines import Machine
-from programs import is_running, signal_all, tree
+from file_machines import FileMachine
+from process_tree import is_running, signal_all, tree
 from test_file_calls import PATTERN, WAYS, Three, alone, rows, shell, without_dust
 
 PATHS = pytest.mark.parametrize("db", [PATTERN, "data/a.db"], ids=["added", "first"])
@@ -308,7 +308,7 @@ reader.wait()"""
 def beside_first_member(box, *flags):
     """A program with half of a new file written over data/a.db."""
     three = Three(box, PATTERN)
-    program = Machine(box, "program", [tool.DUST, "run", "--db", box.path("m0/" + PATTERN), *flags, "--"]).program
+    program = FileMachine(box, "program", [tool.DUST, "run", "--db", box.path("m0/" + PATTERN), *flags, "--"]).program
     program.py(f"import os; os.chdir({box.path('m0')!r})" + PRELUDE + "put(A, 'a'); sys.file = open(A, 'wb', 0)")
     program.py("sys.file.write(open('seed', 'rb').read(5000))")
     return three, program

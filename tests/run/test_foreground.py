@@ -11,7 +11,8 @@ import pytest
 
 import tool
 from cluster import LIB, PYTHON, SLOW, address, child_env, plain, wait_until
-from programs import dust_run, is_running, said, signal_all, tree
+from process_tree import is_running, signal_all, tree
+from programs import dust_run, said
 
 VIEW = ["--builtin-sqlite", "--"]
 WRITER = """

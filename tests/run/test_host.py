@@ -8,7 +8,8 @@ import pytest
 
 import tool
 from cluster import Process, address, wait_until
-from programs import is_running, said, tree
+from process_tree import is_running, tree
+from programs import said
 
 FORMS = pytest.mark.parametrize("form", ["serve", "run", "run --lock app", "run --builtin-sqlite"])
 

@@ -10,7 +10,8 @@ import pytest
 
 import tool
 from cluster import SLOW, Process, address, child_env, wait_until
-from programs import children, dust_run, said
+from process_tree import children
+from programs import dust_run, said
 
 ROOT = Path(__file__).parents[2]
 WARNING = "is in the container's own file system"

@@ -8,8 +8,10 @@ import pytest
 
 import old_release
 import tool
-from cluster import PYTHON, ROOT, address, free_port, wait_until
-from programs import dust_run, is_running, said, signal_all, tree
+from cluster import PYTHON, ROOT, address, wait_until
+from machines import Site
+from process_tree import is_running, signal_all
+from programs import dust_run, said
 
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
 from faults import Network  # noqa: E402
@@ -17,7 +19,7 @@ from faults import Network  # noqa: E402
 # It appends its events to a file, and with "stubborn" outlasts SIGTERM.
 SERVER = """
 import os, signal, sqlite3, sys, time
-token, log = int(os.environ["DUST_LOCK_TOKEN"]), os.open("events", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+token, log = int(os.environ["DUST_LOCK_TOKEN"]), os.open("../events", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 note = lambda what: os.write(log, b"%s %d %d\\n" % (what.encode(), token, os.getpid()))
 signal.signal(signal.SIGTERM, lambda *_: note("stopped") and "stubborn" in sys.argv or os._exit(7))
 db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=5)
@@ -33,28 +35,25 @@ while True:
 """
 
 
-class Site:
+def path_of(machine):
+    return machine.file("app.db")
+
+
+def member_id(machine):
+    return tool.status(path_of(machine))["id"]
+
+
+class LockSite(Site):
     """Three machines with the same command line, behind a proxy."""
 
     def __init__(self, box, net, flags):
-        self.box, self.net, self.flags = box, net, flags
-        self.ports = {name: (free_port(), free_port()) for name in "abc"}
-        self.runs = {}
-        for name, (front, port) in self.ports.items():
-            net.listen(front, port, name)
+        super().__init__(box, "abc", proxy=net)
+        self.flags = flags
 
-    def path(self, name):
-        return self.box.path(name + ".db")
-
-    def start(self, names="abc", *arguments):
-        everyone = ",".join("127.0.0.1:%d" % front for front, _ in self.ports.values())
-        for name in names:
-            front, port = self.ports[name]
-            self.runs[name] = dust_run(
-                self.box, "--db", self.path(name), "--bind", "127.0.0.1:%d" % port,
-                "--advertise", "127.0.0.1:%d" % front, "--join", everyone, "--bootstrap-expect", "3",
-                "--lock", "app", *self.flags, "--",
-                PYTHON, "-c", SERVER, self.path(name), *arguments, name=name)
+    def start(self, machines=None, *arguments):
+        for machine in machines or self:
+            machine.spawn(tool.DUST, "run", "--db", path_of(machine), *machine.member_flags(), "--lock", "app",
+                          *self.flags, "--", PYTHON, "-c", SERVER, path_of(machine), *arguments)
         return self
 
     def events(self, what):
@@ -67,29 +66,21 @@ class Site:
         """The machine of the copy with this number, once it has written, and its pid."""
         token, pid = wait_until("copy %d starts" % number, lambda: self.events("started")[number - 1:], 60)[0]
         wait_until("it writes", lambda: (token, pid) in self.events("wrote"))
-        return next(name for name, run in self.runs.items() if run.alive() and pid in tree(run.pid)), pid
+        return next(machine for machine in self if pid in machine.pids()), pid
 
-    def link(self, name, state):
-        for other in self.ports.keys() - {name}:
-            self.net.link(name, other, state)
-            self.net.link(other, name, state)
-
-    def check(self, name, copies):
+    def check(self, machine, copies):
         """No commit follows one of a later copy, and none that was acknowledged is lost."""
         acknowledged = [token for token, _ in self.events("wrote")]
-        tokens = [t for t, in tool.sql(self.path(name), "PRAGMA dust_consistency = linearizable; SELECT token FROM t")
+        tokens = [t for t, in tool.sql(path_of(machine), "PRAGMA dust_consistency = linearizable; SELECT token FROM t")
                   if isinstance(t, int)]
         assert tokens == sorted(tokens) and len(set(tokens)) == len(self.events("started")) == copies
         assert all(tokens.count(token) >= acknowledged.count(token) for token in set(acknowledged))
 
-    def member_id(self, name):
-        return tool.status(self.path(name))["id"]
-
 
 @pytest.fixture(params=[[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 def site(box, request):
-    with contextlib.closing(Network(1, None)) as net:
-        yield Site(box, net, request.param)
+    with contextlib.closing(Network(1, None)) as net, LockSite(box, net, request.param) as site:
+        yield site
 
 
 @pytest.fixture
@@ -102,72 +93,73 @@ def single(box):
 
 def test_a_killed_machine_is_replaced(site):
     first, pid = site.start().await_copy(1)
-    wait_until("the holder leads", lambda: tool.status(site.path(first))["role"] == "leader")
-    signal_all(tree(site.runs[first].pid))
+    wait_until("the holder leads", lambda: tool.status(path_of(first))["role"] == "leader")
+    first.kill()
     second, _ = site.await_copy(2)
-    said(site.start(first).runs[first], "waiting for the lock app, which member %d holds" % site.member_id(second))
+    site.start([first])
+    first.says("waiting for the lock app, which member %d holds" % member_id(second))
     site.check(first, 2)
 
 
 def test_a_paused_copy_commits_nothing_when_it_resumes(site):
-    first, pid = site.start("abc", "stubborn").await_copy(1)
-    foreground, launcher, _ = machine = tree(site.runs[first].pid)
-    signal_all(machine, signal.SIGSTOP)
+    first, pid = site.start(site, "stubborn").await_copy(1)
+    foreground, launcher, _ = pids = first.pids()
+    signal_all(pids, signal.SIGSTOP)
     site.await_copy(2)
     signal_all([foreground, pid], signal.SIGCONT)  # only the fence is left to stop it
     wait_until("the former copy fails", lambda: [p for _, p in site.events("failed") if p == pid][2:], 60)
     signal_all([launcher], signal.SIGCONT)
-    said(site.runs[first], "waiting for the lock app")
+    first.says("waiting for the lock app")
     assert not is_running(pid)
     site.check(first, 2)
 
 
 def test_a_copy_that_is_cut_off_is_gone_before_the_next_starts(site):
-    first, pid = site.start("abc", "stubborn").await_copy(1)
+    first, pid = site.start(site, "stubborn").await_copy(1)
     site.link(first, "cut")
     wait_until("the next copy starts", lambda: site.events("started")[1:], every=0.002)
     assert not is_running(pid)
     second, _ = site.await_copy(2)
-    assert "is not ready" in tool.run("ready", "--lock", "app", site.path(first), code=1)
+    assert "is not ready" in tool.run("ready", "--lock", "app", path_of(first), code=1)
     site.link(first, "open")
-    said(site.runs[first], "which member %d holds" % site.member_id(second))
+    first.says("which member %d holds" % member_id(second))
     site.check(first, 2)
 
 
 def test_the_lock_stays_at_an_election_and_moves_on_request(site):
     first, pid = site.start().await_copy(1)
-    wait_until("the holder leads", lambda: tool.status(site.path(first))["role"] == "leader")
-    leader, third = sorted(site.runs.keys() - {first})
-    tool.run("transfer", str(site.member_id(leader)), site.path(first))
-    wait_until("the other one leads", lambda: tool.status(site.path(leader))["role"] == "leader")
-    absent = site.member_id(leader)
-    site.runs[leader].kill9()
-    assert "no `dust run --lock app` is waiting" in tool.run("transfer", "--lock", "app", str(absent), site.path(third),
+    wait_until("the holder leads", lambda: tool.status(path_of(first))["role"] == "leader")
+    leader, third = site.besides(first)
+    tool.run("transfer", str(member_id(leader)), path_of(first))
+    wait_until("the other one leads", lambda: tool.status(path_of(leader))["role"] == "leader")
+    absent = member_id(leader)
+    leader.process.kill9()
+    assert "no `dust run --lock app` is waiting" in tool.run("transfer", "--lock", "app", str(absent), path_of(third),
                                                              code=1)
     assert is_running(pid) and site.events("stopped") == []
-    tool.run("ready", "--lock", "app", site.path(first))
-    assert "holds the lock app" in tool.run("ready", "--lock", "app", site.path(third), code=1)
+    tool.run("ready", "--lock", "app", path_of(first))
+    assert "holds the lock app" in tool.run("ready", "--lock", "app", path_of(third), code=1)
 
-    tool.run("transfer", "--lock", "app", str(site.member_id(third)), site.path(third))
-    assert site.await_copy(2)[0] == third and site.runs[first].alive()
-    assert tool.sql(site.path(third), "SELECT name, is_self, state FROM dust_locks") == [["app", 1, "held"]]
-    assert tool.status(site.path(first))["lock:app"].startswith("held, member %d" % site.member_id(third))
-    assert tool.sql(site.path(third), "SELECT value FROM dust_metrics WHERE name = 'locks_held'") == [[1]]
-    assert tool.sql(site.path(third), "SELECT name FROM sqlite_schema") == [["t"]]
+    tool.run("transfer", "--lock", "app", str(member_id(third)), path_of(third))
+    assert site.await_copy(2)[0] == third and first.process.alive()
+    assert tool.sql(path_of(third), "SELECT name, is_self, state FROM dust_locks") == [["app", 1, "held"]]
+    assert tool.status(path_of(first))["lock:app"].startswith("held, member %d" % member_id(third))
+    assert tool.sql(path_of(third), "SELECT value FROM dust_metrics WHERE name = 'locks_held'") == [[1]]
+    assert tool.sql(path_of(third), "SELECT name FROM sqlite_schema") == [["t"]]
     site.check(third, 2)
 
 
 def test_sigterm_releases_the_lock_and_two_of_three_start_again(site):
     first, _ = site.start().await_copy(1)
-    site.runs[first].p.terminate()
-    assert site.runs[first].end() == 7
+    first.process.p.terminate()
+    assert first.process.end() == 7
     second, _ = site.await_copy(2)
-    third, = site.runs.keys() - {first, second}
-    site.runs[third].p.terminate()
-    assert site.runs[third].end() == -signal.SIGTERM
-    site.runs[second].p.terminate()
-    assert site.runs[second].end() in (7, -signal.SIGKILL)  # it may be in a commit that has no majority
-    site.start(first + third).await_copy(3)
+    third, = site.besides(first, second)
+    third.process.p.terminate()
+    assert third.process.end() == -signal.SIGTERM
+    second.process.p.terminate()
+    assert second.process.end() in (7, -signal.SIGKILL)  # it may be in a commit that has no majority
+    site.start([first, third]).await_copy(3)
     site.check(first, 3)
 
 

@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import SLOW, Process, address, child_env, free_port, wait_until
+from cluster import SLOW, free_port, wait_until
+from machines import Machine, Site, share_programs
 from manual import blocks
-from programs import is_running, signal_all, tree
+from process_tree import is_running
 from test_recipes import PAGE
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users,
@@ -34,36 +35,28 @@ lmtp_port: {port}
 """ + "".join(f"[runner.{name}]\nstart: no\n" for name in UNUSED)
 
 
-class Machine:
-    def __init__(self, box, name, bind, everyone):
-        self.box, self.folder, self.port = box, Path(box.path(name)), free_port()
-        self.path = str(self.folder / "data/mailman.db")
-        self.env = {"DUST_BIND": bind, "DUST_JOIN": everyone, "DUST_BOOTSTRAP_EXPECT": "3",
-                    "DUST_KEYFILE": box.path("key"), "MAILMAN_CONFIG_FILE": str(self.folder / "mailman.cfg"),
-                    "PATH": box.path("bin") + ":/usr/bin:/bin"}
-        self.folder.mkdir()
+class MailmanMachine(Machine):
+    def __init__(self, *place):
+        super().__init__(*place)
+        self.path, self.port = self.file("data/mailman.db"), free_port()
+        self.prefix = ["setpriv", "--reuid", "list", "--regid", "list", "--clear-groups"]
+        self.env = {**self.member_variables(), "DUST_KEYFILE": self.box.path("key"),
+                    "MAILMAN_CONFIG_FILE": self.file("mailman.cfg"), "PATH": self.box.path("bin") + ":/usr/bin:/bin"}
         (self.folder / "mailman.cfg").write_text(SETTINGS.format(folder=self.folder, port=self.port))
         self.service, self.reload = [block.text for block in blocks(PAGE) if block.heading == "Mailman 3"]
 
     def command(self, lines):
         lines = lines.replace("/var/lib/mailman3", str(self.folder)).replace("dust run", "exec dust run")
-        return ["setpriv", "--reuid", "list", "--regid", "list", "--clear-groups", "env", "--chdir", str(self.folder),
-                "sh", "-ec", lines]
+        return ["sh", "-ec", lines]
 
     def start(self):
-        self.run = Process(self.box, self.command(self.service), self.env, self.folder.name)
+        self.spawn(*self.command(self.service))
 
     def run_beside(self, line):
-        subprocess.run(self.command(line), env=child_env(self.env), check=True, timeout=120 * SLOW)
-
-    def processes(self):
-        while self.run.alive():
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
-                return tree(self.run.pid)
-        return []
+        self.output_of(*self.command(line))
 
     def runners(self):
-        return [pid for pid in self.processes() if b"--runner=" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+        return [pid for pid in self.pids() if b"--runner=" in Path(f"/proc/{pid}/cmdline").read_bytes()]
 
     def answers(self):
         with contextlib.suppress(OSError), smtplib.LMTP("127.0.0.1", self.port, "localhost", timeout=60 * SLOW):
@@ -81,18 +74,13 @@ class Machine:
 
 @pytest.fixture
 def machines(box, only_loopback):
-    os.mkdir(box.path("bin"))  # the user may be unable to reach the build
-    for file in [tool.DUST, *Path(tool.DUST).parent.glob("libdust*.so")]:
-        shutil.copy(file, box.path("bin"))
+    share_programs(box)
     tool.run("key", box.path("key"))
-    binds = [address() for _ in range(3)]
-    machines = [Machine(box, name, bind, ",".join(binds)) for name, bind in zip("abc", binds)]
-    subprocess.run(["chown", "-R", "list:list", box.dir], check=True)
-    for machine in machines:
-        machine.start()
-    yield machines
-    for machine in machines:
-        signal_all(machine.processes())
+    with Site(box, "abc", MailmanMachine) as machines:
+        subprocess.run(["chown", "-R", "list:list", box.dir], check=True)
+        for machine in machines:
+            machine.start()
+        yield machines
 
 
 def await_holder(machines):
@@ -104,8 +92,8 @@ def test_it_survives_a_kill_and_a_reload(machines):
     first.run_beside(first.reload.replace("restart", "create " + LIST))
     first.post("first")
 
-    signal_all(first.processes())
-    second = await_holder([each for each in machines if each is not first])
+    first.kill()
+    second = await_holder(machines.besides(first))
     second.post("killed")
     first.start()
 

@@ -5,16 +5,15 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 from pathlib import Path
 
 import pytest
 
 import tool
-from cluster import DUST, PYTHON, SLOW, Process, address, child_env, plain, wait_until
+from cluster import DUST, PYTHON, SLOW, address, plain, wait_until
+from machines import Machine, Site
 from manual import ROOT, blocks
 from services import is_ready
-from sync_machines import kill_tree
 
 # For each line that it is sent, it writes a file, and a row into each database.
 SERVER = f"""#!{PYTHON}
@@ -49,33 +48,26 @@ def recipe(page, heading):
     return [block.text for block in blocks(text) if block.heading == heading]
 
 
-class Machine:
-    def __init__(self, box, name, variables):
-        self.box, self.folder, self.process = box, Path(box.path(name)), None
+class OperatorMachine(Machine):
+    def __init__(self, *place, databases):
+        super().__init__(*place)
         self.data, self.etc = self.folder / "data", self.folder / "etc"
         for folder in self.data, self.etc, self.folder / "bin":
-            folder.mkdir(parents=True)
+            folder.mkdir()
         (self.folder / "bin/dust").symlink_to(DUST)
         (self.folder / "server").write_text(SERVER)
         (self.folder / "server").chmod(0o755)
-        self.env = {**variables, "DUST_KEYFILE": str(shutil.copy(box.keyfile, self.etc / "cluster.key")),
-                    "PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
+        self.env = {**self.member_variables(), "DUST_ELECTION": "3s",  # for a lease that a busy machine does not lose
+                    "DUST_KEYFILE": str(shutil.copy(self.box.keyfile, self.etc / "cluster.key")),
+                    "DATABASES": " ".join(databases), "PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
 
     def type(self, text, code=0):
-        done = subprocess.run(["bash", "-ec", text.replace("/etc/dust", str(self.etc))], cwd=self.folder, text=True,
-                              env=child_env(self.env), capture_output=True, timeout=100 * SLOW)
+        done = self.attempt("bash", "-ec", text.replace("/etc/dust", str(self.etc)))
         assert done.returncode == code, f"{text}: {done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
     def start(self, line):
-        self.process = Process(self.box, ["sh", "-c", f"cd {self.folder}; exec env {line}"], self.env, self.folder.name)
-        return self
-
-    def log(self):
-        return "".join(self.process.stderr)
-
-    def says(self, text):
-        wait_until(f"{self.folder.name} says {text!r}", lambda: text in self.log(), 90)
+        self.spawn("sh", "-c", f"exec env {line}")
         return self
 
     def order(self, item):
@@ -88,16 +80,16 @@ class Machine:
                    [row["role"] for row in tool.as_json("members", member)] == ["voter"] * n, 90, 0.2)
 
     def stop(self):
-        self.process.p.terminate()
-        self.process.p.wait(60 * SLOW)
+        super().stop()
         self.await_end()
 
     def kill(self):
         host = tool.status(str(self.data))["host_pid"]
-        if host != self.process.pid:  # it must not make a checkpoint when the program has gone
+        is_separate = host != self.process.pid
+        if is_separate:  # it must not make a checkpoint when the program has gone
             os.kill(host, signal.SIGSTOP)
-        kill_tree(self.process)
-        if host != self.process.pid:
+        super().kill()
+        if is_separate:
             os.kill(host, signal.SIGKILL)
         self.await_end()
 
@@ -115,12 +107,7 @@ class Machine:
 
 def machines(box, n, databases=ONE):
     box.make_key()
-    addresses = [address() for _ in range(n)]
-    shared = {"DUST_ELECTION": "3s"}  # for a lease that a busy machine does not lose
-    if n > 1:
-        shared.update(DUST_JOIN=",".join(addresses), DUST_BOOTSTRAP_EXPECT=str(n))
-    return [Machine(box, f"m{i}", {**shared, "DUST_BIND": own, "DATABASES": " ".join(databases)})
-            for i, own in enumerate(addresses)]
+    return Site(box, [f"m{i}" for i in range(n)], OperatorMachine, databases=databases)
 
 
 def running(box, n, flags, databases):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster import SLOW, Process, address, child_env, wait_until
-from programs import is_running
+from process_tree import is_running
 from tool import DUST, run, sql
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]

@@ -2,7 +2,6 @@
 
 SLOW_LINK_MB, SLOW_LINK_RATE and VACUUM_MB choose other sizes and another speed."""
 import os
-import subprocess
 import time
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 import tool
 from cluster import PYTHON, Process, wait_until
 from containers import Namespace
+from machines import Site
 from programs import dust_run, said
 
 MEGABYTES = int(os.environ.get("SLOW_LINK_MB", "8"))
@@ -48,57 +48,58 @@ def execute(run, sql):
     print("%.30s: %.0f s" % (sql, time.monotonic() - began))
 
 
-class Site:
+class SlowLinks(Site):
     """Machines on a bridge, each with a limit on what it sends."""
 
     def __init__(self, box):
-        self.box, self.hub, self.namespaces, self.runs = box, Namespace(), [], {}
+        super().__init__(box, names=())
+        self.namespaces = [Namespace()]
+        self.hub = self.namespaces[0]
         self.hub.ip("link add bridge0 type bridge", "link set bridge0 up")
         self.key = box.make_key()
 
-    def path(self, n):
-        return self.box.path("m%d.db" % n)
-
-    def start(self, n, *flags):
-        space = Namespace()
+    def start_machine(self, *flags):
+        n, space = len(self) + 1, Namespace()
         self.namespaces.append(space)
         self.hub.ip("link add v%d type veth peer name eth0 netns %d" % (n, space.holder.pid),
                     "link set v%d master bridge0 up" % n)
         space.ip("addr add 10.89.0.%d/24 dev eth0" % n, "link set eth0 up")
-        subprocess.run([*space.enter, "tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", RATE,
-                        "burst", "128kb", "latency", "50ms"], check=True)
-        self.runs[n] = Process(self.box, [
-            *space.enter, tool.DUST, "run", "--db", self.path(n), "--bind", "10.89.0.%d:4001" % n,
-            "--keyfile", self.key, "--join", "10.89.0.1:4001,10.89.0.2:4001,10.89.0.3:4001", *flags, "--lock", "app",
-            *server(self.path(n))], NO_SCRUB, "m%d" % n)
+        machine = self.add("m%d" % n, "10.89.0.%d:4001" % n)
+        machine.prefix, machine.path = space.enter, machine.file("app.db")
+        machine.output_of("tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", RATE, "burst", "128kb",
+                          "latency", "50ms")
+        machine.spawn(tool.DUST, "run", "--db", machine.path, *machine.member_flags(), "--keyfile", self.key,
+                      "--join", "10.89.0.1:4001,10.89.0.2:4001,10.89.0.3:4001", *flags, "--lock", "app",
+                      *server(machine.path), env=NO_SCRUB)
+        return machine
 
     def holders(self):
-        return [n for n, run in self.runs.items() for line in run.stderr if line == "started\n"]
+        return [machine for machine in self for line in machine.process.stderr if line == "started\n"]
 
     def leadership(self):
-        return {(status["term"], status["leader_id"]) for status in map(tool.status, map(self.path, self.runs))}
+        return {(status["term"], status["leader_id"]) for status in (tool.status(machine.path) for machine in self)}
 
     def close(self):
-        for space in [*self.namespaces, self.hub]:
+        super().close()
+        for space in reversed(self.namespaces):
             space.close()
 
 
 @pytest.fixture
 def site(box):
-    site = Site(box)
-    yield site
-    site.close()
+    with SlowLinks(box) as site:
+        yield site
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="no network namespace: it takes root")
 @pytest.mark.parametrize("writer", ["leader", "follower"])
 def test_a_large_transaction_and_a_join(site, writer):
-    for n in 1, 2, 3:
-        site.start(n, "--bootstrap-expect", "3")
+    for _ in range(3):
+        site.start_machine("--bootstrap-expect", "3")
     holder, = wait_until("a copy starts", site.holders, 60)
-    path = site.path(holder)
+    path = holder.path
     if writer == "follower":  # a lock on another member keeps the leadership from following the program
-        other = site.path(holder % 3 + 1)
+        other = site.besides(holder)[0].path
         said(Process(site.box, [tool.DUST, "run", "--db", other, "--lock", "other", "--", "sh", "-c",
                                 "echo holding >&2; cat"]), "holding")
         wait_until("the other member leads", lambda: tool.run("transfer", str(tool.status(other)["id"]), other) and
@@ -107,15 +108,15 @@ def test_a_large_transaction_and_a_join(site, writer):
     wait_until("all agree", lambda: len(site.leadership()) == 1)
     before = site.leadership()
 
-    execute(site.runs[holder], LOAD % MEGABYTES)
+    execute(holder.process, LOAD % MEGABYTES)
     began = time.monotonic()
-    site.start(4)
+    new = site.start_machine()
     wait_until("the new member is a voter", lambda: tool.sql(
         path, "SELECT count(*) FROM dust_members WHERE role = 'voter'") == [[4]], PATIENCE_S, 0.5)
-    said(site.runs[4], "waiting for the lock app, which member")
+    new.says("waiting for the lock app, which member")
     print("the join: %.0f s" % (time.monotonic() - began))
 
-    assert tool.sql(site.path(4), "SELECT count(*) FROM t") == [[10 * MEGABYTES]]
+    assert tool.sql(new.path, "SELECT count(*) FROM t") == [[10 * MEGABYTES]]
     assert site.leadership() == before and site.holders() == [holder]
     tool.run("ready", "--lock", "app", path)
 

@@ -11,9 +11,11 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import PYTHON, Process, address, free_port, wait_until
+from cluster import PYTHON, free_port, wait_until
+from machines import Machine, Site
 from manual import ROOT, blocks, section
-from programs import said, signal_all, tree
+from process_tree import signal_all, tree
+from programs import said
 
 PAGE = (ROOT / "docs" / "applications.md").read_text()
 
@@ -28,23 +30,21 @@ def script(path, text):
     path.chmod(0o755)
 
 
-class Machine:
-    def __init__(self, box, name, bind, everyone):
-        self.box, self.folder = box, Path(box.path(name))
-        self.path = str(self.folder / "app.db")
-        self.env = {"DUST_BIND": bind, "DUST_JOIN": everyone, "DUST_BOOTSTRAP_EXPECT": "3", "APP_DB": self.path,
+class RecipeMachine(Machine):
+    def __init__(self, *place):
+        super().__init__(*place)
+        self.path = self.file("app.db")
+        self.env = {**self.member_variables(), "APP_DB": self.path,
                     "PATH": os.path.dirname(tool.DUST) + ":/usr/bin:/bin"}
-        self.folder.mkdir()
 
     def start(self, line):
-        line = line.replace("/srv/app", str(self.folder)).replace("dust run", "exec dust run")
-        return Process(self.box, ["env", "--chdir", str(self.folder), "sh", "-c", line], self.env, self.folder.name)
+        return self.spawn("sh", "-c", line.replace("/srv/app", str(self.folder)).replace("dust run", "exec dust run"))
 
 
 @pytest.fixture
 def machines(box):
-    binds = [address() for _ in range(3)]
-    return [Machine(box, name, bind, ",".join(binds)) for name, bind in zip("abc", binds)]
+    with Site(box, "abc", RecipeMachine) as site:
+        yield site
 
 
 # It writes for longer than a lease, so it needs a majority throughout.

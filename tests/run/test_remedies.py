@@ -19,9 +19,9 @@ import pytest
 
 import old_release
 from cluster import DUST, ROOT, SLOW, Late, Process, free_port, wait_until
+from process_tree import kill_tree
 from programs import said
-from remedy_site import Machine, Site, make_database
-from sync_machines import kill_tree
+from remedy_site import RemedyMachine, RemedySite, make_database
 from test_in_container import CONTAINER
 
 TABLE = {}
@@ -32,8 +32,8 @@ FILES = "--files uploads"
 
 @dataclass
 class Remedy:
-    asked: Machine  # its doctor has the finding
-    on: Machine | None = None  # where the command is typed, if that is elsewhere
+    asked: RemedyMachine  # its doctor has the finding
+    on: RemedyMachine | None = None  # where the command is typed, if that is elsewhere
     says: str = ""
     before: Callable = lambda: None
     after: Callable = lambda: None
@@ -154,7 +154,7 @@ def wrong_key(site):
 
 @row("keys_differ")
 def one_key_more(site):
-    m = site.start().add()
+    m = site.start().add_machine()
     m.key.write_text(m.key.read_text() + new_key())
     m.start("--role standby")
     m.await_ready()
@@ -178,7 +178,7 @@ def wholly_new_key(site):
 
 @row("voters", 2)
 def two_voters(site):
-    new = site.start().add()
+    new = site.start().add_machine()
     new.data.rmdir()
     return Remedy(site[0], new, says="--keyfile /", blanks={"HOST:PORT": new.address},
                   before=(lambda: None) if site.is_directory else new.data.mkdir)
@@ -186,18 +186,18 @@ def two_voters(site):
 
 @row("versions")
 def an_older_member(site):
-    old = site.start().add()
+    old = site.start().add_machine()
     old.use(old_release.built("0.3.0", "dust"))
     old.start()
     old.await_ready()
-    return Remedy(site[0], old, says="--keyfile /", before=lambda: (old.stop_last(), old.use(DUST)))
+    return Remedy(site[0], old, says="--keyfile /", before=lambda: (old.stop(), old.use(DUST)))
 
 
 # ---- databases ----
 
 def start_with_standby(site, faults_in=None):
     """The cluster goes on while the second machine is stopped."""
-    other = site.start().add()
+    other = site.start().add_machine()
     if faults_in:
         other.preload_faults(faults_in)
     if not site.is_served:
@@ -211,7 +211,7 @@ def damage_database(site, damage, **options):
     a, b = start_with_standby(site)
     site.add_database(a)
     site.check_rows()
-    b.stop_last()
+    b.stop()
     damage(b.data / "extra.db")
     b.start()
     b.await_ready()
@@ -341,7 +341,7 @@ def in_a_container(site):
     m.prefix = ["nsenter", "--target", str(container.pid), "--mount", "--root"]
     m.type("mv data/app.db /data && rmdir data && ln -s /data data")
     site.start()
-    return Remedy(m, after=lambda: (m.stop_last(), m.type("cp -a /data/. /volume && mount --bind /volume /data"),
+    return Remedy(m, after=lambda: (m.stop(), m.type("cp -a /data/. /volume && mount --bind /volume /data"),
                                     m.start()))
 
 
@@ -356,7 +356,7 @@ def leave_program_out(site, m):
 @row("program_not_running")
 def stopped_in_order(site):
     m, = site.start_programs().holder_first()
-    m.stop_last()
+    m.stop()
     if not site.is_served:
         m.serve()
     assert m.finds("program_not_running", "dust run --db")["level"] == "critical"
@@ -424,7 +424,7 @@ def other_flags(site):
     c.rerun(lock="ap")
     query = "SELECT name, count(*) FROM dust_starts WHERE state IN ('ready', 'running') GROUP BY 1"
     wait_until("it runs twice", lambda: c.attempt(f"dust ready --lock ap {site.path}").returncode == 0, every=1)
-    return Remedy(a, c, says="differ in --lock", before=c.stop_last,
+    return Remedy(a, c, says="differ in --lock", before=c.stop,
                   after=lambda: wait_until("all have one lock", lambda: a.sql(query) == [["app", 3]], every=1))
 
 
@@ -469,7 +469,7 @@ def written_without_dust(site):
     if site.is_served or not site.is_directory:
         site.start()
     if not site.is_served and not site.is_directory:
-        m.stop_last()
+        m.stop()
     m.run(db="data/*.db")
     site.holder_first()
     make_database(m.data / "extra.db")
@@ -581,7 +581,7 @@ def rare_uploads(site):
     wait_until("it uploads", lambda: m.sql("SELECT state FROM dust_archives") == [["uploading"]], every=1)
     wait_until("it lags", lambda: m.sql("UPDATE kept SET x = x + 1; SELECT lag_ms FROM dust_archives")[0][0] > 2000,
                every=1)
-    return Remedy(m, within_s=240, after=lambda: (m.stop_last(), m.start("--archive " + archive_of(m))))
+    return Remedy(m, within_s=240, after=lambda: (m.stop(), m.start("--archive " + archive_of(m))))
 
 
 # ---- the feed and the webhook ----
@@ -656,7 +656,7 @@ def row_too_large(site):
     m, = site
     mended = start_with_webhook(site, lambda size, _: 413 if size > 50000 else 200,
                                 "UPDATE kept SET x = randomblob(100000) WHERE rowid = 1")
-    return Remedy(m, after=lambda: (mended.set(), m.stop_last(), m.start(), m.await_ready(), await_feeds(m, 2)))
+    return Remedy(m, after=lambda: (mended.set(), m.stop(), m.start(), m.await_ready(), await_feeds(m, 2)))
 
 
 # ---- the tests ----
@@ -675,10 +675,10 @@ def test_remedy(box, name):
         pytest.skip("cannot mount a file system")
 
     def try_on(site):
-        with contextlib.closing(site):
+        with site:
             follow(site, check, make(site))
 
     box.make_key()
-    sites = [Site(box, machines, way, layout) for way in ("serve", "run") for layout in ("file", "directory")]
+    sites = [RemedySite(box, machines, way, layout) for way in ("serve", "run") for layout in ("file", "directory")]
     with concurrent.futures.ThreadPoolExecutor(len(sites)) as pool:
         list(pool.map(try_on, sites))

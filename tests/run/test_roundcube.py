@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import SLOW, address, free_port, wait_until
-from programs import is_running, signal_all, tree
-from test_recipes import Machine, recipe
+from cluster import SLOW, free_port, wait_until
+from machines import Site
+from process_tree import is_running
+from test_recipes import RecipeMachine, recipe
 
 ROUNDCUBE = "/var/lib/roundcube"
 MODULES = Path("/usr/lib/apache2/modules")
@@ -53,7 +54,7 @@ $config["des_key"] = "only-for-this-test-12345";
 """
 
 
-class Server(Machine):
+class Server(RecipeMachine):
     def launch(self, prepare):
         self.port = free_port()
         self.path = str(self.folder / "db/sqlite.db")
@@ -67,7 +68,7 @@ class Server(Machine):
         (self.folder / "defaults.inc.php").symlink_to("/etc/roundcube/defaults.inc.php")
         (self.folder / "db").mkdir()
         self.env.update(PATH=f"{self.folder}:{self.env['PATH']}", ROUNDCUBE_CONFIG_DIR=str(self.folder))
-        self.run = self.start(recipe("Roundcube").replace("/var/roundcube", "/srv/app").replace(" /docker", " docker"))
+        self.start(recipe("Roundcube").replace("/var/roundcube", "/srv/app").replace(" /docker", " docker"))
 
     def visit(self):
         """Returns the new session, or None if Apache does not run here."""
@@ -82,14 +83,6 @@ class Server(Machine):
             connection.close()
         assert answer.status == 200 and "rcmloginuser" in page and "DB Error" not in page, page
         return re.search(r"roundcube_sessid=(\w+)", answer.headers["Set-Cookie"])[1]
-
-    def processes(self):
-        while self.run.alive():
-            try:
-                return tree(self.run.pid)
-            except (FileNotFoundError, ProcessLookupError):  # a worker has just ended
-                pass
-        return []
 
     def reload(self):
         master = int((self.folder / "pid").read_text())
@@ -106,8 +99,7 @@ class Server(Machine):
 @pytest.mark.parametrize("prepare", [PREPARE, ""], ids=["created-by-root", "created-by-a-worker"])
 def test_it_survives_a_reload_and_a_kill(box, only_loopback, prepare):
     os.chmod(box.dir, 0o755)
-    binds = [address() for _ in range(3)]
-    servers = [Server(box, name, bind, ",".join(binds)) for name, bind in zip("abc", binds)]
+    servers = Site(box, "abc", Server)
     sessions = set()
 
     def use_holder():
@@ -119,14 +111,9 @@ def test_it_survives_a_reload_and_a_kill(box, only_loopback, prepare):
         wait_until("every member has the sessions", lambda: all(each.has(sessions) for each in servers), 60)
         return holder
 
-    for server in servers:
-        server.launch(prepare)
-    try:
-        first = use_holder()
-        signal_all(first.processes())
-        servers.remove(first)
+    with servers:
+        for server in servers:
+            server.launch(prepare)
+        servers.remove(use_holder().kill())
         second = use_holder()
         assert len(sessions) == 20 and tool.sql(second.path, "PRAGMA integrity_check") == [["ok"]]
-    finally:
-        for server in servers:
-            signal_all(server.processes())

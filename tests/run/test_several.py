@@ -8,7 +8,8 @@ import pytest
 
 import tool
 from cluster import PYTHON, Process, address, plain, scaled, wait_until
-from programs import dust_run, said, signal_all, through_view, tree
+from process_tree import signal_all, tree
+from programs import dust_run, said, through_view
 
 WAYS = pytest.mark.parametrize(
     "way", [[], ["--lock", "app"], ["--builtin-sqlite"], ["--builtin-sqlite", "--lock", "app"]],

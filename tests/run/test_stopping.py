@@ -11,7 +11,8 @@ import pytest
 import tool
 from cluster import PYTHON, Process, address, wait_until
 from deadline import within
-from programs import children, dust_run, said, signal_all, tree
+from process_tree import children, signal_all, tree
+from programs import dust_run, said
 from tool import DUST
 
 # It says how many signals came within a moment of the first.

@@ -14,14 +14,16 @@ import pytest
 import old_release
 import tool
 from cluster import LIB, PYTHON, SLOW, address, child_env, free_port, wait_until
-from programs import dust_run, is_running, said, signal_all
+from machines import Machine
+from process_tree import is_running, signal_all
+from programs import dust_run, said
 
 # A web server, which a file with its port's name controls: "sick" answers with 500, "hung" not at all, and "bad" exits.
 SERVER = """
 import http.server, os, pathlib, signal, sqlite3, sys
 path, port = sys.argv[1], sys.argv[2]
 mode = lambda: pathlib.Path(port).read_text()
-with open("starts", "a") as starts:
+with open("../starts", "a") as starts:
     print(port, os.getpid(), file=starts)
 if mode() == "bad":
     sys.exit(9)
@@ -47,23 +49,20 @@ PRELOAD = os.path.join(os.path.dirname(LIB), "tests", "libfaults_preload.so")
 FLUSH_MS_AT = 40  # tests/faults/preload.c
 
 
-class Machine:
-    def __init__(self, box, name):
-        self.box, self.address, self.port, self.http = box, address(), free_port(), address()
-        self.folder = box.path(name)
-        self.path = self.folder + "/app.db"
-        self.run = None
-        os.makedirs(self.folder, exist_ok=True)
+class WebMachine(Machine):
+    def __init__(self, *place):
+        super().__init__(*place)
+        self.path, self.port, self.http = self.file("app.db"), free_port(), address()
         self.set("well")
 
     def set(self, mode):
         Path(self.box.path("mode")).write_text(mode)
-        os.rename(self.box.path("mode"), self.box.path(str(self.port)))
+        os.rename(self.box.path("mode"), self.file(str(self.port)))
 
     def start(self, *flags, db=None, env=None):
         flags = [flag.format(port=self.port) for flag in flags]
-        self.run = dust_run(self.box, "--db", db or self.path, "--bind", self.address, "--http", self.http, *flags,
-                            "--", PYTHON, "-c", SERVER, self.path, str(self.port), env=env, name=self.folder)
+        self.spawn(tool.DUST, "run", "--db", db or self.path, *self.member_flags(), "--http", self.http, *flags, "--",
+                   PYTHON, "-c", SERVER, self.path, self.port, env=env)
         return self
 
     def is_ready(self):
@@ -93,12 +92,12 @@ def await_start(box, number):
 
 def three(box, *flags, first=None, db="app.db", env=lambda machine: None):
     """The first of them holds the lock."""
-    machines = [first or Machine(box, "a"), Machine(box, "b"), Machine(box, "c")]
+    machines = [first or WebMachine(box, "a"), WebMachine(box, "b"), WebMachine(box, "c")]
     for m in machines:
         join = ["--join", machines[0].address] if m is not machines[0] else []
-        m.start("--lock", "app", *join, *flags, db=m.folder + "/" + db, env=env(m))
+        m.start("--lock", "app", *join, *flags, db=m.file(db), env=env(m))
         if join:
-            said(m.run, "waiting for the lock app, which")
+            said(m.process, "waiting for the lock app, which")
         else:
             await_start(box, 1)
             wait_until("it is ready", lambda: os.path.exists(m.path) and m.is_ready())
@@ -107,7 +106,7 @@ def three(box, *flags, first=None, db="app.db", env=lambda machine: None):
 
 
 def all_are_up(machines):
-    return all(m.run.alive() for m in machines) and \
+    return all(m.process.alive() for m in machines) and \
         [m["state"] for m in tool.as_json("members", machines[0].path)] == ["up"] * 3
 
 
@@ -131,7 +130,7 @@ def test_a_copy_that_fails_its_check_is_replaced(box, fault, flags):
 
 
 def test_the_probe_follows_the_check_and_a_short_failure_stops_nothing(box):
-    m = Machine(box, "a")
+    m = WebMachine(box, "a")
     m.set("sick")
     m.start("--lock", "app", *URL)
     await_start(box, 1)
@@ -158,14 +157,14 @@ def test_the_log_says_once_why_a_check_has_not_passed_yet(box):
 
 @pytest.mark.sanitize
 def test_without_a_lock_it_is_restarted_in_place_and_its_own_exit_passes_through(box):
-    m = Machine(box, "a").start("--health", "grep well {port} || exec sleep 100")
-    said(m.run, "passes its health check")
+    m = WebMachine(box, "a").start("--health", "grep well {port} || exec sleep 100")
+    said(m.process, "passes its health check")
     m.set("other")
-    said(m.run, "the command did not end within 5 s")
-    said(m.run, "starting the program again in 1 s")
+    said(m.process, "the command did not end within 5 s")
+    said(m.process, "starting the program again in 1 s")
     _, pid = await_start(box, 2)
     signal_all([pid], signal.SIGUSR1)
-    assert m.run.end() == -signal.SIGUSR1
+    assert m.process.end() == -signal.SIGUSR1
 
 
 def test_a_crash_and_a_bad_release_cost_no_member(box):
@@ -173,7 +172,7 @@ def test_a_crash_and_a_bad_release_cost_no_member(box):
     b.set("bad")
     c.set("bad")
     signal_all([await_start(box, 1)[1]], signal.SIGSEGV)
-    said(a.run, "the program was killed by SIGSEGV")
+    said(a.process, "the program was killed by SIGSEGV")
     assert await_start(box, 2)[0] != a.port
     wait_until("it is back on the one good machine", lambda: starts(box)[1:] and starts(box)[-1][0] == a.port, 60)
     wait_until("it is ready", a.is_ready)
@@ -247,21 +246,21 @@ def test_a_transaction_that_grows_is_no_hang_and_one_that_stands_still_is(box, w
 @pytest.mark.parametrize("lock", [["--lock", "app"], []], ids=["lock", "no lock"])
 def test_it_ends_well_when_its_member_leaves(box, lock):
     first = box.member("first").create()
-    machines = [Machine(box, name).start("--join", first.address, "--restart", *URL, *lock) for name in "ab"]
+    machines = [WebMachine(box, name).start("--join", first.address, "--restart", *URL, *lock) for name in "ab"]
     port, pid = await_start(box, 1)
     wait_until("all vote", lambda: first.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
     for m in sorted(machines, key=lambda m: m.port == port):
         tool.run("leave", m.path)
-        assert m.run.end() == 0
-        said(m.run, "stopping, because the member has left")
+        assert m.process.end() == 0
+        said(m.process, "stopping, because the member has left")
     assert not is_running(pid)
 
 
 # ---- a member on which the program cannot work ----
 
 def assert_it_moves(box, machines, reason):
-    said(machines[0].run, "passing the lock app on, because " + reason)
-    assert await_start(box, 2)[0] != machines[0].port and machines[0].run.alive()
+    said(machines[0].process, "passing the lock app on, because " + reason)
+    assert await_start(box, 2)[0] != machines[0].port and machines[0].process.alive()
 
 
 def assert_the_others_know(machines, cause):
@@ -270,9 +269,9 @@ def assert_the_others_know(machines, cause):
 
 
 def block_a_database(on, by):
-    with contextlib.closing(sqlite3.connect(on.folder + "/other.db")) as plain:
+    with contextlib.closing(sqlite3.connect(on.file("other.db"))) as plain:
         plain.execute("CREATE TABLE own(x)")
-    tool.run("sql", "CREATE TABLE t(x)", by.folder + "/other.db")
+    tool.run("sql", "CREATE TABLE t(x)", by.file("other.db"))
 
 
 def test_the_lock_leaves_a_blocked_database_and_is_not_moved_there(box):
@@ -313,7 +312,7 @@ def test_but_it_is_not_given_up_again_for_members_whose_program_fails(box):
 
 def test_the_lock_leaves_a_full_disk(box, small_disk):
     folder = small_disk("a", 64, 1)
-    machines = three(box, first=Machine(box, "a"))
+    machines = three(box, first=WebMachine(box, "a"))
     free = os.statvfs(folder)
     with open(folder + "/more", "wb") as file:
         os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_frsize - (1 << 20))
@@ -323,12 +322,12 @@ def test_the_lock_leaves_a_full_disk(box, small_disk):
 
 def test_the_lock_leaves_a_slow_disk(box):
     def env(m):
-        Path(m.folder + ".control").write_bytes(bytes(4096))
+        Path(f"{m.folder}.control").write_bytes(bytes(4096))
         return {"LD_PRELOAD": ":".join(filter(None, [os.environ.get("DUST_PRELOAD"), PRELOAD])),
-                "FAULTS_DIR": m.folder + "/", "FAULTS_CONTROL": m.folder + ".control"}
+                "FAULTS_DIR": f"{m.folder}/", "FAULTS_CONTROL": f"{m.folder}.control"}
 
     machines = three(box, *URL, env=env)
-    with open(machines[0].folder + ".control", "r+b") as file:
+    with open(f"{machines[0].folder}.control", "r+b") as file:
         os.pwrite(file.fileno(), struct.pack("<i", 400), FLUSH_MS_AT)
     wait_until("the lock moves", lambda: starts(box)[1:], 60)
     assert_it_moves(box, machines, "the disk is slow")

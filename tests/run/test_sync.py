@@ -7,8 +7,9 @@ import pytest
 
 import tool
 from cluster import PYTHON, SLOW, Process, SqlError, address, wait_until
-from programs import signal_all
-from sync_machines import FILES, Machine, Machines, describe
+from process_tree import signal_all
+from programs import said
+from sync_machines import FILES, SyncSite, describe
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
 NO_OVERRIDE = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
@@ -31,7 +32,7 @@ def in_store(machine, query):
 
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 def test_the_next_copy_finds_every_kind_of_change(box, way):
-    machines = Machines(box)
+    machines = SyncSite(box)
     holder = machines.start(*FILES, *way, prefix=NO_OVERRIDE)
     for step in STEPS:
         machines.besides(holder)[0].await_files_of(holder)
@@ -47,7 +48,7 @@ def test_the_next_copy_finds_every_kind_of_change(box, way):
 
 @AS_ROOT
 def test_owners_are_kept_and_setuid_is_not(box):
-    machines = Machines(box, 2)
+    machines = SyncSite(box, 2)
     holder = machines.start(*FILES)
     holder.shell("mkdir d; echo 1 > d/f; ln -s f d/l; chown -hR 1234:2345 d; chmod 2750 d")
     standby, = machines.besides(holder)
@@ -58,7 +59,7 @@ def test_owners_are_kept_and_setuid_is_not(box):
 
 
 def test_several_directories_and_exclusions_from_variables(box):
-    machines = Machines(box, 2, db="data/app.db")
+    machines = SyncSite(box, 2, db="data/app.db")
     holder = machines.start(env={"DUST_FILES": "data/up:more/", "DUST_FILES_EXCLUDE": "*.log:data/up/cache/:x/tmp"})
     holder.shell("mkdir -p up/cache up/x/tmp ../more/cache; touch other up/a.log up/cache/f up/x/tmp/f ../more/cache/f")
     holder.commit()
@@ -71,7 +72,7 @@ def test_several_directories_and_exclusions_from_variables(box):
 
 
 def test_edits_on_a_standby_and_a_returning_holder_are_set_aside(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     holder = machines.start(*FILES)
     holder.shell("mkdir d; echo 1 > d/f; echo 2 > g")
     standby = machines.besides(holder)[0]
@@ -89,7 +90,7 @@ def test_edits_on_a_standby_and_a_returning_holder_are_set_aside(box):
 
 
 def test_a_directory_that_became_a_file_just_before_a_crash_comes_back_whole(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start(*FILES)
     holder.shell("mkdir -p d/e; echo 1 > d/e/f")
     holder.commit()
@@ -102,7 +103,7 @@ def test_a_directory_that_became_a_file_just_before_a_crash_comes_back_whole(box
 
 
 def test_an_edit_while_the_only_member_is_stopped_is_kept(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start(*FILES)
     holder.shell("echo 1 > settings; echo 2 > upload")
     holder.stop()
@@ -114,7 +115,7 @@ def test_an_edit_while_the_only_member_is_stopped_is_kept(box):
 
 @pytest.mark.parametrize("damage", ["echo junk > .member-dust/files-app.manifest", "rm .member-dust/files-app.man*"])
 def test_a_lost_manifest_loses_nothing(box, damage):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start(*FILES)
     holder.shell("echo 1 > f")
     holder.stop()
@@ -124,7 +125,7 @@ def test_a_lost_manifest_loses_nothing(box, damage):
 
 
 def test_a_file_that_a_power_loss_has_emptied_comes_back(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start(*FILES)
     holder.shell("echo 1 > f")
     holder.stop()
@@ -135,7 +136,7 @@ def test_a_file_that_a_power_loss_has_emptied_comes_back(box):
 
 
 def test_no_row_leads_outside(box):
-    machines = Machines(box, 2)
+    machines = SyncSite(box, 2)
     holder = machines.start(*FILES, "--files-exclude", "private")
     holder.shell("ln -s .. up; echo 1 > f")
     holder.commit()
@@ -156,14 +157,14 @@ def test_no_row_leads_outside(box):
 # ---- the first start, and other flags ----
 
 def test_the_machine_with_files_goes_first(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     (machines[2].data / "f").write_text("mine")
     assert machines.start(*FILES) is machines[2]
     machines[0].await_files_of(machines[2])
 
 
 def test_equal_machines_set_nothing_aside(box):
-    machines = Machines(box, 2)
+    machines = SyncSite(box, 2)
     for machine in machines:
         (machine.data / "small").write_text("same")
         (machine.data / "large").write_text("".join(map(str, range(2_000_000))))
@@ -173,12 +174,12 @@ def test_equal_machines_set_nothing_aside(box):
 
 
 def test_differing_machines_wait_for_a_choice(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     for machine in machines:
         (machine.data / "same").write_text("same")
         (machine.data / "f").write_text(machine.name)
         machine.start(*FILES)
-    advice = machines[1].says("the machines have different files").split("`")[1].split()
+    advice = said(machines[1].run, "the machines have different files").split("`")[1].split()
     assert not any(m.starts() for m in machines)
     tool.run(*advice[1:])
     assert machines.next_holder() is machines[1]
@@ -188,19 +189,19 @@ def test_differing_machines_wait_for_a_choice(box):
 
 
 def test_a_full_machine_that_joins_an_empty_one_wins(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     first = machines.start(*FILES)
-    machines.append(Machine(box, "full", ["--db", "data/*.db", "--bind", address(), "--join", machines.addresses[0]]))
-    (machines[1].data / "f").write_text("mine")
-    machines[1].start(*FILES)
-    assert machines.next_holder() is machines[1]
-    first.await_files_of(machines[1])
+    full = machines.add("full")
+    (full.data / "f").write_text("mine")
+    full.start(*FILES, "--join", first.address)
+    assert machines.next_holder() is full
+    first.await_files_of(full)
     assert (first.data / "f").read_text() == "mine"
 
 
 @pytest.mark.parametrize("db", ["data/*.db", "data/app.db"])
 def test_the_store_of_a_former_cluster_undoes_nothing(box, db):
-    machines = Machines(box, 1, db)
+    machines = SyncSite(box, 1, db)
     holder = machines.start(*FILES)
     holder.shell("echo 1 > edited; echo 2 > deleted")
     holder.stop()
@@ -222,7 +223,7 @@ def roll(machines, holder, *flags):
 
 
 def test_the_flags_are_switched_one_member_at_a_time(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     holder = machines.start()
     for n, flags in enumerate([FILES, (*FILES, "--files-exclude", "*.log"), (), FILES], 1):
         holder.shell(f"rm -f old*; touch old{n} kept{n} x.log")
@@ -234,7 +235,7 @@ def test_the_flags_are_switched_one_member_at_a_time(box):
 
 
 def test_a_member_without_the_flag_does_not_get_the_lock(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     holder = machines.start(*FILES)
     forgetful, other = machines.besides(holder)
     forgetful.stop()
@@ -245,7 +246,7 @@ def test_a_member_without_the_flag_does_not_get_the_lock(box):
 
 
 def test_a_member_that_runs_no_program_is_not_waited_for(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start()
     holder.shell("touch f")
     os.mkdir(box.path("witness"))
@@ -272,24 +273,24 @@ def test_bad_flags(box, flags, text):
 # ---- failures ----
 
 def test_an_unreadable_file_fails_the_commit_and_the_first_start(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines[0]
     (holder.data / "secret").touch(0)
     holder.start(*FILES, prefix=NO_OVERRIDE)
-    assert holder.run.p.wait(60 * SLOW) == 1 and "--files-exclude" in holder.says("secret: Permission denied")
+    assert holder.run.p.wait(60 * SLOW) == 1 and "--files-exclude" in said(holder.run, "secret: Permission denied")
     (holder.data / "secret").unlink()
     machines.start(*FILES, prefix=NO_OVERRIDE)
     holder.shell("echo 1 > other; umask 777; echo 2 > secret")
     with pytest.raises(SqlError):
         holder.commit()
-    holder.says("secret: Permission denied")
+    said(holder.run, "secret: Permission denied")
     holder.shell("chmod 600 secret")
     holder.commit()
     assert holder.run.sql("SELECT count(*) FROM t") == [(1,)] and in_store(holder, "SELECT bytes FROM state") == [[4]]
 
 
 def test_a_directory_that_is_moved_away_is_written_again(box):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start("--files", "data/up")
     holder.shell("echo 1 > up/f")
     holder.commit()
@@ -301,7 +302,7 @@ def test_a_directory_that_is_moved_away_is_written_again(box):
 
 @AS_ROOT
 def test_root_does_not_follow_a_users_link_in_place_of_the_directory(box):
-    holder = Machines(box, 1).start("--files", "data/up")
+    holder = SyncSite(box, 1).start("--files", "data/up")
     holder.run.freeze()
     subprocess.run("mkdir ../private; touch ../private/f; rmdir up; ln -s ../private up; chown -h 1234 up",
                    shell=True, cwd=holder.data, check=True)
@@ -313,7 +314,7 @@ def test_root_does_not_follow_a_users_link_in_place_of_the_directory(box):
 
 
 def test_a_dropped_store_is_filled_again(box):
-    machines = Machines(box, 2)
+    machines = SyncSite(box, 2)
     holder = machines.start(*FILES)
     holder.shell("echo 1 > f")
     machines.besides(holder)[0].await_files_of(holder)
@@ -325,13 +326,13 @@ def test_a_dropped_store_is_filled_again(box):
 
 
 def test_a_second_lock_cannot_have_the_same_directory(box):
-    holder = Machines(box, 1).start(*FILES)
+    holder = SyncSite(box, 1).start(*FILES)
     said = tool.run("run", "--db", "data/*.db", "--lock", "job", *FILES, "--", "true", cwd=holder.folder, code=1)
     assert "replicates the files in" in said
 
 
 def test_an_overflow_of_the_queue(box):
-    machines = Machines(box, 2)
+    machines = SyncSite(box, 2)
     holder = machines.start(*FILES, "--election", "5000")
     holder.shell("mkdir d; echo 1 > d/f; echo 2 > g")
     holder.commit()
@@ -360,7 +361,7 @@ BUSY = {
 
 @pytest.mark.parametrize("kind", BUSY)
 def test_a_file_that_is_written_without_pause_fails_no_commit(box, kind):
-    holder = Machines(box, 1).start(*FILES)
+    holder = SyncSite(box, 1).start(*FILES)
     code = f"import os\nlog = open('log', 'ab', 0); state = os.open('state', 66)\nfor i in range(10 ** 7): {BUSY[kind]}"
     with subprocess.Popen([PYTHON, "-c", code], cwd=holder.data) as writer:
         try:
@@ -374,7 +375,7 @@ def test_a_file_that_is_written_without_pause_fails_no_commit(box, kind):
 
 
 def test_a_large_file_that_is_still_open_is_waited_for(box):
-    holder = Machines(box, 1).start(*FILES)
+    holder = SyncSite(box, 1).start(*FILES)
     with open(holder.data / "video", "wb", 0) as file:
         for n in range(1, 4):
             file.write(os.urandom(4_500_000))
@@ -383,7 +384,7 @@ def test_a_large_file_that_is_still_open_is_waited_for(box):
 
 
 def test_a_file_over_the_limit_is_stored_meanwhile_or_named(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     holder = machines.start(*FILES, "--files-max", "100K")
     holder.shell("head -c 3000000 /dev/urandom > video")
     machines.besides(holder)[0].await_files_of(holder)
@@ -391,7 +392,7 @@ def test_a_file_over_the_limit_is_stored_meanwhile_or_named(box):
     holder.commit()
     holder.kill()
     successor = machines.next_holder()
-    assert "--files-max" in successor.says("huge is missing or incomplete")
+    assert "--files-max" in said(successor.run, "huge is missing or incomplete")
     assert (successor.data / "film").read_bytes() == (holder.data / "film").read_bytes()
     tool.run("files", "forget", str(successor.data))
     assert in_store(successor, "SELECT * FROM unstored") == []

@@ -15,11 +15,10 @@ from pathlib import Path
 
 import pytest
 
-import tool
 from applications import Gitea, answers, call
-from cluster import LIB, ROOT, SLOW, scaled, wait_until
-from sync_machines import kill_tree
-from test_applications import NOBODY, Machine
+from cluster import ROOT, SLOW, scaled, wait_until
+from machines import Site, share_programs
+from test_applications import NOBODY, ApplicationMachine
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
 
@@ -84,7 +83,7 @@ class GiteaWithFiles(Gitea):
         listed = {row["uuid"]: int(Path(row["name"]).stem) for row in call(machine.port, ASSETS)}
         assert set(self.uploads[self.attach]) <= set(listed)
         assert [key for key, n in listed.items() if download(machine.port, "/attachments/" + key) != content(n)] == []
-        repository = machine.folder + "/data/repositories/ann/notes.git"
+        repository = machine.file("data/repositories/ann/notes.git")
         git(repository, "fsck", "--full", "--strict")
         assert set(self.uploads[self.push]) <= set(git(repository, "show-ref").splitlines())
 
@@ -141,16 +140,12 @@ def machines(box, only_loopback, request):
     if program is None:
         pytest.skip("Orthanc is not installed (tools/dev/install-orthanc)" if request.param is Orthanc else
                     "gitea is not installed (tools/dev/fetch-conda)")
-    os.mkdir(box.path("bin"))  # the user may be unable to reach the build
-    for file in [program, tool.DUST, *Path(LIB).parent.glob("libdust*.so")]:
-        shutil.copy(file, box.path("bin"))
-    machines = [Machine(box, name, application) for name in "abc"]
-    for machine in machines:
-        machine.front, machine.flags = machine.back, ["--files", "data", *application.flags]
-    subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", box.dir], check=True)
-    yield machines
-    for process in box.processes:
-        kill_tree(process)
+    share_programs(box, program)
+    with Site(box, "abc", ApplicationMachine, application=application) as machines:
+        for machine in machines:
+            machine.flags = ["--files", "data", *application.flags]
+        subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", box.dir], check=True)
+        yield machines
 
 
 def await_holder(machines):
@@ -174,7 +169,7 @@ def kill_during_uploads(holder, numbers, chance):
             goal = len(acknowledged) + (1 if upload.__name__ == "push" else chance.randrange(1, 25))
             wait_until(f"{upload.__name__} succeeds", lambda: len(acknowledged) >= goal, 120)
     finally:
-        kill_tree(holder.run)
+        holder.kill()
         has_ended.set()
         for client in clients:
             client.join()
@@ -183,13 +178,13 @@ def kill_during_uploads(holder, numbers, chance):
 def test_every_acknowledged_upload_survives_a_kill(machines):
     application, numbers = machines[0].application, itertools.count(1)
     for machine in machines:
-        machine.start(machines)
+        machine.start()
     holder = await_holder(machines)
     application.prepare(holder)
     for n in range(1, scaled(2) + 1):
         kill_during_uploads(holder, numbers, random.Random(n))
         former, holder = holder, await_holder(machines)
         application.check(holder)
-        former.start(machines)
+        former.start()
         print(f"{application.program}, kill {n}, {former.name} to {holder.name}: all whole of",
               {upload.__name__: len(acknowledged) for upload, acknowledged in application.uploads.items()}, flush=True)

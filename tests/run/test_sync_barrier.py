@@ -9,7 +9,7 @@ import pytest
 
 import tool
 from cluster import wait_until
-from sync_machines import FILES, Machines, slow_watcher
+from sync_machines import FILES, SyncSite, slow_watcher
 
 WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 INSERT = "INSERT INTO t VALUES(1);"
@@ -17,7 +17,7 @@ SIZES = "SELECT substr(CAST(path AS TEXT), 10) AS name, size FROM entry WHERE mo
 
 
 def start(box, *flags):
-    return Machines(box, 1).start(*FILES, *flags, env=slow_watcher(box))
+    return SyncSite(box, 1).start(*FILES, *flags, env=slow_watcher(box))
 
 
 def stored(holder):

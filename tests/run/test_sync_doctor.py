@@ -8,7 +8,7 @@ import pytest
 
 import tool
 from cluster import SqlError, wait_until
-from sync_machines import FILES, Machines
+from sync_machines import FILES, SyncSite
 from test_sync import NO_OVERRIDE
 
 
@@ -31,7 +31,7 @@ def status(machine):
 
 
 def test_a_choice_and_the_files_that_it_sets_aside(box):
-    chosen, other = machines = Machines(box, 2)
+    chosen, other = machines = SyncSite(box, 2)
     for machine in machines:
         for n in range(12):
             (machine.data / f"file {n}").write_text(machine.name)
@@ -56,7 +56,7 @@ def test_a_choice_and_the_files_that_it_sets_aside(box):
 
 @pytest.mark.parametrize("flags", [FILES, (*FILES, "--files", "more")], ids=["one", "two"])
 def test_the_costliest_file_and_its_exclusion(box, flags):
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start(*flags)
     for _ in range(64):
         holder.shell("echo line >> 'busy [1]*'")
@@ -72,7 +72,7 @@ def test_the_costliest_file_and_its_exclusion(box, flags):
 
 
 def test_a_large_file_that_is_not_stored_yet_and_then_never(box):
-    machines = Machines(box)
+    machines = SyncSite(box)
     holder = machines.start(*FILES)
     holder.shell("truncate -s 40G ../huge; mv ../huge huge")
     holder.commit()
@@ -91,12 +91,12 @@ def test_a_large_file_that_is_not_stored_yet_and_then_never(box):
 
 
 def test_the_variables_are_not_reported_as_unknown(box):
-    holder = Machines(box, 1).start(env={"DUST_FILES": "data", "DUST_FILES_EXCLUDE": "log", "DUST_FILES_MAX": "1M"})
+    holder = SyncSite(box, 1).start(env={"DUST_FILES": "data", "DUST_FILES_EXCLUDE": "log", "DUST_FILES_MAX": "1M"})
     assert [line for line in holder.run.stderr if "has no effect" in line] == []
 
 
 def test_a_holder_that_cannot_store_a_file(box):
-    holder = Machines(box, 1).start(*FILES, prefix=NO_OVERRIDE)
+    holder = SyncSite(box, 1).start(*FILES, prefix=NO_OVERRIDE)
     holder.shell("umask 777; echo 1 > secret")
     with pytest.raises(SqlError):
         holder.commit()
@@ -108,7 +108,7 @@ def test_a_holder_that_cannot_store_a_file(box):
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 def test_the_flag_for_files_that_are_not_replicated(box, way):
     script = "mkdir -p a/up a/other '../b c'; for f in a/up/f a/other/g '../b c/f' top; do echo 1 > \"$f\"; done"
-    machines = Machines(box, 1)
+    machines = SyncSite(box, 1)
     holder = machines.start(*way)
     holder.shell(script)
     assert "files" not in status(holder)

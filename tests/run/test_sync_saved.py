@@ -9,7 +9,7 @@ import pytest
 import tool
 from cluster import SLOW, address, child_env
 from static_left_out import is_static
-from sync_machines import FILES, Machines, describe
+from sync_machines import FILES, SyncSite, describe
 
 STORE = ".dust.app.files"
 EACH_DB = pytest.mark.parametrize("db", ["data/*.db", "data/app.db"], ids=["pattern", "single"])
@@ -32,7 +32,7 @@ class Lost:
     """A member with an archive and some files."""
 
     def __init__(self, box, db):
-        self.machines = Machines(box, 1, db)
+        self.machines = SyncSite(box, 1, db)
         self.m = m = self.machines[0]
         (m.folder / "archive").mkdir()
         self.url = f"file://{m.folder}/archive"
@@ -158,7 +158,7 @@ def test_nothing_is_overwritten_or_written_outside(box):
 
 @EACH_DB
 def test_a_backup_has_the_file_of_each_row_while_both_are_replaced(box, db):
-    m = Machines(box, 1, db).start(*FILES)
+    m = SyncSite(box, 1, db).start(*FILES)
     m.shell("echo > 1")
     m.commit()
     m.run.py("""
@@ -184,6 +184,6 @@ def test_three_machines_begin_with_a_backup_on_one(box, db):
     dust("backup", box.path("out"), lost.m.data)
     lost.m.stop()
     shutil.rmtree(lost.m.folder)
-    lost.machines = Machines(box, 3, db)
+    lost.machines = SyncSite(box, 3, db)
     shutil.copytree(box.path("out"), lost.machines[2].data, symlinks=True, dirs_exist_ok=True)
     lost.start_again()

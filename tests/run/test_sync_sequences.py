@@ -5,7 +5,7 @@ import pytest
 
 import seeds
 from cluster import wait_until
-from sync_machines import Machines
+from sync_machines import SyncSite
 from sync_sequences import DISK_MB, FAULTS, NAMES, resize, run_seed
 
 
@@ -19,7 +19,7 @@ def test_each_copy_finds_a_state_that_the_promise_allows(box, small_disk, seed, 
 
 def test_a_standby_without_room_for_the_files_declines_the_lock(box, small_disk):
     """Its databases are on another disk, so it still votes."""
-    machines = Machines(box)
+    machines = SyncSite(box)
     for machine in machines:
         os.remove(small_disk(machine.name + "/uploads", 1, 1) + "/filler")
     holder = machines.start("--files", "uploads")

@@ -7,7 +7,7 @@ import pytest
 
 import tool
 from cluster import address, wait_until
-from sync_machines import FILES, Machines
+from sync_machines import FILES, SyncSite
 
 STORE = ".dust.app.files"
 EACH_DB = pytest.mark.parametrize("db", ["data/*.db", "data/app.db"], ids=["pattern", "single"])
@@ -16,7 +16,7 @@ EACH_DB = pytest.mark.parametrize("db", ["data/*.db", "data/app.db"], ids=["patt
 @EACH_DB
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 def test_the_program_neither_sees_nor_changes_the_store(box, db, way):
-    holder = Machines(box, 1, db).start(*FILES, *way)
+    holder = SyncSite(box, 1, db).start(*FILES, *way)
     store = str(holder.data / STORE)
     before = tool.sql(store, "SELECT id FROM state")
     (holder.data / ".set-aside-dust").mkdir()
@@ -38,7 +38,7 @@ def test_the_program_neither_sees_nor_changes_the_store(box, db, way):
 
 @EACH_DB
 def test_the_feed_and_http_leave_the_store_out(box, db):
-    machines, web = Machines(box, 1, db), address()
+    machines, web = SyncSite(box, 1, db), address()
     holder = machines.start(*FILES)
     holder.shell("head -c 2000000 /dev/urandom > before")
     holder.stop()
@@ -62,7 +62,7 @@ def test_the_feed_and_http_leave_the_store_out(box, db):
 
 @EACH_DB
 def test_a_new_disk_and_a_refetch_bring_the_files_in_a_private_store(box, db):
-    machines = Machines(box, 3, db)
+    machines = SyncSite(box, 3, db)
     holder = machines.start(*FILES)
     holder.shell("echo 1 > first")
     holder.commit()

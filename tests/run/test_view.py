@@ -5,7 +5,8 @@ import time
 import pytest
 
 from cluster import LIB, address, plain, scaled, wait_until
-from programs import dust_run, run_and_kill, said, signal_all, through_view
+from process_tree import signal_all
+from programs import dust_run, run_and_kill, said, through_view
 
 MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"

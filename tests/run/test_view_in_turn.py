@@ -10,8 +10,9 @@ import pytest
 import old_release
 import tool
 from cluster import ROOT, free_port, scaled, wait_until
-from programs import said, signal_all, through_view, tree
-from sites import agree, sites
+from directories import agree, directories
+from process_tree import signal_all, tree
+from programs import said, through_view
 
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
 from faults import Network  # noqa: E402
@@ -109,7 +110,7 @@ def test_a_view_that_has_taken_over_from_its_host_process(box, members):
 
 
 def test_an_added_database(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     a.sql("CREATE TABLE t(x)")
     a.use("tenant.db", conn="tenant").sql("CREATE TABLE t(x)", conn="tenant")
     agree(a, b, c)
@@ -117,7 +118,7 @@ def test_an_added_database(box):
 
 
 def test_a_database_that_wakes_knows_of_the_view(box):
-    a, b, c = sites(box)
+    a, b, c = directories(box)
     a.use("tenant.db", conn="tenant").sql("CREATE TABLE t(x)", conn="tenant")
     agree(a, b, c)
     program = view(box, c.file("tenant.db"))

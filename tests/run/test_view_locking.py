@@ -6,7 +6,8 @@ import pytest
 
 import static_sqlite
 from cluster import PYTHON, SLOW, Worker, address, child_env, plain, scaled, wait_until
-from programs import run_and_kill, said, signal_all, through_view
+from process_tree import signal_all
+from programs import run_and_kill, said, through_view
 from tool import DUST, sql
 
 LOAD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "mixed_load.py")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster import PYTHON
-from programs import tree
+from process_tree import tree
 from test_file_calls import PATTERN, WAYS, Three, alone, rows, shell, without_dust
 from test_handover import as_nobody
 from test_opens import build

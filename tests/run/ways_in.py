@@ -3,14 +3,13 @@
 A machine is given options by their names in the reference, and passes them on in one of its `forms`.
 """
 import json
-import os
 import urllib.error
 import urllib.parse
 import urllib.request
 
 import tool
-from cluster import LIB, PYTHON, SLOW, Dead, Process, SqlError, Worker, address, wait_until
-from programs import is_running, signal_all, tree
+from cluster import LIB, PYTHON, SLOW, Dead, SqlError, address, wait_until
+from machines import Machine
 
 APP = "app.db"
 SERVICES = ["archive", "archive_interval", "changes", "webhook"]
@@ -45,30 +44,14 @@ def as_variables(options):
     return {"DUST_" + name.upper(): "1" if value is True else str(value) for name, value in options.items()}
 
 
-def family(pid):
-    """A thread or a child may end while they are listed."""
-    while is_running(pid):
-        try:
-            return tree(pid)
-        except (FileNotFoundError, ProcessLookupError):
-            pass
-    return []
-
-
-class Machine:
+class WayIn(Machine):
     forms = ()
 
     def __init__(self, box, name, shape, form=None, **options):
-        self.box, self.name, self.shape, self.form = box, name, shape, form or self.forms[0]
-        self.dir = os.path.realpath(box.path(name))
-        self.member = self.file(APP) if shape == "file" else self.dir + "/"
-        self.address = address()
+        super().__init__(box, name)
+        self.shape, self.form = shape, form or self.forms[0]
+        self.member = self.file(APP) if shape == "file" else f"{self.folder}/"
         self.options = {"bind": self.address, **options}
-        self.processes = []
-        os.makedirs(self.dir, exist_ok=True)
-
-    def file(self, name):
-        return os.path.join(self.dir, name)
 
     def command_line(self, options):
         """The flags and the variables for the `dust` command."""
@@ -77,10 +60,7 @@ class Machine:
 
     def serve(self, options, *more):
         flags, env = self.command_line(options)
-        self.processes.append(Process(self.box, [tool.DUST, "serve", self.member, *flags, *more], env, self.name))
-
-    def log(self):
-        return "".join(line for process in self.processes for line in process.stderr)
+        self.spawn(tool.DUST, "serve", self.member, *flags, *more, env=env)
 
     def has_ended(self):
         ended = [process for process in self.processes if not process.alive()]
@@ -101,15 +81,6 @@ class Machine:
             raise Refused(self.log())
         return self
 
-    def kill(self):
-        """All of its processes at once."""
-        pids = [pid for process in self.processes if process.alive() for pid in family(process.pid)]
-        signal_all(pids)
-        wait_until(f"{self.name} is gone", lambda: not any(map(is_running, pids)))
-        for process in self.processes:
-            process.p.wait()
-        self.processes = []
-
     def id(self):
         return int(tool.status(self.member)["id"])
 
@@ -117,13 +88,12 @@ class Machine:
         return [json.loads(line) for line in tool.run("changes", self.member).splitlines()]
 
 
-class Program(Machine):
+class Program(WayIn):
     """An application that opens the files. Each operation has a connection of its own."""
 
     def run_program(self, prefix=(), env=None, parameters=None):
         self.parameters = parameters or {}
-        self.program = Worker(self.box, self.name, load=False, prefix=prefix, env=env)
-        self.processes.append(self.program)
+        self.program = self.spawn_worker(*prefix, env=env)
         self.first_answer = self.program.start("py", code="")
 
     def run_under_dust(self, *more):
@@ -249,7 +219,7 @@ class Extension(Program):
         self.call(f"dust_rename('{old}', '{new}')")
 
 
-class Http(Machine):
+class Http(WayIn):
     """A client of `dust serve --http`. It asks for a level in each request, if there is a parameter for that level."""
 
     forms = ("flag", "variable")

@@ -7,8 +7,8 @@ from typing import Any
 from cluster import Box, Worker, address, wait_until
 
 
-class Site(Worker):
-    def __init__(self, box: Box, name: str, join: "Site | None" = None, pattern: str = "*.db",
+class Directory(Worker):
+    def __init__(self, box: Box, name: str, join: "Directory | None" = None, pattern: str = "*.db",
                  env: dict[str, str] | None = None, prefix: Sequence[str] = ()) -> None:
         self.dir = os.path.realpath(box.path(name))
         self.address = address()
@@ -23,7 +23,7 @@ class Site(Worker):
     def file(self, name: str) -> str:
         return os.path.join(self.dir, name)
 
-    def use(self, name: str, conn: str = "main", **args: Any) -> "Site":
+    def use(self, name: str, conn: str = "main", **args: Any) -> "Directory":
         self.open(self.file(name), conn=conn, **args)
         return self
 
@@ -35,7 +35,7 @@ class Site(Worker):
         finally:
             self.close("once")
 
-    def restart(self, name: str = "first.db") -> "Site":
+    def restart(self, name: str = "first.db") -> "Directory":
         assert not self.alive()
         Worker.__init__(self, self.box, self.name, env=self.env, prefix=self.prefix)
         return self.use(name)
@@ -63,13 +63,13 @@ class Site(Worker):
         wait_until("a compacted log", is_compacted, timeout=120)
 
 
-def sites(box: Box, n: int = 3, **args: Any) -> list[Site]:
+def directories(box: Box, n: int = 3, **args: Any) -> list[Directory]:
     """n members whose first database is first.db."""
-    first = Site(box, "a", **args).use("first.db")
-    return [first] + [Site(box, name, join=first, **args).use("first.db") for name in "bcde"[:n - 1]]
+    first = Directory(box, "a", **args).use("first.db")
+    return [first] + [Directory(box, name, join=first, **args).use("first.db") for name in "bcde"[:n - 1]]
 
 
-def agree(*members: Site) -> dict[str, str]:
+def agree(*members: Directory) -> dict[str, str]:
     """Waits until all list the same databases with the same heads, and have their pages."""
     def is_settled() -> bool:
         heads = [m.heads() for m in members]
