@@ -14,7 +14,7 @@ import time
 from dataclasses import replace
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-sys.dont_write_bytecode = True
+sys.dont_write_bytecode = sys.pycache_prefix is None  # leave no __pycache__ in the tree
 
 from cluster import Box, Dead, Late  # noqa: E402
 from file_comparison import Comparison, Disagreement  # noqa: E402
