@@ -8,14 +8,14 @@ connections closed, exit handlers run.
 A command: {"id": N, "cmd": NAME, "conn": CONNECTION, ...its arguments}. Those that exist are the functions do_NAME.
 bytes travel as {"hex": "..."}.
 """
-import json
 import os
 import queue
 import sqlite3
 import sys
 import threading
 import time
-import traceback
+
+import quick_json as json
 
 out_lock = threading.Lock()
 conns = {}
@@ -44,13 +44,20 @@ def unpack(v):
     return v
 
 
+def places(traceback):
+    """Importing the module traceback would take longer than most commands do."""
+    while traceback is not None:
+        yield "%s:%s" % (traceback.tb_frame.f_code.co_filename, traceback.tb_lineno)
+        traceback = traceback.tb_next
+
+
 def error_of(e):
     return {
         "type": type(e).__name__,
         "code": getattr(e, "sqlite_errorcode", None),
         "name": getattr(e, "sqlite_errorname", None),
         "text": str(e),
-        "trace": traceback.format_exc(limit=3),
+        "trace": list(places(e.__traceback__)),
     }
 
 
