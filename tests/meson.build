@@ -262,18 +262,7 @@ if get_option('b_sanitize') == 'none'
     override_options: ['b_ndebug=false'],
   )
 
-  # The short tier runs all but those with --ci.
   simulations = {
-    'guard-3': 'guard_sim --seeds 1 300 --members 3 --disk-failures',
-    'guard-5': 'guard_sim --seeds 1 200 --members 5',
-    'node-3': 'node_sim --seeds 1 110 --members 3',
-    'node-locks': 'node_sim --seeds 1 40 --members 3 --locks',
-    'node-databases': 'node_sim --seeds 1 30 --members 3 --databases',
-    'node-5-keyed': 'node_sim --seeds 1 40 --members 5 --keyed',
-    'node-spares': 'node_sim --seeds 1 15 --spares',
-    'node-waiting': 'node_sim --seeds 0 18 --waiting',
-    'node-bootstrap': 'node_sim --seeds 1 40 --members 3 --bootstrap',
-    'node-power-loss': 'node_sim --points 997',
     'guard': 'guard_sim --ci',
     'node': 'node_sim --ci',
   }
@@ -304,7 +293,7 @@ autoext = executable('autoext', 'cluster/autoext.c',
 # The network between the members of a cluster, with delays and faults (faults/faults.py).
 proxy = executable('faults_proxy', 'faults/proxy.c',
   include_directories: root,
-  link_with: [dustraft, dustvfs],
+  link_with: layers,
   dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
 )
 

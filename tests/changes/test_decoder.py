@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import seeds
-from cluster import LIB, SCALE
+from cluster import LIB
 from random_writes import STEPS, STEPS_ALONE, Writer, create_database
 from row_consumers import check_consumer, declared_key, reported_key
 from row_oracle import (Change, State, connect, exact, expected_changes, is_untouched, json_value, read_state,
@@ -156,20 +156,21 @@ def test_a_sample_of_random_transactions(tmp_path: Path) -> None:
 
 
 def check_1000_random_transactions(tmp_path: Path, first_seed: int) -> None:
+    is_sanitized = "DUST_PRELOAD" in os.environ
+    count = 62 if is_sanitized else 250
     drawn = [seeds.draw(seed) for seed in range(first_seed, first_seed + 4)]
-    done = sum((check_random_transactions(tmp_path, seed, int(250 * SCALE)) for seed in drawn), collections.Counter())
+    done = sum((check_random_transactions(tmp_path, seed, count) for seed in drawn), collections.Counter())
     counts = {name: done[name] for name in ["transactions", "row_changes", "schema_changes", "vacuum", *KINDS]}
     print(f"none wrong: {counts}")
-    assert done["row_changes"] > done["transactions"] and (all(counts.values()) or SCALE < 1)
+    assert done["row_changes"] > done["transactions"] and (all(counts.values()) or is_sanitized)
 
 
-@pytest.mark.parametrize("first_seed", range(0, 16, 4))
-def test_4000_random_transactions(tmp_path: Path, first_seed: int) -> None:
-    check_1000_random_transactions(tmp_path, first_seed)
+def test_1000_random_transactions(tmp_path: Path) -> None:
+    check_1000_random_transactions(tmp_path, 0)
 
 
-@pytest.mark.parametrize("first_seed", range(16, 80, 4))
-def test_16000_more_random_transactions(tmp_path: Path, first_seed: int) -> None:
+@pytest.mark.parametrize("first_seed", range(4, 80, 4))
+def test_19000_more_random_transactions(tmp_path: Path, first_seed: int) -> None:
     check_1000_random_transactions(tmp_path, first_seed)
 
 

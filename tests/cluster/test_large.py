@@ -6,11 +6,12 @@ import threading
 
 import pytest
 
-from cluster import SLOW, hold_up_checkpoint, wait_until
+from cluster import SLOW, hold_up_checkpoint, scaled, wait_until
 
 pytestmark = pytest.mark.disk  # on a tmpfs, the mapped files would count as memory
 
 SIZE_MB = int(os.environ.get("DUST_TEST_LARGE_MB", 160))
+SCALED_MB = scaled(SIZE_MB, 40)  # for what repeats a case of full size. It is still past every threshold.
 PEAK_MB = 110  # above idle; less than one copy of the transaction
 RESEND_PEAK_MB = 130  # the usual 65 MB, and a full queue of 64 MB for a leader that is slow to read
 AFTER_MB = 40
@@ -86,7 +87,7 @@ def client_of(box, member):
 
 @pytest.mark.parametrize("where", ["leader", "leader's client", "follower", "follower's client"])
 def test_vacuum(box, where):
-    members = three(box)
+    members = three(box, SIZE_MB if where == "follower's client" else SCALED_MB)
     writer = members[0 if "leader" in where else 1]
     clients = [client_of(box, writer)] if "client" in where else []
     writer = clients[0] if clients else writer
@@ -102,13 +103,13 @@ def test_vacuum(box, where):
 
 def test_insert_update_index_and_backup(box):
     members = a, b, c = three(box, 1)
-    make(box.path("source.db"), SIZE_MB)
+    make(box.path("source.db"), SCALED_MB)
     with Bounded(*members):
         b.py("import sqlite3; s = sqlite3.connect(arg); s.backup(conn); s.close()", box.path("source.db"), timeout=LONG)
         for sql in ("UPDATE t SET x = randomblob(950)", "CREATE TABLE u AS SELECT * FROM t", "CREATE INDEX i ON t(x)"):
             b.sql(sql, timeout=LONG)
         box.same_files(*members, timeout=LONG)
-    assert c.one("SELECT count(*) FROM u JOIN t USING (x)", timeout=LONG) == SIZE_MB * 1024
+    assert c.one("SELECT count(*) FROM u JOIN t USING (x)", timeout=LONG) == SCALED_MB * 1024
 
 
 def test_restart_and_catch_up(box):

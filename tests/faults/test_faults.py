@@ -30,20 +30,20 @@ def run(fixed_seed, seconds, members, sqlite, *flags):
 @pytest.mark.sanitize
 @pytest.mark.parametrize("members", [3, 5])
 def test_mixed(members):
-    seconds = scaled(60, 60) if members == 3 else scaled(30, 20)
-    sqlite = "old,current" if members == 3 else "debian"  # the short tier runs five members, and fetches nothing
+    seconds = scaled(60, 60) if members == 3 else scaled(30, 30)
+    sqlite = "old,current" if members == 3 else "debian"
     view = run({3: 1, 5: 3}[members], seconds, members, sqlite)["view"]
     assert all(counts["operations"] > 0 for counts in view.values()), view
 
 
 @pytest.mark.sanitize
 def test_several_databases():
-    done = run(4, scaled(40, 30), 3, "debian", "--databases", "3")["databases"]
+    done = run(4, scaled(40, 40), 3, "debian", "--databases", "3")["databases"]
     assert all(done[kind] > 0 for kind in ("commits in d1.db", "commits in steady/d2.db", "dropped", "created again")), done
 
 
 def test_a_server_that_hangs_and_crashes():
-    server = run(2, scaled(40, 30), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
+    server = run(2, scaled(40, 40), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
     assert server["copies"] > 1 and server["acknowledged"] > 0, server
 
 
@@ -52,5 +52,5 @@ def test_the_doctor_warns_if_no_copy_could_follow():
 
 
 def test_everything():
-    done = run(6, scaled(40, 30), 3, "debian", "--everything")["everything"]
+    done = run(6, scaled(40, 40), 3, "debian", "--everything")["everything"]
     assert all(done[kind] > 0 for kind in ("requests by HTTP", "changes from the feed", "changes from the webhook")), done

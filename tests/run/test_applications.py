@@ -18,7 +18,7 @@ import pytest
 
 import tool
 from applications import Gitea, MediaWiki, Rails, Temporal
-from cluster import ROOT, free_port, wait_until
+from cluster import ROOT, SCALE, free_port, wait_until
 from machines import Machine, Site, share_programs
 from process_tree import is_running, signal_all
 
@@ -194,36 +194,51 @@ def site(box, only_loopback, request):
         yield site
 
 
-def test_it_survives_a_kill_a_pause_and_a_cut(site):
-    first = site.start()
-
+def kill(site, former):
+    """Like the other faults, it returns the next copy once the former one's machine is back."""
     since = time.monotonic()
-    first.machine.kill()
-    second = site.await_successor(first, "killed", since)
-    first.machine.start()
-    site.await_waiting(first.machine, second)
+    former.machine.kill()
+    successor = site.await_successor(former, "killed", since)
+    former.machine.start()
+    site.await_waiting(former.machine, successor)
+    return successor
 
+
+def pause(site, former):
     since = time.monotonic()
-    foreground, launcher, *application = second.machine.pids()
+    foreground, launcher, *application = former.machine.pids()
     signal_all([foreground, launcher, *application], signal.SIGSTOP)
-    third = site.await_successor(second, "paused", since)
+    successor = site.await_successor(former, "paused", since)
     time.sleep(max(0, since + PAUSE_S - time.monotonic()))
     resumed = time.monotonic()
     signal_all([foreground, *application], signal.SIGCONT)  # without the launcher, only the fence stops it
     wait_until("the former copy is asked three times, or gives up",
-               lambda: site.ended(second, resumed)[2:] or not is_running(second.pid), 120)
+               lambda: site.ended(former, resumed)[2:] or not is_running(former.pid), 120)
     signal_all([launcher], signal.SIGCONT)
-    site.await_waiting(second.machine, third)
-    site.await_writes(third)
+    site.await_waiting(former.machine, successor)
+    site.await_writes(successor)
+    return successor
 
+
+def cut(site, former):
     since = time.monotonic()
-    site.link(third.machine, "cut")
-    fourth = site.await_successor(third, "cut off", since)
-    site.link(third.machine, "open")
-    site.await_waiting(third.machine, fourth)
-    site.await_writes(fourth)
+    site.link(former.machine, "cut")
+    successor = site.await_successor(former, "cut off", since)
+    site.link(former.machine, "open")
+    site.await_waiting(former.machine, successor)
+    site.await_writes(successor)
+    return successor
 
-    site.check()
+
+def test_it_survives_a_kill_a_pause_and_a_cut(site):
+    """If DUST_SCALE is below 1, only Gitea meets every fault."""
+    faults = [kill, pause, cut]
+    if SCALE < 1:
+        faults = {Temporal: [cut], MediaWiki: [pause], Rails: [kill]}.get(type(site.application), faults)
+    copy = site.start()
+    for fault in faults:
+        copy = fault(site, copy)
+    site.check(has_late_requests=pause in faults)
 
 
 @pytest.mark.parametrize("site", [Gitea], indirect=True, ids=["gitea"])

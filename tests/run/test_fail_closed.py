@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from cluster import PYTHON, SLOW, address, child_env, plain
+from pairs import scaled_pairs
 from programs import through_view
 from tool import DUST, sql
 
@@ -33,8 +34,7 @@ def data(box):
     return os.path.realpath(box.path("data"))
 
 
-@pytest.mark.parametrize("span", ["once", "for good"])
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.parametrize("mode, span", scaled_pairs(["wal", "delete"], ["once", "for good"]))
 def test_a_writer_that_is_hidden_at_each_call(box, mode, span):
     member = box.member("a").create()
     member.script("CREATE TABLE t(value, pad); CREATE INDEX by_pad ON t(pad); INSERT INTO t VALUES(0, 0)")

@@ -7,6 +7,7 @@ import pytest
 
 import static_sqlite
 from cluster import Worker
+from pairs import scaled_pairs
 
 WRITER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "killed_writer.py")
 ROWS = 6  # of a page each, which is more than the writer's cache holds
@@ -70,8 +71,7 @@ def kill_at_each_call(box, age, mode, moment):
     assert {"write", "pwrite64"} & set(writer["calls"][reports[0]:reports[1]]), "the cache spills"
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
-@pytest.mark.parametrize("age", static_sqlite.AGES)
+@pytest.mark.parametrize("age, mode", scaled_pairs(static_sqlite.AGES, ["delete", "wal"]))
 def test_a_kill_at_each_call(box, age, mode):
     """The three moments run side by side, because each mostly waits for the view to notice a death."""
     with ThreadPoolExecutor(3) as pool:

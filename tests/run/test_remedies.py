@@ -1,8 +1,8 @@
 """Each finding of the doctor is produced, and its remedy is followed as it is printed.
 
 A row of the table makes the trouble, and says what the advice leaves to the operator, such as freeing space. It runs on
-four sites at once: a file and a directory, under `dust serve` and `dust run`. Afterwards the finding must be gone, and
-every member must have all rows."""
+four sites at once: a file and a directory, under `dust serve` and `dust run`. A smaller DUST_SCALE leaves two, which
+still cover both of each. Afterwards the finding must be gone, and every member must have all rows."""
 import concurrent.futures
 import contextlib
 import http.server
@@ -19,6 +19,7 @@ import pytest
 
 import old_release
 from cluster import DUST, ROOT, SLOW, Late, Process, free_port, wait_until
+from pairs import scaled_pairs
 from process_tree import kill_tree
 from programs import said
 from remedy_site import RemedyMachine, RemedySite, make_database
@@ -679,6 +680,7 @@ def test_remedy(box, name):
             follow(site, check, make(site))
 
     box.make_key()
-    sites = [RemedySite(box, machines, way, layout) for way in ("serve", "run") for layout in ("file", "directory")]
+    layouts = ["file", "directory"] if list(TABLE).index(name) % 2 else ["directory", "file"]
+    sites = [RemedySite(box, machines, way, layout) for way, layout in scaled_pairs(["serve", "run"], layouts)]
     with concurrent.futures.ThreadPoolExecutor(len(sites)) as pool:
         list(pool.map(try_on, sites))

@@ -181,7 +181,7 @@ def test_every_acknowledged_upload_survives_a_kill(machines):
         machine.start()
     holder = await_holder(machines)
     application.prepare(holder)
-    for n in range(1, scaled(2) + 1):
+    for n in range(1, scaled(2, 2) + 1):
         kill_during_uploads(holder, numbers, random.Random(n))
         former, holder = holder, await_holder(machines)
         application.check(holder)

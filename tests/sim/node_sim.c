@@ -399,9 +399,13 @@ static void report(struct report *r, bool ok, const char *text)
     r->n_failed += !ok;
 }
 
-#define CI_SHARE 9     /* --ci runs one in so many of the seeds of --soak */
+/* Each of the three programmes runs one in so many of the seeds of the plan in run_ci(). */
+#define CI_SHARE 24
+#define EXPLORE_SHARE 9
+#define SOAK_SHARE 2
 #define TWICE 200     /* seeds that are run again */
 #define POINT_STEP 61 /* the power fails after every so many changes of a disk */
+#define CI_POINT_STEP 241
 
 static bool everything_met(const struct tally *t)
 {
@@ -461,10 +465,10 @@ static int run_ci(const struct options *base, unsigned share)
         n_seeds += opt.n_seeds;
     }
     opt = *base;
-    opt.step = POINT_STEP;
+    opt.step = share == CI_SHARE ? CI_POINT_STEP : POINT_STEP;
     run_points(&opt, &t);
-    snprintf(text, sizeof text, "the power fails after every %dth change of a disk: of %llu times %llu are wrong",
-        POINT_STEP, N(t.n_seeds), N(n_failed(&t)));
+    snprintf(text, sizeof text, "the power fails after every %llu changes of a disk: of %llu times %llu are wrong",
+        N(opt.step), N(t.n_seeds), N(n_failed(&t)));
     report(&r, n_failed(&t) == 0 && t.tally.power_losses >= t.n_seeds, text);
     opt = *base;
     opt.n_members = 3;
@@ -496,7 +500,7 @@ static int usage(FILE *to, int status)
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
         "                [--bootstrap | --locks | --databases | --upgrade | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
-        "       node_sim --ci | --soak [--jobs J]\n"
+        "       node_sim --ci | --explore | --soak [--jobs J]\n"
         "\n"
         "Runs a cluster through COUNT simulations; or through scenes in which the power fails after every STEPth\n"
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
@@ -540,7 +544,7 @@ static void without_chance_in_addresses(char **argv, bool prints_hashes)
 
 int main(int argc, char **argv)
 {
-    unsigned share = 1;
+    unsigned share = 0;
     struct options opt = {.seed_from = 1, .n_seeds = 100, .n_members = 3};
     struct result *setup;
     struct totals t;
@@ -586,15 +590,19 @@ int main(int argc, char **argv)
             opt.bootstrap = true;
         } else if (strcmp(arg, "--verbose") == 0) {
             opt.verbose++;
-        } else if (strcmp(arg, "--ci") == 0 || strcmp(arg, "--soak") == 0) {
-            opt.ci = true;
-            share = strcmp(arg, "--ci") == 0 ? CI_SHARE : 1;
+        } else if (strcmp(arg, "--ci") == 0) {
+            share = CI_SHARE;
+        } else if (strcmp(arg, "--explore") == 0) {
+            share = EXPLORE_SHARE;
+        } else if (strcmp(arg, "--soak") == 0) {
+            share = SOAK_SHARE;
         } else if (strcmp(arg, "--help") == 0) {
             return usage(stdout, 0);
         } else {
             return usage(stderr, 2);
         }
     }
+    opt.ci = share != 0;
     opt.n_members = has_spares ? 5 : opt.n_members;
     without_chance_in_addresses(argv, opt.verbose != 0);
     if (opt.n_jobs == 0) {

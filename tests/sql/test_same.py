@@ -3,8 +3,10 @@ import pytest
 
 import same
 import seeds
+from cluster import scaled
 
 
-@pytest.mark.parametrize("processes, seed", [(1, 12), (1, 14), (1, 16), (1, 18), (2, 0), (2, 1), (3, 2)])
+@pytest.mark.parametrize("processes, seed",
+                         [(1, 12), (2, 1), (3, 2), (1, 14), (1, 16), (1, 18), (2, 0)][:scaled(7, 3)])
 def test_same(box, processes, seed):
     same.Run(box, seeds.draw(seed), processes, restarts=2 if processes > 1 else 0).run(300)

@@ -216,11 +216,11 @@ def test_the_program_has_its_own_sqlite(m, age, journal):
     assert m.one("PRAGMA journal_mode") == journal
 
 
-@pytest.mark.parametrize("seed", [1, 5, 6, 12])
+@pytest.mark.parametrize("seed", [1, 5, 6, 12][:cluster.scaled(4)])
 def test_same(box, age, journal, seed):
     same.Run(box, seeds.draw(seed), view=age, journal_mode=journal).run(300)
 
 
-@pytest.mark.parametrize("processes, seed", [(2, 0), (2, 1), (3, 2), (3, 3)])
+@pytest.mark.parametrize("processes, seed", [(2, 1), (3, 2), (2, 0), (3, 3)][:cluster.scaled(4, 2)])
 def test_same_in_several_processes(box, age, processes, seed):
     same.Run(box, seeds.draw(seed), processes, restarts=2, view=age).run(300)

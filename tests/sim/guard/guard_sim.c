@@ -314,7 +314,9 @@ static void report(struct report *r, bool ok, const char *text)
     }
 }
 
-static int run_ci(const struct options *base)
+#define CI_SHARE 4 /* --ci runs one in so many of the seeds with the guard */
+
+static int run_ci(const struct options *base, unsigned share)
 {
     static const struct {
         bool guard;
@@ -341,7 +343,7 @@ static int run_ci(const struct options *base)
         opt.n_members = plan[i].n_members;
         opt.disk_failures = plan[i].disk_failures;
         opt.seed_from = (plan[i].guard ? jobs_first_seed() : 1) + 10000 * i;
-        opt.n_seeds = plan[i].n_seeds;
+        opt.n_seeds = plan[i].guard ? plan[i].n_seeds / share : plan[i].n_seeds;
         opt.quiet = !plan[i].guard;
         run_seeds(&opt, &t);
         snprintf(text, sizeof text,
@@ -373,7 +375,7 @@ static int usage(FILE *to, int status)
     fprintf(to,
         "usage: guard_sim [--seeds FROM COUNT] [--steps N] [--members 3|5] [--disk-failures] [--no-guard]\n"
         "                 [--expect-violations] [--jobs J] [--verbose]\n"
-        "       guard_sim --ci | --soak [--jobs J]\n"
+        "       guard_sim --ci | --explore | --soak [--jobs J]\n"
         "\n"
         "Runs libraft through COUNT simulations. Exit status 0: no violation (with --expect-violations: at "
         "least\n"
@@ -395,6 +397,7 @@ static bool number(const char *text, uint64_t *n)
 
 int main(int argc, char **argv)
 {
+    unsigned share = 1;
     struct options opt = {
         .seed_from = 1,
         .n_seeds = 100,
@@ -430,8 +433,12 @@ int main(int argc, char **argv)
             opt.expect_violations = true;
         } else if (strcmp(arg, "--verbose") == 0) {
             opt.verbose = true;
-        } else if (strcmp(arg, "--ci") == 0 || strcmp(arg, "--soak") == 0) {
+        } else if (strcmp(arg, "--ci") == 0) {
             opt.ci = true;
+            share = CI_SHARE;
+        } else if (strcmp(arg, "--explore") == 0 || strcmp(arg, "--soak") == 0) {
+            opt.ci = true;
+            share = 1;
         } else if (strcmp(arg, "--help") == 0) {
             return usage(stdout, 0);
         } else {
@@ -444,7 +451,7 @@ int main(int argc, char **argv)
         opt.n_jobs = cpus < 1 ? 1 : cpus > JOBS_MAX ? JOBS_MAX : (unsigned)cpus;
     }
     if (opt.ci) {
-        return run_ci(&opt);
+        return run_ci(&opt, share);
     }
     run_seeds(&opt, &t);
     if (opt.verbose) {

@@ -1040,6 +1040,15 @@ static void mark_image(struct bytes *c, uint8_t id)
 #define SHRINK "DELETE FROM t WHERE a % 4 <> 0; VACUUM"
 #define EQUAL "UPDATE t SET c = zeroblob(length(c)) WHERE a % 3 = 0"
 
+/* How many power losses to try at each point: `usual` times DUST_SCALE, and at least one of each of the four kinds. */
+static int scaled_rounds(int usual)
+{
+    const char *scale = getenv("DUST_SCALE");
+    int rounds = scale != NULL ? (int)(usual * strtod(scale, NULL)) : usual;
+
+    return rounds > 4 ? rounds : 4;
+}
+
 static void test_crashes(void **state)
 {
     static const struct {
@@ -1054,7 +1063,7 @@ static void test_crashes(void **state)
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
         struct bytes old = make_db(sizes[i].page_size, sizes[i].rows);
         char name[60];
-        int rounds = sizes[i].page_size > 4096 ? 4 : 12;
+        int rounds = scaled_rounds(sizes[i].page_size > 4096 ? 4 : 12);
 
         for (size_t k = 0; k < sizeof changes / sizeof *changes; k++) {
             struct bytes new = change_db(&old, changes[k].sql);
