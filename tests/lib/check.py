@@ -1,7 +1,8 @@
 """Builds dust and runs its tests; called by tools/check, which installs what every check needs.
 
 check_plan.py reads the arguments, check_tiers.py says which tier has which test, and check_schedule.py which tests run
-side by side. The later builds, the lint and the simulations get the processor time that the tests leave.
+side by side. If there are later builds, they and the lint get the processor time that the tests leave. So do
+the simulations.
 """
 import contextlib
 import json
@@ -33,6 +34,9 @@ from check_tiers import PYTHON_SUITES, TESTS
 
 RERUNS_MAX = 10  # more missed deadlines than that are no accident
 OUTPUTS_MAX, OUTPUT_LINES = 30, 100  # of failed tests
+SIMULATION_ARGS = {"explore": ["--explore"], "simulation": ["--soak"]}
+SHORT_TIER = ("This builds dust with assertions, and runs the quick linters and a sample of the tests.\n"
+              "It takes about five minutes on two cores. docs/testing.md describes the longer checks.")
 
 
 class Check:
@@ -76,7 +80,7 @@ class Check:
 
     def make(self, build: Build, is_background: bool = False) -> bool:
         """Whether the build can be tested."""
-        with self.step(f"{build.name}: build"):
+        with self.step(f"{build.name}: compiling in {build.path.name}/"):
             build.clear_logs()
             is_built = build.configure() and build.compile(self.targets(build), is_background)
         if not is_built:
@@ -88,6 +92,7 @@ class Check:
         return is_built
 
     def audit(self, build: Build) -> list[check_pytest.Case]:
+        say("checking that every test is in a tier")
         cases, errors = check_pytest.collect(build, PYTHON_SUITES)
         counts, result = check_audit.run(ROOT, build, cases)
         self.add(errors or [result])
@@ -96,8 +101,8 @@ class Check:
 
     def run_programs(self, build: Build, suite: str) -> None:
         if tests := self.programs(build, suite):
-            with self.step(f"{build.name}: {suite}"):
-                args = ["--soak"] if (suite, self.plan.tier) == ("sim", "soak") else []
+            with self.step(f"{build.name}: {len(tests)} {suite} programs"):
+                args = SIMULATION_ARGS.get(self.plan.tier, []) if suite == "sim" else []
                 self.add(check_meson.run(build, suite, tests, self.seed, args))
 
     def run_queue(self, build: Build, queue: str, tests: Sequence[str]) -> None:
@@ -148,9 +153,10 @@ class Check:
 
     def run_lint(self) -> None:
         with self.step("lint"):
-            if not self.plan.lint_files and "normal" not in self.plan.builds:  # the step "calls" compiles what it needs
-                Build.named("normal").configure()
-            self.results.append(check_lint.run(ROOT, [f"--tidy={self.plan.tidy}", *self.plan.lint_files]))
+            if not self.plan.lint_args and "assert" not in self.plan.builds:  # the step "calls" compiles what it needs
+                Build.named("assert").configure()
+            # Beside another user's load, a low priority would get no time at all. So the short tier does without.
+            self.results.append(check_lint.run(ROOT, self.plan.lint_args, is_background=len(self.builds) > 1))
 
     def run_debian13(self) -> None:
         result = Result("", "debian13")
@@ -187,14 +193,14 @@ class Check:
                     self.run_python(build)
                     self.run_programs(build, "unit")
                     self.run_programs(build, "fuzz")
+            if self.plan.tier in ("full", "short", "rest"):
+                self.run_failed_seeds(usable)
             for build, tests in self.quiet_tests:
                 self.run_queue(build, "quiet", tests)
             for job in jobs:
                 job.result()
         if self.plan.audit and not self.builds and self.make(build := Build.named("assert")):
             self.audit(build)
-        if self.plan.tier in ("full", "short", "rest"):
-            self.run_failed_seeds(usable)
         for build in usable:
             self.rerun_late_tests(build)
             self.add(build.reported())
@@ -218,6 +224,8 @@ def check(plan: check_plan.Plan, record: Record, is_recorded: bool) -> int:
     run = Check(plan, record.seed)
     if is_recorded:
         record.save(ROOT)
+    if plan.tier == "short":
+        print(SHORT_TIER, flush=True)
     if record.seed != 1:
         say(f"DUST_SEED={record.seed}")
     run.run()
@@ -229,7 +237,7 @@ def check(plan: check_plan.Plan, record: Record, is_recorded: bool) -> int:
     if is_recorded:
         record.save(ROOT)
     print(*run.steps, *check_results.time_tables(record.results, dearest=10), sep="\n")
-    if plan.tier == "soak":
+    if plan.has_new_seeds:
         print(*check_seeds.keep_failed(TESTS, record.results, record.seed), f"DUST_SEED={record.seed}", sep="\n")
     print(*check_results.last_lines(record.results), sep="\n", flush=True)
     return 1 if any(result.failures for result in record.results) else 0
@@ -249,7 +257,7 @@ def prepare(args: list[str]) -> tuple[check_plan.Plan, Record]:
         plan.narrow_to(last)
         return plan, Record(last.args, last.seed)
     plan = check_plan.parse(args)
-    text = os.environ.get("DUST_SEED") or str(random.randrange(1 << 20, 1 << 30) if plan.tier == "soak" else 1)
+    text = os.environ.get("DUST_SEED") or str(random.randrange(1 << 20, 1 << 30) if plan.has_new_seeds else 1)
     if not text.isdecimal() or int(text) == 0:
         raise check_plan.UsageError(f"DUST_SEED must be a positive number, not {text!r}")
     short = check_results.load(ROOT) if plan.tier == "rest" else None

@@ -1,4 +1,5 @@
-"""Compares the tests in the source files with those that the tiers run, so that none is forgotten."""
+"""Compares the tests in the source files with those that the tiers run, so that none is forgotten, and their
+times with the budget."""
 import ast
 import json
 import os
@@ -7,14 +8,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import check_meson
+import check_schedule
 import check_tiers
 from check_builds import Build
 from check_pytest import Case
 from check_results import Result
+from check_schedule import Times
 
 # tests/meson.build has only one of these, depending on the system's Raft library. debian13 runs the other one.
 FOR_ONE_RAFT_LIBRARY = ["tests/unit/cowsql/test_driver.c", "tests/unit/raft/test_second_copy.c"]
 SAMPLE_APPLICATION = "tests/packages/django_project"  # test_django.py has Django run its tests
+# For the sum of the recorded times of the full tier, in minutes. It keeps .ci/run under 45 minutes on two cores.
+BUDGET = Times(wall=400, processor=70)
+UNRECORDED_MAX = 50  # functions and programs
 
 
 def python_functions(root: Path) -> dict[str, str]:
@@ -32,8 +38,8 @@ def python_functions(root: Path) -> dict[str, str]:
 
 
 def _tiers_of(test: str, marks: Sequence[str] = ()) -> set[str]:
-    return {tier for tier in ("short", "full", "soak") for build in check_tiers.BUILD_SUITES
-            if check_tiers.runs(tier, build, test, marks)}
+    return {"soak" if tier in check_tiers.SOAK else tier for tier, builds in check_tiers.TIER_SUITES.items()
+            for build in builds if build != "compatibility" and check_tiers.runs(tier, build, test, marks)} - {"rest"}
 
 
 def audit_python(functions: Mapping[str, str], cases: Sequence[Case]) -> tuple[str, list[str]]:
@@ -52,12 +58,30 @@ def audit_python(functions: Mapping[str, str], cases: Sequence[Case]) -> tuple[s
         if place not in in_tier["full"] and place not in in_tier["soak"]:
             findings.append(f"{place}: {name} is in no tier. It must be in a file test_*.py of a suite that "
                             "tests/lib/check_tiers.py lists, and no later function may have its name")
-    for entry in [*check_tiers.smoke_list(), *check_tiers.SOAK_ONLY, *check_tiers.ON_RELEASE_BUILD]:
+    in_parts = [entry for part in check_tiers.SOAK.values() for entry in part.entries if entry.startswith("tests/")]
+    for entry in [*check_tiers.smoke_list(), *check_tiers.SOAK_ONLY, *check_tiers.ON_RELEASE_BUILD, *in_parts]:
         if not any(case.id.startswith(entry) and check_tiers.is_named(case.id, [entry]) for case in cases):
-            findings.append(f"{entry} is in tests/smoke.txt or tests/lib/check_tiers.py, but names no test")
+            findings.append(f"{entry} is in tests/smoke.txt, soak.ini or lib/check_tiers.py, but names no test")
     short, full, soak = (in_tier[tier] & set(functions) for tier in ("short", "full", "soak"))
     return (f"{len(functions)} Python test functions: {len(short)} in the short tier, {len(full)} in full, "
             f"{len(soak)} in soak, {len(soak - full)} only in soak"), findings
+
+
+def audit_times(tests: Sequence[str], times: Mapping[str, Times]) -> tuple[str, list[str]]:
+    """A line with the sum of the full tier's times, and the findings."""
+    keys = [check_schedule.key_of(build, test) for build in check_tiers.TIER_SUITES["full"] for test in tests
+            if check_tiers.runs("full", build, test)]
+    found = [times.get(key, check_schedule.UNRECORDED) for key in keys]
+    wall, processor = sum(each.wall for each in found) / 60, sum(each.processor for each in found) / 60
+    line = (f"the full tier's recorded times: {processor:.1f} processor minutes of a budget of {BUDGET.processor:g}, "
+            f"and {wall:.0f} wall minutes of {BUDGET.wall:g}")
+    findings = []
+    if processor > BUDGET.processor or wall > BUDGET.wall:
+        findings.append(f"{line}. Make the costliest tests cheaper; `tools/check times` lists them")
+    if len(unrecorded := set(keys) - set(times)) > UNRECORDED_MAX:
+        findings.append(f"tests/times.txt lacks {len(unrecorded)} tests, such as {min(unrecorded)}. "
+                        "Run their suites, and then `tools/check times`")
+    return line, findings
 
 
 def _sources_by_program(build: Build, root: Path) -> dict[str, list[str]]:
@@ -84,4 +108,6 @@ def run(root: Path, build: Build, cases: Sequence[Case]) -> tuple[str, Result]:
     tiers = [_tiers_of(test) for test in check_meson.programs(build)]
     short, full, soak = (sum(tier in found for found in tiers) for tier in ("short", "full", "soak"))
     counts += f"; {len(tiers)} programs: {short} in the short tier, {full} in full, {soak} in soak"
-    return counts, Result("", "tiers", passed=int(not findings), failures=findings)
+    tests = [*(case.id for case in cases), *check_meson.programs(build)]
+    cost, more = audit_times(tests, check_schedule.read_times(root / "tests/times.txt"))
+    return f"{counts}\n{cost}", Result("", "tiers", passed=int(not findings + more), failures=findings + more)

@@ -12,17 +12,19 @@ from check_results import Result
 
 ROOT = Path(__file__).resolve().parents[2]
 CORES = int(os.environ.get("DUST_CHECK_JOBS") or min(len(os.sched_getaffinity(0)), 8))
-# -O1 compiles in little more than half the time of -O2.
-WITH_ASSERTIONS = ["-Db_ndebug=false", "-Doptimization=1"]
+# -O1 compiles in little more than half the time of -O2. -g1 saves another sixth, and still gives a stack's lines.
+WITH_ASSERTIONS = ["-Db_ndebug=false", "-Doptimization=1", "-Ddebug=false", "-Dc_args=-g1"]
 SANITIZED = [*WITH_ASSERTIONS, "-Db_lundef=false", "-Dbench=false"]
 OPTIONS = {
     "normal": ["-Dwerror=true", "-Dtests=true"],
     "assert": [*WITH_ASSERTIONS, "-Dwerror=true"],
     "asan": [*SANITIZED, "-Db_sanitize=address,undefined"],
     "tsan": [*SANITIZED, "-Db_sanitize=thread"],
+    "compatibility": ["-Dtests=true"],
 }
 RUNTIMES = {"asan": "libasan.so", "tsan": "libtsan.so"}
-SANITIZER_SLOW, SANITIZER_SCALE = 4, 0.25  # DUST_SLOW and DUST_SCALE
+SANITIZER_SLOW = 4  # DUST_SLOW
+SCALE_WITH_ASSERTIONS = 0.25  # DUST_SCALE. The release build has the tests' full counts and sizes.
 
 # Linux shares the processors among sessions first, so a low priority has to be set for the session as well.
 LOWER_PRIORITY = "echo 19 2>/dev/null >/proc/self/autogroup; renice -n 19 -p $$ >/dev/null"
@@ -51,6 +53,16 @@ class Build:
         return Build(name, ROOT / ("build" if name == "normal" else f"build-{name}"))
 
     @property
+    def tests_root(self) -> Path:
+        """The tree with its Python tests."""
+        return self.path / "last-release" if self.name == "compatibility" else ROOT
+
+    @property
+    def scale(self) -> str:
+        has_assertions = WITH_ASSERTIONS[0] in OPTIONS[self.name]
+        return os.environ.get("DUST_SCALE", str(SCALE_WITH_ASSERTIONS if has_assertions else 1))
+
+    @property
     def logs(self) -> Path:
         return self.path / "check"
 
@@ -66,7 +78,10 @@ class Build:
 
     def configure(self) -> bool:
         options = OPTIONS[self.name]
+        if self.name == "compatibility" and not shell("dust_unpack_last_release", str(self.tests_root)):
+            return False
         if self.name == "assert":
+            self.path.mkdir(exist_ok=True)
             handler = self.path / "assertion_report.o"
             subprocess.run(["cc", "-c", "-fPIC", "-fvisibility=hidden", "-D_GNU_SOURCE", "-o", handler,
                             f'-DREPORT_FOLDER="{self.reports}"', ROOT / "tests/lib/assertion_report.c"], check=True)
@@ -94,6 +109,7 @@ class Build:
         """A unit test is a whole program, so its reports go to its output, and leaks count."""
         return {
             "CMOCKA_MESSAGE_OUTPUT": "TAP",
+            "DUST_SCALE": self.scale,
             "ASAN_OPTIONS": "exitcode=66",
             "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1:exitcode=66",
             "LSAN_OPTIONS": f"suppressions={ROOT}/tests/lsan.supp",
@@ -102,7 +118,7 @@ class Build:
 
     def python_environment(self) -> dict[str, str]:
         variables = {"DUST_LIB": str(self.path / "libdust.so"), "DUST_TMP": str(self.logs / "tmp"),
-                     "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1"}
+                     "DUST_SCALE": self.scale, "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1"}
         if self.name not in RUNTIMES:
             return variables
         runtime = subprocess.check_output(["gcc", "-print-file-name=" + RUNTIMES[self.name]], text=True)
@@ -111,7 +127,6 @@ class Build:
             **variables,
             "DUST_PRELOAD": os.path.realpath(runtime.strip()),
             "DUST_SLOW": str(SANITIZER_SLOW * float(os.environ.get("DUST_SLOW", 1))),
-            "DUST_SCALE": os.environ.get("DUST_SCALE", str(SANITIZER_SCALE)),
             # The host program's leaks are not dust's. `dust run` puts its own library before the sanitizer's, which is
             # harmless because it has no malloc.
             "ASAN_OPTIONS": f"detect_leaks=0:abort_on_error=0:verify_asan_link_order=0:exitcode=66:{log}",

@@ -1,4 +1,4 @@
-"""The step "debian13" of tools/check: runs tools/check on a copy of the tree in a fresh Debian 13 root."""
+"""The part "debian13" of the soak tier: runs tools/check on a copy of the tree in a fresh Debian 13 root."""
 import os
 import re
 import shutil
@@ -9,9 +9,8 @@ from pathlib import Path
 import fresh_root
 from check_results import Result, say
 
-WHOLE_SUITES = ["http", "archive"]
 # The arguments of each run of tools/check in the root, by the name of its log.
-RUNS = {"short": ["except", *WHOLE_SUITES], "suites": ["lint", "normal", *WHOLE_SUITES]}
+RUNS: dict[str, list[str]] = {"short": [], "suites": ["lint", "sim", "http", "archive"], "release": ["normal", "docs"]}
 RUN_LIMIT = "2h"
 TREE = "dust"  # the copy's folder in the root
 INHERITED = ["DUST_CHECK_JOBS", "DUST_SCALE", "http_proxy", "https_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY"]

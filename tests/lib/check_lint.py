@@ -11,13 +11,13 @@ from check_builds import in_background
 from check_results import Result
 
 
-def run(root: Path, args: list[str]) -> Result:
+def run(root: Path, args: list[str], is_background: bool = False) -> Result:
     """Prints the findings as they come. Each step of the lint counts as one test."""
     result = Result("", "lint")
     begun = time.monotonic()
-    command = in_background([sys.executable, "-B", str(root / "tools/dev/lint"), *args])
-    lint = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                            text=True, errors="replace")
+    command = [sys.executable, "-B", str(root / "tools/dev/lint"), *args]
+    lint = subprocess.Popen(in_background(command) if is_background else command, stdin=subprocess.DEVNULL,
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     assert lint.stdout is not None
     for line in lint.stdout:
         if step := re.match(r"SKIPPED ([a-z0-9-]+): (.*)", line):

@@ -1,28 +1,30 @@
 """Turns the arguments of tools/check into a plan: which builds, which suites, and how much of each."""
 import os
+import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import check_tiers
 from check_results import Record, suite_of
-from check_tiers import BUILD_SUITES, SUITES, TIER_SUITES
+from check_tiers import BUILD_SUITES, SOAK, SUITES, TIER_SUITES
+
+PARTS = [*SOAK, "analyzer", "debian13"]
 
 USAGE = f"""\
 usage: tools/check                        the short tier: the quick linters, and a sample of the tests
-       tools/check except SUITE ...       the short tier without the named suites
        tools/check full                   the lint, and every test once, with assertions and fixed seeds
        tools/check rest                   what full has beyond the short tier; .ci/run runs one after the other
-       tools/check soak                   sanitizers, new seeds, long simulations, the packages and debian13
+       tools/check soak PART              one part of what no landing waits for; run all before a release
        tools/check failed                 what failed in the last check of this tree
        tools/check times                  show the last check's times, and keep them in tests/times.txt
-       tools/check tiers                  count the tests of each tier, and find those that are in none
-       tools/check debian13               the lint, the short tier, http and archive in a fresh Debian 13 (needs root)
+       tools/check tiers                  count the tests of each tier, and compare their times with the budget
        tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
        tools/check [BUILD ...] [SUITE ...]
                                           the named suites, whole, on the named builds or on those that full uses
 
 builds: {" ".join(BUILD_SUITES)}
 suites: {" ".join(SUITES)}
+parts:  {textwrap.fill(" ".join(PARTS), 110, subsequent_indent=" " * 8, break_on_hyphens=False)}
 
 Installs missing packages with apt. The last line is "N passed, N failed, N skipped", and the exit status is 0 only if
 nothing failed. A skipped test fails unless this machine cannot run it. Logs are in check/ under each build folder.
@@ -36,13 +38,16 @@ class UsageError(Exception):
 @dataclass
 class Plan:
     builds: dict[str, list[str]]  # the suites to run on each build, in the order of the builds
-    tier: str = ""  # empty if the suites run whole
+    tier: str = ""  # or the part of the soak tier; empty if the suites run whole
     lint: bool = False
-    tidy: str = "yes"  # whether the lint has clang-tidy: "yes", "no" or "only"
     audit: bool = False  # see check_audit.py
     debian13: bool = False  # see check_debian13.py
-    lint_files: list[str] = field(default_factory=list)  # absolute paths; empty for the whole tree
+    lint_args: list[str] = field(default_factory=list)  # for tools/dev/lint: its flags, or absolute paths
     only: dict[str, list[str]] | None = None  # the tests of each build, if not all are to run
+
+    @property
+    def has_new_seeds(self) -> bool:
+        return self.tier in SOAK and self.tier != "compatibility"
 
     def includes(self, build: str, test: str, marks: Sequence[str] = ()) -> bool:
         if suite_of(test) not in self.builds.get(build, []):
@@ -66,17 +71,21 @@ class Plan:
         self.builds = {build: suites for build, suites in builds.items() if suites}
 
 
-def _tier(tier: str, without: Sequence[str] = ()) -> Plan:
-    builds = {build: [suite for suite in suites if suite not in without] for build, suites in TIER_SUITES[tier].items()}
-    tidy = {"short": "no", "rest": "only"}.get(tier, "yes")
-    return Plan({build: suites for build, suites in builds.items() if suites}, tier, lint=tier != "soak", tidy=tidy,
-                audit=tier in ("short", "full"), debian13=tier == "soak")
+def _tier(tier: str) -> Plan:
+    lint_args = {"short": ["--tidy=no"], "rest": ["--tidy=only", "--no-analyzer"], "full": ["--no-analyzer"]}
+    return Plan(TIER_SUITES[tier], tier, lint=True, lint_args=lint_args[tier], audit=tier != "rest")
+
+
+def _soak(args: Sequence[str]) -> Plan:
+    if len(args) != 1 or args[0] not in PARTS:
+        raise UsageError('"soak" must be followed by one of the parts below')
+    if args[0] == "analyzer":
+        return Plan({}, lint=True, lint_args=["--tidy=only"])
+    return Plan({}, debian13=True) if args[0] == "debian13" else Plan(TIER_SUITES[args[0]], args[0])
 
 
 def _usual_builds(suite: str) -> list[str]:
-    if suite in BUILD_SUITES["assert"]:
-        return ["assert"]
-    return ["normal", "asan"] if suite in BUILD_SUITES["asan"] else ["normal"]
+    return ["normal"] if suite == "packages" else ["assert", "asan"] if suite in ("unit", "fuzz") else ["assert"]
 
 
 def _whole_suites(builds: Sequence[str], suites: Sequence[str]) -> dict[str, list[str]]:
@@ -94,22 +103,20 @@ def _whole_suites(builds: Sequence[str], suites: Sequence[str]) -> dict[str, lis
 def parse(args: Sequence[str]) -> Plan:
     if not args:
         return _tier("short")
-    if args[0] == "except":
-        if len(args) == 1 or not set(args[1:]) <= set(SUITES):
-            raise UsageError('"except" must be followed by suites')
-        return _tier("short", without=args[1:])
-    for word in ("full", "rest", "soak", "failed", "times"):
+    if args[0] == "soak":
+        return _soak(args[1:])
+    for word in ("full", "rest", "failed", "times"):
         if word in args and len(args) > 1:
             raise UsageError(f'"{word}" takes no other argument')
-    if args[0] in ("full", "rest", "soak"):
+    if args[0] in ("full", "rest"):
         return _tier(args[0])
     builds = [arg for arg in args if arg in BUILD_SUITES]
     suites = [arg for arg in args if arg in SUITES]
-    files = [arg for arg in args if arg not in [*builds, *suites, "lint", "tiers", "debian13"]]
+    files = [arg for arg in args if arg not in [*builds, *suites, "lint", "tiers"]]
     for name in files:
         if "lint" not in args:
             raise UsageError(f"unknown argument: {name}")
         if not os.path.isfile(name):
             raise UsageError(f"no such file: {name}")
     return Plan(_whole_suites(builds, suites) if builds or suites else {}, lint="lint" in args, audit="tiers" in args,
-                debian13="debian13" in args, lint_files=[os.path.abspath(name) for name in files])
+                lint_args=[os.path.abspath(name) for name in files])

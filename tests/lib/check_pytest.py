@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import check_skips
-from check_builds import ROOT, Build
+from check_builds import Build
 from check_results import Result, say
 
 PYTEST = ["/usr/bin/python3", "-m", "pytest", "--tb=short", "-p", "no:cacheprovider"]
@@ -38,8 +38,8 @@ def collect(build: Build, suites: Sequence[str]) -> tuple[list[Case], list[Resul
     listing.unlink(missing_ok=True)
     argv = [*PYTEST, "--collect-only", "-qq", "-rEs", f"--list-into={listing}",
             *(f"tests/{suite}" for suite in suites)]
-    done = subprocess.run(argv, cwd=ROOT, env=_environment(build, 1), stdin=subprocess.DEVNULL, capture_output=True,
-                          text=True, errors="replace")
+    done = subprocess.run(argv, cwd=build.tests_root, env=_environment(build, 1), stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True, errors="replace")
     cases = [Case(**fields) for fields in json.loads(listing.read_text())] if listing.exists() else []
     errors = re.findall(r"^(?:ERROR|SKIPPED) .*", done.stdout, re.M)
     if done.returncode != 0 and not errors:
@@ -116,8 +116,9 @@ def run(build: Build, name: str, tests: Sequence[str], workers: int, seed: int) 
             "--max-worker-restart=0",  # a new worker would repeat the test that killed the old one
             "-o", "junit_logging=out-err", "-o", "junit_log_passing_tests=false",
             *sorted({test.partition("::")[0] for test in tests})]
-    with subprocess.Popen(_with_tmpfs(build, argv), cwd=ROOT, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, text=True, errors="replace", start_new_session=True) as process:
+    with subprocess.Popen(_with_tmpfs(build, argv), cwd=build.tests_root, env=env, stdin=subprocess.DEVNULL,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+                          start_new_session=True) as process:
         _follow(process, f"{build.name} {name}", log)
     results = list(read_report(build.name, report))
     missing = set(tests) - {result.test for result in results}

@@ -16,15 +16,14 @@ from typing import NamedTuple
 from check_builds import CORES
 from check_pytest import Case
 from check_results import Result, function_of
-from check_tiers import read_list
+from check_tiers import read_list, runs
 
-WORKERS = {"busy": 2 * CORES, "waiting": 2 * CORES, "quiet": CORES}
+WORKERS = {"busy": 2 * CORES, "waiting": 5 * CORES, "quiet": CORES}
 WAITING_SHARE_MAX = 0.2  # of one processor
-RECORDED_SECONDS_MIN = 1.5
 
-HEADER = f"""\
-# The wall and processor seconds of one case, for each test function that takes at least {RECORDED_SECONDS_MIN} s.
-# tools/check schedules by them (tests/lib/check_schedule.py). `tools/check times` writes those of the last check.
+HEADER = """\
+# The wall and processor seconds of one case, for each test function and program of the full tier. tools/check schedules
+# by them, and compares their sum with the budget. `tools/check times` writes those of the last check.
 """
 
 
@@ -41,18 +40,27 @@ def read_times(path: Path) -> dict[str, Times]:
     return {function: Times(float(wall), float(processor)) for wall, processor, function in rows}
 
 
+def key_of(build: str, test: str) -> str:
+    """A test's name in the table."""
+    return function_of(f"{build} {test}".removeprefix("assert "))
+
+
 def write_times(path: Path, results: Sequence[Result]) -> None:
-    """A function that has not passed on the build "assert" keeps its line, as long as its file exists."""
+    """A test that has not passed in this check keeps its line, unless its function has been removed."""
     cases = defaultdict(list)
     for result in results:
-        if result.build == "assert" and result.passed:
-            cases[function_of(result.test)].append(result)
-    times = {function: found for function, found in read_times(path).items()
-             if (path.parents[1] / function.partition("::")[0]).exists()}
-    for function, found in cases.items():
-        times[function] = Times(mean(r.wall_seconds for r in found), mean(r.processor_seconds for r in found))
-    path.write_text(HEADER + "".join(f"{wall:5.1f} {processor:5.1f} {function}\n" for function, (wall, processor)
-                                     in sorted(times.items()) if wall >= RECORDED_SECONDS_MIN))
+        if result.passed and runs("full", result.build, result.test):
+            cases[key_of(result.build, result.test)].append(result)
+    times = {key: found for key, found in read_times(path).items() if _is_defined(path.parents[1], key)}
+    for key, found in cases.items():
+        times[key] = Times(mean(r.wall_seconds for r in found), mean(r.processor_seconds for r in found))
+    path.write_text(HEADER + "".join(f"{wall:6.2f} {processor:6.2f} {key}\n"
+                                     for key, (wall, processor) in sorted(times.items())))
+
+
+def _is_defined(root: Path, key: str) -> bool:
+    file, _, function = key.split()[-1].partition("::")
+    return not function or ((root / file).exists() and function in (root / file).read_text())
 
 
 def queues(cases: Sequence[Case], times: Mapping[str, Times]) -> dict[str, list[str]]:

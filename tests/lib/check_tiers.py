@@ -1,7 +1,9 @@
 """Which tier runs which test on which build. A test is a pytest node id, or SUITE/NAME for a program."""
+import configparser
 import functools
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from check_results import suite_of
 
@@ -14,10 +16,11 @@ SUITES = PROGRAM_SUITES + PYTHON_SUITES
 
 # The suites that each build can run. The builds are made and tested in this order.
 BUILD_SUITES = {
-    "assert": [suite for suite in PYTHON_SUITES if suite != "packages"],
+    "assert": [suite for suite in SUITES if suite != "packages"],
     "normal": SUITES,
     "asan": ["unit", "fuzz", "sql", "cluster", "attach", "run", "http", "archive", "changes", "faults"],
     "tsan": ["unit", "fuzz", "cluster", "attach", "faults"],
+    "compatibility": ["sql", "command", "http", "changes"],  # as the last release had them
 }
 # Under a sanitizer, these suites run only their tests with the mark "sanitize".
 PARTLY_SANITIZED = ["cluster", "attach", "run", "faults"]
@@ -26,17 +29,20 @@ PARTLY_SANITIZED = ["cluster", "attach", "run", "faults"]
 SOAK_ONLY = {
     "tests/packages/": "It builds every package and boots an Arm machine, which takes more than an hour.",
     "tests/sql/test_through_view_old.py": "It repeats test_through_view.py with another version of SQLite.",
-    "tests/changes/test_decoder.py::test_16000_more_random_transactions":
-        "It repeats test_4000_random_transactions with more seeds, for eight minutes of processor time.",
+    "tests/changes/test_decoder.py::test_19000_more_random_transactions":
+        "It repeats test_1000_random_transactions with more seeds, for eight minutes of processor time.",
+    "tests/archive/test_worst_days.py::test_forty_more_sequences":
+        "It repeats test_ten_sequences with more seeds, for three minutes of processor time.",
 }
-# The Python tests that the short tier runs on the release build: the manual's examples, and the size of the stack,
+# The Python tests that a landing also runs on the release build: the manual's examples, and the size of the stack,
 # which depends on the compiler's options.
 ON_RELEASE_BUILD = ["tests/docs/", "tests/guest/test_stack.py"]
-LONG_PROGRAMS = ["unit/checkpoint", "sim/guard", "sim/node"]  # the short tier runs all others
+ONLY_SANITIZED = ["unit/checkpoint"]  # it takes too long to run twice, and that build has the assertions too
 
 
 def read_list(path: Path) -> list[str]:
-    lines = (line.strip() for line in path.read_text().splitlines())
+    """The lines without their comments. One at the end of a line follows two spaces."""
+    lines = (line.partition("  #")[0].strip() for line in path.read_text().splitlines())
     return [line for line in lines if line and not line.startswith("#")]
 
 
@@ -58,42 +64,46 @@ def can_run(build: str, test: str, marks: Sequence[str] = ()) -> bool:
 
 
 def is_short(build: str, test: str) -> bool:
-    if build == "assert":
-        return is_named(test, smoke_list())
-    if build == "normal" and suite_of(test) in PROGRAM_SUITES:
-        return test not in LONG_PROGRAMS
-    return build == "normal" and is_named(test, ON_RELEASE_BUILD)
+    is_quick_program = suite_of(test) in ("unit", "fuzz") and test not in ONLY_SANITIZED
+    return build == "assert" and (is_quick_program or is_named(test, smoke_list()))
 
 
 def is_full(build: str, test: str) -> bool:
-    if suite_of(test) in PROGRAM_SUITES:
-        return build in ("normal", "asan")
-    return is_short(build, test) or (build == "assert" and not is_named(test, SOAK_ONLY))
+    if build == "assert":
+        return not is_named(test, [*SOAK_ONLY, *ONLY_SANITIZED])
+    return build == "asan" or is_named(test, ON_RELEASE_BUILD)
 
 
 def is_rest(build: str, test: str) -> bool:
     return is_full(build, test) and not is_short(build, test)
 
 
-def is_soak(build: str, test: str) -> bool:
-    """What the full tier does not run, and the programs whose seeds vary."""
-    if suite_of(test) in PROGRAM_SUITES:
-        return build == "tsan" or test in ("sim/guard", "sim/node") or (build, suite_of(test)) == ("asan", "fuzz")
-    return build != "assert"
+class Part(NamedTuple):
+    """Of the soak tier."""
+    build: str
+    entries: list[str]
+    left_out: list[str]
 
 
-TIERS = {"short": is_short, "full": is_full, "rest": is_rest, "soak": is_soak}
+_parts = configparser.ConfigParser(defaults={"except": ""})
+_parts.read(TESTS / "soak.ini")
+SOAK = {name: Part(part["build"], part["tests"].split(),
+                   read_list(TESTS / "corrected.txt") if name == "compatibility" else part["except"].split())
+        for name, part in _parts.items() if name != _parts.default_section}
+TIERS = {"short": is_short, "full": is_full, "rest": is_rest}
 
-# The suites in which each tier has tests, so that no other is built or collected.
-_FULL = {"assert": BUILD_SUITES["assert"], "normal": [*PROGRAM_SUITES, "guest", "docs"], "asan": ["unit", "fuzz"]}
+# The suites in which each tier and part has tests, so that no other is built or collected.
+_FULL = {"assert": BUILD_SUITES["assert"], "normal": ["guest", "docs"], "asan": ["unit", "fuzz"]}
 TIER_SUITES = {
-    "short": {"assert": _FULL["assert"], "normal": _FULL["normal"]},
-    "full": _FULL,
-    "rest": {**_FULL, "normal": ["unit", "sim"]},
-    "soak": {"normal": ["sim", *PYTHON_SUITES], "asan": BUILD_SUITES["asan"][1:], "tsan": BUILD_SUITES["tsan"]},
+    "short": {"assert": _FULL["assert"]}, "full": _FULL, "rest": _FULL,
+    **{name: {part.build: sorted(set(map(suite_of, part.entries)))} for name, part in SOAK.items()},
 }
 
 
 def runs(tier: str, build: str, test: str, marks: Sequence[str] = ()) -> bool:
-    is_planned = suite_of(test) in TIER_SUITES[tier].get(build, [])
-    return is_planned and can_run(build, test, marks) and TIERS[tier](build, test)
+    """`tier` may also be a part of the soak tier."""
+    if suite_of(test) not in TIER_SUITES[tier].get(build, []) or not can_run(build, test, marks):
+        return False
+    if part := SOAK.get(tier):
+        return is_named(test, part.entries) and not is_named(test, part.left_out)
+    return TIERS[tier](build, test)

@@ -177,7 +177,7 @@ def share_programs(box: Box, *others: Command) -> str:
     folder."""
     folder = Path(box.path("bin"))
     folder.mkdir()
-    for file in [DUST, *Path(LIB).parent.glob("libdust*.so"), *others]:
-        if not str(file).startswith("/usr/bin/"):
+    for file in map(str, [DUST, *Path(LIB).parent.glob("libdust*.so"), *others]):
+        if not file.startswith("/usr/bin/"):
             shutil.copy(file, folder)
     return str(folder)

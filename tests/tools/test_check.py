@@ -1,5 +1,6 @@
 """tools/check: what its arguments select, how it schedules the tests, and how it sets a build up."""
 import os
+import re
 import subprocess
 import sys
 
@@ -19,6 +20,7 @@ import seeds
 from check_builds import ROOT, Build, in_background
 from check_pytest import Case
 from check_results import Record, Result
+from check_schedule import Times
 from cluster import SLOW
 
 IN_SMOKE_LIST = "tests/cluster/test_shells.py::test_three_shells"
@@ -43,7 +45,7 @@ def builds_for(args, test, marks=()):
 @pytest.mark.parametrize("args, builds, lint", [
     ("tsan", {"tsan": ["unit", "fuzz", "cluster", "attach", "faults"]}, False),
     ("sql", {"assert": ["sql"]}, False),
-    ("unit sim", {"normal": ["unit", "sim"], "asan": ["unit"]}, False),
+    ("unit sim", {"assert": ["unit", "sim"], "asan": ["unit"]}, False),
     ("normal cluster", {"normal": ["cluster"]}, False),
     ("packages", {"normal": ["packages"]}, False),
     ("lint", {}, True),
@@ -53,47 +55,66 @@ def test_arguments_select_whole_suites(args, builds, lint):
     assert plan_of(args) == check_plan.Plan(builds, lint=lint)
 
 
-@pytest.mark.parametrize("test, marks, short, rest, soak", [
-    (IN_SMOKE_LIST, [], "assert", "", "normal"),
-    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "normal asan tsan"),
-    (ORDINARY, [], "", "assert", "normal asan"),
-    ("tests/docs/test_examples.py::test_it", [], "normal", "assert", "normal"),
-    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "normal asan"),
-    ("tests/packages/test_deb.py::test_it", [], "", "", "normal"),
-    ("unit/store", [], "normal", "asan", "tsan"),
-    ("unit/checkpoint", [], "", "normal asan", "tsan"),
-    ("fuzz/wire", [], "normal", "asan", "asan tsan"),
-    ("sim/node-3", [], "normal", "", ""),
-    ("sim/node", [], "", "normal", "normal"),
+@pytest.mark.parametrize("test, marks, short, rest, parts", [
+    (IN_SMOKE_LIST, [], "assert", "", "release-cluster"),
+    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "release-cluster asan-cluster tsan"),
+    (ORDINARY, [], "", "assert", "release-services asan-services"),
+    ("tests/docs/test_examples.py::test_it", [], "assert", "normal", "release-programs"),
+    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "compatibility release-services asan-sql"),
+    ("tests/packages/test_deb.py::test_it", [], "", "", "packages"),
+    ("tests/packages/test_static.py::test_it", [], "", "", "static"),
+    ("tests/packages/test_static.py::test_passes_the_suite[run]", [], "", "", "static-run"),
+    ("unit/store", [], "assert", "asan", "release-cluster tsan"),
+    ("unit/checkpoint", [], "", "asan", "release-cluster tsan"),
+    ("fuzz/wire", [], "assert", "asan", "explore release-cluster asan-cluster tsan"),
+    ("sim/node", [], "", "assert", "explore simulation"),
 ])
-def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, soak):
-    assert [builds_for(args, test, marks) for args in ("", "rest", "soak")] == [short, rest, soak]
+def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, parts):
+    assert [builds_for(args, test, marks) for args in ("", "rest")] == [short, rest]
     assert sorted(builds_for("full", test, marks).split()) == sorted(f"{short} {rest}".split())
+    assert [part for part in check_plan.PARTS if builds_for("soak " + part, test, marks)] == parts.split()
 
 
-@pytest.mark.parametrize("args, tidy, has_audit, has_debian13", [
-    ("", "no", True, False), ("full", "yes", True, False), ("rest", "only", False, False), ("soak", False, False, True),
-    ("lint tiers", "yes", True, False), ("debian13 docs", False, False, True), ("normal", False, False, False)])
-def test_the_steps_beside_the_tests(args, tidy, has_audit, has_debian13):
+def test_the_short_tier_makes_one_build():
+    assert list(plan_of("").builds) == ["assert"]
+
+
+@pytest.mark.parametrize("args, lint_args, has_audit, has_new_seeds", [
+    ("", ["--tidy=no"], True, False), ("full", ["--no-analyzer"], True, False),
+    ("rest", ["--tidy=only", "--no-analyzer"], False, False), ("soak analyzer", ["--tidy=only"], False, False),
+    ("soak explore", False, False, True), ("soak compatibility", False, False, False),
+    ("lint tiers", [], True, False), ("normal", False, False, False)])
+def test_the_steps_beside_the_tests(args, lint_args, has_audit, has_new_seeds):
     plan = plan_of(args)
-    assert (plan.lint and plan.tidy, plan.audit, plan.debian13) == (tidy, has_audit, has_debian13)
+    assert (plan.lint and plan.lint_args, plan.audit, plan.has_new_seeds) == (lint_args, has_audit, has_new_seeds)
 
 
-def test_debian_13_alone_runs_nothing_on_the_host():
-    assert plan_of("debian13") == check_plan.Plan({}, debian13=True)
+def test_debian_13_runs_nothing_on_the_host():
+    assert plan_of("soak debian13") == check_plan.Plan({}, debian13=True)
 
 
-def test_debian_13_runs_the_short_tier_and_two_whole_suites_and_no_test_twice():
-    short, suites = map(check_plan.parse, check_debian13.RUNS.values())
-    assert short.tier == "short" and short.lint
-    assert sorted(short.builds["assert"] + suites.builds["normal"]) == sorted(plan_of("").builds["assert"])
-    assert suites == check_plan.Plan({"normal": ["http", "archive"]}, lint=True)
+def test_debian_13_runs_the_short_tier_the_whole_lint_and_the_suites_that_depend_on_its_libraries():
+    short, suites, release = map(check_plan.parse, check_debian13.RUNS.values())
+    assert short == plan_of("") and list(release.builds) == ["normal"]
+    assert suites == check_plan.Plan({"assert": ["sim", "http", "archive"]}, lint=True)
     assert "chromium" in check_packages.needed(suites)
 
 
+def test_every_excuse_for_a_test_of_the_last_release_has_a_reason():
+    lines = (ROOT / "tests/corrected.txt").read_text().splitlines()
+    with_reason = [match[1] for line in lines
+                   if (match := re.fullmatch(r"(tests/\S+\.py::.+?)  # (corrected|wording|internal): .+", line))]
+    assert with_reason == check_tiers.SOAK["compatibility"].left_out
+
+
+def test_the_manual_lists_every_part_of_the_soak_tier():
+    text = (ROOT / "docs/testing.md").read_text()
+    assert [part for part in check_plan.PARTS if f"`{part}`" not in text] == []
+
+
 @pytest.mark.parametrize("args, message", [
-    ("clutser", "unknown argument"), ("lint missing.c", "no such file"), ("except", "followed by suites"),
-    ("except asan", "followed by suites"), ("full http", "takes no other argument"),
+    ("clutser", "unknown argument"), ("lint missing.c", "no such file"), ("soak", "one of the parts"),
+    ("soak asan", "one of the parts"), ("full http", "takes no other argument"),
     ("tsan http", "only these suites")])
 def test_bad_arguments_are_rejected(args, message):
     done = run(sys.executable, "-B", "tests/lib/check.py", *args.split())
@@ -112,7 +133,9 @@ def findings_for(monkeypatch, functions, ids, smoke=(), soak_only=None):
     monkeypatch.setattr(check_tiers, "smoke_list", lambda: smoke)
     monkeypatch.setattr(check_tiers, "ON_RELEASE_BUILD", [])
     monkeypatch.setattr(check_tiers, "SOAK_ONLY", soak_only or {})
-    return check_audit.audit_python(functions, [Case(test, "", [], place) for test, place in ids.items()])
+    counts, findings = check_audit.audit_python(functions, [Case(test, "", [], place) for test, place in ids.items()])
+    of_parts = {entry for part in check_tiers.SOAK.values() for entry in part.entries} - set(smoke)
+    return counts, [finding for finding in findings if finding.partition(" is in tests/")[0] not in of_parts]
 
 
 def test_a_function_that_pytest_does_not_find_is_reported(tmp_path, monkeypatch):
@@ -129,7 +152,7 @@ def test_a_function_that_pytest_does_not_find_is_reported(tmp_path, monkeypatch)
 @pytest.mark.parametrize("soak_only, is_reported", [({}, True), ({"tests/packages/": " "}, True),
                                                     ({"tests/packages/": "It takes an hour."}, False)])
 def test_a_test_that_only_soak_runs_needs_a_reason(monkeypatch, soak_only, is_reported):
-    counts, findings = findings_for(monkeypatch, {"a:1": "test_it"}, {"tests/packages/test_a.py::test_it": "a:1"},
+    counts, findings = findings_for(monkeypatch, {"a:1": "test_it"}, {"tests/packages/test_deb.py::test_it": "a:1"},
                                     soak_only=soak_only)
     assert counts.endswith("1 only in soak")
     assert ["gives no reason" in line for line in findings] == [True] * is_reported
@@ -154,16 +177,33 @@ def test_long_tests_come_first_and_those_that_wait_have_their_own_queue(tmp_path
 
 
 def test_the_times_of_a_check_are_merged_into_the_table(tmp_path):
-    (tmp_path / "tests").mkdir()
-    (tmp_path / "tests/a.py").touch()
+    file = "tests/sql/a.py"
+    (tmp_path / "tests/sql").mkdir(parents=True)
+    (tmp_path / file).write_text("not_run now_short new")
     table = tmp_path / "tests/times.txt"
-    table.write_text("7 1 tests/a.py::not_run\n7 1 tests/a.py::now_short\n7 1 tests/removed.py::test\n")
+    table.write_text(f"7 1 {file}::not_run\n7 1 {file}::now_short\n7 1 {file}::removed\n7 1 tests/removed.py::test\n")
     check_schedule.write_times(table, [
-        Result("assert", "tests/a.py::now_short", 1, wall_seconds=0.1),
-        Result("assert", "tests/a.py::new[1]", 1, wall_seconds=2, processor_seconds=1),
-        Result("assert", "tests/a.py::new[2]", 1, wall_seconds=4, processor_seconds=2),
-        Result("asan", "tests/a.py::new[2]", 1, wall_seconds=90)])
-    assert check_schedule.read_times(table) == {"tests/a.py::new": (3, 1.5), "tests/a.py::not_run": (7, 1)}
+        Result("assert", f"{file}::now_short", 1, wall_seconds=0.1),
+        Result("assert", f"{file}::new[1]", 1, wall_seconds=2, processor_seconds=1),
+        Result("assert", f"{file}::new[2]", 1, wall_seconds=4, processor_seconds=2),
+        Result("asan", f"{file}::new[2]", 1, wall_seconds=90), Result("asan", "unit/store", 1, wall_seconds=5)])
+    assert check_schedule.read_times(table) == {
+        f"{file}::new": (3, 1.5), f"{file}::not_run": (7, 1), f"{file}::now_short": (0.1, 0), "asan unit/store": (5, 0)}
+
+
+@pytest.mark.parametrize("n_cases, wall, processor, is_over", [(2, 60, 30, False), (3, 30, 30, True), (2, 90, 1, True)])
+def test_the_recorded_times_of_all_cases_must_fit_the_budget(monkeypatch, n_cases, wall, processor, is_over):
+    monkeypatch.setattr(check_audit, "BUDGET", Times(wall=2, processor=1))
+    tests = [f"tests/sql/a.py::test_it[{n}]" for n in range(n_cases)] + ["tests/packages/test_deb.py::only_in_soak"]
+    line, findings = check_audit.audit_times(tests, {"tests/sql/a.py::test_it": Times(wall, processor)})
+    assert f"{n_cases * processor / 60:.1f} processor minutes of a budget of 1," in line
+    assert [finding.startswith(line) for finding in findings] == [True] * is_over
+
+
+@pytest.mark.parametrize("n_unrecorded, is_reported", [(50, False), (51, True)])
+def test_the_table_of_times_must_be_current(n_unrecorded, is_reported):
+    _, findings = check_audit.audit_times([f"tests/sql/a.py::test_{n}" for n in range(n_unrecorded)], {})
+    assert ["lacks 51 tests" in finding for finding in findings] == [True] * is_reported
 
 
 def test_only_the_background_work_has_a_low_priority():

@@ -1,4 +1,4 @@
-"""The parts of "tools/check debian13" that need no Debian root: the copy, the counts, the logs and the removal."""
+"""The parts of "tools/check soak debian13" that need no Debian root: the copy, the counts, the logs and the removal."""
 import os
 import shutil
 import sys
@@ -97,7 +97,7 @@ def test_without_privileges_the_step_is_one_skip() -> None:
     root = os.geteuid() == 0
     unprivileged = ["setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin"] if root else []
     reason = "needs the privilege to create namespaces" if root else "needs root"
-    lines = run(*unprivileged, sys.executable, "-B", LIB / "check.py", "debian13").splitlines()
+    lines = run(*unprivileged, sys.executable, "-B", LIB / "check.py", "soak", "debian13").splitlines()
     assert lines[-2:] == [f"SKIPPED: debian13: {reason}", "0 passed, 0 failed, 1 skipped"]
 
 

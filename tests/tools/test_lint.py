@@ -175,7 +175,7 @@ def test_an_upward_call_fails_without_any_include(tree):
     tree.write("meson.build", "project('scratch', 'c')\nstatic_library('vfs', 'vfs/util/old.c', 'vfs/db/high.c')\n")
     tree.write("vfs/db/high.c", "int answer(void);\n\nint high(void)\n{\n    return answer();\n}\n")
     assert "SKIPPED calls" in tree.lint()
-    subprocess.run(["meson", "setup", "build"], cwd=tree.root, check=True, capture_output=True)
+    subprocess.run(["meson", "setup", "build-assert"], cwd=tree.root, check=True, capture_output=True)
     assert "PASSED calls" in tree.lint()
     tree.write("vfs/util/old.c", "\nint high(void);\nint answer(void) { return high(); }\n")
     assert "vfs/util/old.c:2: uses high of vfs/db/high.c" in tree.lint(failed=["calls"])
@@ -197,7 +197,7 @@ def test_a_large_cycle_of_calls_in_the_tools_fails(tree):
     sources = ", ".join(f"'tools/dust/f{i}.c'" for i in range(9))
     tree.write("meson.build", f"project('scratch', 'c')\nshared_library('command', {sources})\n")
     write_cycle(8)
-    subprocess.run(["meson", "setup", "build"], cwd=tree.root, check=True, capture_output=True)
+    subprocess.run(["meson", "setup", "build-assert"], cwd=tree.root, check=True, capture_output=True)
     assert "PASSED calls" in tree.lint()
     write_cycle(9)
     assert "9 files call each other in a cycle" in tree.lint(failed=["calls"])
@@ -261,3 +261,10 @@ def test_a_tree_without_git_is_linted(tree, tmp_path, inside_another_repository)
     assert "SKIPPED exempt-origins" in output and "SKIPPED exempt-history" in output
     tree.write("vfs/util/new.c", MISFORMATTED_C)
     tree.lint(failed=["clang-format"])
+
+
+def test_without_the_analyzer_the_other_checks_remain(tree):
+    tree.write("vfs/util/new.c", "int read_null(void)\n{\n    int *p = 0;\n    return *p;\n}\n")
+    tree.write("vfs/util/new.h", REDUNDANT_C)
+    output = tree.lint("--tidy=only", "--no-analyzer", failed=["clang-tidy"])
+    assert "misc-redundant-expression" in output and "NullDereference" not in output

@@ -1,6 +1,7 @@
 # What the tools share: where the project is, what it needs, how it is built. Sourced by bash scripts.
 
 dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+dust_last_release=7beb007d # 0.5.0
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
     libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
     libcurl4-openssl-dev libzstd-dev python3"
@@ -96,12 +97,20 @@ dust_configure() {
     }
 }
 
+# dust_show_progress NAME: read ninja's output, and print a line after every 200 steps.
+dust_show_progress() {
+    sed -nuE "s,^\[([0-9]*[02468]00)/([0-9]+)\] .*,    $1: \1 of \2 steps,p"
+}
+
 # dust_compile DIR [targets]: build what has changed; everything, if no target is named. Appends to DIR/build.log.
 dust_compile() {
     local dir=$1 log
     shift
     log=$dir/build.log
-    ninja -C "$dir" "$@" </dev/null >>"$log" 2>&1 || {
+    (
+        set -o pipefail
+        ninja -C "$dir" "$@" </dev/null 2>&1 | tee -a "$log" | dust_show_progress "${dir##*/}"
+    ) || {
         grep -E -A 12 'error|FAILED|undefined reference' "$log" | head -80 >&2
         if grep -q 'warnings being treated as errors' "$log"; then
             dust_say "tools/check makes warnings errors in $dir. To build despite them: meson configure -Dwerror=false $dir" >&2
@@ -110,7 +119,7 @@ dust_compile() {
     }
 }
 
-# dust_build_product DIR: build the libraries and the command. Warnings are errors, as in tools/check, so that the check does
+# dust_build_product DIR: build the libraries and the command. Warnings are errors, as in `tools/check full`, which then does
 # not compile them again. If another compiler finds something to warn of, the product is built all the same.
 dust_build_product() {
     local dir=$1
@@ -126,4 +135,12 @@ dust_build_product() {
         dust_configure "$dir" -Dwerror=false || return 1
     fi
     dust_compile "$dir" product
+}
+
+# dust_unpack_last_release DIR: put that release's tree there, for its tests. They share this tree's downloads in build/.
+dust_unpack_last_release() {
+    git -C "$dust_root" cat-file -e "$dust_last_release^{commit}" ||
+        dust_die "this copy lacks the last release, commit $dust_last_release. Run: git fetch --unshallow"
+    rm -rf "$1" && mkdir -p "$1" && ln -s "$dust_root/build" "$1/build" &&
+        git -C "$dust_root" archive "$dust_last_release" | tar -x -C "$1"
 }

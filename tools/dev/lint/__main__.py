@@ -18,7 +18,7 @@ from outcome import Outcome
 from tree import Tree
 
 
-def steps(tree: Tree, named: list[str], tidy: str) -> Iterator[Outcome]:
+def steps(tree: Tree, named: list[str], tidy: str, has_analyzer: bool) -> Iterator[Outcome]:
     """Runs the steps, quickest first. With named files, the steps that concern the whole tree are left out."""
     exempt_list = exempt.load(tree)
     exempt_paths = {entry.path for entry in exempt_list.entries}
@@ -29,7 +29,7 @@ def steps(tree: Tree, named: list[str], tidy: str) -> Iterator[Outcome]:
         return [path for path in languages if languages[path] == language and path not in exempt_paths]
 
     if tidy == "only":
-        yield linters.clang_tidy(tree, to_lint("c"))
+        yield linters.clang_tidy(tree, to_lint("c"), has_analyzer)
         return
     for path in named:
         if path in exempt_paths:
@@ -41,14 +41,14 @@ def steps(tree: Tree, named: list[str], tidy: str) -> Iterator[Outcome]:
         yield exempt.check_entries(tree, exempt_list)
         yield exempt.check_origins(tree, exempt_list)
         yield exempt.check_history(tree, exempt_list)
-        yield calls.check(tree, folders, tree.root / "build")
+        yield calls.check(tree, folders, tree.root / "build-assert")
     yield linters.clang_format(tree, to_lint("c"))
     yield linters.shellcheck(tree, to_lint("shell"))
     yield linters.eslint(tree, to_lint("javascript"))
     yield linters.flake8(tree, to_lint("python"))
     yield linters.mypy(tree, to_lint("python"))
     if tidy == "yes":
-        yield linters.clang_tidy(tree, to_lint("c"))
+        yield linters.clang_tidy(tree, to_lint("c"), has_analyzer)
 
 
 def main() -> int:
@@ -58,6 +58,8 @@ def main() -> int:
                         help="the top of the tree to check (default: this repository)")
     parser.add_argument("--tidy", choices=["yes", "no", "only"], default="yes",
                         help="whether to run clang-tidy, which takes most of the time (default: yes)")
+    parser.add_argument("--no-analyzer", action="store_true",
+                        help="leave out clang's static analyzer, which takes most of clang-tidy's time")
     args = parser.parse_args()
     tree = Tree(args.root)
     named = [tree.relative(os.path.realpath(name)) for name in args.files]
@@ -66,7 +68,7 @@ def main() -> int:
             parser.error(f"{name} is not a file in {tree.root}")
 
     counts: Counter[str] = Counter()
-    for outcome in steps(tree, named, args.tidy):
+    for outcome in steps(tree, named, args.tidy, not args.no_analyzer):
         counts[outcome.status] += 1
         for finding in outcome.findings:
             print(finding)

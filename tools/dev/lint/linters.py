@@ -42,13 +42,13 @@ def _cowsql_flags(tree: Tree) -> list[str] | None:
     return shlex.split(flags) if status == 0 else None
 
 
-def _tidy_one(tree: Tree, path: str, checked: set[str], cowsql: list[str]) -> list[tuple[str, str]]:
+def _tidy_one(tree: Tree, path: str, checked: set[str], cowsql: list[str], options: list[str]) -> list[tuple[str, str]]:
     """The findings of one translation unit, each as (location and message, full text)."""
     # Flags come from compile_flags.txt and not from a build, so a file need not be in a meson list. A header is
     # compiled by itself, which also shows that it includes what it uses.
     flags = (tree.root / "compile_flags.txt").read_text().split() + (cowsql if _needs_cowsql(path) else [])
-    status, output = tree.run("env", FEWER_PAGE_FAULTS, "clang-tidy", "--quiet", "--config-file=.clang-tidy", path,
-                              "--", *flags)
+    status, output = tree.run("env", FEWER_PAGE_FAULTS, "clang-tidy", "--quiet", "--config-file=.clang-tidy",
+                              *options, path, "--", *flags)
     starts = list(TIDY_FINDING.finditer(output))
     if status != 0 and not starts:
         return [(path, f"{path}: clang-tidy exited with status {status}\n{output.strip()}")]
@@ -75,7 +75,7 @@ def _is_checked_with_source(tree: Tree, path: str, checked: set[str]) -> bool:
     return code.lstrip().startswith(f'#include "{path}"\n')
 
 
-def clang_tidy(tree: Tree, paths: list[str]) -> Outcome:
+def clang_tidy(tree: Tree, paths: list[str], has_analyzer: bool) -> Outcome:
     """Reports only findings located in `paths`, so the exempt headers that they include are left alone."""
     cowsql = _cowsql_flags(tree) if any(map(_needs_cowsql, paths)) else []
     skipped = ""
@@ -85,8 +85,9 @@ def clang_tidy(tree: Tree, paths: list[str]) -> Outcome:
     checked = set(paths)
     units = [path for path in paths if not _is_checked_with_source(tree, path, checked)]
     largest_first = sorted(units, key=lambda path: -(tree.root / path).stat().st_size)
+    options = [] if has_analyzer else ["--checks=-clang-analyzer-*"]
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        results = pool.map(lambda path: _tidy_one(tree, path, checked, cowsql or []), largest_first)
+        results = pool.map(lambda path: _tidy_one(tree, path, checked, cowsql or [], options), largest_first)
         unique = dict(finding for findings in results for finding in findings)
     return Outcome("clang-tidy", [unique[headline] for headline in sorted(unique)], skipped)
 
