@@ -20,7 +20,7 @@ OPTIONS = {
     "assert": [*WITH_ASSERTIONS, "-Dwerror=true"],
     "asan": [*SANITIZED, "-Db_sanitize=address,undefined"],
     "tsan": [*SANITIZED, "-Db_sanitize=thread"],
-    "compatibility": ["-Dtests=true"],
+    "compatibility": [*WITH_ASSERTIONS, "-Dwerror=true"],
 }
 RUNTIMES = {"asan": "libasan.so", "tsan": "libtsan.so"}
 SANITIZER_SLOW = 4  # DUST_SLOW
