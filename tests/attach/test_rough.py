@@ -60,9 +60,10 @@ def test_nonsense_on_the_socket(box):
     a.sql("CREATE TABLE t(x)")
     w = attach(box, a, "w")
     rng = random.Random(4)
+    folder = os.open(a.path + "-dust", os.O_PATH)  # the whole path may be too long for a socket's address
     for i in range(scaled(200, 50)):
         s = socket.socket(socket.AF_UNIX)
-        s.connect(a.path + "-dust/socket")
+        s.connect("/proc/self/fd/%d/socket" % folder)
         junk = (b"", rng.randbytes(rng.choice((1, 12, 13, 500, 70000))), b"\xff" * 64, bytes(200),
                 struct.pack("<I", 0x7fffffff) + bytes(20))[i % 5]
         try:
@@ -74,6 +75,7 @@ def test_nonsense_on_the_socket(box):
         except (BrokenPipeError, ConnectionResetError):
             pass
         s.close()
+    os.close(folder)
     w.call("sql", conn="main", sql="INSERT INTO t VALUES(1)", params=[])
     assert a.one("SELECT count(*) FROM t") == 1
     assert len([k for k in status(w) if k.startswith("attached_")]) == 1
