@@ -18,8 +18,11 @@ from check_pytest import Case
 from check_results import Result, function_of
 from check_tiers import read_list, runs
 
-WORKERS = {"busy": 2 * CORES, "waiting": 5 * CORES, "quiet": CORES}
-WAITING_SHARE_MAX = 0.2  # of one processor
+WORKERS = {"busy": 2 * CORES, "waiting": 5 * CORES // 2, "quiet": CORES}
+# The times are recorded under load, where even a test that only computes gets no more than a quarter of a processor.
+# If such tests came into the waiting queue, its workers would starve real applications and compilers.
+WAITING_SHARE_MAX = 0.15  # of one processor
+WAITING_SECONDS_MIN = 4
 
 HEADER = """\
 # The wall and processor seconds of one case, for each test function and program of the full tier. tools/check schedules
@@ -72,7 +75,8 @@ def queues(cases: Sequence[Case], times: Mapping[str, Times]) -> dict[str, list[
     for group in groups.values():
         found = [times.get(function_of(case.id), UNRECORDED) for case in group]
         wall, processor = sum(each.wall for each in found), sum(each.processor for each in found)
-        queue = "waiting" if processor <= WAITING_SHARE_MAX * wall else "busy"
+        is_long = wall >= WAITING_SECONDS_MIN * len(group)
+        queue = "waiting" if is_long and processor <= WAITING_SHARE_MAX * wall else "busy"
         rows.append((wall, "quiet" if any("quiet" in case.marks for case in group) else queue, group))
     rows.sort(key=lambda row: -row[0])
     return {name: [case.id for _, queue, group in rows if queue == name for case in group] for name in WORKERS}

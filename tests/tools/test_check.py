@@ -169,11 +169,13 @@ def test_every_entry_of_the_smoke_list_must_name_a_test(monkeypatch, entry, name
 
 def test_long_tests_come_first_and_those_that_wait_have_their_own_queue(tmp_path):
     (tmp_path / "times.txt").write_text(
-        "# a comment\n9 8 computes\n30 1 waits\n40 2 waits_longer\n5 0 loads\n4 0 shares\n")
+        "# a comment\n9 8 computes\n30 1 waits\n40 2 waits_longer\n5 0 loads\n4 0 shares\n2 0 is_short\n")
     cases = [Case("new", "", [], ""), Case("waits[a]", "", [], ""), Case("computes", "g", [], ""),
-             Case("loads", "", ["quiet"], ""), Case("waits_longer", "", [], ""), Case("shares", "g", [], "")]
+             Case("loads", "", ["quiet"], ""), Case("waits_longer", "", [], ""), Case("shares", "g", [], ""),
+             Case("is_short", "", [], "")]
     assert check_schedule.queues(cases, check_schedule.read_times(tmp_path / "times.txt")) == {
-        "busy": ["computes", "shares", "new"], "waiting": ["waits_longer", "waits[a]"], "quiet": ["loads"]}
+        "busy": ["computes", "shares", "is_short", "new"], "waiting": ["waits_longer", "waits[a]"],
+        "quiet": ["loads"]}
 
 
 def test_the_times_of_a_check_are_merged_into_the_table(tmp_path):
