@@ -20,7 +20,7 @@ BUILD_SUITES = {
     "normal": SUITES,
     "asan": ["unit", "fuzz", "sql", "cluster", "attach", "run", "http", "archive", "changes", "faults"],
     "tsan": ["unit", "fuzz", "cluster", "attach", "faults"],
-    "compatibility": ["sql", "command", "http", "changes"],  # as the last release had them
+    "compatibility": ["sql", "command", "http", "changes"],  # it runs the last release's version of these
 }
 # Under a sanitizer, these suites run only their tests with the mark "sanitize".
 PARTLY_SANITIZED = ["cluster", "attach", "run", "faults"]
