@@ -56,8 +56,8 @@ class WebMachine(Machine):
         self.set("well")
 
     def set(self, mode):
-        Path(self.box.path("mode")).write_text(mode)
-        os.rename(self.box.path("mode"), self.file(str(self.port)))
+        Path(self.file("mode")).write_text(mode)
+        os.rename(self.file("mode"), self.file(str(self.port)))
 
     def start(self, *flags, db=None, env=None):
         flags = [flag.format(port=self.port) for flag in flags]
@@ -224,7 +224,7 @@ def test_a_program_that_waits_for_another_ones_transaction_is_left_alone(box, wh
 GROWING = """
 import sqlite3, sys, time
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
-db.executescript("CREATE TABLE t(x); PRAGMA cache_size = 10; BEGIN IMMEDIATE")
+db.executescript("CREATE TABLE IF NOT EXISTS t(x); PRAGMA cache_size = 10; BEGIN IMMEDIATE")
 while True:
     db.execute("INSERT INTO t VALUES(zeroblob(100000))")
     time.sleep(float(sys.argv[2]))
