@@ -18,7 +18,7 @@ from check_schedule import Times
 # tests/meson.build has only one of these, depending on the system's Raft library. debian13 runs the other one.
 FOR_ONE_RAFT_LIBRARY = ["tests/unit/cowsql/test_driver.c", "tests/unit/raft/test_second_copy.c"]
 SAMPLE_APPLICATION = "tests/packages/django_project"  # test_django.py has Django run its tests
-# For the sum of the recorded times of the full tier, in minutes. It keeps .ci/run under 45 minutes on two cores.
+# For the sum of the recorded times of the full tier, in minutes.
 BUDGET = Times(wall=500, processor=110)
 UNRECORDED_MAX = 50  # functions and programs
 

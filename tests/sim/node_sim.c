@@ -399,9 +399,10 @@ static void report(struct report *r, bool ok, const char *text)
     r->n_failed += !ok;
 }
 
-/* Each of the three programmes runs one in so many of the seeds of the plan in run_ci(). */
-#define CI_SHARE 24
-#define EXPLORE_SHARE 9
+/* Each of the three programmes runs one in so many of the seeds of the plan in run_ci(). With fewer than
+ * those of --ci, no commit that only read uncommitted data fails, and coverage_complete() demands one. */
+#define CI_SHARE 9
+#define EXPLORE_SHARE 6
 #define SOAK_SHARE 2
 #define TWICE 200     /* seeds that are run again */
 #define POINT_STEP 61 /* the power fails after every so many changes of a disk */
