@@ -37,7 +37,7 @@ def test_a_large_transaction_over_a_slow_network(box, who):
     term = a.status()["term"]
     large, small = (a, b) if who == "leader" else (b, c)
     small.writer(pause=0.01, timeout=120.0)
-    mb = scaled(30)
+    mb = scaled(30, 30)  # less would not take longer than the timeouts
     took = large.py("""
         import time
         t = time.monotonic()

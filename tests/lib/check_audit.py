@@ -19,7 +19,7 @@ from check_schedule import Times
 FOR_ONE_RAFT_LIBRARY = ["tests/unit/cowsql/test_driver.c", "tests/unit/raft/test_second_copy.c"]
 SAMPLE_APPLICATION = "tests/packages/django_project"  # test_django.py has Django run its tests
 # For the sum of the recorded times of the full tier, in minutes.
-BUDGET = Times(wall=500, processor=110)
+BUDGET = Times(wall=400, processor=100)
 UNRECORDED_MAX = 50  # functions and programs
 
 
