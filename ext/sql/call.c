@@ -64,12 +64,23 @@ int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const st
     return rv;
 }
 
-int call_checkpoint(struct hosted *h, struct dfile *f, struct err *e)
+static int ask_for_checkpoint(struct hosted *h, struct dfile *f, struct err *e)
 {
     struct rows none = {.n = 0}, out = {.n = 0};
     int rv = call_member(h, f, CALL_FUNCTION, function_find("dust_checkpoint", 0), &none, &out, e);
 
     rows_free(&out);
+    return rv;
+}
+
+int call_checkpoint(struct hosted *h, struct dfile *f, struct err *e)
+{
+    int rv = ask_for_checkpoint(h, f, e);
+
+    /* A drop closes the connection, perhaps between the answer's row and its end. The second call names that cause. */
+    if (rv == DUST_UNKNOWN) {
+        rv = ask_for_checkpoint(h, f, e);
+    }
     return rv;
 }
 
