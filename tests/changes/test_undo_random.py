@@ -203,7 +203,9 @@ def check_one(rng, folder):
 @pytest.mark.parametrize("seed", range(scaled(3)))
 def test_the_script_and_apply_agree_with_a_model(tmp_path, seed):
     outcomes = collections.Counter()
-    for n in range(25):
+    for n in range(200):
+        if n >= 25 and outcomes["conflict"] and outcomes["undone"]:  # some seeds need more cases to have both
+            break
         folder = tmp_path / str(n)
         folder.mkdir()
         print("case", n)
