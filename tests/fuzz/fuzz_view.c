@@ -315,11 +315,12 @@ static void take_step(const struct program *p, struct input *in)
 
 static void run(const char *path, struct input *in, bool repeats)
 {
+    static const struct filter no_blocks; /* so the program never seems to have a descriptor of the view's */
     struct program p = {.repeats = repeats};
     char name[64];
     struct err e;
 
-    check(sem_init(&closing, 0, 0) == 0 && view_open(&p.view, path, 0, NULL, &e) == DUST_OK);
+    check(sem_init(&closing, 0, 0) == 0 && view_open(&p.view, path, 0, &no_blocks, &e) == DUST_OK);
     for (enum view_file file = 0; file < VIEW_FILES; file++) {
         snprintf(name, sizeof name, "/proc/self/fd/%d", view_descriptor(p.view, file));
         p.fds[file] = open(name, O_RDWR | O_CLOEXEC);
