@@ -1,46 +1,50 @@
 #include "vfs/db/barrier.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/own_fds.h"
 
-#define TIMEOUTS_MAX 12U
 #define LOOK_MS 100
+#define LOOK_FOR_FILES_MS 1000U
 #define CANNOT "cannot commit, because the files that the program has written are not stored (dust run --files): "
 
 void barrier_init(struct barrier *b)
 {
-    *b = (struct barrier){.token = 0};
+    *b = (struct barrier){.holders[0].token = 0};
     pthread_mutex_init(&b->mutex, NULL);
 }
 
 /* `signs` may be NULL. */
-static void remember(struct barrier *b, uint64_t token, const void *signs)
+static void remember(struct barrier *b, struct barrier_holder *h, uint64_t token, const void *signs)
 {
     pthread_mutex_lock(&b->mutex);
-    for (int i = 0; b->has_signs && i < BARRIER_SIGNS; i++) {
-        close(b->signs[i]);
+    for (int i = 0; h->has_signs && i < BARRIER_SIGNS; i++) {
+        close(h->signs[i]);
     }
-    b->token = token;
-    b->has_signs = signs != NULL;
+    *h = (struct barrier_holder){.token = token, .has_signs = signs != NULL};
     for (int i = 0; signs != NULL && i < BARRIER_SIGNS; i++) {
-        memcpy(&b->signs[i], (const char *)signs + (size_t)i * sizeof(int), sizeof(int));
-        own_fds_mark(b->signs[i]);
+        memcpy(&h->signs[i], (const char *)signs + (size_t)i * sizeof(int), sizeof(int));
+        own_fds_mark(h->signs[i]);
     }
     pthread_mutex_unlock(&b->mutex);
 }
 
 void barrier_close(struct barrier *b)
 {
-    remember(b, 0, NULL);
+    for (unsigned i = 0; i < BARRIER_HOLDERS; i++) {
+        remember(b, &b->holders[i], 0, NULL);
+    }
 }
 
 int barrier_address(const char *dir, uint64_t token, struct sockaddr_un *out)
@@ -52,15 +56,15 @@ int barrier_address(const char *dir, uint64_t token, struct sockaddr_un *out)
     return fd;
 }
 
-static bool is_open(struct barrier *b, uint64_t token, bool *has_signs)
+static bool is_open(struct barrier *b, const struct barrier_holder *h, uint64_t token, bool *has_signs)
 {
     bool is_quiet;
 
     pthread_mutex_lock(&b->mutex);
-    is_quiet = b->token == token;
-    *has_signs = is_quiet && b->has_signs;
+    is_quiet = h->token == token;
+    *has_signs = is_quiet && h->has_signs;
     if (*has_signs) {
-        is_quiet = poll((struct pollfd[]){{b->signs[0], POLLIN, 0}, {b->signs[1], POLLIN, 0}}, BARRIER_SIGNS, 0) == 0;
+        is_quiet = poll((struct pollfd[]){{h->signs[0], POLLIN, 0}, {h->signs[1], POLLIN, 0}}, BARRIER_SIGNS, 0) == 0;
     }
     pthread_mutex_unlock(&b->mutex);
     return is_quiet;
@@ -90,68 +94,162 @@ static int connect_to(const char *dir, uint64_t token)
     return fd;
 }
 
-/* The signs are dropped if `b` is NULL. */
-static bool receive(int fd, struct barrier *b, uint64_t token, struct err *answer)
+/* The signs are dropped if `h` is NULL. */
+static bool receive(int fd, struct barrier *b, struct barrier_holder *h, uint64_t token, struct err *answer)
 {
     union barrier_control control = {.bytes = {0}};
     struct msghdr message = {.msg_iov = &(struct iovec){answer, sizeof *answer}, .msg_iovlen = 1};
     bool is_received;
 
-    if (b != NULL && fd_left(BARRIER_SIGNS)) {
+    if (h != NULL && fd_left(BARRIER_SIGNS)) {
         fd_reserve();
         message.msg_control = &control;
         message.msg_controllen = sizeof control;
     }
     is_received = recvmsg(fd, &message, MSG_CMSG_CLOEXEC) == sizeof *answer;
-    if (b != NULL && control.header.cmsg_len == CMSG_LEN(sizeof b->signs)) {
-        remember(b, token, CMSG_DATA(&control.header));
+    if (h != NULL && control.header.cmsg_len == CMSG_LEN(sizeof h->signs)) {
+        remember(b, h, token, CMSG_DATA(&control.header));
     }
     answer->text[sizeof answer->text - 1] = '\0';
     return is_received;
 }
 
+/* It closes the socket. */
 static int await_answer(
-    int fd, struct barrier *b, uint64_t token, uint32_t timeout_ms, struct store *store, struct err *e)
+    const struct barrier_wait *wait, int fd, struct barrier_holder *h, uint64_t token, struct err *e)
 {
-    uint64_t began_ms = clock_ms(), heard_ms = began_ms;
+    uint64_t heard_ms = clock_ms();
     struct err answer = {.code = BARRIER_PROGRESS};
 
     while (answer.code == BARRIER_PROGRESS) {
         if (poll(&(struct pollfd){fd, POLLIN, 0}, 1, LOOK_MS) > 0) {
             heard_ms = clock_ms();
-            if (!receive(fd, b, token, &answer)) {
-                return err_set(e, DUST_IO, CANNOT "`dust run` has stopped watching them. The program has to exit");
+            if (!receive(fd, wait->barrier, h, token, &answer)) {
+                err_set(&answer, DUST_IO, "`dust run` has stopped watching them. The program has to exit");
             }
-        } else if (clock_ms() - heard_ms >= timeout_ms ||
-                   clock_ms() - began_ms >= (uint64_t)TIMEOUTS_MAX * timeout_ms) {
-            return err_set(e, DUST_IO, CANNOT "that is taking too long. Try again, and see `dust doctor`");
+        } else if (clock_ms() - heard_ms >= wait->timeout_ms) {
+            err_set(&answer, DUST_IO, "that is taking too long. Try again, and see `dust doctor`");
         }
-        lock_info_note_work(store);
+        lock_info_note_work(wait->store);
     }
+    close(fd);
     if (answer.code != DUST_OK) {
         return err_set(e, answer.code == DUST_FULL ? DUST_FULL : DUST_IO, CANNOT "%s", answer.text);
     }
     return DUST_OK;
 }
 
-int barrier_await(
-    struct barrier *b, const char *dir, uint64_t token, uint32_t timeout_ms, struct store *store, struct err *e)
+int barrier_await(const struct barrier_wait *wait, uint64_t token, struct err *e)
 {
+    struct barrier_holder *h = &wait->barrier->holders[0];
     bool has_signs;
-    int fd, rv;
+    int fd;
 
-    if (is_open(b, token, &has_signs)) {
+    if (is_open(wait->barrier, h, token, &has_signs)) {
         return DUST_OK;
     }
-    fd = connect_to(dir, token);
+    fd = connect_to(wait->dir, token);
     if (fd < 0 && errno == ENOENT && !has_signs) {
-        remember(b, token, NULL);
+        remember(wait->barrier, h, token, NULL);
         return DUST_OK;
     }
     if (fd < 0) {
         return err_sys(e, errno, CANNOT "`dust run` cannot be reached");
     }
-    rv = await_answer(fd, has_signs ? NULL : b, token, timeout_ms, store, e);
-    close(fd);
+    return await_answer(wait, fd, has_signs ? NULL : h, token, e);
+}
+
+/* Most locks have no socket on this machine, so that has to be cheap to find out. */
+static bool has_socket(const char *dir, uint64_t token)
+{
+    char path[DATA_PATH_SIZE];
+
+    snprintf(path, sizeof path, "%s/" BARRIER_SOCKET, dir, (unsigned long long)token);
+    return access(path, F_OK) == 0;
+}
+
+static bool has_just_died(const struct barrier_wait *wait, struct barrier_holder *h)
+{
+    uint64_t now_ms = clock_ms();
+    bool is_recent;
+
+    pthread_mutex_lock(&wait->barrier->mutex);
+    if (h->lost_ms == 0) {
+        h->lost_ms = now_ms;
+    }
+    is_recent = now_ms - h->lost_ms < wait->timeout_ms;
+    pthread_mutex_unlock(&wait->barrier->mutex);
+    return is_recent;
+}
+
+int barrier_await_other(const struct barrier_wait *wait, unsigned place, uint64_t token, struct err *e)
+{
+    struct barrier_holder *h = &wait->barrier->holders[1 + place % (BARRIER_HOLDERS - 1)];
+    bool has_signs;
+    int fd;
+
+    if (is_open(wait->barrier, h, token, &has_signs) || !(has_signs || has_socket(wait->dir, token))) {
+        return DUST_OK;
+    }
+    fd = connect_to(wait->dir, token);
+    if (fd >= 0) {
+        return await_answer(wait, fd, has_signs ? NULL : h, token, e);
+    }
+    if (errno != ECONNREFUSED && errno != ENOENT) {
+        return err_sys(e, errno, CANNOT "`dust run` cannot be reached");
+    }
+    /* Waiting here would hold the write lock, which the next holder needs in order to take over. */
+    if (has_signs && has_just_died(wait, h)) {
+        return err_set(e, DUST_STALE, CANNOT "`dust run` has just stopped on this machine. Roll back and retry");
+    }
+    return DUST_OK;
+}
+
+/* A cluster without locks never has tokens, so its commits come here too, and must not pay for it. */
+static bool has_had_files(const struct barrier_wait *wait)
+{
+    char path[DATA_PATH_SIZE];
+    uint64_t now_ms = clock_ms();
+
+    if (now_ms < wait->barrier->next_look_ms) {
+        return false;
+    }
+    snprintf(path, sizeof path, "%s/" FLUSH_SOCKET, wait->dir, 0U);
+    if (access(path, F_OK) == 0) {
+        return true;
+    }
+    wait->barrier->next_look_ms = now_ms + LOOK_FOR_FILES_MS;
+    return false;
+}
+
+/* Returns 0 for a name that is not a barrier's socket. */
+static uint64_t token_in(const char *name)
+{
+    char *rest = NULL;
+    uint64_t token;
+
+    if (strncmp(name, SYNC_FILE_PREFIX, strlen(SYNC_FILE_PREFIX)) != 0) {
+        return 0;
+    }
+    token = strtoull(name + strlen(SYNC_FILE_PREFIX), &rest, 10);
+    return strcmp(rest, ".socket") == 0 ? token : 0;
+}
+
+int barrier_await_any(const struct barrier_wait *wait, struct err *e)
+{
+    DIR *stream = has_had_files(wait) ? opendir(wait->dir) : NULL;
+    int rv = DUST_OK;
+
+    if (stream == NULL) {
+        return DUST_OK;
+    }
+    for (const struct dirent *d; rv == DUST_OK && (d = readdir(stream)) != NULL;) {
+        uint64_t token = token_in(d->d_name);
+
+        if (token != 0) {
+            rv = barrier_await_other(wait, 0, token, e);
+        }
+    }
+    closedir(stream);
     return rv;
 }

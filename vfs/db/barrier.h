@@ -1,17 +1,21 @@
-/* barrier - makes the commit of a program under `dust run --files` wait until the files that were written before it are stored.
+/* barrier - makes a commit on the machine where `dust run --files` has the lock wait until the files that were written before it
+ * are stored.
  *
- * `dust run` listens on a socket that is named after its lock's token, from before the program starts. A commit connects, and gets a
+ * `dust run` listens on a socket that is named after its lock's token, from before it settles. A commit connects, and gets a
  * `struct err` when a cut that began later has been committed. With it come two descriptors, the *signs*: the kernel's queue of
  * events, and a pipe that can be read from before that queue is drained until all that was in it is stored. So if neither can be read,
  * tested in this order, a later commit need not ask.
  *
  *   unknown ──there is no socket──▶ absent;  unknown ──an answer──▶ has the signs;  either ──another token──▶ unknown
  *
+ * Only the holder's own program can rely on the socket's absence, because that program starts later. Others look each time.
+ *
  * The commit holds its database's write lock meanwhile. The files' store has a lock of its own, and no barrier.
  *
  * Failure cases, in which nothing has been staged, so that the outcome is known
- *   - `dust run` has died: the pipe reports that, and the socket refuses the connection.
- *   - It makes no progress for the commit's timeout, or has not finished after twelve times that.
+ *   - `dust run` has died: the pipe reports that, and the socket refuses the connection. A dead holder keeps its token until another
+ *     takes the lock. So another program's commits are only aborted if it has seen that holder alive, and only for the timeout.
+ *   - It makes no progress for the commit's timeout.
  *   - It cannot store a file, and answers with the reason.
  *
  * Any thread. */
@@ -37,11 +41,27 @@ union barrier_control {
     char bytes[CMSG_SPACE(BARRIER_SIGNS * sizeof(int))];
 };
 
-struct barrier {
-    pthread_mutex_t mutex;
+#define BARRIER_HOLDERS 4U /* the first is for the program's own token */
+
+struct barrier_holder {
     uint64_t token; /* 0: unknown */
     bool has_signs;
     int signs[BARRIER_SIGNS];
+    uint64_t lost_ms; /* when it was first found dead; 0: it has not been */
+};
+
+struct barrier {
+    pthread_mutex_t mutex;
+    struct barrier_holder holders[BARRIER_HOLDERS];
+    _Atomic uint64_t next_look_ms; /* until then, the member is taken never to have had --files */
+};
+
+/* The commit that waits. */
+struct barrier_wait {
+    struct barrier *barrier;
+    const char *dir; /* the data directory of the first database */
+    uint32_t timeout_ms;
+    struct store *store;
 };
 
 void barrier_init(struct barrier *b);
@@ -49,12 +69,14 @@ void barrier_init(struct barrier *b);
 /* It is unknown afterwards. */
 void barrier_close(struct barrier *b);
 
-/* `dir` is the data directory of the first database. The address is short, because it leads through the descriptor that is
- * returned. -1, with errno. */
+/* The address is short, because it leads through the descriptor that is returned. -1, with errno. */
 int barrier_address(const char *dir, uint64_t token, struct sockaddr_un *out);
 
-/* Returns one of dust's codes. */
-int barrier_await(
-    struct barrier *b, const char *dir, uint64_t token, uint32_t timeout_ms, struct store *store, struct err *e);
+/* For the committing program's own token, and for another one with its place in lock_tokens.h. They return dust's codes. */
+int barrier_await(const struct barrier_wait *wait, uint64_t token, struct err *e);
+int barrier_await_other(const struct barrier_wait *wait, unsigned place, uint64_t token, struct err *e);
+
+/* For any holder on this machine, while the tokens are not known. */
+int barrier_await_any(const struct barrier_wait *wait, struct err *e);
 
 #endif

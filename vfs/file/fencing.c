@@ -33,19 +33,41 @@ static bool await_tokens(struct dfile *f)
     return true;
 }
 
+/* Another program on the holder's machine may have written files too, such as a worker or an admin command. */
+static int await_files_of_others(struct dfile *f, struct barrier_wait wait, struct err *e)
+{
+    if (lock_tokens_are_missing(f->store)) {
+        return barrier_await_any(&wait, e);
+    }
+    if (!lock_tokens_has_any(f->store)) {
+        return DUST_OK;
+    }
+    for (unsigned place = 0; place < LOCKS_MAX; place++) {
+        uint64_t token = lock_tokens_at(f->store, place);
+        int rv = token != 0 && token != f->token ? barrier_await_other(&wait, place, token, e) : DUST_OK;
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    return DUST_OK;
+}
+
 int fencing_await_files(struct dfile *f, struct err *e)
 {
     struct database *first = f->db->first != NULL ? f->db->first : f->db;
+    const struct barrier_wait wait = {&first->barrier, first->dir, f->db->options.timeout_ms, f->store};
     int rv;
 
-    if (f->token == 0 || is_file_store(f->db->path) || BUG(BARRIER)) {
+    /* The holder's own progress depends on the store's commits, and on changes of the locks. */
+    if (f->locks != NULL || is_file_store(f->db->path) || BUG(BARRIER)) {
         return DUST_OK;
     }
-    rv = barrier_await(&first->barrier, first->dir, f->token, f->db->options.timeout_ms, f->store, e);
+    rv = f->token != 0 ? barrier_await(&wait, f->token, e) : DUST_OK;
     if (rv != DUST_OK && fencing_check(f, NULL) == DUST_REFUSED) {
         return fencing_check(f, e); /* that is the cause */
     }
-    return rv;
+    return rv != DUST_OK ? rv : await_files_of_others(f, wait, e);
 }
 
 int fencing_check(struct dfile *f, struct err *e)

@@ -26,7 +26,7 @@ struct dfile;
 /* The token in the environment for the database at this path, or 0. */
 uint64_t fencing_token_for(const char *path);
 
-/* Just before the commit point: waits for the program's files (vfs/db/barrier.h). */
+/* Just before the commit point: waits for the files that programs on this machine have written (vfs/db/barrier.h). */
 int fencing_await_files(struct dfile *f, struct err *e);
 
 /* At the commit point. DUST_OK; DUST_REFUSED: the lock is lost; DUST_STALE: it cannot be told. */

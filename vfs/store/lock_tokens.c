@@ -64,6 +64,11 @@ bool lock_tokens_are_known(struct store *s, uint64_t seq)
     return s->head->named_locks.known_seq >= (seq < agreed ? seq : agreed);
 }
 
+bool lock_tokens_are_missing(const struct store *s)
+{
+    return s->head != NULL && s->head->named_locks.known_seq == 0;
+}
+
 bool lock_tokens_has(const struct store *s, uint64_t token)
 {
     for (unsigned i = 0; i < LOCKS_MAX; i++) {
@@ -82,4 +87,10 @@ bool lock_tokens_has_any(const struct store *s)
         }
     }
     return false;
+}
+
+uint64_t lock_tokens_at(const struct store *s, unsigned place)
+{
+    assert(place < LOCKS_MAX);
+    return s->head->named_locks.held[place];
 }

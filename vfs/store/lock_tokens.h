@@ -38,7 +38,13 @@ bool lock_tokens_may_change(struct store *s, uint64_t seq);
 /* Is everything known that committed up to the version `seq`? */
 bool lock_tokens_are_known(struct store *s, uint64_t seq);
 
+/* Has the host process not published any tokens yet, since it began? */
+bool lock_tokens_are_missing(const struct store *s);
+
 bool lock_tokens_has(const struct store *s, uint64_t token);
 bool lock_tokens_has_any(const struct store *s);
+
+/* The token in this place, which is less than LOCKS_MAX; or 0. */
+uint64_t lock_tokens_at(const struct store *s, unsigned place);
 
 #endif
