@@ -143,7 +143,7 @@ bindir_to_libdir = run_command('realpath', '-m', '-s', '--relative-to', bindir, 
 dust_command = executable('dust', dust_command_sources, loading_sources, ext_copies,
   include_directories: root,
   link_with: [dustchanges, dustcommon, layers], # the last for what keys and marks look like
-  dependencies: [dust, sqlite3, libsodium, seccomp_headers, threads, cc.find_library('dl', required: false)],
+  dependencies: [dust, sqlite3, libsodium, xxhash, seccomp_headers, threads, cc.find_library('dl', required: false)],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
 )
@@ -153,7 +153,7 @@ if standalone
     objects: dust_command.extract_all_objects(recursive: false),
     link_with: [dustchanges, dustcommon, layers],
     link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so and libdust-archive.so
-    dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
+    dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, xxhash, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
     install: true,
   )

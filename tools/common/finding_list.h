@@ -43,6 +43,9 @@
     X(CHECK_FILES_BLOCKED, "files_blocked")                                                                            \
     X(CHECK_FILES_UNSTORED, "files_unstored")                                                                          \
     X(CHECK_FILES_LOST, "files_lost")                                                                                  \
+    X(CHECK_FILES_SKIPPED, "files_skipped")                                                                            \
+    X(CHECK_FILES_EXCLUDED, "files_excluded")                                                                          \
+    X(CHECK_FILES_UNFLUSHED, "files_unflushed")                                                                        \
     X(CHECK_FILES_SET_ASIDE, "files_set_aside")                                                                        \
     X(CHECK_FILES_BUSY, "files_busy")                                                                                  \
     X(CHECK_ARCHIVE_FAILING, "archive_failing")                                                                        \

@@ -158,6 +158,13 @@ void sync_findings_of_machine(const char *path, const char *first, int64_t membe
 #define FIRST_PATHS                                                                                                    \
     "group_concat(full_path, ', ') FILTER (WHERE n <= 10) || CASE WHEN max(n) > 10 THEN ' and more' ELSE '' END"
 
+/* The paths of the table `skipped` that meet a condition, by member. The kinds are those of `enum skip_kind`. */
+#define SKIPPED(condition)                                                                                             \
+    "group_concat(reason, '; ') FILTER (WHERE n <= 10) || CASE WHEN max(n) > 10 THEN '; and more' ELSE '' END) FROM "  \
+    "(SELECT *, row_number() OVER (PARTITION BY member) AS n FROM skipped WHERE " condition ") GROUP BY member"
+#define OF_HOLDER "token = (SELECT token FROM state) AND token != 0"
+#define OF_MEMBER "(token = 0 OR " OF_HOLDER ") AND member IN (SELECT id FROM temp.dust_members)"
+
 /* Each row of a query is a finding, with its member and its problem. */
 static const struct store_check {
     enum finding_level level;
@@ -177,8 +184,49 @@ static const struct store_check {
     {FINDING_WARNING, CHECK_FILES_UNSTORED,
         "SELECT member, printf('Member %d has large files that are not stored yet: %s', member, " FIRST_PATHS
         ") FROM " UNSTORED("="),
-        "Commits do not wait for a file over --files-max, so a failover now would lose it. One over 32 GiB is never "
+        "Commits do not wait for a new file over --files-max, so a failover now would lose it. One over 32 GiB is "
+        "never "
         "stored: leave it out with --files-exclude. To see the lag, on that machine:",
+        "status"},
+    {FINDING_WARNING, CHECK_FILES_SKIPPED,
+        "SELECT member, printf('Member %d runs the program, and does not replicate these paths: %s', member, " SKIPPED(
+            "kind = 0 AND " OF_HOLDER),
+        "A failover would lose their changes, and flushing them fails. Let the user of `dust run` read them, or move "
+        "them. If the program can do without them, leave them out with --files-exclude. To check, on that machine:",
+        "doctor"},
+    {FINDING_WARNING, CHECK_FILES_SKIPPED,
+        "SELECT member, printf('Member %d does not replicate these paths, because their names are reserved: %s', "
+        "member, " SKIPPED("kind = 5 AND " OF_HOLDER),
+        "A failover would lose them. Rename them, or leave them out with --files-exclude. To check, on that machine:",
+        "doctor"},
+    {FINDING_WARNING, CHECK_FILES_SKIPPED,
+        "SELECT member, printf('Member %d lacks stored files: %s', member, " SKIPPED("kind = 1 AND " OF_MEMBER),
+        "It takes the lock only if no other member does. Remove what is in their place. If they are to differ between "
+        "the machines, leave them out with --files-exclude. To check, on that machine:",
+        "doctor"},
+    {FINDING_ADVICE, CHECK_FILES_SKIPPED,
+        "SELECT member, printf('Member %d has paths that dust leaves as they are: %s', member, " SKIPPED(
+            "kind IN (0, 2) AND token = 0 AND " OF_MEMBER),
+        "The program would find them there. Remove them, or leave them out with --files-exclude. To check, on that "
+        "machine:",
+        "doctor"},
+    {FINDING_WARNING, CHECK_FILES_LOST,
+        "SELECT member, printf('Member %d had to skip these paths while it ran the program: %s', member, " SKIPPED(
+            "kind = 0 AND token NOT IN (0, (SELECT token FROM state))"),
+        "They are missing or out of date. Copy them from that machine, which may have set them aside, to the one that "
+        "runs the program. To do without them:",
+        "files forget"},
+    {FINDING_ADVICE, CHECK_FILES_EXCLUDED,
+        "SELECT member, printf('The program flushes files that --files-exclude leaves out: %s', " SKIPPED(
+            "kind = 3 AND " OF_HOLDER),
+        "A program flushes what it needs after a crash, and the next copy will not find these. If it needs them, "
+        "remove the exclusion on the standbys first, and on the holder last. To see the members:",
+        "members"},
+    {FINDING_ADVICE, CHECK_FILES_UNFLUSHED,
+        "SELECT member, printf('These files have changed in a way that commits do not wait for: %s', " SKIPPED(
+            "kind = 4 AND " OF_HOLDER),
+        "That is a mapping without msync, or a write from outside `dust run`. dust has stored them since, but a "
+        "failover can lose their last changes, as a power cut can. Let the program flush them. To see the lag:",
         "status"},
     {FINDING_ADVICE, CHECK_FILES_SET_ASIDE,
         "SELECT id, printf('Member %d at %s has set aside files, such as %s', id, address, set_aside) FROM " OTHERS

@@ -24,6 +24,16 @@ enum sync_wait {
     SYNC_WAIT_SEEDER,   /* another member is to store its files first */
 };
 
+/* Why the store's table `skipped` names a path (tools/sync/skipped.h). The numbers are stored. */
+enum skip_kind {
+    SKIP_UNREADABLE = 0,
+    SKIP_UNWRITTEN = 1,         /* the stored entry is not in its place on that machine */
+    SKIP_LEFT = 2,              /* it is not in the store, or has another mode there, but cannot be changed */
+    SKIP_FLUSHED_EXCLUSION = 3, /* the program flushes it, but --files-exclude leaves it out */
+    SKIP_UNSEEN = 4,            /* it has changed in a way that no commit waits for */
+    SKIP_RESERVED = 5,          /* its name is one of dust's */
+};
+
 struct sync_status {
     char lock[LOCK_NAME_SIZE];
     uint32_t is_holder, wait;

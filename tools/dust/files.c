@@ -6,6 +6,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "tools/sync/skipped.h"
 #include "vfs/util/sync_names.h"
 
 struct action {
@@ -21,22 +22,25 @@ static const struct action actions[] = {
         "This member may now take the lock with its own files and flags. The others set aside what differs.",
         "there is nothing to choose: this member's `dust run` has the flags that are in force, or has not read its "
         "files yet. To change a file, do so on the machine that runs the program"},
-    {"forget", "DELETE FROM unstored WHERE token != (SELECT token FROM state)",
-        "The large files that were never stored are no longer reported.", "no file is reported as never stored"},
+    {"forget",
+        "DELETE FROM unstored WHERE token != (SELECT token FROM state);" SKIPPED_STORE_TABLE
+        "DELETE FROM skipped WHERE token NOT IN (0, (SELECT token FROM state))",
+        "The files that were never stored are no longer reported.", "no file is reported as never stored"},
 };
 
 static int act_on_store(const struct request *r, const struct action *action, const char *path, bool *has_acted)
 {
     sqlite3 *db;
-    int rv = open_to_read(r, path, false, &db);
+    int rv = open_to_read(r, path, false, &db), n_changes;
 
     if (rv != EXIT_OK) {
         return rv;
     }
+    n_changes = sqlite3_total_changes(db);
     if (sqlite3_exec(db, action->sql, NULL, NULL, NULL) != SQLITE_OK) {
         rv = complain_sql(db, NULL);
     }
-    *has_acted = *has_acted || sqlite3_changes(db) != 0;
+    *has_acted = *has_acted || sqlite3_total_changes(db) != n_changes;
     sqlite3_close(db);
     return rv;
 }

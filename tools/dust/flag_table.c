@@ -139,14 +139,14 @@ static const struct flag own_flags[] = {
                 "`.`, `_` and `-`."},
     {"--files", "DIR", "run", COMMAND(LIST, files), .variable = "DUST_FILES",
         .help = "replicate the other files in DIR too",
-        .more = "It needs `--lock`. A commit [waits for the files](uploads.md) that were written before it. The variable "
-                "has `:` between directories."},
+        .more = "It needs `--lock`. A commit or a flush [waits for the files](uploads.md) that were written before it. "
+                "The variable has `:` between directories."},
     {"--files-exclude", "PATTERN", "run", COMMAND(LIST, files_exclude), .variable = "DUST_FILES_EXCLUDE",
         .help = "leave out this name or path",
         .more = "It may have wildcards. The variable has `:` between patterns."},
     {"--files-max", "SIZE", "run", COMMAND(SIZE, files_max), .min = 1, .max = (uint64_t)32 << 30, .initial = "64M",
-        .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger file",
-        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files)."},
+        .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger new file",
+        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files). They do once it has been stored or flushed."},
     {"--health", "CHECK", "run", COMMAND(TEXT, health), .syntax = SYNTAX_SHELL, .repeat = REPEAT_WARNS,
         .help = "replace the program if this URL or command keeps failing",
         .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "

@@ -7,6 +7,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "tools/files/flush_calls.h"
 #include "tools/files/helper.h"
 #include "tools/files/interpose.h"
 #include "tools/files/lock_calls.h"
@@ -216,6 +217,7 @@ static bool open_here(int dirfd, const char *path, int flags, int mode, void *ca
 {
     enum outcome outcome;
 
+    flush_calls_before_open(dirfd, path, flags);
     if (refuses_to_create(dirfd, path, flags, caller)) {
         *fd = fail(-1, EPERM);
         return true;
@@ -235,18 +237,20 @@ static bool open_here(int dirfd, const char *path, int flags, int mode, void *ca
         int fd;                                                                                                        \
                                                                                                                        \
         caller = CALLER;                                                                                               \
-        return open_here(AT_FDCWD, path, flags, mode, caller, &fd)                                                     \
-                   ? fd                                                                                                \
-                   : hide_folder(next_##name()(path, flags, mode, caller), path, flags, caller);                       \
+        if (!open_here(AT_FDCWD, path, flags, mode, caller, &fd)) {                                                    \
+            fd = hide_folder(next_##name()(path, flags, mode, caller), path, flags, caller);                           \
+        }                                                                                                              \
+        return flush_calls_after_open(fd, flags);                                                                      \
     }
 #define OPEN_AT(name)                                                                                                  \
     INTERPOSE(int, name, (int dirfd, const char *path, int flags, int mode))                                           \
     {                                                                                                                  \
         int fd;                                                                                                        \
                                                                                                                        \
-        return open_here(dirfd, path, flags, mode, CALLER, &fd)                                                        \
-                   ? fd                                                                                                \
-                   : hide_folder(next_##name()(dirfd, path, flags, mode), path, flags, CALLER);                        \
+        if (!open_here(dirfd, path, flags, mode, CALLER, &fd)) {                                                       \
+            fd = hide_folder(next_##name()(dirfd, path, flags, mode), path, flags, CALLER);                            \
+        }                                                                                                              \
+        return flush_calls_after_open(fd, flags);                                                                      \
     }
 #define CREATE(name)                                                                                                   \
     INTERPOSE(int, name, (const char *path, int mode))                                                                 \
@@ -280,8 +284,10 @@ static bool is_usual_mode(const char *mode)
 static bool open_stream(const char *path, const char *mode, bool may_mark, void *caller, FILE **stream)
 {
     int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd = -1;
-    enum outcome outcome = look_at_open(AT_FDCWD, path, flags, 0666, caller, &fd);
+    enum outcome outcome;
 
+    flush_calls_before_open(AT_FDCWD, path, flags);
+    outcome = look_at_open(AT_FDCWD, path, flags, 0666, caller, &fd);
     if (outcome != OPEN_DATABASE &&
         !(outcome == OPEN_OTHER_FILE && may_mark && marked_open(AT_FDCWD, path, flags, &fd))) {
         return false;
@@ -412,9 +418,10 @@ INTERPOSE(int, dup2, (int fd, int other))
         return -1;
     }
     if (fd == other || !(opened_has(fd) || opened_has(other)) || !program_enter(NULL)) {
-        return next_dup2()(fd, other);
+        return flush_calls_after_duplication(next_dup2()(fd, other));
     }
     error = opened_close_unasked(other, duplicate, (int[]){fd, other});
+    flush_calls_after_duplication(other);
     if (error == 0 && opened_is_written(fd)) {
         opened_for_writing(other, NULL);
     }

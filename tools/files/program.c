@@ -13,6 +13,7 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/common/local_files.h"
+#include "tools/files/flush_request.h"
 #include "tools/files/helper.h"
 #include "tools/files/late_arrivals.h"
 #include "tools/files/names.h"
@@ -31,7 +32,7 @@ extern const bool program_has_view __attribute__((weak, visibility("hidden")));
 
 static _Thread_local bool is_inside __attribute__((tls_model("initial-exec")));
 
-enum origin { FROM_PROGRAM, FROM_DUST, FROM_WRAPPER, ORIGINS };
+enum origin { FROM_PROGRAM, FROM_DUST, FROM_SQLITE, FROM_WRAPPER, ORIGINS };
 
 /* dladdr() takes microseconds. An entry is an address times ORIGINS, plus its origin. */
 static _Atomic uintptr_t callers[CALLERS];
@@ -125,6 +126,9 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
         program.device = st.st_dev;
         program.folder = st.st_ino;
     }
+    program.covered = value_of(COVERED_VARIABLE);
+    program.has_files =
+        program.member != NULL && (program.covered != NULL || flush_request_is_expected(program.member));
     program.command = value_of(HELPER_VARIABLE);
     errno = saved;
 }
@@ -219,13 +223,16 @@ static enum origin origin_of(void *caller)
     if (dladdr(&program, &own) != 0 && own.dli_fbase == info.dli_fbase) { /* the static command gives it other names */
         return FROM_DUST;
     }
-    return begins_with(name, "libdust") || begins_with(name, "libsqlite3.") ? FROM_DUST
-           : is_wrapper(&info)                                              ? FROM_WRAPPER
-                                                                            : FROM_PROGRAM;
+    if (begins_with(name, "libdust")) {
+        return FROM_DUST;
+    }
+    if (begins_with(name, "libsqlite3.")) {
+        return FROM_SQLITE;
+    }
+    return is_wrapper(&info) ? FROM_WRAPPER : FROM_PROGRAM;
 }
 
-/* Behind a wrapper, such as fakeroot or a sanitizer, dust's own calls look like the program's, and must not be changed. */
-static bool is_dust_or_sqlite(void *caller)
+static enum origin remembered_origin_of(void *caller)
 {
     uintptr_t key = (uintptr_t)caller * ORIGINS;
     _Atomic uintptr_t *known = &callers[((uintptr_t)caller ^ (uintptr_t)caller >> 7) % CALLERS];
@@ -235,7 +242,20 @@ static bool is_dust_or_sqlite(void *caller)
         entry = key + origin_of(caller);
         atomic_store_explicit(known, entry, memory_order_relaxed);
     }
-    return entry - key == FROM_DUST || (entry - key == FROM_WRAPPER && program.has_dust);
+    return (enum origin)(entry - key);
+}
+
+/* Behind a wrapper, such as fakeroot or a sanitizer, dust's own calls look like the program's, and must not be changed. */
+static bool is_dust_or_sqlite(void *caller)
+{
+    enum origin origin = remembered_origin_of(caller);
+
+    return origin == FROM_DUST || origin == FROM_SQLITE || (origin == FROM_WRAPPER && program.has_dust);
+}
+
+bool program_is_dust(void *caller)
+{
+    return is_inside || remembered_origin_of(caller) == FROM_DUST;
 }
 
 bool program_enter(void *caller)

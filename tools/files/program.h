@@ -14,10 +14,12 @@ struct program_facts {
     const char *command;  /* NULL: no call is looked at, as in dust's own processes */
     const char *patterns; /* may be NULL */
     const char *member;   /* its first database; may be NULL */
+    const char *covered;  /* the directories of --files, for the program that has the lock; may be NULL */
     char **environment;   /* for the helper */
     uint64_t token;
     pid_t run;                /* see rules.h */
     bool has_view;            /* then the view sees the calls that change a file */
+    bool has_files;           /* the member has --files, so flushes may have to wait */
     bool has_glibc;           /* the static command's library also runs with musl */
     _Atomic bool has_dust;    /* libdust is loaded */
     bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
@@ -47,7 +49,10 @@ bool program_is_folder_deleted(void);
 /* Begins to look at a call that returns to `caller`. False if it comes from dust or from SQLite, or while another is looked at. */
 bool program_enter(void *caller);
 
-/* Is this thread looking at one? */
+/* Does a call that returns to `caller` come from dust itself? SQLite's calls do not. */
+bool program_is_dust(void *caller);
+
+/* Is this thread looking at a call? */
 bool program_is_inside(void);
 
 /* Ends that, and returns `result`. It sets errno to `error`. */

@@ -10,6 +10,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "tools/files/flush_calls.h"
 #include "tools/files/interpose.h"
 #include "tools/files/lock_calls.h"
 #include "tools/files/names.h"
@@ -200,6 +201,7 @@ static int note_duplicate(int fd, int other)
 {
     int saved = errno;
 
+    flush_calls_after_duplication(other);
     if (other < 0 || !opened_has(fd) || !program_enter(NULL)) {
         return other;
     }
@@ -214,7 +216,7 @@ INTERPOSE(int, dup, (int fd))
 
 INTERPOSE(int, dup3, (int fd, int other, int flags))
 {
-    return read_may_pass_on(fd) ? next_dup3()(fd, other, flags) : -1;
+    return read_may_pass_on(fd) ? flush_calls_after_duplication(next_dup3()(fd, other, flags)) : -1;
 }
 
 static int control(int (*next)(int, int, long), int fd, int command, long argument)

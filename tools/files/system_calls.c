@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/files/flush_calls.h"
 #include "tools/files/interpose.h"
 #include "tools/files/look_calls.h"
 #include "tools/files/opened.h"
@@ -30,6 +31,9 @@ INTERPOSE(long, syscall, (long number, void *a, void *b, void *c, void *d, void 
         return close_range((unsigned)fd, (unsigned)(long)b, (int)(long)c);
     }
 #endif
+    if (number == SYS_fsync || number == SYS_fdatasync) {
+        return flush_calls_after_flush((int)next_syscall()(number, a, b, c, d, e, f), fd, CALLER);
+    }
     if (number == SYS_copy_file_range && opened_has(fd)) {
         return copy_file_range(fd, b, (int)(long)c, d, (size_t)e, (unsigned)(long)f);
     }

@@ -158,7 +158,8 @@ static int try_lock(struct loop *l, struct err *e)
     l->claim.ctx = l;
     l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE || !has_files;
     l->claim.not_before_ms = has_files ? l->next_start_ms : UINT64_MAX;
-    l->claim.reluctance_ms = l->claim.waits ? supervision_reluctance_ms(&l->supervision, &l->advice) : 0;
+    l->claim.reluctance_ms =
+        l->claim.waits ? supervision_reluctance_ms(&l->supervision, &l->advice) + sync_reluctance_ms() : 0;
     return claim_try(&l->claim, e);
 }
 

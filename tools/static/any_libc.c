@@ -40,6 +40,11 @@ static long direct_preadv2(long fd, long parts, long n, long offset, long flags)
     return next_syscall(SYS_preadv2, fd, parts, n, offset, 0L, flags);
 }
 
+static long direct_pwritev2(long fd, long parts, long n, long offset, long flags)
+{
+    return next_syscall(SYS_pwritev2, fd, parts, n, offset, 0L, flags);
+}
+
 /* musl's close() reports success after a signal, but an interrupted call on a view has closed nothing. */
 static int close_with_eintr(int fd)
 {
@@ -59,6 +64,9 @@ static void *find_substitute(const char *name)
     }
     if (interpose_is_named(name, "preadv2") || interpose_is_named(name, "preadv64v2")) {
         return (void *)direct_preadv2;
+    }
+    if (interpose_is_named(name, "pwritev2") || interpose_is_named(name, "pwritev64v2")) {
+        return (void *)direct_pwritev2;
     }
     if (interpose_is_named(name, "readdir64_r")) {
         return real_dlsym(RTLD_NEXT, "readdir_r");

@@ -22,7 +22,7 @@
 
 struct survey {
     int64_t n_entries, n_files, n_known;
-    bool has_news;
+    bool has_news, prevails;
     uint8_t digest[HASH_BYTES]; /* it does not depend on the order of a listing */
 };
 
@@ -71,10 +71,64 @@ static bool is_to_seed(const struct sync_directory *d)
     return d->is_given && !d->is_seeded;
 }
 
+static bool removes_exclusion(const struct sync *s)
+{
+    char pattern[PATH_MAX];
+
+    for (const char *rest = s->stored.exclusions; list_next(&rest, pattern);) {
+        if (!list_has(s->settings->exclusions, pattern)) {
+            return s->settings->names[0] != '\0';
+        }
+    }
+    return false;
+}
+
+bool agreement_adds_files(const struct sync *s)
+{
+    for (unsigned i = 0; i < s->n_directories; i++) {
+        if (is_to_seed(&s->directories[i])) {
+            return true;
+        }
+    }
+    return removes_exclusion(s);
+}
+
+/* Does the store have files below the directory, perhaps from a time when that was replicated? */
+static bool has_entries(struct sync *s, const struct sync_directory *d)
+{
+    return sql_run(&s->store, "SELECT 1 FROM entry WHERE " BELOW_KEY " AND mode != 0", "k", d->key);
+}
+
+/* Has the program run here last, on the directories that this machine has now? */
+static bool has_programs_files(struct sync *s)
+{
+    int64_t n_unknown = sql_run(&s->store, "SELECT count(*) FROM seeded", "");
+
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (is_to_seed(d) && !d->is_known && has_entries(s, d)) {
+            return false;
+        }
+        n_unknown -= d->is_seeded && d->is_known;
+    }
+    return s->stored.holder == s->member && n_unknown == 0;
+}
+
+static void digest_directories(struct sync *s, struct survey *survey)
+{
+    int64_t n_records = 0;
+
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (d->is_offered) {
+            paths_walk_root(s, d, digest_file, survey);
+            n_records += manifest_count_below(s, d->key);
+        }
+    }
+    survey->has_news = survey->has_news || survey->n_known != n_records;
+}
+
 static struct survey survey_directories(struct sync *s)
 {
     struct survey survey = {.n_files = 0};
-    int64_t n_records = 0;
 
     for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
         int64_t before = survey.n_files;
@@ -83,13 +137,30 @@ static struct survey survey_directories(struct sync *s)
             paths_walk_root(s, d, count_file, &survey);
         }
         d->is_offered = survey.n_files != before;
-        if (d->is_offered) {
-            paths_walk_root(s, d, digest_file, &survey);
-            n_records += manifest_count_below(s, d->key);
-        }
     }
-    survey.has_news = survey.has_news || survey.n_known != n_records;
+    survey.prevails = (survey.n_files != 0 || removes_exclusion(s)) && has_programs_files(s);
+    if (survey.prevails) {
+        survey.has_news = true;
+        randombytes_buf(survey.digest, sizeof survey.digest);
+    } else {
+        digest_directories(s, &survey);
+    }
     return survey;
+}
+
+/* A holder that was started before there was a store cannot say so itself. */
+static void note_first_holder(struct sync *s)
+{
+    int64_t holder;
+
+    if (s->stored.holder != 0 || sql_run(&s->store, "SELECT 1 FROM seeded", "")) {
+        return;
+    }
+    holder = sql_run(&s->store, "SELECT member FROM temp.dust_locks WHERE name = ?", "t", s->settings->lock);
+    if (holder != 0) {
+        sql_run(&s->store, "UPDATE state SET holder = ? WHERE holder = 0", "i", holder);
+        sync_store_read_state(s);
+    }
 }
 
 static void reseed_if_empty(struct sync *s)
@@ -117,6 +188,7 @@ void agreement_register(struct sync *s, struct agreement *a)
 {
     struct survey survey;
 
+    note_first_holder(s);
     if (a->epoch == s->stored.epoch) {
         return;
     }
@@ -132,7 +204,10 @@ void agreement_register(struct sync *s, struct agreement *a)
         "ttibii", SETTINGS(s), s->stored.epoch, survey.digest, survey.has_news ? sizeof survey.digest : 0,
         survey.n_files, s->member);
     if (sync_ok(s)) {
-        *a = (struct agreement){.epoch = s->stored.epoch, .has_digest = survey.has_news, .heard_ms = clock_ms()};
+        *a = (struct agreement){.epoch = s->stored.epoch,
+            .has_digest = survey.has_news,
+            .prevails = survey.prevails,
+            .heard_ms = clock_ms()};
     }
 }
 
@@ -178,17 +253,6 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
     return clock_ms() - a->heard_ms < patience_ms;
 }
 
-/* When --files is switched on again, this machine has what the program saw last. */
-static bool has_run_last_on_stored_files(const struct sync *s)
-{
-    for (unsigned i = 0; i < s->n_directories; i++) {
-        if (!s->directories[i].is_known) {
-            return false;
-        }
-    }
-    return s->stored.holder == s->member;
-}
-
 static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
 {
     int64_t n_digests =
@@ -197,7 +261,7 @@ static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
     if (lacks_offer(s, a, n_digests != 0 ? IDLE_MEMBER_MS : IDLE_MEMBER_EMPTY_MS)) {
         return SYNC_WAIT_OFFER;
     }
-    if (n_digests > 1 && a->has_digest && has_run_last_on_stored_files(s)) {
+    if (n_digests > 1 && a->prevails && s->stored.holder == s->member) {
         sql_run(&s->store, "UPDATE member SET is_chosen = 1 WHERE id = ?", "i", s->member);
         return SYNC_WAIT_SEEDER;
     }
@@ -213,12 +277,9 @@ static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
 
 static enum sync_wait judge(struct sync *s, struct agreement *a)
 {
-    bool seeds = false;
+    bool seeds = agreement_adds_files(s);
     int64_t chosen;
 
-    for (unsigned i = 0; i < s->n_directories; i++) {
-        seeds = seeds || is_to_seed(&s->directories[i]);
-    }
     if (!seeds && agreement_is_in_force(s)) {
         return SYNC_WAIT_NONE;
     }

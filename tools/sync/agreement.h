@@ -5,8 +5,10 @@
  *
  * A directory that the store does not have yet is *seeded* from one machine. The lock must not choose that, because an empty machine
  * can win it. So each member first offers a digest of its files, or none if it has nothing that the store lacks. If the digests are
- * equal, a member that has one may take the lock. Otherwise all wait until `dust files use` chooses one, unless
- * the last holder had the directories from the store.
+ * equal, a member that has one may take the lock. Otherwise all wait until `dust files use` chooses one.
+ *
+ * The last holder has what the program saw last. So it *prevails* if it has files in a new directory, or if an exclusion is removed:
+ * its digest then equals no other, and it chooses itself. A new disk does not prevail.
  *
  * Failure cases
  *   - A voter is down, or runs the program with other settings: the rest wait for its offer, and say so.
@@ -20,7 +22,7 @@
 
 struct agreement {
     int64_t epoch;             /* of this member's row; 0: it has to be written */
-    bool has_digest;           /* in that row */
+    bool has_digest, prevails; /* in that row */
     uint64_t heard_ms;         /* when an offer was last expected from a member with a program */
     char reason[ERR_TEXT_MAX]; /* for a wait */
 };
@@ -34,5 +36,8 @@ enum sync_wait agreement_judge(struct sync *s, struct agreement *a);
 void agreement_enact(struct sync *s);
 
 bool agreement_is_in_force(const struct sync *s);
+
+/* Do this member's settings replicate a path that those in force do not? */
+bool agreement_adds_files(const struct sync *s);
 
 #endif

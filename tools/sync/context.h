@@ -1,7 +1,7 @@
 /* context - what the files of this folder share: the directories, the two databases, and the first failure.
  *
  * A function that fails sets `error`, and the others then change nothing until it is cleared. Its code is DUST_AGAIN if the cluster
- * may answer later. One thread. */
+ * may answer later, and PATH_FAILURE if it concerns only one path (skipped.h). One thread. */
 #ifndef DUST_TOOLS_SYNC_CONTEXT_H
 #define DUST_TOOLS_SYNC_CONTEXT_H
 
@@ -16,6 +16,10 @@
 #define BLOCK_BYTES (256 << 10)
 #define HASH_BYTES 32U
 #define NS_PER_S INT64_C(1000000000)
+#define PATH_FAILURE DUST_EXISTS
+
+/* The condition for the keys below ?1. */
+#define BELOW_KEY "path > CAST(?1 || '/' AS BLOB) AND path < CAST(?1 || '0' AS BLOB)"
 
 /* A file, a directory or a symbolic link. All zeros: there is none. */
 struct file_entry {
@@ -50,6 +54,12 @@ struct manifest_state {
     int64_t flushed_ns;  /* such a file is on the disk */
 };
 
+/* How far the reading of a file has come. */
+struct sync_progress {
+    const char *key; /* NULL: none is being read */
+    int64_t done_bytes, size_bytes;
+};
+
 struct sync {
     const struct sync_settings *settings;
     struct sync_directory directories[2 * SYNC_DIRECTORIES_MAX];
@@ -60,7 +70,12 @@ struct sync {
     int64_t member;
     uint64_t unopened_ms, unready_ms; /* since when there is no store, and when another member was last starting */
     size_t uncommitted_bytes;         /* of chunks */
+    uint64_t n_commits;               /* of chunks that have gone ahead */
     struct err error;
+    bool has_skipped, skipped_may_differ; /* skipped.h; the latter: from the store's copy */
+    struct block_hashes *block_hashes;
+    uint64_t reread_bytes; /* that block_hashes.h has recognised */
+    struct sync_progress progress;
 
     void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */
     uint8_t block[BLOCK_BYTES];
@@ -69,6 +84,11 @@ struct sync {
 static inline bool sync_ok(const struct sync *s)
 {
     return s->error.code == DUST_OK;
+}
+
+static inline bool sync_is_path_failure(const struct sync *s)
+{
+    return s->error.code == PATH_FAILURE;
 }
 
 /* For a failure. NULL if there has been one already. */

@@ -1,9 +1,12 @@
 #include "tools/sync/cut.h"
 
+#include <assert.h>
 #include <time.h>
 
 #include "tools/files/names.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/overwrites.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
@@ -12,6 +15,7 @@
 #define BUSY_ROUNDS 8U
 #define BUSY_AFTER_MS 100U
 #define BUSY_FOR_MS 2000U
+#define COSTLY_BYTES (16U << 20) /* a file that is read again for so many is busy at once, if it goes on changing */
 #define RESTLESS_AFTER_MS 1000U
 #define GIVE_UP_ROUNDS 30U
 #define GIVE_UP_MS 5000U
@@ -35,7 +39,8 @@ static bool is_busy(const struct cut *c, const struct change *change)
 
 static void note_if_busy(struct cut *c, const struct change *change)
 {
-    bool has_become_busy = change->streak >= BUSY_ROUNDS && clock_ms() - c->began_ms >= BUSY_AFTER_MS;
+    bool has_lasted = change->streak >= BUSY_ROUNDS && clock_ms() - c->began_ms >= BUSY_AFTER_MS;
+    bool has_become_busy = has_lasted || (change->is_costly && change->streak > 1);
     uint64_t hash = names_hash(change->key);
     size_t slot = 0;
 
@@ -76,16 +81,6 @@ static void enter_round(struct change *change, unsigned round)
     change->round = round;
 }
 
-static uint32_t mask_to_read(const struct cut *c, const struct change *change)
-{
-    bool was_written_and_closed = change->taken_mask == (IN_MODIFY | IN_CLOSE_WRITE);
-
-    if (was_written_and_closed && is_busy(c, change)) {
-        return IN_MODIFY; /* some programs open their log for each line */
-    }
-    return change->taken_mask;
-}
-
 /* Returns whether the path was found. */
 static bool read_path(struct sync *s, struct capture *capture, const char *key, uint32_t mask)
 {
@@ -121,12 +116,14 @@ static enum listing read_round(struct sync *s, struct cut *c)
     enum listing listing = LISTED_NOTHING;
 
     c->round++;
+    requests_receive(s, &c->requests, &c->capture); /* the notice of an open comes before the events of its writes */
     for (struct change *change = watcher_take(&c->capture.watcher); change != NULL; change = change->next_taken) {
-        uint32_t mask;
+        uint64_t reread_bytes = s->reread_bytes;
+        uint32_t mask = change->taken_mask;
 
         enter_round(change, c->round);
-        mask = mask_to_read(c, change);
         change->was_found = read_path(s, &c->capture, change->key, mask);
+        change->is_costly = s->reread_bytes - reread_bytes >= COSTLY_BYTES;
         if (counts_as_listing(c, change) && listing != LISTED_OLD) {
             listing = change->is_new ? LISTED_NEW : LISTED_OLD;
         }
@@ -141,7 +138,10 @@ static bool is_not_waited_for(const struct cut *c, const struct change *change)
 {
     const struct large_file *f = large_files_find(&c->capture.large, change->key);
 
-    return f != NULL && f->is_over_max && (change->mask & ~(uint32_t)WRITES_IN_PLACE) == 0;
+    if (f == NULL || f->kind != LARGE_UNSTORED || (c->capture.omits_nothing && large_file_can_be_stored(f))) {
+        return false;
+    }
+    return (change->mask & ~(uint32_t)WRITES_IN_PLACE) == 0;
 }
 
 /* Do its events say that the round may have read a later state? A directory that has moved takes other paths with it. */
@@ -231,16 +231,11 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
     return false;
 }
 
-bool cut_read(struct sync *s, struct cut *c)
+static void read_rounds(struct sync *s, struct cut *c)
 {
     struct watcher *w = &c->capture.watcher;
-    bool is_done;
+    bool is_done = w->pending == NULL;
 
-    c->round = 0;
-    c->began_ms = clock_ms();
-    clock_gettime(CLOCK_REALTIME, &c->began);
-    watcher_drain(s, w);
-    is_done = w->pending == NULL;
     while (!is_done && sync_ok(s)) {
         enum listing listing = read_round(s, c);
 
@@ -250,19 +245,68 @@ bool cut_read(struct sync *s, struct cut *c)
         watcher_drain(s, w);
         is_done = is_last_round(s, c, listing);
     }
+}
+
+static void mark_unstored(struct sync *s, struct capture *capture)
+{
+    for (const struct large_file *f = capture->large.first; f != NULL; f = f->next) {
+        if (large_file_can_be_stored(f)) {
+            watcher_mark(s, &capture->watcher, f->key, CHANGE_DUE);
+        }
+    }
+}
+
+static bool has_unstored(const struct capture *capture)
+{
+    const struct large_file *f = capture->large.first;
+
+    while (f != NULL && !large_file_can_be_stored(f)) {
+        f = f->next;
+    }
+    return f != NULL;
+}
+
+bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
+{
+    struct watcher *w = &c->capture.watcher;
+
+    c->round = 0;
+    c->began_ms = clock_ms();
+    clock_gettime(CLOCK_REALTIME, &c->began);
+    c->capture.omits_nothing = omits_nothing;
+    watcher_drain(s, w);
+    read_rounds(s, c);
+    if (has_unstored(&c->capture) && !BUG(OMIT) && overwrites_stored_content(s)) {
+        c->capture.omits_nothing = true;
+        mark_unstored(s, &c->capture);
+        read_rounds(s, c);
+    }
     watcher_reset(s, w);
     return c->round == 0 ? sync_ok(s) : paths_are_in_place(s);
 }
 
 /* ---- publishing ---- */
 
+/* The clock may have been set back. */
+static void advance_trust(struct sync *s, const struct cut *c)
+{
+    int64_t trusted_ns = nanoseconds_of(c->began) - TIME_STEP_NS;
+
+    if (trusted_ns > s->local.trusted_ns || nanoseconds_of(c->began) < s->local.trusted_ns) {
+        s->local.trusted_ns = trusted_ns;
+    }
+}
+
 bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
 {
     sqlite3_stmt *row =
         sql_query(&s->manifest, "SELECT " ENTRY_COLUMNS ", is_gone, path FROM record WHERE is_dirty", "");
-    int64_t trusted_ns = nanoseconds_of(c->began) - TIME_STEP_NS;
 
-    if (row == NULL && !is_forced && !c->capture.large.has_news) {
+    assert(!sync_is_path_failure(s));
+    if (row == NULL && !is_forced && !c->capture.large.has_news && !skipped_has_news(s, s->local.token)) {
+        if (sync_ok(s) && c->round != 0) {
+            advance_trust(s, c);
+        }
         return sql_end(&s->store);
     }
     sync_store_begin_version(s);
@@ -274,6 +318,7 @@ bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
         sync_tend(s);
     }
     large_files_publish(s, &c->capture.large);
+    skipped_publish(s, s->local.token);
     if (!sync_store_commit_version(s)) {
         return false;
     }
@@ -281,9 +326,7 @@ bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
     sql_run(&s->manifest, "DELETE FROM record WHERE is_dirty AND is_gone", "");
     sql_run(&s->manifest, "UPDATE record SET is_dirty = 0 WHERE is_dirty", "");
     s->local.seq = s->stored.seq;
-    if (trusted_ns > s->local.trusted_ns || nanoseconds_of(c->began) < s->local.trusted_ns) {
-        s->local.trusted_ns = trusted_ns;
-    }
+    advance_trust(s, c);
     return sync_ok(s);
 }
 

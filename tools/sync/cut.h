@@ -8,19 +8,22 @@
  * commit is waiting and the rounds go on, so are writes to a busy file, and changes to what was created after the cut began. Those
  * files are then newer than the rest until the next cut. A file that is renamed into place, as a ref is, never is.
  *
+ * Invariant: a cut that deletes or overwrites stored content leaves out no file because of --files-max.
+ *
  * Failure cases
- *   - There is no such round for 5 s: nothing is published, and the waiting commits fail.
+ *   - There is no such round for 5 s: nothing is published, and the waiting commits fail. Flushes go on waiting.
  *   - Anything else fails, or a transaction's outcome is unknown: the dirty paths are read again, and compared with the store. */
 #ifndef DUST_TOOLS_SYNC_CUT_H
 #define DUST_TOOLS_SYNC_CUT_H
 
-#include "tools/sync/capture.h"
+#include "tools/sync/requests.h"
 
 #define BUSY_PATHS_MAX 64
 
 struct cut {
     struct capture capture;
-    bool is_awaited; /* by a commit. It may be set during the cut */
+    struct requests requests;
+    bool is_awaited; /* by a commit or a flush. It may be set during the cut */
     uint64_t awaited_ms;
     struct {
         uint64_t hash, until_ms;
@@ -31,8 +34,9 @@ struct cut {
     struct timespec began;
 };
 
-/* Reads the changes. The second function publishes them; with `is_forced`, also if there are none. Both return sync_ok. */
-bool cut_read(struct sync *s, struct cut *c);
+/* Reads the changes; with `omits_nothing`, also those of files over --files-max. The second function publishes them; with `is_forced`,
+ * also if there are none. Both return sync_ok. */
+bool cut_read(struct sync *s, struct cut *c, bool omits_nothing);
 bool cut_publish(struct sync *s, struct cut *c, bool is_forced);
 
 /* After a failure, which has been cleared. */

@@ -1,11 +1,13 @@
 #include "tools/sync/entry.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "tools/files/flush_request.h"
 
 #define SMALLEST_CUT (16 << 10)
 
@@ -71,6 +73,16 @@ bool file_entry_is_equal(const struct file_entry *a, const struct file_entry *b)
     return has_same_status && file_entry_has_same_content(a, b);
 }
 
+bool file_entry_keeps_blocks(const struct file_entry *before, const struct file_entry *now)
+{
+    size_t n = (size_t)(before->size / BLOCK_BYTES) * HASH_BYTES;
+
+    if (!S_ISREG(before->mode) || !S_ISREG(now->mode) || n > before->content_bytes || n > now->content_bytes) {
+        return false;
+    }
+    return n == 0 || memcmp(before->content, now->content, n) == 0;
+}
+
 size_t file_entry_n_chunks(const struct file_entry *e)
 {
     return S_ISREG(e->mode) ? e->content_bytes / HASH_BYTES : 0;
@@ -84,12 +96,6 @@ size_t chunk_length(int64_t remaining_bytes)
         }
     }
     return remaining_bytes > 0 ? (size_t)remaining_bytes : 0;
-}
-
-/* Strangers upload files, so nobody may be able to make two with the same hash. */
-void chunk_hash(uint8_t out[HASH_BYTES], const void *bytes, size_t n)
-{
-    crypto_generichash(out, HASH_BYTES, bytes, n, NULL, 0);
 }
 
 int file_entry_open(struct sync *s, struct location *at)
@@ -120,20 +126,42 @@ static size_t read_block(struct sync *s, const char *key, int fd, int64_t offset
     return done;
 }
 
-void file_entry_read_on(struct sync *s, const char *key, int fd, int64_t limit, chunk_fn take, struct file_entry *e)
+/* The chunk is a part of s->block. */
+static void hash_chunk(struct sync *s, const struct stat *st, size_t start, size_t length, uint8_t out[HASH_BYTES])
+{
+    if (length != BLOCK_BYTES || st->st_size < LARGE_FILE_BYTES) {
+        chunk_hash(out, s->block + start, length);
+    } else if (block_hashes_get(s, st->st_ino, out)) {
+        s->reread_bytes += BLOCK_BYTES;
+    }
+}
+
+static bool report_progress(struct sync *s, const struct location *at, int64_t done_bytes)
+{
+    s->progress = (struct sync_progress){at->key, done_bytes, at->st.st_size};
+    sync_tend(s);
+    s->progress.key = NULL;
+    return sync_ok(s);
+}
+
+void file_entry_read_on(
+    struct sync *s, const struct location *at, int fd, int64_t limit, chunk_fn take, struct file_entry *e)
 {
     uint8_t hash[HASH_BYTES];
+    size_t n = BLOCK_BYTES;
 
-    for (size_t n = BLOCK_BYTES; n == BLOCK_BYTES && e->size < limit && sync_tend(s); e->size += (int64_t)n) {
-        n = read_block(s, key, fd, e->size, limit);
-        for (size_t at = 0, length; at < n; at += length) {
-            length = chunk_length((int64_t)(n - at));
-            chunk_hash(hash, s->block + at, length);
+    assert(e->size % BLOCK_BYTES == 0);
+    while (n == BLOCK_BYTES && e->size < limit && report_progress(s, at, e->size)) {
+        n = read_block(s, at->key, fd, e->size, limit);
+        for (size_t start = 0, length; start < n && sync_ok(s); start += length) {
+            length = chunk_length((int64_t)(n - start));
+            hash_chunk(s, &at->st, start, length, hash);
             append(s, e, hash, sizeof hash);
             if (take != NULL) {
-                take(s, hash, s->block + at, length);
+                take(s, hash, s->block + start, length);
             }
         }
+        e->size += (int64_t)n;
     }
 }
 
@@ -141,13 +169,13 @@ struct file_entry file_entry_read(struct sync *s, struct location *at, chunk_fn 
 {
     struct file_entry e = {.mode = 0};
 
-    if (S_ISREG(at->st.st_mode)) {
+    if (S_ISREG(at->st.st_mode) && at->st.st_size != 0) { /* tar makes empty files that nobody may open */
         int fd = file_entry_open(s, at);
 
         if (fd < 0) {
             return e;
         }
-        file_entry_read_on(s, at->key, fd, at->st.st_size, take, &e);
+        file_entry_read_on(s, at, fd, at->st.st_size, take, &e);
         close(fd);
     } else if (S_ISLNK(at->st.st_mode)) {
         ssize_t n = readlinkat(at->parent, at->name, (char *)s->block, PATH_MAX);

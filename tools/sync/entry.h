@@ -5,6 +5,7 @@
 #ifndef DUST_TOOLS_SYNC_ENTRY_H
 #define DUST_TOOLS_SYNC_ENTRY_H
 
+#include "tools/sync/block_hashes.h"
 #include "tools/sync/paths.h"
 
 /* The columns of an entry in both databases, and their parameters for sql.h. */
@@ -27,15 +28,18 @@ void file_entry_set_status(struct file_entry *e, const struct stat *st);
 bool file_entry_has_same_content(const struct file_entry *a, const struct file_entry *b);
 bool file_entry_is_equal(const struct file_entry *a, const struct file_entry *b);
 
+/* Has the second regular file all whole blocks of the first, in the same places? */
+bool file_entry_keeps_blocks(const struct file_entry *before, const struct file_entry *now);
+
 size_t file_entry_n_chunks(const struct file_entry *e);
 size_t chunk_length(int64_t remaining_bytes);
-void chunk_hash(uint8_t out[HASH_BYTES], const void *bytes, size_t n);
 
 /* Opens a regular file for reading, and renews at->st. -1: it has gone, or there is a failure. */
 int file_entry_open(struct sync *s, struct location *at);
 
 /* Continues an entry that ends with a whole block, up to `limit` or the end of the file. `take` may be NULL. */
-void file_entry_read_on(struct sync *s, const char *key, int fd, int64_t limit, chunk_fn take, struct file_entry *e);
+void file_entry_read_on(
+    struct sync *s, const struct location *at, int fd, int64_t limit, chunk_fn take, struct file_entry *e);
 
 /* Reads whatever is there. */
 struct file_entry file_entry_read(struct sync *s, struct location *at, chunk_fn take);

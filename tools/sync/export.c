@@ -11,6 +11,7 @@
 #include "tools/files/names.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 
 /* With another id, no machine's manifest is taken to describe it. False without a failure: it has no tables yet. */
@@ -20,8 +21,10 @@ static bool open_and_reset(struct sql *store, const char *path, struct err *e)
         sql_run(store, "SELECT count(*) FROM sqlite_master", "") == 0) {
         return false;
     }
-    return sql_script(store, "BEGIN; DELETE FROM member; UPDATE unstored SET token = -1;"
-                             "UPDATE state SET id = random(), holder = 0, token = 0; COMMIT");
+    return sql_script(store,
+        "BEGIN; DELETE FROM member; UPDATE unstored SET token = -1;" SKIPPED_STORE_TABLE
+        "DELETE FROM skipped WHERE token = 0 OR kind != 0; UPDATE OR REPLACE skipped SET token = -1;"
+        "UPDATE state SET id = random(), holder = 0, token = 0; COMMIT");
 }
 
 int export_reset_store(const char *path, struct err *e)
@@ -68,7 +71,7 @@ static void open_directory(struct sync *s, const char *name, const char *top)
     if (d != NULL && strcmp(path, top) == 0) { /* the destination keeps its own owner and mode */
         struct file_entry root = sync_store_get(s, d->key);
 
-        manifest_put(s, &(struct location){.key = d->key, .st = d->st}, &root, true, false);
+        manifest_put(s, &(struct location){.key = d->key, .st = d->st}, &root, fingerprint_of(&d->st), false);
         file_entry_clear(&root);
     }
 }
@@ -120,6 +123,12 @@ int export_files(const char *store, const char *top)
         write_directories(s, top);
         name_files(s, &s->store, "SELECT path FROM unstored",
             "is missing or out of date: it is larger than --files-max, and was not stored yet");
+        name_files(s, &s->store, "SELECT DISTINCT path FROM skipped",
+            "is missing or out of date: the member that ran the program could not read it");
+        if (name_files(
+                s, &s->manifest, "SELECT path FROM temp.skipped", "could not be written. Choose a new destination")) {
+            rv = EXIT_INCOMPLETE;
+        }
         if (name_files(s, &s->manifest, "SELECT path FROM record WHERE fingerprint = 0",
                 "already exists with other content, and was not overwritten. `dust run --files` sets it aside")) {
             rv = EXIT_INCOMPLETE;

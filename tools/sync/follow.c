@@ -4,7 +4,22 @@
 #include <unistd.h>
 
 #include "tools/sync/manifest.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
+
+/* A file that was moved to a path which the holder cannot read looks deleted. The version that deletes it also names that path. */
+static bool may_have_been_moved(struct sync *s, const char *key)
+{
+    return sql_run(&s->store,
+        "SELECT 1 FROM skipped WHERE token != 0 AND kind = ? AND seq = (SELECT seq FROM entry WHERE path = ?)", "ik",
+        (int64_t)SKIP_UNREADABLE, key);
+}
+
+static void write_entry(struct sync *s, struct follow *f, const char *key, const struct file_entry *wanted)
+{
+    f->out.keeps_deleted = wanted->mode == 0 && may_have_been_moved(s, key);
+    write_out_entry(s, &f->out, key, wanted);
+}
 
 static void write_rows(struct sync *s, const struct sync_directory *d, struct follow *f, sqlite3_stmt *row)
 {
@@ -16,7 +31,7 @@ static void write_rows(struct sync *s, const struct sync_directory *d, struct fo
             struct file_record known = manifest_get(s, key);
 
             if (!file_entry_is_equal(&wanted, &known.entry)) {
-                write_out_entry(s, &f->out, key, &wanted);
+                write_entry(s, f, key, &wanted);
             }
             file_entry_clear(&wanted);
             file_entry_clear(&known.entry);
@@ -34,7 +49,7 @@ void follow_changes(struct sync *s, const struct sync_directory *d, struct follo
 static void remove_if_pruned(struct sync *s, const char *key, void *f)
 {
     if (!sql_run(&s->store, "SELECT mode FROM entry WHERE path = ?", "k", key)) {
-        write_out_entry(s, &((struct follow *)f)->out, key, &(struct file_entry){.mode = 0});
+        write_entry(s, f, key, &(struct file_entry){.mode = 0});
     }
 }
 
@@ -50,15 +65,20 @@ static void correct(struct sync *s, struct follow *f, const char *key)
 {
     struct file_entry wanted = sync_store_get(s, key);
 
-    write_out_entry(s, &f->out, key, &wanted);
+    write_entry(s, f, key, &wanted);
     file_entry_clear(&wanted);
 }
 
-/* A standby may have the same large file that the holder is still storing. */
+/* A standby may have the same large file that the holder is still storing, or the same path that it has to skip. */
 static bool is_kept(struct sync *s, const struct follow *f, const char *key)
 {
-    return f->out.keeps_local || sql_run(&s->store, "SELECT member = ? OR token = ? FROM unstored WHERE path = ?",
-                                     "iik", f->keeps_unstored ? s->member : 0, s->stored.token, key);
+    return f->out.keeps_local ||
+           sql_run(&s->store,
+               "SELECT 1 FROM (SELECT member, token FROM unstored WHERE path = ?3 UNION ALL SELECT member, token FROM "
+               "skipped WHERE path = ?3 AND token != 0 AND kind = ?4 AND NOT EXISTS(SELECT 1 FROM entry WHERE path = "
+               "?3 "
+               "AND mode != 0)) WHERE member = ?1 OR token = ?2",
+               "iiki", f->keeps_unstored ? s->member : 0, s->stored.token, key, (int64_t)SKIP_UNREADABLE);
 }
 
 static bool scan_file(struct sync *s, struct location *at, void *ctx)
@@ -86,17 +106,28 @@ static void restore_if_missing(struct sync *s, const char *key, void *f)
 {
     struct location at = {.st.st_mode = 0};
 
+    if (skipped_is_unreadable(s, key)) {
+        return;
+    }
     if (!paths_is_excluded(s, key) && paths_locate(s, key, &at)) {
         close(at.parent);
     }
-    if (!is_replicated_type(at.st.st_mode)) {
+    if (!skipped_catch(s, key, SKIP_UNREADABLE) && !is_replicated_type(at.st.st_mode)) {
         correct(s, f, key);
     }
+}
+
+static void correct_again(struct sync *s, const char *key, void *f)
+{
+    correct(s, f, key);
 }
 
 void follow_scan(struct sync *s, const struct sync_directory *d, struct follow *f)
 {
     f->n_seen = 0;
+    skipped_forget_unreadable(s, d->key);
+    skipped_visit(s, d->key, SKIP_UNWRITTEN, correct_again, f);
+    skipped_visit(s, d->key, SKIP_LEFT, correct_again, f);
     paths_walk_root(s, d, scan_file, f);
     if (f->n_seen != manifest_count_below(s, d->key) + 1) {
         f->has_differences = true;

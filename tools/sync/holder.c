@@ -1,5 +1,7 @@
 #include "tools/sync/holder.h"
 
+#include <assert.h>
+#include <errno.h>
 #include <poll.h>
 #include <string.h>
 #include <time.h>
@@ -8,6 +10,7 @@
 #include "tools/common/complain.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/clock.h"
 
@@ -16,7 +19,10 @@
 #define CHECK_MS 1000U
 #define DRAIN_MS 5 /* between two reads of the queue, so that a writer's events are merged */
 #define IDLE_MS 250
-#define LISTING_REST_MS 3U /* for each entry */
+#define REST_MAX_MS 30000U
+#define LONG_WAIT_MS 5000U
+#define LOG_AGAIN_MS 30000U
+#define MEGABYTE 1000000
 #define HASTY_US 500U
 #define HASTY_STEPS 2U
 #define TEND_US 2000U
@@ -58,6 +64,13 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
     }
 }
 
+/* What could not be removed is the program's from now on. */
+static void forget_left(struct sync *s, const char *key, void *unused)
+{
+    (void)unused;
+    skipped_forget(s, key);
+}
+
 /* The directories that are given come first. The others are no longer replicated from here on. */
 static void settle_directories(struct sync *s, struct holder *h, bool offers, bool compares_all)
 {
@@ -65,6 +78,7 @@ static void settle_directories(struct sync *s, struct holder *h, bool offers, bo
     for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
         if (d->is_given || d->is_seeded) {
             settle_directory(s, h, d, offers, compares_all);
+            skipped_visit(s, d->key, SKIP_LEFT, forget_left, NULL);
         }
     }
     sql_end(&s->store);
@@ -92,16 +106,32 @@ static void drop_excluded(struct sync *s)
     }
 }
 
-static void store_first_version(struct sync *s, struct holder *h)
+/* This member's paths are found anew. Of other holders', only those are kept that the store may lack because of them. */
+static void withdraw_skipped(struct sync *s)
+{
+    sqlite3_stmt *row;
+
+    sql_run(&s->store, "DELETE FROM skipped WHERE member = ? OR (token != 0 AND kind != ?)", "ii", s->member,
+        (int64_t)SKIP_UNREADABLE);
+    for (row = sql_query(&s->store, "SELECT path FROM skipped", ""); row != NULL; row = sql_next(&s->store, row)) {
+        if (paths_directory_of(s, sql_text(row, 0)) == NULL || paths_is_excluded(s, sql_text(row, 0))) {
+            sql_run(&s->store, "DELETE FROM skipped WHERE path = ?", "k", sql_text(row, 0));
+        }
+    }
+    s->skipped_may_differ = true;
+}
+
+static void store_first_version(struct sync *s, struct holder *h, bool has_new_files)
 {
     if (strcmp(s->stored.exclusions, s->settings->exclusions) != 0) {
         memcpy(s->stored.exclusions, s->settings->exclusions, sizeof s->stored.exclusions);
         drop_excluded(s);
     }
-    cut_read(s, &h->cut);
+    cut_read(s, &h->cut, has_new_files);
     sql_begin_write(&s->store);
     sync_store_read_state(s);
     agreement_enact(s);
+    withdraw_skipped(s);
     cut_publish(s, &h->cut, true);
 }
 
@@ -117,63 +147,125 @@ static void name_lost_files(struct sync *s)
             "it from that machine, which sets it aside when it returns",
             paths_full(s, sql_text(row, 0), path), sql_text(row, 1));
     }
+    row = sql_query(
+        &s->store, "SELECT reason, member FROM skipped WHERE token NOT IN (0, ?) LIMIT 10", "i", s->local.token);
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        log_warning("a path may be missing or out of date, because member %s had to skip it: %s", sql_text(row, 1),
+            sql_text(row, 0));
+    }
+}
+
+/* Other programs on this machine wait from now on, because what they write may be stored. */
+static void open_sockets(struct sync *s, struct holder *h)
+{
+    if (s->settings->names[0] != '\0' && waiters_open(s, &h->waiters, h->cut.capture.watcher.fd)) {
+        requests_open(s, &h->cut.requests);
+    }
 }
 
 bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64_t token, bool compares_all)
 {
     int64_t epoch = s->stored.epoch;
     struct timespec began;
+    bool has_new_files;
 
-    *h = (struct holder){.waiters = {.listener = -1, .busy = {-1, -1}, .is_busy = true}};
+    *h = (struct holder){.waiters = {.listener = -1, .busy = {-1, -1}, .is_busy = true},
+        .cut.requests.listener = -1,
+        .blind_spots.mounts = -1};
     clock_gettime(CLOCK_REALTIME_COARSE, &began);
     if (!watcher_open(s, &h->cut.capture.watcher) || !take_store(s, a, token)) {
         return false;
     }
     waiters_remove_socket(s, s->local.token);
     s->local.token = (int64_t)token;
+    open_sockets(s, h);
+    blind_spots_open(s, &h->blind_spots);
+    has_new_files = agreement_adds_files(s);
     settle_directories(s, h, a->has_digest,
         compares_all || epoch != s->stored.epoch || s->local.seq < s->stored.pruned_seq ||
             s->local.seq > s->stored.seq);
     s->local.trusted_ns = nanoseconds_of(began);
     s->local.is_complete = false;
-    store_first_version(s, h);
+    store_first_version(s, h, has_new_files);
     manifest_save(s);
     if (sync_ok(s) && s->n_directories != 0) {
         name_lost_files(s);
-        waiters_open(s, &h->waiters, h->cut.capture.watcher.fd);
     }
     return sync_ok(s);
 }
 
 /* ---- watching ---- */
 
-static void accept_waiters(struct holder *h)
+/* A flush that waits alone for a large file needs no cut yet. */
+static void accept_waiters(struct sync *s, struct holder *h)
 {
+    const struct requests *flushes = &h->cut.requests;
+
     waiters_accept(&h->waiters);
+    requests_receive(s, &h->cut.requests, &h->cut.capture);
     if (!h->cut.is_awaited) {
         h->cut.awaited_ms = clock_ms();
     }
-    h->cut.is_awaited = h->waiters.n != 0;
+    h->cut.is_awaited =
+        h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0 || requests_count(flushes, REQUEST_IN_CUT) != 0;
+}
+
+uint64_t holder_awaited_ms(const struct holder *h)
+{
+    if (h->cut.is_awaited) {
+        return h->cut.awaited_ms;
+    }
+    return requests_count(&h->cut.requests, REQUEST_ALONE) != 0 ? h->cut.requests.since_ms : 0;
+}
+
+static void log_long_wait(struct sync *s, struct holder *h)
+{
+    uint64_t since_ms = holder_awaited_ms(h), now_ms = clock_ms();
+    const char *who = h->waiters.n != 0 ? "commit" : "flush";
+    char path[FULL_PATH_SIZE];
+
+    if (since_ms == 0 || now_ms - since_ms < LONG_WAIT_MS || now_ms < h->next_log_ms || s->progress.key == NULL) {
+        return;
+    }
+    h->next_log_ms = now_ms + LOG_AGAIN_MS;
+    log_notice("a %s has been waiting for %llu s while files are stored. dust is at %s, with %lld of %lld MB read", who,
+        (unsigned long long)(now_ms - since_ms) / 1000, paths_full(s, s->progress.key, path),
+        (long long)(s->progress.done_bytes / MEGABYTE), (long long)(s->progress.size_bytes / MEGABYTE));
 }
 
 void holder_tend(struct sync *s, struct holder *h)
 {
-    if (clock_us() - h->tended_us < TEND_US || h->waiters.listener < 0) {
+    if (h->waiters.listener < 0) {
+        return;
+    }
+    log_long_wait(s, h);
+    if (clock_us() - h->tended_us < TEND_US) {
         return;
     }
     if (h->waiters.is_busy) {
         watcher_drain(s, &h->cut.capture.watcher);
     }
-    accept_waiters(h);
-    if (h->failure.code == DUST_OK) {
+    accept_waiters(s, h);
+    if (h->failure.code == DUST_OK || s->n_commits != h->n_commits_told) { /* a cut that fails again is no progress */
+        h->n_commits_told = s->n_commits;
         waiters_tell_progress(&h->waiters);
     }
     h->tended_us = clock_us();
 }
 
+/* DUST_BUSY only says that there was no instant to store, and a later cut may find one. */
+static void fail_waiters(struct holder *h)
+{
+    waiters_answer(&h->waiters, h->waiters.n, &h->failure);
+    if (h->failure.code != DUST_BUSY || h->is_broken) {
+        requests_fail(&h->cut.requests, h->failure.code == DUST_FULL ? ENOSPC : EIO);
+    }
+}
+
 static void recover(struct sync *s, struct holder *h)
 {
     waiters_set_busy(&h->waiters, true);
+    assert(!sync_is_path_failure(s));
     sql_end(&s->store);
     h->failure = s->error;
     s->error.code = DUST_OK;
@@ -181,7 +273,7 @@ static void recover(struct sync *s, struct holder *h)
     h->is_broken = !sync_ok(s) || s->manifest.has_failed || sync_store_was_dropped(s) ||
                    h->failure.code == DUST_MOVED || h->failure.code == DUST_NOMEM;
     if (h->failure.code != DUST_AGAIN) {
-        waiters_answer(&h->waiters, h->waiters.n, &h->failure);
+        fail_waiters(h);
     }
     h->next_cut_ms = clock_ms() + RETRY_MS;
     h->cut.is_awaited = h->has_work = false;
@@ -190,30 +282,22 @@ static void recover(struct sync *s, struct holder *h)
 static void make_cut(struct sync *s, struct holder *h)
 {
     unsigned n_waiters = h->waiters.n;
+    uint64_t reread_bytes = s->reread_bytes, rest_ms;
 
-    if (!cut_read(s, &h->cut) || !cut_publish(s, &h->cut, false)) {
+    requests_mark(s, &h->cut.requests, &h->cut.capture);
+    if (!cut_read(s, &h->cut, false) || !cut_publish(s, &h->cut, false)) {
         return;
     }
     h->failure.code = DUST_OK;
     h->pending_ms = 0;
+    rest_ms = (s->reread_bytes - reread_bytes) / REREAD_BYTES_PER_MS;
+    if (h->cut.round != 0) {
+        h->rest_ms = rest_ms < REST_MAX_MS ? rest_ms : REST_MAX_MS;
+    }
     waiters_set_busy(&h->waiters, h->cut.capture.watcher.pending != NULL);
     waiters_answer(&h->waiters, n_waiters, &h->failure);
+    requests_answer(s, &h->cut.requests, &h->cut.capture);
     h->cut.is_awaited = false;
-}
-
-/* Most such names are temporary files, so the more entries there are, the rarer this is. A listing would restart a large file. */
-static void look_for_missed_writes(struct sync *s, struct holder *h, bool hurries)
-{
-    struct capture *c = &h->cut.capture;
-
-    if (!c->may_have_missed || c->large.first != NULL || (!hurries && clock_ms() < h->next_listing_ms)) {
-        return;
-    }
-    c->may_have_missed = false;
-    h->next_listing_ms = clock_ms() + CHECK_MS + LISTING_REST_MS * (uint64_t)s->stored.n_entries;
-    for (unsigned i = 0; i < s->n_directories; i++) {
-        watcher_mark(s, &c->watcher, s->directories[i].key, CHANGE_BELOW);
-    }
 }
 
 /* Saving the manifest only spares a returning holder from setting aside what the store had. */
@@ -232,22 +316,29 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     if (h->has_garbage && !hurries) {
         h->has_garbage = sync_store_collect_garbage(s, large_files_have_chunks(&c->large));
     }
-    look_for_missed_writes(s, h, hurries);
+    blind_spots_look(s, &h->blind_spots, c, hurries);
     h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
 }
 
 /* A checkpoint of a database in the same directory has an event for each page. */
 static void await_work(struct holder *h, int wake, bool hurries)
 {
-    bool gathers = h->waiters.is_busy || h->n_hasty_steps >= HASTY_STEPS;
-    struct pollfd fds[] = {{wake, POLLIN, 0}, {h->waiters.listener, POLLIN, 0}, {h->waiters.events, POLLIN, 0}};
+    enum { WAKE, COMMITS, FLUSHES, UNREAD, EVENTS, ALL };
+    const struct requests *flushes = &h->cut.requests;
+    bool gathers = h->waiters.is_busy || h->n_hasty_steps >= HASTY_STEPS || requests_count(flushes, REQUEST_UNREAD) > 1;
+    bool has_waiters = h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0;
+    struct pollfd fds[ALL] = {[WAKE] = {wake, POLLIN, 0},
+        [COMMITS] = {h->waiters.listener, POLLIN, 0},
+        [FLUSHES] = {flushes->listener, POLLIN, 0},
+        [UNREAD] = {requests_first_unread(flushes), POLLIN, 0},
+        [EVENTS] = {h->waiters.events, POLLIN, 0}};
 
     if (h->failure.code != DUST_OK) {
-        poll(fds, 1, DRAIN_MS);
-    } else if (!hurries && !h->has_work && !h->has_garbage && h->waiters.n == 0) {
-        poll(fds, gathers ? 2 : 3, gathers ? DRAIN_MS : IDLE_MS);
+        poll(fds, COMMITS, DRAIN_MS);
+    } else if (!hurries && !h->has_work && !h->has_garbage && !has_waiters) {
+        poll(fds, gathers ? EVENTS : ALL, gathers ? DRAIN_MS : IDLE_MS);
     }
-    h->n_hasty_steps = fds[2].revents != 0 && clock_us() - h->tended_us < HASTY_US ? h->n_hasty_steps + 1 : 0;
+    h->n_hasty_steps = fds[EVENTS].revents != 0 && clock_us() - h->tended_us < HASTY_US ? h->n_hasty_steps + 1 : 0;
 }
 
 bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
@@ -257,9 +348,12 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
 
     await_work(h, wake, hurries);
     h->tended_us = clock_us();
-    accept_waiters(h);
     if (h->is_broken) {
-        waiters_answer(&h->waiters, h->waiters.n, &h->failure);
+        s->error.code = DUST_OK; /* the flushes of other files are still answered */
+    }
+    accept_waiters(s, h);
+    if (h->is_broken) {
+        fail_waiters(h);
         return false;
     }
     waiters_set_busy(&h->waiters, true);
@@ -267,7 +361,8 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
     if (h->pending_ms == 0 && w->pending != NULL) {
         h->pending_ms = clock_ms();
     }
-    is_due = hurries || h->waiters.n != 0 || w->pending == NULL || clock_ms() - h->pending_ms >= GATHER_MS;
+    is_due = hurries || holder_awaited_ms(h) != 0 || w->pending == NULL ||
+             clock_ms() - h->pending_ms >= GATHER_MS + h->rest_ms;
     if (has_failed ? clock_ms() >= h->next_cut_ms : is_due) {
         make_cut(s, h);
     }
@@ -285,6 +380,8 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
 void holder_end(struct sync *s, struct holder *h, bool is_complete)
 {
     waiters_close(&h->waiters);
+    requests_close(&h->cut.requests);
+    blind_spots_close(&h->blind_spots);
     watcher_close(&h->cut.capture.watcher);
     large_files_forget(&h->cut.capture.large, NULL);
     sql_end(&s->store);

@@ -1,16 +1,20 @@
 #include "tools/sync/large_files.h"
 
+#include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/sync/manifest.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/clock.h"
 
 #define SLICE_BYTES (1 << 20)
 #define QUIET_MS 1000U
 #define OVERDUE_MS 30000U
-#define REST_BYTES_PER_MS 100000 /* reading a file again takes about a tenth of the rest before it */
+#define VERIFY_BYTES_PER_MS 10000 /* so that verifying takes about a hundredth of the time */
 
 struct large_file *large_files_find(const struct large_files *all, const char *key)
 {
@@ -22,29 +26,51 @@ struct large_file *large_files_find(const struct large_files *all, const char *k
     return f;
 }
 
-void large_files_note(struct sync *s, struct large_files *all, const char *key, bool is_over_max)
+static struct large_file *add(struct sync *s, struct large_files *all, const struct location *at, enum large_kind kind)
 {
-    struct large_file *f = large_files_find(all, key);
+    struct large_file *f = calloc(1, sizeof *f + strlen(at->key) + 1);
 
     if (f == NULL) {
-        f = calloc(1, sizeof *f + strlen(key) + 1);
-        if (f == NULL) {
-            err_set(sync_error(s), DUST_NOMEM, "out of memory");
-            return;
-        }
-        memcpy(f->key, key, strlen(key) + 1);
-        f->since_ms = clock_ms();
-        f->next = all->first;
-        all->first = f;
+        err_set(sync_error(s), DUST_NOMEM, "out of memory");
+        return NULL;
     }
-    if (f->is_over_max != is_over_max) {
-        large_files_rest(f);
-        f->next_pass_ms = 0;
-        f->is_over_max = f->has_chunks = is_over_max; /* it may have had another name until now */
+    memcpy(f->key, at->key, strlen(at->key) + 1);
+    f->kind = kind;
+    f->since_ms = clock_ms();
+    if (kind == LARGE_UNSTORED) {
+        f->has_chunks = true; /* it may have had another name until now */
         all->has_news = true;
+    } else {
+        f->next_pass_ms = f->since_ms + QUIET_MS + (uint64_t)(at->st.st_size / VERIFY_BYTES_PER_MS);
     }
+    f->next = all->first;
+    all->first = f;
+    return f;
+}
+
+void large_files_note(struct sync *s, struct large_files *all, const struct location *at, enum large_kind kind)
+{
+    struct large_file *f = large_files_find(all, at->key);
+
+    if (f == NULL || f->kind != kind) {
+        large_files_forget(all, at->key);
+        f = add(s, all, at, kind);
+    }
+    if (f == NULL) {
+        return;
+    }
+    f->noted = at->st;
     f->has_changed = true;
     f->changed_ms = clock_ms();
+    if (at->st.st_size > SYNC_FILE_MAX) {
+        file_entry_clear(&f->entry);
+        f->is_ready = f->has_chunks = false;
+    }
+}
+
+bool large_file_can_be_stored(const struct large_file *f)
+{
+    return f->kind == LARGE_UNSTORED && f->noted.st_size <= SYNC_FILE_MAX;
 }
 
 void large_files_forget(struct large_files *all, const char *key)
@@ -54,7 +80,7 @@ void large_files_forget(struct large_files *all, const char *key)
             at = &f->next;
             continue;
         }
-        all->has_news = all->has_news || f->is_over_max;
+        all->has_news = all->has_news || f->kind == LARGE_UNSTORED;
         *at = f->next;
         file_entry_clear(&f->entry);
         free(f);
@@ -63,15 +89,9 @@ void large_files_forget(struct large_files *all, const char *key)
 
 static void end_pass(struct large_file *f)
 {
-    f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / REST_BYTES_PER_MS);
+    f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / REREAD_BYTES_PER_MS);
     f->is_ready = false;
     file_entry_clear(&f->entry);
-}
-
-void large_files_rest(struct large_file *f)
-{
-    end_pass(f);
-    f->has_chunks = false;
 }
 
 void large_files_restart(struct large_files *all)
@@ -81,69 +101,129 @@ void large_files_restart(struct large_files *all)
     }
 }
 
-static void read_slice(struct sync *s, struct large_file *f, int fd, const struct stat *st)
+/* ---- passes ---- */
+
+/* Returns whether the pass has reached the end of the file. */
+static bool read_slice(struct sync *s, struct large_file *f, const struct location *at, int fd)
 {
     int64_t limit;
 
-    if (f->entry.mode == 0 || f->st.st_ino != st->st_ino) {
+    if (f->entry.mode == 0 || f->st.st_ino != at->st.st_ino) {
         file_entry_clear(&f->entry);
-        file_entry_set_status(&f->entry, st);
-        f->st = *st;
+        file_entry_set_status(&f->entry, &at->st);
+        f->st = at->st;
         f->has_changed = false;
-        f->has_chunks = true;
+        f->has_chunks = f->kind == LARGE_UNSTORED;
     }
     limit = f->entry.size + SLICE_BYTES;
-    file_entry_read_on(s, f->key, fd, limit, sync_store_put_chunk, &f->entry);
+    file_entry_read_on(s, at, fd, limit, f->kind == LARGE_UNSTORED ? sync_store_put_chunk : NULL, &f->entry);
     s->uncommitted_bytes = 0;
-    if (!sql_end(&s->store) || f->entry.size == limit) {
-        return;
-    }
-    f->is_ready = !f->has_changed || clock_ms() - f->since_ms >= OVERDUE_MS;
+    return sql_end(&s->store) && f->entry.size != limit;
+}
+
+/* If the file has changed, the cut reads it again, but finds most of its chunks in the store. */
+static void end_unstored_pass(struct large_file *f, bool hurries)
+{
+    f->is_ready = !f->has_changed || f->is_flushed || hurries || clock_ms() - f->since_ms >= OVERDUE_MS;
     if (!f->is_ready) {
         end_pass(f);
     }
 }
 
-/* A file beyond the limit stays in the table `unstored` for good. */
-static bool continue_pass(struct sync *s, struct large_file *f, struct watcher *w)
+/* Lines may have been appended during the pass, so then only the whole blocks that both have are compared. */
+static bool differs_from_record(const struct large_file *f, const struct file_entry *recorded, bool is_at_rest)
 {
-    struct location at = {.st.st_size = 0};
+    if (is_at_rest) {
+        return !file_entry_has_same_content(recorded, &f->entry);
+    }
+    return !file_entry_keeps_blocks(recorded, &f->entry) && !file_entry_keeps_blocks(&f->entry, recorded);
+}
+
+/* It may free `f`. */
+static void end_unverified_pass(struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w,
+    const struct location *at, bool hurries)
+{
+    struct file_record known = manifest_get(s, f->key);
+    bool is_at_rest =
+        !f->has_changed && fingerprint_of(&f->st) == fingerprint_of(&at->st) && known.entry.size == at->st.st_size;
+
+    if (differs_from_record(f, &known.entry, is_at_rest)) {
+        watcher_mark(s, w, f->key, CHANGE_DUE | CHANGE_UNSEEN);
+        f->is_ready = true;
+    } else if (is_at_rest && file_entry_is_equal(&known.entry, &f->entry)) {
+        manifest_put(s, at, &known.entry, fingerprint_of(&at->st), false);
+        large_files_forget(all, at->key);
+    } else if (is_at_rest || hurries) {
+        f->is_ready = true; /* its time has changed, or another pass would not end either */
+    } else {
+        f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / VERIFY_BYTES_PER_MS);
+        file_entry_clear(&f->entry);
+    }
+    file_entry_clear(&known.entry);
+}
+
+/* It may free `f`. */
+static void continue_pass(
+    struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w, bool hurries)
+{
+    char key[KEY_SIZE];
+    struct location at;
+    bool is_at_end;
     int fd = -1;
 
-    if (paths_locate(s, f->key, &at)) {
-        fd = S_ISREG(at.st.st_mode) ? file_entry_open(s, &at) : -1;
+    snprintf(key, sizeof key, "%s", f->key);
+    if (paths_locate(s, key, &at)) {
+        fd = S_ISREG(at.st.st_mode) && at.st.st_size <= SYNC_FILE_MAX ? file_entry_open(s, &at) : -1;
         close(at.parent);
     }
-    if (at.st.st_size > SYNC_FILE_MAX) {
-        large_files_rest(f);
-    } else if (fd >= 0) {
-        read_slice(s, f, fd, &at.st);
-    }
-    if (fd < 0 || f->is_ready) {
-        watcher_mark(s, w, f->key, CHANGE_DUE);
-    }
+    is_at_end = fd >= 0 && read_slice(s, f, &at, fd);
     if (fd >= 0) {
         close(fd);
     }
-    return at.st.st_size <= SYNC_FILE_MAX;
+    if (skipped_catch(s, key, SKIP_UNREADABLE)) {
+        large_files_forget(all, key);
+    } else if (fd < 0) {
+        file_entry_clear(&f->entry);
+        f->is_ready = true; /* the cut finds out what has become of it */
+    } else if (is_at_end && f->kind == LARGE_UNVERIFIED) {
+        end_unverified_pass(s, all, f, w, &at, hurries);
+    } else if (is_at_end) {
+        end_unstored_pass(f, hurries);
+    }
+}
+
+static bool is_due(const struct large_file *f, bool hurries)
+{
+    uint64_t now_ms = clock_ms();
+
+    if (f->kind == LARGE_UNSTORED && !large_file_can_be_stored(f)) {
+        return false;
+    }
+    if (hurries || f->is_flushed || f->entry.mode != 0 || now_ms >= f->next_pass_ms) {
+        return true;
+    }
+    return f->kind == LARGE_UNSTORED && now_ms - f->changed_ms >= QUIET_MS;
 }
 
 bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool hurries)
 {
-    uint64_t now_ms = clock_ms();
-    bool has_marked = false, has_read = false;
+    struct large_file *chosen = NULL;
+    bool has_marked = false;
 
     for (struct large_file *f = all->first; f != NULL; f = f->next) {
-        bool is_quiet = hurries || now_ms - f->changed_ms >= QUIET_MS;
-
-        if (f->is_ready || (!f->is_over_max && (is_quiet || now_ms - f->since_ms >= OVERDUE_MS))) {
+        if (f->is_ready) {
+            assert(f->noted.st_size <= SYNC_FILE_MAX);
             watcher_mark(s, w, f->key, CHANGE_DUE);
             has_marked = true;
-        } else if (f->is_over_max && !has_read && (is_quiet || f->entry.mode != 0 || now_ms >= f->next_pass_ms)) {
-            has_read = continue_pass(s, f, w);
+        } else if (is_due(f, hurries) && (chosen == NULL || (f->is_flushed && !chosen->is_flushed))) {
+            chosen = f;
         }
     }
-    return has_read || (has_marked && hurries);
+    if (chosen == NULL) {
+        return has_marked && hurries;
+    }
+    continue_pass(s, all, chosen, w, hurries);
+    return true;
 }
 
 bool large_files_have_chunks(const struct large_files *all)
@@ -165,7 +245,7 @@ void large_files_publish(struct sync *s, const struct large_files *all)
     }
     sql_run(&s->store, "DELETE FROM unstored WHERE token = ?", "i", s->local.token);
     for (const struct large_file *f = all->first; f != NULL; f = f->next) {
-        if (f->is_over_max) {
+        if (f->kind == LARGE_UNSTORED) {
             sql_run(&s->store, "REPLACE INTO unstored VALUES(?, ?, ?, ?)", "ktii", f->key, paths_full(s, f->key, path),
                 s->member, s->local.token);
         }

@@ -11,11 +11,23 @@
 #include "tools/files/names.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
 
 #define NEVER_WRITTEN "`dust run --files` has not written all its directories on this machine"
+
+static void fail_if_unwritten(struct sync *s)
+{
+    sqlite3_stmt *row =
+        sql_query(&s->manifest, "SELECT reason FROM temp.skipped WHERE kind = ?", "i", (int64_t)SKIP_UNWRITTEN);
+
+    if (row != NULL) {
+        err_set(&s->error, DUST_IO, "%s", sql_text(row, 0));
+    }
+    sqlite3_reset(row);
+}
 
 static void write_directories(struct sync *s)
 {
@@ -36,6 +48,7 @@ static void write_directories(struct sync *s)
     if (n_written != sql_run(&s->store, "SELECT count(*) FROM seeded", "")) {
         err_set(sync_error(s), DUST_NOTFOUND, NEVER_WRITTEN);
     }
+    fail_if_unwritten(s);
     manifest_save(s);
 }
 

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "tools/sync/same_disk.h"
+#include "tools/sync/skipped.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
 
@@ -20,8 +22,9 @@ static const char schema[] =
     "CREATE TABLE IF NOT EXISTS directory(name PRIMARY KEY, inode);"
     "CREATE TABLE IF NOT EXISTS record(path BLOB PRIMARY KEY, fingerprint, inode, ctime, is_dirty, "
     "is_gone," ENTRY_COLUMNS ");"
+    "CREATE TABLE IF NOT EXISTS birth(name PRIMARY KEY, time);"
     "CREATE INDEX IF NOT EXISTS by_inode ON record(inode);"
-    "CREATE INDEX IF NOT EXISTS dirty ON record(is_dirty) WHERE is_dirty;";
+    "CREATE INDEX IF NOT EXISTS dirty ON record(is_dirty) WHERE is_dirty;" SKIPPED_TABLE;
 
 /* It says which directories dust writes to, so another user's is not believed. */
 static bool open_file(struct sync *s, const char *path)
@@ -97,8 +100,11 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
 
     sync_directory_key(name, key);
     sync_directory_path(s->settings, name, path);
-    is_known = stat(path, &st) == 0 && (int64_t)st.st_ino == inode;
-    if (paths_directory_of(s, key) != NULL || !(is_given || is_known)) {
+    if (paths_directory_of(s, key) != NULL) {
+        return;
+    }
+    is_known = stat(path, &st) == 0 && (int64_t)st.st_ino == inode && same_disk_check(s, name, path);
+    if (!is_given && !is_known) {
         return;
     }
     snprintf(unresolved, sizeof unresolved, "%s/%s", s->settings->base, name);
@@ -115,8 +121,12 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
     }
     if (!is_known) {
         sql_run(&s->manifest, "DELETE FROM record WHERE path = ?1 OR " BELOW_KEY, "k", key);
+        sql_run(&s->manifest, "DELETE FROM directory WHERE name = ?", "t", name);
+    }
+    if (!is_known && sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", name)) {
         s->local.is_complete = false;
     }
+    same_disk_remember(s, name, path);
 }
 
 bool manifest_open(struct sync *s)
@@ -132,6 +142,7 @@ bool manifest_open(struct sync *s)
         }
         return false;
     }
+    s->skipped_may_differ = true; /* the store may have the paths of an earlier start */
     read_state(s);
     notice_reboot(s);
     end_watch(s);
@@ -153,6 +164,8 @@ void manifest_close(struct sync *s)
         unlink(sqlite3_db_filename(s->manifest.db, "main"));
     }
     sql_close(&s->manifest);
+    s->has_skipped = false;
+    block_hashes_free(s);
     paths_close_directories(s);
 }
 
@@ -223,13 +236,14 @@ bool manifest_has_fingerprint(struct sync *s, const struct location *at)
            fingerprint_of(&at->st);
 }
 
-void manifest_put(struct sync *s, const struct location *at, const struct file_entry *e, bool is_exact, bool is_dirty)
+void manifest_put(
+    struct sync *s, const struct location *at, const struct file_entry *e, int64_t fingerprint, bool is_dirty)
 {
     sql_run(&s->manifest,
         "REPLACE INTO record VALUES(?1, ?2, ?3, ?4, ?5 OR EXISTS(SELECT 1 FROM record WHERE path = ?1 AND is_dirty), 0,"
         " ?6, ?7, ?8, ?9, ?10, ?11)",
-        "kiiii" ENTRY_TYPES, at->key, is_exact ? fingerprint_of(&at->st) : 0, (int64_t)at->st.st_ino,
-        nanoseconds_of(at->st.st_ctim), (int64_t)is_dirty, ENTRY_VALUES(e));
+        "kiiii" ENTRY_TYPES, at->key, fingerprint, (int64_t)at->st.st_ino, nanoseconds_of(at->st.st_ctim),
+        (int64_t)is_dirty, ENTRY_VALUES(e));
 }
 
 void manifest_delete(struct sync *s, const char *key)

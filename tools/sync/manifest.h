@@ -8,19 +8,20 @@
  *   - It is lost, corrupt or behind: the files are read, and those that differ from the store are set aside.
  *   - The machine has lost power: the fingerprints of files that may not have been flushed are forgotten.
  *   - The holder was killed: so are those of its last moments, when a change need not have changed a file's time.
- *   - The store or a directory is another than before: the records say nothing about it, and are deleted.
+ *   - The store or a directory is another than before (same_disk.h): the records say nothing about it, and are deleted.
  *   - A second `dust run` on this member has the same lock: it cannot open the manifest, and waits. */
 #ifndef DUST_TOOLS_SYNC_MANIFEST_H
 #define DUST_TOOLS_SYNC_MANIFEST_H
 
 #include "tools/sync/entry.h"
 
-/* The condition for the keys below ?1. */
-#define BELOW_KEY "path > CAST(?1 || '/' AS BLOB) AND path < CAST(?1 || '0' AS BLOB)"
+/* In place of a fingerprint, which is odd. */
+#define FINGERPRINT_NONE 0       /* the file has to be read */
+#define FINGERPRINT_UNVERIFIED 2 /* the same, except for the holder that has made the record (large_files.h) */
 
 struct file_record {
     struct file_entry entry;
-    int64_t fingerprint; /* 0: the file has to be read */
+    int64_t fingerprint;
     int64_t inode;
 };
 
@@ -41,8 +42,9 @@ int64_t fingerprint_of(const struct stat *st);
 struct file_record manifest_get(struct sync *s, const char *key);
 bool manifest_has_fingerprint(struct sync *s, const struct location *at);
 
-/* `is_exact`: the file had this content when at->st was taken. */
-void manifest_put(struct sync *s, const struct location *at, const struct file_entry *e, bool is_exact, bool is_dirty);
+/* `fingerprint` is that of at->st only if the file had this content when that was taken. */
+void manifest_put(
+    struct sync *s, const struct location *at, const struct file_entry *e, int64_t fingerprint, bool is_dirty);
 void manifest_delete(struct sync *s, const char *key);
 
 int64_t manifest_count_below(struct sync *s, const char *key);

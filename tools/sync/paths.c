@@ -6,16 +6,21 @@
 #include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "raft/databases/folder_claims.h"
 #include "raft/identity/database_name.h"
 #include "tools/files/names.h"
+#include "tools/sync/exclusions.h"
+#include "tools/sync/skipped.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 #define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 #define DEPTH_MAX 100U
+#define LOST_AND_FOUND "lost+found"
 #define CLAIM_BYTE 0x66696c65
 
 /* ---- the directories ---- */
@@ -122,13 +127,63 @@ const char *paths_full(struct sync *s, const char *key, char out[FULL_PATH_SIZE]
     return out;
 }
 
+bool paths_key_of(const struct sync *s, const char *path, char out[KEY_SIZE])
+{
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        const char *below = path_below(d->path, path);
+
+        if (below != NULL && is_well_formed(below)) {
+            return snprintf(out, KEY_SIZE, "%s%s", d->key, below) < KEY_SIZE;
+        }
+    }
+    return false;
+}
+
+bool paths_have_device(const struct sync *s, dev_t device)
+{
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (d->st.st_dev == device) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool concerns_machine(struct sync *s, int error, const char *key)
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+    struct statvfs fs;
+
+    if (d == NULL || strchr(key, '/') == NULL) {
+        return true;
+    }
+    switch (error) {
+    case ENOSPC:
+    case EDQUOT:
+    case EIO:
+    case EUCLEAN:
+    case EBADMSG:
+    case ENOMEM:
+    case EMFILE:
+    case ENFILE:
+        return true;
+    case EROFS: /* a mount may be read-only by itself */
+        return fstatvfs(d->fd, &fs) != 0 || (fs.f_flag & ST_RDONLY) != 0;
+    default:
+        return false;
+    }
+}
+
 bool paths_fail(struct sync *s, const char *action, const char *key)
 {
     struct err *e = sync_error(s);
     char path[FULL_PATH_SIZE];
     int error = errno;
+    int code = err_sys(e, error, "cannot %s %s", action, paths_full(s, key, path));
 
-    if (err_sys(e, error, "cannot %s %s", action, paths_full(s, key, path)) == DUST_FULL) {
+    if (e != NULL && !concerns_machine(s, error, key)) {
+        e->code = PATH_FAILURE;
+    } else if (code == DUST_FULL) {
         err_add(e, ". Free some space");
     } else {
         err_add(e, ". Correct that, or leave it out with --files-exclude");
@@ -143,7 +198,7 @@ static bool matches_any(const char *list, const char *key)
     char pattern[PATH_MAX];
 
     while (list_next(&list, pattern)) {
-        if (fnmatch(pattern, key, FNM_LEADING_DIR) == 0) {
+        if (exclusion_matches(pattern, key)) {
             return true;
         }
     }
@@ -164,10 +219,21 @@ bool paths_is_excluded(const struct sync *s, const char *key)
 {
     const char *own = s->settings->exclusions, *holders = s->stored.exclusions;
 
-    if (has_part(key, SET_ASIDE_NAME) || has_part(key, FOLDER_CLAIM) || has_part(key, "lost+found")) {
+    if (has_part(key, SET_ASIDE_NAME) || has_part(key, FOLDER_CLAIM) || has_part(key, LOST_AND_FOUND)) {
         return true;
     }
     return matches_any(own, key) || (strcmp(own, holders) != 0 && matches_any(holders, key));
+}
+
+bool paths_has_reserved_name(const char *key)
+{
+    const char *name = patterns_file_name(key);
+    bool is_at_top = name == key + ROOT_KEY_LENGTH + 1;
+
+    if (strcmp(name, PARTIAL_NAME) == 0) {
+        return true;
+    }
+    return !is_at_top && (strcmp(name, SET_ASIDE_NAME) == 0 || strcmp(name, LOST_AND_FOUND) == 0);
 }
 
 static bool is_wanted(const char *patterns, const char *path)
@@ -233,6 +299,24 @@ bool paths_is_dusts(struct sync *s, const char *key)
     return has_part(key, PARTIAL_NAME) || is_database(s->settings, path, false);
 }
 
+static enum tree_step find_dusts(void *s, const char *path, enum tree_kind kind)
+{
+    char key[KEY_SIZE];
+
+    (void)kind;
+    return !paths_key_of(s, path, key) || paths_is_dusts(s, key) ? TREE_STOP : TREE_ENTER;
+}
+
+bool paths_holds_dusts(struct sync *s, const char *key)
+{
+    char path[FULL_PATH_SIZE];
+
+    if (paths_is_dusts(s, key) || has_part(key, FOLDER_CLAIM) || has_part(key, SET_ASIDE_NAME)) {
+        return true;
+    }
+    return tree_walk(paths_full(s, key, path), DEPTH_MAX, find_dusts, s);
+}
+
 /* ---- finding files ---- */
 
 static bool means_missing(int error)
@@ -278,26 +362,33 @@ bool paths_locate(struct sync *s, const char *key, struct location *out)
     return sync_ok(s);
 }
 
-/* A file that is set aside cannot be moved across file systems, and a missing mount would look like a deletion. */
-static DIR *open_to_list(struct sync *s, const struct location *at)
+/* On another file system inode numbers repeat, and a missing mount would look like a deletion. */
+bool paths_may_enter(struct sync *s, const char *key, const struct stat *st)
 {
     char path[FULL_PATH_SIZE];
     unsigned depth = 0;
+
+    for (const char *c = key; *c != '\0'; c++) {
+        depth += *c == '/';
+    }
+    if (st->st_dev != paths_directory_of(s, key)->st.st_dev) {
+        err_set(sync_error(s), PATH_FAILURE, "%s is on another file system than its directory of --files",
+            paths_full(s, key, path));
+    } else if (depth >= DEPTH_MAX || strlen(key) + NAME_MAX + 1 >= KEY_SIZE) {
+        err_set(sync_error(s), PATH_FAILURE, "%s is too deep below its directory of --files", paths_full(s, key, path));
+    }
+    return sync_ok(s);
+}
+
+static DIR *open_to_list(struct sync *s, const struct location *at)
+{
     DIR *stream;
     int fd;
 
-    for (const char *c = at->key; *c != '\0'; c++) {
-        depth += *c == '/';
-    }
-    if (at->st.st_dev != paths_directory_of(s, at->key)->st.st_dev) {
-        err_set(sync_error(s), DUST_MISUSE,
-            "%s is another file system than its directory of --files. Leave it out with --files-exclude",
-            paths_full(s, at->key, path));
+    if (!paths_may_enter(s, at->key, &at->st)) {
         return NULL;
     }
-    errno = ENAMETOOLONG;
-    fd = depth < DEPTH_MAX && strlen(at->key) + NAME_MAX + 1 < KEY_SIZE ? openat(at->parent, at->name, DIRECTORY_FLAGS)
-                                                                        : -1;
+    fd = openat(at->parent, at->name, DIRECTORY_FLAGS);
     stream = fd >= 0 ? fdopendir(fd) : NULL;
     if (stream == NULL && !means_missing(errno)) {
         paths_fail(s, "list", at->key);
@@ -322,6 +413,16 @@ static const char *next_name(struct sync *s, DIR *stream, const char *key)
     return d != NULL ? d->d_name : NULL;
 }
 
+static void walk_child(struct sync *s, struct location *at, location_fn visit, void *ctx)
+{
+    if (!paths_look(s, at) || !is_replicated_type(at->st.st_mode)) {
+        return;
+    }
+    if (visit(s, at, ctx) && S_ISDIR(at->st.st_mode)) {
+        paths_walk(s, at, visit, ctx);
+    }
+}
+
 void paths_walk(struct sync *s, const struct location *directory, location_fn visit, void *ctx)
 {
     DIR *stream = open_to_list(s, directory);
@@ -334,11 +435,9 @@ void paths_walk(struct sync *s, const struct location *directory, location_fn vi
     at.parent = dirfd(stream);
     while (at.parent >= 0 && sync_tend(s) && (at.name = next_name(s, stream, directory->key)) != NULL) {
         snprintf(key, sizeof key, "%s/%s", directory->key, at.name);
-        if (paths_is_excluded(s, key) || !paths_look(s, &at) || !is_replicated_type(at.st.st_mode)) {
-            continue;
-        }
-        if (visit(s, &at, ctx) && S_ISDIR(at.st.st_mode)) {
-            paths_walk(s, &at, visit, ctx);
+        if (!paths_is_excluded(s, key)) {
+            walk_child(s, &at, visit, ctx);
+            skipped_catch(s, key, SKIP_UNREADABLE);
         }
     }
     closedir(stream);

@@ -29,14 +29,26 @@ struct sync_directory *paths_directory_of(struct sync *s, const char *key);
 
 const char *paths_full(struct sync *s, const char *key, char out[FULL_PATH_SIZE]);
 
-/* Fails with errno. Returns false. */
+/* The reverse, for an absolute path without links. False: it is in none of the directories. */
+bool paths_key_of(const struct sync *s, const char *path, char out[KEY_SIZE]);
+
+/* Is one of the directories on this device? */
+bool paths_have_device(const struct sync *s, dev_t device);
+
+/* Fails with errno, as a PATH_FAILURE if that says nothing about the machine. Returns false. */
 bool paths_fail(struct sync *s, const char *action, const char *key);
 
 /* Is it excluded, here or by the holder? It makes no system call. */
 bool paths_is_excluded(const struct sync *s, const char *key);
 
+/* Has it a name that is never replicated, although it is the program's own? */
+bool paths_has_reserved_name(const char *key);
+
 /* Is it a database that dust replicates or is about to import, or one of dust's own files? */
 bool paths_is_dusts(struct sync *s, const char *key);
+
+/* The same, or is it a directory with one of those somewhere below it? */
+bool paths_holds_dusts(struct sync *s, const char *key);
 
 /* False: a directory on the way is missing, or there is a failure. Otherwise the caller closes `parent`. */
 bool paths_locate(struct sync *s, const char *key, struct location *out);
@@ -44,7 +56,11 @@ bool paths_locate(struct sync *s, const char *key, struct location *out);
 /* Renews `st`. */
 bool paths_look(struct sync *s, struct location *at);
 
-/* Visits what is below a directory, except what is excluded. `visit` returns whether to enter a directory. */
+/* Fails unless what is in the directory with this key and this status can be replicated. */
+bool paths_may_enter(struct sync *s, const char *key, const struct stat *st);
+
+/* Visits what is below a directory, except what is excluded. `visit` returns whether to enter a directory. A path on which it fails is
+ * skipped (skipped.h). */
 typedef bool (*location_fn)(struct sync *s, struct location *at, void *ctx);
 void paths_walk(struct sync *s, const struct location *directory, location_fn visit, void *ctx);
 

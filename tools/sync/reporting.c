@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "tools/common/complain.h"
-#include "tools/sync/write_out.h"
+#include "tools/sync/set_aside.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/tree.h"
 
@@ -162,7 +162,7 @@ void reporting_holder(struct sync *s, struct reporting *r, struct holder *h)
     r->status.is_holder = true;
     r->status.behind_since_ms = h->pending_ms;
     for (const struct large_file *f = h->cut.capture.large.first; f != NULL; f = f->next) {
-        if (f->is_over_max) {
+        if (f->kind == LARGE_UNSTORED) {
             r->status.behind_since_ms = f->since_ms; /* the last is the oldest */
         }
     }

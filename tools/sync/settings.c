@@ -9,9 +9,8 @@
 #include <unistd.h>
 
 #include "tools/files/names.h"
+#include "tools/sync/exclusions.h"
 #include "vfs/util/typed.h"
-
-#define ANY_ROOT_KEY "????????"
 
 bool list_next(const char **list, char out[PATH_MAX])
 {
@@ -24,6 +23,18 @@ bool list_next(const char **list, char out[PATH_MAX])
     out[n] = '\0';
     *list += n + 1;
     return true;
+}
+
+bool list_has(const char *list, const char *item)
+{
+    char line[PATH_MAX];
+
+    while (list_next(&list, line)) {
+        if (strcmp(line, item) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static int list_add(char list[SYNC_LIST_SIZE], const char *item, struct err *e)
@@ -251,23 +262,26 @@ static bool anchor_in_directory(const struct sync_settings *settings, const char
 
 int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e)
 {
-    char typed[PATH_SIZE] = "", pattern[2 * PATH_MAX];
+    char typed[PATH_SIZE] = "", path[2 * PATH_MAX], pattern[EXCLUSION_SIZE];
     size_t n = typed_path(given, strlen(given), typed) ? strlen(typed) : 0;
 
     while (n > 0 && typed[n - 1] == '/') {
         typed[--n] = '\0';
     }
     if (strchr(typed, '/') == NULL) {
-        snprintf(pattern, sizeof pattern, "*/%s", typed);
-    } else if (!anchor_in_directory(settings, typed, pattern)) {
+        exclusion_for_name(typed, pattern);
+    } else if (anchor_in_directory(settings, typed, path)) {
+        exclusion_for_path(path, pattern);
+    } else {
         const char *below = typed + (strncmp(typed, "./", 2) == 0);
 
-        snprintf(pattern, sizeof pattern, ANY_ROOT_KEY "/%s", below + strspn(below, "/"));
+        snprintf(path, sizeof path, ANY_ROOT_KEY "/%s", below + strspn(below, "/"));
+        exclusion_for_path(path, pattern);
     }
     if (n == 0 || strchr(pattern, '/') == NULL) {
         return err_set(e, DUST_MISUSE,
             "--files-exclude '%s' names nothing below a directory of --files. Give a name "
-            "such as '*.log', or a path",
+            "such as 'cache', or a path",
             given);
     }
     return list_add(settings->exclusions, pattern, e);

@@ -24,7 +24,7 @@ struct sync_settings {
     char shown[256];       /* the member as a word for a command */
     const char *lock;
     const char *patterns; /* of --db, or NULL */
-    uint64_t max_bytes;   /* a larger file is not waited for */
+    uint64_t max_bytes;   /* a larger file is not waited for, unless it has been stored or flushed */
 
     /* Sorted, with a line break after each. Both are empty without --files. */
     char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];
@@ -49,6 +49,7 @@ void sync_directory_key(const char *name, char out[ROOT_KEY_LENGTH + 1]);
 
 /* Copies the first line of *list, and moves on. False at the end. */
 bool list_next(const char **list, char out[PATH_MAX]);
+bool list_has(const char *list, const char *item);
 
 /* Returns what follows `directory` in `path`, which is empty or begins with a slash; or NULL. */
 const char *path_below(const char *directory, const char *path);

@@ -11,7 +11,7 @@
 
 #include "vfs/util/err.h"
 
-#define SQL_STATEMENTS_MAX 64
+#define SQL_STATEMENTS_MAX 80
 
 struct sql {
     sqlite3 *db;

@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_file.h"
 #include "tools/files/names.h"
+#include "tools/sync/skipped.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 
@@ -59,6 +60,19 @@ static struct dfile *file_of(struct sync *s)
 static bool has_schema(struct sync *s)
 {
     return sql_run(&s->store, "SELECT count(*) FROM sqlite_master", "") != 0;
+}
+
+void sync_store_create_tables(struct sync *s)
+{
+    if (!has_schema(s)) {
+        sql_begin_write(&s->store);
+        sql_script(&s->store, has_schema(s) ? "" : schema);
+    }
+    if (!sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'skipped'", "")) { /* 0.5.0 ignores it */
+        sql_begin_write(&s->store);
+        sql_script(&s->store, SKIPPED_STORE_TABLE);
+    }
+    sql_end(&s->store);
 }
 
 /* A member that has a saved store imports it when its `dust run` begins to wait for the lock. An empty one would block that. */
@@ -136,11 +150,7 @@ bool sync_store_open(struct sync *s)
     sync_store_set_token(s, 0);
     sqlite3_busy_timeout(s->store.db, BUSY_MS);
     sql_script(&s->store, "PRAGMA dust_consistency = local; PRAGMA secure_delete = OFF; PRAGMA temp_store = MEMORY");
-    if (!has_schema(s)) {
-        sql_begin_write(&s->store);
-        sql_script(&s->store, has_schema(s) ? "" : schema);
-    }
-    sql_end(&s->store);
+    sync_store_create_tables(s);
     s->member = sql_run(&s->store, "SELECT dust_id()", "");
     return sync_store_read_state(s);
 }
@@ -219,7 +229,7 @@ void sync_store_put_chunk(struct sync *s, const uint8_t *hash, const uint8_t *by
     s->uncommitted_bytes += n;
     if (s->uncommitted_bytes >= TRANSACTION_BYTES) {
         s->uncommitted_bytes = 0;
-        sql_end(&s->store);
+        s->n_commits += sql_end(&s->store);
     }
 }
 
@@ -261,6 +271,7 @@ void sync_store_put(struct sync *s, const char *key, const struct file_entry *e)
         sql_run(&s->store, "REPLACE INTO entry VALUES(?, ?, ?, ?, ?, ?, ?, ?)", "ki" ENTRY_TYPES, key, s->stored.seq,
             ENTRY_VALUES(e));
         sql_run(&s->store, "DELETE FROM unstored WHERE path = ? AND token != ?", "ki", key, s->local.token);
+        sql_run(&s->store, "DELETE FROM skipped WHERE path = ? AND token NOT IN (0, ?)", "ki", key, s->local.token);
     }
     file_entry_clear(&before);
 }

@@ -19,6 +19,9 @@ bool sync_store_discard_leftover(const char *path);
 /* It is created if --files is given. */
 bool sync_store_open(struct sync *s);
 
+/* Creates those that are missing. */
+void sync_store_create_tables(struct sync *s);
+
 /* From now on its commits need the lock with this token, unless that is 0. */
 void sync_store_set_token(struct sync *s, uint64_t token);
 bool sync_store_was_dropped(struct sync *s);

@@ -12,6 +12,7 @@
 #include "tools/sync/holder.h"
 #include "tools/sync/manifest.h"
 #include "tools/sync/reporting.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
@@ -21,6 +22,7 @@
 #define SCAN_MS 5000U   /* at least, between two looks for changes on a standby */
 #define SCAN_SHARE 100U /* and so many times as long as the last one took */
 #define SLOW_MS 500U
+#define RELUCTANCE_MS 3000U
 #define STOP_MS 500U
 
 /* Shared with the run loop. */
@@ -32,7 +34,7 @@ static struct {
     _Atomic uint64_t token, phase_token; /* `phase` is about the latter */
     _Atomic enum sync_phase phase;
     _Atomic uint64_t awaited_ms;
-    atomic_bool is_finishing, is_stopping, may_take, is_refused;
+    atomic_bool is_finishing, is_stopping, may_take, lacks_files, is_refused;
 } shared = {.wake = -1};
 
 struct worker {
@@ -64,7 +66,7 @@ static void tend(struct sync *s)
         err_set(sync_error(s), DUST_CLOSED, "the lock was released");
     } else if (w->token != 0) {
         holder_tend(s, &w->holder);
-        shared.awaited_ms = w->holder.cut.is_awaited ? w->holder.cut.awaited_ms : 0;
+        shared.awaited_ms = holder_awaited_ms(&w->holder);
     }
 }
 
@@ -145,6 +147,15 @@ static void follow_directories(struct worker *w)
     manifest_save(s);
 }
 
+static void publish_skipped(struct sync *s)
+{
+    if (skipped_has_news(s, 0)) {
+        sql_begin_write(&s->store);
+        skipped_publish(s, 0);
+        sql_end(&s->store);
+    }
+}
+
 static void follow_once(struct worker *w)
 {
     struct sync *s = &w->sync;
@@ -152,6 +163,7 @@ static void follow_once(struct worker *w)
 
     if (s->store.db == NULL && sync_store_open(s)) {
         manifest_open(s);
+        requests_announce(s);
     }
     if (sync_ok(s) && sync_store_read_state(s)) {
         agreement_register(s, &w->agreement);
@@ -164,6 +176,8 @@ static void follow_once(struct worker *w)
             follow_directories(w);
         }
         sql_end(&s->store);
+        publish_skipped(s);
+        shared.lacks_files = skipped_count(s, SKIP_UNWRITTEN) != 0;
         wait = agreement_judge(s, &w->agreement);
     }
     shared.may_take = wait == SYNC_WAIT_NONE;
@@ -191,7 +205,7 @@ static bool watch(struct worker *w)
         bool is_stored = holder_step(s, h, is_finishing ? -1 : shared.wake, is_finishing);
 
         eventfd_read(shared.wake, &(eventfd_t){0});
-        shared.awaited_ms = h->cut.is_awaited ? h->cut.awaited_ms : 0;
+        shared.awaited_ms = holder_awaited_ms(h);
         reporting_holder(s, &w->reporting, h);
         flush_now_and_then(s);
         if (is_finishing &&
@@ -327,6 +341,11 @@ bool sync_may_take_lock(void)
     }
     start_thread();
     return shared.may_take;
+}
+
+unsigned sync_reluctance_ms(void)
+{
+    return shared.lacks_files ? RELUCTANCE_MS : 0;
 }
 
 bool sync_is_refused(void)

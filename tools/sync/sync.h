@@ -10,6 +10,7 @@
  *
  * Failure cases
  *   - A member cannot write the files out: it declines the lock, and tries again.
+ *   - It cannot write some of them: it takes the lock only if no other member does.
  *   - The lock is lost before the last cut: the files that are not stored are set aside, once another member has the lock.
  *
  * The functions are for the thread of the run loop. */
@@ -28,6 +29,9 @@ void sync_stop(void);
 
 bool sync_may_take_lock(void);
 
+/* How long to leave a free lock to the others, because this machine lacks a stored file. */
+unsigned sync_reluctance_ms(void);
+
 /* Has the start failed in a way that needs the operator? The log says why. */
 bool sync_is_refused(void);
 
@@ -40,7 +44,7 @@ enum sync_phase sync_phase(void);
 /* Waits so long for this phase to end. Returns whether it goes on. */
 bool sync_await(enum sync_phase phase, unsigned ms);
 
-/* Has a commit been waiting for files for long? */
+/* Has a commit or a flush been waiting for files for long? */
 bool sync_delays_commits(void);
 
 #endif

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "tools/files/names.h"
+#include "tools/sync/skipped.h"
 #include "vfs/util/bug.h"
 
 #define NAME_EVENTS (IN_CREATE | IN_DELETE | IN_MOVE)
@@ -34,6 +35,7 @@ bool watcher_open(struct sync *s, struct watcher *w)
 void watcher_close(struct watcher *w)
 {
     for (size_t i = 0; i < w->n_watches; i++) {
+        inotify_rm_watch(w->fd, w->watches[i].number); /* an idle program may keep the queue open (barrier.h) */
         free(w->watches[i].key);
     }
     free(w->watches);
@@ -94,6 +96,9 @@ bool watcher_add(struct sync *s, struct location *at, void *watcher)
     char path[PATH_MAX];
     int number;
 
+    if (!paths_may_enter(s, at->key, &at->st)) {
+        return false;
+    }
     snprintf(path, sizeof path, "/proc/self/fd/%d/%s", at->parent, at->name);
     number = inotify_add_watch(w->fd, path, EVENTS | IN_ONLYDIR | IN_DONT_FOLLOW | IN_EXCL_UNLINK);
     if (number >= 0) {
@@ -186,21 +191,49 @@ static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
     return c->is_database;
 }
 
+static void note_reserved_name(struct sync *s, const char *key, uint32_t mask)
+{
+    char path[FULL_PATH_SIZE];
+
+    if ((mask & (IN_CREATE | IN_MOVED_TO)) != 0) {
+        skipped_note(s, key, SKIP_RESERVED, paths_full(s, key, path));
+    } else if ((mask & (IN_DELETE | IN_MOVED_FROM)) != 0) {
+        skipped_forget(s, key);
+    }
+}
+
+/* A file that arrives under a name has to be read, unless it is known to have been renamed and nothing else. */
+static uint32_t follow_rename(struct watcher *w, struct change *c, const struct inotify_event *event)
+{
+    bool is_paired = w->renamed != NULL && w->cookie == event->cookie;
+
+    if ((event->mask & IN_MOVED_FROM) != 0) {
+        w->renamed = c;
+        w->cookie = event->cookie;
+        w->was_renamed_unchanged = ((c->mask | c->taken_mask) & ~(uint32_t)(IN_ATTRIB | IN_MOVE | IN_DELETE)) == 0;
+    }
+    if ((event->mask & IN_MOVED_TO) == 0) {
+        return 0;
+    }
+    if (is_paired) {
+        w->renamed->renamed_to = c;
+    }
+    return is_paired && w->was_renamed_unchanged ? 0 : CHANGE_DUE;
+}
+
 static void take_named_event(struct sync *s, struct watcher *w, const char *key, const struct inotify_event *event)
 {
     struct change *c = paths_is_excluded(s, key) ? NULL : change_of(s, w, key);
     bool names_directory = (event->mask & IN_ISDIR) != 0 && (event->mask & NAME_EVENTS) != 0;
 
+    if (paths_has_reserved_name(key)) {
+        note_reserved_name(s, key, event->mask);
+    }
     if (c == NULL || is_checkpoints(s, c, event->mask)) {
         return;
     }
     mark(w, c, event->mask | (names_directory ? CHANGE_BELOW : 0));
-    if ((event->mask & IN_MOVED_TO) != 0 && w->renamed != NULL && w->cookie == event->cookie) {
-        w->renamed->renamed_to = c;
-    } else if ((event->mask & IN_MOVED_FROM) != 0) {
-        w->renamed = c;
-        w->cookie = event->cookie;
-    }
+    c->mask |= follow_rename(w, c, event);
     if (names_directory && (event->mask & IN_MOVED_FROM) != 0) {
         unwatch_below(w, key);
     }

@@ -14,8 +14,10 @@
 
 /* Further bits for a mask. */
 #define CHANGE_BELOW IN_Q_OVERFLOW /* everything below the directory is to be compared */
-#define CHANGE_DUE IN_ONESHOT      /* a large file is to be read (large_files.h) */
+#define CHANGE_DUE IN_ONESHOT      /* the file is to be read, whatever the other events suggest */
 #define CHANGE_BY_LINK IN_OPEN     /* the file may have been changed under another name */
+#define CHANGE_LISTED IN_ACCESS    /* a listing has found it, so nothing is known of its events */
+#define CHANGE_UNSEEN IN_UNMOUNT   /* it differs from the manifest, although no event has said so */
 
 struct change {
     struct change *next;              /* that is pending */
@@ -29,6 +31,7 @@ struct change {
     unsigned round, streak; /* in which it was last read, and in how many in a row */
     bool is_new;            /* it was created after the first round began */
     bool was_found;
+    bool is_costly; /* reading it again has taken long */
     bool is_database;
     const char *key;
 };
@@ -42,6 +45,7 @@ struct watcher {
     uint64_t n_events;
     struct change *renamed; /* by the last event */
     uint32_t cookie;
+    bool was_renamed_unchanged; /* the manifest has the content of that file */
 };
 
 bool watcher_open(struct sync *s, struct watcher *w);

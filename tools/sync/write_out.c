@@ -1,98 +1,25 @@
 #include "tools/sync/write_out.h"
 
+#include <assert.h>
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 
-#include "tools/common/complain.h"
 #include "tools/files/names.h"
+#include "tools/files/operations.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 
 #define IN_PLACE_BYTES (1 << 20)
 #define UNWRITTEN_BYTES (8 << 20) /* the log's flushes queue behind what the kernel writes at once */
-#define LOGGED_MAX 5U
 #define OPEN_FLAGS (O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC)
 
 static const struct file_entry nothing;
-
-/* ---- setting aside ---- */
-
-const char *set_aside_path(const struct sync *s, const struct sync_directory *d, char out[FULL_PATH_SIZE])
-{
-    const char *base = s->settings->base;
-
-    snprintf(
-        out, FULL_PATH_SIZE, "%s/" SET_ASIDE_NAME, names_share_device(d->path, s->settings->first) ? base : d->path);
-    return out;
-}
-
-/* Creates the directories of `path` from `start` on. Returns the last, or -1. */
-static int create_parents(char *path, size_t start)
-{
-    int parent = AT_FDCWD;
-
-    for (char *slash = strchr(path + start, '/'); slash != NULL && parent != -1; slash = strchr(path, '/')) {
-        int above = parent;
-
-        *slash = '\0';
-        parent =
-            mkdirat(above, path, S_IRWXU) == 0 || errno == EEXIST ? openat(above, path, O_DIRECTORY | OPEN_FLAGS) : -1;
-        *slash = '/';
-        path = slash + 1;
-        if (above >= 0) {
-            int saved = errno;
-
-            close(above);
-            errno = saved;
-        }
-    }
-    return parent;
-}
-
-static bool move_aside(struct sync *s, const struct location *at, time_t time_s, char to[FULL_PATH_SIZE])
-{
-    const struct sync_directory *d = paths_directory_of(s, at->key);
-    size_t start = strlen(set_aside_path(s, d, to));
-    size_t n = start + strftime(to + start, NAME_MAX, "/%Y-%m-%dT%H-%M-%SZ/", gmtime_r(&time_s, &(struct tm){0}));
-    int parent, error = EEXIST;
-
-    snprintf(to + n, FULL_PATH_SIZE - n, "%s%s", patterns_file_name(d->path), at->key + ROOT_KEY_LENGTH);
-    parent = create_parents(to, start);
-    if (parent < 0) {
-        return false;
-    }
-    if (fstatat(parent, at->name, &(struct stat){0}, AT_SYMLINK_NOFOLLOW) != 0) {
-        error = renameat(at->parent, at->name, parent, at->name) == 0 ? 0 : errno;
-    }
-    close(parent);
-    errno = error;
-    return error == 0;
-}
-
-static void set_aside(struct sync *s, struct write_out *w, struct location *at)
-{
-    char from[FULL_PATH_SIZE], to[FULL_PATH_SIZE];
-
-    if (w->set_aside_s == 0) {
-        w->set_aside_s = time(NULL);
-    }
-    while (!move_aside(s, at, w->set_aside_s, to)) {
-        if (errno != EEXIST) {
-            paths_fail(s, "set aside", at->key);
-            return;
-        }
-        w->set_aside_s++;
-    }
-    at->st.st_mode = 0;
-    if (++w->n_set_aside <= LOGGED_MAX) {
-        log_warning("%s is not as the cluster has it, so it was set aside as %s%s", paths_full(s, at->key, from), to,
-            w->n_set_aside == LOGGED_MAX ? ". More files may follow" : "");
-    }
-}
 
 /* ---- writing ---- */
 
@@ -178,7 +105,7 @@ static void replace(struct sync *s, struct write_out *w, struct location *at, co
     unlinkat(at->parent, PARTIAL_NAME, 0);
     write_partial(s, at, wanted);
     if (paths_look(s, at) && at->st.st_mode != 0 && fingerprint_of(&at->st) != judged) {
-        set_aside(s, w, at);
+        set_aside(s, &w->set_aside, at);
     }
     if (sync_ok(s) && renameat(at->parent, PARTIAL_NAME, at->parent, at->name) != 0) {
         paths_fail(s, "replace", at->key);
@@ -188,37 +115,96 @@ static void replace(struct sync *s, struct write_out *w, struct location *at, co
     }
 }
 
-/* So a line that is appended to a long log costs little. Returns false if the file has to be replaced. */
+static bool shares_a_block(const struct file_entry *a, const struct file_entry *b)
+{
+    size_t n_blocks = (size_t)((a->size < b->size ? a->size : b->size) / BLOCK_BYTES);
+
+    for (size_t i = 0; i < n_blocks && i < file_entry_n_chunks(a) && i < file_entry_n_chunks(b); i++) {
+        if (memcmp(a->content + i * HASH_BYTES, b->content + i * HASH_BYTES, HASH_BYTES) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_mount(const struct location *at)
+{
+    struct statx st;
+
+    return statx(at->parent, at->name, AT_SYMLINK_NOFOLLOW, 0, &st) == 0 &&
+           (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+}
+
+/* Opens the very file that was judged, if nobody else's file would change with it. Otherwise -1. */
+static int open_own(const struct location *at, int access_mode)
+{
+    bool is_own = at->st.st_nlink == 1 && (geteuid() == 0 || geteuid() == at->st.st_uid);
+    int fd = is_own && S_ISREG(at->st.st_mode) ? openat(at->parent, at->name, access_mode | OPEN_FLAGS) : -1;
+    struct stat st;
+
+    if (fd >= 0 && (fstat(fd, &st) != 0 || fingerprint_of(&st) != fingerprint_of(&at->st))) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+/* So a small write into a large file costs little. Returns false if the file has to be replaced. */
 static bool change_in_place(
     struct sync *s, const struct location *at, const struct file_entry *wanted, const struct file_entry *present)
 {
-    bool is_own = at->st.st_nlink == 1 && (geteuid() == 0 || geteuid() == at->st.st_uid);
-    struct stat st;
     int fd;
 
-    if (!S_ISREG(at->st.st_mode) || !S_ISREG(wanted->mode) || !is_own || present->size < IN_PLACE_BYTES ||
-        file_entry_n_chunks(wanted) == 0 || memcmp(wanted->content, present->content, HASH_BYTES) != 0) {
+    if (!S_ISREG(at->st.st_mode) || !S_ISREG(wanted->mode)) {
         return false;
     }
-    fd = openat(at->parent, at->name, O_WRONLY | OPEN_FLAGS);
+    if (!(present->size >= IN_PLACE_BYTES && shares_a_block(wanted, present)) && !is_mount(at)) {
+        return false;
+    }
+    fd = open_own(at, O_WRONLY);
+    if (fd >= 0) {
+        write_chunks(s, at->key, fd, wanted, present);
+    }
+    return fd >= 0;
+}
+
+/* For a file that has the right content. Returns false if it has to be replaced. A mounted one cannot be, and keeps its status. */
+static bool change_status(const struct location *at, const struct file_entry *wanted)
+{
+    int fd;
+    bool is_set;
+
+    if (is_mount(at)) {
+        return true;
+    }
+    fd = open_own(at, O_RDONLY);
     if (fd < 0) {
         return false;
     }
-    if (fstat(fd, &st) != 0 || fingerprint_of(&st) != fingerprint_of(&at->st)) {
-        close(fd);
-        return false;
-    }
-    write_chunks(s, at->key, fd, wanted, present);
-    return true;
+    is_set = set_status(fd, wanted);
+    close(fd);
+    return is_set;
 }
 
-/* A volume's top directory often belongs to another user. */
+/* The program may have taken all rights away from it. */
+static int open_directory(const struct location *at)
+{
+    int fd = openat(at->parent, at->name, O_DIRECTORY | OPEN_FLAGS);
+
+    if (fd >= 0 || errno != EACCES) {
+        return fd;
+    }
+    (void)fchmodat(at->parent, at->name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
+    return openat(at->parent, at->name, O_DIRECTORY | OPEN_FLAGS);
+}
+
+/* A volume's top directory often belongs to another user, and a mount may be read-only. */
 static void write_directory(struct sync *s, const struct location *at, const struct file_entry *wanted)
 {
     bool exists = mkdirat(at->parent, at->name, S_IRWXU) == 0 || errno == EEXIST;
-    int fd = exists ? openat(at->parent, at->name, O_DIRECTORY | OPEN_FLAGS) : -1;
+    int fd = exists ? open_directory(at) : -1;
 
-    if (fd < 0 || (!set_status(fd, wanted) && errno != EPERM)) {
+    if (fd < 0 || (!set_status(fd, wanted) && errno != EPERM && !(errno == EROFS && is_mount(at)))) {
         paths_fail(s, "create", at->key);
     }
     if (fd >= 0) {
@@ -234,15 +220,67 @@ static bool remove_child(struct sync *s, struct location *at, void *w)
     return false;
 }
 
-static void remove_present(struct sync *s, struct write_out *w, struct location *at)
+/* What is left was excluded, or is dust's. Only the former is moved. */
+static void set_aside_excluded(struct sync *s, struct write_out *w, const struct location *directory)
 {
-    if (S_ISDIR(at->st.st_mode)) {
-        paths_walk(s, at, remove_child, w);
-    }
-    if (!sync_ok(s)) {
+    int fd = openat(directory->parent, directory->name, O_DIRECTORY | OPEN_FLAGS);
+    DIR *stream = fd >= 0 ? fdopendir(fd) : NULL;
+    char key[KEY_SIZE];
+
+    if (stream == NULL) {
+        if (fd >= 0) {
+            close(fd);
+        }
         return;
     }
-    if (unlinkat(at->parent, at->name, S_ISDIR(at->st.st_mode) ? AT_REMOVEDIR : 0) == 0 || errno == ENOENT) {
+    for (const struct dirent *d; sync_ok(s) && (d = readdir(stream)) != NULL;) {
+        struct location at = {.key = key, .name = d->d_name, .parent = fd};
+
+        snprintf(key, sizeof key, "%s/%s", directory->key, d->d_name);
+        if (paths_directory_of(s, key) == NULL || paths_holds_dusts(s, key) || !paths_look(s, &at)) {
+            continue;
+        }
+        if (at.st.st_mode != 0 && (paths_is_excluded(s, key) || !is_replicated_type(at.st.st_mode))) {
+            set_aside(s, &w->set_aside, &at);
+        }
+    }
+    closedir(stream);
+}
+
+/* The program has deleted the directory, and may take its name for free. The files of dropped databases go where the holder has
+ * put its own. */
+static void clear_deleted_directory(struct sync *s, struct write_out *w, const struct location *at)
+{
+    const struct file_rules rules = {.patterns = s->settings->patterns, .member = s->settings->first};
+    char path[FULL_PATH_SIZE];
+
+    if (!sql_run(&s->store, "SELECT mode & 61440 != 16384 FROM entry WHERE path = ?", "k", at->key)) {
+        return;
+    }
+    set_aside_excluded(s, w, at);
+    if (path_below(paths_full(s, at->key, path), s->settings->first) == NULL) {
+        (void)files_rmdir(&rules, path);
+    }
+}
+
+static bool unlink_present(const struct location *at)
+{
+    return unlinkat(at->parent, at->name, S_ISDIR(at->st.st_mode) ? AT_REMOVEDIR : 0) == 0 || errno == ENOENT;
+}
+
+static void remove_present(struct sync *s, struct write_out *w, struct location *at)
+{
+    bool is_removed;
+
+    if (S_ISDIR(at->st.st_mode) && !unlink_present(at)) {
+        paths_walk(s, at, remove_child, w);
+    }
+    is_removed = sync_ok(s) && unlink_present(at);
+    if (sync_ok(s) && !is_removed && errno == ENOTEMPTY) {
+        clear_deleted_directory(s, w, at);
+        is_removed = unlink_present(at);
+    }
+    if (is_removed) {
         at->st.st_mode = 0;
     } else if (errno != ENOTEMPTY) {
         paths_fail(s, "delete", at->key);
@@ -263,6 +301,10 @@ static struct file_entry recognise(struct sync *s, struct location *at, const st
     if (may_be_either) {
         present = file_entry_read(s, at, NULL);
     }
+    if (sync_is_path_failure(s)) { /* a file that cannot be read can still be set aside */
+        s->error.code = DUST_OK;
+        file_entry_clear(&present);
+    }
     if (!file_entry_has_same_content(&present, &known.entry) && !file_entry_has_same_content(&present, wanted)) {
         file_entry_clear(&present);
     }
@@ -274,9 +316,10 @@ static void change(struct sync *s, struct write_out *w, struct location *at, con
     const struct file_entry *present)
 {
     bool changes_type = wanted->mode == 0 || S_ISDIR(wanted->mode) != S_ISDIR(at->st.st_mode);
+    bool may_destroy = present->mode != 0 && !(w->keeps_deleted && wanted->mode == 0);
 
-    if (at->st.st_mode != 0 && present->mode == 0 && !S_ISDIR(at->st.st_mode)) {
-        set_aside(s, w, at);
+    if (at->st.st_mode != 0 && !may_destroy && !S_ISDIR(at->st.st_mode)) {
+        set_aside(s, &w->set_aside, at);
     } else if (at->st.st_mode != 0 && changes_type) {
         remove_present(s, w, at);
     }
@@ -285,7 +328,13 @@ static void change(struct sync *s, struct write_out *w, struct location *at, con
     }
     if (S_ISDIR(wanted->mode)) {
         write_directory(s, at, wanted);
-    } else if (!change_in_place(s, at, wanted, present)) {
+        return;
+    }
+    if (file_entry_has_same_content(present, wanted) && change_status(at, wanted)) {
+        return;
+    }
+    if (!change_in_place(s, at, wanted, present)) {
+        assert(at->st.st_mode == 0 || present->mode != 0 || S_ISDIR(at->st.st_mode));
         replace(s, w, at, wanted);
     }
 }
@@ -306,19 +355,51 @@ static void change_in_any_parent(struct sync *s, struct write_out *w, struct loc
     }
 }
 
+/* On a disk where dust can create nothing, the program would start without any of its files. */
+static bool is_disk_unwritable(struct sync *s, const char *key)
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+
+    return faccessat(d->fd, ".", W_OK, AT_EACCESS) != 0 && manifest_count_below(s, d->key) == 0;
+}
+
+/* `lacks_content`: the stored entry is not in place, and not only its mode or its time. */
+static void skip_if_path_failed(struct sync *s, const struct location *at, bool lacks_content)
+{
+    struct err failure = s->error;
+
+    if (!sync_is_path_failure(s)) {
+        return;
+    }
+    s->error.code = DUST_OK;
+    if (lacks_content && is_disk_unwritable(s, at->key)) {
+        err_set(&s->error, DUST_IO, "%s. Give the directory to the user of `dust run`", failure.text);
+        return;
+    }
+    s->error = failure;
+    if (lacks_content) {
+        skipped_catch_unwritten(s, at->key, fingerprint_of(&at->st));
+    } else {
+        skipped_catch(s, at->key, SKIP_LEFT);
+    }
+}
+
 static void write_out_at(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted)
 {
     struct file_entry present = recognise(s, at, wanted);
     bool is_foreign = at->st.st_mode != 0 && present.mode == 0;
-    bool is_right = wanted->mode != 0 && file_entry_has_same_content(&present, wanted) && has_status(&at->st, wanted);
+    bool has_content = wanted->mode != 0 && file_entry_has_same_content(&present, wanted);
     bool stays = is_foreign && (w->keeps_local || (wanted->mode == 0 && !is_replicated_type(at->st.st_mode)));
 
-    if (sync_ok(s) && !is_right && !stays) {
+    if (sync_ok(s) && !(has_content && has_status(&at->st, wanted)) && !stays) {
         change_in_any_parent(s, w, at, wanted, &present);
         paths_look(s, at);
     }
+    if (has_content) { /* the manifest gets the entry all the same */
+        skip_if_path_failed(s, at, false);
+    }
     if (wanted->mode != 0) {
-        manifest_put(s, at, wanted, !stays, false);
+        manifest_put(s, at, wanted, stays ? FINGERPRINT_NONE : fingerprint_of(&at->st), false);
     } else {
         manifest_delete(s, at->key);
     }
@@ -328,18 +409,20 @@ static void write_out_at(struct sync *s, struct write_out *w, struct location *a
 void write_out_entry(struct sync *s, struct write_out *w, const char *key, const struct file_entry *wanted)
 {
     bool removes_root = strchr(key, '/') == NULL && !S_ISDIR(wanted->mode);
-    struct location at;
+    struct location at = {.key = key};
 
-    if (paths_directory_of(s, key) == NULL || removes_root) {
+    if (paths_directory_of(s, key) == NULL || removes_root || !sync_ok(s)) {
         return;
     }
+    skipped_forget(s, key);
     if (paths_is_excluded(s, key) || paths_is_dusts(s, key)) {
         manifest_delete(s, key);
     } else if (paths_locate(s, key, &at)) {
         write_out_at(s, w, &at, wanted);
         close(at.parent);
     } else {
-        w->lacks_parent = w->lacks_parent || wanted->mode != 0;
+        w->lacks_parent = w->lacks_parent || (wanted->mode != 0 && sync_ok(s));
         manifest_delete(s, key);
     }
+    skip_if_path_failed(s, &at, wanted->mode != 0);
 }

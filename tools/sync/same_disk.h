@@ -1,0 +1,16 @@
+/* same_disk - tells whether a directory is the one that the manifest describes.
+ *
+ * Its inode number does not prove that, because the top of every ext4 has the same. If a new disk passed for the old one, the defaults
+ * that an installer has put there would count as edits, and replace the stored files. */
+#ifndef DUST_TOOLS_SYNC_SAME_DISK_H
+#define DUST_TOOLS_SYNC_SAME_DISK_H
+
+#include "tools/sync/context.h"
+
+/* The manifest has the inode number of the directory `name`, which is at `path`. */
+bool same_disk_check(struct sync *s, const char *name, const char *path);
+
+/* Remembers when the directory was created, if its file system knows. */
+void same_disk_remember(struct sync *s, const char *name, const char *path);
+
+#endif
