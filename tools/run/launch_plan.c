@@ -18,6 +18,7 @@
 #include "tools/dust/flags.h"
 #include "tools/dust/member_options.h"
 #include "tools/dust/restored.h"
+#include "tools/files/flush_request.h"
 #include "tools/files/helper.h"
 #include "tools/files/names.h"
 #include "tools/run/file_settings.h"
@@ -383,6 +384,14 @@ static void warn_of_options_without_effect(const struct launch_plan *plan)
     member_options_warn_unless(r, "statements", "off", OWN_SQLITE "dust does not see its SQL, and records none");
 }
 
+/* The flushes of a second program wait for the files too, although it has no --files of its own. */
+static bool has_had_files(const char *member)
+{
+    char first[REAL_PATH_SIZE];
+
+    return member != NULL && is_member(member) && flush_request_is_expected(first_database(member, first));
+}
+
 static int find_program(struct launch_plan *plan, const struct request *r)
 {
     bool traps_all = r->trap == NULL || strcmp(r->trap, "all") == 0;
@@ -390,6 +399,7 @@ static int find_program(struct launch_plan *plan, const struct request *r)
     if (!traps_all && strcmp(r->trap, "sqlite") != 0) {
         return complain(EXIT_USAGE, "invalid value '%s' for --trap (DUST_TRAP): use all or sqlite", r->trap);
     }
+    plan->program.has_files = getenv(COVERED_VARIABLE) != NULL || has_had_files(plan->member);
     return program_find(&plan->program, r->args, r->builtin_sqlite, traps_all ? FILTER_ALL : FILTER_SQLITE);
 }
 

@@ -139,7 +139,7 @@ static int prepare_view(struct program *program, enum filter_scope scope, struct
 {
     static struct filter filter;
     char first[16];
-    int rv = filter_make(&filter, scope, e);
+    int rv = filter_make(&filter, scope, program->has_files, e);
 
     if (rv != DUST_OK) {
         return rv;

@@ -23,6 +23,7 @@ struct program {
     const char *locked_path;              /* the member that has the named lock; NULL: none */
     bool is_supervised;                   /* with --lock, --health or --restart: it ends with its first process */
     bool restarts;
+    bool has_files;     /* its member has --files, so flushes have to wait */
     int64_t stuck_byte; /* see vfs/file/stuck_sign.h */
 };
 

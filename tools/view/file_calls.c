@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "tools/view/fail_closed.h"
+#include "tools/view/flushes.h"
 #include "tools/view/listing.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/readers.h"
@@ -323,9 +324,12 @@ static int64_t on_other_file(struct view_table *list, const struct caller *c, in
     case SYS_write:
     case SYS_pwrite64:
     case SYS_writev:
+    case SYS_pwritev:
+    case SYS_pwritev2:
+        return flushes_write(list, c);
     case SYS_fsync:
     case SYS_fdatasync:
-        return ANSWER_PASS;
+        return flushes_descriptor(list, c);
     case SYS_fstat:
     case SYS_newfstatat:
     case SYS_statx:

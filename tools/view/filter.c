@@ -111,6 +111,17 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     }
 }
 
+static void trap_flushes(struct compiler *c)
+{
+    trap(c, SYS_fsync, 0, 0, 0);
+    trap(c, SYS_fdatasync, 0, 0, 0);
+    trap(c, SYS_msync, 2, MS_SYNC, MS_SYNC);
+    trap(c, SYS_sync, 0, 0, 0);
+    trap(c, SYS_syncfs, 0, 0, 0);
+    trap(c, SYS_pwritev2, 5, RWF_DSYNC, RWF_DSYNC);
+    trap(c, SYS_pwritev2, 5, RWF_SYNC, RWF_SYNC);
+}
+
 static void trap_opens(struct compiler *c, long call, unsigned flags)
 {
     trap(c, call, flags, O_WRONLY, O_WRONLY);
@@ -243,6 +254,9 @@ static int compile(struct compiler *c, const struct filter *f, struct sock_fprog
     c->error = -c->lib->attr_set(c->ctx, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ALLOW);
     trap_paths(c);
     trap_descriptors(c, f);
+    if (f->traps_flushes) {
+        trap_flushes(c);
+    }
     trap_32_bit_opens(c);
     c->error = c->error != 0 ? c->error : export_program(c, out);
     c->lib->release(c->ctx);
@@ -300,7 +314,7 @@ static bool choose_blocks(struct filter *f)
     return f->block_size >= BLOCK_MIN;
 }
 
-int filter_make(struct filter *f, enum filter_scope scope, struct err *e)
+int filter_make(struct filter *f, enum filter_scope scope, bool traps_flushes, struct err *e)
 {
     struct compiler c = {.scope = scope};
     int error;
@@ -308,6 +322,7 @@ int filter_make(struct filter *f, enum filter_scope scope, struct err *e)
     if (!choose_blocks(f)) {
         return err_set(e, DUST_REFUSED, "the hard limit on open files is too low. Raise it with `ulimit -n 1024`");
     }
+    f->traps_flushes = traps_flushes;
     if (access("/proc/self/fd", F_OK) != 0) {
         return err_set(e, DUST_REFUSED, "/proc is not mounted. Mount it with `mount -t proc proc /proc`");
     }

@@ -26,12 +26,13 @@ enum filter_scope {
 struct filter {
     int blocks[FILTER_BLOCKS_MAX]; /* the first descriptor of each, in the order in which they are used */
     int n_blocks, block_size;
-    int first, limit; /* of all descriptors in them */
+    int first, limit;   /* of all descriptors in them */
+    bool traps_flushes; /* of any file (flushes.h) */
     struct sock_fprog program;
 };
 
 /* Returns one of dust's codes. */
-int filter_make(struct filter *f, enum filter_scope scope, struct err *e);
+int filter_make(struct filter *f, enum filter_scope scope, bool traps_flushes, struct err *e);
 
 /* Puts the calling process, which has one thread, under the filter. Returns the listener, or -1 with errno. */
 int filter_install(const struct filter *f);

@@ -58,6 +58,8 @@ static bool opens_at_once(int dirfd, const char *path)
     X(close, int, -1, (int fd), (fd), CLOSE)                                                                           \
     X(fsync, int, -1, (int fd), (fd), ALWAYS)                                                                          \
     X(fdatasync, int, -1, (int fd), (fd), ALWAYS)                                                                      \
+    X(msync, int, -1, (void *a, size_t b, int c), (a, b, c), ALWAYS)                                                   \
+    X(syncfs, int, -1, (int fd), (fd), ALWAYS)                                                                         \
     X(unlink, int, -1, (const char *path), (path), ALWAYS)                                                             \
     X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), ALWAYS)                               \
     X(rmdir, int, -1, (const char *path), (path), ALWAYS)                                                              \

@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <libgen.h>
+#include <sched.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -89,4 +90,35 @@ void caller_take_ownership(const struct caller *c, const char *path)
             fd, "", who.user, (directory.st_mode & S_ISGID) != 0 ? directory.st_gid : who.group, AT_EMPTY_PATH);
     }
     close(fd);
+}
+
+struct opening {
+    struct identity who;
+    const char *path;
+    int flags, fd;
+    mode_t mode, mask;
+};
+
+static void *open_as_caller(void *arg)
+{
+    struct opening *o = arg;
+
+    if (unshare(CLONE_FS) == 0) { /* this thread gets a umask of its own. A sandbox may forbid that */
+        umask(o->mask);
+    }
+    if (o->who.user == geteuid() || identity_assume(&o->who)) {
+        o->fd = open(o->path, o->flags, o->mode & ~o->mask);
+    }
+    return NULL;
+}
+
+int caller_open_file(const struct caller *c, const char *path, int flags, mode_t mode)
+{
+    struct opening o = {.path = path, .flags = flags, .fd = -1, .mode = mode, .mask = caller_umask(c)};
+    pthread_t thread;
+
+    if (identity_read(c->thread, &o.who) && thread_begin(&thread, open_as_caller, &o) == 0) {
+        pthread_join(thread, NULL);
+    }
+    return o.fd;
 }

@@ -16,4 +16,7 @@ bool caller_may_change_directory(const struct caller *c, const char *path);
 /* This process has created the file for the caller: gives it the owner and the group that the kernel would have. */
 void caller_take_ownership(const struct caller *c, const char *path);
 
+/* Opens a file as the caller would, with its user and its umask. Returns this process's descriptor, or -1. */
+int caller_open_file(const struct caller *c, const char *path, int flags, mode_t mode);
+
 #endif

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "tools/view/file_calls.h"
+#include "tools/view/flushes.h"
 #include "tools/view/listing.h"
 #include "tools/view/name_calls.h"
 #include "tools/view/path_calls.h"
@@ -22,7 +23,8 @@
 #define SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP (1UL << 0)
 #endif
 
-#define THREADS_MAX 64U
+#define WORKING_THREADS_MAX 64U
+#define THREADS_MAX 1024U /* with those that wait in a flush, which must not hold up other calls */
 #define RESEND_MS 5U
 
 struct server {
@@ -45,10 +47,17 @@ static struct given_path in_directory(const struct caller *c, int argument)
     return (struct given_path){(int)c->args[argument], c->args[argument + 1]};
 }
 
+static int64_t open_file(struct view_table *list, const struct caller *c, struct open_call call)
+{
+    int64_t answer = path_call_open(list, c, call);
+
+    return answer != ANSWER_PASS ? answer : flushes_open(list, c, call);
+}
+
 static int64_t open_path(
     struct view_table *list, const struct caller *c, struct given_path path, int flags, mode_t mode)
 {
-    return path_call_open(list, c, (struct open_call){path.dirfd, path.address, flags, mode, 0});
+    return open_file(list, c, (struct open_call){path.dirfd, path.address, flags, mode, 0});
 }
 
 /* The filter cannot see the flags of openat2. A program that gets ENOSYS uses openat instead. */
@@ -62,7 +71,7 @@ static int64_t open_restricted(struct view_table *list, const struct caller *c)
     if (!caller_read(c, c->args[2], &how, sizeof how)) {
         return errno == EFAULT ? -EFAULT : -ENOSYS;
     }
-    return path_call_open(
+    return open_file(
         list, c, (struct open_call){(int)c->args[0], c->args[1], (int)how.flags, (mode_t)how.mode, how.resolve});
 }
 
@@ -71,6 +80,15 @@ static int64_t unlink_path(struct view_table *list, const struct caller *c, stru
     int64_t answer = super_journal_unlink(list, c, path.dirfd, path.address);
 
     return answer != ANSWER_PASS ? answer : name_call_unlink(list, c, path);
+}
+
+/* The filter traps these calls for descriptors outside the view's blocks too. */
+static int64_t flush_descriptor(struct view_table *list, const struct caller *c)
+{
+    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_NONE) {
+        return file_call(list, c);
+    }
+    return c->call == SYS_pwritev2 ? flushes_write(list, c) : flushes_descriptor(list, c);
 }
 
 /* *is_on_path becomes false for a call on a descriptor of a file. */
@@ -109,6 +127,16 @@ static int64_t dispatch(struct view_table *list, const struct caller *c, bool *i
 #endif
     case SYS_renameat2:
         return name_call_rename(list, c, in_directory(c, 0), in_directory(c, 2), (unsigned)c->args[4]);
+    case SYS_msync:
+        return flushes_mapping(list, c);
+    case SYS_sync:
+    case SYS_syncfs:
+        return flushes_all(list, c);
+    case SYS_fsync:
+    case SYS_fdatasync:
+    case SYS_pwritev2:
+        *is_on_path = false;
+        return flush_descriptor(list, c);
     default:
         *is_on_path = false;
         return file_call(list, c);
@@ -134,12 +162,12 @@ static void *receive(void *arg);
 
 static bool add_thread(struct server *s)
 {
-    bool is_added;
+    bool has_room, is_added;
 
     pthread_mutex_lock(&s->mutex);
     s->n_idle++;
-    is_added =
-        !s->is_stopping && s->n_threads < THREADS_MAX && thread_begin(&s->threads[s->n_threads], receive, s) == 0;
+    has_room = s->n_threads < THREADS_MAX && s->n_threads < WORKING_THREADS_MAX + s->list.n_flushing;
+    is_added = !s->is_stopping && has_room && thread_begin(&s->threads[s->n_threads], receive, s) == 0;
     s->n_threads += is_added;
     s->n_idle -= !is_added;
     pthread_mutex_unlock(&s->mutex);

@@ -53,6 +53,7 @@ struct view_table {
     atomic_bool has_failed;          /* see fail_closed.h */
     atomic_bool has_confirmed_reads; /* a view has had them */
     atomic_bool has_had_too_many;
+    atomic_uint n_flushing;       /* threads that wait for the files of --files (flushes.h) */
     _Atomic pid_t known_by_flags; /* the last process whose SQLite has shown no names (sqlite_opens.h) */
     struct named *named;          /* under `warning`: the files that a warning was printed for */
 };

@@ -1,0 +1,212 @@
+#include "tools/view/flushes.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "tools/common/local_files.h"
+#include "tools/common/sync_status.h"
+#include "tools/files/flush_request.h"
+#include "tools/files/names.h"
+#include "tools/view/descriptors.h"
+#include "tools/view/identity.h"
+#include "tools/view/links.h"
+#include "tools/view/proxy_write.h"
+#include "tools/view/rights.h"
+
+struct trapped_flush {
+    struct view_table *list;
+    const struct caller *caller;
+};
+
+static bool is_wanted(const void *caller)
+{
+    return caller_is_waiting(caller);
+}
+
+static bool is_replicated(const struct view_table *list, const char *path)
+{
+    struct sync_summary files = sync_status_sum(list->settings.rules.member);
+
+    return local_files_is_covered(files.directories, path);
+}
+
+/* Returns 0 or an errno value. */
+static int send_request(const struct flush_request *r, void *ctx)
+{
+    const struct trapped_flush *flush = ctx;
+    const struct file_rules *rules = &flush->list->settings.rules;
+    int answer;
+
+    flush->list->n_flushing++;
+    answer = flush_request_send(&(struct flush_sender){rules->member, is_wanted, flush->caller}, r);
+    flush->list->n_flushing--;
+    if (answer != FLUSH_NOT_REPLICATED) {
+        return answer;
+    }
+    return rules->token != 0 && local_files_is_covered(getenv(COVERED_VARIABLE), r->path) ? EIO : 0;
+}
+
+static int64_t pass_unless(int error)
+{
+    return error == 0 ? ANSWER_PASS : -error;
+}
+
+static bool is_watching(const struct view_table *list)
+{
+    return list->settings.filter->traps_flushes && list->settings.rules.member != NULL;
+}
+
+/* ---- flushes ---- */
+
+int64_t flushes_all(struct view_table *list, const struct caller *c)
+{
+    struct flush_request r;
+
+    if (!is_watching(list)) {
+        return ANSWER_PASS;
+    }
+    flush_request_init(&r, FLUSH_ALL, &(struct stat){.st_mode = 0});
+    return pass_unless(send_request(&r, &(struct trapped_flush){list, c}));
+}
+
+/* For the descriptor in the caller's first argument. Returns 0 or an errno value. */
+static int await_descriptor(
+    struct view_table *list, const struct caller *c, enum flush_kind kind, const struct stat *st)
+{
+    struct flush_request r;
+
+    flush_request_init(&r, kind, st);
+    if (!caller_path_of(c, (int)c->args[0], r.path)) {
+        r.path[0] = '\0';
+    }
+    return send_request(&r, &(struct trapped_flush){list, c});
+}
+
+int64_t flushes_descriptor(struct view_table *list, const struct caller *c)
+{
+    int fd = (int)c->args[0];
+    enum flush_kind kind;
+    struct stat st;
+
+    if (!is_watching(list)) {
+        return ANSWER_PASS;
+    }
+    if (!caller_stat(c, fd, &st)) {
+        return errno == ENOENT ? ANSWER_PASS : flushes_all(list, c);
+    }
+    /* A process that hosts the member flushes the directory of a database, and the holder may be waiting for that. */
+    if (S_ISDIR(st.st_mode) && (caller_has_dust(c) || caller_is_command(c))) {
+        return ANSWER_PASS;
+    }
+    kind = flush_kind_of_descriptor(c->thread, caller_flags(c, fd), &st);
+    return pass_unless(await_descriptor(list, c, kind, &st));
+}
+
+int64_t flushes_mapping(struct view_table *list, const struct caller *c)
+{
+    struct trapped_flush flush = {list, c};
+    int mappings, error;
+
+    if (!is_watching(list)) {
+        return ANSWER_PASS;
+    }
+    mappings = identity_open_proc(c->thread, "maps", O_RDONLY);
+    if (mappings < 0) {
+        return flushes_all(list, c);
+    }
+    error = flush_request_for_mappings(mappings, c->args[0], c->args[1], send_request, &flush);
+    return pass_unless(error);
+}
+
+/* ---- synchronous writes ---- */
+
+int64_t flushes_write(struct view_table *list, const struct caller *c)
+{
+    int fd = (int)c->args[0], flags, error;
+    char path[PATH_MAX];
+    int64_t answer;
+    struct stat st;
+
+    if (!is_watching(list)) {
+        return ANSWER_PASS;
+    }
+    flags = caller_flags(c, fd);
+    if (flags < 0 || !proxy_write_is_synchronous(c, flags) || !caller_stat(c, fd, &st) || !S_ISREG(st.st_mode)) {
+        return ANSWER_PASS;
+    }
+    if (!caller_path_of(c, fd, path) || names_is_internal(path)) {
+        return ANSWER_PASS;
+    }
+    answer = proxy_write(c, flags);
+    if (answer < 0 && answer != ANSWER_PASS) {
+        return answer;
+    }
+    error = await_descriptor(list, c, FLUSH_WRITES, &st);
+    caller_hold(c);
+    return error == 0 ? answer : -error;
+}
+
+/* ---- opens ---- */
+
+/* Finds this process's path of the file that the open would reach. */
+static bool resolve(const struct caller *c, struct open_call call, char path[PATH_MAX])
+{
+    if (!caller_read_text(c, call.path, path)) {
+        return false;
+    }
+    if (call.resolve != 0) {
+        return links_resolve_restricted(c, call.dirfd, path, call.flags, call.resolve);
+    }
+    if ((call.flags & (O_NOFOLLOW | O_EXCL)) == 0) {
+        links_follow(c, call.dirfd, path);
+    }
+    return caller_resolve(c, call.dirfd, path);
+}
+
+/* If this fails, the kernel makes the open, and reports its own error. */
+static int64_t give_trapped_descriptor(
+    const struct view_table *list, const struct caller *c, struct open_call call, const char *path)
+{
+    int own = caller_open_file(c, path, call.flags | O_NOFOLLOW | O_CLOEXEC, call.mode);
+    int64_t answer;
+
+    if (own < 0) {
+        return ANSWER_PASS;
+    }
+    answer = descriptors_reserve(list->settings.filter, c, RANGE_DATABASE);
+    if (answer >= 0) {
+        answer = caller_give(c, own, (int)answer, (call.flags & O_CLOEXEC) != 0);
+    }
+    close(own);
+    return answer;
+}
+
+int64_t flushes_open(struct view_table *list, const struct caller *c, struct open_call call)
+{
+    bool writes = (call.flags & O_ACCMODE) != O_RDONLY && (call.flags & (O_PATH | O_DIRECTORY)) == 0;
+    struct flush_request r;
+    char path[PATH_MAX];
+    struct stat st;
+    bool exists;
+
+    if (!writes || !is_watching(list) || !resolve(c, call, path)) {
+        return ANSWER_PASS;
+    }
+    exists = lstat(path, &st) == 0;
+    if (exists && !S_ISREG(st.st_mode)) {
+        return ANSWER_PASS;
+    }
+    if (exists && st.st_size >= LARGE_FILE_BYTES) {
+        flush_request_init(&r, flush_kind_of_open(call.flags), &st);
+        (void)send_request(&r, &(struct trapped_flush){list, c});
+    }
+    if ((call.flags & O_DSYNC) == 0 || c->is_32_bit || !is_replicated(list, path)) {
+        return ANSWER_PASS;
+    }
+    /* Closing a descriptor of a member's file would release this process's locks on it. */
+    if (names_is_internal(path) || names_is_member(path) || names_is_journal(path)) {
+        return ANSWER_PASS;
+    }
+    return give_trapped_descriptor(list, c, call, path);
+}
