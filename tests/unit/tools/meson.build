@@ -12,6 +12,17 @@ tools_unit = {
     'dependencies': [fake_clock, sqlite3, libsodium, threads],
   },
 }
+sync_unit = declare_dependency(
+  link_with: static_library('sync_unit', 'sync_machine.c', sync_decision_sources, files('../../../tools/files/names.c',
+      '../../../tools/files/mappings.c', '../../../tools/files/flush_request.c', '../../../raft/identity/database_name.c'),
+    include_directories: root,
+    dependencies: [cmocka, sqlite3, libsodium, xxhash, threads],
+  ),
+  dependencies: [sqlite3, libsodium, xxhash, threads],
+)
+foreach name : ['sync_agreement', 'sync_cut', 'sync_rules', 'sync_write_out']
+  tools_unit += {name: {'libraries': [dustcommon, dustvfs], 'dependencies': [sync_unit]}}
+endforeach
 foreach name : archive_found ? ['ages', 'expiry'] : []
   tools_unit += {name: {
     'libraries': [dustarchive, dustcommon, dustvfs],
