@@ -20,6 +20,9 @@ FILE_BUGS = {  # for ../run/sync_sequences.py
     "barrier": "a commit does not wait for the files of --files",
     "closes": "a commit waits only for files that have been closed",
     "drain": "files are published without a second look at the queue of events",
+    "omit": "a cut that deletes stored content leaves out a file over --files-max",
+    "grown": "any large file that has grown counts as a log, of which only the end is read",
+    "mapped": "a flush waits only for the changes that the kernel has reported",
 }
 BUGS = {
     "ack": "a commit is acknowledged before a majority has it",

@@ -20,6 +20,7 @@ RELEASES = {
     "0.2.0": ("ad6900b", ["libdust.so", "libdust-archive.so", "dust"]),
     "0.3.0": ("8f740c68", ["libdust.so", "libdust-archive.so", "libdust-run.so", "libdust-retry.so", "dust"]),
     "0.4.0": ("8a8a5104", ["libdust.so"]),
+    "0.5.0": ("7beb007d", ["libdust.so", "libdust-run.so", "dust"]),
 }
 
 

@@ -1,9 +1,11 @@
-/* A library for `dust run --files` that holds up the thread which watches the files. Two files in the working directory control it.
+/* A library for `dust run --files` that holds up the thread which watches the files. Three files in the working directory control it.
  *
  *   slow     Each opening of a file takes as many milliseconds as this has bytes, half before and half after.
+ *   broken   While this exists, opening a file fails with EIO.
  *   pause    The queue of events is not read while this is locked. The library creates it. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdbool.h>
 #include <sys/file.h>
 #include <sys/inotify.h>
 #include <sys/ioctl.h>
@@ -21,12 +23,17 @@ int inotify_add_watch(int fd, const char *path, uint32_t mask)
     return (int)syscall(SYS_inotify_add_watch, fd, path, mask);
 }
 
+static bool is_watchers_read(int flags)
+{
+    return queue >= 0 && (flags & (O_DIRECTORY | O_ACCMODE)) == O_RDONLY;
+}
+
 static void delay(int flags)
 {
     int error = errno;
     struct stat st;
 
-    if (queue >= 0 && (flags & (O_DIRECTORY | O_ACCMODE)) == O_RDONLY && stat("slow", &st) == 0) {
+    if (is_watchers_read(flags) && stat("slow", &st) == 0) {
         usleep((useconds_t)st.st_size * 500);
     }
     errno = error;
@@ -37,6 +44,10 @@ int slow_openat(int directory, const char *name, int flags, mode_t mode)
 {
     int fd;
 
+    if (is_watchers_read(flags) && access("broken", F_OK) == 0) {
+        errno = EIO;
+        return -1;
+    }
     delay(flags);
     fd = (int)syscall(SYS_openat, directory, name, flags, mode);
     delay(flags);

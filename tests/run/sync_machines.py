@@ -6,12 +6,25 @@ import stat
 import subprocess
 from pathlib import Path
 
-from cluster import wait_until
+import pytest
+
+import tool
+from cluster import Worker, wait_until
 from machines import Machine, Site
-from tool import DUST
 
 FILES = ("--files", "data")
+NO_OVERRIDE = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 STARTED = "the program has started"
+FLUSH = """
+    import os
+    fd = os.open(arg, os.O_RDWR | os.O_CREAT)
+    os.write(fd, b"1")
+    try:
+        os.fsync(fd)
+        result = 0
+    except OSError as e:
+        result = e.errno"""
 
 
 def is_dusts(path):
@@ -46,7 +59,7 @@ def slow_watcher(box):
 class SyncMachine(Machine):
     def __init__(self, *place, db="data/*.db"):
         super().__init__(*place)
-        self.db, self.data = db, self.folder / "data"
+        self.dust, self.db, self.data = tool.DUST, db, self.folder / "data"
         self.data.mkdir()
 
     @property
@@ -55,12 +68,17 @@ class SyncMachine(Machine):
         return self.process if self.processes else None
 
     def launcher(self, *flags):
-        return [DUST, "run", "--db", self.db, *self.member_flags(), "--lock", "app", *flags, "--"]
+        return [self.dust, "run", "--db", self.db, *self.member_flags(), "--lock", "app", *flags, "--"]
 
     def start(self, *flags, env=None, prefix=()):
         self.processes.clear()
         self.spawn_worker(*prefix, *self.launcher(*flags), "sh", "-c", f'echo {STARTED} >&2; exec "$@"', "sh", env=env)
         self.starts_seen = 0
+
+    def second_program(self, *flags):
+        """A worker without the lock. It does not end with the machine."""
+        launcher = self.argv(self.dust, "run", "--db", self.db, *flags, "--")
+        return Worker(self.box, self.name + "-second", load=False, prefix=launcher)
 
     def starts(self):
         return sum(STARTED in line for line in self.run.stderr) if self.run else 0
@@ -71,6 +89,11 @@ class SyncMachine(Machine):
 
     def commit(self):
         self.run.sql("INSERT INTO t VALUES(1)")
+
+    def stored(self):
+        """The sizes of the stored regular files, by name."""
+        return dict(tool.sql(str(self.data / ".dust.app.files"),
+                             "SELECT substr(CAST(path AS TEXT), 10), size FROM entry WHERE mode & 61440 = 32768"))
 
     def set_aside(self):
         """The contents by path."""

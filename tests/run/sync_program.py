@@ -1,13 +1,15 @@
 """The program of sync_sequences.py: `sync_program.py SEED FOLDER` changes data/tree at random, and commits.
 
-The model is a plain directory in FOLDER, which gets each operation first. An operation is one change for the kernel, so
-the model's states are all that data/tree ever has. They go to a log in FOLDER, as does each commit that returns."""
+The model is a plain directory in FOLDER, which gets each operation first. An operation is one change for the
+kernel, so the model's states are all that data/tree ever has. They go to a log in FOLDER, as does each commit or
+flush that returns."""
 import collections
 import contextlib
 import errno
 import fcntl
 import hashlib
 import json
+import mmap
 import os
 import random
 import shutil
@@ -22,6 +24,9 @@ PAGE = 4096  # a write within one is never seen in part
 CHANGES_MAX = 6  # of a path between two commits. More could make it busy (tools/sync/cut.h)
 RACE_S = 0.5  # then a waiting commit gets a lull. Without one, new files could be stored ahead of the rest
 BURSTS_MAX = 2000
+FILES_MAX = 500_000  # for --files-max. Only a pack is larger
+PACK_BYTES = 1_100_000  # also over LARGE_FILE_BYTES, with two blocks between its first and its last
+MIDDLE = range(256 << 10, 768 << 10)
 WEIGHTS = {"open": 6, "write": 10, "truncate": 2, "close": 2, "chmod": 1, "rename": 5, "remove": 2, "mkdir": 2,
            "symlink": 1, "link": 1, "move_in": 2, "move_out": 1}
 STORED = "SELECT CAST(path AS TEXT), mode, content FROM entry, state WHERE mode != 0 AND token = ?"
@@ -56,7 +61,7 @@ def state_of(root, below=""):
 
 class Tree:
     def __init__(self, root, outside):
-        self.root, self.outside, self.files = root, outside, {}
+        self.root, self.outside, self.files, self.mapping = root, outside, {}, None
 
     def perform(self, name, old, new, slot, n):
         old, new = self.root + old, self.root + new
@@ -95,6 +100,18 @@ class Tree:
                 os.rename(self.outside + ["", "/a", "/a/b"][n % 3], new)
             case "move_out":
                 os.rename(old, self.outside + "/gone")
+            case "move_pack":
+                with open(self.outside + "/pack", "wb") as file:
+                    file.write(random.Random(n).randbytes(PACK_BYTES))
+                os.rename(self.outside + "/pack", new)
+            case "patch":
+                os.pwrite(self.files[slot], b"%c" % (n % 256), MIDDLE[n % len(MIDDLE)])
+            case "open_synchronous":
+                self.files[slot] = os.open(new, os.O_WRONLY | os.O_DSYNC)
+            case "store":
+                with open(new, "r+b") as file:
+                    self.mapping = mmap.mmap(file.fileno(), 0)  # it stays until the next, so no close reveals it
+                self.mapping[MIDDLE[n % len(MIDDLE)]] ^= 1
 
     def has_lost_its_name(self, slot):
         path = os.readlink(f"/proc/self/fd/{self.files[slot]}")
@@ -174,6 +191,21 @@ class Program:
     def commit(self, step):
         self.sql("app.db", "INSERT INTO commits VALUES(?, ?)", self.token, step)
         self.note("commit", step)
+        self.note_version(step)
+
+    def flush(self, call, *arguments):
+        """A flush fails for the same reasons as a commit."""
+        while True:
+            try:
+                call(*arguments)
+                break
+            except OSError as e:
+                self.note("failure", str(e))
+                time.sleep(0.1)
+        self.note("flush", self.step)
+        self.note_version(self.step)
+
+    def note_version(self, step):
         if rows := self.sql(".dust.app.files", STORED, self.token):
             self.note("version", step, {path.partition("/tree")[2]: summary(mode, content or b"")
                                         for path, mode, content in rows if "/tree/" in path})
@@ -203,6 +235,50 @@ class Program:
         if overflows:
             self.note("overflow")
 
+    def plan(self, name, path, slot="pack", n=0):
+        operation = [name, path, path, slot, n]
+        self.model.perform(*operation)
+        self.note("state", operation, state_of(self.model.root))
+        self.step += 1
+        return operation
+
+    def do(self, *words, **options):
+        self.insist(self.tree.perform, *self.plan(*words, **options))
+
+    def bring_pack(self, chance, path):
+        """A new file over --files-max has to be stored with a deletion, as after `git gc`, or when it is flushed."""
+        self.do("open", path + ".old", "old")
+        self.do("write", "", "old", 1)
+        self.do("close", "", "old")
+        self.commit(self.step)
+        self.do("move_pack", path, n=chance.randrange(1 << 30))
+        if chance.random() < 0.5:
+            with open(self.tree.root + path, "rb") as file:
+                self.flush(os.fsync, file.fileno())
+        self.do("remove", path + ".old")
+        self.commit(self.step)
+
+    def use_pack(self, chance, path):
+        """As a storage engine uses its file."""
+        self.do("open", path)
+        self.do("patch", path, n=chance.randrange(1 << 30))
+        self.do("write", path, n=1)
+        self.commit(self.step)
+        self.do("close", path)
+        self.commit(self.step)
+        self.do("store", path, n=chance.randrange(1 << 30))
+        self.flush(self.tree.mapping.flush)
+        self.do("open_synchronous", path)
+        self.flush(self.tree.perform, *self.plan("patch", path, n=chance.randrange(1 << 30)))
+        self.do("close", path)
+
+    def change_odd_paths(self, chance):
+        """They are outside the tree, and must hold nothing up."""
+        script = chance.choice(["rm -f secret; umask 777; echo 1 > secret", "rm -f secret", "rm -rf d", "chmod 0 d",
+                                "mkdir -p " + "d/" * 110, "mkfifo pipe", "touch .partial-dust"])
+        subprocess.run(f"mkdir -p data/odd && cd data/odd && {{ chmod -f 700 d; {script}; }}", shell=True,
+                       stderr=subprocess.DEVNULL)
+
     def run(self, seed):
         os.makedirs(self.tree.root, exist_ok=True)
         self.note("machine", os.path.basename(os.getcwd()))
@@ -212,6 +288,13 @@ class Program:
         chance = random.Random(seed)
         for n in range(BURSTS_MAX):
             self.burst(chance, overflows=n % 40 == 5)
+            if n % 8 == 1:
+                path = f"/pack{self.token}.{n}"
+                self.change_odd_paths(chance)
+                self.bring_pack(chance, path)
+                self.use_pack(chance, path)
+                if chance.random() < 0.7:  # the others meet the random operations
+                    self.do("remove", path)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
 """Checks the promise of `dust run --files` with random file operations, commits and faults. It needs root.
 
-Each copy of sync_program.py has to find a state that the former one had, no earlier than its last commit. A kill could
-come after any commit, so what the store has after each is checked in the same way. A seed fixes the choices of
-operations and faults, but not their timing."""
+Each copy of sync_program.py has to find a state that the former one had, no earlier than its last commit or flush.
+A kill could come after any of those, so what the store has after each is checked in the same way. A seed fixes the
+choices of operations and faults, but not their timing."""
 import argparse
 import collections
 import contextlib
@@ -23,7 +23,8 @@ import tool  # noqa: E402
 from cluster import PYTHON, Box, Late, wait_until  # noqa: E402
 from faults import Network  # noqa: E402
 from machines import Site  # noqa: E402
-from sync_machines import FILES, SyncMachine, slow_watcher  # noqa: E402
+from sync_machines import FILES, NO_OVERRIDE, SyncMachine, slow_watcher  # noqa: E402
+from sync_program import FILES_MAX  # noqa: E402
 
 DISK_MB = 400
 NAMES = "abc"
@@ -72,11 +73,14 @@ class Trial:
         self.logs.mkdir()
         self.env = {**slow_watcher(box), "DUST_SCRUB_INTERVAL": "6h"}
         self.known, self.machines = {}, Site(box, NAMES, SyncMachine, net)
+        self.flags = ["--files-exclude", "local"]
 
     def start(self, machine):
         way = ["--builtin-sqlite"] if self.seed % 2 else []
-        launcher = machine.launcher("--election", "500", *FILES, "--files-exclude", "*.noise", *way)
-        machine.spawn(*launcher, PYTHON, "-B", HERE / "sync_program.py", self.seed, self.logs, env=self.env)
+        launcher = machine.launcher("--election", "500", *FILES, "--files-exclude", "*.noise",
+                                    "--files-max", str(FILES_MAX), *self.flags, *way)
+        machine.spawn(*NO_OVERRIDE, *launcher, PYTHON, "-B", HERE / "sync_program.py", self.seed, self.logs,
+                      env=self.env)
 
     def copies(self):
         copies = [self.known.setdefault(path, Copy(path)) for path in self.logs.glob("*.log")]
@@ -159,6 +163,22 @@ class Trial:
                 holder.kill()
                 self.start(holder)  # a majority needs two disks
 
+    def change_flags(self):
+        """An exclusion is removed and a directory is added. Only the holder has their files."""
+        self.flags, paths = ["--files", "more"], ["data/local/f", "more/f"]
+        with self.until_next_copy() as holder:
+            for path in paths:
+                (holder.folder / path).parent.mkdir(exist_ok=True)
+                (holder.folder / path).touch()
+            for machine in [*self.machines.besides(holder), holder]:
+                self.await_commits(1)
+                machine.stop()
+                self.start(machine)
+        self.await_commits(1)
+        self.kill_holder()
+        if lost := [path for path in paths if not (self.holder().folder / path).exists()]:
+            raise Violation(f"a change of the flags has lost {lost}")
+
     # ---- checks ----
 
     def check_starts(self):
@@ -168,12 +188,13 @@ class Trial:
         for former, copy in itertools.pairwise(copies):
             if any(step > stored.get(former.token, -1) for step, in former["commit"]):
                 raise Violation(f"a commit of copy {former.token} is lost")
-            former.require(f"the directory of copy {copy.token}", copy["state"][0][1], stored.get(former.token, 0))
+            earliest = max([stored.get(former.token, 0), *(step for step, in former["flush"])])
+            former.require(f"the directory of copy {copy.token}", copy["state"][0][1], earliest)
 
     def check_versions(self):
         for copy in self.copies():
             for step, state in list(copy["version"]):
-                copy.require("the store after a commit", state, step)
+                copy.require("the store after a commit or a flush", state, step)
 
     def run(self, faults):
         for machine in self.machines:
@@ -186,11 +207,12 @@ class Trial:
         self.check_starts()
         self.check_versions()
         return {"copies": len(self.copies()),
+                "flushes": self.count("flush"),
                 **{kind + "s": self.count(kind) for kind in ("state", "commit", "version", "failure", "overflow")}}
 
 
 FAULTS = [Trial.kill_holder, Trial.cut_holder_off, Trial.fill_standby, Trial.kill_all, Trial.cut_standby_off,
-          Trial.fill_holder]
+          Trial.fill_holder, Trial.change_flags]
 
 
 def resize(folder, size_mb):

@@ -2,17 +2,19 @@
 import os
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
+import old_release
 import tool
-from cluster import PYTHON, SLOW, Process, SqlError, address, wait_until
+from cluster import PYTHON, SLOW, Process, address, wait_until
 from process_tree import signal_all
 from programs import said
-from sync_machines import FILES, SyncSite, describe
+from static_left_out import is_static
+from sync_machines import FILES, NO_OVERRIDE, WAYS, SyncSite, describe
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
-NO_OVERRIDE = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
 STEPS = [
     "mkdir -p a/b/c empty; echo 1 > a/b/c/f; head -c 700001 /dev/urandom > big; ln -s /etc/passwd link; : > zero",
     "echo 2 > \"$(printf 'line\\nbreak \\377')\"; echo no > Thumbs.db; mkdir star-dust2; echo 3 > notes-wal",
@@ -25,12 +27,28 @@ STEPS = [
     "mv t u; rm -r z; ln -s inside z",
 ]
 
+UPLOAD_IN_BACKGROUND = """
+    def upload():
+        import os, sqlite3, time
+        db = sqlite3.connect("data/app.db", isolation_level=None, timeout=60)
+        while True:
+            name = f"up/{time.time_ns()}"
+            with open("data/" + name, "w") as file:
+                file.write(name)
+            try:
+                db.execute("INSERT INTO t VALUES(?)", [name])
+            except sqlite3.OperationalError:  # there is an election
+                pass
+            time.sleep(0.05)
+    import threading
+    threading.Thread(target=upload, daemon=True).start()"""
+
 
 def in_store(machine, query):
     return tool.sql(str(machine.data / ".dust.app.files"), query)
 
 
-@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+@WAYS
 def test_the_next_copy_finds_every_kind_of_change(box, way):
     machines = SyncSite(box)
     holder = machines.start(*FILES, *way, prefix=NO_OVERRIDE)
@@ -234,6 +252,55 @@ def test_the_flags_are_switched_one_member_at_a_time(box):
         machine.await_files_of(holder)
 
 
+@pytest.mark.parametrize("before, after", [
+    ([], FILES), (["--files", "data/up"], FILES), ([*FILES, "--files-exclude", "avatars"], FILES)],
+    ids=["added", "widened", "exclusion removed"])
+def test_the_holders_files_win_when_more_is_replicated(box, before, after):
+    machines = SyncSite(box)
+    holder = machines.start(*before)
+    for machine in machines:
+        (machine.data / "avatars").mkdir()
+        (machine.data / "avatars/f").write_text(machine.name)
+    holder.shell("mkdir -p up; echo 1 > up/f")
+    assert roll(machines, holder, *after) is holder
+    for machine in machines.besides(holder):
+        machine.await_files_of(holder)
+        assert machine.set_aside() == {"avatars/f": machine.name}
+
+
+def test_an_emptied_directory_is_a_new_disk(box):
+    machines = SyncSite(box, 1)
+    holder = machines.start("--files", "data/up")
+    holder.shell("echo real > up/secret; echo 1 > up/f")
+    holder.stop()
+    subprocess.run("rm up/*; echo default > up/secret", shell=True, cwd=holder.data, check=True)
+    machines.start("--files", "data/up")
+    assert (holder.data / "up/secret").read_text() == "real\n" and holder.set_aside() == {"secret": "default\n"}
+
+
+@pytest.mark.skipif(is_static(), reason="the last release is built with the system's libraries")
+def test_the_last_release_is_upgraded_one_member_at_a_time_under_uploads(box):
+    """Its `*` also matched slashes, so only its holder has up/report.log."""
+    machines, flags = SyncSite(box), [*FILES, "--files-exclude", "data/*.log"]
+    for machine in machines:
+        machine.dust = old_release.built("0.5.0", "dust")
+    holder = machines.start(*flags)
+    holder.shell("mkdir up; echo mine > up/report.log; echo 1 > app.log")
+    for machine in [*machines.besides(holder), holder]:
+        holder.run.py(UPLOAD_IN_BACKGROUND)
+        machine.stop()
+        machine.dust = tool.DUST
+        machine.start(*flags)
+        if machine is not holder:
+            machine.says("waiting for the lock app, which")
+    holder = machines.next_holder()
+    holder.kill()
+    successor = machines.next_holder()
+    names = [name for name, in successor.run.sql("SELECT x FROM t")]
+    assert len(names) > 2 and [name for name in names if (successor.data / name).read_text() != name] == []
+    assert (successor.data / "up/report.log").read_text() == "mine\n" and not (successor.data / "app.log").exists()
+
+
 def test_a_member_without_the_flag_does_not_get_the_lock(box):
     machines = SyncSite(box)
     holder = machines.start(*FILES)
@@ -243,6 +310,18 @@ def test_a_member_without_the_flag_does_not_get_the_lock(box):
     forgetful.says("the cluster has other --files")
     holder.kill()
     assert machines.next_holder() is other
+
+
+def test_a_deleted_directory_stays_deleted_although_it_had_a_database(box):
+    machines = SyncSite(box)
+    holder = machines.start(*FILES)
+    holder.shell("mkdir bob; echo 1 > bob/f; sqlite3 bob/own.db 'CREATE TABLE t(x)'")
+    for machine in machines:
+        wait_until("it has the database", (machine.data / "bob/own.db").exists)
+    holder.shell("rm -r bob")
+    holder.commit()
+    holder.kill()
+    assert not (machines.next_holder().data / "bob").exists()
 
 
 def test_a_member_that_runs_no_program_is_not_waited_for(box):
@@ -271,23 +350,6 @@ def test_bad_flags(box, flags, text):
 
 
 # ---- failures ----
-
-def test_an_unreadable_file_fails_the_commit_and_the_first_start(box):
-    machines = SyncSite(box, 1)
-    holder = machines[0]
-    (holder.data / "secret").touch(0)
-    holder.start(*FILES, prefix=NO_OVERRIDE)
-    assert holder.run.p.wait(60 * SLOW) == 1 and "--files-exclude" in said(holder.run, "secret: Permission denied")
-    (holder.data / "secret").unlink()
-    machines.start(*FILES, prefix=NO_OVERRIDE)
-    holder.shell("echo 1 > other; umask 777; echo 2 > secret")
-    with pytest.raises(SqlError):
-        holder.commit()
-    said(holder.run, "secret: Permission denied")
-    holder.shell("chmod 600 secret")
-    holder.commit()
-    assert holder.run.sql("SELECT count(*) FROM t") == [(1,)] and in_store(holder, "SELECT bytes FROM state") == [[4]]
-
 
 def test_a_directory_that_is_moved_away_is_written_again(box):
     machines = SyncSite(box, 1)
@@ -381,6 +443,26 @@ def test_a_large_file_that_is_still_open_is_waited_for(box):
             file.write(os.urandom(4_500_000))
             holder.commit()
             assert in_store(holder, "SELECT bytes FROM state") == [[n * 4_500_000]]
+
+
+def bytes_read(machine):
+    return int(Path(f"/proc/{machine.run.pid}/io").read_text().split()[1])
+
+
+@WAYS
+@pytest.mark.parametrize("line", ["open('data/log', 'ab').write(b'line')", "os.write(arg, b'line'); os.fsync(arg)",
+                                  "os.system('touch data/log; chmod 640 data/log')"], ids=["closed", "open", "status"])
+def test_a_log_is_not_read_whole_for_each_commit(box, way, line):
+    holder = SyncSite(box, 1).start(*FILES, *way)
+    holder.shell("head -c 16000000 /dev/zero > log")
+    fd = holder.run.py("import os; result = os.open('data/log', os.O_RDWR | os.O_APPEND)")
+    holder.commit()
+    before = bytes_read(holder)
+    for _ in range(30):
+        holder.run.py("import os; " + line, fd)
+        holder.commit()
+    assert bytes_read(holder) - before < 15 * 16_000_000
+    assert holder.stored() == {"log": (holder.data / "log").stat().st_size}
 
 
 def test_a_file_over_the_limit_is_stored_meanwhile_or_named(box):

@@ -8,21 +8,14 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import wait_until
-from sync_machines import FILES, SyncSite, slow_watcher
+from cluster import SqlError, wait_until
+from sync_machines import FILES, WAYS, SyncSite, slow_watcher
 
-WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 INSERT = "INSERT INTO t VALUES(1);"
-SIZES = "SELECT substr(CAST(path AS TEXT), 10) AS name, size FROM entry WHERE mode & 32768"
 
 
 def start(box, *flags):
     return SyncSite(box, 1).start(*FILES, *flags, env=slow_watcher(box))
-
-
-def stored(holder):
-    """The sizes by name."""
-    return dict(tool.sql(str(holder.data / ".dust.app.files"), SIZES))
 
 
 def n_rows(holder):
@@ -48,7 +41,7 @@ def descriptors(pid):
 
 def await_reading(holder, name):
     path = os.path.realpath(holder.data / name)
-    wait_until(f"the watcher has opened {name}", lambda: path in descriptors(holder.run.pid) or name in stored(holder),
+    wait_until(f"the watcher has opened {name}", lambda: path in descriptors(holder.run.pid) or name in holder.stored(),
                every=0.1)
 
 
@@ -77,19 +70,46 @@ def test_a_watcher_that_stands_still_fails_the_commit(box):
         holder.shell("echo 1 > f")
         expect_refusal(shell, "taking too long")
     holder.commit()
-    assert n_rows(holder) == 1 and stored(holder) == {"f": 2}
+    assert n_rows(holder) == 1 and holder.stored() == {"f": 2}
 
 
-def test_progress_prolongs_the_wait_but_not_for_ever(box):
+def test_a_commit_waits_while_storing_makes_progress(box):
     holder = start(box)
-    patient, hasty = client(box, holder, 3000), client(box, holder, 500)
+    shell = client(box, holder, 500)
     slow_down(holder, 50)
-    holder.shell("touch $(seq 80)")
-    patient.run(INSERT)
-    assert len(stored(holder)) == 80
-    holder.shell("touch $(seq 2000)")
-    expect_refusal(hasty, "taking too long")
-    assert n_rows(holder) == 1
+    holder.shell("for n in $(seq 140); do echo > $n; done")
+    shell.run(INSERT)
+    assert len(holder.stored()) == 140
+    holder.says("a commit has been waiting for 5 s while files are stored. dust is at " + str(holder.data))
+
+
+@pytest.mark.parametrize("launcher", [[], ["--builtin-sqlite"], None], ids=["system", "builtin", "extension"])
+def test_a_second_program_waits_for_its_files(box, launcher):
+    holder = start(box)
+    worker = box.worker("second") if launcher is None else holder.second_program(*launcher)
+    worker.open(str(holder.data / "app.db"))
+    slow_down(holder, 300)
+    for name in "fg":
+        (holder.data / name).write_text("1")
+        worker.sql(INSERT)
+        assert name in holder.stored()
+
+
+def test_a_second_program_is_held_up_only_for_a_moment_by_a_dead_holder(box):
+    holder = start(box)
+    worker = box.worker("second", env={"DUST_TIMEOUT": "3000"})
+    worker.open(str(holder.data / "app.db"))
+    worker.sql(INSERT)
+    holder.kill()
+
+    def try_to_commit():
+        try:
+            return worker.sql(INSERT) == []
+        except SqlError:
+            return False
+    assert not try_to_commit()
+    tool.sql(str(holder.data / "app.db"), INSERT)  # it has never met that holder
+    wait_until("it commits again", try_to_commit, every=0.3)
 
 
 @pytest.mark.parametrize("moment", ["before the first commit", "between commits", "during a commit"])
@@ -137,10 +157,10 @@ def test_a_forked_child_waits_for_its_files(box, way, prelude):
     holder = start(box, *way)
     slow_down(holder, 500)
     assert holder.run.py(IN_A_CHILD, prelude) == 0
-    assert stored(holder) == {"f": 1, "g": 1}
+    assert holder.stored() == {"f": 1, "g": 1}
     holder.shell("echo 1 > h")
     holder.commit()
-    assert "h" in stored(holder)
+    assert "h" in holder.stored()
 
 
 @WAYS
@@ -154,7 +174,7 @@ def test_a_program_that_has_changed_its_user_waits_for_its_files(box, way, grant
     holder.shell(grant)
     slow_down(holder, 500)
     assert holder.run.py(IN_A_CHILD, "os.setgroups([]); os.setgid(65534); os.setuid(65534)") == 0
-    assert stored(holder) == {"f": 1, "g": 1}
+    assert holder.stored() == {"f": 1, "g": 1}
 
 
 @pytest.mark.parametrize("command", ["mv", "ln"])
@@ -162,8 +182,9 @@ def test_a_file_that_is_written_under_a_new_name_while_it_is_read(box, command):
     holder = start(box)
     slow_down(holder, 1000)
     for name in "round1", "round2", "f":
-        (holder.data / name).touch()
+        (holder.data / name).write_text("0\n")  # an empty file is not opened
         await_reading(holder, name)
     holder.shell(f"{command} f g; echo 1 >> g")
-    first = wait_until("a version has it", lambda: [v for v in [stored(holder)] if v.keys() & {"f", "g"}], every=0.2)[0]
-    assert (first.get("f"), first.get("g")) != (2, None)
+    first = wait_until("a version has it", lambda: [v for v in [holder.stored()] if v.keys() & {"f", "g"}],
+                       every=0.2)[0]
+    assert (first.get("f"), first.get("g")) != (4, None)

@@ -1,4 +1,5 @@
 """What the doctor and the status say of `dust run --files`. Each remedy is applied as it is printed."""
+import errno
 import json
 import re
 import shlex
@@ -8,8 +9,7 @@ import pytest
 
 import tool
 from cluster import SqlError, wait_until
-from sync_machines import FILES, SyncSite
-from test_sync import NO_OVERRIDE
+from sync_machines import FILES, FLUSH, SyncSite, slow_watcher
 
 
 def findings(machine, check):
@@ -95,14 +95,16 @@ def test_the_variables_are_not_reported_as_unknown(box):
     assert [line for line in holder.run.stderr if "has no effect" in line] == []
 
 
-def test_a_holder_that_cannot_store_a_file(box):
-    holder = SyncSite(box, 1).start(*FILES, prefix=NO_OVERRIDE)
-    holder.shell("umask 777; echo 1 > secret")
+def test_a_holder_whose_disk_fails(box):
+    holder = SyncSite(box, 1).start(*FILES, env=slow_watcher(box))
+    (holder.folder / "broken").touch()
+    assert holder.run.py(FLUSH, "data/f") == errno.EIO
     with pytest.raises(SqlError):
         holder.commit()
-    assert finding(holder, "files_blocked", "secret: Permission denied")["level"] == "critical"
-    holder.shell("chmod 600 secret")
+    assert finding(holder, "files_blocked", "f: Input/output error")["level"] == "critical"
+    (holder.folder / "broken").unlink()
     await_none(holder, "files_blocked")
+    assert holder.stored() == {"f": 1}
 
 
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])

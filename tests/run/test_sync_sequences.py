@@ -9,12 +9,12 @@ from sync_machines import SyncSite
 from sync_sequences import DISK_MB, FAULTS, NAMES, resize, run_seed
 
 
-@pytest.mark.parametrize("seed, faults", [(1, FAULTS[:3]), (2, FAULTS[3:])], ids=["1", "2"])
+@pytest.mark.parametrize("seed, faults", [(1, FAULTS[:4]), (2, FAULTS[4:])], ids=["1", "2"])
 def test_each_copy_finds_a_state_that_the_promise_allows(box, small_disk, seed, faults):
     for name in NAMES:
         small_disk(name, DISK_MB, 1)
     counts = run_seed(box, seeds.draw(seed), faults)
-    assert counts["copies"] > len(faults) and counts["versions"] > counts["copies"]
+    assert counts["copies"] > len(faults) and counts["versions"] > counts["copies"] and counts["flushes"]
 
 
 def test_a_standby_without_room_for_the_files_declines_the_lock(box, small_disk):
