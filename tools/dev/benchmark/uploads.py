@@ -19,6 +19,7 @@ from systems import BUILD, HERE, PATIENCE_S, Failed, address, release, until
 DUST = os.path.join(BUILD, "dust")
 FILES = ("--files", "data")
 FILES_PER_DATABASE = 100  # of --databases
+FLUSHES = 100
 STEPS = {"commit": "A commit, with no file pending", "upload": "A file of 10 kB and its commit",
          "log": "A commit beside a log of 1,000 lines a second"}
 
@@ -51,6 +52,9 @@ class Machine:
 
     def memory_mb(self) -> float:
         return int(Path(f"/proc/{self.p.pid}/status").read_text().partition("RssAnon:")[2].split()[0]) / 1000
+
+    def bytes_written(self) -> int:
+        return int(Path(f"/proc/{self.p.pid}/io").read_text().partition("wchar:")[2].split()[0])
 
     def kill(self) -> None:
         self.p.kill()
@@ -93,6 +97,24 @@ def commits(opt: argparse.Namespace, folder: str) -> list[list[str]]:
     return rows
 
 
+def flushes(opt: argparse.Namespace, folder: str) -> str:
+    with cluster(folder, *FILES) as (holder, standby, _):
+        def await_copy() -> None:
+            original, copy = holder.data / "index", standby.data / "index"
+            until("the file arrives", lambda: copy.exists() and copy.stat().st_mtime_ns == original.stat().st_mtime_ns)
+
+        holder.do("flush", 0)
+        await_copy()
+        commit_s, hash_s = holder.do("commit", opt.seconds), holder.do("hash", opt.seconds)
+        before = standby.bytes_written()
+        flush_s = holder.do("flush", FLUSHES)
+        await_copy()
+        mebibytes = (standby.bytes_written() - before) / FLUSHES / (1 << 20)
+    return (f"A flushed write of 4 KiB into a file of 32 MiB takes {number(flush_s * 1000)} ms, or "
+            f"{number(flush_s / (hash_s + 2 * commit_s))} times as long as two commits and reading the file with "
+            f"BLAKE2b. A standby writes {number(mebibytes)} MiB for it.")
+
+
 def large_file(mebibytes: int, folder: str) -> str:
     with cluster(folder, *FILES) as machines:
         holder, paths = machines[0], [machine.data / "large" for machine in machines]
@@ -125,4 +147,4 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
     count = opt.databases * FILES_PER_DATABASE
     tables = [commits(opt, folder), [["After a kill", "Seconds until the next copy starts", "Memory in MB"],
                                      *(takeover(n, folder) for n in (0, count // 10, count))]]
-    return Report(large_file(2 * opt.megabytes, folder), tables)
+    return Report(f"{large_file(2 * opt.megabytes, folder)} {flushes(opt, folder)}", tables)

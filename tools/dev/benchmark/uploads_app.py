@@ -1,6 +1,8 @@
 """The program of the group `uploads`. Each line of its input calls a function here, and it prints the result."""
+import hashlib
 import itertools
 import os
+import random
 import sqlite3
 import sys
 import threading
@@ -9,6 +11,7 @@ from collections.abc import Callable
 
 NAMES = itertools.count()
 MIB = 1 << 20
+INDEX_BYTES, PAGE_BYTES = 32 * MIB, 4096
 
 
 def commit() -> None:
@@ -45,6 +48,25 @@ def beside_log(seconds: float) -> float:
     return result
 
 
+def flush_pages(count: float) -> float:
+    """Returns the mean time of a flushed write into a large file. The first call only creates that."""
+    with open(os.open("data/index", os.O_RDWR | os.O_CREAT), "r+b", buffering=0) as index:
+        if os.fstat(index.fileno()).st_size == 0:
+            index.write(os.urandom(INDEX_BYTES))
+            os.fsync(index.fileno())
+            return 0
+        began = time.monotonic()
+        for _ in range(int(count)):
+            os.pwrite(index.fileno(), os.urandom(PAGE_BYTES), random.randrange(0, INDEX_BYTES, PAGE_BYTES))
+            os.fsync(index.fileno())
+        return (time.monotonic() - began) / count
+
+
+def hash_index() -> None:
+    with open("data/index", "rb") as index:
+        hashlib.blake2b(index.read()).digest()
+
+
 def write_large(mebibytes: float) -> float:
     """Returns the time of the slowest commit meanwhile."""
     slowest = 0.0
@@ -70,6 +92,8 @@ ACTIONS: dict[str, Callable[[float], float]] = {
     "commit": lambda seconds: mean_seconds(commit, seconds),
     "upload": lambda seconds: mean_seconds(upload, seconds),
     "log": beside_log,
+    "flush": flush_pages,
+    "hash": lambda seconds: mean_seconds(hash_index, seconds),
     "large": write_large,
     "many": write_many,
 }
