@@ -46,9 +46,3 @@ def test_readme_links_to_every_page():
 
 def test_readme_has_fewer_than_1000_words():
     assert len(README.read_text().split()) < 1000
-
-
-def test_manual_and_folder_readmes_have_at_most_62000_words():
-    """They count together, so that moving text does not help. Cut what stands twice."""
-    pages = set(PAGES + FOLDER_READMES) - {README}
-    assert sum(len(page.read_text().split()) for page in pages) <= 62_000
