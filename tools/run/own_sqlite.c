@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define NOTES_BYTES 8192U
+
 static bool has_interpreter(const uint8_t *file, size_t size, const Elf64_Ehdr *h, char *loader)
 {
     Elf64_Phdr p;
@@ -47,10 +49,18 @@ static bool has_sqlite(const uint8_t *file, size_t size)
     return true;
 }
 
+/* Go's linker writes a note with the owner "Go". Only the beginning of the file is searched, where the notes are. */
+static bool has_go_note(const uint8_t *file, size_t size)
+{
+    static const uint8_t type_and_owner[] = {4, 0, 0, 0, 'G', 'o', 0, 0};
+
+    return memmem(file, size < NOTES_BYTES ? size : NOTES_BYTES, type_and_owner, sizeof type_and_owner) != NULL;
+}
+
 /* With `loader`, it looks only for that. */
 static struct program_traits inspect(const char *path, char *loader)
 {
-    struct program_traits traits = {false, false};
+    struct program_traits traits = {.is_static = false};
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     struct stat st;
     size_t size = fd >= 0 && fstat(fd, &st) == 0 ? (size_t)st.st_size : 0;
@@ -61,6 +71,7 @@ static struct program_traits inspect(const char *path, char *loader)
         h->e_phentsize == sizeof(Elf64_Phdr)) {
         traits.is_static = !has_interpreter(file, size, h, loader);
         traits.has_own_sqlite = loader == NULL && has_sqlite(file, size);
+        traits.is_go = has_go_note(file, size);
     }
     if (file != MAP_FAILED) {
         munmap(file, size);

@@ -8,6 +8,7 @@
 struct program_traits {
     bool is_static;      /* it has no dynamic linker */
     bool has_own_sqlite; /* SQLite is compiled into it */
+    bool is_go;          /* it makes its system calls without the C library */
 };
 
 /* Only a 64-bit ELF file has any of them. A script is not judged. */

@@ -131,6 +131,11 @@ static int choose_preload(struct program *program, struct program_traits traits)
             "--builtin-sqlite",
             program->path);
     }
+    if (traits.is_go && program->has_files) {
+        log_warning("dust cannot see the flushes of %s, because it is a Go program, so only its commits wait for its "
+                    "files. Add --builtin-sqlite",
+            program->path);
+    }
     return choose_library(program, preloading_find_run);
 }
 

@@ -69,6 +69,23 @@ static void test_quoting_one_message_is_not_having_sqlite(void **state)
     assert_judged(&image, offsetof(struct image, texts) + strlen(BOTH_TEXTS), false, true, LOADER);
 }
 
+static void test_a_go_program_is_known_by_its_note(void **state)
+{
+    static const char note[] = {4, 0, 0, 0, 'G', 'o', 0, 0};
+    struct image image = dynamic;
+    int fd = memfd_create("program", 0);
+    char path[32];
+
+    (void)state;
+    snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    assert_int_equal(pwrite(fd, &image, sizeof image, 0), sizeof image);
+    assert_false(program_traits_of(path).is_go);
+    memcpy(image.texts, note, sizeof note);
+    assert_int_equal(pwrite(fd, &image, sizeof image, 0), sizeof image);
+    assert_true(program_traits_of(path).is_go);
+    close(fd);
+}
+
 static void test_only_64_bit_elf_files_are_judged(void **state)
 {
     struct image image = {.header = dynamic.header, .texts = BOTH_TEXTS};
@@ -101,6 +118,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_program_without_a_loader_is_static),
         cmocka_unit_test(test_quoting_one_message_is_not_having_sqlite),
+        cmocka_unit_test(test_a_go_program_is_known_by_its_note),
         cmocka_unit_test(test_only_64_bit_elf_files_are_judged),
         cmocka_unit_test(test_nothing_is_read_beyond_a_damaged_file),
     };
