@@ -529,6 +529,7 @@ static struct server *launch(struct loop *l, struct run *run)
         .open_member = open_for_view,
         .awaits_data = hosting_awaits_data,
         .host_of = host_of,
+        .has_stored_all = sync_has_stored_all,
         .stop_program = stop_for_view,
         .ctx = l};
     struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};

@@ -35,7 +35,9 @@ static struct {
     _Atomic enum sync_phase phase;
     _Atomic uint64_t awaited_ms;
     atomic_bool is_finishing, is_stopping, may_take, lacks_files, is_refused;
-} shared = {.wake = -1};
+    pthread_mutex_t mutex;
+    const struct waiters *waiters; /* under the mutex: the holder's while it watches, and otherwise NULL */
+} shared = {.wake = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
 
 struct worker {
     struct sync sync; /* first, for `tend` */
@@ -219,6 +221,13 @@ static bool watch(struct worker *w)
     return false;
 }
 
+static void share_waiters(const struct waiters *waiters)
+{
+    pthread_mutex_lock(&shared.mutex);
+    shared.waiters = waiters;
+    pthread_mutex_unlock(&shared.mutex);
+}
+
 static void hold(struct worker *w, uint64_t token)
 {
     struct sync *s = &w->sync;
@@ -227,7 +236,9 @@ static void hold(struct worker *w, uint64_t token)
     w->token = token;
     is_settled = holder_settle(s, &w->holder, &w->agreement, token, w->compared_epoch != s->stored.epoch);
     if (is_settled) {
+        share_waiters(&w->holder.waiters);
         is_complete = watch(w);
+        share_waiters(NULL);
     } else {
         sql_end(&s->store);
         reporting_follower(s, &w->reporting, SYNC_WAIT_FAILURE, NULL);
@@ -399,4 +410,14 @@ bool sync_delays_commits(void)
     uint64_t awaited_ms = shared.awaited_ms;
 
     return awaited_ms != 0 && clock_ms() - awaited_ms >= SLOW_MS;
+}
+
+bool sync_has_stored_all(void)
+{
+    bool is_stored;
+
+    pthread_mutex_lock(&shared.mutex);
+    is_stored = shared.waiters != NULL && waiters_need_not_wait(shared.waiters);
+    pthread_mutex_unlock(&shared.mutex);
+    return is_stored;
 }

@@ -13,7 +13,7 @@
  *   - It cannot write some of them: it takes the lock only if no other member does.
  *   - The lock is lost before the last cut: the files that are not stored are set aside, once another member has the lock.
  *
- * The functions are for the thread of the run loop. */
+ * The functions are for the thread of the run loop, except the last. */
 #ifndef DUST_TOOLS_SYNC_SYNC_H
 #define DUST_TOOLS_SYNC_SYNC_H
 
@@ -46,5 +46,8 @@ bool sync_await(enum sync_phase phase, unsigned ms);
 
 /* Has a commit or a flush been waiting for files for long? */
 bool sync_delays_commits(void);
+
+/* Is this the holder, and every change that the kernel has reported stored? Any thread. */
+bool sync_has_stored_all(void);
 
 #endif

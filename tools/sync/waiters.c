@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -69,6 +70,13 @@ void waiters_set_busy(struct waiters *w, bool is_busy)
         (void)!read(w->busy[0], &(char){0}, 1);
     }
     w->is_busy = is_busy;
+}
+
+bool waiters_need_not_wait(const struct waiters *w)
+{
+    struct pollfd signs[BARRIER_SIGNS] = {{w->events, POLLIN, 0}, {w->busy[0], POLLIN, 0}};
+
+    return w->listener >= 0 && poll(signs, BARRIER_SIGNS, 0) == 0;
 }
 
 void waiters_accept(struct waiters *w)

@@ -27,6 +27,9 @@ void waiters_remove_socket(const struct sync *s, int64_t token);
 void waiters_set_busy(struct waiters *w, bool is_busy);
 void waiters_accept(struct waiters *w);
 
+/* Tests the signs, as a commit does. Any thread, while it is open. */
+bool waiters_need_not_wait(const struct waiters *w);
+
 /* Tells them, now and then, that files are being stored. */
 void waiters_tell_progress(struct waiters *w);
 

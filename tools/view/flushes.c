@@ -83,6 +83,15 @@ static int await_descriptor(
     return send_request(&r, &(struct trapped_flush){list, c});
 }
 
+/* With a rollback journal, SQLite flushes the directory for each commit, so this has to be cheap. */
+static bool is_stored_directory(const struct view_table *list, const struct caller *c)
+{
+    char path[PATH_MAX];
+
+    return list->settings.has_stored_all() && caller_path_of(c, (int)c->args[0], path) &&
+           local_files_is_covered(getenv(COVERED_VARIABLE), path);
+}
+
 int64_t flushes_descriptor(struct view_table *list, const struct caller *c)
 {
     int fd = (int)c->args[0];
@@ -94,6 +103,9 @@ int64_t flushes_descriptor(struct view_table *list, const struct caller *c)
     }
     if (!caller_stat(c, fd, &st)) {
         return errno == ENOENT ? ANSWER_PASS : flushes_all(list, c);
+    }
+    if (S_ISDIR(st.st_mode) && is_stored_directory(list, c)) {
+        return ANSWER_PASS;
     }
     /* A process that hosts the member flushes the directory of a database, and the holder may be waiting for that. */
     if (S_ISDIR(st.st_mode) && (caller_has_dust(c) || caller_is_command(c))) {

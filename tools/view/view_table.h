@@ -42,7 +42,8 @@ struct view_settings {
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
     bool (*awaits_data)(const char *path);                  /* if not, the member's file has its real name now */
     pid_t (*host_of)(const char *path);                     /* the process that hosts its member, or 0 */
-    void (*stop_program)(void *ctx);                        /* see fail_closed.h */
+    bool (*has_stored_all)(void);    /* has this process the lock, and no change of its files to store? */
+    void (*stop_program)(void *ctx); /* see fail_closed.h */
     void *ctx;
 };
 
