@@ -1,6 +1,7 @@
 #include "tools/sync/blind_spots.h"
 
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <mntent.h>
 #include <poll.h>
 #include <stdio.h>
@@ -80,6 +81,12 @@ struct mapping_look {
     struct capture *capture;
 };
 
+/* SQLite and LMDB keep their locks in mapped files, whose content means nothing after a crash. */
+static bool is_table_of_locks(const char *path)
+{
+    return fnmatch("*-shm", path, 0) == 0 || fnmatch("*-lock", path, 0) == 0 || fnmatch("*/lock.mdb", path, 0) == 0;
+}
+
 /* A program that flushes its mapping says itself when the file is to be stored. */
 static void verify_if_unflushed(const struct mapping *m, void *ctx)
 {
@@ -92,7 +99,8 @@ static void verify_if_unflushed(const struct mapping *m, void *ctx)
     if (!paths_key_of(s, m->path, key) || large_files_find(&look->capture->large, key) != NULL) {
         return;
     }
-    if (!sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key)) {
+    if (is_table_of_locks(m->path) ||
+        !sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key)) {
         return;
     }
     mapping_describe(m, &at.st);

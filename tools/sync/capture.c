@@ -208,6 +208,9 @@ static void capture_whole(struct sync *s, struct capture *c, struct location *at
     bool was_large = facts->is_known_by_this_name && facts->known_size >= LARGE_FILE_BYTES;
     char path[FULL_PATH_SIZE];
 
+    if ((facts->mask & IN_CREATE) != 0) {
+        file_uses_forget_flush(&c->uses, &at->st);
+    }
     if (e.mode == 0 && !has_other_name && may_wait(s, c, at)) {
         leave_unstored(s, c, at, known);
         return;

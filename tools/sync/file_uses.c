@@ -74,6 +74,16 @@ bool file_use_is_upload(const struct file_use *f)
     return f->n_growths >= UPLOAD_GROWTHS && !f->was_finished && !f->was_flushed;
 }
 
+/* With the same size, it may be the flushed file itself, which has got a new name. */
+void file_uses_forget_flush(struct file_uses *all, const struct stat *st)
+{
+    struct file_use *f = file_uses_find(all, st->st_dev, st->st_ino);
+
+    if (f != NULL && f->flushed_size != (uint64_t)st->st_size && st->st_nlink == 1) {
+        f->was_flushed = false;
+    }
+}
+
 void file_uses_forget_writers(struct file_uses *all, const struct stat *st)
 {
     struct file_use *f = file_uses_find(all, st->st_dev, st->st_ino);

@@ -48,6 +48,7 @@ void file_uses_after_reading(struct file_uses *all, const struct stat *st, bool 
 bool file_use_is_upload(const struct file_use *f);
 
 /* The inode may be another file's now. */
+void file_uses_forget_flush(struct file_uses *all, const struct stat *st);
 void file_uses_forget_writers(struct file_uses *all, const struct stat *st);
 void file_uses_forget_all_writers(struct file_uses *all);
 

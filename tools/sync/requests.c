@@ -199,11 +199,9 @@ static int32_t first_answer(struct sync *s, const struct flush_request *r)
 }
 
 /* A flushed file may be moved into the directory later, or may grow. */
-static void remember_flush(const struct sync *s, struct capture *c, const struct flush_request *r)
+static void remember_flush(struct capture *c, const struct flush_request *r)
 {
-    bool is_large = r->size >= LARGE_FILE_BYTES || r->size > s->settings->max_bytes;
-
-    if (S_ISREG(r->mode) && is_large) {
+    if (S_ISREG(r->mode)) {
         file_uses_note(&c->uses, r);
     }
 }
@@ -229,7 +227,7 @@ static void take_message(struct sync *s, struct requests *all, struct capture *c
     }
     answer = first_answer(s, &r);
     if (answer != UNANSWERED) {
-        remember_flush(s, c, &r);
+        remember_flush(c, &r);
         finish(all, slot, sync_ok(s) ? answer : EIO);
         return;
     }
@@ -356,7 +354,7 @@ void requests_answer(struct sync *s, struct requests *all, struct capture *c)
         answer = last_answer(s, c, slot->message);
         slot->state = REQUEST_ALONE;
         if (answer != UNANSWERED) {
-            remember_flush(s, c, slot->message);
+            remember_flush(c, slot->message);
             finish(all, slot, answer);
         }
     }
