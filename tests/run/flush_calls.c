@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/sendfile.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -45,13 +46,31 @@ static bool write_synchronously(int fd)
     return write(fd, "n", 1) == 1 && writev(fd, parts, 2) == 2 && lseek(fd, 0, SEEK_CUR) == LENGTH;
 }
 
+static bool copy_synchronously(int fd)
+{
+    int source = open(".", O_TMPFILE | O_RDWR, S_IRUSR | S_IWUSR);
+    off_t offset = 0;
+
+    if (write(source, "new", LENGTH) != LENGTH) {
+        return false;
+    }
+    if (is("sendfile")) {
+        return sendfile(fd, source, &offset, LENGTH) == LENGTH && offset == LENGTH;
+    }
+    return copy_file_range(source, &offset, fd, NULL, LENGTH, 0) == LENGTH && offset == LENGTH;
+}
+
 static bool change(const char *path)
 {
-    bool is_synchronous = is("write") || is("pwrite") || is("append") || is("dup");
+    bool is_copy = is("sendfile") || is("copy");
+    bool is_synchronous = is("write") || is("pwrite") || is("append") || is("dup") || is_copy;
     int fd = open(path, O_RDWR | (is_synchronous ? O_DSYNC : 0) | (is("append") ? O_APPEND : 0));
 
     if (is("msync") || is("mapped") || is("sync")) {
         return flush_mapping(fd);
+    }
+    if (is_copy) {
+        return copy_synchronously(fd);
     }
     if (is("pwritev2")) {
         return pwritev2(fd, &(struct iovec){"new", LENGTH}, 1, 0, RWF_DSYNC) == LENGTH;

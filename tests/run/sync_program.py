@@ -41,7 +41,11 @@ def content_of(path, mode):
     if not stat.S_ISREG(mode):
         return os.readlink(path).encode() if stat.S_ISLNK(mode) else b""
     with open(path, "rb") as file:
-        rest, hashes = file.read(), b""
+        return chunk_hashes(file.read())
+
+
+def chunk_hashes(rest):
+    hashes = b""
     while rest:
         n = next((n for n in (256 << 10, 64 << 10, 16 << 10) if n <= len(rest)), len(rest))
         rest, hashes = rest[n:], hashes + hashlib.blake2b(rest[:n], digest_size=32).digest()

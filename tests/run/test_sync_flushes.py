@@ -1,6 +1,5 @@
 """A flush waits until `dust run --files` has stored the file (tools/files/flush_request.h)."""
 import errno
-import hashlib
 import os
 import subprocess
 from pathlib import Path
@@ -10,10 +9,13 @@ import pytest
 import tool
 from cluster import wait_until
 from sync_machines import FILES, FLUSH, WAYS, SyncSite, slow_watcher
+from sync_program import chunk_hashes
+from test_sync import bytes_read
 from test_sync_barrier import paused, slow_down
 from test_sync_doctor import finding
 
-KINDS = ["fsync", "fdatasync", "msync", "mapped", "sync", "write", "pwrite", "append", "pwritev2", "dup"]
+KINDS = ["fsync", "fdatasync", "msync", "mapped", "sync", "write", "pwrite", "append", "pwritev2", "sendfile", "copy",
+         "dup"]
 START = """
     import subprocess, threading
     threading.child = subprocess.Popen(arg, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -33,7 +35,7 @@ def build(box, *flags):
 def is_stored_as(holder, name, content):
     rows = tool.sql(str(holder.data / ".dust.app.files"),
                     f"SELECT hex(content) FROM entry WHERE substr(CAST(path AS TEXT), 10) = '{name}'")
-    return rows == [[hashlib.blake2b(content, digest_size=32).hexdigest().upper()]]
+    return rows == [[chunk_hashes(content).hex().upper()]]
 
 
 @pytest.mark.parametrize("way, linking", [([], []), (["--builtin-sqlite"], []), (["--builtin-sqlite"], ["-static"])],
@@ -46,6 +48,33 @@ def test_every_kind_of_flush_waits(box, way, linking):
     for kind in KINDS[:-1] if linking else KINDS:  # only the preloaded library sees where dup2 puts a descriptor
         assert holder.run.py(START, [program, kind, "data/" + kind]) == "flushed"
         assert is_stored_as(holder, kind, b"new"), kind
+
+
+EDITS = {
+    "ftruncate": "os.ftruncate(fd, 1 << 19); os.write(fd, b'edit' + content[(1 << 19) + 4:])",
+    "truncate": "os.truncate(path, 1 << 19); os.write(fd, b'edit' + content[(1 << 19) + 4:])",
+    "hole": "ctypes.CDLL(None).fallocate(fd, 3, ctypes.c_long(1 << 19), ctypes.c_long(4096))",
+    "flags": "fcntl.fcntl(fd, fcntl.F_SETFL, 0); os.pwrite(fd, b'edit', 1 << 19); os.lseek(fd, 0, os.SEEK_END)",
+}
+
+
+@WAYS
+def test_a_flush_has_an_appenders_edit_in_the_middle_of_its_file(box, way):
+    holder = start(box, *way)
+    for name, edit in EDITS.items():
+        holder.run.py("import os; path, content = 'data/' + arg, os.urandom(2 << 20); os.content = content\n"
+                      "os.fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND); os.write(os.fd, content)", name)
+
+        def is_known_as_log():
+            before = bytes_read(holder)
+            holder.run.py("import os; os.write(os.fd, b'x'); os.content += b'x'; os.fsync(os.fd)")
+            return bytes_read(holder) - before < 2 << 20
+        wait_until("only its end is read", is_known_as_log, every=0.1)
+        with paused(holder):  # a cut in between would show the edit
+            holder.run.py(f"import ctypes, fcntl, os; path, fd, content = 'data/' + arg, os.fd, os.content\n"
+                          f"{edit}; os.write(fd, b'end')", name)
+        holder.run.py("import os; os.fsync(os.fd)")
+        assert is_stored_as(holder, name, (holder.data / name).read_bytes()), name
 
 
 @WAYS
@@ -119,6 +148,14 @@ def test_the_doctor_names_an_excluded_file_that_is_flushed(box, way):
     holder = start(box, "--files-exclude", "*.log", *way)
     assert holder.run.py(FLUSH, "data/000003.log") == 0
     assert finding(holder, "files_excluded", "000003.log")["level"] == "advice"
+
+
+def test_the_doctor_does_not_offer_to_exclude_a_flushed_file(box):
+    holder = start(box)
+    for _ in range(40):
+        holder.shell("head -c 99999 /dev/urandom > index; sync index; echo line >> log")
+        holder.commit()
+    finding(holder, "files_busy", "/log changes all the time")
 
 
 def test_a_mapping_that_is_never_flushed_is_stored_later_and_named(box):

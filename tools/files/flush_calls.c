@@ -68,7 +68,7 @@ static long conclude(long result, int error, int saved)
     return error != 0 ? -1 : result;
 }
 
-/* ---- opens ---- */
+/* ---- notices ---- */
 
 static void send_notice(enum flush_kind kind, const struct stat *st)
 {
@@ -92,6 +92,51 @@ void flush_calls_before_open(int dirfd, const char *path, int flags)
     errno = saved;
 }
 
+void flush_calls_before_edit(int fd)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (!is_watching_flushes()) {
+        return;
+    }
+    if (describe(fd, "", AT_EMPTY_PATH, &st) && S_ISREG(st.st_mode) && st.st_size >= LARGE_FILE_BYTES) {
+        send_notice(FLUSH_OPEN_READ_WRITE, &st);
+    }
+    errno = saved;
+}
+
+void flush_calls_before_new_flags(int fd, int flags)
+{
+    int saved = errno;
+
+    if (is_watching_flushes() && (flags & O_APPEND) == 0 &&
+        (syscall(SYS_fcntl, (long)fd, (long)F_GETFL) & O_APPEND) != 0) {
+        flush_calls_before_edit(fd);
+    }
+    errno = saved;
+}
+
+static int allocate(int (*next)(int, int, off_t, off_t), int fd, int mode, off_t offset, off_t n)
+{
+    if (flush_fallocate_overwrites(mode)) {
+        flush_calls_before_edit(fd);
+    }
+    return next(fd, mode, offset, n);
+}
+
+INTERPOSE(int, fallocate, (int fd, int mode, off_t offset, off_t n))
+{
+    return allocate(next_fallocate(), fd, mode, offset, n);
+}
+
+INTERPOSE(int, fallocate64, (int fd, int mode, off_t offset, off_t n))
+{
+    return allocate(next_fallocate64(), fd, mode, offset, n);
+}
+
+/* ---- synchronous writes ---- */
+
 static uint64_t bit_of(int fd)
 {
     return UINT64_C(1) << ((unsigned)fd % WORD_BITS);
@@ -109,8 +154,6 @@ int flush_calls_after_open(int fd, int flags)
 {
     return (flags & O_DSYNC) != 0 ? flush_calls_after_duplication(fd) : fd;
 }
-
-/* ---- synchronous writes ---- */
 
 static bool may_be_synchronous(int fd)
 {
@@ -151,6 +194,11 @@ static inline ssize_t after_write(ssize_t result, int fd, int flags, void *calle
         return result;
     }
     return await_write(result, fd, is_asked_for, caller);
+}
+
+ssize_t flush_calls_after_copy(ssize_t result, int fd, void *caller)
+{
+    return after_write(result, fd, 0, caller);
 }
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */

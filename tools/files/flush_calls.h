@@ -9,8 +9,14 @@
 #ifndef DUST_TOOLS_FILES_FLUSH_CALLS_H
 #define DUST_TOOLS_FILES_FLUSH_CALLS_H
 
+#include <sys/types.h>
+
 /* Tells the holder how a large file is about to be opened. */
 void flush_calls_before_open(int dirfd, const char *path, int flags);
+
+/* Tells it that more than the end of a large file may change; for F_SETFL, only if these flags take O_APPEND away. */
+void flush_calls_before_edit(int fd);
+void flush_calls_before_new_flags(int fd, int flags);
 
 /* These take the result of an open and of a duplication, and return it. */
 int flush_calls_after_open(int fd, int flags);
@@ -18,5 +24,8 @@ int flush_calls_after_duplication(int fd);
 
 /* Takes the result of fsync() or fdatasync(). Returns it, or -1 with errno if the file cannot be stored. */
 int flush_calls_after_flush(int result, int fd, void *caller);
+
+/* The same for sendfile() and its like, which have written to `fd`. */
+ssize_t flush_calls_after_copy(ssize_t result, int fd, void *caller);
 
 #endif

@@ -43,6 +43,11 @@ enum flush_kind flush_kind_of_open(int flags)
     return (flags & O_ACCMODE) == O_WRONLY ? FLUSH_OPEN_WRITE_ONLY : FLUSH_OPEN_READ_WRITE;
 }
 
+bool flush_fallocate_overwrites(int mode)
+{
+    return (mode & ~FALLOC_FL_KEEP_SIZE) != 0;
+}
+
 static bool is_other_file(const struct mapping *m, void *st)
 {
     return m->inode != ((const struct stat *)st)->st_ino;
@@ -126,7 +131,7 @@ static int ask_holder(const struct flush_sender *sender, unsigned number, const 
     return answer;
 }
 
-static bool is_dusts(const char *path)
+bool flush_request_is_dusts(const char *path)
 {
     if (path[0] == '\0' || strlen(path) >= PATH_SIZE) {
         return false;
@@ -138,7 +143,7 @@ int flush_request_send(const struct flush_sender *sender, const struct flush_req
 {
     int result = FLUSH_NOT_REPLICATED;
 
-    if (is_dusts(r->path)) {
+    if (flush_request_is_dusts(r->path)) {
         return 0;
     }
     for (unsigned number = 0; number < FLUSH_SOCKETS_MAX && result <= 0; number++) {

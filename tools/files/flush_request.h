@@ -33,7 +33,8 @@ enum flush_kind {
     FLUSH_WRITES, /* only calls such as write() have changed it */
     FLUSH_ALL,    /* sync() or syncfs() */
 
-    /* These come before an open of a large file for writing, and get no answer. */
+    /* These come before an open of a large file for writing, and get no answer. The last also comes before a call that lets an
+     * appender change the middle of its file, such as ftruncate(). */
     FLUSH_OPEN_APPEND,
     FLUSH_OPEN_WRITE_ONLY,
     FLUSH_OPEN_READ_WRITE,
@@ -49,11 +50,17 @@ struct flush_request {
 /* Has `dust run --files` ever run on the member whose first database is `first`? */
 bool flush_request_is_expected(const char *first);
 
+/* Is it a member's database, its journal, or in its data directory? */
+bool flush_request_is_dusts(const char *path);
+
 /* Sets all but the path. */
 void flush_request_init(struct flush_request *r, enum flush_kind kind, const struct stat *st);
 
 /* The kind for an open with these flags, which allow writing. */
 enum flush_kind flush_kind_of_open(int flags);
+
+/* Does fallocate() with this mode change bytes that the file has? */
+bool flush_fallocate_overwrites(int mode);
 
 /* The kind for fsync() of a descriptor with these flags, in `process`, which is 0 for this one. */
 enum flush_kind flush_kind_of_descriptor(pid_t process, int flags, const struct stat *st);

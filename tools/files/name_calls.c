@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "raft/identity/database_name.h"
+#include "tools/files/flush_calls.h"
 #include "tools/files/helper.h"
 #include "tools/files/interpose.h"
 #include "tools/files/names.h"
@@ -171,6 +172,7 @@ INTERPOSE(int, truncate, (const char *path, off_t size))
 {
     int result;
 
+    flush_calls_before_open(AT_FDCWD, path, O_RDWR);
     return cut(path, size, CALLER, &result) ? result : next_truncate()(path, size);
 }
 
@@ -178,5 +180,6 @@ INTERPOSE(int, truncate64, (const char *path, off_t size))
 {
     int result;
 
+    flush_calls_before_open(AT_FDCWD, path, O_RDWR);
     return cut(path, size, CALLER, &result) ? result : next_truncate64()(path, size);
 }

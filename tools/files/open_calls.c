@@ -351,6 +351,7 @@ static bool may_truncate(int fd, off_t size)
     int saved = errno, error = 0, other;
     const char *path;
 
+    flush_calls_before_edit(fd);
     if (size != 0 || !opened_has(fd) || !program_enter(NULL)) {
         return true;
     }

@@ -64,6 +64,14 @@ static ssize_t patch(int fd, void *bytes, ssize_t n, off_t offset)
     {                                                                                                                  \
         return !opened_has(fd) || may_read(fd, offset, ALL_BYTES, NULL) ? next_##name() arguments : (failure);         \
     }
+#define COPY(name, parameters, arguments, offset, to)                                                                  \
+    INTERPOSE(ssize_t, name, parameters)                                                                               \
+    {                                                                                                                  \
+        if (opened_has(fd) && !may_read(fd, offset, ALL_BYTES, NULL)) {                                                \
+            return -1;                                                                                                 \
+        }                                                                                                              \
+        return flush_calls_after_copy(next_##name() arguments, to, CALLER);                                            \
+    }
 #define AT(pointer) ((pointer) != NULL ? *(pointer) : -1)
 /* NOLINTEND(bugprone-macro-parentheses) */
 
@@ -79,10 +87,10 @@ READ_ANY(ssize_t, -1, preadv64v2, (int fd, const void *a, int b, off_t c, int d)
 READ_ANY(ssize_t, -1, readv, (int fd, const void *a, int b), (fd, a, b), -1)
 READ_ANY(ssize_t, -1, preadv, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
 READ_ANY(ssize_t, -1, preadv64, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
-READ_ANY(ssize_t, -1, sendfile, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b))
-READ_ANY(ssize_t, -1, sendfile64, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b))
-READ_ANY(ssize_t, -1, splice, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a))
-READ_ANY(ssize_t, -1, copy_file_range, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a))
+COPY(sendfile, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b), a)
+COPY(sendfile64, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b), a)
+COPY(splice, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a), b)
+COPY(copy_file_range, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a), b)
 READ_ANY(void *, MAP_FAILED, mmap, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
 READ_ANY(void *, MAP_FAILED, mmap64, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
 
@@ -221,6 +229,9 @@ INTERPOSE(int, dup3, (int fd, int other, int flags))
 
 static int control(int (*next)(int, int, long), int fd, int command, long argument)
 {
+    if (command == F_SETFL) {
+        flush_calls_before_new_flags(fd, (int)argument);
+    }
     if (command != F_DUPFD && command != F_DUPFD_CLOEXEC) {
         return lock_is_allowed(fd, command, argument) ? next(fd, command, argument) : -1;
     }

@@ -34,7 +34,7 @@ INTERPOSE(long, syscall, (long number, void *a, void *b, void *c, void *d, void 
     if (number == SYS_fsync || number == SYS_fdatasync) {
         return flush_calls_after_flush((int)next_syscall()(number, a, b, c, d, e, f), fd, CALLER);
     }
-    if (number == SYS_copy_file_range && opened_has(fd)) {
+    if (number == SYS_copy_file_range && (opened_has(fd) || program.has_files)) {
         return copy_file_range(fd, b, (int)(long)c, d, (size_t)e, (unsigned)(long)f);
     }
     return next_syscall()(number, a, b, c, d, e, f);

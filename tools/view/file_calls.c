@@ -330,6 +330,9 @@ static int64_t on_other_file(struct view_table *list, const struct caller *c, in
     case SYS_fsync:
     case SYS_fdatasync:
         return flushes_descriptor(list, c);
+    case SYS_ftruncate:
+    case SYS_fallocate:
+        return flushes_edit(list, c);
     case SYS_fstat:
     case SYS_newfstatat:
     case SYS_statx:
@@ -353,7 +356,7 @@ static int64_t on_copy(struct view_table *list, const struct caller *c, int from
         answer = t.shown != NULL ? pass_when_whole(t.shown) : on_other_file(list, c, from);
     }
     view_table_put(t.shown);
-    return answer;
+    return answer != ANSWER_PASS ? answer : flushes_copy(list, c, from, to);
 }
 
 int64_t file_call(struct view_table *list, const struct caller *c)
@@ -368,7 +371,7 @@ int64_t file_call(struct view_table *list, const struct caller *c)
         return on_lock(list, c, command == F_GETLK || command == F_OFD_GETLK);
     }
     if (command != F_DUPFD && command != F_DUPFD_CLOEXEC && command != F_GET_SHARED) {
-        return ANSWER_PASS;
+        return command == F_SETFL ? flushes_edit(list, c) : ANSWER_PASS;
     }
     if (c->call == SYS_close && !caller_stat(c, (int)c->args[0], &(struct stat){0})) {
         return ANSWER_PASS; /* no commit depends on it */

@@ -122,6 +122,23 @@ static void trap_flushes(struct compiler *c)
     trap(c, SYS_pwritev2, 5, RWF_SYNC, RWF_SYNC);
 }
 
+/* The calls by which an appender can change the middle of its file. A descriptor that is made non-blocking is a socket's. */
+static void trap_edits(struct compiler *c)
+{
+    static const uint32_t overwriting[] = {
+        FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE, FALLOC_FL_COLLAPSE_RANGE, FALLOC_FL_INSERT_RANGE};
+    const struct scmp_arg_cmp ends_appending[] = {
+        SCMP_A1(SCMP_CMP_EQ, F_SETFL), SCMP_A2(SCMP_CMP_MASKED_EQ, O_APPEND | O_NONBLOCK, 0)};
+
+    trap(c, SYS_ftruncate, 0, 0, 0);
+    for (size_t i = 0; i < sizeof overwriting / sizeof overwriting[0]; i++) {
+        trap(c, SYS_fallocate, 1, overwriting[i], overwriting[i]);
+    }
+    if (c->error == 0) {
+        c->error = -c->lib->rule_add_array(c->ctx, SCMP_ACT_NOTIFY, SYS_fcntl, 2, ends_appending);
+    }
+}
+
 static void trap_opens(struct compiler *c, long call, unsigned flags)
 {
     trap(c, call, flags, O_WRONLY, O_WRONLY);
@@ -256,6 +273,7 @@ static int compile(struct compiler *c, const struct filter *f, struct sock_fprog
     trap_descriptors(c, f);
     if (f->traps_flushes) {
         trap_flushes(c);
+        trap_edits(c);
     }
     trap_32_bit_opens(c);
     c->error = c->error != 0 ? c->error : export_program(c, out);

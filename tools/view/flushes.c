@@ -2,12 +2,12 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "tools/common/local_files.h"
 #include "tools/common/sync_status.h"
 #include "tools/files/flush_request.h"
-#include "tools/files/names.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/identity.h"
 #include "tools/view/links.h"
@@ -70,14 +70,14 @@ int64_t flushes_all(struct view_table *list, const struct caller *c)
     return pass_unless(send_request(&r, &(struct trapped_flush){list, c}));
 }
 
-/* For the descriptor in the caller's first argument. Returns 0 or an errno value. */
+/* Returns 0 or an errno value. */
 static int await_descriptor(
-    struct view_table *list, const struct caller *c, enum flush_kind kind, const struct stat *st)
+    struct view_table *list, const struct caller *c, int fd, enum flush_kind kind, const struct stat *st)
 {
     struct flush_request r;
 
     flush_request_init(&r, kind, st);
-    if (!caller_path_of(c, (int)c->args[0], r.path)) {
+    if (!caller_path_of(c, fd, r.path)) {
         r.path[0] = '\0';
     }
     return send_request(&r, &(struct trapped_flush){list, c});
@@ -112,7 +112,7 @@ int64_t flushes_descriptor(struct view_table *list, const struct caller *c)
         return ANSWER_PASS;
     }
     kind = flush_kind_of_descriptor(c->thread, caller_flags(c, fd), &st);
-    return pass_unless(await_descriptor(list, c, kind, &st));
+    return pass_unless(await_descriptor(list, c, fd, kind, &st));
 }
 
 int64_t flushes_mapping(struct view_table *list, const struct caller *c)
@@ -133,30 +133,87 @@ int64_t flushes_mapping(struct view_table *list, const struct caller *c)
 
 /* ---- synchronous writes ---- */
 
-int64_t flushes_write(struct view_table *list, const struct caller *c)
+/* Is it a regular file that is not dust's own? Closing a descriptor of a member's file would release this process's locks. */
+static bool is_programs_file(const struct caller *c, int fd, struct stat *st)
 {
-    int fd = (int)c->args[0], flags, error;
     char path[PATH_MAX];
-    int64_t answer;
-    struct stat st;
 
-    if (!is_watching(list)) {
-        return ANSWER_PASS;
+    if (!caller_stat(c, fd, st) || !S_ISREG(st->st_mode) || !caller_path_of(c, fd, path)) {
+        return false;
     }
-    flags = caller_flags(c, fd);
-    if (flags < 0 || !proxy_write_is_synchronous(c, flags) || !caller_stat(c, fd, &st) || !S_ISREG(st.st_mode)) {
-        return ANSWER_PASS;
-    }
-    if (!caller_path_of(c, fd, path) || names_is_internal(path)) {
-        return ANSWER_PASS;
-    }
-    answer = proxy_write(c, flags);
+    return !flush_request_is_dusts(path);
+}
+
+/* `answer` is that of the write which this process has made. */
+static int64_t await_write(
+    struct view_table *list, const struct caller *c, int fd, const struct stat *st, int64_t answer)
+{
+    int error;
+
     if (answer < 0 && answer != ANSWER_PASS) {
         return answer;
     }
-    error = await_descriptor(list, c, FLUSH_WRITES, &st);
+    error = await_descriptor(list, c, fd, FLUSH_WRITES, st);
     caller_hold(c);
     return error == 0 ? answer : -error;
+}
+
+int64_t flushes_write(struct view_table *list, const struct caller *c)
+{
+    int fd = (int)c->args[0], flags = is_watching(list) ? caller_flags(c, fd) : -1;
+    struct stat st;
+
+    if (flags < 0 || !proxy_write_is_synchronous(c, flags) || !is_programs_file(c, fd, &st)) {
+        return ANSWER_PASS;
+    }
+    return await_write(list, c, fd, &st, proxy_write(c, flags));
+}
+
+int64_t flushes_copy(struct view_table *list, const struct caller *c, int from, int to)
+{
+    int flags = is_watching(list) ? caller_flags(c, to) : -1;
+    struct stat source, target;
+
+    if (flags < 0 || (flags & O_DSYNC) == 0 || !is_programs_file(c, to, &target)) {
+        return ANSWER_PASS;
+    }
+    if (c->call == SYS_splice || !is_programs_file(c, from, &source)) {
+        return -EINVAL;
+    }
+    return await_write(list, c, to, &target, proxy_copy(c, from, to));
+}
+
+/* ---- notices ---- */
+
+static void send_notice(struct view_table *list, const struct caller *c, enum flush_kind kind, const struct stat *st)
+{
+    struct flush_request r;
+
+    if (S_ISREG(st->st_mode) && st->st_size >= LARGE_FILE_BYTES) {
+        flush_request_init(&r, kind, st);
+        (void)send_request(&r, &(struct trapped_flush){list, c});
+    }
+}
+
+static bool may_edit(const struct caller *c)
+{
+    if (c->call == SYS_fallocate) {
+        return flush_fallocate_overwrites((int)c->args[1]);
+    }
+    if (c->call == SYS_fcntl) {
+        return (c->args[2] & O_APPEND) == 0 && (caller_flags(c, (int)c->args[0]) & O_APPEND) != 0;
+    }
+    return true;
+}
+
+int64_t flushes_edit(struct view_table *list, const struct caller *c)
+{
+    struct stat st;
+
+    if (is_watching(list) && caller_stat(c, (int)c->args[0], &st) && st.st_size >= LARGE_FILE_BYTES && may_edit(c)) {
+        send_notice(list, c, FLUSH_OPEN_READ_WRITE, &st);
+    }
+    return ANSWER_PASS;
 }
 
 /* ---- opens ---- */
@@ -197,7 +254,6 @@ static int64_t give_trapped_descriptor(
 int64_t flushes_open(struct view_table *list, const struct caller *c, struct open_call call)
 {
     bool writes = (call.flags & O_ACCMODE) != O_RDONLY && (call.flags & (O_PATH | O_DIRECTORY)) == 0;
-    struct flush_request r;
     char path[PATH_MAX];
     struct stat st;
     bool exists;
@@ -209,15 +265,13 @@ int64_t flushes_open(struct view_table *list, const struct caller *c, struct ope
     if (exists && !S_ISREG(st.st_mode)) {
         return ANSWER_PASS;
     }
-    if (exists && st.st_size >= LARGE_FILE_BYTES) {
-        flush_request_init(&r, flush_kind_of_open(call.flags), &st);
-        (void)send_request(&r, &(struct trapped_flush){list, c});
+    if (exists) {
+        send_notice(list, c, flush_kind_of_open(call.flags), &st);
     }
     if ((call.flags & O_DSYNC) == 0 || c->is_32_bit || !is_replicated(list, path)) {
         return ANSWER_PASS;
     }
-    /* Closing a descriptor of a member's file would release this process's locks on it. */
-    if (names_is_internal(path) || names_is_member(path) || names_is_journal(path)) {
+    if (flush_request_is_dusts(path)) {
         return ANSWER_PASS;
     }
     return give_trapped_descriptor(list, c, call, path);

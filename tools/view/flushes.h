@@ -22,6 +22,13 @@ int64_t flushes_open(struct view_table *list, const struct caller *c, struct ope
 int64_t flushes_descriptor(struct view_table *list, const struct caller *c);
 int64_t flushes_write(struct view_table *list, const struct caller *c);
 
+/* For sendfile, splice or copy_file_range. A synchronous one that this process cannot make fails with EINVAL, after which programs
+ * read and write. */
+int64_t flushes_copy(struct view_table *list, const struct caller *c, int from, int to);
+
+/* For ftruncate, fallocate or F_SETFL, after which more than the end of a file may have changed. */
+int64_t flushes_edit(struct view_table *list, const struct caller *c);
+
 /* For msync; and for sync or syncfs. */
 int64_t flushes_mapping(struct view_table *list, const struct caller *c);
 int64_t flushes_all(struct view_table *list, const struct caller *c);

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/sendfile.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -100,10 +101,10 @@ static int64_t write_pieces(const struct caller *c, struct write_call *call, int
 }
 
 /* Returns a descriptor that shares its offset with the caller's, or -1. */
-static int borrow_descriptor(const struct caller *c)
+static int borrow_descriptor(const struct caller *c, int number)
 {
     int process = (int)syscall(SYS_pidfd_open, caller_process(c), 0);
-    int fd = process >= 0 ? (int)syscall(SYS_pidfd_getfd, process, (int)c->args[0], 0) : -1;
+    int fd = process >= 0 ? (int)syscall(SYS_pidfd_getfd, process, number, 0) : -1;
 
     if (process >= 0) {
         close(process);
@@ -114,7 +115,7 @@ static int borrow_descriptor(const struct caller *c)
 /* Returns an answer. */
 static int64_t write_with(const struct caller *c, struct write_call *call, int flags, char *piece)
 {
-    int fd = borrow_descriptor(c);
+    int fd = borrow_descriptor(c, (int)c->args[0]);
     bool is_repeated = false;
     uint64_t offset;
     int64_t answer;
@@ -153,5 +154,64 @@ int64_t proxy_write(const struct caller *c, int flags)
     }
     answer = write_with(c, &call, flags, piece);
     free(piece);
+    return answer;
+}
+
+/* ---- copies ---- */
+
+/* An offset that a call reads from the caller's memory and advances there. */
+struct offset_argument {
+    uint64_t address; /* 0: the call uses the descriptor's offset */
+    off_t value;
+};
+
+static bool read_offset(const struct caller *c, struct offset_argument *o)
+{
+    return o->address == 0 || caller_read(c, o->address, &o->value, sizeof o->value);
+}
+
+static bool write_offset(const struct caller *c, const struct offset_argument *o)
+{
+    return o->address == 0 || caller_write(c, o->address, &o->value, sizeof o->value);
+}
+
+static off_t *pointer_to(struct offset_argument *o)
+{
+    return o->address != 0 ? &o->value : NULL;
+}
+
+/* The descriptors are this process's. Returns an answer. */
+static int64_t copy_between(const struct caller *c, int from, int to)
+{
+    bool is_sendfile = c->call == SYS_sendfile;
+    struct offset_argument source = {.address = c->args[is_sendfile ? 2 : 1]};
+    struct offset_argument target = {.address = is_sendfile ? 0 : c->args[3]};
+    ssize_t n;
+
+    if (!read_offset(c, &source) || !read_offset(c, &target)) {
+        return -EFAULT;
+    }
+    if (is_sendfile) {
+        n = sendfile(to, from, pointer_to(&source), c->args[3]);
+    } else {
+        n = copy_file_range(from, pointer_to(&source), to, pointer_to(&target), c->args[4], (unsigned)c->args[5]);
+    }
+    if (n < 0) {
+        return -errno;
+    }
+    return write_offset(c, &source) && write_offset(c, &target) ? n : -EFAULT;
+}
+
+int64_t proxy_copy(const struct caller *c, int from, int to)
+{
+    int own_from = borrow_descriptor(c, from), own_to = borrow_descriptor(c, to);
+    int64_t answer = own_from >= 0 && own_to >= 0 ? copy_between(c, own_from, own_to) : -EINVAL;
+
+    if (own_from >= 0) {
+        close(own_from);
+    }
+    if (own_to >= 0) {
+        close(own_to);
+    }
     return answer;
 }

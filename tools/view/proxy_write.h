@@ -11,4 +11,7 @@ bool proxy_write_is_synchronous(const struct caller *c, int flags);
 /* Returns an answer. With ANSWER_PASS the data is written too, and the kernel is to write it again in order to move the offset. */
 int64_t proxy_write(const struct caller *c, int flags);
 
+/* The same for sendfile or copy_file_range between two regular files. It never returns ANSWER_PASS. */
+int64_t proxy_copy(const struct caller *c, int from, int to);
+
 #endif

@@ -59,6 +59,10 @@ static bool opens_at_once(int dirfd, const char *path)
     X(fsync, int, -1, (int fd), (fd), ALWAYS)                                                                          \
     X(fdatasync, int, -1, (int fd), (fd), ALWAYS)                                                                      \
     X(msync, int, -1, (void *a, size_t b, int c), (a, b, c), ALWAYS)                                                   \
+    X(ftruncate, int, -1, (int fd, off_t a), (fd, a), ALWAYS)                                                          \
+    X(ftruncate64, int, -1, (int fd, off_t a), (fd, a), ALWAYS)                                                        \
+    X(fallocate, int, -1, (int fd, int a, off_t b, off_t c), (fd, a, b, c), ALWAYS)                                    \
+    X(fallocate64, int, -1, (int fd, int a, off_t b, off_t c), (fd, a, b, c), ALWAYS)                                  \
     X(syncfs, int, -1, (int fd), (fd), ALWAYS)                                                                         \
     X(unlink, int, -1, (const char *path), (path), ALWAYS)                                                             \
     X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), ALWAYS)                               \

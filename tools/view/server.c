@@ -82,13 +82,36 @@ static int64_t unlink_path(struct view_table *list, const struct caller *c, stru
     return answer != ANSWER_PASS ? answer : name_call_unlink(list, c, path);
 }
 
-/* The filter traps these calls for descriptors outside the view's blocks too. */
-static int64_t flush_descriptor(struct view_table *list, const struct caller *c)
+/* Outside the view's blocks, the filter traps calls on descriptors only for the sake of --files. */
+static int64_t call_on_descriptor(struct view_table *list, const struct caller *c)
 {
-    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_NONE) {
+    if (!list->settings.filter->traps_flushes ||
+        filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_NONE) {
         return file_call(list, c);
     }
-    return c->call == SYS_pwritev2 ? flushes_write(list, c) : flushes_descriptor(list, c);
+    switch (c->call) {
+    case SYS_fsync:
+    case SYS_fdatasync:
+        return flushes_descriptor(list, c);
+    case SYS_pwritev2:
+        return flushes_write(list, c);
+    case SYS_ftruncate:
+    case SYS_fallocate:
+    case SYS_fcntl:
+        return flushes_edit(list, c);
+    default:
+        return file_call(list, c); /* its descriptor is in another argument */
+    }
+}
+
+static int64_t truncate_path(struct view_table *list, const struct caller *c)
+{
+    int64_t answer = name_call_truncate(list, c, in_cwd(c, 0), (int64_t)c->args[1]);
+
+    if (answer != ANSWER_PASS) {
+        return answer;
+    }
+    return flushes_open(list, c, (struct open_call){AT_FDCWD, c->args[0], O_RDWR, 0, 0});
 }
 
 /* *is_on_path becomes false for a call on a descriptor of a file. */
@@ -118,7 +141,7 @@ static int64_t dispatch(struct view_table *list, const struct caller *c, bool *i
     case SYS_getdents64:
         return listing_call(list, c);
     case SYS_truncate:
-        return name_call_truncate(list, c, in_cwd(c, 0), (int64_t)c->args[1]);
+        return truncate_path(list, c);
     case SYS_linkat:
         return name_call_link(list, c, in_directory(c, 0), in_directory(c, 2));
 #ifdef SYS_renameat
@@ -132,14 +155,9 @@ static int64_t dispatch(struct view_table *list, const struct caller *c, bool *i
     case SYS_sync:
     case SYS_syncfs:
         return flushes_all(list, c);
-    case SYS_fsync:
-    case SYS_fdatasync:
-    case SYS_pwritev2:
-        *is_on_path = false;
-        return flush_descriptor(list, c);
     default:
         *is_on_path = false;
-        return file_call(list, c);
+        return call_on_descriptor(list, c);
     }
 }
 
