@@ -41,6 +41,16 @@ def test_an_unreadable_file_stops_no_start_commit_or_failover(box):
     assert not findings(successor, "files_lost")
 
 
+def test_a_name_like_one_of_dusts_is_replicated_or_named(box):
+    holder = SyncSite(box, 1).start(*FILES)
+    holder.shell("mkdir -p ../up/lost+found ../up/.set-aside-dust; touch ../up/lost+found/f ../up/x.db-dust; mv ../up .")
+    holder.commit()
+    assert holder.stored() == {"up/lost+found/f": 0}
+    assert "up/x.db-dust" in finding(holder, "files_skipped", "up/.set-aside-dust")["problem"]
+    subprocess.run(["rm", "-r", holder.data / "up"], check=True)
+    await_none(holder, "files_skipped")
+
+
 def test_a_file_is_stored_as_soon_as_it_can_be_read(box):
     holder = SyncSite(box, 1).start(*FILES, prefix=NO_OVERRIDE)
     holder.shell("mkdir d; echo 1 > d/f; chmod 0 d; touch .partial-dust")

@@ -191,8 +191,9 @@ static const struct store_check {
     {FINDING_WARNING, CHECK_FILES_SKIPPED,
         "SELECT member, printf('Member %d runs the program, and does not replicate these paths: %s', member, " SKIPPED(
             "kind = 0 AND " OF_HOLDER),
-        "A failover would lose their changes, and flushing them fails. Let the user of `dust run` read them, or move "
-        "them. If the program can do without them, leave them out with --files-exclude. To check, on that machine:",
+        "A failover would lose their changes, and flushing them fails. If stored files were moved there, the standbys "
+        "have set their copies aside. Remove the cause, or move the paths. If the program can do without them, leave "
+        "them out with --files-exclude. To check, on that machine:",
         "doctor"},
     {FINDING_WARNING, CHECK_FILES_SKIPPED,
         "SELECT member, printf('Member %d does not replicate these paths, because their names are reserved: %s', "

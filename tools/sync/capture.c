@@ -33,6 +33,14 @@ static void add_cost(struct capture *c, const char *key, int64_t bytes)
     slot->cost += COMMIT_COST + (uint64_t)bytes;
 }
 
+/* The doctor must not offer to exclude a file that the program needs after a crash. */
+static bool is_flushed(struct capture *c, const struct stat *st)
+{
+    const struct file_use *use = file_uses_find(&c->uses, st->st_dev, st->st_ino);
+
+    return use != NULL && use->was_flushed;
+}
+
 /* It frees the entry. */
 static void record(struct sync *s, struct capture *c, const struct location *at, const struct file_record *known,
     struct file_entry e, int64_t fingerprint)
@@ -51,7 +59,7 @@ static void record(struct sync *s, struct capture *c, const struct location *at,
     } else if (has_changed) {
         sql_run(&s->manifest, "UPDATE record SET is_dirty = 1, is_gone = 1 WHERE path = ?", "k", at->key);
     }
-    if (has_changed && S_ISREG(known->entry.mode) && S_ISREG(e.mode)) {
+    if (has_changed && S_ISREG(known->entry.mode) && S_ISREG(e.mode) && !is_flushed(c, &at->st)) {
         add_cost(c, at->key, e.size);
     }
     if (fingerprint == FINGERPRINT_UNVERIFIED) {
@@ -294,6 +302,21 @@ void capture_mark_file(struct sync *s, struct capture *c, const char *path, dev_
 
 /* ---- any path ---- */
 
+/* It then counts as missing. */
+static void leave_out_if_dusts(struct sync *s, struct location *at)
+{
+    char path[FULL_PATH_SIZE];
+
+    if (at->st.st_mode == 0) {
+        skipped_forget(s, at->key);
+    } else if (paths_is_dusts(s, at->key)) {
+        if (paths_has_reserved_name(at)) {
+            skipped_note(s, at->key, SKIP_RESERVED, paths_full(s, at->key, path));
+        }
+        at->st.st_mode = 0;
+    }
+}
+
 /* Returns whether it is a directory that the manifest did not have. */
 static bool capture_at(struct sync *s, struct capture *c, struct location *at, uint32_t mask)
 {
@@ -309,9 +332,7 @@ static bool capture_at(struct sync *s, struct capture *c, struct location *at, u
     if ((mask & SHORT_LIFE) == SHORT_LIFE) {
         c->may_have_missed = true;
     }
-    if (at->st.st_mode != 0 && paths_is_dusts(s, at->key)) {
-        at->st.st_mode = 0;
-    }
+    leave_out_if_dusts(s, at);
     if (is_changed_itself && S_ISREG(known.entry.mode) && !is_same) {
         mark_other_names(s, c, at->key, known.inode, for_other_names);
     }

@@ -215,25 +215,31 @@ static bool has_part(const char *key, const char *part)
     return false;
 }
 
+static bool is_at_top(const char *key, const char *name)
+{
+    return strlen(key) > ROOT_KEY_LENGTH && path_below(name, key + ROOT_KEY_LENGTH + 1) != NULL;
+}
+
+/* They are at the top of a directory, or beside the databases (set_aside.h). */
+static bool is_set_aside(const struct sync *s, const char *key)
+{
+    char path[FULL_PATH_SIZE], own[KEY_SIZE];
+
+    if (!has_part(key, SET_ASIDE_NAME)) {
+        return false;
+    }
+    snprintf(path, sizeof path, "%s/" SET_ASIDE_NAME, s->settings->base);
+    return is_at_top(key, SET_ASIDE_NAME) || (paths_key_of(s, path, own) && path_below(own, key) != NULL);
+}
+
 bool paths_is_excluded(const struct sync *s, const char *key)
 {
     const char *own = s->settings->exclusions, *holders = s->stored.exclusions;
 
-    if (has_part(key, SET_ASIDE_NAME) || has_part(key, FOLDER_CLAIM) || has_part(key, LOST_AND_FOUND)) {
+    if (is_set_aside(s, key) || has_part(key, FOLDER_CLAIM) || is_at_top(key, LOST_AND_FOUND)) {
         return true;
     }
     return matches_any(own, key) || (strcmp(own, holders) != 0 && matches_any(holders, key));
-}
-
-bool paths_has_reserved_name(const char *key)
-{
-    const char *name = patterns_file_name(key);
-    bool is_at_top = name == key + ROOT_KEY_LENGTH + 1;
-
-    if (strcmp(name, PARTIAL_NAME) == 0) {
-        return true;
-    }
-    return !is_at_top && (strcmp(name, SET_ASIDE_NAME) == 0 || strcmp(name, LOST_AND_FOUND) == 0);
 }
 
 static bool is_wanted(const char *patterns, const char *path)
@@ -296,7 +302,17 @@ bool paths_is_dusts(struct sync *s, const char *key)
             *dash = '-';
         }
     }
-    return has_part(key, PARTIAL_NAME) || is_database(s->settings, path, false);
+    return has_part(key, PARTIAL_NAME) || has_part(key, SET_ASIDE_NAME) || is_database(s->settings, path, false);
+}
+
+bool paths_has_reserved_name(const struct location *at)
+{
+    const char *name = patterns_file_name(at->key);
+
+    if (strcmp(name, PARTIAL_NAME) == 0 || strcmp(name, SET_ASIDE_NAME) == 0) {
+        return true;
+    }
+    return !S_ISDIR(at->st.st_mode) && fnmatch("*" DATA_SUFFIX, name, 0) == 0;
 }
 
 static enum tree_step find_dusts(void *s, const char *path, enum tree_kind kind)
@@ -311,7 +327,7 @@ bool paths_holds_dusts(struct sync *s, const char *key)
 {
     char path[FULL_PATH_SIZE];
 
-    if (paths_is_dusts(s, key) || has_part(key, FOLDER_CLAIM) || has_part(key, SET_ASIDE_NAME)) {
+    if (paths_is_dusts(s, key) || has_part(key, FOLDER_CLAIM)) {
         return true;
     }
     return tree_walk(paths_full(s, key, path), DEPTH_MAX, find_dusts, s);

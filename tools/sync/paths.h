@@ -41,14 +41,14 @@ bool paths_fail(struct sync *s, const char *action, const char *key);
 /* Is it excluded, here or by the holder? It makes no system call. */
 bool paths_is_excluded(const struct sync *s, const char *key);
 
-/* Has it a name that is never replicated, although it is the program's own? */
-bool paths_has_reserved_name(const char *key);
-
 /* Is it a database that dust replicates or is about to import, or one of dust's own files? */
 bool paths_is_dusts(struct sync *s, const char *key);
 
 /* The same, or is it a directory with one of those somewhere below it? */
 bool paths_holds_dusts(struct sync *s, const char *key);
+
+/* For a path that paths_is_dusts: is it the program's all the same, and only named like one of dust's? */
+bool paths_has_reserved_name(const struct location *at);
 
 /* False: a directory on the way is missing, or there is a failure. Otherwise the caller closes `parent`. */
 bool paths_locate(struct sync *s, const char *key, struct location *out);

@@ -192,7 +192,7 @@ static int32_t first_answer(struct sync *s, const struct flush_request *r)
     if (!paths_is_excluded(s, key)) {
         return UNANSWERED;
     }
-    if (S_ISREG(r->mode)) {
+    if (S_ISREG(r->mode) && strstr(key, DATA_SUFFIX) == NULL) { /* dust leaves its own names out without being asked */
         skipped_note(s, key, SKIP_FLUSHED_EXCLUSION, r->path);
     }
     return 0;

@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "tools/files/names.h"
-#include "tools/sync/skipped.h"
 #include "vfs/util/bug.h"
 
 #define NAME_EVENTS (IN_CREATE | IN_DELETE | IN_MOVE)
@@ -191,17 +190,6 @@ static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
     return c->is_database;
 }
 
-static void note_reserved_name(struct sync *s, const char *key, uint32_t mask)
-{
-    char path[FULL_PATH_SIZE];
-
-    if ((mask & (IN_CREATE | IN_MOVED_TO)) != 0) {
-        skipped_note(s, key, SKIP_RESERVED, paths_full(s, key, path));
-    } else if ((mask & (IN_DELETE | IN_MOVED_FROM)) != 0) {
-        skipped_forget(s, key);
-    }
-}
-
 /* A file that arrives under a name has to be read, unless it is known to have been renamed and nothing else. */
 static uint32_t follow_rename(struct watcher *w, struct change *c, const struct inotify_event *event)
 {
@@ -226,9 +214,6 @@ static void take_named_event(struct sync *s, struct watcher *w, const char *key,
     struct change *c = paths_is_excluded(s, key) ? NULL : change_of(s, w, key);
     bool names_directory = (event->mask & IN_ISDIR) != 0 && (event->mask & NAME_EVENTS) != 0;
 
-    if (paths_has_reserved_name(key)) {
-        note_reserved_name(s, key, event->mask);
-    }
     if (c == NULL || is_checkpoints(s, c, event->mask)) {
         return;
     }
