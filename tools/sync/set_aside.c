@@ -122,9 +122,8 @@ static bool move_aside(struct sync *s, const struct location *at, time_t time_s,
 /* A file that cannot be moved is tried again and again, and must not leave empty directories each time. */
 static void remove_empty_parents(char *path)
 {
-    for (char *slash = strrchr(path, '/'); slash != NULL && strstr(path, "/" SET_ASIDE_NAME "/") != NULL;
-         slash = strrchr(path, '/')) {
-        *slash = '\0';
+    while (strstr(path, "/" SET_ASIDE_NAME "/") != NULL) {
+        *strrchr(path, '/') = '\0';
         rmdir(path);
     }
 }

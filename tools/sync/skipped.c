@@ -185,13 +185,14 @@ static void log_path(enum skip_kind kind, const char *reason, int64_t token)
 void skipped_publish(struct sync *s, int64_t token)
 {
     unsigned n_new = 0;
+    sqlite3_stmt *row;
 
     if (!s->skipped_may_differ) {
         return;
     }
     withdraw_old_rows(s, token);
-    for (sqlite3_stmt *row = sql_query(&s->manifest, "SELECT * FROM " PUBLISHED, ""); row != NULL;
-         row = sql_next(&s->manifest, row)) {
+    row = sql_query(&s->manifest, "SELECT * FROM " PUBLISHED, "");
+    for (; row != NULL; row = sql_next(&s->manifest, row)) {
         int64_t kind = sqlite3_column_int64(row, 1);
 
         sql_run(&s->store, "INSERT OR IGNORE INTO skipped VALUES(?, ?, ?, ?, ?, ?)", "iikiit", s->member, token,
