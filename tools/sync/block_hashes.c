@@ -77,6 +77,16 @@ bool block_hashes_get(struct sync *s, uint64_t inode, uint8_t hash[HASH_BYTES])
     return is_known;
 }
 
+const uint8_t *block_hashes_of_zeros(struct sync *s)
+{
+    static uint8_t zeros[BLOCK_BYTES]; /* it is never written */
+
+    if (sodium_is_zero(s->zeros_hash, HASH_BYTES)) {
+        chunk_hash(s->zeros_hash, zeros, sizeof zeros);
+    }
+    return s->zeros_hash;
+}
+
 void block_hashes_free(struct sync *s)
 {
     free(s->block_hashes);

@@ -10,6 +10,9 @@
 /* Sets `hash` to the hash of the whole block in s->block. Returns whether it was remembered. */
 bool block_hashes_get(struct sync *s, uint64_t inode, uint8_t hash[HASH_BYTES]);
 
+/* The hash of a block of zeros. */
+const uint8_t *block_hashes_of_zeros(struct sync *s);
+
 void block_hashes_free(struct sync *s);
 
 /* Strangers upload files, so nobody may be able to make two with the same hash. */

@@ -32,10 +32,11 @@ struct sync_directory {
     char name[PATH_MAX], path[PATH_MAX], key[ROOT_KEY_LENGTH + 1];
     int fd;
     struct stat st;
-    bool is_given;   /* by --files. Otherwise it was, at an earlier start */
-    bool is_seeded;  /* the store has its content */
-    bool is_known;   /* the manifest describes it */
-    bool is_offered; /* it had files when this member made its offer */
+    bool is_given;    /* by --files. Otherwise it was, at an earlier start */
+    bool is_seeded;   /* the store has its content */
+    bool is_known;    /* the manifest describes it */
+    bool is_doubtful; /* it does, but all files in it were replaced (same_disk.h) */
+    bool is_offered;  /* it had files when this member made its offer */
 };
 
 /* The store's table `state` (store.c). */
@@ -74,7 +75,8 @@ struct sync {
     struct err error;
     bool has_skipped, skipped_may_differ; /* skipped.h; the latter: from the store's copy */
     struct block_hashes *block_hashes;
-    uint64_t reread_bytes; /* that block_hashes.h has recognised */
+    uint8_t zeros_hash[HASH_BYTES]; /* see block_hashes.h; all zeros until it is needed */
+    uint64_t reread_bytes;          /* that block_hashes.h has recognised */
     struct sync_progress progress;
 
     void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */

@@ -144,6 +144,37 @@ static bool report_progress(struct sync *s, const struct location *at, int64_t d
     return sync_ok(s);
 }
 
+/* Returns where the hole at this offset ends. LMDB's file may be a hole of many gigabytes with little data. Any other file is not
+ * asked, because some file systems have reported fresh data as a hole. */
+static int64_t end_of_hole(const struct stat *st, int fd, int64_t offset)
+{
+    bool is_mostly_holes = st->st_size >= LARGE_FILE_BYTES && st->st_blocks * S_BLKSIZE < st->st_size / 2;
+    off_t data = is_mostly_holes ? lseek(fd, offset, SEEK_DATA) : offset;
+
+    if (data < 0) {
+        return errno == ENXIO ? st->st_size : offset;
+    }
+    return data;
+}
+
+/* Continues the entry with the whole blocks of a hole, up to `end`. */
+static void append_zeros(struct sync *s, int64_t end, chunk_fn take, struct file_entry *e)
+{
+    const uint8_t *hash;
+
+    if (end - e->size < BLOCK_BYTES) {
+        return;
+    }
+    hash = block_hashes_of_zeros(s);
+    memset(s->block, 0, BLOCK_BYTES);
+    if (take != NULL) {
+        take(s, hash, s->block, BLOCK_BYTES);
+    }
+    for (; end - e->size >= BLOCK_BYTES; e->size += BLOCK_BYTES) {
+        append(s, e, hash, HASH_BYTES);
+    }
+}
+
 void file_entry_read_on(
     struct sync *s, const struct location *at, int fd, int64_t limit, chunk_fn take, struct file_entry *e)
 {
@@ -152,6 +183,9 @@ void file_entry_read_on(
 
     assert(e->size % BLOCK_BYTES == 0);
     while (n == BLOCK_BYTES && e->size < limit && report_progress(s, at, e->size)) {
+        int64_t hole_end = end_of_hole(&at->st, fd, e->size);
+
+        append_zeros(s, hole_end < limit ? hole_end : limit, take, e);
         n = read_block(s, at->key, fd, e->size, limit);
         for (size_t start = 0, length; start < n && sync_ok(s); start += length) {
             length = chunk_length((int64_t)(n - start));

@@ -120,6 +120,18 @@ static void a_change_of_status_or_name_reads_nothing(void **state)
     assert_true(machine_test(STANDBY, "test $(stat -c %a-%y big | cut -c-8) = 600-2001"));
 }
 
+static void holes_are_neither_read_nor_written(void **state)
+{
+    (void)state;
+    begin("echo header > map; truncate -s 50000001 map", UINT32_MAX);
+    machine_follow(STANDBY);
+    assert_true(change("echo middle | dd of=map bs=1 seek=20000000 conv=notrunc status=none") < BIG_BYTES);
+    assert_true(machines_are_equal(HOLDER, STANDBY));
+    change("truncate -s 1000 map; truncate -s 60M map");
+    assert_true(machines_are_equal(HOLDER, STANDBY));
+    machine_shell(STANDBY, "test $(du -k map | cut -f1) -lt 3000");
+}
+
 static void a_write_before_a_rename_is_read_although_its_time_is_kept(void **state)
 {
     (void)state;
@@ -224,6 +236,7 @@ int main(void)
         SYNC_TEST(a_stored_or_flushed_file_is_waited_for_at_any_size),
         SYNC_TEST(a_write_into_a_growing_file_is_stored),
         SYNC_TEST(a_change_of_status_or_name_reads_nothing),
+        SYNC_TEST(holes_are_neither_read_nor_written),
         SYNC_TEST(a_write_before_a_rename_is_read_although_its_time_is_kept),
         SYNC_TEST(an_unseen_edit_in_a_log_is_found_later_and_named),
         SYNC_TEST(an_open_for_other_writes_ends_the_trust_in_a_log),
