@@ -278,6 +278,16 @@ def test_an_emptied_directory_is_a_new_disk(box):
     assert (holder.data / "up/secret").read_text() == "real\n" and holder.set_aside() == {"secret": "default\n"}
 
 
+def test_both_versions_are_kept_if_every_file_was_replaced(box):
+    machines = SyncSite(box, 1)
+    holder = machines.start("--files", "data/up")
+    holder.shell("echo real > up/secret; echo 1 > up/f")
+    holder.stop()
+    subprocess.run("sed -i s/real/new/ up/*", shell=True, cwd=holder.data, check=True)
+    machines.start("--files", "data/up")
+    assert (holder.data / "up/secret").read_text() == "new\n" and holder.set_aside() == {"secret": "real\n"}
+
+
 @pytest.mark.skipif(is_static(), reason="the last release is built with the system's libraries")
 def test_the_last_release_is_upgraded_one_member_at_a_time_under_uploads(box):
     """Its `*` also matched slashes, so only its holder has up/report.log."""

@@ -140,3 +140,18 @@ void follow_scan(struct sync *s, const struct sync_directory *d, struct follow *
         follow_all(s, d, f);
     }
 }
+
+static void save_stored(struct sync *s, const char *key, void *f)
+{
+    struct file_entry stored = sync_store_get(s, key);
+
+    if (S_ISREG(stored.mode)) {
+        write_out_copy_aside(s, &((struct follow *)f)->out, key, &stored);
+    }
+    file_entry_clear(&stored);
+}
+
+void follow_save_stored(struct sync *s, const struct sync_directory *d, struct follow *f)
+{
+    manifest_visit_below(s, d->key, save_stored, f);
+}

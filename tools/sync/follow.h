@@ -24,4 +24,7 @@ void follow_all(struct sync *s, const struct sync_directory *d, struct follow *f
 /* After one of those: finds what has been changed on this machine, and undoes that, unless it is to be kept. */
 void follow_scan(struct sync *s, const struct sync_directory *d, struct follow *f);
 
+/* Sets aside the stored files that the directory's own are about to replace. */
+void follow_save_stored(struct sync *s, const struct sync_directory *d, struct follow *f);
+
 #endif

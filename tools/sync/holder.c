@@ -52,6 +52,9 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
     if (!d->is_seeded && d->is_offered) {
         log_notice("storing the files in %s before the program starts", d->path);
     }
+    if (d->is_doubtful && f.out.keeps_local) {
+        follow_save_stored(s, d, &f);
+    }
     if (compares_all || !d->is_seeded || !d->is_known) {
         follow_all(s, d, &f);
     } else {

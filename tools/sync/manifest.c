@@ -94,6 +94,7 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
 {
     int64_t inode = sql_run(&s->manifest, "SELECT inode FROM directory WHERE name = ?", "t", name);
     char path[PATH_MAX], unresolved[FULL_PATH_SIZE], key[ROOT_KEY_LENGTH + 1];
+    enum disk disk = DISK_NEW;
     struct sync_directory *d;
     struct stat st;
     bool is_known;
@@ -103,7 +104,10 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
     if (paths_directory_of(s, key) != NULL) {
         return;
     }
-    is_known = stat(path, &st) == 0 && (int64_t)st.st_ino == inode && same_disk_check(s, name, path);
+    if (stat(path, &st) == 0 && (int64_t)st.st_ino == inode) {
+        disk = same_disk_check(s, name, path);
+    }
+    is_known = disk != DISK_NEW;
     if (!is_given && !is_known) {
         return;
     }
@@ -118,6 +122,7 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
     if (d != NULL) {
         d->is_given = is_given;
         d->is_known = is_known;
+        d->is_doubtful = disk == DISK_DOUBTFUL;
     }
     if (!is_known) {
         sql_run(&s->manifest, "DELETE FROM record WHERE path = ?1 OR " BELOW_KEY, "k", key);

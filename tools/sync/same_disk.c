@@ -38,7 +38,7 @@ static enum fate fate_of(const char *path, int64_t inode, int64_t recorded_ctime
 }
 
 /* The directory may have been emptied in place. An editor replaces files too, but loses none. */
-static bool has_old_content(struct sync *s, const char *name, const char *directory)
+static enum disk judge_content(struct sync *s, const char *name, const char *directory)
 {
     char key[ROOT_KEY_LENGTH + 1], path[2 * PATH_MAX];
     bool lacks_any = false;
@@ -53,22 +53,22 @@ static bool has_old_content(struct sync *s, const char *name, const char *direct
         fate = fate_of(path, sqlite3_column_int64(row, 1), sqlite3_column_int64(row, 2));
         if (fate == FATE_SAME) {
             sqlite3_reset(row);
-            return true;
+            return DISK_SAME;
         }
         lacks_any = lacks_any || fate == FATE_MISSING;
     }
-    return !lacks_any;
+    return lacks_any ? DISK_NEW : DISK_DOUBTFUL;
 }
 
-bool same_disk_check(struct sync *s, const char *name, const char *path)
+enum disk same_disk_check(struct sync *s, const char *name, const char *path)
 {
     int64_t remembered_ns = sql_run(&s->manifest, "SELECT time FROM birth WHERE name = ?", "t", name);
     bool is_seeded = sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", name);
     int64_t birth_ns = birth_of(path);
 
     if (remembered_ns != 0 && birth_ns != 0 && birth_ns != remembered_ns) {
-        return false;
+        return DISK_NEW;
     }
     /* While the directory is not replicated, the program may replace all that is in it. */
-    return !is_seeded || has_old_content(s, name, path);
+    return is_seeded ? judge_content(s, name, path) : DISK_SAME;
 }

@@ -7,8 +7,14 @@
 
 #include "tools/sync/context.h"
 
+enum disk {
+    DISK_NEW,
+    DISK_DOUBTFUL, /* every file was replaced, by an editor or by an installer. Both versions are to be kept */
+    DISK_SAME,
+};
+
 /* The manifest has the inode number of the directory `name`, which is at `path`. */
-bool same_disk_check(struct sync *s, const char *name, const char *path);
+enum disk same_disk_check(struct sync *s, const char *name, const char *path);
 
 /* Remembers when the directory was created, if its file system knows. */
 void same_disk_remember(struct sync *s, const char *name, const char *path);

@@ -65,7 +65,7 @@ static int copy_regular(struct sync *s, const struct location *at, int directory
     if (from < 0) {
         return errno;
     }
-    to = openat(directory, at->name, O_WRONLY | O_CREAT | O_EXCL | OPEN_FLAGS, S_IRUSR | S_IWUSR);
+    to = openat(directory, patterns_file_name(at->key), O_WRONLY | O_CREAT | O_EXCL | OPEN_FLAGS, S_IRUSR | S_IWUSR);
     error = to >= 0 ? copy_bytes(s, from, to) : errno;
     if (to >= 0) {
         futimens(to, (struct timespec[]){at->st.st_atim, at->st.st_mtim});
@@ -84,13 +84,13 @@ static int move_by_copy(struct sync *s, const struct location *at, int directory
     if (S_ISREG(at->st.st_mode)) {
         error = copy_regular(s, at, directory);
     } else if (readlinkat(at->parent, at->name, target, sizeof target - 1) > 0) {
-        error = symlinkat(target, directory, at->name) == 0 ? 0 : errno;
+        error = symlinkat(target, directory, patterns_file_name(at->key)) == 0 ? 0 : errno;
     }
     if (error == 0 && (fsync(directory) != 0 || unlinkat(at->parent, at->name, 0) != 0)) {
         error = errno;
     }
     if (error != 0) {
-        unlinkat(directory, at->name, 0);
+        unlinkat(directory, patterns_file_name(at->key), 0);
     }
     return error;
 }
@@ -101,6 +101,7 @@ static bool move_aside(struct sync *s, const struct location *at, time_t time_s,
     const struct sync_directory *d = paths_directory_of(s, at->key);
     size_t start = strlen(set_aside_path(s, d, to));
     size_t n = start + strftime(to + start, NAME_MAX, "/%Y-%m-%dT%H-%M-%SZ/", gmtime_r(&time_s, &(struct tm){0}));
+    const char *name = patterns_file_name(at->key);
     int parent, error = EEXIST;
 
     snprintf(to + n, FULL_PATH_SIZE - n, "%s%s", patterns_file_name(d->path), at->key + ROOT_KEY_LENGTH);
@@ -108,8 +109,8 @@ static bool move_aside(struct sync *s, const struct location *at, time_t time_s,
     if (parent < 0) {
         return false;
     }
-    if (fstatat(parent, at->name, &(struct stat){0}, AT_SYMLINK_NOFOLLOW) != 0) {
-        error = renameat(at->parent, at->name, parent, at->name) == 0 ? 0 : errno;
+    if (fstatat(parent, name, &(struct stat){0}, AT_SYMLINK_NOFOLLOW) != 0) {
+        error = renameat(at->parent, at->name, parent, name) == 0 ? 0 : errno;
     }
     if (error == EXDEV) {
         error = move_by_copy(s, at, parent);
@@ -144,7 +145,14 @@ void set_aside(struct sync *s, struct set_aside *pass, struct location *at)
         pass->time_s++;
     }
     at->st.st_mode = 0;
-    if (++pass->n <= LOGGED_MAX) {
+    if (++pass->n > LOGGED_MAX) {
+        return;
+    }
+    if (strcmp(at->name, PARTIAL_NAME) == 0) {
+        log_warning("%s was replaced while the program was stopped, as were all files in its directory of --files. The "
+                    "stored one was set aside as %s",
+            paths_full(s, at->key, from), to);
+    } else {
         log_warning("%s is not as the cluster has it, so it was set aside as %s%s", paths_full(s, at->key, from), to,
             pass->n == LOGGED_MAX ? ". More files may follow" : "");
     }

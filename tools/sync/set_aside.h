@@ -16,7 +16,7 @@ struct set_aside {
     unsigned n;
 };
 
-/* It clears at->st.st_mode, or fails. */
+/* The file keeps the name in its key, even if it has PARTIAL_NAME now. This clears at->st.st_mode, or fails. */
 void set_aside(struct sync *s, struct set_aside *pass, struct location *at);
 
 /* Where the files of this directory are set aside: beside the databases, or in it if that is another file system. */

@@ -63,6 +63,8 @@ static void write_chunks(
         bool is_there = i < n_shared && i < file_entry_n_chunks(present) &&
                         memcmp(hash, present->content + i * HASH_BYTES, HASH_BYTES) == 0;
 
+        /* Beyond the old end, a block of zeros stays a hole. */
+        is_there = is_there || (offset >= present->size && memcmp(hash, block_hashes_of_zeros(s), HASH_BYTES) == 0);
         if (!is_there && sync_store_read_chunk(s, hash, n) && !fd_write_all(fd, s->block, n, offset)) {
             paths_fail(s, "write", key);
         }
@@ -71,7 +73,7 @@ static void write_chunks(
             sync_file_range(fd, 0, offset, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
         }
     }
-    if (sync_ok(s) && ((present->size > offset && ftruncate(fd, offset) != 0) || !set_status(fd, wanted))) {
+    if (sync_ok(s) && ((present->size != offset && ftruncate(fd, offset) != 0) || !set_status(fd, wanted))) {
         paths_fail(s, "write", key);
     }
     close(fd);
@@ -425,4 +427,28 @@ void write_out_entry(struct sync *s, struct write_out *w, const char *key, const
         manifest_delete(s, key);
     }
     skip_if_path_failed(s, &at, wanted->mode != 0);
+}
+
+void write_out_copy_aside(struct sync *s, struct write_out *w, const char *key, const struct file_entry *stored)
+{
+    struct file_entry present;
+    struct location at;
+
+    if (!paths_locate(s, key, &at)) {
+        skipped_catch(s, key, SKIP_UNREADABLE);
+        return;
+    }
+    present = recognise(s, &at, stored);
+    if (present.mode == 0) {
+        unlinkat(at.parent, PARTIAL_NAME, 0);
+        write_partial(s, &at, stored);
+        at.name = PARTIAL_NAME;
+        if (paths_look(s, &at)) {
+            set_aside(s, &w->set_aside, &at);
+        }
+        unlinkat(at.parent, PARTIAL_NAME, 0);
+    }
+    file_entry_clear(&present);
+    close(at.parent);
+    skipped_catch(s, key, SKIP_LEFT);
 }

@@ -25,4 +25,7 @@ struct write_out {
 
 void write_out_entry(struct sync *s, struct write_out *w, const char *key, const struct file_entry *wanted);
 
+/* Writes the stored file out and sets it aside, unless the one at its path has that content. */
+void write_out_copy_aside(struct sync *s, struct write_out *w, const char *key, const struct file_entry *stored);
+
 #endif
