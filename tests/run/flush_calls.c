@@ -40,6 +40,9 @@ static bool write_synchronously(int fd)
 {
     struct iovec parts[] = {{"e", 1}, {"w", 1}};
 
+    if (fd < 0) {
+        return false;
+    }
     if (is("pwrite")) {
         return pwrite(fd, "new", LENGTH, 0) == LENGTH;
     }
@@ -51,7 +54,7 @@ static bool copy_synchronously(int fd)
     int source = open(".", O_TMPFILE | O_RDWR, S_IRUSR | S_IWUSR);
     off_t offset = 0;
 
-    if (write(source, "new", LENGTH) != LENGTH) {
+    if (source < 0 || write(source, "new", LENGTH) != LENGTH) {
         return false;
     }
     if (is("sendfile")) {
@@ -66,6 +69,9 @@ static bool change(const char *path)
     bool is_synchronous = is("write") || is("pwrite") || is("append") || is("dup") || is_copy;
     int fd = open(path, O_RDWR | (is_synchronous ? O_DSYNC : 0) | (is("append") ? O_APPEND : 0));
 
+    if (fd < 0) {
+        return false;
+    }
     if (is("msync") || is("mapped") || is("sync")) {
         return flush_mapping(fd);
     }

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import wait_until
+from cluster import SLOW, wait_until
 from sync_machines import FILES, FLUSH, WAYS, SyncSite, slow_watcher
 from sync_program import chunk_hashes
 from test_sync import bytes_read
@@ -96,7 +96,7 @@ def test_the_flush_of_a_file_over_the_limit_waits_alone(box, way):
     flush = holder.second_program(*way).start("py", conn="main", code=FLUSH.replace("\n    ", "\n"), arg="data/video")
     holder.commit()
     assert not flush.done()
-    flush.result(120)
+    flush.result(120 * SLOW)
     assert holder.stored() == {"video": 5000000}
 
 

@@ -12,7 +12,7 @@
 #include "vfs/util/clock.h"
 
 #define LOOK_AGAIN_MS 1000U
-#define LOOK_SHARE 20U /* the rest after a look is so many times as long as the look */
+#define LOOK_SHARE 5U /* the rest after a look is so many times as long as the look */
 #define PROC_NAME_SIZE (NAME_MAX + 32)
 #define FLAGS_FIELD "flags:"
 #define OCTAL 8
@@ -52,12 +52,13 @@ void file_uses_note(struct file_uses *all, const struct flush_request *r)
         f->was_flushed = true;
         f->flushed_size = r->size;
     } else if (r->kind == FLUSH_OPEN_APPEND) {
+        f->next_look_ms = f->has_appender ? f->next_look_ms : 0;
         f->has_appender = true;
     } else {
         f->is_only_appended_to = false;
         f->was_finished = true;
         f->was_opened_write_only = r->kind == FLUSH_OPEN_WRITE_ONLY;
-        f->next_look_ms = clock_ms() + LOOK_AGAIN_MS; /* the open comes after its notice, so a look now could miss it */
+        f->opened_ms = clock_ms();
     }
 }
 
@@ -188,7 +189,8 @@ void file_uses_before_reading(struct file_uses *all, const struct stat *st, bool
         return;
     }
     f = find_or_add(all, st->st_dev, st->st_ino);
-    if (f->is_only_appended_to || began_ms < f->next_look_ms) {
+    /* An open comes after its notice, so a look just after that could miss it. */
+    if (f->is_only_appended_to || began_ms < f->next_look_ms || began_ms < f->opened_ms + LOOK_AGAIN_MS) {
         return;
     }
     count = (struct writer_count){.file = f};

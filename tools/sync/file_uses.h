@@ -19,6 +19,7 @@
 struct file_use {
     uint64_t device, inode;
     uint64_t used_ms, next_look_ms;
+    uint64_t opened_ms; /* at the last notice of another open than for appending */
     bool has_appender, is_only_appended_to;
     bool was_opened_write_only; /* so its next close cannot end a mapping */
     unsigned n_growths;         /* readings in a row that found only new bytes at its end */

@@ -265,26 +265,31 @@ static void clear_deleted_directory(struct sync *s, struct write_out *w, const s
     }
 }
 
-static bool unlink_present(const struct location *at)
+/* Returns 0 or an errno value. */
+static int unlink_present(const struct location *at)
 {
-    return unlinkat(at->parent, at->name, S_ISDIR(at->st.st_mode) ? AT_REMOVEDIR : 0) == 0 || errno == ENOENT;
+    if (unlinkat(at->parent, at->name, S_ISDIR(at->st.st_mode) ? AT_REMOVEDIR : 0) == 0 || errno == ENOENT) {
+        return 0;
+    }
+    return errno;
 }
 
 static void remove_present(struct sync *s, struct write_out *w, struct location *at)
 {
-    bool is_removed;
+    int error = unlink_present(at);
 
-    if (S_ISDIR(at->st.st_mode) && !unlink_present(at)) {
+    if (error != 0 && S_ISDIR(at->st.st_mode)) {
         paths_walk(s, at, remove_child, w);
+        error = unlink_present(at);
     }
-    is_removed = sync_ok(s) && unlink_present(at);
-    if (sync_ok(s) && !is_removed && errno == ENOTEMPTY) {
+    if (error == ENOTEMPTY && sync_ok(s)) {
         clear_deleted_directory(s, w, at);
-        is_removed = unlink_present(at);
+        error = unlink_present(at);
     }
-    if (is_removed) {
+    if (error == 0) {
         at->st.st_mode = 0;
-    } else if (errno != ENOTEMPTY) {
+    } else if (error != ENOTEMPTY) {
+        errno = error;
         paths_fail(s, "delete", at->key);
     }
 }

@@ -174,7 +174,8 @@ static void a_flushed_mapping_is_stored_under_every_name(void **state)
     begin("echo old > f; ln f twin", UINT32_MAX);
     fd = open("0/data/f", O_RDWR | O_CLOEXEC);
     bytes = mmap(NULL, 1, PROT_WRITE, MAP_SHARED, fd, 0);
-    assert_true(bytes != MAP_FAILED && fstat(fd, &st) == 0);
+    assert_true(bytes != MAP_FAILED);
+    assert_int_equal(stat("0/data/f", &st), 0);
     bytes[0] = 'n';
     machine_shell(HOLDER, "mv f renamed");
     capture_mark_file(&HOLDER->sync, &HOLDER->cut.capture, "/elsewhere", st.st_dev, st.st_ino);
