@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 import old_release
-from cluster import DUST, ROOT, SLOW, Late, Process, free_port, wait_until
+from cluster import DUST, PYTHON, ROOT, SLOW, Late, Process, free_port, wait_until
 from pairs import scaled_pairs
 from process_tree import kill_tree
 from programs import said
@@ -534,6 +534,42 @@ def never_stored(site):
     (m.folder / "uploads/huge").unlink()
     m.run(FILES)
     return Remedy(m)
+
+
+@row("files_skipped")
+def too_deep(site):
+    m, = site.start_programs(FILES).holder_first()
+    m.type("mkdir -p uploads/" + "d/" * 110)
+    return Remedy(m, says="is too deep", before=lambda: m.type("mv uploads/d elsewhere"))
+
+
+@row("files_excluded")
+def flushed_but_excluded(site):
+    m, = site
+    (m.folder / "work").write_text("echo 1 > uploads/3.log; sync uploads/3.log")
+    site.start_programs(FILES + " --files-exclude 3.log")
+    return Remedy(m, after=lambda: m.rerun(FILES))
+
+
+@row("files_unflushed")
+def mapped_without_msync(site):
+    m, = site
+    (m.folder / "map.py").write_text("""import mmap, os, signal, sys
+file = open("uploads/index", "w+b", 0)
+file.write(b"old")
+os.fsync(os.open("uploads", os.O_RDONLY))
+mapping = mmap.mmap(file.fileno(), 0)
+mapping[:] = b"new"
+if sys.argv[1:]:
+    mapping.flush()
+signal.pause()""")
+    (m.folder / "work").write_text(f"{PYTHON} map.py &")
+    site.start_programs(FILES)
+
+    def let_it_flush():
+        (m.folder / "work").write_text(f"{PYTHON} map.py flush &")
+        m.rerun(FILES)
+    return Remedy(m, after=let_it_flush)
 
 
 @row("files_busy")

@@ -467,11 +467,15 @@ def test_a_log_is_not_read_whole_for_each_commit(box, way, line):
     holder.shell("head -c 16000000 /dev/zero > log")
     fd = holder.run.py("import os; result = os.open('data/log', os.O_RDWR | os.O_APPEND)")
     holder.commit()
-    before = bytes_read(holder)
-    for _ in range(30):
-        holder.run.py("import os; " + line, fd)
-        holder.commit()
-    assert bytes_read(holder) - before < 15 * 16_000_000
+
+    def read_for(n_lines):
+        before = bytes_read(holder)
+        for _ in range(n_lines):
+            holder.run.py("import os; " + line, fd)
+            holder.commit()
+        return bytes_read(holder) - before
+    wait_until("a line costs little", lambda: read_for(1) < 8_000_000, every=0.1)
+    assert read_for(30) < 15 * 16_000_000  # the file is also verified now and then
     assert holder.stored() == {"log": (holder.data / "log").stat().st_size}
 
 
