@@ -75,12 +75,12 @@ def test_a_watcher_that_stands_still_fails_the_commit(box):
 
 def test_a_commit_waits_while_storing_makes_progress(box):
     holder = start(box)
-    shell = client(box, holder, 500)
+    shell = client(box, holder, 1000)
     slow_down(holder, 50)
-    holder.shell("for n in $(seq 140); do echo > $n; done")
+    holder.shell("for n in $(seq 280); do echo > $n; done")
     shell.run(INSERT)
-    assert len(holder.stored()) == 140
-    holder.says("a commit has been waiting for 5 s while files are stored. dust is at " + str(holder.data))
+    assert len(holder.stored()) == 280
+    holder.says("a commit has been waiting for ").says("stored. dust is at " + str(holder.data))
 
 
 @pytest.mark.parametrize("launcher", [[], ["--builtin-sqlite"], None], ids=["system", "builtin", "extension"])

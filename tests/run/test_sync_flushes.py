@@ -91,13 +91,15 @@ def test_a_second_program_waits_on_the_holder_and_goes_on_working_on_a_standby(b
 @WAYS
 def test_the_flush_of_a_file_over_the_limit_waits_alone(box, way):
     holder = start(box, "--files-max", "1K", *way)
+    second = holder.second_program(*way)
+    second.py("pass")
     slow_down(holder, 500)
-    holder.shell("head -c 5000000 /dev/urandom > ../video; mv ../video .")
-    flush = holder.second_program(*way).start("py", conn="main", code=FLUSH.replace("\n    ", "\n"), arg="data/video")
+    holder.shell("head -c 15000000 /dev/urandom > ../video; mv ../video .")
+    flush = second.start("py", conn="main", code=FLUSH.replace("\n    ", "\n"), arg="data/video")
     holder.commit()
     assert not flush.done()
     flush.result(120 * SLOW)
-    assert holder.stored() == {"video": 5000000}
+    assert holder.stored() == {"video": 15000000}
 
 
 @WAYS
