@@ -103,6 +103,11 @@ static inline bool libraft_heard_recently(const struct raft *r, unsigned i)
     return heard != PROGRESS_NEVER && heard >= r->election_timer_start;
 }
 
+static inline void libraft_note_heard(struct raft *r, unsigned i)
+{
+    r->leader_state.progress[i].last_recv = r->io->time(r->io);
+}
+
 /* Letting go of a batch takes constant time here, so loaded entries can stay as they are. */
 static inline void libraft_unbatch(struct raft *r)
 {

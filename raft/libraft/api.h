@@ -6,6 +6,7 @@
  *   libraft_log              the log in memory
  *   libraft_taking_snapshot  whether a snapshot is being taken or installed
  *   libraft_heard_recently   as leader: whether the i-th server has answered since the last check of the quorum
+ *   libraft_note_heard       as leader: count the i-th server as one that has
  *   libraft_unbatch          see inside_unbatch
  *   libraft_move             point an entry of the log at a copy of its data, which the caller keeps alive, and free
  *                            the original; false: out of memory

@@ -42,6 +42,11 @@ static inline bool libraft_heard_recently(const struct raft *r, unsigned i)
     return r->leader_state.progress[i].recent_recv;
 }
 
+static inline void libraft_note_heard(struct raft *r, unsigned i)
+{
+    r->leader_state.progress[i].recent_recv = true;
+}
+
 static inline void libraft_unbatch(struct raft *r)
 {
     struct raft_log *l = &r->log;

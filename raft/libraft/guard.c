@@ -29,7 +29,8 @@
  * then on every count is for an entry of our own. Results are cumulative within a term, so one for each
  * server, that of the highest index, says all that those left out would have said, in whatever order they
  * came. A rejection is not held: it moves next_index and counts for nothing. Losing a held result (out of
- * memory) is like losing a message: the next heartbeat brings another.
+ * memory) is like losing a message: the next heartbeat brings another. For a few election timeouts, a held
+ * result counts when the leader checks that it is in touch with a majority.
  *
  * 3. "What is not on disk has not happened." (+)
  *

@@ -102,6 +102,7 @@ struct guard {
     struct guard_held *held;
     unsigned n_held, held_cap;
     raft_term held_term;
+    raft_time held_since; /* when the first result of that term came */
 
     /* As leader of ends_term: the last index of each of our appends, ascending, those committed left out in
      * time. n_ends <= ends_cap */

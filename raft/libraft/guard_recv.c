@@ -6,6 +6,8 @@
 
 #include "raft/libraft/guard_impl.h"
 
+#define HELD_CONTACT_TIMEOUTS 4U
+
 /* ---- Receiving ----------------------------------------------------------------------------------------- */
 
 static void deliver_claim(struct guard *g, struct raft_message *m, guard_deliver_fn deliver, void *ctx)
@@ -203,6 +205,7 @@ static void hold(struct guard *g, raft_id id, const struct raft_append_entries_r
 
     if (g->held_term != g->r->current_term) {
         g->held_term = g->r->current_term;
+        g->held_since = g->r->io->time(g->r->io);
         g->n_held = 0;
     }
     g->counts.held++;
@@ -316,15 +319,31 @@ static void deliver_result(struct guard *g, struct raft_message *m, guard_delive
     r->last_stored = stored;
 }
 
+/* A result that is held still shows that its sender is in touch. Otherwise a leader whose first write takes longer than
+ * an election timeout would step down, and so would each one after it. The time is limited, since a leader whose disk
+ * hangs has to step down. */
+static void note_contact(struct guard *g, const struct raft_server *from)
+{
+    struct raft *r = g->r;
+    raft_time held_ms = r->io->time(r->io) - g->held_since;
+
+    if (held_ms < (raft_time)HELD_CONTACT_TIMEOUTS * r->election_timeout) {
+        libraft_note_heard(r, (unsigned)(from - r->configuration.servers));
+    }
+}
+
 static void recv_result(struct guard *g, struct raft_message *m, guard_deliver_fn deliver, void *ctx)
 {
     const struct raft_append_entries_result *result = &m->append_entries_result;
     const struct raft *r = g->r;
 
     if (r->state == RAFT_LEADER && result->rejected == 0 && result->term == r->current_term && must_hold(r)) {
+        const struct raft_server *from = inside_server(r, m->server_id);
+
         /* (libraft ignores others; and so the array stays bounded.) */
-        if (inside_server(r, m->server_id) != NULL) {
+        if (from != NULL) {
             hold(g, m->server_id, result);
+            note_contact(g, from);
         }
         return;
     }
