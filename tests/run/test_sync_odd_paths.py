@@ -43,7 +43,8 @@ def test_an_unreadable_file_stops_no_start_commit_or_failover(box):
 
 def test_a_name_like_one_of_dusts_is_replicated_or_named(box):
     holder = SyncSite(box, 1).start(*FILES)
-    holder.shell("mkdir -p ../up/lost+found ../up/.set-aside-dust; touch ../up/lost+found/f ../up/x.db-dust; mv ../up .")
+    holder.shell("mkdir -p ../up/lost+found ../up/.set-aside-dust")
+    holder.shell("touch ../up/lost+found/f ../up/x.db-dust; mv ../up .")
     holder.commit()
     assert holder.stored() == {"up/lost+found/f": 0}
     assert "up/x.db-dust" in finding(holder, "files_skipped", "up/.set-aside-dust")["problem"]
