@@ -65,9 +65,9 @@ bool flush_fallocate_overwrites(int mode);
 /* The kind for fsync() of a descriptor with these flags, in `process`, which is 0 for this one. */
 enum flush_kind flush_kind_of_descriptor(pid_t process, int flags, const struct stat *st);
 
-/* Who asks. `is_wanted` ends a wait by returning false, and may be NULL. */
+/* The sender of a flush request. It stops waiting for the answer if `is_wanted`, which may be NULL, returns false. */
 struct flush_sender {
-    const char *first;
+    const char *first; /* the path of the member's first database */
     bool (*is_wanted)(const void *ctx);
     const void *ctx;
 };

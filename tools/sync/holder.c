@@ -109,7 +109,8 @@ static void drop_excluded(struct sync *s)
     }
 }
 
-/* This member's paths are found anew. Of other holders', only those are kept that the store may lack because of them. */
+/* Removes outdated rows from the table of skipped paths. This member's rows go, because it checks its paths again. An
+ * earlier holder's row stays only for an unreadable path, because the store may lack that file. */
 static void withdraw_skipped(struct sync *s)
 {
     sqlite3_stmt *row;

@@ -136,7 +136,8 @@ void skipped_visit(struct sync *s, const char *top, enum skip_kind kind,
 
 /* ---- the copy in the store ---- */
 
-/* A path that is tried again is forgotten and added anew, which is no news. */
+/* Whether this member's skipped paths differ from those in the store. It compares the lists themselves, because a retry
+ * removes a path and adds it again without changing the list. */
 bool skipped_has_news(struct sync *s, int64_t token)
 {
     sqlite3_stmt *here, *stored;
