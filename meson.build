@@ -175,7 +175,14 @@ dust_retry_lib = shared_library('dust-retry', retry_sources,
   override_options: ['b_sanitize=none'],
   install: true,
 )
-product = [dust_lib, dust_command, dust_run_lib, dust_retry_lib]
+dust_data_lib = shared_library('dust-data', retry_sources, 'tools/run/system_sqlite.c', 'tools/run/version_mark.c',
+  include_directories: root,
+  dependencies: [sqlite3_headers, threads, cc.find_library('dl', required: false)],
+  gnu_symbol_visibility: 'hidden',
+  override_options: ['b_sanitize=none'],
+  install: true,
+)
+product = [dust_lib, dust_command, dust_run_lib, dust_retry_lib, dust_data_lib]
 if http_found
   # The command gives it SQLite's functions.
   dust_http_lib = shared_module('dust-http', http_sources, 'ext/util/leaving.c',

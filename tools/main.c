@@ -21,6 +21,7 @@
 #include "tools/dust/subcommands.h"
 #include "tools/dust/temporary.h"
 #include "tools/files/helper.h"
+#include "tools/run/data_directory.h"
 #include "tools/run/run.h"
 
 #define READING_COMMANDS "status ready doctor members databases log changes backup history diff verify recover"
@@ -28,17 +29,37 @@
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
 static int (*const runs[COMMANDS])(struct request *r) = {
-    [COMMAND_SERVE] = run_serve, [COMMAND_RUN] = run_run, [COMMAND_START] = run_start, [COMMAND_JOIN] = run_join,
-    [COMMAND_STATUS] = run_status, [COMMAND_READY] = run_ready, [COMMAND_MEMBERS] = run_members,
-    [COMMAND_LOG] = run_log, [COMMAND_SQL] = run_sql, [COMMAND_BENCH] = run_bench, [COMMAND_REMOVE] = run_remove,
-    [COMMAND_PROMOTE] = run_promote, [COMMAND_DEMOTE] = run_demote, [COMMAND_TRANSFER] = run_transfer,
-    [COMMAND_LEAVE] = run_leave, [COMMAND_KEY] = run_key, [COMMAND_BACKUP] = run_backup,
-    [COMMAND_ARCHIVE] = run_archive, [COMMAND_HISTORY] = run_history, [COMMAND_VERIFY] = run_verify,
-    [COMMAND_RESTORE] = run_restore, [COMMAND_RECOVER] = run_recover, [COMMAND_REFETCH] = run_refetch,
+    [COMMAND_SERVE] = run_serve,
+    [COMMAND_RUN] = run_run,
+    [COMMAND_START] = run_start,
+    [COMMAND_JOIN] = run_join,
+    [COMMAND_STATUS] = run_status,
+    [COMMAND_READY] = run_ready,
+    [COMMAND_MEMBERS] = run_members,
+    [COMMAND_LOG] = run_log,
+    [COMMAND_SQL] = run_sql,
+    [COMMAND_BENCH] = run_bench,
+    [COMMAND_REMOVE] = run_remove,
+    [COMMAND_PROMOTE] = run_promote,
+    [COMMAND_DEMOTE] = run_demote,
+    [COMMAND_TRANSFER] = run_transfer,
+    [COMMAND_LEAVE] = run_leave,
+    [COMMAND_KEY] = run_key,
+    [COMMAND_BACKUP] = run_backup,
+    [COMMAND_ARCHIVE] = run_archive,
+    [COMMAND_HISTORY] = run_history,
+    [COMMAND_VERIFY] = run_verify,
+    [COMMAND_RESTORE] = run_restore,
+    [COMMAND_RECOVER] = run_recover,
+    [COMMAND_REFETCH] = run_refetch,
     [COMMAND_ADOPT] = run_adopt,
     [COMMAND_FILES] = run_files,
-    [COMMAND_DIFF] = run_diff, [COMMAND_UNDO] = run_undo,
-    [COMMAND_DOCTOR] = run_doctor, [COMMAND_DATABASES] = run_databases, [COMMAND_DROP] = run_drop,
+    [COMMAND_EXEC] = run_exec,
+    [COMMAND_DIFF] = run_diff,
+    [COMMAND_UNDO] = run_undo,
+    [COMMAND_DOCTOR] = run_doctor,
+    [COMMAND_DATABASES] = run_databases,
+    [COMMAND_DROP] = run_drop,
     [COMMAND_RENAME] = run_rename,
     [COMMAND_CHANGES] = run_changes,
 };
@@ -57,6 +78,9 @@ static int read_request(struct request *r, int argc, char **argv)
 
     if (rv == EXIT_OK && r->command->id == COMMAND_RESTORE) {
         rv = restore_variables_choose(r);
+    }
+    if (rv == EXIT_OK && r->command->id == COMMAND_RUN) {
+        rv = data_directory_apply(r);
     }
     return rv == EXIT_OK ? member_options_finish(r) : rv;
 }
@@ -102,14 +126,14 @@ static int run_command(int argc, char **argv)
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (r.command->id == COMMAND_RUN) {
+    if (command_runs_program(r.command)) {
         complain_with_times();
     }
     temporary_choose(&r);
-    if (r.command->id != COMMAND_RUN && !stop_init(manner_of_stopping(&r))) {
+    if (!command_runs_program(r.command) && !stop_init(manner_of_stopping(&r))) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
-    dust_opener = r.command->id == COMMAND_RUN ? OPENER_RUN : OPENER_COMMAND;
+    dust_opener = command_runs_program(r.command) ? OPENER_RUN : OPENER_COMMAND;
     if (command_is_among(r.command, READING_COMMANDS) || (r.command->id == COMMAND_UNDO && flags_given(&r, "--apply") == NULL)) {
         connect_only_to_read();
     }

@@ -86,7 +86,7 @@ static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
     bool may_create = opening_may_write(op) && (op->flags & SQLITE_OPEN_CREATE) != 0;
     int rv = added_registry_open(first, op->name, may_create, &op->h, e);
 
-    return rv == DUST_NOTFOUND && !may_create && opening_may_write(op)
+    return rv == DUST_NOTFOUND && !may_create && (opening_may_write(op) || op->imports)
                ? added_registry_open(first, op->name, true, &op->h, e)
                : rv;
 }
@@ -120,7 +120,8 @@ int add_on_open(struct opening *op, struct err *e)
     op->h = added_registry_pin(op->name);
     op->is_pinned = true;
     if (op->h != NULL || was_set_aside(op) ||
-        (!opening_may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
+        (!opening_may_write(op) && !op->imports && op->own_state != PATH_ADDED &&
+            !placement_is_free(op->lib->base, op->name))) {
         return DUST_OK;
     }
     if (op->first[0] == '\0') {

@@ -29,6 +29,7 @@
 
 #include "ext/member/begin.h"
 #include "ext/member/moved_database.h"
+#include "ext/member/opener.h"
 #include "ext/member/replaced.h"
 #include "ext/member/resume.h"
 #include "ext/util/pragma.h"
@@ -433,8 +434,11 @@ static int pin_awake(struct hosted *first, const char *path, struct added_databa
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
     uint32_t timeout_ms, struct added_database **out, struct err *e)
 {
-    const struct import_hook import = {
-        .page_size = default_page_size, .prepare = prepare, .ctx = first->lib, .token = token};
+    const struct import_hook import = {.page_size = default_page_size,
+        .prepare = prepare,
+        .ctx = first->lib,
+        .check = dust_check_creation,
+        .token = token};
     enum creation creation = judge_creation(first, path, may_create);
     const struct import_hook *hook = creation == CREATION_ALLOWED ? &import : NULL;
     int rv = moved_database_follow(first, name, path, token, timeout_ms, e);

@@ -9,6 +9,7 @@
 
 #include "ext/member/leftover.h"
 #include "ext/member/misspelled.h"
+#include "ext/member/opener.h"
 #include "ext/member/option_table.h"
 #include "ext/member/registry.h"
 #include "ext/util/sqlite_api.h"
@@ -17,6 +18,7 @@
 #include "raft/identity/member.h"
 #include "raft/util/address_input.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
@@ -201,11 +203,19 @@ int environment_find_member(const char *path, const struct start_options *o, cha
     return find_member(path, options_in_uri(o, "member") ? o->member : NULL, options_in_uri(o, "bind"), first, e);
 }
 
+int environment_find_data_member(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    return find_member(path, data_scope_member(), false, first, e);
+}
+
 bool environment_makes_member(const char *path, const char *uri_member)
 {
     const char *list = variable("DUST_DB");
     OFF_STACK(char, first, FIRST_PATH_SIZE);
 
+    if (&dust_opener == NULL && data_scope_has(path)) {
+        return true;
+    }
     return (list != NULL && variable("DUST_BIND") != NULL && patterns_match(list, path)) ||
            find_member(path, uri_member, false, first, NULL) != DUST_OK || first[0] != '\0';
 }

@@ -8,7 +8,7 @@
  * An action returns DUST_AGAIN if it has brought about another state, or finds that another thread or process has.
  *
  * Invariants
- *   - A connection that may not write never creates a member, and never changes or moves a file.
+ *   - A connection that may not write never creates a member. Unless it `imports`, it never changes or moves a file.
  *   - Only a single-member cluster ever starts over (replaced.c).
  *   - A failed action is followed by another only if the table now selects a different one. So its error is not lost.
  *
@@ -44,6 +44,7 @@
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
@@ -479,6 +480,25 @@ static int act_in_turn(struct opening *op, struct err *e)
     return rv;
 }
 
+/* Does `dust run --data` make a database of this file? The command's own connections name their member instead. */
+static bool is_programs_data(const struct opening *op)
+{
+    enum file_kind kind;
+
+    if (&dust_opener != NULL || op->state == PATH_ADDED || !data_scope_has(op->name)) {
+        return false;
+    }
+    if (options_in_uri(&op->o, "bind") || options_in_uri(&op->o, "member") ||
+        op->lib->api->uri_boolean(op->uri, "immutable", 0)) {
+        return false;
+    }
+    if (op->plain != NULL) {
+        return true; /* that connection has the file open, and may have locks on it */
+    }
+    kind = unmark_inspect(op->lib->base, op->name).kind;
+    return kind == FILE_MISSING || (kind != FILE_OTHER && access(op->name, W_OK) == 0);
+}
+
 /* Turns the state into PATH_ADDED if the file belongs to a member. It waits while another process creates that. */
 static int find_member(struct opening *op, struct err *e)
 {
@@ -495,6 +515,11 @@ static int find_member(struct opening *op, struct err *e)
         op->state != PATH_COPY_OF_SINGLE && op->state != PATH_LEFTOVER) {
         return DUST_OK;
     }
+    if (is_programs_data(op)) {
+        op->imports = access(op->name, F_OK) == 0;
+        op->state = PATH_ADDED;
+        return environment_find_data_member(op->name, op->first, e);
+    }
     while ((rv = environment_find_member(op->name, &op->o, op->first, e)) == DUST_BUSY &&
            clock_ms() - op->begun_ms < JOIN_DEFAULT_MS + CREATOR_WAIT_MS) {
         poll(NULL, 0, POLL_MS);
@@ -510,6 +535,7 @@ static int attempt(struct opening *op, struct err *e)
     start_options_init(&op->o);
     op->h = NULL;
     op->is_pinned = false;
+    op->imports = false;
     rv = options_read_uri(op->lib, op->uri, &op->o, e);
     if (rv != DUST_OK) {
         return rv;

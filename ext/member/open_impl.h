@@ -30,6 +30,7 @@ struct opening {
     struct start_options o;
     struct hosted *h;
     bool is_pinned;
+    bool imports; /* under `dust run --data`, even a connection that only reads makes a database of the file */
 };
 
 /* ---- open.c ---- */

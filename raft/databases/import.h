@@ -11,6 +11,8 @@ struct import_hook {
     /* Makes the plain file at this path fit to be imported: it gets a first page, and leaves WAL mode. */
     int (*prepare)(void *ctx, const char *path, struct err *e);
     void *ctx;
+    /* May this member give the database its first content? It may set *token. NULL: it always may. */
+    int (*check)(const char *first, const char *path, uint64_t *token, struct err *e);
     uint64_t token; /* of a named lock that has to be held when the name is created; 0: none */
 };
 

@@ -191,13 +191,26 @@ static void propose_run(struct node *n, struct job *job)
     }
 }
 
+/* As a commit does, a program's change of a name waits for the files that it has written before (dust run --files). A program may
+ * have copied a database that it now deletes. */
+static int await_files(struct node *n, uint64_t token, uint32_t timeout_ms, struct err *e)
+{
+    const struct barrier_wait wait = {.barrier = &n->db->barrier, .dir = n->db->dir, .timeout_ms = timeout_ms};
+
+    return token != 0 ? barrier_await_other(&wait, 0, token, e) : DUST_OK;
+}
+
 int requests_propose(
     struct node *n, const struct envelope *v, const struct request_terms *terms, uint32_t timeout_ms, struct err *e)
 {
     uint8_t bytes[ENVELOPE_HEAD_SIZE + RENAMING_SIZE_MAX + 8];
     const uint64_t arg[CALL_ARGS] = {terms->token, terms->absent_until};
+    int awaited = await_files(n, terms->token, timeout_ms, e);
     uint64_t until = clock_ms() + timeout_ms;
 
+    if (awaited != DUST_OK) {
+        return e->code = awaited == DUST_FULL ? DUST_FULL : DUST_IO;
+    }
     envelope_write(v, bytes);
     for (;;) {
         int rv = jobs_call_bytes(

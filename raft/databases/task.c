@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include "raft/core/state.h"
@@ -9,6 +10,7 @@
 #include "raft/databases/last_stop.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/health/backup_copy.h"
+#include "raft/identity/placement_lock.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
 #include "vfs/ipc/takeover.h"
@@ -83,12 +85,22 @@ static int flush_directory(struct task *t)
     return folder_flush(dir, &t->e);
 }
 
+/* `dust run --files` may be writing a file out at the same path. */
+static int place_under_lock(struct task *t, int (*place)(struct placement *p, struct err *e))
+{
+    int lock = placement_lock(t->place.first->path, LOCK_SH);
+    int rv = place(&t->place, &t->e);
+
+    placement_unlock(lock);
+    return rv;
+}
+
 static int open_once(struct task *t)
 {
     const struct database_hooks *hooks = &t->node->opt.hooks;
     int rv = folder_claims_take(t->node, t->place.listing.name, &t->e);
 
-    rv = rv == DUST_OK ? placement_open(&t->place, &t->e) : rv;
+    rv = rv == DUST_OK ? place_under_lock(t, placement_open) : rv;
     rv = rv == DUST_OK ? hooks->acquire(hooks->ctx, t->place.path, t->place.listing.id, &t->db, &t->e) : rv;
     rv = rv == DUST_OK ? open_file(t) : rv;
     if (rv == DUST_OK && t->content.n_pages != 0 && !vid_equal(&t->content.id, &t->place.saved)) {
@@ -171,7 +183,7 @@ void task_move(struct task *t)
 {
     t->rv = t->is_parked ? folder_claims_take(t->node, t->place.listing.name, &t->e) : DUST_OK;
     if (t->rv == DUST_OK && t->is_parked) {
-        t->rv = placement_arrive(&t->place, &t->e);
+        t->rv = place_under_lock(t, placement_arrive);
     }
     for (unsigned i = 0; i < t->n_formers && t->rv == DUST_OK; i++) {
         if (folder_claims_take(t->node, t->formers[i], NULL) != DUST_REFUSED) {

@@ -297,14 +297,19 @@ static int wake_or_start_over(struct node *n, const struct listing *l, const cha
     return rv == DUST_OK ? DUST_STALE : rv;
 }
 
-static int find_or_create(struct node *n, const char *name, const char *path, uint64_t token, uint32_t timeout_ms,
-    struct row_status *out, struct err *e)
+static int find_or_create(struct node *n, const char *name, const char *path, const struct import_hook *hook,
+    uint32_t timeout_ms, struct row_status *out, struct err *e)
 {
     struct envelope create = {.kind = ENVELOPE_CREATE, .body = (const uint8_t *)name, .len = strlen(name)};
-    const struct request_terms terms = {.token = token};
+    struct request_terms terms = {.token = hook->token};
     int rv = requests_find(n, name, 0, out, e);
+    bool is_listed = rv == DUST_OK;
 
-    if (rv != DUST_NOTFOUND) {
+    if ((is_listed && !vid_none(&out->listing.born)) || (!is_listed && rv != DUST_NOTFOUND)) {
+        return rv;
+    }
+    rv = hook->check != NULL ? hook->check(n->db->path, path, &terms.token, e) : DUST_OK;
+    if (rv != DUST_OK || is_listed) {
         return rv;
     }
     if (!placement_is_free(n->db->base, path)) {
@@ -349,7 +354,7 @@ static int open_once(struct node *n, const char *name, const char *path, const s
     int rv;
 
     if (hook != NULL) {
-        rv = find_or_create(n, name, path, hook->token, timeout_ms, &status, e);
+        rv = find_or_create(n, name, path, hook, timeout_ms, &status, e);
     } else {
         rv = find_in_cluster(n, name, timeout_ms, &status, e);
     }

@@ -154,7 +154,7 @@ static int export_stores(const struct restored *restored, const char *dir)
     for (size_t i = 0; rv == EXIT_OK && i < restored->n; i++) {
         if (is_file_store(restored->files[i].name)) {
             snprintf(store, sizeof store, "%s/%s", top, restored->files[i].name);
-            rv = export_files(store, top);
+            rv = export_files(store, top, restored_is_database);
         }
     }
     return rv;

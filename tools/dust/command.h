@@ -20,9 +20,9 @@ struct request {
     bool join_is_flag;
     bool may_bootstrap; /* it has bootstrap_expect */
     bool join_is_empty; /* DUST_JOIN is set, but empty */
-    const char *db, *clients, *lock, *health, *trap, *log_format;
+    const char *data, *db, *clients, *lock, *health, *trap, *log_format;
     const char *new_role; /* of `dust demote` */
-    bool json, follow, force, stale, refetch, builtin_sqlite, no_wait, restart, in_place;
+    bool json, follow, force, stale, refetch, builtin_sqlite, no_wait, restart, no_restart, waits, in_place;
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
@@ -41,12 +41,39 @@ struct request {
 };
 
 enum command_id {
-    COMMAND_SERVE, COMMAND_START, COMMAND_JOIN, COMMAND_STATUS, COMMAND_READY, COMMAND_MEMBERS, COMMAND_REMOVE,
-    COMMAND_PROMOTE, COMMAND_DEMOTE, COMMAND_TRANSFER, COMMAND_LEAVE, COMMAND_BACKUP, COMMAND_ARCHIVE, COMMAND_HISTORY,
-    COMMAND_DIFF, COMMAND_UNDO,
-    COMMAND_VERIFY, COMMAND_RESTORE, COMMAND_RECOVER, COMMAND_REFETCH, COMMAND_LOG, COMMAND_KEY, COMMAND_SQL, COMMAND_RUN,
-    COMMAND_BENCH, COMMAND_DOCTOR, COMMAND_DATABASES, COMMAND_DROP, COMMAND_RENAME, COMMAND_CHANGES, COMMAND_ADOPT,
+    COMMAND_SERVE,
+    COMMAND_START,
+    COMMAND_JOIN,
+    COMMAND_STATUS,
+    COMMAND_READY,
+    COMMAND_MEMBERS,
+    COMMAND_REMOVE,
+    COMMAND_PROMOTE,
+    COMMAND_DEMOTE,
+    COMMAND_TRANSFER,
+    COMMAND_LEAVE,
+    COMMAND_BACKUP,
+    COMMAND_ARCHIVE,
+    COMMAND_HISTORY,
+    COMMAND_DIFF,
+    COMMAND_UNDO,
+    COMMAND_VERIFY,
+    COMMAND_RESTORE,
+    COMMAND_RECOVER,
+    COMMAND_REFETCH,
+    COMMAND_LOG,
+    COMMAND_KEY,
+    COMMAND_SQL,
+    COMMAND_RUN,
+    COMMAND_BENCH,
+    COMMAND_DOCTOR,
+    COMMAND_DATABASES,
+    COMMAND_DROP,
+    COMMAND_RENAME,
+    COMMAND_CHANGES,
+    COMMAND_ADOPT,
     COMMAND_FILES,
+    COMMAND_EXEC,
     COMMANDS
 };
 
@@ -54,7 +81,7 @@ struct command {
     enum command_id id;
     const char *name;
     const char *synopsis; /* behind the name */
-    int min, max; /* arguments that are no options; max -1: any number, and options end at the first of them or at `--` */
+    int min, max; /* arguments that are no options; max -1: any number, and options end at the program or at `--` */
     const char *heading; /* in `dust help`, of the group that begins with it; else NULL */
     const char *summary;
     const char *details; /* for --help; lines of at most 80 columns */

@@ -41,11 +41,11 @@ static enum start_field part_of(const struct flag *flag)
     static const struct {
         const char *name;
         enum start_field part;
-    } parts[] = {{"--db", START_SELECTION}, {"--lock", START_SELECTION}, {"--files", START_SELECTION},
-        {"--files-exclude", START_EXCLUSION_FLAGS}, {"--files-max", START_EXCLUSION_FLAGS},
-        {"--bind", START_ADDRESS_FLAGS}, {"--advertise", START_ADDRESS_FLAGS}, {"--join", START_JOIN_FLAGS},
-        {"--bootstrap-expect", START_JOIN_FLAGS}, {"--health", START_PRIVATE_FLAGS}, {"--webhook", START_PRIVATE_FLAGS},
-        {"--keyfile", START_KEY_FLAG}, {"--refetch", LEFT_OUT}};
+    } parts[] = {{"--data", START_SELECTION}, {"--db", START_SELECTION}, {"--lock", START_SELECTION},
+        {"--files", START_SELECTION}, {"--files-exclude", START_EXCLUSION_FLAGS},
+        {"--files-max", START_EXCLUSION_FLAGS}, {"--bind", START_ADDRESS_FLAGS}, {"--advertise", START_ADDRESS_FLAGS},
+        {"--join", START_JOIN_FLAGS}, {"--bootstrap-expect", START_JOIN_FLAGS}, {"--health", START_PRIVATE_FLAGS},
+        {"--webhook", START_PRIVATE_FLAGS}, {"--keyfile", START_KEY_FLAG}, {"--refetch", LEFT_OUT}};
 
     for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
         if (strcmp(flag->name, parts[i].name) == 0) {
@@ -61,7 +61,7 @@ static bool takes_variable(const struct plan *plan, const struct flag *flag)
     const struct request *r = plan->request;
 
     if (strncmp(flag->name, "--files", strlen("--files")) == 0) {
-        return r->lock != NULL && r->files.n != 0;
+        return r->lock != NULL && (r->files.n != 0 || r->data != NULL);
     }
     if (strcmp(flag->name, "--changes-keep") == 0) {
         return plan->has_feed;
@@ -85,6 +85,9 @@ static const char *value_of(const struct request *r, const struct flag *flag)
     }
     if (strcmp(flag->name, "--db") == 0) {
         return r->db;
+    }
+    if (strcmp(flag->name, "--data") == 0) {
+        return r->data;
     }
     if (r->given[flag_number(flag)] != NULL) {
         return r->given[flag_number(flag)];
@@ -222,10 +225,10 @@ bool command_line_locate(const struct request *r, const char *first, struct star
         snprintf(path, sizeof path, "%s", r->args[0]);
         return true;
     }
-    if (r->db[0] == '/') {
+    if (r->data != NULL || r->db[0] == '/') {
         snprintf(path, sizeof path, "%s", is_directory_member(first) ? home : first);
     } else {
         relative_path(directory, is_directory_member(first) ? home : first, path);
     }
-    return finish(patterns_from(home, r->db), START_DB, out);
+    return finish(patterns_from(home, r->db != NULL ? r->db : ""), START_DB, out);
 }

@@ -13,11 +13,17 @@ const struct command command_table[COMMANDS] = {
         "\n"
         "A directory's member holds every database below it. SQLite files that are there\n"
         "at the start are imported. End the name of a new directory with a slash."},
-    {COMMAND_RUN, "run", "-- PROGRAM [ARGUMENT ...]", 1, -1, NULL,
-        "run an unmodified program on a replicated database",
-        "The program may use the system's SQLite or a copy of its own. Databases that are\n"
-        "already members need no options. Options go before the program's name. On a new\n"
-        "member, and with --archive, the program starts when the member is running."},
+    {COMMAND_RUN, "run", "--data DIR -- PROGRAM [ARGUMENT ...]", 1, -1, NULL,
+        "run an unmodified program on replicated data",
+        "With --data, the databases and files below DIR are replicated, and one machine at\n"
+        "a time runs the program. With --db instead, only the databases that it matches\n"
+        "are, and every machine runs the program. Databases that are already members need\n"
+        "no options. Options go before the program's name."},
+    {COMMAND_EXEC, "exec", "DIR -- COMMAND [ARGUMENT ...]", 2, -1, NULL,
+        "run a command on the data of `dust run --data`",
+        "Use it for admin commands, workers and cron jobs. It runs only on the machine\n"
+        "that runs the program, and exits with 3 on the others. If no machine does, it\n"
+        "takes the lock for one run. Under root, it runs as the user of `dust run`."},
     {COMMAND_START, "start", "app.db|DIR --bind HOST:PORT", 1, 1, NULL,
         "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
@@ -161,4 +167,9 @@ const struct command *command_named(const char *name)
         }
     }
     return NULL;
+}
+
+bool command_runs_program(const struct command *c)
+{
+    return c->max < 0;
 }

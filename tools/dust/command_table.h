@@ -9,4 +9,7 @@ extern const struct command command_table[COMMANDS];
 /* Returns NULL if there is no such subcommand. */
 const struct command *command_named(const char *name);
 
+/* Is it `dust run` or `dust exec`? */
+bool command_runs_program(const struct command *c);
+
 #endif

@@ -121,6 +121,10 @@ static const struct flag own_flags[] = {
         .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
         .more = "A connection on which the client sends or reads nothing for that long is closed."},
 
+    {"--data", "DIR", "run", COMMAND(TEXT, data), .variable = "DUST_DATA", .repeat = REPEAT_WARNS,
+        .help = "replicate all of the program's data, which is below DIR",
+        .more = "It [implies](applications.md#one-flag) a lock, `--restart`, `--transactions auto`, and that commits "
+                "wait for files of any size. The variable has no effect beside `--db`, and the program does not inherit it."},
     {"--db", "PATTERN", "run", COMMAND(TEXT, db), .variable = "DUST_DB", .separator = ":",
         .help = "databases to replicate: globs separated by ':'",
         .more = "[One member](applications.md#several-databases) holds all files that match. "
@@ -131,8 +135,9 @@ static const struct flag own_flags[] = {
         .more = "It is [chosen by itself](applications.md#programs-with-their-own-sqlite) if the program's file contains "
                 "SQLite."},
     {"--trap", "OPENS", "run", COMMAND(TEXT, trap), .initial = "all", .variable = "DUST_TRAP",
-        .help = "which opens the view looks at: all or sqlite",
-        .more = "With `sqlite`, the program may use io_uring, but [a copy can be stale](files.md#go-and-static-programs)."},
+        .help = "which opens the view looks at: all, sqlite or none",
+        .more = "With `sqlite`, the program may use io_uring, but [a copy can be stale](files.md#go-and-static-programs). "
+                "With `none` there is no view, so set-user-ID helpers work, and only the system's SQLite can write."},
     {"--lock", "NAME", "run", COMMAND(TEXT, lock), .repeat = REPEAT_WARNS,
         .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
@@ -146,13 +151,17 @@ static const struct flag own_flags[] = {
         .more = "It may have wildcards. The variable has `:` between patterns."},
     {"--files-max", "SIZE", "run", COMMAND(SIZE, files_max), .min = 1, .max = (uint64_t)32 << 30, .initial = "64M",
         .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger new file",
-        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files). They do once it has been stored or flushed."},
+        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files). They do once it has been stored or flushed. "
+                "With `--data`, the default is no limit."},
     {"--health", "CHECK", "run", COMMAND(TEXT, health), .syntax = SYNTAX_SHELL, .repeat = REPEAT_WARNS,
         .help = "replace the program if this URL or command keeps failing",
         .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "
                 "[The manual](applications.md#hangs-and-crashes) has the times."},
     {"--restart", NULL, "run", COMMAND(SWITCH, restart), .help = "keep the member running, and restart a program that exits",
         .more = "With `--lock`, the lock goes to another member first."},
+    {"--no-restart", NULL, "run", COMMAND(SWITCH, no_restart), .help = "with --data, exit when the program does"},
+    {"--wait", NULL, "exec", COMMAND(SWITCH, waits), .help = "run it whenever this machine runs the program",
+        .more = "This is for a worker. It is stopped when the lock moves, and started again when the lock returns."},
     {"--no-wait", NULL, "run", COMMAND(SWITCH, no_wait), .help = "exit with 3 if another process holds the lock"},
     {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .repeat = REPEAT_REFUSED,
         .help = "ask instead whether this member holds the lock",

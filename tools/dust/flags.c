@@ -448,7 +448,7 @@ static char *trimmed_argument(const struct request *r, char *word)
     enum command_id id = r->command->id;
     char *text;
 
-    if (id == COMMAND_RUN || (id == COMMAND_DROP && r->n == 1)) {
+    if (command_runs_program(r->command) || (id == COMMAND_DROP && r->n == 1)) {
         return word;
     }
     text = trimmed(word, id == COMMAND_UNDO && r->n == 1 ? SYNTAX_SQL : SYNTAX_PLAIN);
@@ -478,7 +478,7 @@ static int take_words(struct request *r, int argc, char **argv)
         } else {
             r->args[r->n] = trimmed_argument(r, argv[i]);
             r->n++;
-            flags_have_ended = flags_have_ended || r->command->max < 0;
+            flags_have_ended = flags_have_ended || (command_runs_program(r->command) && r->n >= r->command->min);
         }
     }
     return rv;

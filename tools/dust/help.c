@@ -39,8 +39,8 @@ static void print_flag(const struct flag *flag, FILE *out)
 }
 
 /* The flags that most users of `dust run` need, in the order of a command line. */
-static const char *const main_flags[] = {"--db", "--bind", "--join", "--bootstrap-expect", "--keyfile", "--lock",
-    "--files", "--builtin-sqlite", "--archive", "--restore-if-empty"};
+static const char *const main_flags[] = {
+    "--data", "--bind", "--join", "--bootstrap-expect", "--keyfile", "--health", "--archive", "--restore-if-empty"};
 #define MAIN_FLAGS (sizeof main_flags / sizeof main_flags[0])
 
 static bool is_main_flag(const struct command *c, const struct flag *flag)

@@ -1,6 +1,7 @@
 #include "tools/dust/host.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -42,6 +43,7 @@ static struct {
     struct member_state now, logged;
     uint64_t quiet_until_ms;
     bool is_starting, has_imported;
+    atomic_bool has_refused_import, imports_again;
 } host;
 
 /* ---- the services ---- */
@@ -70,11 +72,13 @@ static int tick_import(void)
 {
     const struct plan *plan = host.plan;
     struct import im = {.first = host.first, .log = plan->log, .is_stopped = is_stopped};
+    bool is_repeated = host.imports_again;
 
     if (host.is_starting && !restored_complete(host.first, plan->log)) {
         return EXIT_FAILED;
     }
-    if (host.has_imported || !(host.is_starting ? plan->has_program : member_state_is_ready(&host.now))) {
+    if ((host.has_imported && !is_repeated) ||
+        !(host.is_starting ? plan->has_program : member_state_is_ready(&host.now))) {
         return EXIT_OK;
     }
     import_replacements(&im);
@@ -84,7 +88,21 @@ static int tick_import(void)
         import_matches(&im, plan->patterns, plan->reach);
     }
     host.has_imported = !im.is_postponed;
+    host.has_refused_import = im.n_refused != 0 || im.is_postponed;
+    if (is_repeated) {
+        host.imports_again = false;
+    }
     return EXIT_OK;
+}
+
+void host_import_again(void)
+{
+    host.imports_again = host.has_refused_import;
+}
+
+bool host_is_importing_again(void)
+{
+    return host.imports_again;
 }
 
 static int tick_feed(void)

@@ -32,6 +32,10 @@ int host_start(const struct plan *plan, const char *path, host_open_fn open_it, 
 /* Call it about once a second, with stop_wait in between, which calls host_reload after a SIGHUP. */
 enum host_news host_tick(void);
 
+/* Has the next tick try those imports again that were refused. The second says whether that is still under way. Any thread. */
+void host_import_again(void);
+bool host_is_importing_again(void);
+
 /* Reads the keys, the users and the certificate again. */
 void host_reload(void);
 

@@ -144,7 +144,7 @@ static void default_join_timeout(struct request *r)
     bool is_service = r->command->id == COMMAND_SERVE || r->command->id == COMMAND_RUN;
 
     if (is_service && r->join != NULL && value_of(r, "join_timeout") == NULL && value_of(r, "timeout") == NULL &&
-        (r->command->id == COMMAND_SERVE || !typed_is_blank(r->db))) {
+        (r->command->id == COMMAND_SERVE || r->data != NULL || !typed_is_blank(r->db))) {
         r->values[opt - option_table] = "0";
     }
     if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->id != COMMAND_RUN) {
@@ -157,7 +157,8 @@ static void warn_without_patterns(const struct request *r)
 {
     char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
 
-    if (r->command->id != COMMAND_RUN || !typed_is_blank(r->db) || r->bind != NULL || r->join != NULL) {
+    if (r->command->id != COMMAND_RUN || r->data != NULL || !typed_is_blank(r->db) || r->bind != NULL ||
+        r->join != NULL) {
         return;
     }
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {

@@ -5,6 +5,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/dust/archiving.h"
+#include "tools/dust/command_table.h"
 #include "tools/dust/feeding.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/member_options.h"
@@ -38,7 +39,7 @@ static void warn_of_options_for_programs(const struct request *r)
 
 int plan_make(struct plan *plan, const struct request *r)
 {
-    bool has_program = r->command->id == COMMAND_RUN;
+    bool has_program = command_runs_program(r->command);
     int rv;
 
     *plan = (struct plan){.request = r, .has_program = has_program, .log = has_program ? log_beside_program : log_line};

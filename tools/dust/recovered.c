@@ -4,6 +4,7 @@
  *
  *   - any that the command would import, because it serves their directory or has a pattern that matches them
  *   - the parts that still have their names below the root
+ *   - with --data, those that a saved store does not have as files. Beside such a store they need no origin, as a backup has none
  *
  * A directory member's first database gets their origin. They are listed as the rest of a restore is (restored.c), so
  * nobody joins or archives before the member has them all.
@@ -34,10 +35,13 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/saved_files.h"
 #include "tools/files/names.h"
+#include "tools/sync/export.h"
 #include "tools/sync/store.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 
 #define NAME_SIZE (REAL_PATH_SIZE + 32)
 
@@ -45,6 +49,7 @@ struct search {
     char first[REAL_PATH_SIZE];
     char root[REAL_PATH_SIZE]; /* with a slash at its end */
     const char *patterns;      /* or NULL */
+    char store[REAL_PATH_SIZE]; /* a saved one, with --data; otherwise empty */
     bool takes_all;            /* the directory is served */
     struct restored found;     /* its cluster is the origin of a part, if there is one */
     bool has_other_databases;  /* without an origin */
@@ -129,6 +134,15 @@ static void add(struct search *s, const char *name, const uint8_t origin[ORIGIN_
     snprintf(files[s->found.n++].name, sizeof files->name, "%s", name);
 }
 
+/* With --data, any other SQLite file is an upload, or a database that the program has not opened yet. */
+static bool is_saved_data(const struct search *s, const char *path)
+{
+    if (!data_scope_has(path) || is_file_store(path)) {
+        return false;
+    }
+    return s->store[0] == '\0' || !export_has_file(s->store, path);
+}
+
 static void consider_file(struct search *s, const char *path, const char *name)
 {
     bool is_wanted = s->takes_all || (s->patterns != NULL && patterns_match(s->patterns, path));
@@ -137,7 +151,7 @@ static void consider_file(struct search *s, const char *path, const char *name)
     if (strcmp(path, s->first) == 0 || !is_importable(path)) {
         return;
     }
-    if (restored_read_origin(path, origin) && (is_wanted || is_part_named(origin, name))) {
+    if (restored_read_origin(path, origin) && (is_wanted || is_part_named(origin, name) || is_saved_data(s, path))) {
         add(s, name, origin);
     } else {
         s->has_other_databases = s->has_other_databases || is_wanted;
@@ -182,16 +196,50 @@ static int find(struct search *s, bool is_likely, struct err *e)
     return s->is_out_of_memory ? out_of_memory(e) : DUST_OK;
 }
 
+static bool was_found(const struct search *s, const char *name)
+{
+    for (size_t i = 0; i < s->found.n; i++) {
+        if (strcmp(s->found.files[i].name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A store of --files matches no pattern, and one from a backup has no origin. */
 static int add_store(const char *path, void *ctx)
 {
     static const uint8_t no_origin[ORIGIN_SIZE];
     struct search *s = ctx;
 
-    if (!sync_store_discard_leftover(path) && is_importable(path)) {
+    if (!sync_store_discard_leftover(path) && is_importable(path) && !was_found(s, path + strlen(s->root))) {
         add(s, path + strlen(s->root), no_origin);
     }
     return s->is_out_of_memory;
+}
+
+static int note_store(const char *path, void *ctx)
+{
+    struct search *s = ctx;
+
+    if (data_scope_is_set() && !sync_store_discard_leftover(path) && is_importable(path)) {
+        snprintf(s->store, sizeof s->store, "%s", path);
+    }
+    return 0;
+}
+
+/* The holder of the lock would set such a file aside, because the store does not have it. */
+static enum tree_step add_if_saved_data(void *ctx, const char *path, enum tree_kind kind)
+{
+    static const uint8_t no_origin[ORIGIN_SIZE];
+    struct search *s = ctx;
+    const char *name = path + strlen(s->root);
+
+    if (kind == TREE_FILE && !has_reserved_name(path) && names_is_plain_database(path) && !was_found(s, name) &&
+        is_saved_data(s, path)) {
+        add(s, name, no_origin);
+    }
+    return kind == TREE_DIRECTORY ? TREE_ENTER : TREE_NEXT;
 }
 
 /* ---- deciding ---- */
@@ -224,8 +272,10 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
     char line[NAME_SIZE + 160], dir[PATH_SIZE];
     uint8_t origin[ORIGIN_SIZE];
-    int rv = find(s, is_part || was_listed || s->takes_all, e);
+    int rv;
 
+    saved_files_visit_stores(names_directory_of(s->first, dir), 1, note_store, s);
+    rv = find(s, is_part || was_listed || s->takes_all || data_scope_is_set(), e);
     if (rv != DUST_OK) {
         return rv;
     }
@@ -240,7 +290,13 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     if (!restored_read_origin(s->first, origin) && (!is_directory_member(s->first) || access(s->first, F_OK) == 0)) {
         s->found.n = 0; /* the cluster begins with other data */
     }
-    if (access(s->first, F_OK) == 0 && saved_files_visit_stores(names_directory_of(s->first, dir), 1, add_store, s)) {
+    if (s->store[0] != '\0') {
+        tree_walk(s->root, DATABASE_DEPTH_MAX, add_if_saved_data, s);
+    }
+    if (access(s->first, F_OK) == 0 || s->store[0] != '\0') {
+        saved_files_visit_stores(dir, 1, add_store, s);
+    }
+    if (s->is_out_of_memory) {
         return out_of_memory(e);
     }
     if (s->found.n == 0) {

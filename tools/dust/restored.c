@@ -32,6 +32,7 @@
 #include "ext/util/folder.h"
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
+#include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/sync/export.h"
 #include "vfs/util/placeholder.h"
@@ -376,6 +377,13 @@ bool restored_read_origin(const char *path, uint8_t bytes[ORIGIN_SIZE])
     }
     origin = origin_decode(bytes);
     return !vid_none(&origin);
+}
+
+bool restored_is_database(const char *path)
+{
+    uint8_t origin[ORIGIN_SIZE];
+
+    return is_member(path) || (is_importable(path) && restored_read_origin(path, origin));
 }
 
 void restored_drop_if_stale(const char *path)

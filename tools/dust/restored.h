@@ -34,6 +34,9 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
 /* Returns false if the file has no origin. This process must not have it open. */
 bool restored_read_origin(const char *path, uint8_t bytes[ORIGIN_SIZE]);
 
+/* Is the file one that a restore has just put in place? */
+bool restored_is_database(const char *path);
+
 /* Has databases that are in place already wait for restored_import. `name` is that of the first database `path`, which is
  * created as a directory member's if it is missing. */
 int restored_list_found(const struct restored *r, const char *path, const char *name, struct err *e);

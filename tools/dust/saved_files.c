@@ -81,7 +81,7 @@ int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SI
 
 static int export_store(const char *store, void *top)
 {
-    return export_files(store, top);
+    return export_files(store, top, names_is_plain_database); /* the directory has nothing else yet */
 }
 
 int saved_files_export(const char *dir)

@@ -7,6 +7,7 @@
 #include "tools/dust/command.h"
 
 int run_serve(struct request *r);
+int run_exec(struct request *r);
 int run_start(struct request *r);
 int run_join(struct request *r);
 int run_status(struct request *r);

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/dust/command_table.h"
 #include "vfs/util/typed.h"
 
 static const char *chosen = "/var/tmp";
@@ -54,10 +55,10 @@ void temporary_choose(const struct request *r)
             return;
         }
     }
-    for (size_t i = 0; !is_found && r->command->id != COMMAND_RUN && r->args[i] != NULL; i++) {
+    for (size_t i = 0; !is_found && !command_runs_program(r->command) && r->args[i] != NULL; i++) {
         is_found = choose_near(r->args[i]);
     }
-    if (is_found || choose_near(r->db) || choose_near(getenv("DUST_DB")) || choose_near(".") ||
+    if (is_found || choose_near(r->data) || choose_near(r->db) || choose_near(getenv("DUST_DB")) || choose_near(".") ||
         choose_near("/dev/shm")) {
         setenv("SQLITE_TMPDIR", chosen, 1);
     }

@@ -130,7 +130,7 @@ static enum tree_step count_database(void *ctx, const char *path, enum tree_kind
             m->from, path);
         m->error = EBUSY;
     } else if (kind == TREE_FILE && names_is_member(path)) {
-        bool stays = m->rules->patterns != NULL ? names_is_wanted(m->rules->patterns, moved(m, path, name))
+        bool stays = m->rules->patterns != NULL ? names_keeps_database(m->rules->patterns, moved(m, path, name))
                                                 : directory_member_above(m->to, name);
 
         first_database(path, m->first);
@@ -150,7 +150,7 @@ static bool is_of_new_database(const struct move *m, const char *path)
     }
     snprintf(stem, sizeof stem, "%.*s", (int)n, path);
     return strlen(path) > strlen(DATA_SUFFIX) && strcmp(path + n, DATA_SUFFIX) == 0 &&
-           names_is_wanted(m->rules->patterns, stem) && names_looks_empty(NULL, path);
+           names_keeps_database(m->rules->patterns, stem) && names_looks_empty(NULL, path);
 }
 
 /* Moves what the member has left in the old directory. A directory that it has made already is entered. */

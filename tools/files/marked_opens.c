@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -68,4 +69,35 @@ bool marked_open(int dirfd, const char *path, int flags, int *fd)
     *fd = (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, 0L);
     pthread_setcanceltype(type, NULL);
     return true;
+}
+
+/* Behind a library that comes before this one, every open seems to be that library's. */
+static bool is_first_to_open(void)
+{
+    Dl_info first, own;
+
+    return dladdr(dlsym(RTLD_DEFAULT, "open"), &first) != 0 && dladdr(&is_next_to_libc, &own) != 0 &&
+           first.dli_fbase == own.dli_fbase;
+}
+
+bool marked_opens_announce(void)
+{
+    static bool is_announced;
+    int fd;
+
+    if (is_announced || !is_next_to_libc || !is_first_to_open()) {
+        return is_announced;
+    }
+    fd = (int)syscall(SYS_memfd_create, MARKS_OPENS_NAME, (long)MFD_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    is_announced = mmap(NULL, 1, PROT_NONE, MAP_SHARED, fd, 0) != MAP_FAILED;
+    syscall(SYS_close, (long)fd);
+    return is_announced;
+}
+
+int marked_open_for_extension(int dirfd, const char *path, int flags, int mode)
+{
+    return (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, (long)mode);
 }

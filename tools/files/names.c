@@ -11,6 +11,7 @@
 #include "raft/identity/database_name.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
@@ -118,6 +119,38 @@ bool names_is_wanted(const char *patterns, const char *path)
            !names_is_internal(path);
 }
 
+bool names_keeps_database(const char *patterns, const char *path)
+{
+    const char *below = data_scope_has(path) ? path + strlen(data_scope_directory()) + 1 : NULL;
+
+    if (below != NULL && strlen(path) <= DATABASE_PATH_MAX &&
+        database_name_check(below, strlen(below), NULL) == DUST_OK) {
+        return true;
+    }
+    return names_is_wanted(patterns, path);
+}
+
+bool names_may_be_any(const char *patterns)
+{
+    return patterns == NULL || data_scope_is_set();
+}
+
+/* Whoever copies a journal truncates it, or only writes. SQLite has passed O_NOFOLLOW since version 3.31. */
+bool names_is_journal_of_plain_file(const char *path, int flags)
+{
+    size_t length = names_without_journal(path);
+    char file[PATH_SIZE];
+
+    if ((flags & (O_ACCMODE | O_TRUNC | O_EXCL | O_APPEND)) != O_RDWR || path[length] == '\0' || length >= PATH_SIZE) {
+        return false;
+    }
+    snprintf(file, sizeof file, "%.*s", (int)length, path);
+    if (!data_scope_has(file) || access(file, W_OK) != 0 || names_is_member(file)) {
+        return false;
+    }
+    return (flags & (O_NOFOLLOW | O_CREAT)) == (O_NOFOLLOW | O_CREAT) || names_is_plain_database(file);
+}
+
 const char *names_set_aside_suffix(const char *name)
 {
     for (const char *at = name; (at = strstr(at, DROPPED_SUFFIX)) != NULL; at++) {
@@ -136,6 +169,18 @@ bool names_may_be_hidden(const char *name)
            strcmp(name, DIRECTORY_MEMBER) == 0 || is_file_store(name) || names_set_aside_suffix(name) != NULL;
 }
 
+bool names_is_dropped_in_data(const char *path)
+{
+    const char *suffix = names_set_aside_suffix(patterns_file_name(path));
+    char stem[PATH_SIZE];
+
+    if (suffix == NULL) {
+        return false;
+    }
+    snprintf(stem, sizeof stem, "%.*s", (int)(suffix - path), path);
+    return data_scope_has(stem) && names_is_plain_database(path);
+}
+
 static bool is_set_aside(const char *patterns, const char *path)
 {
     const char *suffix = names_set_aside_suffix(patterns_file_name(path));
@@ -145,7 +190,7 @@ static bool is_set_aside(const char *patterns, const char *path)
         return false;
     }
     snprintf(stem, sizeof stem, "%.*s", (int)(suffix - path), path);
-    return names_is_member(stem) || is_file_store(stem) ||
+    return names_is_member(stem) || is_file_store(stem) || names_is_dropped_in_data(path) ||
            (patterns != NULL && patterns_match_name(patterns, patterns_file_name(stem)));
 }
 
@@ -320,7 +365,7 @@ bool names_rename_matters(const char *patterns, const char *from, const char *to
         return patterns != NULL && patterns_match_name(patterns, patterns_file_name(to)) &&
                names_is_wanted(patterns, to) && names_is_plain_database(from);
     }
-    return (patterns == NULL || patterns_match_anywhere(patterns) ||
+    return (names_may_be_any(patterns) || patterns_match_anywhere(patterns) ||
                patterns_visit_stems(patterns, touches_stem, &s)) &&
            (names_has_only_hidden(patterns, to) || tree_walk(from, DATABASE_DEPTH_MAX, find_database, &s));
 }

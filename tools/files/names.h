@@ -36,11 +36,27 @@ bool names_is_journal(const char *path);
 /* The length of the name without "-journal" or "-wal". */
 size_t names_without_journal(const char *name);
 
-/* Would a database at this path be replicated? */
+/* Is a file at this path meant to be a database, because the patterns match it? */
 bool names_is_wanted(const char *patterns, const char *path);
+
+/* Does a database that is renamed to this path stay one? With --data, it may have any name below the directory. */
+bool names_keeps_database(const char *patterns, const char *path);
+
+/* May a member's database have a name that the patterns do not match? */
+bool names_may_be_any(const char *patterns);
+
+/* Is this an open by which SQLite begins to write to a plain file below the directory of --data? Its commits would not be
+ * replicated, so it is refused. The message takes the length of the file's path, and the path. */
+bool names_is_journal_of_plain_file(const char *path, int flags);
+#define PLAIN_FILE_WRITTEN "SQLite may not write to %.*s, because dust cannot replicate that as a database. "
+#define PLAIN_FILE_REMEDY                                                                                              \
+    "It may be encrypted, or have a VFS that dust does not know. To keep it on one machine only, add --files-exclude"
 
 /* Is this the name that a dropped database's file gets? Returns where its suffix begins, or NULL. */
 const char *names_set_aside_suffix(const char *name);
+
+/* Is it such a file below the directory of --data? The name alone does not tell there. */
+bool names_is_dropped_in_data(const char *path);
 
 /* Is it one of dust's own files, which the program is not shown? The first takes a file name, and makes no system call. */
 bool names_may_be_hidden(const char *name);

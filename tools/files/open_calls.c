@@ -7,6 +7,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "tools/common/local_files.h"
 #include "tools/files/flush_calls.h"
 #include "tools/files/helper.h"
 #include "tools/files/interpose.h"
@@ -18,6 +19,7 @@
 #include "tools/files/program.h"
 #include "tools/files/read_calls.h"
 #include "tools/files/sqlite_opens.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/placeholder.h"
 
 #define NOT_SQLITES O_NOCTTY /* for the view, which now gets an absolute path */
@@ -212,14 +214,52 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
     return program_leave(fd, saved);
 }
 
+/* The view does this for the opens that it sees. */
+static bool refuses_journal(const char *path, int flags)
+{
+    int saved = errno;
+    bool is_refused;
+
+    if (!data_scope_is_set() || path == NULL || !program_enter(NULL)) {
+        return false;
+    }
+    is_refused = names_is_journal_of_plain_file(path, flags);
+    if (is_refused) {
+        dprintf(STDERR_FILENO, "dust: " PLAIN_FILE_WRITTEN "%s\n", (int)names_without_journal(path), path,
+            program.has_view ? PLAIN_FILE_REMEDY : "If the program has its own SQLite, it needs the view");
+    }
+    return program_leave(is_refused, saved);
+}
+
+/* The view does not see this open, so it cannot note a database that stays on this machine. */
+static int open_for_extension(int dirfd, const char *path, int flags, int mode)
+{
+    int fd = marked_open_for_extension(dirfd, path, flags, mode);
+    int saved = errno;
+
+    if (fd < 0 || (flags & O_ACCMODE) == O_RDONLY || path[0] != '/' || !program_enter(NULL)) {
+        return fd;
+    }
+    if (!local_files_ignores_name(path) && strstr(path, DATA_SUFFIX "/") == NULL) {
+        local_files_note(program.member, program.patterns, path, flags);
+    }
+    return program_leave(fd, saved);
+}
+
 /* Returns false if the C library is to open it. */
 static bool open_here(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
 {
+    bool is_extension = program_is_extension(caller);
     enum outcome outcome;
 
     flush_calls_before_open(dirfd, path, flags);
-    if (refuses_to_create(dirfd, path, flags, caller)) {
+    if (refuses_to_create(dirfd, path, flags, caller) ||
+        ((is_extension || !program.has_view) && refuses_journal(path, flags))) {
         *fd = fail(-1, EPERM);
+        return true;
+    }
+    if (is_extension) {
+        *fd = open_for_extension(dirfd, path, flags, mode);
         return true;
     }
     outcome = look_at_open(dirfd, path, flags, mode, caller, fd);

@@ -259,7 +259,7 @@ static bool is_replicated(const struct file_rules *rules, const char *path)
 {
     char first[REAL_PATH_SIZE];
 
-    return names_is_member(path) || names_is_wanted(rules->patterns, path) ||
+    return names_is_member(path) || names_keeps_database(rules->patterns, path) ||
            (rules->patterns == NULL && directory_member_above(path, first));
 }
 

@@ -44,7 +44,7 @@ static bool begins_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-static const char *value_of(const char *name)
+const char *program_variable(const char *name)
 {
     for (char **entry = program.environment; *entry != NULL; entry++) {
         if (begins_with(*entry, name) && (*entry)[strlen(name)] == '=') {
@@ -106,18 +106,18 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
     if (getenv(HELPER_VARIABLE) == NULL || is_one_of(program_invocation_short_name, commands) || !copy_environment()) {
         return;
     }
-    program.patterns = value_of("DUST_DB");
+    program.patterns = program_variable("DUST_DB");
     program.changes_permissions = is_one_of(program_invocation_short_name, permission_tools);
     if (program.patterns != NULL) {
         patterns_visit(program.patterns, note_ending, NULL);
     }
     program.has_glibc = confstr(_CS_GNU_LIBC_VERSION, NULL, 0) > 1;
     program.has_view = &program_has_view != NULL;
-    text = value_of(FENCING_VARIABLE);
+    text = program_variable(FENCING_VARIABLE);
     program.token = text != NULL ? strtoull(text, NULL, 10) : 0;
-    text = value_of(RUN_VARIABLE);
+    text = program_variable(RUN_VARIABLE);
     program.run = text != NULL ? (pid_t)strtol(text, NULL, 10) : 0;
-    text = value_of(LOCAL_FILES_VARIABLE);
+    text = program_variable(LOCAL_FILES_VARIABLE);
     if (text != NULL &&
         strlen(text) <= DATABASE_PATH_MAX) { /* a directory member may be a link to the first database */
         program.member = lstat(text, &st) == 0 && S_ISLNK(st.st_mode) && path_resolve(text, member) ? member : text;
@@ -126,10 +126,10 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
         program.device = st.st_dev;
         program.folder = st.st_ino;
     }
-    program.covered = value_of(COVERED_VARIABLE);
+    program.covered = program_variable(COVERED_VARIABLE);
     program.has_files =
         program.member != NULL && (program.covered != NULL || flush_request_is_expected(program.member));
-    program.command = value_of(HELPER_VARIABLE);
+    program.command = program_variable(HELPER_VARIABLE);
     errno = saved;
 }
 
@@ -173,7 +173,7 @@ bool program_knows_file(int dirfd, const char *path)
 {
     int saved = errno;
     bool is_known = program_knows_name(path) ||
-                    (program.command != NULL && program.patterns == NULL && path != NULL && !is_inside &&
+                    (program.command != NULL && names_may_be_any(program.patterns) && path != NULL && !is_inside &&
                         strlen(path) <= DATABASE_PATH_MAX && syscall(SYS_faccessat, dirfd, DATA_DIR(path), F_OK) == 0);
 
     errno = saved;
@@ -256,6 +256,17 @@ static bool is_dust_or_sqlite(void *caller)
 bool program_is_dust(void *caller)
 {
     return is_inside || remembered_origin_of(caller) == FROM_DUST;
+}
+
+bool program_is_extension(void *caller)
+{
+    Dl_info info;
+
+    if (program.extension == NULL || is_inside || remembered_origin_of(caller) == FROM_PROGRAM) {
+        return false;
+    }
+    return dladdr(caller, &info) != 0 &&
+           (info.dli_fbase == program.extension || info.dli_fbase == program.sqlite_with_dust);
 }
 
 bool program_enter(void *caller)

@@ -25,14 +25,20 @@ struct program_facts {
     bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
     dev_t device;             /* of the member's directory */
     ino_t folder;
+
+    /* Where libdust-data has loaded libdust, and the SQLite in which it has registered that; or NULL. */
+    void *_Atomic extension, *_Atomic sqlite_with_dust;
 };
 
 extern struct program_facts program;
 
+/* The value that one of dust's variables had at the start, or NULL. */
+const char *program_variable(const char *name);
+
 /* A cheap test: may this be the path of a database, or of its journal? */
 bool program_knows_name(const char *path);
 
-/* The same, but without patterns it looks for a data directory. */
+/* The same, but without patterns or with --data it looks for a data directory. */
 bool program_knows_file(int dirfd, const char *path);
 
 /* Another, for a name that is not known: may it be a member's all the same, or one of dust's own? */
@@ -51,6 +57,9 @@ bool program_enter(void *caller);
 
 /* Does a call that returns to `caller` come from dust itself? SQLite's calls do not. */
 bool program_is_dust(void *caller);
+
+/* Does it come from `extension` or from `sqlite_with_dust`? */
+bool program_is_extension(void *caller);
 
 /* Is this thread looking at a call? */
 bool program_is_inside(void);

@@ -10,6 +10,7 @@
 #include "tools/common/shell_word.h"
 #include "tools/dust/flags.h"
 #include "tools/files/names.h"
+#include "vfs/util/data_scope.h"
 
 #define LOCAL_ARCHIVE "file://"
 
@@ -18,7 +19,7 @@ static int check_flags(const struct request *r)
 {
     const char *other = flags_given(r, "--files-exclude") != NULL ? "--files-exclude" : "--files-max";
 
-    if (r->files.n == 0 && flags_given(r, other) != NULL) {
+    if (r->files.n == 0 && r->data == NULL && flags_given(r, other) != NULL) {
         return complain(EXIT_USAGE, "%s has no effect without --files. Add --files DIR", other);
     }
     if (r->files.n == 0 || r->lock != NULL) {
@@ -60,6 +61,36 @@ static void name_member(struct sync_settings *settings, const char *member)
     sqlite3_free(word);
 }
 
+/* A container's DUST_FILES may still name the directory of --data. */
+static int add_directories(struct sync_settings *settings, const struct request *r, struct err *e)
+{
+    int rv = r->data != NULL ? sync_settings_add_data_directory(settings, r->data, e) : DUST_OK;
+    char path[PATH_MAX];
+
+    for (unsigned i = 0; i < r->files.n && rv == DUST_OK; i++) {
+        if (r->data == NULL || !sync_resolve_path(r->files.items[i], path) || path_below(r->data, path) == NULL) {
+            rv = sync_settings_add_directory(settings, r->files.items[i], e);
+        }
+    }
+    return rv;
+}
+
+int file_settings_export(const struct launch_plan *plan)
+{
+    const struct sync_settings *settings = plan->files;
+    char key[KEY_SIZE] = "";
+    struct data_scope scope = {.directory = plan->host.request->data, .member = plan->member, .key = key};
+
+    if (scope.directory != NULL) {
+        sync_key_of(settings, settings->names, scope.directory, key);
+        scope.exclusions = settings->exclusions;
+    }
+    if (settings != NULL && settings->paths[0] != '\0') {
+        setenv(COVERED_VARIABLE, settings->paths, 1);
+    }
+    return data_scope_set(scope.directory != NULL ? &scope : NULL) ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
+}
+
 int file_settings_make(struct launch_plan *plan)
 {
     static struct sync_settings settings;
@@ -67,22 +98,20 @@ int file_settings_make(struct launch_plan *plan)
     struct err e = {.code = DUST_OK};
     int rv = check_flags(r);
 
-    if (rv != EXIT_OK || r->lock == NULL) {
+    if (rv != EXIT_OK) {
         return rv;
+    }
+    if (r->lock == NULL) {
+        return file_settings_export(plan);
     }
     settings = (struct sync_settings){.lock = r->lock, .patterns = plan->patterns, .max_bytes = r->files_max};
     name_member(&settings, plan->member);
-    for (unsigned i = 0; i < r->files.n && e.code == DUST_OK; i++) {
-        sync_settings_add_directory(&settings, r->files.items[i], &e);
-    }
-    for (unsigned i = 0; r->files.n != 0 && i < r->files_exclude.n && e.code == DUST_OK; i++) {
+    add_directories(&settings, r, &e);
+    for (unsigned i = 0; settings.names[0] != '\0' && i < r->files_exclude.n && e.code == DUST_OK; i++) {
         sync_settings_add_exclusion(&settings, r->files_exclude.items[i], &e);
     }
     add_local_paths(&settings, &plan->host);
     plan->files = &settings;
-    if (r->files.n != 0) {
-        setenv(COVERED_VARIABLE, settings.paths, 1);
-    }
     unsetenv("DUST_FILES"); /* the program may start a `dust run` of its own */
-    return e.code == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "%s", e.text);
+    return e.code == DUST_OK ? file_settings_export(plan) : complain(EXIT_USAGE, "%s", e.text);
 }

@@ -7,4 +7,7 @@
 /* Sets plan->files, if there is a lock. The process must have one thread. Returns an exit code. */
 int file_settings_make(struct launch_plan *plan);
 
+/* Puts them into the environment, as the first function does. It is for a caller that has changed them. */
+int file_settings_export(const struct launch_plan *plan);
+
 #endif

@@ -16,8 +16,11 @@
 #include "tools/dust/ready.h"
 #include "tools/dust/stop.h"
 #include "tools/run/catch_up.h"
+#include "tools/run/data_directory.h"
+#include "tools/run/data_record.h"
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
+#include "tools/run/lending.h"
 #include "tools/run/monitor.h"
 #include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
@@ -41,13 +44,32 @@ struct foreground {
 
 /* ---- the members ---- */
 
+/* A second `dust run --data` fails before it can replace the first one's record. */
+static int claim_data_directory(const struct launch_plan *plan)
+{
+    const struct request *r = plan->host.request;
+    char first[REAL_PATH_SIZE];
+    int rv = lending_open(first_database(plan->member, first), !r->no_wait);
+
+    if (rv == EXIT_OK) {
+        rv = data_directory_choose_lock(r, first);
+    }
+    if (rv == EXIT_OK && r->command->id == COMMAND_RUN) {
+        data_record_save(plan, first);
+    }
+    return rv;
+}
+
 static int open_planned(void *ctx, sqlite3 **db)
 {
     const struct launch_plan *plan = ((struct foreground *)ctx)->plan;
     bool may_create = plan->host.request->bind != NULL || !is_member(plan->member);
 
     (void)db;
-    return hosting_open(plan->member, may_create, false) ? EXIT_OK : EXIT_FAILED;
+    if (!hosting_open(plan->member, may_create, false)) {
+        return EXIT_FAILED;
+    }
+    return plan->host.request->data != NULL ? claim_data_directory(plan) : EXIT_OK;
 }
 
 static void *run_host(void *ctx)

@@ -23,6 +23,7 @@
 #include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/placeholder.h"
 
 #define LOOK_MS 500
@@ -84,7 +85,11 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
         directory_create_for_owner(path);
     }
     host_log_divert(logged);
-    rc = open_to_hold(path, may_create, &db);
+    if (data_scope_has(path) && !is_directory_member(path) && !is_member(path)) {
+        rc = open_in_member(data_scope_member(), path, &db);
+    } else {
+        rc = open_to_hold(path, may_create, &db);
+    }
     host_log_divert(NULL);
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
     sqlite3_close(db);

@@ -21,6 +21,7 @@
 #include "tools/files/flush_request.h"
 #include "tools/files/helper.h"
 #include "tools/files/names.h"
+#include "tools/run/data_directory.h"
 #include "tools/run/file_settings.h"
 #include "tools/run/health_check.h"
 #include "tools/run/monitor.h"
@@ -177,17 +178,43 @@ static void choose_for_several(struct launch_plan *plan, bool is_needed, char ou
     }
 }
 
-/* A relative pattern starts at the directory in which `dust run` was called, even if the program leaves it. And the member's
- * options apply only to a file that the patterns match. */
+/* The member's options apply only to a file that the patterns match, so this adds its first database to them. */
+static int use_member_for_several(struct launch_plan *plan, const char *member)
+{
+    const struct request *r = plan->host.request;
+    char *longer = NULL;
+
+    plan->member = member;
+    if (plan->patterns == NULL) {
+        plan->patterns = member;
+    } else if (!patterns_match(plan->patterns, member)) {
+        size_t n = strlen(plan->patterns);
+        const char *trimmed = typed_trim(plan->patterns, &n);
+
+        if (asprintf(&longer, "%.*s:%s", (int)n, trimmed, member) < 0) {
+            return complain(EXIT_FAILED, "out of memory");
+        }
+        plan->patterns = longer;
+    }
+    plan->host.patterns = plan->patterns;
+    plan->host.reach = is_directory_member(member) && r->named_member == NULL ? REACH_CURRENT_DIRECTORY : REACH_NEAR;
+    return EXIT_OK;
+}
+
+/* A relative pattern starts at the directory in which `dust run` was called, even if the program leaves it. */
 static int choose_member(struct launch_plan *plan, bool is_needed)
 {
     static char anchored[4 * PATH_MAX], member[REAL_PATH_SIZE];
     const struct request *r = plan->host.request;
-    char *longer = NULL;
-    const char *trimmed;
-    size_t n;
 
-    plan->patterns = patterns_add_absolute(r->db, anchored, sizeof anchored) ? anchored : r->db;
+    if (!typed_is_blank(r->db)) {
+        plan->patterns = patterns_add_absolute(r->db, anchored, sizeof anchored) ? anchored : r->db;
+    }
+    if (r->data != NULL) {
+        int rv = data_directory_choose_member(r, member);
+
+        return rv == EXIT_OK ? use_member_for_several(plan, member) : rv;
+    }
     if (r->named_member != NULL) {
         first_database_named(r->named_member, member);
     } else if (!patterns_visit(r->db, is_not_single, member)) {
@@ -197,21 +224,7 @@ static int choose_member(struct launch_plan *plan, bool is_needed)
         member[0] = '\0';
         choose_for_several(plan, is_needed, member);
     }
-    if (member[0] == '\0') {
-        return EXIT_OK;
-    }
-    plan->member = member;
-    n = strlen(plan->patterns);
-    trimmed = typed_trim(plan->patterns, &n);
-    if (!patterns_match(plan->patterns, member)) {
-        if (asprintf(&longer, "%.*s:%s", (int)n, trimmed, member) < 0) {
-            return complain(EXIT_FAILED, "out of memory");
-        }
-        plan->patterns = longer;
-    }
-    plan->host.patterns = plan->patterns;
-    plan->host.reach = is_directory_member(member) && r->named_member == NULL ? REACH_CURRENT_DIRECTORY : REACH_NEAR;
-    return EXIT_OK;
+    return member[0] != '\0' ? use_member_for_several(plan, member) : EXIT_OK;
 }
 
 static void note_if_new(void *ctx, const char *path, bool may_create)
@@ -254,6 +267,9 @@ bool launch_plan_needs_names(const struct launch_plan *plan)
 
 static const char *supervising_flag(const struct request *r)
 {
+    if (r->data != NULL) {
+        return "--data";
+    }
     if (r->lock != NULL) {
         return "--lock";
     }
@@ -374,7 +390,7 @@ static void warn_of_options_without_effect(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
 
-    if (plan->program.filter == NULL) {
+    if (plan->program.has_extension) {
         return;
     }
     member_options_warn_unless(r, "transactions", "deferred",
@@ -392,15 +408,35 @@ static bool has_had_files(const char *member)
     return member != NULL && is_member(member) && flush_request_is_expected(first_database(member, first));
 }
 
+static enum program_way way_of(const struct request *r, const char *trap)
+{
+    if (strcmp(trap, "none") == 0) {
+        return WAY_LIBRARY;
+    }
+    if (r->builtin_sqlite) {
+        return WAY_VIEW;
+    }
+    return r->data != NULL ? WAY_BOTH : WAY_BY_PROGRAM;
+}
+
 static int find_program(struct launch_plan *plan, const struct request *r)
 {
-    bool traps_all = r->trap == NULL || strcmp(r->trap, "all") == 0;
+    const char *trap = r->trap != NULL ? r->trap : "all";
+    enum filter_scope scope = strcmp(trap, "all") == 0 ? FILTER_ALL : FILTER_SQLITE;
+    enum program_way way = way_of(r, trap);
 
-    if (!traps_all && strcmp(r->trap, "sqlite") != 0) {
-        return complain(EXIT_USAGE, "invalid value '%s' for --trap (DUST_TRAP): use all or sqlite", r->trap);
+    if (scope != FILTER_ALL && strcmp(trap, "sqlite") != 0 && way != WAY_LIBRARY) {
+        return complain(EXIT_USAGE, "invalid value '%s' for --trap (DUST_TRAP): use all, sqlite or none", trap);
+    }
+    if (way == WAY_LIBRARY && r->builtin_sqlite) {
+        return complain(EXIT_USAGE, "--builtin-sqlite needs the view, so it does not go with --trap none");
+    }
+    if (way == WAY_LIBRARY && r->data != NULL) {
+        log_warning("with --trap none, dust does not see a Go or static program. It replicates a database that such a "
+                    "program creates only as a file, which is safe only once it is flushed");
     }
     plan->program.has_files = getenv(COVERED_VARIABLE) != NULL || has_had_files(plan->member);
-    return program_find(&plan->program, r->args, r->builtin_sqlite, traps_all ? FILTER_ALL : FILTER_SQLITE);
+    return program_find(&plan->program, r->args, way, scope);
 }
 
 int launch_plan_make(struct launch_plan *plan, const struct request *r)
@@ -417,7 +453,7 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     if (rv == EXIT_OK) {
         rv = plan_make(&plan->host, r);
     }
-    if (rv == EXIT_OK && !typed_is_blank(r->db)) {
+    if (rv == EXIT_OK && (r->data != NULL || !typed_is_blank(r->db))) {
         rv = choose_member(plan, supervising_flag(r) != NULL || plan_has_services(&plan->host));
     }
     if (rv == EXIT_OK) {
@@ -498,6 +534,9 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
 
     for (size_t i = 0; i < option_count; i++) {
         is_set = is_set && set(option_spelling(&option_table[i], FORM_VARIABLE, name), r->values[i]);
+    }
+    if (r->data != NULL && r->command->id == COMMAND_RUN && typed_is_blank(getenv("DUST_TRANSACTIONS"))) {
+        is_set = is_set && set("DUST_TRANSACTIONS", "auto");
     }
     snprintf(id, sizeof id, "%d", monitor);
     snprintf(pid, sizeof pid, "%d", plan->pid);

@@ -29,3 +29,8 @@ int preloading_find_retry(char path[PATH_MAX])
 {
     return find(RETRY_LIBRARY, path);
 }
+
+int preloading_find_data(char path[PATH_MAX])
+{
+    return find(DATA_LIBRARY, path);
+}

@@ -9,6 +9,7 @@
 
 #define RUN_LIBRARY "libdust-run.so"
 #define RETRY_LIBRARY "libdust-retry.so"
+#define DATA_LIBRARY "libdust-data.so"
 
 enum fit {
     FIT_NONE,      /* the program needs a view */
@@ -19,8 +20,9 @@ enum fit {
 /* How well libdust-run.so suits the program in this file. */
 enum fit preloading_fit(const char *program);
 
-/* Both return an exit code. The second may leave `path` empty, and the program then runs without that library. */
+/* They return an exit code. The second may leave `path` empty, and the program then runs without that library. */
 int preloading_find_run(char path[PATH_MAX]);
 int preloading_find_retry(char path[PATH_MAX]);
+int preloading_find_data(char path[PATH_MAX]); /* for a program with FIT_GOOD */
 
 #endif

@@ -136,6 +136,7 @@ static int choose_preload(struct program *program, struct program_traits traits)
                     "files. Add --builtin-sqlite",
             program->path);
     }
+    program->has_extension = true;
     return choose_library(program, preloading_find_run);
 }
 
@@ -188,7 +189,16 @@ static int choose_without_view(struct program *program, struct program_traits tr
     return choose_preload(program, traits);
 }
 
-static int choose_way(struct program *program, bool is_view_required, enum filter_scope scope)
+static int choose_only_library(struct program *program, struct program_traits traits, enum fit fit)
+{
+    if (fit == FIT_NONE || traits.has_own_sqlite) {
+        return complain(
+            EXIT_USAGE, "%s needs the view, so it cannot run with --trap none. Leave that out", program->path);
+    }
+    return choose_preload(program, traits);
+}
+
+static int choose_way(struct program *program, enum program_way way, enum filter_scope scope)
 {
     struct program_traits traits = {0};
     enum fit fit = FIT_NONE;
@@ -196,31 +206,35 @@ static int choose_way(struct program *program, bool is_view_required, enum filte
     struct err e;
     int rv;
 
-    if (!is_view_required) {
+    if (way != WAY_VIEW) {
         traits = program_traits_of(program->path);
         fit = preloading_fit(program->path);
     }
-    is_preload_enough = fit == FIT_GOOD && !traits.has_own_sqlite;
+    if (way == WAY_LIBRARY) {
+        return choose_only_library(program, traits, fit);
+    }
+    is_preload_enough = way == WAY_BY_PROGRAM && fit == FIT_GOOD && !traits.has_own_sqlite;
     if (is_preload_enough || is_privileged(program->path)) {
         return choose_preload(program, traits);
     }
     rv = prepare_view(program, scope, &e);
     if (rv == DUST_OK) {
-        return choose_library(program, preloading_find_retry);
+        program->has_extension = way == WAY_BOTH && fit == FIT_GOOD;
+        return choose_library(program, program->has_extension ? preloading_find_data : preloading_find_retry);
     }
-    if (is_view_required) {
+    if (way == WAY_VIEW) {
         return refuse_own_sqlite(e.text);
     }
     return choose_without_view(program, traits, fit, e.text);
 }
 
-int program_find(struct program *program, char **args, bool has_own_sqlite, enum filter_scope scope)
+int program_find(struct program *program, char **args, enum program_way way, enum filter_scope scope)
 {
     int rv = find_program(args[0], program->path);
 
     program->args = args;
     program->stuck_byte = (int64_t)(uint32_t)clock_us() << PID_BITS | getpid(); /* containers repeat pids */
-    return rv == EXIT_OK ? choose_way(program, has_own_sqlite, scope) : rv;
+    return rv == EXIT_OK ? choose_way(program, way, scope) : rv;
 }
 
 int program_execute(const struct program *program)

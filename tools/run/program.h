@@ -3,7 +3,8 @@
  * A program with the system's SQLite gets a small library (preload.c) before its own (LD_PRELOAD, ld.so(8)), which the
  * environment tells which databases are meant. The dynamic linker ignores that for programs with more rights than who
  * starts them, and programs without a dynamic linker have nobody to do it: both are refused, rather than run without
- * being replicated. A program with its own SQLite gets a view instead (tools/view/view.h). */
+ * being replicated. A program with its own SQLite gets a view instead (tools/view/view.h). With --data, a program
+ * gets both (system_sqlite.c). */
 #ifndef DUST_TOOLS_RUN_PROGRAM_H
 #define DUST_TOOLS_RUN_PROGRAM_H
 
@@ -23,12 +24,21 @@ struct program {
     const char *locked_path;              /* the member that has the named lock; NULL: none */
     bool is_supervised;                   /* with --lock, --health or --restart: it ends with its first process */
     bool restarts;
+    bool has_extension; /* the system's SQLite gets the extension, and not the view */
     bool has_files;     /* its member has --files, so flushes have to wait */
     int64_t stuck_byte; /* see vfs/file/stuck_sign.h */
 };
 
+/* What the flags ask for. */
+enum program_way {
+    WAY_BY_PROGRAM, /* the library or the view, whichever suits the program's file */
+    WAY_BOTH,
+    WAY_VIEW,
+    WAY_LIBRARY,
+};
+
 /* Returns an exit code. */
-int program_find(struct program *program, char **args, bool has_own_sqlite, enum filter_scope scope);
+int program_find(struct program *program, char **args, enum program_way way, enum filter_scope scope);
 
 /* Replaces this process with it. Returns an exit code if that fails. */
 int program_execute(const struct program *program);

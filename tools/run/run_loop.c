@@ -11,28 +11,29 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
+#include "tools/dust/host.h"
 #include "tools/dust/own_start.h"
-#include "tools/dust/ready.h"
 #include "tools/files/handover.h"
 #include "tools/files/settle.h"
 #include "tools/run/catch_up.h"
+#include "tools/run/data_directory.h"
 #include "tools/run/health_check.h"
-#include "tools/run/hosting.h"
 #include "tools/run/init_hint.h"
+#include "tools/run/lending.h"
 #include "tools/run/other_programs.h"
+#include "tools/run/program_view.h"
 #include "tools/run/signals.h"
 #include "tools/sync/sync.h"
-#include "tools/view/server.h"
 #include "vfs/file/other_members.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
-#include "vfs/util/placeholder.h"
 #include "vfs/util/thread.h"
 
 #define MOVE_GRACE_MS 10000U /* between SIGTERM and SIGKILL, when the lock moves */
 #define HUNG_GRACE_MS 2000U
 #define LOST_GRACE_MS 250U
+#define DESCRIBE_AFTER_MS 1500U
 #define LAST_FILES_MS 5000U  /* after a signal to stop */
 #define LEAD_AFTER_MS 2000U  /* a short job is not worth an election */
 #define NO_WAIT_MS 15000U    /* for a leader, or for a dead holder's lease */
@@ -56,7 +57,7 @@ struct loop {
     uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
     uint64_t ran_ms;         /* the length of the last run */
     bool has_left;           /* the member has left its cluster, so a server is not to run here any more */
-    atomic_bool was_stopped; /* by the view */
+    bool has_described;      /* the log has said what --data has found */
 };
 
 /* ---- the member ---- */
@@ -146,6 +147,11 @@ static bool tend_while_waiting(void *ctx)
 
     l->settings.tick(l->settings.ctx);
     report(l, PROGRAM_WAITING);
+    if (l->claim.name != NULL) {
+        uint64_t holder = holder_of(&l->claim);
+
+        lending_tell((struct loan_news){.holder = holder != l->claim.seen.member && l->claim.token == 0 ? holder : 0});
+    }
     return !is_to_end(l);
 }
 
@@ -277,6 +283,15 @@ static void settle_files(struct loop *l)
     }
 }
 
+/* Only the holder may import a file that --files has stored, so that had to wait at the start. */
+static void import_stored_files(struct loop *l)
+{
+    host_import_again();
+    while (host_is_importing_again() && tend_with_lock(l)) {
+        poll(NULL, 0, CLAIM_LOOK_MS);
+    }
+}
+
 /* The member has applied the log up to the grant of the lock, but may not have all the files yet. */
 static int await_lock_and_names(struct loop *l)
 {
@@ -291,8 +306,12 @@ static int await_lock_and_names(struct loop *l)
             settle_files(l);
         }
         if (l->claim.token != 0) {
+            import_stored_files(l);
+        }
+        if (l->claim.token != 0) {
             return EXIT_OK;
         }
+        sync_release();
     }
 }
 
@@ -314,8 +333,7 @@ static int await_turn(struct loop *l)
 /* ---- one run of the program ---- */
 
 struct run {
-    pid_t first;
-    struct server *server; /* NULL without the view */
+    struct program_view view;
     enum stuck_cause stuck;
     uint64_t began_ms, looked_ms;
     uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
@@ -337,7 +355,7 @@ static enum stuck_cause find_stuck_cause(const struct loop *l, const struct run 
     if (program->is_supervised && stuck_sign_is_raised(DATA_DIR(l->first), program->stuck_byte)) {
         return STUCK_OLD_CONNECTION;
     }
-    return server_stuck_cause(run->server);
+    return server_stuck_cause(run->view.server);
 }
 
 static const char *describe_stuck(enum stuck_cause cause)
@@ -403,7 +421,7 @@ static void act_on_verdict(struct loop *l, struct run *run)
 static void judge(struct loop *l, struct run *run)
 {
     struct observation o = {.elapsed_ms = clock_ms() - run->looked_ms,
-        .is_stopped = l->supervision.has_check && process_is_stopped(run->first),
+        .is_stopped = l->supervision.has_check && process_is_stopped(run->view.first),
         .is_kept_waiting = sync_delays_commits() ||
                            (l->advice.writer != 0 && !process_descends_from((pid_t)l->advice.writer, getpid())),
         .advice = l->advice};
@@ -458,8 +476,19 @@ static void keep_lock(struct loop *l, struct run *run)
     }
 }
 
+/* A program has usually opened its databases once it passes its check, or has run for a moment. */
+static void describe_data(struct loop *l)
+{
+    if (!l->has_described && l->request->data != NULL && l->request->command->id == COMMAND_RUN) {
+        data_directory_describe(l->request, l->settings.plan->files);
+    }
+    l->has_described = true;
+}
+
 static void watch(struct loop *l, struct run *run)
 {
+    bool is_stopping;
+
     l->settings.tick(l->settings.ctx);
     if (run->kill_ms != 0 && clock_ms() >= run->kill_ms) {
         launcher_signal(l->settings.launcher, SIGKILL);
@@ -475,39 +504,15 @@ static void watch(struct loop *l, struct run *run)
     if (run->kill_ms == 0 && signals_stop_signal() == 0) {
         judge(l, run);
     }
-    report(l, run->kill_ms == 0 && signals_stop_signal() == 0 ? l->supervision.state : PROGRAM_STOPPING);
+    is_stopping = run->kill_ms != 0 || signals_stop_signal() != 0;
+    report(l, is_stopping ? PROGRAM_STOPPING : l->supervision.state);
+    lending_tell((struct loan_news){.token = is_stopping ? 0 : l->claim.token, .is_recalled = is_stopping});
+    if (l->report.state == PROGRAM_RUNNING && clock_ms() - run->began_ms >= DESCRIBE_AFTER_MS) {
+        describe_data(l);
+    }
     if (l->claim.token != 0) {
         keep_lock(l, run);
     }
-}
-
-static void stop_for_view(void *ctx)
-{
-    struct loop *l = ctx;
-
-    l->was_stopped = true;
-    launcher_signal(l->settings.launcher, SIGKILL);
-}
-
-static bool open_for_view(const char *path, bool may_create)
-{
-    struct err e;
-
-    if (!hosting_open(path, may_create, false)) {
-        return false;
-    }
-    if (placeholder_use(path, &e) != DUST_OK) {
-        log_notice("%s", e.text);
-        return false;
-    }
-    return true;
-}
-
-static pid_t host_of(const char *path)
-{
-    char first[REAL_PATH_SIZE];
-
-    return member_responsible_for(path, first) ? (pid_t)ready_host_pid(first) : 0;
 }
 
 static struct file_rules rules_of(struct loop *l)
@@ -521,31 +526,13 @@ static struct file_rules rules_of(struct loop *l)
         .run = plan->pid};
 }
 
-static struct server *launch(struct loop *l, struct run *run)
+static void launch(struct loop *l, struct run *run)
 {
-    const struct launch_plan *plan = l->settings.plan;
-    const struct view_settings settings = {.filter = plan->program.filter,
-        .rules = rules_of(l),
-        .open_member = open_for_view,
-        .awaits_data = hosting_awaits_data,
-        .host_of = host_of,
-        .has_stored_all = sync_has_stored_all,
-        .stop_program = stop_for_view,
-        .ctx = l};
     struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};
-    struct server *server;
-    int listener;
 
     l->settings.tick(l->settings.ctx); /* the program has to find data that came while it waited for the lock */
     handover_if_changed();
-    listener = launcher_run_program(l->settings.launcher, l->claim.token, deadline, &run->first);
-    server = listener >= 0 ? server_start(listener, settings) : NULL;
-    if (listener >= 0 && server == NULL) {
-        complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
-        launcher_signal(l->settings.launcher, SIGKILL);
-    }
-    signals_launched(run->first);
-    return server;
+    program_view_launch(&run->view, l->settings.plan, rules_of(l), deadline);
 }
 
 static void back_off(struct loop *l)
@@ -592,7 +579,7 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     bool is_unhealthy = run->verdict != VERDICT_KEEP && run->verdict != VERDICT_OBSTRUCTED;
     char ending[ENDING_SIZE];
 
-    if (is_to_end(l) || !l->claim.waits || (l->was_stopped && !l->request->restart)) {
+    if (is_to_end(l) || !l->claim.waits || (run->view.has_stopped && !l->request->restart)) {
         return false;
     }
     if (!is_unhealthy && (end->has_lapsed || run->kill_ms != 0)) {
@@ -608,6 +595,23 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     }
     back_off(l);
     return true;
+}
+
+/* The commands of `dust exec` end before the last cut, so that it has their files. */
+static void recall_borrowers(struct loop *l, const struct program_end *end)
+{
+    uint64_t until_ms = clock_ms() + LOAN_GRACE_MS + CLAIM_RENEW_MS;
+
+    lending_tell((struct loan_news){.is_recalled = true});
+    while (!end->has_lapsed && lending_has_borrowers() && clock_ms() < until_ms && !signals_stop_is_repeated()) {
+        if (claim_renew(&l->claim) == CLAIM_LOST) {
+            break;
+        }
+        signals_limit_next_step();
+        report(l, PROGRAM_STOPPING);
+        poll(NULL, 0, CLAIM_LOOK_MS);
+    }
+    lending_end_loans();
 }
 
 /* What the program has written since its last commit, and its large files. */
@@ -632,13 +636,12 @@ static void store_last_files(struct loop *l)
 /* Returns whether it is to run again. */
 static bool run_program(struct loop *l, struct program_end *end)
 {
-    struct run run = {.began_ms = clock_ms(), .looked_ms = clock_ms()};
+    struct run run = {.view.launcher = l->settings.launcher, .began_ms = clock_ms(), .looked_ms = clock_ms()};
     struct file_rules rules;
     bool runs_again;
 
-    l->was_stopped = false;
     supervision_begin_run(&l->supervision);
-    run.server = launch(l, &run);
+    launch(l, &run);
     health_check_begin();
     report(l, l->supervision.state);
     while (!launcher_await_end(l->settings.launcher, CLAIM_RENEW_MS, end)) {
@@ -652,13 +655,15 @@ static bool run_program(struct loop *l, struct program_end *end)
     health_check_end();
     report(l, PROGRAM_STOPPING);
     log_end(l, &run, end);
-    server_stop(run.server);
+    server_stop(run.view.server);
     rules = rules_of(l);
     settle_at_exit(&rules); /* while the lock is still held */
+    recall_borrowers(l, end);
     if (!end->has_lapsed) {
         store_last_files(l);
+        describe_data(l);
     }
-    if (l->was_stopped || is_cut_short(&run, end)) {
+    if (run.view.has_stopped || is_cut_short(&run, end)) {
         end->status = W_EXITCODE(EXIT_FAILED, 0);
     }
     runs_again = plan_next_run(l, &run, end);

@@ -136,3 +136,15 @@ int preloading_find_run(char path[PATH_MAX])
                ? EXIT_OK
                : complain(EXIT_FAILED, "cannot find " RUN_LIBRARY " of dust " DUST_VERSION_TEXT ". Install dust again");
 }
+
+int preloading_find_data(char path[PATH_MAX])
+{
+    char run[PATH_MAX];
+    int rv = preloading_find_run(run);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    snprintf(path, PATH_MAX, "%.*s" DATA_LIBRARY, (int)(strlen(run) - strlen(RUN_LIBRARY)), run);
+    return has_this_version(path) ? EXIT_OK : preloading_find_retry(path);
+}

@@ -246,7 +246,7 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
         a->heard_ms = clock_ms();
     }
     snprintf(a->reason, sizeof a->reason,
-        "the member at %.100s has not said yet which files it has. Start it with the same --files and --files-exclude. "
+        "the member at %.100s has not said yet which files it has. Start it with the same flags. "
         "To go on without it, run " USE " on the machine that has the files",
         sql_text(row, 0), s->settings->shown);
     sqlite3_reset(row);
@@ -289,7 +289,8 @@ static enum sync_wait judge(struct sync *s, struct agreement *a)
     }
     if (s->stored.names[0] != '\0' && !agreement_is_in_force(s) && !has_majority(s)) {
         snprintf(a->reason, sizeof a->reason,
-            "the cluster has other --files or --files-exclude than this member. Start all members with the same. To "
+            "the cluster has other --data, --files or --files-exclude than this member. Start all members with the "
+            "same. To "
             "put this member's in force without the others, run " USE,
             s->settings->shown);
         return SYNC_WAIT_SETTINGS;

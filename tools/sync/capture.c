@@ -329,6 +329,12 @@ static bool capture_at(struct sync *s, struct capture *c, struct location *at, u
         file_entry_clear(&known.entry);
         return false;
     }
+    if (databases_freeze(s, &c->imports, &c->watcher, at->key)) {
+        large_files_forget(&c->large, at->key);
+        file_entry_clear(&known.entry);
+        at->st.st_mode = 0; /* a data directory is not to be listed */
+        return false;
+    }
     if ((mask & SHORT_LIFE) == SHORT_LIFE) {
         c->may_have_missed = true;
     }
@@ -432,7 +438,7 @@ static bool capture_key(struct sync *s, struct capture *c, const char *key, uint
     c->has_read_link = S_ISREG(at.st.st_mode) && at.st.st_nlink > 1;
     await_events_in(at.parent);
     close(at.parent);
-    return at.st.st_mode != 0 && sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key);
+    return at.st.st_mode != 0 && paths_is_recorded(s, key);
 }
 
 bool capture_path(struct sync *s, struct capture *c, const char *key, uint32_t mask)

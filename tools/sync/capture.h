@@ -3,6 +3,7 @@
 #ifndef DUST_TOOLS_SYNC_CAPTURE_H
 #define DUST_TOOLS_SYNC_CAPTURE_H
 
+#include "tools/sync/databases.h"
 #include "tools/sync/file_uses.h"
 #include "tools/sync/large_files.h"
 
@@ -18,6 +19,7 @@ struct capture {
     struct watcher watcher;
     struct large_files large;
     struct file_uses uses;
+    struct imports imports;
     struct costly_file costly[COSTLY_FILES_MAX];
     bool omits_nothing;   /* files over --files-max are read too */
     bool has_listed;      /* a directory, since the caller has cleared this */

@@ -12,7 +12,6 @@
 
 #define SYNC_ENTRIES_MAX 1000000
 #define TOO_MANY_FILES "--files takes at most %d files and directories. Leave some out with --files-exclude"
-#define SYNC_FILE_MAX ((int64_t)32 << 30)
 #define BLOCK_BYTES (256 << 10)
 #define HASH_BYTES 32U
 #define NS_PER_S INT64_C(1000000000)

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
 #include "tools/files/names.h"
@@ -13,6 +14,7 @@
 #include "tools/sync/manifest.h"
 #include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
+#include "vfs/util/tree.h"
 
 /* With another id, no machine's manifest is taken to describe it. False without a failure: it has no tables yet. */
 static bool open_and_reset(struct sql *store, const char *path, struct err *e)
@@ -76,8 +78,37 @@ static void open_directory(struct sync *s, const char *name, const char *top)
     }
 }
 
+struct void_search {
+    struct sync *sync;
+    bool (*is_database)(const char *path);
+};
+
+static void delete_parts(struct sync *s, const char *database)
+{
+    char key[KEY_SIZE];
+
+    sync_store_begin_version(s);
+    for (size_t i = 0; i < DATABASE_PARTS; i++) {
+        sync_store_put(s, database_part_key(database, i, key), &(struct file_entry){.mode = 0});
+    }
+    sync_store_commit_version(s);
+}
+
+static enum tree_step delete_if_void(void *search, const char *path, enum tree_kind kind)
+{
+    const struct void_search *v = search;
+    char key[KEY_SIZE];
+    bool is_stored = kind == TREE_FILE && paths_key_of(v->sync, path, key) &&
+                     sql_run(&v->sync->store, "SELECT mode != 0 FROM entry WHERE path = ?", "k", key);
+
+    if (is_stored && v->is_database(path)) {
+        delete_parts(v->sync, key);
+    }
+    return kind == TREE_DIRECTORY ? TREE_ENTER : TREE_NEXT;
+}
+
 /* All are opened before the first symbolic link is written. */
-static void write_directories(struct sync *s, const char *top)
+static void write_directories(struct sync *s, const char *top, bool (*is_database)(const char *path))
 {
     sqlite3_stmt *row = sql_query(&s->store, "SELECT name FROM seeded", "");
 
@@ -85,6 +116,7 @@ static void write_directories(struct sync *s, const char *top)
         open_directory(s, sql_text(row, 0), top);
     }
     for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        tree_walk(d->path, DATABASE_DEPTH_MAX, delete_if_void, &(struct void_search){s, is_database});
         follow_all(s, d, &(struct follow){.out.keeps_local = true});
         if (sync_ok(s) && syncfs(d->fd) != 0) {
             err_sys(&s->error, errno, "cannot flush %s", d->path);
@@ -108,7 +140,7 @@ static bool name_files(struct sync *s, struct sql *db, const char *query, const 
     return has_any;
 }
 
-int export_files(const char *store, const char *top)
+int export_files(const char *store, const char *top, bool (*is_database)(const char *path))
 {
     struct sync_settings settings = {.lock = NULL};
     struct sync *s = sodium_init() >= 0 ? calloc(1, sizeof *s) : NULL;
@@ -120,7 +152,7 @@ int export_files(const char *store, const char *top)
     s->settings = &settings;
     names_directory_of(store, settings.base);
     if (open_and_reset(&s->store, store, &s->error) && manifest_open_temporary(s) && sync_store_read_state(s)) {
-        write_directories(s, top);
+        write_directories(s, top, is_database);
         name_files(s, &s->store, "SELECT path FROM unstored",
             "is missing or out of date: it is larger than --files-max, and was not stored yet");
         name_files(s, &s->store, "SELECT DISTINCT path FROM skipped",
@@ -141,4 +173,23 @@ int export_files(const char *store, const char *top)
     sql_close(&s->store);
     free(s);
     return rv;
+}
+
+bool export_has_file(const char *store, const char *path)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct err e = {.code = DUST_OK};
+    bool has_file = false;
+    char key[KEY_SIZE];
+    struct sql saved;
+    sqlite3_stmt *row;
+
+    names_directory_of(store, settings.base);
+    sql_open(&saved, store, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix", &e);
+    row = sql_query(&saved, "SELECT names FROM state", "");
+    if (row != NULL && sync_key_of(&settings, sql_text(row, 0), path, key)) {
+        has_file = sql_run(&saved, "SELECT mode != 0 FROM entry WHERE path = ?", "k", key);
+    }
+    sql_close(&saved);
+    return has_file || e.code != DUST_OK;
 }

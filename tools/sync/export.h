@@ -3,17 +3,25 @@
  * Invariants
  *   - Nothing is written outside the destination. A directory that would lie outside it has `parent` in place of each `..`.
  *   - A file that is there with other content stays, and is named.
+ *   - A stored file that has become a database (databases.h) is deleted from the store, with its companions. A stale WAL would
+ *     corrupt the database.
  *
  * Failure case: the disk is full, or the process ends. The saved store is whole, and `dust run --files` writes the rest. */
 #ifndef DUST_TOOLS_SYNC_EXPORT_H
 #define DUST_TOOLS_SYNC_EXPORT_H
+
+#include <stdbool.h>
 
 #include "vfs/util/err.h"
 
 /* Makes a saved store fit for a new cluster, in which the ids of members and the tokens begin again. Returns dust's codes. */
 int export_reset_store(const char *path, struct err *e);
 
-/* The store lies below the directory `top`. Both paths are real ones. It prints what it has written. An exit code. */
-int export_files(const char *store, const char *top);
+/* The store lies below the directory `top`. Both paths are real ones. It prints what it has written. `is_database` says
+ * whether a file that is there already is one of the saved databases. Returns an exit code. */
+int export_files(const char *store, const char *top, bool (*is_database)(const char *path));
+
+/* Has the saved store a file at this path? If it cannot be read, the answer is yes. */
+bool export_has_file(const char *store, const char *path);
 
 #endif

@@ -182,12 +182,15 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     }
     waiters_remove_socket(s, s->local.token);
     s->local.token = (int64_t)token;
+    databases_withdraw_imports(s); /* a drop would wait for the sockets' answer */
     open_sockets(s, h);
     blind_spots_open(s, &h->blind_spots);
     has_new_files = agreement_adds_files(s);
     settle_directories(s, h, a->has_digest,
         compares_all || epoch != s->stored.epoch || s->local.seq < s->stored.pruned_seq ||
             s->local.seq > s->stored.seq);
+    databases_void_entries(s);
+    databases_unblock(s);
     s->local.trusted_ns = nanoseconds_of(began);
     s->local.is_complete = false;
     store_first_version(s, h, has_new_files);
@@ -362,6 +365,7 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
     }
     waiters_set_busy(&h->waiters, true);
     watcher_drain(s, w);
+    databases_thaw(s, &h->cut.capture.imports, w);
     if (h->pending_ms == 0 && w->pending != NULL) {
         h->pending_ms = clock_ms();
     }
@@ -388,6 +392,7 @@ void holder_end(struct sync *s, struct holder *h, bool is_complete)
     blind_spots_close(&h->blind_spots);
     watcher_close(&h->cut.capture.watcher);
     large_files_forget(&h->cut.capture.large, NULL);
+    databases_forget_imports(&h->cut.capture.imports);
     sql_end(&s->store);
     s->local.is_complete = is_complete;
     manifest_save(s);

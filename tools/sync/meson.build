@@ -1,9 +1,9 @@
 # `dust run --files`. It is a part of the command. The first list needs no member, so the unit tests have it too.
 sync_decision_sources = files(
-  'agreement.c', 'block_hashes.c', 'capture.c', 'cut.c', 'entry.c', 'exclusions.c', 'file_uses.c', 'follow.c', 'large_files.c',
+  'agreement.c', 'block_hashes.c', 'capture.c', 'cut.c', 'databases.c', 'entry.c', 'file_uses.c', 'follow.c', 'large_files.c',
   'manifest.c', 'overwrites.c', 'paths.c', 'reading.c', 'requests.c', 'same_disk.c', 'set_aside.c', 'settings.c', 'skipped.c',
   'sql.c', 'store.c', 'watcher.c', 'write_out.c',
 )
 sync_sources = sync_decision_sources + files(
-  'blind_spots.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c', 'reporting.c', 'sync.c', 'waiters.c',
+  'blind_spots.c', 'creation.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c', 'reporting.c', 'sync.c', 'waiters.c',
 )

@@ -12,9 +12,9 @@
 #include "raft/databases/folder_claims.h"
 #include "raft/identity/database_name.h"
 #include "tools/files/names.h"
-#include "tools/sync/exclusions.h"
 #include "tools/sync/skipped.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/exclusions.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
@@ -248,18 +248,40 @@ static bool is_wanted(const char *patterns, const char *path)
            names_is_wanted(patterns, path);
 }
 
-/* A file that matches --db need not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
-static bool is_database(const struct sync_settings *settings, const char *path, bool may_be_missing)
+const char *const database_parts[DATABASE_PARTS] = {"", "-journal", "-wal", "-shm"};
+
+const char *database_part_key(const char *database, size_t part, char out[KEY_SIZE])
 {
+    snprintf(out, KEY_SIZE, "%s%s", database, database_parts[part]);
+    return out;
+}
+
+bool paths_is_recorded(struct sync *s, const char *key)
+{
+    return sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key);
+}
+
+/* A file that was stored before --db matched it stays a file until it is imported (databases.h). */
+static bool is_stored_file(struct sync *s, const char *path)
+{
+    char key[KEY_SIZE];
+
+    return paths_key_of(s, path, key) && paths_is_recorded(s, key);
+}
+
+/* A file that matches --db need not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
+static bool is_database(struct sync *s, const char *path, bool may_be_missing)
+{
+    const struct sync_settings *settings = s->settings;
     bool has_own_name = is_directory_member(path) || is_file_store(path);
     char directory[PATH_SIZE];
     struct stat st;
 
-    if (names_is_member(path) ||
+    if (names_is_member(path) || names_is_dropped_in_data(path) ||
         (has_own_name && path_below(names_directory_of(path, directory), settings->base) != NULL)) {
         return true;
     }
-    if (!is_wanted(settings->patterns, path)) {
+    if (!is_wanted(settings->patterns, path) || is_stored_file(s, path)) {
         return false;
     }
     if (lstat(path, &st) == 0 ? S_ISREG(st.st_mode) && st.st_size == 0 : may_be_missing) {
@@ -296,13 +318,13 @@ bool paths_is_dusts(struct sync *s, const char *key)
 
         if (is_sqlites || is_one_of(dash, dust_suffixes)) {
             *dash = '\0';
-            if (is_database(s->settings, path, !is_sqlites)) {
+            if (is_database(s, path, !is_sqlites)) {
                 return true;
             }
             *dash = '-';
         }
     }
-    return has_part(key, PARTIAL_NAME) || has_part(key, SET_ASIDE_NAME) || is_database(s->settings, path, false);
+    return has_part(key, PARTIAL_NAME) || has_part(key, SET_ASIDE_NAME) || is_database(s, path, false);
 }
 
 bool paths_has_reserved_name(const struct location *at)

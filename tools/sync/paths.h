@@ -41,6 +41,14 @@ bool paths_fail(struct sync *s, const char *action, const char *key);
 /* Is it excluded, here or by the holder? It makes no system call. */
 bool paths_is_excluded(const struct sync *s, const char *key);
 
+/* The suffixes of a database's file, which has none, and of its journal, its WAL and its index. */
+#define DATABASE_PARTS 4U
+extern const char *const database_parts[DATABASE_PARTS];
+const char *database_part_key(const char *database, size_t part, char out[KEY_SIZE]);
+
+/* Has the manifest a record of it, which is not that of a deletion? */
+bool paths_is_recorded(struct sync *s, const char *key);
+
 /* Is it a database that dust replicates or is about to import, or one of dust's own files? */
 bool paths_is_dusts(struct sync *s, const char *key);
 

@@ -9,7 +9,9 @@
 #include <unistd.h>
 
 #include "tools/files/names.h"
-#include "tools/sync/exclusions.h"
+#include "vfs/util/exclusions.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/typed.h"
 
 bool list_next(const char **list, char out[PATH_MAX])
@@ -135,14 +137,41 @@ static bool resolve_given(const char *given, bool follows, char out[PATH_MAX])
     return true;
 }
 
+bool sync_resolve_path(const char *given, char out[PATH_MAX])
+{
+    return resolve_given(given, true, out);
+}
+
 void sync_directory_path(const struct sync_settings *settings, const char *name, char out[PATH_MAX])
 {
     resolve(settings->base, name, true, out);
 }
 
+const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%.*s" FILE_STORE_PREFIX "%s" FILE_STORE_SUFFIX,
+        (int)(patterns_file_name(settings->first) - settings->first), settings->first, settings->lock);
+    return out;
+}
+
 void sync_directory_key(const char *name, char out[ROOT_KEY_LENGTH + 1])
 {
     snprintf(out, ROOT_KEY_LENGTH + 1, "%08x", (uint32_t)names_hash(name));
+}
+
+bool sync_key_of(const struct sync_settings *settings, const char *names, const char *path, char out[KEY_SIZE])
+{
+    char name[PATH_MAX], directory[PATH_MAX];
+
+    while (list_next(&names, name)) {
+        sync_directory_path(settings, name, directory);
+        if (path_below(directory, path) != NULL) {
+            sync_directory_key(name, out);
+            snprintf(out + ROOT_KEY_LENGTH, KEY_SIZE - ROOT_KEY_LENGTH, "%s", path_below(directory, path));
+            return true;
+        }
+    }
+    return false;
 }
 
 static void name_of(const struct sync_settings *settings, const char *path, char out[PATH_MAX])
@@ -244,20 +273,19 @@ int sync_settings_add_directory(struct sync_settings *settings, const char *give
     return list_add(settings->names, name, e);
 }
 
-/* For a pattern that begins with one of the directories. */
-static bool anchor_in_directory(const struct sync_settings *settings, const char *given, char out[2 * PATH_MAX])
+int sync_settings_add_data_directory(struct sync_settings *settings, const char *path, struct err *e)
 {
-    char path[PATH_MAX], name[PATH_MAX], directory[PATH_MAX];
+    int rv = sync_settings_add_directory(settings, path, e);
 
-    for (const char *rest = settings->names; resolve_given(given, false, path) && list_next(&rest, name);) {
-        sync_directory_path(settings, name, directory);
-        if (path_below(directory, path) != NULL) {
-            sync_directory_key(name, out);
-            snprintf(out + ROOT_KEY_LENGTH, PATH_MAX, "%s", path_below(directory, path));
-            return true;
-        }
-    }
-    return false;
+    return rv == DUST_OK ? list_add(settings->exclusions, DATA_MODE_LINE, e) : rv;
+}
+
+/* For a pattern that begins with one of the directories. */
+static bool anchor_in_directory(const struct sync_settings *settings, const char *given, char out[KEY_SIZE])
+{
+    char path[PATH_MAX];
+
+    return resolve_given(given, false, path) && sync_key_of(settings, settings->names, path, out);
 }
 
 int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e)

@@ -14,9 +14,13 @@
 
 #define SYNC_DIRECTORIES_MAX 16U
 #define SYNC_LOCAL_PATHS_MAX 16U
+#define SYNC_FILE_MAX ((int64_t)32 << 30)
 #define SYNC_LIST_SIZE 8192U
 #define ROOT_KEY_LENGTH 8
 #define KEY_SIZE PATH_MAX
+
+/* With --data, the exclusions have this line, which matches no key. So the members agree on it as they do on the others. */
+#define DATA_MODE_LINE "--data"
 
 struct sync_settings {
     char first[PATH_SIZE]; /* the member's first database, without symbolic links */
@@ -36,6 +40,7 @@ struct sync_settings {
 };
 
 /* Call them in this order, after `base` is set. They create nothing. */
+int sync_settings_add_data_directory(struct sync_settings *settings, const char *path, struct err *e);
 int sync_settings_add_directory(struct sync_settings *settings, const char *given, struct err *e);
 int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e);
 void sync_settings_add_local_path(struct sync_settings *settings, const char *given);
@@ -43,9 +48,17 @@ void sync_settings_add_local_path(struct sync_settings *settings, const char *gi
 /* Root must not be led to read or replace files by a link that the program's user has made. */
 int sync_check_links(const char *path, struct err *e);
 
+const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX]);
+
 /* Where a directory of this name is on this machine, without symbolic links. */
 void sync_directory_path(const struct sync_settings *settings, const char *name, char out[PATH_MAX]);
 void sync_directory_key(const char *name, char out[ROOT_KEY_LENGTH + 1]);
+
+/* The key of an absolute path, if that is in one of the directories with these names. */
+bool sync_key_of(const struct sync_settings *settings, const char *names, const char *path, char out[KEY_SIZE]);
+
+/* Makes a path from a flag absolute, and resolves the links in as much of it as exists. The root directory becomes an empty text. */
+bool sync_resolve_path(const char *given, char out[PATH_MAX]);
 
 /* Copies the first line of *list, and moves on. False at the end. */
 bool list_next(const char **list, char out[PATH_MAX]);

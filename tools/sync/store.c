@@ -34,13 +34,6 @@ static const char schema[] =
     "CREATE TABLE member(id INTEGER PRIMARY KEY, names, exclusions, epoch, digest, files, is_chosen DEFAULT 0,"
     " problem DEFAULT '', set_aside DEFAULT '');";
 
-const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX])
-{
-    snprintf(out, PATH_MAX, "%.*s" FILE_STORE_PREFIX "%s" FILE_STORE_SUFFIX,
-        (int)(patterns_file_name(settings->first) - settings->first), settings->first, settings->lock);
-    return out;
-}
-
 static void append_escaped(sqlite3_str *uri, const char *prefix, const char *text)
 {
     sqlite3_str_appendall(uri, prefix);
@@ -126,24 +119,38 @@ bool sync_store_discard_leftover(const char *path)
     return is_leftover;
 }
 
+bool sync_open_in_member(
+    const struct sync_settings *settings, const char *path, int flags, struct sql *out, struct err *e)
+{
+    sqlite3_str *text = sqlite3_str_new(NULL);
+    bool is_open;
+    char *uri;
+
+    append_escaped(text, "file:", path);
+    append_escaped(text, "?statements=off&member=", settings->first);
+    uri = sqlite3_str_finish(text);
+    if (uri == NULL) {
+        *out = (struct sql){.error = e};
+        err_set(e, DUST_NOMEM, "out of memory");
+        return false;
+    }
+    is_open = sql_open(out, uri, flags | SQLITE_OPEN_URI, "dust", e);
+    sqlite3_free(uri);
+    return is_open;
+}
+
 bool sync_store_open(struct sync *s)
 {
-    int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | (s->settings->names[0] != '\0' ? SQLITE_OPEN_CREATE : 0);
-    char path[PATH_MAX], *uri;
-    sqlite3_str *text;
+    int flags = SQLITE_OPEN_READWRITE | (s->settings->names[0] != '\0' ? SQLITE_OPEN_CREATE : 0);
+    char path[PATH_MAX];
 
     sync_store_discard_leftover(sync_store_path(s->settings, path));
     if (access(path, F_OK) != 0 && !names_is_member(path) && !may_create(s)) {
         return false;
     }
-    text = sqlite3_str_new(NULL);
-    append_escaped(text, "file:", path);
-    append_escaped(text, "?statements=off&member=", s->settings->first);
-    uri = sqlite3_str_finish(text);
-    if (uri == NULL || !sql_open(&s->store, uri, flags, "dust", &s->error) || file_of(s) == NULL) {
+    if (!sync_open_in_member(s->settings, path, flags, &s->store, &s->error) || file_of(s) == NULL) {
         err_set(sync_error(s), DUST_AGAIN, "%s cannot be opened as a database of the member", path);
     }
-    sqlite3_free(uri);
     if (!sync_ok(s)) {
         return false;
     }

@@ -10,11 +10,13 @@
 
 #include "tools/sync/entry.h"
 
-const char *sync_store_path(const struct sync_settings *settings, char out[PATH_MAX]);
-
 /* `dust leave` makes the store a plain file, which still names a holder, unlike a saved store (export.h). This gives such a file
  * the name of a dropped one, and returns whether it was one. */
 bool sync_store_discard_leftover(const char *path);
+
+/* Opens one of the member's databases. `out` is to be closed after a failure too. */
+bool sync_open_in_member(
+    const struct sync_settings *settings, const char *path, int flags, struct sql *out, struct err *e);
 
 /* It is created if --files is given. */
 bool sync_store_open(struct sync *s);

@@ -47,6 +47,8 @@ struct worker {
     uint64_t token;         /* 0 while following */
     int64_t compared_epoch; /* in which every entry was last compared with the manifest */
     uint64_t next_scan_ms;
+    bool lacks_entries; /* which were postponed (write_out.h) */
+    bool may_unblock;   /* a database may have found its path free */
 };
 
 static void pause_for(int ms)
@@ -94,6 +96,7 @@ static void note_if_refused(const struct sync *s)
 struct follow_pass {
     bool compares_all, is_last_holder, scans;
     bool has_skipped; /* entries were left out, because a kept file stands in their directory's place */
+    bool has_removed, has_postponed; /* as in write_out.h */
     uint64_t scan_ms; /* the scans have taken this long */
 };
 
@@ -121,6 +124,8 @@ static void follow_directory(struct sync *s, struct sync_directory *d, struct fo
     if (pass->is_last_holder && f.out.lacks_parent) {
         pass->has_skipped = true;
     }
+    pass->has_removed = pass->has_removed || f.out.has_removed;
+    pass->has_postponed = pass->has_postponed || f.out.has_postponed;
 }
 
 static void follow_directories(struct worker *w)
@@ -133,6 +138,7 @@ static void follow_directories(struct worker *w)
 
     if (!pass.is_last_holder) {
         pass.scans = pass.compares_all || clock_ms() >= w->next_scan_ms;
+        pass.compares_all = pass.compares_all || (pass.scans && w->lacks_entries);
     }
     for (unsigned i = 0; i < s->n_directories; i++) {
         follow_directory(s, &s->directories[i], &pass);
@@ -142,6 +148,8 @@ static void follow_directories(struct worker *w)
     } else if (pass.scans) {
         w->next_scan_ms = clock_ms() + SCAN_MS + SCAN_SHARE * pass.scan_ms;
     }
+    w->lacks_entries = pass.has_postponed || (w->lacks_entries && !pass.compares_all);
+    w->may_unblock = pass.has_removed || pass.scans;
     if (sync_ok(s)) {
         w->compared_epoch = pass.has_skipped ? 0 : s->stored.epoch;
         s->local.seq = s->stored.seq;
@@ -178,6 +186,9 @@ static void follow_once(struct worker *w)
             follow_directories(w);
         }
         sql_end(&s->store);
+        if (w->may_unblock) {
+            databases_unblock(s);
+        }
         publish_skipped(s);
         shared.lacks_files = skipped_count(s, SKIP_UNWRITTEN) != 0;
         wait = agreement_judge(s, &w->agreement);
@@ -234,7 +245,8 @@ static void hold(struct worker *w, uint64_t token)
     bool is_settled, is_complete = false;
 
     w->token = token;
-    is_settled = holder_settle(s, &w->holder, &w->agreement, token, w->compared_epoch != s->stored.epoch);
+    is_settled =
+        holder_settle(s, &w->holder, &w->agreement, token, w->compared_epoch != s->stored.epoch || w->lacks_entries);
     if (is_settled) {
         share_waiters(&w->holder.waiters);
         is_complete = watch(w);

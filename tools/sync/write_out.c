@@ -5,8 +5,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <sys/file.h>
 #include <unistd.h>
 
+#include "raft/identity/placement_lock.h"
 #include "tools/files/names.h"
 #include "tools/files/operations.h"
 #include "tools/sync/manifest.h"
@@ -99,20 +101,36 @@ static void write_partial(struct sync *s, const struct location *at, const struc
     write_chunks(s, at->key, fd, wanted, &nothing);
 }
 
+/* The member places a database at a free path, or in an empty file, whenever it learns of one. This keeps it from that, and
+ * returns false if it has just done so. The caller ends with placement_unlock. */
+static bool lock_path(struct sync *s, struct write_out *w, const struct location *at, int *lock)
+{
+    *lock = placement_lock(s->settings->first, LOCK_EX);
+    if (paths_is_dusts(s, at->key)) {
+        w->has_postponed = true;
+        return false;
+    }
+    return true;
+}
+
 /* Somebody may have changed what is there while a large file was written. */
 static void replace(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted)
 {
     int64_t judged = fingerprint_of(&at->st);
+    bool is_free;
+    int lock;
 
     unlinkat(at->parent, PARTIAL_NAME, 0);
     write_partial(s, at, wanted);
-    if (paths_look(s, at) && at->st.st_mode != 0 && fingerprint_of(&at->st) != judged) {
+    is_free = lock_path(s, w, at, &lock);
+    if (is_free && paths_look(s, at) && at->st.st_mode != 0 && fingerprint_of(&at->st) != judged) {
         set_aside(s, &w->set_aside, at);
     }
-    if (sync_ok(s) && renameat(at->parent, PARTIAL_NAME, at->parent, at->name) != 0) {
+    if (is_free && sync_ok(s) && renameat(at->parent, PARTIAL_NAME, at->parent, at->name) != 0) {
         paths_fail(s, "replace", at->key);
     }
-    if (!sync_ok(s)) {
+    placement_unlock(lock);
+    if (!is_free || !sync_ok(s)) {
         unlinkat(at->parent, PARTIAL_NAME, 0);
     }
 }
@@ -274,10 +292,25 @@ static int unlink_present(const struct location *at)
     return errno;
 }
 
+/* Returns 0 or an errno value. A data directory is empty for a moment. */
+static int unlink_unless_dusts(struct sync *s, struct write_out *w, const struct location *at)
+{
+    int lock, error = ENOTEMPTY;
+
+    if (lock_path(s, w, at, &lock)) {
+        error = unlink_present(at);
+    }
+    placement_unlock(lock);
+    return error;
+}
+
 static void remove_present(struct sync *s, struct write_out *w, struct location *at)
 {
-    int error = unlink_present(at);
+    int error = unlink_unless_dusts(s, w, at);
 
+    if (error == ENOTEMPTY && paths_is_dusts(s, at->key)) {
+        return;
+    }
     if (error != 0 && S_ISDIR(at->st.st_mode)) {
         paths_walk(s, at, remove_child, w);
         error = unlink_present(at);
@@ -319,18 +352,29 @@ static struct file_entry recognise(struct sync *s, struct location *at, const st
     return present;
 }
 
+static void set_aside_unless_dusts(struct sync *s, struct write_out *w, struct location *at)
+{
+    int lock;
+
+    if (lock_path(s, w, at, &lock)) {
+        set_aside(s, &w->set_aside, at);
+    }
+    placement_unlock(lock);
+}
+
 static void change(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted,
     const struct file_entry *present)
 {
     bool changes_type = wanted->mode == 0 || S_ISDIR(wanted->mode) != S_ISDIR(at->st.st_mode);
     bool may_destroy = present->mode != 0 && !(w->keeps_deleted && wanted->mode == 0);
 
+    w->has_removed = w->has_removed || (S_ISREG(at->st.st_mode) && changes_type);
     if (at->st.st_mode != 0 && !may_destroy && !S_ISDIR(at->st.st_mode)) {
-        set_aside(s, &w->set_aside, at);
+        set_aside_unless_dusts(s, w, at);
     } else if (at->st.st_mode != 0 && changes_type) {
         remove_present(s, w, at);
     }
-    if (!sync_ok(s) || wanted->mode == 0) {
+    if (!sync_ok(s) || wanted->mode == 0 || (at->st.st_mode != 0 && paths_is_dusts(s, at->key))) {
         return;
     }
     if (S_ISDIR(wanted->mode)) {
@@ -422,11 +466,17 @@ void write_out_entry(struct sync *s, struct write_out *w, const char *key, const
         return;
     }
     skipped_forget(s, key);
-    if (paths_is_excluded(s, key) || paths_is_dusts(s, key)) {
+    if (paths_is_excluded(s, key)) {
+        manifest_delete(s, key);
+    } else if (paths_is_dusts(s, key)) {
+        w->has_postponed = w->has_postponed || wanted->mode != 0;
         manifest_delete(s, key);
     } else if (paths_locate(s, key, &at)) {
         write_out_at(s, w, &at, wanted);
         close(at.parent);
+        if (w->has_postponed && paths_is_dusts(s, key)) {
+            manifest_delete(s, key);
+        }
     } else {
         w->lacks_parent = w->lacks_parent || (wanted->mode != 0 && sync_ok(s));
         manifest_delete(s, key);

@@ -8,6 +8,7 @@
  * Failure cases
  *   - The process dies: the next scan deletes a partial file, and sets a half-changed one aside.
  *   - A directory that is to go still has databases: it stays until they are dropped.
+ *   - A database has the path: the entry is void, or the database is about to be dropped. The caller tries again later.
  *   - One path cannot be changed: it is skipped (skipped.h). */
 #ifndef DUST_TOOLS_SYNC_WRITE_OUT_H
 #define DUST_TOOLS_SYNC_WRITE_OUT_H
@@ -20,6 +21,8 @@ struct write_out {
     bool keeps_local;   /* a file that dust does not know stays in place */
     bool lacks_parent;  /* an entry was skipped for that reason */
     bool keeps_deleted; /* a file that is to go is set aside, even if dust knows it */
+    bool has_removed;   /* a regular file, which may have been in a database's way */
+    bool has_postponed; /* an entry, because a database has its path here */
     struct set_aside set_aside;
 };
 

@@ -10,6 +10,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "tools/files/marked_opens.h"
 #include "tools/view/filter.h"
 #include "tools/view/identity.h"
 
@@ -375,14 +376,19 @@ static bool has_mapped(const struct caller *c, const char *name)
     return is_mapped;
 }
 
-bool caller_has_dust(const struct caller *c)
+bool caller_has_extension(const struct caller *c)
 {
     return has_mapped(c, "/libdust.so");
 }
 
+bool caller_has_dust(const struct caller *c)
+{
+    return caller_has_extension(c) && !has_mapped(c, MARKS_OPENS_NAME);
+}
+
 bool caller_has_retry_library(const struct caller *c)
 {
-    return has_mapped(c, "libdust-retry");
+    return has_mapped(c, "libdust-retry") || has_mapped(c, "libdust-data");
 }
 
 static void read_start(const struct caller *c, const char *name, char *out, size_t n)

@@ -77,9 +77,12 @@ int64_t caller_give(const struct caller *c, int own, int fd, bool closes_on_exec
 pid_t caller_process(const struct caller *c);
 
 /* Has its process loaded libdust.so? */
+bool caller_has_extension(const struct caller *c);
+
+/* Are its opens left to that? They are not if it marks the extension's own (tools/files/marked_opens.h). */
 bool caller_has_dust(const struct caller *c);
 
-/* Has it loaded libdust-retry.so? */
+/* Has it loaded libdust-retry.so, or libdust-data.so, which includes that? */
 bool caller_has_retry_library(const struct caller *c);
 
 /* For BusyBox, this is the name of the applet. */

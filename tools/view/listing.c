@@ -30,7 +30,7 @@ static bool may_have_databases(const struct file_rules *rules, const char *dir)
 {
     const char *member = rules->member;
 
-    return rules->patterns == NULL || patterns_match_anywhere(rules->patterns) ||
+    return names_may_be_any(rules->patterns) || patterns_match_anywhere(rules->patterns) ||
            (member != NULL && is_near_stem((void *)dir, member, true)) ||
            patterns_visit_stems(rules->patterns, is_near_stem, (void *)dir);
 }

@@ -7,7 +7,7 @@ view_sources = files(
   'pager_probe.c', 'path_calls.c', 'real_file.c', 'rights.c', 'rollback_mode.c', 'server.c',
   'view_table.c', 'transactions.c', 'uri_parameters.c', 'versions.c', 'view.c', 'wal_index.c', 'wal_mode.c', 'wal_updates.c',
   'attached.c', 'early_lock.c', 'stuck.c', 'links.c', 'readers.c', 'super_journal.c', 'writers.c', 'written.c',
-  'flushes.c', 'proxy_write.c',
+  'data_opens.c', 'flushes.c', 'proxy_write.c',
 )
 
 # libdust-retry.so, which is loaded into such a program.

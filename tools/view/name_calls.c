@@ -45,8 +45,8 @@ static bool is_note(const char *path)
 /* A program that has loaded dust makes the library's calls too. Only as the host does that touch a database's own name. */
 static bool is_dusts_own(const struct view_table *list, const struct caller *c, const char *path)
 {
-    return caller_has_dust(c) && (names_is_internal(path) || names_is_journal(path) || caller_is_command(c) ||
-                                     list->settings.host_of(path) == caller_process(c));
+    return caller_has_extension(c) && (names_is_internal(path) || names_is_journal(path) || caller_is_command(c) ||
+                                          list->settings.host_of(path) == caller_process(c));
 }
 
 /* It may become a database at any moment. */
@@ -72,8 +72,9 @@ static bool may_change(const struct caller *c, const char *path)
 static bool is_surely_other(
     struct view_table *list, const struct caller *c, struct given_path path, char text[PATH_MAX])
 {
-    return list->settings.rules.patterns != NULL && path.dirfd == AT_FDCWD && caller_read_text(c, path.address, text) &&
-           !path_has_known_name(list, text) && !is_directory_member(text) && strstr(text, DATA_SUFFIX) == NULL;
+    return !names_may_be_any(list->settings.rules.patterns) && path.dirfd == AT_FDCWD &&
+           caller_read_text(c, path.address, text) && !path_has_known_name(list, text) && !is_directory_member(text) &&
+           strstr(text, DATA_SUFFIX) == NULL;
 }
 
 static int64_t unlink_by_name(struct view_table *list, const struct caller *c, struct given_path path)
@@ -123,7 +124,7 @@ int64_t name_call_rmdir(struct view_table *list, const struct caller *c, struct 
         return answer;
     }
     if ((names_is_internal(text) ? is_note(text) : !names_has_only_hidden(list->settings.rules.patterns, text)) ||
-        (caller_has_dust(c) && (names_is_internal(text) || caller_is_command(c))) || !may_change(c, text)) {
+        (caller_has_extension(c) && (names_is_internal(text) || caller_is_command(c))) || !may_change(c, text)) {
         return ANSWER_PASS;
     }
     return answer_of(files_rmdir(&list->settings.rules, text));

@@ -15,6 +15,7 @@
 #include "tools/files/overwrite.h"
 #include "tools/files/settle.h"
 #include "tools/files/sqlite_opens.h"
+#include "tools/view/data_opens.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/links.h"
 #include "tools/view/listing.h"
@@ -24,6 +25,7 @@
 #include "tools/view/super_journal.h"
 #include "tools/view/uri_parameters.h"
 #include "tools/view/writers.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
@@ -52,7 +54,7 @@ bool path_has_known_name(struct view_table *list, const char *path)
 
     snprintf(name, sizeof name, "%s", patterns_file_name(path));
     split_suffix(name);
-    return view_table_has_name(list, name) || is_file_store(name) ||
+    return view_table_has_name(list, name) || is_file_store(name) || data_scope_has(path) ||
            (list->settings.rules.patterns != NULL && patterns_match_name(list->settings.rules.patterns, name));
 }
 
@@ -332,10 +334,9 @@ static int64_t open_unknown(struct view_table *list, const struct caller *c, int
     return -EACCES;
 }
 
-/* Without a pattern, any file may be a member's. */
 static bool may_be_database(struct view_table *list, const char *path)
 {
-    return list->settings.rules.patterns == NULL || path_has_known_name(list, path);
+    return names_may_be_any(list->settings.rules.patterns) || path_has_known_name(list, path);
 }
 
 /* For a path that this process lacks. */
@@ -394,7 +395,7 @@ static bool can_skip_reader(struct view_table *list, const struct caller *c, con
 static int64_t open_like_sqlite(
     struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, const char *path)
 {
-    if (!is_wanted(list, path)) {
+    if (!is_wanted(list, path) && !data_opens_make_database(c, call.path, call.flags, opener, path)) {
         if ((call.flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(path) && !caller_has_dust(c) &&
             caller_may_write(c, path, false)) {
             content_unmark_copy(path);
@@ -424,7 +425,10 @@ static int64_t open_in_32_bit(
 {
     if ((flags & O_ACCMODE) == O_RDWR || opener == OPENER_SQLITE) {
         split_suffix(path);
-        return is_wanted(list, path) ? fail_closed(list, c, ENOEXEC) : ANSWER_PASS;
+        if (is_wanted(list, path) || (opener == OPENER_SQLITE && data_scope_has(path))) {
+            return fail_closed(list, c, ENOEXEC);
+        }
+        return ANSWER_PASS;
     }
     if (pending_is_due(flags)) {
         return is_members_file(path) ? fail_closed(list, c, ENOEXEC) : ANSWER_PASS;
@@ -444,6 +448,9 @@ static int64_t open_resolved(
     }
     if (answer != ANSWER_PASS) {
         return answer;
+    }
+    if (names_is_journal_of_plain_file(path, call.flags) && !caller_has_dust(c) && !caller_is_command(c)) {
+        return data_opens_refuse_journal(list, c, path);
     }
     file = split_suffix(path);
     if (file != VIEW_DATABASE && (opener != OPENER_OTHER || is_old_sqlites_part(list, c, path, call.flags))) {

@@ -5,6 +5,7 @@
 
 #include "ext/member/option_table.h"
 #include "tools/common/complain.h"
+#include "vfs/util/quantity.h"
 
 #define PARAMETERS_MAX 64
 #define JOURNAL_SUFFIX "-journal"
@@ -58,4 +59,20 @@ void uri_parameters_warn(struct view_table *list, const struct caller *c, uint64
                 found[i]->name);
         }
     }
+}
+
+bool uri_parameters_say_immutable(const struct caller *c, uint64_t path)
+{
+    char name[PATH_MAX], value[PATH_MAX];
+    bool is_on = false;
+
+    if (!read_next(c, &path, name)) {
+        return false;
+    }
+    for (int i = 0; i < PARAMETERS_MAX && read_next(c, &path, name) && name[0] != '\0'; i++) {
+        if (read_next(c, &path, value) && strcmp(name, "immutable") == 0) {
+            return quantity_switch(value, &is_on) && is_on;
+        }
+    }
+    return false;
 }

@@ -16,4 +16,7 @@
 /* `path` is the address that the caller has passed to open(). Each option is named once. */
 void uri_parameters_warn(struct view_table *list, const struct caller *c, uint64_t path);
 
+/* Has SQLite's open of the path at this address `immutable=1`? */
+bool uri_parameters_say_immutable(const struct caller *c, uint64_t path);
+
 #endif

@@ -130,7 +130,9 @@ static int await_answer(
         } else if (clock_ms() - heard_ms >= wait->timeout_ms) {
             err_set(&answer, DUST_IO, "that is taking too long. Try again, and see `dust doctor`");
         }
-        lock_info_note_work(wait->store);
+        if (wait->store != NULL) {
+            lock_info_note_work(wait->store);
+        }
     }
     close(fd);
     if (answer.code != DUST_OK) {

@@ -61,7 +61,7 @@ struct barrier_wait {
     struct barrier *barrier;
     const char *dir; /* the data directory of the first database */
     uint32_t timeout_ms;
-    struct store *store;
+    struct store *store; /* whose write lock it holds, or NULL */
 };
 
 void barrier_init(struct barrier *b);

@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/sync/exclusions.h"
 #include "tools/sync/reading.h"
+#include "vfs/util/exclusions.h"
 
 #define LARGE (8 << 20)
 #define HUGE (800 << 20)

@@ -13,7 +13,7 @@ ROOT = HERE.parents[2]
 VERSION = (ROOT / "VERSION").read_text().strip()
 NAME = f"sqlite_dust-{VERSION}"
 DIST_INFO = f"{NAME}.dist-info"
-BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so", "lib/libdust-retry.so"]
+BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so", "lib/libdust-retry.so", "lib/libdust-data.so"]
 OPTIONAL = ["lib/libdust-http.so", "lib/libdust-archive.so"]  # a build from source may lack them
 
 METADATA = f"""\

@@ -1,4 +1,4 @@
-#include "tools/sync/exclusions.h"
+#include "vfs/util/exclusions.h"
 
 #include <fnmatch.h>
 #include <stdio.h>

@@ -1,0 +1,241 @@
+#include "tools/run/data_directory.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "raft/identity/database_name.h"
+#include "raft/identity/owning_member.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/lock_claim.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/flags.h"
+#include "tools/dust/query.h"
+#include "tools/dust/saved_files.h"
+#include "tools/files/names.h"
+#include "tools/sync/settings.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
+#include "vfs/util/typed.h"
+
+#define DEFAULT_LOCK "app"
+#define PATTERN_CHARACTERS "*?[\\:,;\n"
+#define LEADER_LOOK_MS 100
+#define QUIET_MS 3000U /* a shorter wait is not logged */
+#define NAMED_DATABASES_MAX "5"
+
+#define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
+#define PROGRAMS_DATABASES                                                                                             \
+    "FROM temp.dust_databases WHERE NOT " IS_STORE " AND ('/' || name) NOT GLOB '*/" DIRECTORY_MEMBER "'"
+
+static char directory[PATH_MAX];
+static char lock[LOCK_NAME_SIZE] = DEFAULT_LOCK; /* the request points here, unless it has --lock */
+
+/* ---- the flags ---- */
+
+static int resolve_directory(struct request *r)
+{
+    struct stat st;
+
+    if (!sync_resolve_path(r->data, directory) || directory[0] == '\0') {
+        return complain(EXIT_USAGE, "--data cannot take '%s'. Name the directory with the program's data", r->data);
+    }
+    if (strpbrk(directory, PATTERN_CHARACTERS) != NULL) {
+        return complain(EXIT_USAGE,
+            "--data takes one directory, whose path has none of * ? [ \\ : , ; but it is %s. Name the directory that "
+            "holds all of the program's data",
+            directory);
+    }
+    if (stat(directory, &st) == 0 && !S_ISDIR(st.st_mode)) {
+        return complain(
+            EXIT_USAGE, "--data takes a directory, and %s is a file. Name the directory that holds it", directory);
+    }
+    r->data = directory;
+    return EXIT_OK;
+}
+
+int data_directory_apply(struct request *r)
+{
+    unsetenv("DUST_DATA"); /* the program may start a `dust run` of its own */
+
+    /* A script that was written for an earlier release may have a variable of this name for its own use. */
+    if (r->data != NULL && flags_given(r, "--data") == NULL && !typed_is_blank(r->db)) {
+        log_notice("DUST_DATA has no effect beside --db (DUST_DB). Leave that out, or give --data");
+        r->data = NULL;
+    }
+    if (r->restart && r->no_restart) {
+        return complain(EXIT_USAGE, "--restart and --no-restart contradict each other. Leave one out");
+    }
+    if (r->data == NULL) {
+        return EXIT_OK;
+    }
+    if (r->lock == NULL) {
+        r->lock = lock;
+    }
+    if (!r->no_restart && !r->no_wait) {
+        r->restart = true;
+    }
+    if (flags_given(r, "--files-max") == NULL && typed_is_blank(getenv("DUST_FILES_MAX"))) {
+        r->files_max = SYNC_FILE_MAX;
+    }
+    return resolve_directory(r);
+}
+
+/* ---- the member ---- */
+
+/* A member's root cannot move up, because the names of its databases start there. */
+static int check_root(const struct request *r, const char *member)
+{
+    char inside[REAL_PATH_SIZE + 2], name[REAL_PATH_SIZE];
+
+    snprintf(inside, sizeof inside, "%s/x", r->data);
+    if (!is_member(member) || name_in_member(member, inside, name)) {
+        return EXIT_OK;
+    }
+    return complain(EXIT_USAGE,
+        "%s cannot be the directory of --data, because the member %s holds only a part of it. Give --data the "
+        "member's own directory, and --files any other. Or begin again: stop the program everywhere, run `dust leave "
+        "%s` on each machine, keep the data on one of them, and start with --data",
+        r->data, member, member);
+}
+
+int data_directory_choose_member(const struct request *r, char member[REAL_PATH_SIZE])
+{
+    char everything[PATH_MAX + 2], above[REAL_PATH_SIZE];
+    const struct owning_member_settings settings = {.patterns = everything, .bind = r->bind, .joins = r->join != NULL};
+    unsigned n_members;
+
+    if (r->named_member != NULL) {
+        first_database_named(r->named_member, member);
+        return check_root(r, member);
+    }
+    snprintf(everything, sizeof everything, "%s/*", r->data);
+    n_members = owning_member_of_patterns(r->data, &settings, member);
+    if (member[0] != '\0') {
+        return check_root(r, member);
+    }
+    if (n_members > 1) {
+        return complain(EXIT_USAGE,
+            "%s has members of several clusters. Run `dust leave` on all but one, or name that with --member", r->data);
+    }
+    snprintf(member, REAL_PATH_SIZE, "%s/" DIRECTORY_MEMBER, r->data);
+    if (!is_member(member) && member_responsible_for(member, above)) {
+        snprintf(member, REAL_PATH_SIZE, "%s", above);
+    }
+    return EXIT_OK;
+}
+
+/* ---- the lock ---- */
+
+/* Counts the stores beside the member, and takes the lock's name from the last. A restore leaves one there too. */
+static int note_store(const char *path, void *count)
+{
+    const char *name = patterns_file_name(path) + strlen(FILE_STORE_PREFIX);
+
+    snprintf(lock, sizeof lock, "%.*s", (int)(strlen(name) - strlen(FILE_STORE_SUFFIX)), name);
+    ++*(unsigned *)count;
+    return 0;
+}
+
+/* Returns once the member has every entry that the cluster had committed. */
+static void await_leader(sqlite3 *db)
+{
+    uint64_t began_ms = clock_ms();
+    bool has_logged = false;
+
+    sqlite3_exec(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL);
+    while ((sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL) & 0xff) == SQLITE_BUSY) {
+        if (!has_logged && clock_ms() - began_ms >= QUIET_MS) {
+            has_logged = true;
+            log_notice("waiting for a majority of the cluster, to learn the name of the program's lock");
+        }
+        poll(NULL, 0, LEADER_LOOK_MS);
+    }
+}
+
+/* Returns the names with commas between them, by sqlite3_malloc, or NULL after a failure. A store outranks the locks of jobs. */
+static char *names_of_locks(sqlite3 *db)
+{
+    static const char sql[] =
+        "WITH stored(name) AS (SELECT substr(name, at, length(name) - at - length('" FILE_STORE_SUFFIX "') + 1) FROM "
+        "(SELECT name, instr(name, '" FILE_STORE_PREFIX "') + length('" FILE_STORE_PREFIX "') AS at "
+        "FROM temp.dust_databases WHERE " IS_STORE ")), "
+        "used(name) AS (SELECT name FROM temp.dust_locks WHERE name != '" WEBHOOK_LOCK "' "
+        "UNION SELECT name FROM temp.dust_starts WHERE kind = 'lock') "
+        "SELECT coalesce((SELECT group_concat(name, ', ') FROM stored), (SELECT group_concat(name, ', ') FROM used), "
+        "'" DEFAULT_LOCK "')";
+
+    return one_text(db, sql, NULL);
+}
+
+static int ask_cluster_for_lock(const char *first)
+{
+    sqlite3 *db = NULL;
+    char *names = NULL;
+    int rv = EXIT_OK;
+
+    if (open_to_hold(first, false, &db) == SQLITE_OK) {
+        await_leader(db);
+        names = names_of_locks(db);
+    }
+    if (names == NULL) {
+        rv = complain(EXIT_FAILED, "cannot tell which lock the cluster uses: %s. Add --lock NAME", sqlite3_errmsg(db));
+    } else if (strchr(names, ',') != NULL) {
+        rv = complain(EXIT_USAGE, "the cluster uses the locks %s. Name the program's with --lock", names);
+    } else {
+        snprintf(lock, sizeof lock, "%s", names);
+    }
+    sqlite3_free(names);
+    sqlite3_close(db);
+    return rv;
+}
+
+int data_directory_choose_lock(const struct request *r, const char *member)
+{
+    char first[REAL_PATH_SIZE], home[PATH_SIZE];
+    unsigned n_stores = 0;
+
+    if (r->lock != lock) {
+        return EXIT_OK;
+    }
+    names_directory_of(first_database(member, first), home);
+    saved_files_visit_stores(home, 1, note_store, &n_stores);
+    return n_stores == 1 ? EXIT_OK : ask_cluster_for_lock(first);
+}
+
+/* ---- what was found ---- */
+
+/* Returns the text by sqlite3_malloc, or NULL. */
+static char *ask_store(const struct sync_settings *files, const char *sql)
+{
+    char path[PATH_MAX], *text = NULL;
+    sqlite3 *db = NULL;
+
+    if (open_to_hold(sync_store_path(files, path), false, &db) == SQLITE_OK &&
+        sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK) {
+        text = one_text(db, sql, NULL);
+    }
+    sqlite3_close(db);
+    return text;
+}
+
+void data_directory_describe(const struct request *r, const struct sync_settings *files)
+{
+    static const char sql[] =
+        "SELECT (SELECT CASE count(*) WHEN 0 THEN 'no database yet' WHEN 1 THEN 'the database ' || name "
+        "ELSE count(*) || ' databases (' || (SELECT group_concat(name, ', ') FROM (SELECT name " PROGRAMS_DATABASES
+        " LIMIT " NAMED_DATABASES_MAX ")) || CASE WHEN count(*) > " NAMED_DATABASES_MAX
+        " THEN ', ...)' ELSE ')' END END " PROGRAMS_DATABASES ") || "
+        "printf(', and %d other file%s (%.1f MB)', files, CASE files WHEN 1 THEN '' ELSE 's' END, bytes / 1e6) FROM "
+        "state";
+    char *found = ask_store(files, sql);
+
+    if (found != NULL) {
+        log_notice("replicating %s, which has %s", r->data, found);
+    }
+    sqlite3_free(found);
+}

@@ -1,0 +1,106 @@
+/* The file has the fields in their order, each as text with a NUL. The paths that are not replicated come last. */
+#include "tools/run/data_record.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "vfs/util/data_dir.h"
+
+#define RECORD_NAME ".data-settings" /* with a dot, it keeps its owner (vfs/util/ownership.h) */
+#define RECORD_BYTES (128 << 10)
+
+enum field { DIRECTORY, LOCK, PATTERNS, TRAP, WAY, MAX_BYTES, NAMES, EXCLUSIONS, PATHS, FIELDS };
+
+static const char *loaded[FIELDS + SYNC_LOCAL_PATHS_MAX];
+static unsigned n_loaded;
+
+static bool write_fields(const struct launch_plan *plan, FILE *file)
+{
+    const struct request *r = plan->host.request;
+    const struct sync_settings *files = plan->files;
+    char max_bytes[24];
+    const char *const fields[FIELDS] = {[DIRECTORY] = r->data,
+        [LOCK] = r->lock,
+        [PATTERNS] = plan->patterns,
+        [TRAP] = r->trap,
+        [WAY] = r->builtin_sqlite ? "view" : "",
+        [MAX_BYTES] = max_bytes,
+        [NAMES] = files->names,
+        [EXCLUSIONS] = files->exclusions,
+        [PATHS] = files->paths};
+
+    snprintf(max_bytes, sizeof max_bytes, "%llu", (unsigned long long)files->max_bytes);
+    for (size_t i = 0; i < FIELDS; i++) {
+        fprintf(file, "%s%c", fields[i], '\0');
+    }
+    for (unsigned i = 0; i < files->n_local_paths; i++) {
+        fprintf(file, "%s%c", files->local_paths[i], '\0');
+    }
+    return fflush(file) == 0 && fchmod(fileno(file), 0644) == 0 && fsync(fileno(file)) == 0;
+}
+
+void data_record_save(const struct launch_plan *plan, const char *first)
+{
+    const char *fresh = DATA_FILE(first, RECORD_NAME ".new");
+    bool is_written;
+    FILE *file;
+
+    unlink(fresh);
+    file = fopen(fresh, "wxe");
+    is_written = file != NULL && write_fields(plan, file) && rename(fresh, DATA_FILE(first, RECORD_NAME)) == 0;
+    if (!is_written) {
+        log_warning("cannot write %s, which `dust exec` needs: %s", fresh, strerror(errno));
+    }
+    if (file != NULL) {
+        fclose(file);
+    }
+}
+
+/* Returns whether the file has every field. */
+static bool read_fields(const char *first, struct stat *owner)
+{
+    static char text[RECORD_BYTES + 1];
+    int fd = open(DATA_FILE(first, RECORD_NAME), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    ssize_t size;
+
+    if (fd < 0) {
+        return false;
+    }
+    size = fstat(fd, owner) == 0 ? read(fd, text, RECORD_BYTES) : -1;
+    close(fd);
+    n_loaded = 0;
+    for (ssize_t at = 0; at < size && n_loaded < sizeof loaded / sizeof loaded[0];
+         at += (ssize_t)strlen(text + at) + 1) {
+        loaded[n_loaded++] = text + at;
+    }
+    return n_loaded >= FIELDS;
+}
+
+bool data_record_load(const char *first, struct request *r, struct stat *owner)
+{
+    if (!read_fields(first, owner)) {
+        return false;
+    }
+    r->data = loaded[DIRECTORY];
+    r->lock = loaded[LOCK];
+    r->db = loaded[PATTERNS];
+    r->trap = loaded[TRAP];
+    r->builtin_sqlite = strcmp(loaded[WAY], "view") == 0;
+    r->files_max = strtoull(loaded[MAX_BYTES], NULL, 10);
+    return true;
+}
+
+void data_record_apply(struct sync_settings *settings)
+{
+    snprintf(settings->names, sizeof settings->names, "%s", loaded[NAMES]);
+    snprintf(settings->exclusions, sizeof settings->exclusions, "%s", loaded[EXCLUSIONS]);
+    snprintf(settings->paths, sizeof settings->paths, "%s", loaded[PATHS]);
+    for (unsigned i = FIELDS; i < n_loaded; i++) {
+        sync_settings_add_local_path(settings, loaded[i]);
+    }
+}

@@ -1,0 +1,216 @@
+#include "tools/run/lending.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/sync_names.h"
+
+#define SOCKET_NAME "exec.socket"
+#define LOCK_NAME SYNC_FILE_PREFIX "exec.lock" /* only writers may open a file of that name */
+#define BORROWERS_MAX 256U                     /* further ones wait in the socket's queue */
+
+/* In the lock's file. */
+enum { LENDER_BYTE, SERVICE_BYTE };
+
+struct borrower {
+    int socket;
+    bool has_token;
+    struct loan_news told;
+};
+
+static struct {
+    int listener;
+    struct borrower borrowers[BORROWERS_MAX];
+    unsigned n;
+} lender = {.listener = -1};
+
+static struct flock byte_lock(off_t byte)
+{
+    return (struct flock){.l_type = F_WRLCK, .l_start = byte, .l_len = 1};
+}
+
+/* A socket's address is short, so it leads through a descriptor of the directory. Returns 0 or -1, as `call` does. */
+static int call_with_address(int (*call)(int, const struct sockaddr *, socklen_t), int socket, const char *first)
+{
+    int directory = open(DATA_DIR(first), O_PATH | O_DIRECTORY | O_CLOEXEC);
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    int result, error;
+
+    if (directory < 0) {
+        return -1;
+    }
+    snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d/" SOCKET_NAME, directory);
+    result = call(socket, (const struct sockaddr *)&address, sizeof address);
+    error = errno;
+    close(directory);
+    errno = error;
+    return result;
+}
+
+static int bind_to(int socket, const struct sockaddr *address, socklen_t size)
+{
+    return bind(socket, address, size);
+}
+
+static int connect_to(int socket, const struct sockaddr *address, socklen_t size)
+{
+    return connect(socket, address, size);
+}
+
+/* ---- the lender ---- */
+
+/* The descriptor stays open for the life of the process. Returns an exit code. */
+static int become_only_lender(const char *first, bool is_service)
+{
+    int fd = ownership_open(DATA_FILE(first, LOCK_NAME), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+    struct flock service = byte_lock(SERVICE_BYTE), own = byte_lock(LENDER_BYTE);
+
+    if (fd < 0) {
+        return complain(EXIT_FAILED, "cannot create %s: %s", DATA_FILE(first, LOCK_NAME), strerror(errno));
+    }
+    if (is_service && fcntl(fd, F_OFD_SETLK, &service) != 0) {
+        close(fd);
+        return complain(EXIT_BUSY,
+            "another `dust run --data` has this directory already. To run a command beside its program, use `dust "
+            "exec DIR -- COMMAND`");
+    }
+    if (fcntl(fd, F_OFD_SETLK, &own) == 0) {
+        return EXIT_OK;
+    }
+    if (!is_service) {
+        close(fd);
+        return complain(EXIT_BUSY, "another process has just taken this directory, so nothing was started. Try again");
+    }
+    log_notice("waiting for the command that runs in this directory to end");
+    while (fcntl(fd, F_OFD_SETLKW, &own) != 0 && errno == EINTR) {
+    }
+    return EXIT_OK;
+}
+
+int lending_open(const char *first, bool is_service)
+{
+    const char *path = DATA_FILE(first, SOCKET_NAME);
+    int rv = become_only_lender(first, is_service);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    unlink(path);
+    lender.listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (lender.listener < 0 || fchmod(lender.listener, S_IRUSR | S_IWUSR) != 0 ||
+        call_with_address(bind_to, lender.listener, first) != 0) {
+        return complain(EXIT_FAILED, "cannot create the socket %s: %s", path, strerror(errno));
+    }
+    ownership_inherit(path);
+    if (listen(lender.listener, SOMAXCONN) != 0) {
+        return complain(EXIT_FAILED, "cannot listen on %s: %s", path, strerror(errno));
+    }
+    return EXIT_OK;
+}
+
+static void remove_borrower(struct borrower *b)
+{
+    close(b->socket);
+    *b = lender.borrowers[--lender.n];
+}
+
+/* A borrower sends nothing, so any event is its end. */
+static void forget_departed(void)
+{
+    for (unsigned i = lender.n; i-- > 0;) {
+        if (poll(&(struct pollfd){.fd = lender.borrowers[i].socket, .events = POLLIN}, 1, 0) > 0) {
+            remove_borrower(&lender.borrowers[i]);
+        }
+    }
+}
+
+static void accept_borrowers(void)
+{
+    while (lender.listener >= 0 && lender.n < BORROWERS_MAX) {
+        int socket = accept4(lender.listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+
+        if (socket < 0) {
+            return;
+        }
+        lender.borrowers[lender.n++] = (struct borrower){.socket = socket};
+    }
+}
+
+void lending_tell(struct loan_news news)
+{
+    forget_departed();
+    accept_borrowers();
+    for (struct borrower *b = lender.borrowers; b < lender.borrowers + lender.n; b++) {
+        bool is_new = memcmp(&b->told, &news, sizeof news) != 0;
+
+        if (is_new && send(b->socket, &news, sizeof news, MSG_NOSIGNAL) == sizeof news) {
+            b->told = news;
+            b->has_token = b->has_token || news.token != 0;
+        }
+    }
+}
+
+bool lending_has_borrowers(void)
+{
+    forget_departed();
+    for (unsigned i = 0; i < lender.n; i++) {
+        if (lender.borrowers[i].has_token) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void lending_end_loans(void)
+{
+    for (unsigned i = lender.n; i-- > 0;) {
+        if (lender.borrowers[i].has_token) {
+            remove_borrower(&lender.borrowers[i]);
+        }
+    }
+}
+
+/* ---- the borrower ---- */
+
+int lending_connect(const char *first)
+{
+    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+
+    if (fd >= 0 && call_with_address(connect_to, fd, first) != 0) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+bool lending_has_lender(const char *first)
+{
+    int fd = open(DATA_FILE(first, LOCK_NAME), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    struct flock lock = byte_lock(LENDER_BYTE);
+    bool is_locked;
+
+    if (fd < 0) {
+        return false;
+    }
+    is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    close(fd);
+    return is_locked;
+}
+
+enum loan_event lending_receive(int socket, int timeout_ms, struct loan_news *out)
+{
+    if (poll(&(struct pollfd){.fd = socket, .events = POLLIN}, 1, timeout_ms) <= 0) {
+        return LOAN_QUIET;
+    }
+    return recv(socket, out, sizeof *out, 0) == sizeof *out ? LOAN_NEWS : LOAN_LENDER_GONE;
+}

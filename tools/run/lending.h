@@ -1,0 +1,57 @@
+/* lending - lets `dust exec` run a command beside the program of `dust run --data`, under the same lock.
+ *
+ * `dust run` listens on a socket in the member's data directory, and tells each borrower how the lock stands.
+ *
+ *   waiting ──the files are ready on this machine──▶ granted ──the program is stopping──▶ recalled ──it hangs up──▶ gone
+ *
+ * Invariants
+ *   - A token is lent only between the settling of the files and their last cut, so that cut has the command's files too.
+ *   - One process at a time has the socket. It holds a lock on a file beside it.
+ *
+ * Failure cases
+ *   - `dust run` dies: the borrower sees the socket close, and kills its command.
+ *   - A borrower does not end in time: `dust run` goes on, and the token fences the command's commits.
+ *   - A borrower dies: its launcher kills the command.
+ *
+ * One thread. */
+#ifndef DUST_TOOLS_RUN_LENDING_H
+#define DUST_TOOLS_RUN_LENDING_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define LOAN_GRACE_MS 5000U /* between the SIGTERM and the SIGKILL for a command that is recalled */
+
+struct loan_news {
+    uint64_t token;  /* not 0: the command may start */
+    uint64_t holder; /* another member that holds the lock, or 0 */
+    uint64_t is_recalled;
+};
+
+/* ---- the lender ---- */
+
+/* `first` is the member's first database. A service waits for a single command, such as one of `dust exec` that has taken the
+ * lock itself, but not for another service. Returns an exit code. The other functions do nothing without this one. */
+int lending_open(const char *first, bool is_service);
+
+/* Accepts new borrowers, and tells all of a change. Call it several times a second. */
+void lending_tell(struct loan_news news);
+
+/* Is a command that was given the token still running? */
+bool lending_has_borrowers(void);
+
+/* Hangs up on those. */
+void lending_end_loans(void);
+
+/* ---- the borrower ---- */
+
+/* Returns the socket, or -1 if no process listens. */
+int lending_connect(const char *first);
+
+/* Has a process the socket, or is it about to listen on it? */
+bool lending_has_lender(const char *first);
+
+enum loan_event { LOAN_QUIET, LOAN_NEWS, LOAN_LENDER_GONE };
+enum loan_event lending_receive(int socket, int timeout_ms, struct loan_news *out);
+
+#endif

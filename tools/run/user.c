@@ -1,0 +1,79 @@
+/* The files in /etc are read directly, because the static command cannot load the C library's name services. */
+#include "tools/run/user.h"
+
+#include <errno.h>
+#include <grp.h>
+#include <pwd.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+
+#define GROUPS_MAX 256U
+
+/* The result lasts until the next call. NULL: the user has only a number, as is usual in a container. */
+static const struct passwd *find_account(uid_t user)
+{
+    FILE *file = fopen("/etc/passwd", "re");
+    const struct passwd *account;
+
+    if (file == NULL) {
+        return NULL;
+    }
+    do {
+        account = fgetpwent(file);
+    } while (account != NULL && account->pw_uid != user);
+    fclose(file);
+    return account;
+}
+
+static bool is_in_group(const char *name, const struct group *group)
+{
+    for (char *const *member = group->gr_mem; *member != NULL; member++) {
+        if (strcmp(*member, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static size_t find_groups(const char *name, gid_t out[GROUPS_MAX])
+{
+    FILE *file = fopen("/etc/group", "re");
+    size_t n = 0;
+
+    if (file == NULL) {
+        return 0;
+    }
+    for (const struct group *group; n < GROUPS_MAX && (group = fgetgrent(file)) != NULL;) {
+        if (is_in_group(name, group)) {
+            out[n++] = group->gr_gid;
+        }
+    }
+    fclose(file);
+    return n;
+}
+
+int user_become(uid_t user)
+{
+    const struct passwd *account = find_account(user);
+    gid_t groups[GROUPS_MAX], own_group = account != NULL ? account->pw_gid : user;
+    size_t n_groups = account != NULL ? find_groups(account->pw_name, groups) : 0;
+
+    if (setgroups(n_groups, groups) != 0 || setgid(own_group) != 0 || setuid(user) != 0) {
+        return complain(EXIT_FAILED,
+            "cannot become the user %u, whose `dust run` has the directory: %s. Run this as that user", (unsigned)user,
+            strerror(errno));
+    }
+    prctl(PR_SET_DUMPABLE, 1); /* the change has cleared it, and the view has to inspect this process's children */
+    if (account != NULL) {
+        setenv("HOME", account->pw_dir, 1);
+        setenv("USER", account->pw_name, 1);
+        setenv("LOGNAME", account->pw_name, 1);
+    }
+    return EXIT_OK;
+}
