@@ -367,7 +367,7 @@ static void open_done(struct work *work)
     if (t->rv != DUST_OK && (row->dropped_at != 0 || row->move != MOVE_IN_PLACE)) {
         catalog_enqueue(n, row, QUEUE_BACKGROUND); /* it is set aside or moved as it is */
     }
-    if (t->rv == DUST_OK && row->has_stand_in && !had_stand_in) {
+    if (t->rv == DUST_OK && row->has_stand_in && !had_stand_in && !t->awaits_hand_over) {
         placement_blocked_error(t->place.own_path, &t->e);
         report_warning(&n->db->report, "%s", t->e.text);
     }

@@ -16,6 +16,7 @@
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 
 static void remove_store(const struct database *db)
 {
@@ -113,6 +114,14 @@ static int open_once(struct task *t)
     return rv;
 }
 
+static bool may_be_stored_file(const struct placement *p)
+{
+    char socket[DATA_PATH_SIZE];
+
+    data_file(socket, sizeof socket, p->first->path, FLUSH_SOCKET, 0U);
+    return access(socket, F_OK) == 0 && access(DATA_FILE(p->own_path, DATA_LABEL), F_OK) != 0;
+}
+
 void task_open(struct task *t)
 {
     t->written = (struct vid){{0}};
@@ -122,6 +131,7 @@ void task_open(struct task *t)
         t->place.avoids_own_path = true;
         t->rv = open_once(t);
     }
+    t->awaits_hand_over = t->place.is_stand_in && may_be_stored_file(&t->place);
     if (t->rv == DUST_REPLACED) {
         (void)sums_stored_version(DATA_DIR(t->place.path), &t->written);
         t->written = vid_equal(&t->stopped, &t->place.listing.head) ? t->stopped : t->written;

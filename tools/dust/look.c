@@ -20,6 +20,7 @@
 #include "tools/dust/sql_intent.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "tools/run/data_directory.h"
 
 #define FOLLOW_WAIT_MS 200
 #define FOLLOW_EACH_MS 100 /* each look reads all of the log */
@@ -207,9 +208,13 @@ int run_sql(struct request *r)
     int at = database_argument(r);
     const char *sql = r->args[1 - at];
     const char *path = r->args[at];
+    char only[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = open_for_sql(r, path, sql, &db);
+    int rv = data_directory_choose_database(r, sql_intent_of(sql) == SQL_READS, &path, only);
 
+    if (rv == EXIT_OK) {
+        rv = open_for_sql(r, path, sql, &db);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

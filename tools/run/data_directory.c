@@ -16,6 +16,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/files/names.h"
+#include "tools/run/data_record.h"
 #include "tools/sync/settings.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/patterns.h"
@@ -208,6 +209,35 @@ int data_directory_choose_lock(const struct request *r, const char *member)
 }
 
 /* ---- what was found ---- */
+
+int data_directory_choose_database(const struct request *r, bool only_reads, const char **path, char room[REAL_PATH_SIZE])
+{
+    char first[REAL_PATH_SIZE], *only;
+    sqlite3 *db;
+    int rv;
+
+    if (!names_directory(*path) || !data_record_exists(first_database_named(*path, first))) {
+        return EXIT_OK;
+    }
+    if (only_reads) {
+        connect_only_to_read();
+    }
+    rv = open_running(r, first, &db);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    only = one_text(db, "SELECT CASE count(*) WHEN 1 THEN min(path) END " PROGRAMS_DATABASES, NULL);
+    if (only != NULL) {
+        snprintf(room, REAL_PATH_SIZE, "%s", only);
+        *path = room;
+    } else if (!only_reads && is_directory_member(first)) {
+        rv = complain(EXIT_USAGE, "%s does not have exactly one database. Name one of those that `dust databases %s` lists",
+            *path, *path);
+    }
+    sqlite3_free(only);
+    sqlite3_close(db);
+    return rv;
+}
 
 /* Returns the text by sqlite3_malloc, or NULL. */
 static char *ask_store(const struct sync_settings *files, const char *sql)

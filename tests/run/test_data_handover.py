@@ -1,0 +1,141 @@
+"""The hand-over of a path from the files to the databases (tools/sync/databases.h), and the move of a cluster to --data."""
+import itertools
+import os
+import shutil
+import sqlite3
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+import old_release
+import tool
+from cluster import SCALE, Dead, SqlError, wait_until
+from data_machines import DataSite, make_database
+from static_left_out import is_static
+
+ROWS = list(range(300))
+KINDS = ["whole", "journal", "wal"]
+OLD = ["--db", "data/*.db", "--lock", "web"]
+
+
+def leave_crashed(kind, folder):
+    """Makes folder/KIND, with ROWS committed, as a crash leaves it. Returns the suffixes of its files."""
+    source = folder / "source"
+    with closing(sqlite3.connect(source, isolation_level=None)) as db:
+        db.execute("PRAGMA journal_mode = " + ("wal" if kind == "wal" else "delete"))
+        db.executescript("PRAGMA cache_size = 5; CREATE TABLE t(x, pad); BEGIN")
+        db.executemany("INSERT INTO t VALUES(?, randomblob(1000))", [(row,) for row in ROWS])
+        db.execute("COMMIT")
+        if kind == "journal":
+            db.executescript("BEGIN; UPDATE t SET x = -1")
+        suffixes = [path.name.removeprefix("source") for path in folder.glob("source*")]
+        for suffix in suffixes:
+            shutil.copy(f"{source}{suffix}", f"{folder / kind}{suffix}")
+    source.unlink()
+    assert len(suffixes) == {"whole": 1, "journal": 2, "wal": 3}[kind]
+    return suffixes
+
+
+def await_handed_over(site, holder, name):
+    wait_until("the store has no part of it", lambda: not [key for key in holder.stored() if key.startswith(name)])
+    for machine in site:
+        machine.await_database(name)
+
+
+@pytest.mark.skipif(is_static(), reason="it preloads a library into the command")
+def test_a_kill_at_each_step_loses_nothing_and_blocks_no_member(box):
+    """At the full scale each step is tried with each kind of file. Otherwise, every few steps are, with the kinds in turn."""
+    killer, templates = box.path("step_killer.so"), Path(box.path("templates"))
+    subprocess.run(["cc", "-shared", "-fPIC", Path(__file__).with_name("step_killer.c"), "-o", killer], check=True)
+    env = {"LD_PRELOAD": f"{os.environ.get('DUST_PRELOAD', '')} {killer}".strip()}
+    templates.mkdir()
+    suffixes = {kind: leave_crashed(kind, templates) for kind in KINDS}
+    stride = 1 if SCALE > 1 else 7
+    trials = ((n, kind) for n in itertools.count(1, stride) for kind in (KINDS if SCALE > 1 else [KINDS[n % 3]]))
+    survived = set()
+    with DataSite(box) as site:
+        holder = site.start("--election", "300ms", env=env)
+        for n, kind in trials:
+            name = f"{kind}.{n}."
+            holder.shell("".join(f"cp {templates / kind}{suffix} {name}{suffix}\n" for suffix in suffixes[kind]))
+            holder.commit()
+            (holder.folder / "kill-at").symlink_to(str(n))
+            try:
+                holder.query(name, "SELECT count(*) FROM t")
+                holder.query(name, "INSERT INTO t VALUES('new', 0)")
+                expected = [[*ROWS, "new"]]
+                holder.commit()
+                survived.add(kind)
+            except (Dead, SqlError):
+                expected = [ROWS, [*ROWS, "new"]]
+            (holder.folder / "kill-at").unlink()
+            former = holder.kill()
+            holder = site.next_holder()
+            assert holder.query(name, "SELECT x FROM t") in expected, (n, kind)
+            assert holder.query(name, "PRAGMA integrity_check") == ["ok"]
+            former.start("--election", "300ms", env=env)
+            await_handed_over(site, holder, name)
+            if len(survived) == (len(KINDS) if SCALE > 1 else 1):
+                break
+        assert n > 10, "the kills came in the middle of the hand-over"
+
+
+def test_only_the_holder_makes_a_database_and_a_path_can_be_a_file_again(box):
+    with DataSite(box) as site:
+        make_database(site[0].data / "tenant", 1)
+        holder = site.start()
+        standby = site.besides(holder)[0]
+        wait_until("the standby has the file", (standby.data / "tenant").exists)
+        for name in "tenant", "new":
+            done = standby.attempt(standby.dust, "sql", "CREATE TABLE stale(x)", "data/" + name)
+            assert done.returncode == 1 and "only on the machine that runs the program" in done.stderr
+        assert list(holder.databases()) == ["app.db"]
+
+        holder.output_of(holder.dust, "sql", "INSERT INTO t VALUES(2)", "data/tenant")
+        await_handed_over(site, holder, "tenant")
+        assert tool.sql(str(standby.data / "tenant"), "SELECT x FROM t") == [[1], [2]]
+        assert standby.set_aside() == {} and "warning" not in standby.log()
+
+        holder.shell("rm tenant; echo text > tenant")
+        holder.commit()
+        holder.kill()
+        assert (site.next_holder().data / "tenant").read_text() == "text\n"
+
+
+def restart_in_turn(site, holder, *flags):
+    """The standbys first. The holder commits before each restart, and no second copy starts. Returns the next holder."""
+    for machine in [*site.besides(holder), holder]:
+        holder.query("missed", "INSERT INTO t VALUES(1)")
+        assert [m.starts() - m.starts_seen for m in site] == [0] * len(site)
+        machine.stop()
+        machine.dust = tool.DUST
+        machine.start(*flags)
+        if machine is not holder:
+            machine.says("waiting for the lock web")
+    return site.next_holder()
+
+
+@pytest.mark.parametrize("before, after", [
+    ([*OLD, "--files", "data"], []),
+    (["--db", "data/app.db", "--lock", "web"], []),
+    ([*OLD, "--files", "data"], ["--db", "data/*.db:data/missed", "--lock", "web", "--files", "data"]),
+], ids=["from-files", "from-one-database", "wider-pattern"])
+def test_a_rolling_restart_keeps_a_database_that_the_flags_had_missed(box, before, after):
+    with DataSite(box) as site:
+        if after == [] and "--files" in before and not is_static():
+            for machine in site:
+                machine.dust = old_release.built("0.5.0", "dust")
+        holder = site.start(*before)
+        holder.query("missed", "CREATE TABLE t(x)")
+        holder.commit()
+        holder = restart_in_turn(site, holder, *after)
+        assert holder.query("missed", "SELECT count(*) FROM t") == [3] and holder.run.sql("SELECT x FROM t") == [(1,)]
+        await_handed_over(site, holder, "missed")
+
+        if after == []:  # a new machine finds out the lock's name too
+            newcomer = site.add("m3")
+            newcomer.start()
+            newcomer.says("waiting for the lock web").await_database("missed")
+            assert newcomer.starts() == 0
