@@ -40,6 +40,10 @@ class DataMachine(SyncMachine):
         wait_until(f"{self.name} has {name} in its place", lambda: (self.data / f"{name}-dust/database").exists() and
                    self.databases().get(name) in ("awake", "asleep"), 60, 0.1)
 
+    def let_others_in(self):
+        for folder in self.folder, self.folder.parent:
+            folder.chmod(folder.stat().st_mode | 0o111)
+
     def exec(self, *command, flags=()):
         return self.attempt(self.dust, "exec", *flags, "data", "--", *command)
 

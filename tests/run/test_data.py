@@ -89,8 +89,7 @@ def test_a_program_behind_a_script_is_found_with_any_sqlite_and_any_environment(
 @pytest.mark.skipif(os.geteuid() != 0, reason="it changes the user")
 def test_a_worker_that_dust_cannot_inspect_opens_its_database(site):
     m = site[0]
-    for folder in [m.folder, *m.folder.parents[:-1]][:3]:
-        folder.chmod(folder.stat().st_mode | 0o111)
+    m.let_others_in()
     os.chown(m.data, 65534, 65534)
     site.start(prefix=["setpriv", "--bounding-set", "-sys_ptrace"])
     m.run.py("import os; os.environ.clear(); os.setgid(65534); os.setuid(65534)")

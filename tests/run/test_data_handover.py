@@ -4,6 +4,7 @@ import os
 import shutil
 import sqlite3
 import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -102,6 +103,26 @@ def test_only_the_holder_makes_a_database_and_a_path_can_be_a_file_again(box):
         holder.commit()
         holder.kill()
         assert (site.next_holder().data / "tenant").read_text() == "text\n"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="it changes the user")
+def test_a_program_that_owns_only_a_part_of_the_directory_keeps_its_databases(box):
+    write = ("import sqlite3, sys\nfor name in 'old', 'new':\n"
+             "    sqlite3.connect(name).executescript('CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(2)')")
+    as_user = f'cd db; setpriv --reuid 65534 --regid 65534 --clear-groups {sys.executable} -S -c "{write}"'
+    with DataSite(box) as site:
+        for machine in site:
+            machine.let_others_in()
+        (site[0].data / "db").mkdir()
+        make_database(site[0].data / "db/old", 1)
+        subprocess.run("chown -R 65534:65534 db; chmod 600 db/old", shell=True, cwd=site[0].data, check=True)
+        holder = site.start("--election", "300ms")
+        holder.shell(as_user)
+        holder.kill()
+        holder = site.next_holder()
+        holder.shell(as_user)
+        assert [holder.query(name, "SELECT x FROM t") for name in ("db/old", "db/new")] == [[1, 2, 2], [2, 2]]
+        assert (holder.data / "db/old").stat().st_mode & 0o777 == 0o600
 
 
 def restart_in_turn(site, holder, *flags):

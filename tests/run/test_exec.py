@@ -79,8 +79,7 @@ def test_it_runs_only_where_the_program_does_and_a_worker_follows_the_lock(box):
 def test_root_becomes_the_user_of_dust_run(box):
     with DataSite(box, 1) as site:
         m = site[0]
-        for folder in [m.folder, *m.folder.parents[:-1]][:3]:
-            folder.chmod(folder.stat().st_mode | 0o111)
+        m.let_others_in()
         os.chown(m.data, 65534, 65534)
         site.start(prefix=["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"])
         done = m.exec("sh", "-c", "touch data/mine; id -u")

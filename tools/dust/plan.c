@@ -22,7 +22,7 @@ static int read_http(struct plan *plan, const struct request *r)
     if (flag != NULL) {
         return complain(EXIT_USAGE, "%s has no effect without --http. Add --http HOST:PORT", flag);
     }
-    if (!typed_is_blank(getenv("DUST_HTTP"))) {
+    if (r->command->id == COMMAND_RUN && !typed_is_blank(getenv("DUST_HTTP"))) {
         log_warning("DUST_HTTP has no effect on `dust run`, because it may be meant for a `dust serve`. "
                     "Add --http HOST:PORT to serve HTTP here");
     }

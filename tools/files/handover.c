@@ -108,7 +108,7 @@ static bool database_follows(const struct handover *h, const struct stat *st)
     if (strcmp(h->path, h->member) == 0) {
         return names_is_member(h->path);
     }
-    return names_is_wanted(h->patterns, h->path) && access(DATA_FILE(h->path, DATA_LABEL), F_OK) == 0;
+    return names_keeps_database(h->patterns, h->path) && access(DATA_FILE(h->path, DATA_LABEL), F_OK) == 0;
 }
 
 static bool may_enter(const struct handover *h, const struct stat *st, unsigned depth)

@@ -210,7 +210,8 @@ int data_directory_choose_lock(const struct request *r, const char *member)
 
 /* ---- what was found ---- */
 
-int data_directory_choose_database(const struct request *r, bool only_reads, const char **path, char room[REAL_PATH_SIZE])
+int data_directory_choose_database(
+    const struct request *r, bool only_reads, const char **path, char room[REAL_PATH_SIZE])
 {
     char first[REAL_PATH_SIZE], *only;
     sqlite3 *db;
@@ -231,8 +232,8 @@ int data_directory_choose_database(const struct request *r, bool only_reads, con
         snprintf(room, REAL_PATH_SIZE, "%s", only);
         *path = room;
     } else if (!only_reads && is_directory_member(first)) {
-        rv = complain(EXIT_USAGE, "%s does not have exactly one database. Name one of those that `dust databases %s` lists",
-            *path, *path);
+        rv = complain(EXIT_USAGE,
+            "%s does not have exactly one database. Name one of those that `dust databases %s` lists", *path, *path);
     }
     sqlite3_free(only);
     sqlite3_close(db);

@@ -17,7 +17,10 @@
 
 #define SOCKET_NAME "exec.socket"
 #define LOCK_NAME SYNC_FILE_PREFIX "exec.lock" /* only writers may open a file of that name */
-#define BORROWERS_MAX 256U                     /* further ones wait in the socket's queue */
+#define IS_TAKEN                                                                                                       \
+    "another `dust run --data` has this directory already. To run a command beside its program, use `dust exec DIR "   \
+    "-- COMMAND`"
+#define BORROWERS_MAX 256U /* further ones wait in the socket's queue */
 
 /* In the lock's file. */
 enum { LENDER_BYTE, SERVICE_BYTE };
@@ -29,10 +32,10 @@ struct borrower {
 };
 
 static struct {
-    int listener;
+    int listener, lock;
     struct borrower borrowers[BORROWERS_MAX];
     unsigned n;
-} lender = {.listener = -1};
+} lender = {.listener = -1, .lock = -1};
 
 static struct flock byte_lock(off_t byte)
 {
@@ -69,7 +72,7 @@ static int connect_to(int socket, const struct sockaddr *address, socklen_t size
 
 /* ---- the lender ---- */
 
-/* The descriptor stays open for the life of the process. Returns an exit code. */
+/* Returns an exit code. */
 static int become_only_lender(const char *first, bool is_service)
 {
     int fd = ownership_open(DATA_FILE(first, LOCK_NAME), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
@@ -80,20 +83,20 @@ static int become_only_lender(const char *first, bool is_service)
     }
     if (is_service && fcntl(fd, F_OFD_SETLK, &service) != 0) {
         close(fd);
-        return complain(EXIT_BUSY,
-            "another `dust run --data` has this directory already. To run a command beside its program, use `dust "
-            "exec DIR -- COMMAND`");
+        return complain(EXIT_BUSY, IS_TAKEN);
     }
     if (fcntl(fd, F_OFD_SETLK, &own) == 0) {
+        lender.lock = fd;
         return EXIT_OK;
     }
     if (!is_service) {
         close(fd);
-        return complain(EXIT_BUSY, "another process has just taken this directory, so nothing was started. Try again");
+        return complain(EXIT_BUSY, IS_TAKEN);
     }
     log_notice("waiting for the command that runs in this directory to end");
     while (fcntl(fd, F_OFD_SETLKW, &own) != 0 && errno == EINTR) {
     }
+    lender.lock = fd;
     return EXIT_OK;
 }
 
@@ -178,6 +181,18 @@ void lending_end_loans(void)
             remove_borrower(&lender.borrowers[i]);
         }
     }
+}
+
+void lending_close(void)
+{
+    while (lender.n != 0) {
+        remove_borrower(lender.borrowers);
+    }
+    if (lender.listener >= 0) {
+        close(lender.listener);
+        close(lender.lock);
+    }
+    lender.listener = lender.lock = -1;
 }
 
 /* ---- the borrower ---- */

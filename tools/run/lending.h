@@ -43,6 +43,9 @@ bool lending_has_borrowers(void);
 /* Hangs up on those. */
 void lending_end_loans(void);
 
+/* The program is not to run again, so another process may become the lender. */
+void lending_close(void);
+
 /* ---- the borrower ---- */
 
 /* Returns the socket, or -1 if no process listens. */

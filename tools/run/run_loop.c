@@ -717,7 +717,8 @@ static void stay_while_needed(struct loop *l, uint64_t limit_ms)
     uint64_t finished_ms = clock_ms();
     bool has_said = false;
 
-    if (!l->settings.hosts_member(l->settings.ctx)) {
+    lending_close();
+    if (!l->settings.hosts_member(l->settings.ctx) || l->request->command->id == COMMAND_EXEC) {
         return;
     }
     report(l, PROGRAM_FINISHED);

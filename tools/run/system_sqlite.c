@@ -12,14 +12,17 @@
  * Failure cases. In each, the view serves this SQLite as it does any other.
  *   - It is older than 3.31, or takes no extension.
  *   - libdust cannot be loaded.
+ *   - The program's user may not use the member, because it has only a part of the directory.
  *   - Another library stands in for open() too, so that the caller of an open cannot be told. */
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tools/files/interpose.h"
 #include "tools/files/marked_opens.h"
@@ -207,7 +210,10 @@ static bool can_take_dust(const struct library *library)
     bool has_settings = program.command != NULL && program.token != 0 && data_scope_is_set();
     bool is_only_one = program.sqlite_with_dust == NULL || program.sqlite_with_dust == library->base;
 
-    return has_settings && is_only_one && version != NULL && version() >= OLDEST_SUPPORTED;
+    if (!has_settings || !is_only_one || version == NULL || version() < OLDEST_SUPPORTED) {
+        return false;
+    }
+    return faccessat(AT_FDCWD, program.member, W_OK, AT_EACCESS) == 0;
 }
 
 /* With the mutex. */

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/sync/database_owners.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/manifest.h"
 #include "tools/sync/skipped.h"
@@ -191,6 +192,9 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
             s->local.seq > s->stored.seq);
     databases_void_entries(s);
     databases_unblock(s);
+    if (s->stored.holder != s->member) {
+        database_owners_apply(s);
+    }
     s->local.trusted_ns = nanoseconds_of(began);
     s->local.is_complete = false;
     store_first_version(s, h, has_new_files);

@@ -7,6 +7,7 @@
 #include <sys/eventfd.h>
 
 #include "tools/files/names.h"
+#include "tools/sync/database_owners.h"
 #include "tools/sync/flush.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/holder.h"
@@ -47,8 +48,8 @@ struct worker {
     uint64_t token;         /* 0 while following */
     int64_t compared_epoch; /* in which every entry was last compared with the manifest */
     uint64_t next_scan_ms;
-    bool lacks_entries; /* which were postponed (write_out.h) */
-    bool may_unblock;   /* a database may have found its path free */
+    bool lacks_entries;    /* which were postponed (write_out.h) */
+    bool checks_databases; /* after a scan, or when a file has gone from a database's way */
 };
 
 static void pause_for(int ms)
@@ -95,9 +96,9 @@ static void note_if_refused(const struct sync *s)
 /* A pass goes over all the directories once. */
 struct follow_pass {
     bool compares_all, is_last_holder, scans;
-    bool has_skipped; /* entries were left out, because a kept file stands in their directory's place */
+    bool has_skipped;                /* entries were left out, because a kept file stands in their directory's place */
     bool has_removed, has_postponed; /* as in write_out.h */
-    uint64_t scan_ms; /* the scans have taken this long */
+    uint64_t scan_ms;                /* the scans have taken this long */
 };
 
 /* The member that last held the lock keeps its local files until the next holder is known. A directory that is no longer
@@ -149,7 +150,7 @@ static void follow_directories(struct worker *w)
         w->next_scan_ms = clock_ms() + SCAN_MS + SCAN_SHARE * pass.scan_ms;
     }
     w->lacks_entries = pass.has_postponed || (w->lacks_entries && !pass.compares_all);
-    w->may_unblock = pass.has_removed || pass.scans;
+    w->checks_databases = pass.has_removed || pass.scans;
     if (sync_ok(s)) {
         w->compared_epoch = pass.has_skipped ? 0 : s->stored.epoch;
         s->local.seq = s->stored.seq;
@@ -186,8 +187,9 @@ static void follow_once(struct worker *w)
             follow_directories(w);
         }
         sql_end(&s->store);
-        if (w->may_unblock) {
+        if (w->checks_databases) {
             databases_unblock(s);
+            database_owners_apply(s);
         }
         publish_skipped(s);
         shared.lacks_files = skipped_count(s, SKIP_UNWRITTEN) != 0;

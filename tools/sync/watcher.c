@@ -177,12 +177,12 @@ void watcher_mark(struct sync *s, struct watcher *w, const char *key, uint32_t m
     }
 }
 
-/* Each checkpoint writes to a database, and creates a journal. */
+/* Each checkpoint writes to a database, and creates a journal. A new owner or mode counts (database_owners.h). */
 static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
 {
     char path[FULL_PATH_SIZE];
 
-    if ((mask & NAME_EVENTS) != 0) {
+    if ((mask & (NAME_EVENTS | IN_ATTRIB)) != 0) {
         c->is_database = names_is_journal(paths_full(s, c->key, path));
     } else if (c->last_event == 0 && !c->is_database) {
         c->is_database = names_is_member(paths_full(s, c->key, path));
