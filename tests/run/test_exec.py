@@ -38,6 +38,8 @@ def test_it_has_the_programs_settings_and_its_files_are_stored(box, way):
         m.stop()
         assert m.exec("sh", "-c", "echo alone > data/alone; touch data/cache/more").returncode == 0
         assert sorted(m.stored()) == ["alone", "last", "nested"]
+        m.output_of(m.dust, "leave", "data")
+        assert not list(m.data.glob("*-dust"))
 
 
 def test_it_runs_only_where_the_program_does_and_a_worker_follows_the_lock(box):

@@ -10,8 +10,8 @@
 
 #include "tools/common/complain.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
 
-#define RECORD_NAME ".data-settings" /* with a dot, it keeps its owner (vfs/util/ownership.h) */
 #define RECORD_BYTES (128 << 10)
 
 enum field { DIRECTORY, LOCK, PATTERNS, TRAP, WAY, MAX_BYTES, NAMES, EXCLUSIONS, PATHS, FIELDS };
@@ -46,13 +46,13 @@ static bool write_fields(const struct launch_plan *plan, FILE *file)
 
 void data_record_save(const struct launch_plan *plan, const char *first)
 {
-    const char *fresh = DATA_FILE(first, RECORD_NAME ".new");
+    const char *fresh = DATA_FILE(first, DATA_SETTINGS ".new");
     bool is_written;
     FILE *file;
 
     unlink(fresh);
     file = fopen(fresh, "wxe");
-    is_written = file != NULL && write_fields(plan, file) && rename(fresh, DATA_FILE(first, RECORD_NAME)) == 0;
+    is_written = file != NULL && write_fields(plan, file) && rename(fresh, DATA_FILE(first, DATA_SETTINGS)) == 0;
     if (!is_written) {
         log_warning("cannot write %s, which `dust exec` needs: %s", fresh, strerror(errno));
     }
@@ -63,14 +63,14 @@ void data_record_save(const struct launch_plan *plan, const char *first)
 
 bool data_record_exists(const char *first)
 {
-    return access(DATA_FILE(first, RECORD_NAME), F_OK) == 0;
+    return access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0;
 }
 
 /* Returns whether the file has every field. */
 static bool read_fields(const char *first, struct stat *owner)
 {
     static char text[RECORD_BYTES + 1];
-    int fd = open(DATA_FILE(first, RECORD_NAME), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    int fd = open(DATA_FILE(first, DATA_SETTINGS), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     ssize_t size;
 
     if (fd < 0) {

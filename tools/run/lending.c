@@ -15,7 +15,7 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/sync_names.h"
 
-#define SOCKET_NAME "exec.socket"
+#define SOCKET_NAME SYNC_FILE_PREFIX "exec.socket"
 #define LOCK_NAME SYNC_FILE_PREFIX "exec.lock" /* only writers may open a file of that name */
 #define IS_TAKEN                                                                                                       \
     "another `dust run --data` has this directory already. To run a command beside its program, use `dust exec DIR "   \

@@ -144,7 +144,10 @@ static DIR *update_entries(const struct model *m, int parent, const char *name)
         close(fd);
     }
     while (dir != NULL && (entry = readdir(dir)) != NULL) {
-        if (entry->d_name[0] != '.' && strstr(entry->d_name, SYNC_MANIFEST_SUFFIX) == NULL) { /* that is private */
+        bool keeps_owner =
+            strstr(entry->d_name, SYNC_MANIFEST_SUFFIX) != NULL || strcmp(entry->d_name, DATA_SETTINGS) == 0;
+
+        if (entry->d_name[0] != '.' && !keeps_owner) { /* those two belong to the user of `dust run` */
             update(m, fd, entry->d_name, entry->d_name);
         }
     }

@@ -17,6 +17,7 @@
 /* In the data directory of the first database. */
 #define SYNC_FILE_PREFIX "files-"
 #define SYNC_MANIFEST_SUFFIX ".manifest"
+#define DATA_SETTINGS SYNC_FILE_PREFIX "data.settings"  /* tools/run/data_record.h */
 #define FLUSH_SOCKET SYNC_FILE_PREFIX "flush-%u.socket" /* the first is there from the first start with --files on */
 
 static inline bool is_file_store(const char *path)
