@@ -16,7 +16,7 @@
 const char *patterns_file_name(const char *path);
 
 /* Does a pattern match this absolute path? SQLite has resolved the symbolic links in the path, so those in the patterns
- * are resolved too. Reads the file system. */
+ * are resolved too. None matches a file in one of dust's data directories. Reads the file system. */
 bool patterns_match(const char *list, const char *path);
 
 /* Does the last component of a pattern match this file name? */

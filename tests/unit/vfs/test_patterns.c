@@ -150,6 +150,19 @@ static void the_root_can_be_that_of_the_file_system(void **state)
     assert_root("/x.db", "/x.db", "/");
 }
 
+static void a_file_in_a_data_directory_never_matches(void **state)
+{
+    char path[PATH_MAX];
+
+    (void)state;
+    assert_int_equal(mkdir("db/a-dust", 0700), 0);
+    assert_true(patterns_match("db/*", expand("@/db/a-dust/x.db", path)));
+    assert_int_equal(fclose(fopen("db/a-dust/member", "w")), 0);
+    assert_false(patterns_match("db/*", path));
+    assert_int_equal(unlink("db/a-dust/member"), 0);
+    assert_int_equal(rmdir("db/a-dust"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -161,6 +174,7 @@ int main(void)
         cmocka_unit_test(the_root_is_the_deepest_common_directory),
         cmocka_unit_test(a_common_prefix_of_names_is_no_common_directory),
         cmocka_unit_test(the_root_can_be_that_of_the_file_system),
+        cmocka_unit_test(a_file_in_a_data_directory_never_matches),
     };
 
     return cmocka_run_group_tests(tests, set_up, tear_down);
