@@ -353,10 +353,26 @@ def test_a_member_that_runs_no_program_is_not_waited_for(box):
     (["--lock", "a", "--files", ""], "empty"),
     (["--lock", "a", "--files", "data", "--files", "data/x"], "only the outer one"),
     (["--lock", "a", "--files", "data", "--files-exclude", "./data"], "names nothing below"),
+    (["--lock", "a", "--files", "data/*"], "Repeat --files"),
+    (["--lock", "a", "--files", "data/a:data/b"], "Repeat --files"),
+    (["--lock", "a", "--files", "a,b"], "Repeat --files"),
 ])
 def test_bad_flags(box, flags, text):
     assert text in tool.run("run", "--db", "app.db", "--bind", address(), *flags, "--", "true", cwd=box.dir, code=2)
     assert not os.path.exists(box.path("app.db-dust"))
+
+
+def test_a_directory_that_exists_may_be_named_like_a_list(box):
+    os.mkdir(box.path("a,b"))
+    tool.run("run", "--db", "app.db", "--bind", address(), "--lock", "a", "--files", "a,b/new", "--", "true",
+             cwd=box.dir)
+    assert os.path.isdir(box.path("a,b/new"))
+
+
+def test_a_pattern_for_any_name_leaves_out_dusts_own_files(box):
+    tool.run("run", "--db", "data/*", "--bind", address(), "--lock", "a", "--files", "data", "--",
+             "sqlite3", "data/db", "CREATE TABLE t(x)", cwd=box.dir)
+    assert os.path.isdir(box.path("data/db-dust"))
 
 
 # ---- failures ----

@@ -221,6 +221,18 @@ static int check_directory(const struct sync_settings *settings, const char *pat
     return DUST_OK;
 }
 
+/* Does the part of an absolute path that does not exist yet look like a pattern or a list? */
+static bool is_pattern_or_list(const char *path)
+{
+    char existing[PATH_MAX];
+
+    snprintf(existing, sizeof existing, "%s", path);
+    while (existing[0] != '\0' && access(existing, F_OK) != 0) {
+        *strrchr(existing, '/') = '\0';
+    }
+    return strpbrk(path + strlen(existing), "*?[{:,;") != NULL;
+}
+
 /* A link may lead to another disk on each machine, so it keeps its own name, unless the databases are behind it. */
 int sync_settings_add_directory(struct sync_settings *settings, const char *given, struct err *e)
 {
@@ -229,6 +241,12 @@ int sync_settings_add_directory(struct sync_settings *settings, const char *give
 
     if (!resolve_given(given, false, link) || !resolve_given(given, true, real)) {
         return err_set(e, DUST_MISUSE, "the path for --files is empty or too long. Name a directory");
+    }
+    if (is_pattern_or_list(real)) {
+        return err_set(e, DUST_MISUSE,
+            "--files takes one directory, and not a pattern or a list such as '%s'. Repeat --files for each "
+            "directory. If that is a directory's name, create it first",
+            given);
     }
     rv = sync_check_links(given, e);
     if (rv == DUST_OK) {
