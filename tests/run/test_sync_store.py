@@ -58,6 +58,12 @@ def test_the_feed_and_http_leave_the_store_out(box, db):
                            {"Content-Type": "application/json"})
             reply = client.getresponse()
             assert reply.status == 403 and b"--files" in reply.read()
+    with closing(http.client.HTTPConnection(web)) as client:
+        client.request("GET", "/databases")
+        listed = client.getresponse().read()
+        assert b"app.db" in listed and STORE.encode() not in listed
+        client.request("PUT", "/new/outside.sqlite/db")
+        assert client.getresponse().status == 403 and not (holder.data / "new").exists()
 
 
 @EACH_DB

@@ -9,6 +9,7 @@
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/session.h"
 #include "vfs/util/err.h"
+#include "vfs/util/sync_names.h"
 
 /* ---- JSON objects ---- */
 
@@ -156,6 +157,10 @@ static const char database_sums_sql[] =
     "SELECT count(*) AS n, sum(state = 'awake') AS awake, sum(state = 'failed') AS failed, "
     "sum(state = 'blocked') AS blocked, sum(bytes) AS bytes FROM temp.dust_databases";
 
+/* The store of `dust run --files` is not served, so it is not listed. */
+static const char databases_sql[] = "SELECT * FROM temp.dust_databases WHERE '/' || name NOT GLOB '*/" FILE_STORE_PREFIX
+                                    "?*" FILE_STORE_SUFFIX "' ORDER BY name";
+
 /* Most tables are optional: an offline member lists no members, and an older host process lacks the newer tables. */
 static bool read_parts(struct session *s, unsigned parts, struct view *v, char error[HTTP_ERROR_MAX])
 {
@@ -177,7 +182,7 @@ static bool read_parts(struct session *s, unsigned parts, struct view *v, char e
         {VIEW_PROGRAMS, OPTIONAL, SHAPE_ROWS, &v->programs, "SELECT * FROM temp.dust_programs ORDER BY member, name"},
         {VIEW_FEEDS, OPTIONAL, SHAPE_ROWS, &v->feeds, "SELECT * FROM temp.dust_feeds"},
         {VIEW_LOCKS, OPTIONAL, SHAPE_ROWS, &v->locks, locks_sql},
-        {VIEW_DATABASES, REQUIRED, SHAPE_ROWS, &v->databases, "SELECT * FROM temp.dust_databases ORDER BY name"},
+        {VIEW_DATABASES, REQUIRED, SHAPE_ROWS, &v->databases, databases_sql},
         {VIEW_TROUBLED_DATABASES, OPTIONAL, SHAPE_ROWS, &v->databases, TROUBLED_DATABASES},
         {VIEW_DATABASE_SUMS, OPTIONAL, SHAPE_ROWS, &v->database_sums, database_sums_sql},
     };

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -16,6 +17,7 @@
 #include "tools/http/databases/lookup.h"
 #include "tools/http/sql/member.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/patterns.h"
 
 void databases_list(struct http_request *r)
 {
@@ -49,6 +51,14 @@ static bool is_taken(const char *path, const char *suffix)
     return lstat(whole, &st) == 0;
 }
 
+/* Opening such a path would create a plain file, unless it is a database already. */
+static bool is_outside_patterns(const char *path)
+{
+    const char *patterns = getenv("DUST_DB");
+
+    return patterns != NULL && patterns[0] != '\0' && !patterns_match(patterns, path) && !is_taken(path, DATA_SUFFIX);
+}
+
 /* A client chooses the name and much of the content. That is safe only in a directory that was given over to dust, and
  * not in, say, a home directory that happens to hold the first database. Replies if it returns false. */
 static bool choose_path(struct http_request *r, char path[PATH_MAX])
@@ -64,6 +74,9 @@ static bool choose_path(struct http_request *r, char path[PATH_MAX])
             "dust serve DIR");
     } else if (snprintf(path, PATH_MAX, "%s/%s", root.dir, r->database) >= PATH_MAX) {
         reply_error(r, 400, "the database's path would be too long. Choose a shorter name");
+    } else if (is_outside_patterns(path)) {
+        reply_error(r, 403, "--db does not match \"%s\", so it would not be replicated. Choose a name that matches",
+            r->database);
     }
     return r->status == 0;
 }
