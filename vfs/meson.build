@@ -4,6 +4,7 @@ dustvfs_sources = files(
   'util/data_dir.c',
   'util/err.c',
   'util/fd.c',
+  'util/file_time.c',
   'util/log_pieces.c',
   'util/metrics.c',
   'util/off_stack.c',

@@ -37,6 +37,7 @@
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/file_time.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/placeholder.h"
 
@@ -136,11 +137,15 @@ static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, 
 int begin_prepare_file(struct sqlite_lib *lib, const char *path, struct err *e)
 {
     uint64_t until = clock_ms() + PREPARE_RETRY_MS;
+    struct timespec changed = file_time_of(path);
     bool locked;
     int rv;
 
     while ((rv = prepare_once(lib, path, &locked, e)) != DUST_OK && locked && clock_ms() < until) {
         poll(NULL, 0, 5 + (int)(clock_us() % 30));
+    }
+    if (rv == DUST_OK) {
+        file_time_set(path, changed);
     }
     return rv;
 }

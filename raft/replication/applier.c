@@ -16,10 +16,14 @@
 #include "raft/replication/applier_impl.h"
 #include "raft/replication/retention.h"
 #include "vfs/db/writing.h"
+#include "vfs/store/last_change.h"
 #include "vfs/util/bug.h"
 
 static void drop_assembly(struct replica *r)
 {
+    if (r->applier->assembling) {
+        last_change_expect(r->db->store, 0);
+    }
     r->applier->assembling = false;
     assembly_drop(&r->applier->parts);
 }
@@ -84,6 +88,7 @@ static int begin_assembly(struct replica *r, const struct entry *entry, raft_ind
     a->id = entry->id;
     a->parent = entry->parent;
     a->next_part = 0;
+    last_change_expect(r->db->store, entry->time_us);
     a->own = v != NULL && vid_equal(&v->id, &entry->id);
     if (a->own) {
         return DUST_OK;

@@ -1,4 +1,7 @@
 """A database has the size, time, neighbours and content that an application would find with a plain file."""
+import contextlib
+import os
+import sqlite3
 import subprocess
 from pathlib import Path
 
@@ -75,6 +78,19 @@ def test_only_a_commit_changes_the_time(box, way, db):
     last = alone(box, flags, [PYTHON, "-c", TIMES, tool.DUST], db=db)
     again = "tables data/a.db > /dev/null; py 'print(os.stat(\"data/a.db\").st_mtime_ns)'"
     assert tool.run("run", "--db", db, *flags, "--", *shell(again), cwd=box.dir, env=ENV) == last
+
+
+@WAYS
+@pytest.mark.parametrize("db, mode", [("data/a.db", "wal"), (PATTERN, "wal"), (PATTERN, "delete")])
+def test_an_import_keeps_the_time(box, way, db, mode):
+    os.mkdir(box.path("data"))
+    with contextlib.closing(sqlite3.connect(box.path("data/a.db"))) as plain:
+        plain.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t(x)")
+    os.utime(box.path("data/a.db"), (1500000000, 1500000000))
+    flags, look = [*way, "--lock", "app"], "tables data/a.db; stat -c %Y data/a.db"
+    assert alone(box, flags, shell(look), db=db) == "1\n1500000000\n"
+    again = tool.run("run", "--db", db, *flags, "--", *shell(f"{look}; put data/a.db a; {look}"), cwd=box.dir, env=ENV)
+    assert again.startswith("1\n1500000000\n") and int(again.split()[-1]) > 1500000000
 
 
 @WAYS

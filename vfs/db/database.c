@@ -16,9 +16,11 @@
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/format/page_sum.h"
+#include "vfs/store/last_change.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_time.h"
 #include "vfs/util/own_fds.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
@@ -601,6 +603,7 @@ int database_first_page(struct database *db, uint8_t *page, struct err *e)
 int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e)
 {
     struct first_page f = {.db = db, .page = malloc(db->page_size)};
+    struct timespec changed = file_time_of(db->path);
     int rv;
 
     if (f.page == NULL) {
@@ -610,6 +613,12 @@ int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, 
     if (rv == DUST_OK) {
         rv = fold_marks(db, &f, true, id, n_pages, e);
         db->alone = db->marked_alone = db->id == 0 || db->alone;
+    }
+    if (rv == DUST_OK && changed.tv_nsec != UTIME_OMIT) { /* the marks are no change of the data */
+        file_time_set(db->path, changed);
+        if (db->store != NULL && store_page_size(db->store) != 0) { /* an added database has no store yet */
+            last_change_resume(db->store, f.page, changed);
+        }
     }
     free(f.page);
     return rv;

@@ -3,7 +3,9 @@
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/store/store_impl.h"
+#include "vfs/util/wall_clock.h"
 
+#define NS_PER_US 1000U
 #define TICK_MAX_NS 10000000U
 #define STEP_NS 1000U /* many languages show no less */
 
@@ -39,6 +41,13 @@ void last_change_resume(struct store *s, const uint8_t *header, struct timespec 
     record(&s->head->last_change, header, to_ns(time));
 }
 
+void last_change_expect(struct store *s, uint64_t commit_us)
+{
+    bool is_late = commit_us != 0 && commit_us + CLOCK_TOLERANCE_US < wall_clock_us();
+
+    s->late_commit_ns = is_late ? commit_us * NS_PER_US : 0;
+}
+
 static bool has_new_header(const struct last_change *last, const uint8_t *header)
 {
     if (header == NULL) {
@@ -61,7 +70,7 @@ void last_change_note(struct store *s, const struct version *v)
         }
     }
     if (has_other_pages || last->time_ns == 0 || has_new_header(last, header)) {
-        record(last, header, time_after(last->time_ns));
+        record(last, header, s->late_commit_ns != 0 ? s->late_commit_ns : time_after(last->time_ns));
     }
 }
 

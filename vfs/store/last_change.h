@@ -24,6 +24,10 @@ struct last_change {
 /* Before the first commit: takes it from the database's file, which has this header and time. */
 void last_change_resume(struct store *s, const uint8_t *header, struct timespec time);
 
+/* The next version was committed at this time (commit_time.h); 0: at no known time. A member that applies it much later, as after a
+ * stop, gives the file that time and not its own. For the thread that applies commits. */
+void last_change_expect(struct store *s, uint64_t commit_us);
+
 /* `v` is about to become the newest committed version. One that only grants or releases a named lock does not count. */
 void last_change_note(struct store *s, const struct version *v);
 

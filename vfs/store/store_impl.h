@@ -126,6 +126,7 @@ struct store {
     void *slots_map;                /* attached: the part that can be written */
     _Atomic uint64_t stopped_at;    /* attached: a generation, odd, in which the host was found to have been stopped */
     _Atomic uint64_t time_ahead_us; /* see commit_time_take_conflict */
+    uint64_t late_commit_ns;        /* see last_change_expect; 0: the next version is not late */
     _Atomic bool has_other_clock;   /* see read_lease.h */
     struct store_head *head;
     struct store_readers *readers;

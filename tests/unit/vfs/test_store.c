@@ -25,6 +25,7 @@
 #include "vfs/store/mirror.h"
 #include "vfs/store/store_impl.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
 
 #define PAGE 512
 #define PAGES 48
@@ -889,6 +890,26 @@ static void trimming_is_not_put_off_for_long(void **state)
     assert_int_equal(st.frames_used, PAGES);
 }
 
+static time_t time_after_applying(uint64_t version, uint64_t commit_us)
+{
+    struct timespec changed = {0};
+
+    last_change_expect(store, commit_us);
+    store_publish(store, stage(version), version);
+    last_change_time(store, &changed);
+    return changed.tv_sec;
+}
+
+static void a_commit_that_is_applied_late_keeps_its_time(void **state)
+{
+    time_t before = time(NULL) - 1;
+
+    (void)state;
+    assert_true(time_after_applying(1, 0) >= before);
+    assert_int_equal(time_after_applying(2, UINT64_C(1500000000000000)), 1500000000);
+    assert_true(time_after_applying(3, wall_clock_us() - CLOCK_TOLERANCE_US / 2) >= before);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -917,6 +938,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(only_its_own_commit_does_not_wait_for_a_mirror, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_slot_left, set_up, tear_down),
         cmocka_unit_test_setup_teardown(not_there_yet, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_commit_that_is_applied_late_keeps_its_time, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
