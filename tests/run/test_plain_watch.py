@@ -123,3 +123,14 @@ def test_without_a_member_only_a_file_that_changes_counts(box):
     write(box, "data/young/app.db")
     assert "--builtin-sqlite" in await_report(run, "young/app.db")
     assert reported(run) == ["app.db"]
+
+
+@pytest.mark.parametrize("flags", [[], ["--lock", "app"]], ids=["monitor", "foreground"])
+def test_a_short_program_is_told_at_its_end(box, flags):
+    os.mkdir(box.path("data"))
+    run = Process(box, ["env", "--chdir", box.dir, tool.DUST, "run", "--db", PATTERN, "--bind", address(), *flags, "--",
+                        "sh", "-c", "echo started >&2; read line || true"])
+    said(run, "started")
+    write(box, "data/new.db")
+    assert run.end() == 0
+    assert "--builtin-sqlite" in await_report(run, "data/new.db")

@@ -269,6 +269,7 @@ static bool program_runs(struct monitor *m)
 
     if (!m->first_has_exited && !first_process_runs(m)) {
         m->first_has_exited = true;
+        plain_watch_finish();
         point_at_null(STDERR_FILENO); /* a daemon lets go of its caller's pipe or terminal */
         signal_hosts(m, HOST_PROCESS_SILENCE);
     }
@@ -406,6 +407,9 @@ static void watch(struct monitor *m)
     }
     monitor_name_other_databases();
     stop_hosts(m);
+    if (!m->first_has_exited) {
+        plain_watch_finish();
+    }
 }
 
 static void run_monitor(struct monitor *m)

@@ -44,7 +44,7 @@ static struct {
     const struct launch_plan *plan;
     struct sweep directories, files;
     char first[REAL_PATH_SIZE]; /* of the member that the files are for; empty if there is none */
-    time_t began_s;
+    struct timespec started;    /* when `dust run` did */
     uint64_t began_ms, imported_ms;
     bool has_met_link;
     bool has_cleared_list;
@@ -189,20 +189,30 @@ static enum content content_of(const char *path)
     return is_short ? PART_OF_DATABASE : WHOLE_DATABASE;
 }
 
-/* It allows for the time that `dust run` took to get here. */
 static bool has_changed_since_start(const char *path)
 {
     struct stat st;
 
-    return lstat(path, &st) == 0 && st.st_mtime >= watch.began_s - 1;
+    if (lstat(path, &st) != 0) {
+        return false;
+    }
+    if (st.st_mtim.tv_sec != watch.started.tv_sec) {
+        return st.st_mtim.tv_sec > watch.started.tv_sec;
+    }
+    return st.st_mtim.tv_nsec >= watch.started.tv_nsec;
 }
 
-static bool awaits_first_open(const char *path)
+static bool was_written_since_start(const char *path)
 {
     char wal[PATH_MAX + sizeof "-wal"];
 
     snprintf(wal, sizeof wal, "%s-wal", path);
-    return watch.plan->member == NULL && !has_changed_since_start(path) && !has_changed_since_start(wal);
+    return has_changed_since_start(path) || has_changed_since_start(wal);
+}
+
+static bool awaits_first_open(const char *path)
+{
+    return watch.plan->member == NULL && !was_written_since_start(path);
 }
 
 static bool is_being_put_there(const char *path)
@@ -395,14 +405,18 @@ static void tell_doctor(void)
 
 /* ---- the watch ---- */
 
-static void tick(const struct launch_plan *plan)
+void plain_watch_init(const struct launch_plan *plan)
 {
-    if (watch.plan == NULL) {
-        watch.plan = plan;
-        watch.directories = (struct sweep){.entry_bytes = sizeof(struct directory), .visit = visit_directory};
-        watch.files = (struct sweep){.entry_bytes = sizeof(struct file), .visit = visit_file};
+    watch.plan = plan;
+    watch.directories = (struct sweep){.entry_bytes = sizeof(struct directory), .visit = visit_directory};
+    watch.files = (struct sweep){.entry_bytes = sizeof(struct file), .visit = visit_file};
+    clock_gettime(CLOCK_REALTIME_COARSE, &watch.started); /* the clock by which the kernel stamps files */
+}
+
+static void tick(void)
+{
+    if (watch.began_ms == 0) {
         watch.began_ms = clock_ms();
-        watch.began_s = time(NULL);
     }
     if (clock_ms() - watch.began_ms < START_DELAY_MS) {
         return;
@@ -423,13 +437,36 @@ void plain_watch_tick_in_host(const struct launch_plan *plan, const char *path)
     char own[REAL_PATH_SIZE];
 
     if (plan->member != NULL && strcmp(first_database(plan->member, watch.first), first_database(path, own)) == 0) {
-        tick(plan);
+        tick();
     }
 }
 
 void plain_watch_tick_without_member(const struct launch_plan *plan)
 {
     if (plan->member == NULL && plan->patterns != NULL && plan->host.request->bind != NULL) {
-        tick(plan);
+        tick();
+    }
+}
+
+void plain_watch_finish(void)
+{
+    const struct launch_plan *plan = watch.plan;
+    bool has_member = plan->member != NULL && is_member(first_database(plan->member, watch.first));
+    unsigned count = 0;
+
+    if (plan->patterns == NULL || !(has_member || plan->host.request->bind != NULL)) {
+        return;
+    }
+    sweep_add(&watch.directories, "");
+    sweep_step_now(&watch.directories);
+    sweep_step_now(&watch.files);
+    for (struct sweep_entry *entry = watch.files.first; entry != NULL && count < LINES_MAX; entry = entry->next) {
+        struct file *f = (struct file *)entry;
+
+        if (f->state == PLAIN && was_written_since_start(entry->path) && plain_files_is_plain(entry->path)) {
+            look_for_member();
+            log_file(entry->path);
+            count++;
+        }
     }
 }

@@ -20,9 +20,15 @@
 
 #include "tools/run/launch_plan.h"
 
+/* Call it before the program starts, and before any fork. */
+void plain_watch_init(const struct launch_plan *plan);
+
 /* Call both several times a second. The first is for the host of the member at `path`, and does nothing unless that is the plan's
  * member. The second does nothing unless the plan has none. */
 void plain_watch_tick_in_host(const struct launch_plan *plan, const char *path);
 void plain_watch_tick_without_member(const struct launch_plan *plan);
+
+/* The program has ended: logs at once the plain files that were written since its start. It looks for a fifth of a second at most. */
+void plain_watch_finish(void);
 
 #endif

@@ -17,6 +17,7 @@
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/monitor.h"
+#include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/util/patterns.h"
@@ -75,6 +76,7 @@ int run_run(struct request *r)
         return rv;
     }
     reload_watch_begin(&plan.host);
+    plain_watch_init(&plan);
     launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
     if (plan.member != NULL) {
         local_files_reset_if_full(plan.member);
@@ -90,7 +92,9 @@ int run_run(struct request *r)
         return rv;
     }
     if (plan.stays) {
-        return foreground_run(&plan);
+        rv = foreground_run(&plan);
+        plain_watch_finish();
+        return rv;
     }
     rv = plan.patterns != NULL ? monitor_start(&plan) : EXIT_OK;
     return rv == EXIT_OK ? program_execute(&plan.program) : rv;

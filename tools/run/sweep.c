@@ -98,6 +98,13 @@ bool sweep_step(struct sweep *s)
     return !s->is_in_round;
 }
 
+bool sweep_step_now(struct sweep *s)
+{
+    s->is_in_round = false;
+    s->next_round_ms = s->paid_us = 0;
+    return sweep_step(s);
+}
+
 bool sweep_has_changed(struct sweep_entry *entry, const struct stat *st)
 {
     bool is_same = entry->inode == st->st_ino && entry->changed.tv_sec == st->st_ctim.tv_sec &&

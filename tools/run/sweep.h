@@ -37,6 +37,9 @@ struct sweep_entry *sweep_add(struct sweep *s, const char *path);
 /* Works for a tenth of a second at most, besides the last visit. Returns true if that has ended a round. */
 bool sweep_step(struct sweep *s);
 
+/* The same, but it begins a new round at once, whatever the last ones have cost. */
+bool sweep_step_now(struct sweep *s);
+
 /* May the file have changed since the last call? `st` is its status now. */
 bool sweep_has_changed(struct sweep_entry *entry, const struct stat *st);
 
