@@ -3,6 +3,11 @@ fake_clock = declare_dependency(sources: files('fake_clock.c'), link_args: '-Wl,
 
 tools_unit = {
   'block_set': {'sources': ['view/block_set.c']},
+  'dropped_files': {
+    'sources': ['run/dropped_files.c'],
+    'libraries': [dustcommon, dustvfs],
+    'dependencies': [sqlite3, libsodium, threads],
+  },
   'literal': {'sources': ['common/literal.c', 'common/utf8.c'], 'dependencies': [sqlite3, cc.find_library('m')]},
   'own_sqlite': {'sources': ['run/own_sqlite.c']},
   'times': {'sources': ['common/times.c'], 'libraries': [dustvfs]},

@@ -1,0 +1,20 @@
+/* dropped_copies - finds the files that dust has kept of deleted databases: NAME-dropped-ID and NAME-dropped-ID.N. Any thread. */
+#ifndef DUST_TOOLS_COMMON_DROPPED_COPIES_H
+#define DUST_TOOLS_COMMON_DROPPED_COPIES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/stat.h>
+
+struct dropped_copy {
+    const char *path;
+    struct stat st; /* its ctime is that of the drop, or later */
+    bool is_first;  /* of a member's first database, which only this machine has kept */
+};
+
+/* Visits those below the directory, until clock_ms() reaches `until_ms`. A file with such a name that is no SQLite database is the
+ * program's, and is left out. */
+void dropped_copies_visit(
+    const char *directory, uint64_t until_ms, void (*visit)(void *ctx, const struct dropped_copy *copy), void *ctx);
+
+#endif
