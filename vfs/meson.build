@@ -15,6 +15,7 @@ dustvfs_sources = files(
   'util/place.c',
   'util/placeholder.c',
   'util/rebind.c',
+  'util/refusals.c',
   'util/region.c',
   'util/report.c',
   'util/scratch.c',

@@ -42,6 +42,8 @@ LEFT_OUT = {
         "run/test_matrix.py::test_cell[preloaded]",
         "run/test_other_user.py::test_an_entrypoint_that_empties_the_environment",
         "run/test_patterns.py::test_an_older_cluster_goes_on_under_the_same_line[a cluster for each file]",
+        "run/test_refused_writes.py::test_frequent_conflicts_are_named[extension]",
+        "run/test_remedies.py::test_remedy[write_conflicts]",
     ],
     "It reads dust's message in the program's own error. With a view, `dust run` prints the message instead.": [
         "run/test_absent.py::test_data_arrives_while_another_file_is_there",
@@ -60,6 +62,7 @@ LEFT_OUT = {
     "It tests what dust says of a program that libdust-run.so cannot reach. The view reaches it.": [
         "command/test_run.py::test_what_cannot_be_run",
         "run/test_foreground.py::test_behind_a_script_it_is_told_the_flag",
+        "run/test_remedies.py::test_remedy[own_sqlite]",
         "run/test_without_library.py::test_an_old_sqlite_opens_only_other_files",
     ],
     "It needs `dust run` to become the program and leave a monitor, which it does only without a view.": [

@@ -124,7 +124,7 @@ int rmdir(const char *path) {
 """
 
 
-@pytest.mark.parametrize("name", ["host", "local-files", "plain-files", "notes.txt"])
+@pytest.mark.parametrize("name", ["host", "local-files", "plain-files", "refusals", "notes.txt"])
 def test_a_file_appears_while_the_data_directory_is_removed(box, name):
     path, library = box.path("app.db"), box.path("late.so")
     subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=LATE_FILE, text=True, check=True)

@@ -111,18 +111,47 @@ def examine_outside(box, way, before="", mode="delete", db="data/*.db", code=1):
     ("open('lib/chat/chat.sqlite', 'w').close()", "wal", "data/*.db")], ids=["journal", "no journal", "made first"])
 def test_a_cluster_that_lacks_the_only_database_is_not_healthy(box, way, before, mode, db):
     text, found = examine_outside(box, way, before, mode, db)
-    assert found["local_databases"]["level"] == "warning" and "Change --db" in found["local_databases"]["advice"]
+    assert found["local_databases"]["level"] == "warning"
+    assert re.search("dust run --data DIR.*change --db", found["local_databases"]["advice"])
     assert found["local_databases"]["problem"].count(box.path("lib/chat/chat.sqlite")) == 1
-    assert "is healthy" not in text and "--files" not in text
+    assert "is healthy" not in text and "local_files" not in found
 
 
 @WAYS
-def test_beside_a_replicated_database_it_is_advice_and_hides_no_other_file(box, way):
-    text, found = examine_outside(box, way, code=0, before="""
+def test_beside_a_replicated_database_it_is_a_warning_and_hides_no_other_file(box, way):
+    text, found = examine_outside(box, way, before="""
 sqlite3.connect("data/app.db", isolation_level=None).execute("CREATE TABLE t(x)")
 sqlite3.connect("lib/chat/gone.sqlite", isolation_level=None).execute("CREATE TABLE t(x)")
 os.remove("lib/chat/gone.sqlite")
 os.write(os.open("lib/chat/avatar.png", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), b"opened as SQLite would")""")
-    assert found["local_databases"]["level"] == "advice" and text.endswith("The cluster is healthy.\n")
+    assert found["local_databases"]["level"] == "warning" and "is healthy" not in text
     assert re.findall(r"\w+\.(?:sqlite|png|db)", found["local_databases"]["problem"]) == ["chat.sqlite"]
     assert re.findall(r"such as (.*?)\)", found["local_files"]["problem"]) == ["chat/avatar.png"]
+
+
+BESIDE_FILES = """
+import os, sqlite3, sys
+os.makedirs("data/cache", exist_ok=True)
+os.makedirs("cache", exist_ok=True)
+for path in sys.argv[1:]:
+    sqlite3.connect(path, isolation_level=None).execute("CREATE TABLE IF NOT EXISTS t(x)")
+print("written", file=sys.stderr, flush=True)
+sys.stdin.read()
+"""
+
+
+def test_beside_files_only_a_database_that_is_at_risk_fails(box):
+    def examine(*flags, code):
+        run = dust_run(box, "--db", "data/*.db", "--bind", bind, "--lock", "app", "--files", "data", *flags, "--",
+                       PYTHON, "-c", BESIDE_FILES, "data/app.db", "data/cache/a.sqlite", "data/b.sqlite",
+                       "cache/c.sqlite", "d.sqlite")
+        said(run, "written")
+        found = json.loads(tool.run("doctor", "--json", box.path("data"), code=code))
+        assert run.end() == 0
+        return {f["level"]: re.findall(r"(\w)\.sqlite", f["problem"]) for f in found if f["check"] == "local_databases"}
+
+    bind = address()
+    os.mkdir(box.path("data"))
+    assert examine("--files-exclude", "data/b.*", "--files-exclude", "d.sqlite", code=1) == {
+        "warning": ["a"], "advice": ["c"]}
+    assert examine(code=0) == {"advice": ["a", "b", "c", "d"]}, "this run has only opened them"

@@ -487,6 +487,66 @@ def database_outside_the_pattern(site):
                   after=lambda: m.rerun(db=site.db + ":data/chat.sqlite"))
 
 
+OWN_SQLITE = """
+#include <sqlite3.h>
+int main(void)
+{
+    sqlite3 *db;
+    sqlite3_open("data/app.db", &db);
+    sqlite3_busy_timeout(db, 20000);
+    return sqlite3_exec(db, "CREATE TABLE IF NOT EXISTS own(x)", 0, 0, 0);
+}
+"""
+CONFLICTS = """
+import sqlite3
+a, b = (sqlite3.connect("data/app.db", isolation_level=None, timeout=20) for _ in "ab")
+a.executescript("CREATE TABLE IF NOT EXISTS one(x); CREATE TABLE IF NOT EXISTS other(x)")
+a.executescript("INSERT INTO one VALUES(1); INSERT INTO other VALUES(1)")
+for _ in range(12):
+    a.executescript("BEGIN; SELECT * FROM kept")
+    b.execute("UPDATE other SET x = x + 1")
+    try:
+        a.execute("UPDATE one SET x = x + 1")
+    except sqlite3.OperationalError:
+        pass
+    a.rollback()
+"""
+
+
+def rerun_until_done(m, flags):
+    m.stop()
+    (m.folder / "done.log").unlink(missing_ok=True)
+    m.run(flags)
+    wait_until("the program has done its work", (m.folder / "done.log").exists)
+
+
+@row("own_sqlite")
+def own_sqlite_behind_a_script(site):
+    m, = site
+    subprocess.run(["gcc", "-xc", "-", "-o", m.folder / "own", "-l:libsqlite3.a", "-lm"], input=OWN_SQLITE, text=True,
+                   check=True)
+    (m.folder / "work").write_text("./own && touch done.log")
+    site.start_programs()
+    return Remedy(m, says="add --builtin-sqlite", after=lambda: rerun_until_done(m, "--builtin-sqlite"))
+
+
+@row("write_conflicts")
+def reads_before_writes(site):
+    m, = site
+    (m.folder / "conflicts.py").write_text(CONFLICTS)
+    (m.folder / "work").write_text(f"{PYTHON} conflicts.py && touch done.log")
+    site.start_programs()
+    return Remedy(m, says="Add --transactions auto", after=lambda: rerun_until_done(m, "--transactions auto"))
+
+
+@row("dropped_copies")
+def copies_pile_up(site):
+    m, = site.start()
+    for n in 1, 2, 3:
+        make_database(m.data / f"backup.db-dropped-{n}")
+    return Remedy(m, says="3 copies", after=lambda: m.type(m.finds("dropped_copies")["command"] + " -delete"))
+
+
 @row("local_files")
 def uploads_without_the_flag(site):
     m, = site

@@ -18,7 +18,16 @@ enum exit_code {
 enum log_level { LOG_LEVEL_INFO, LOG_LEVEL_WARNING, LOG_LEVEL_ERROR };
 
 /* For `dust run`, with the path. */
-#define OTHER_DATABASE "%s is not replicated, because --db does not match it. It stays on this machine"
+#define OTHER_DATABASE                                                                                                 \
+    "%s is not replicated as a database, because --db does not match it. A failover loses it, or its last commits "    \
+    "if --files copies it"
+
+/* For vfs/util/refusals.h, in the log and in the doctor's findings. */
+#define CONFLICTS_PROBLEM "Transactions on %s often get \"database is locked\", because they read before they write"
+#define CONFLICTS_REMEDY "Add --transactions auto to `dust run`, or have the program use BEGIN IMMEDIATE"
+#define CONFLICTS_REMEDY_IN_VIEW                                                                                       \
+    "Have the program use BEGIN IMMEDIATE for transactions that write. Many drivers have a setting for that. "         \
+    "--transactions has no effect in the view, which a program with its own SQLite needs"
 
 /* Print "dust: …" to stderr. Returns `code`. */
 int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

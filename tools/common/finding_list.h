@@ -38,7 +38,10 @@
     X(CHECK_PROGRAM_RESTARTS, "program_restarts")                                                                      \
     X(CHECK_PLAIN_DATABASE, "plain_database")                                                                          \
     X(CHECK_LOCAL_DATABASES, "local_databases")                                                                        \
+    X(CHECK_OWN_SQLITE, "own_sqlite")                                                                                  \
+    X(CHECK_WRITE_CONFLICTS, "write_conflicts")                                                                        \
     X(CHECK_LOCAL_FILES, "local_files")                                                                                \
+    X(CHECK_DROPPED_COPIES, "dropped_copies")                                                                          \
     X(CHECK_NO_VOLUME, "no_volume")                                                                                    \
     X(CHECK_FILES_BLOCKED, "files_blocked")                                                                            \
     X(CHECK_FILES_UNSTORED, "files_unstored")                                                                          \

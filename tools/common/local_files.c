@@ -359,6 +359,33 @@ void local_files_list(const char *member, const char *covered, struct local_file
     close(fd);
 }
 
+static bool is_newer(const char *path, const char *suffix, const struct stat *other)
+{
+    char name[LOCAL_PATH_SIZE + sizeof "-wal"];
+    struct stat st;
+
+    snprintf(name, sizeof name, "%s%s", path, suffix);
+    if (stat(name, &st) != 0) {
+        return false;
+    }
+    if (st.st_mtim.tv_sec != other->st_mtim.tv_sec) {
+        return st.st_mtim.tv_sec > other->st_mtim.tv_sec;
+    }
+    return st.st_mtim.tv_nsec >= other->st_mtim.tv_nsec;
+}
+
+bool local_files_is_in_use_for_data(const char *member, const char *covered, const char *database)
+{
+    struct stat host_start = {.st_mtime = 0};
+
+    if (!local_files_is_covered(covered, database) &&
+        has_passing_directory(database + common_length(member, database))) {
+        return false;
+    }
+    (void)stat(DATA_FILE(member, DATA_SOCKET), &host_start); /* the host process makes it when it starts */
+    return is_newer(database, "", &host_start) || is_newer(database, "-wal", &host_start);
+}
+
 void local_files_reset_if_full(const char *member)
 {
     int fd = open_list(member, O_RDWR);

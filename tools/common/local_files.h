@@ -15,8 +15,9 @@
 
 #include <stdbool.h>
 
-#define LOCAL_FILES_VARIABLE "LIBDUST_RUN_LOCAL_FILES" /* the member's first database */
-#define COVERED_VARIABLE "LIBDUST_RUN_COVERED"         /* the directories of --files, whose files are not noted */
+#include "vfs/util/run_variables.h"
+
+#define COVERED_VARIABLE "LIBDUST_RUN_COVERED" /* the directories of --files, whose files are not noted */
 #define LOCAL_FILES_MAX 32U
 #define LOCAL_PATH_SIZE 256U
 
@@ -42,6 +43,10 @@ void local_files_note(const char *member, const char *patterns, const char *path
 bool local_files_is_covered(const char *covered, const char *path);
 
 void local_files_list(const char *member, const char *covered, struct local_files *out);
+
+/* Has this listed database been written since the member started, and is it more than a cache? Outside the directories of --files,
+ * the name of its directory may say that it is not. */
+bool local_files_is_in_use_for_data(const char *member, const char *covered, const char *database);
 
 void local_files_reset_if_full(const char *member);
 

@@ -1,11 +1,21 @@
 #include "tools/common/local_findings.h"
 
+#include "raft/identity/database_name.h"
+#include "raft/identity/root.h"
+#include "tools/common/complain.h"
 #include "tools/common/container_layer.h"
+#include "tools/common/dropped_copies.h"
 #include "tools/common/exam.h"
 #include "tools/common/local_files.h"
 #include "tools/common/plain_files.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/sync_status.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/refusals.h"
+
+#define DROPPED_SEVERAL 3 /* docs/operations.md lists it */
+#define DROPPED_SEARCH_MS 1000U
+#define USE_DATA "Use `dust run --data DIR` in place of --db and --files, which finds the databases with any SQLite"
 
 /* --files refuses the root, and a directory within another. */
 static bool needs_own_flag(const char *path, const struct local_directory *list, unsigned n)
@@ -45,30 +55,108 @@ static void check_local_directories(struct exam *x, const struct local_directory
     sqlite3_free(sqlite3_str_finish(flags));
 }
 
-static void check_local_databases(struct exam *x, const struct local_files *files, bool has_data)
+/* `names` is NULL if there are none, and is freed. */
+static void add_local_databases(struct exam *x, enum finding_level level, char *names, bool has_data)
 {
-    sqlite3_str *names = sqlite3_str_new(NULL);
+    if (names == NULL) {
+        return;
+    }
+    findings_add(x->out,
+        (struct finding){level, CHECK_LOCAL_DATABASES, 0,
+            say("%s program %s SQLite databases that --db does not match: %z",
+                has_data ? "The" : "The cluster has no data, but the", level == FINDING_ADVICE ? "uses" : "writes",
+                names),
+            say("A failover loses them, or their last commits if --files copies them. " USE_DATA
+                ". Or change --db (DUST_DB) to match them. In a container, mount the volume there. To keep a cache on "
+                "this machine, name it in --files-exclude, or put it in a directory `cache` outside --files. To see "
+                "what is replicated:"),
+            say("dust databases %s", x->db)});
+}
+
+static void check_local_databases(
+    struct exam *x, const struct local_member *m, const struct local_files *files, const char *covered)
+{
+    char *at_risk = NULL, *others = NULL;
 
     for (unsigned i = 0; i < files->n_databases; i++) {
-        sqlite3_str_appendf(names, "%s%s", i != 0 ? ", " : "", files->databases[i]);
+        const char *path = files->databases[i];
+        bool is_at_risk = !m->has_data || local_files_is_in_use_for_data(m->first, covered, path);
+        char **names = is_at_risk ? &at_risk : &others;
+
+        if (!m->is_excluded(m->first, path)) {
+            *names = say("%z%s%s", *names, *names != NULL ? ", " : "", path);
+        }
     }
-    if (files->n_databases != 0) {
-        findings_add(x->out,
-            (struct finding){has_data ? FINDING_ADVICE : FINDING_WARNING, CHECK_LOCAL_DATABASES, 0,
-                say("%s program writes SQLite databases that --db does not match: %s",
-                    has_data ? "The" : "The cluster has no data, but the", sqlite3_str_value(names)),
-                say("They are not replicated, so a failover loses them. Change --db (DUST_DB) to match %s, and in a "
-                    "container mount the volume there. To see what is replicated:",
-                    has_data ? "those that are more than a cache or a copy" : "them"),
-                say("dust databases %s", x->db)});
-    }
-    sqlite3_free(sqlite3_str_finish(names));
+    add_local_databases(x, FINDING_WARNING, at_risk, m->has_data);
+    add_local_databases(x, FINDING_ADVICE, others, m->has_data);
 }
 
 static void add_plain_file(void *out, struct plain_file file)
 {
     findings_add(out, (struct finding){FINDING_CRITICAL, CHECK_PLAIN_DATABASE, 0, say(PLAIN_FILE_PROBLEM, file.path),
                           say(PLAIN_FILE_CAUSE ". %s", plain_files_remedy(file.path)), say("%s", file.command)});
+}
+
+static void check_refusals(struct exam *x, const char *first)
+{
+    static const struct {
+        enum finding_level level;
+        enum finding_check check;
+        const char *problem, *remedy;
+    } kinds[REFUSAL_KINDS] = {
+        [REFUSAL_OWN_SQLITE] = {FINDING_WARNING, CHECK_OWN_SQLITE,
+            "The program cannot write to %s, because it uses its own copy of SQLite",
+            USE_DATA ". Or add --builtin-sqlite to `dust run`. Do so on every member"},
+        [REFUSAL_CONFLICT] = {FINDING_WARNING, CHECK_WRITE_CONFLICTS, CONFLICTS_PROBLEM, CONFLICTS_REMEDY},
+        [REFUSAL_CONFLICT_IN_VIEW] = {FINDING_WARNING, CHECK_WRITE_CONFLICTS, CONFLICTS_PROBLEM,
+            CONFLICTS_REMEDY_IN_VIEW},
+        [REFUSAL_UNSEEN_IN_VIEW] = {FINDING_ADVICE, CHECK_WRITE_CONFLICTS,
+            "Threads of the program write %s in quick turn. Transactions that read before they write may get "
+            "\"database is locked\", which dust cannot see here",
+            CONFLICTS_REMEDY_IN_VIEW},
+    };
+    struct refusal refusal;
+
+    for (enum refusal_kind i = 0; i < REFUSAL_KINDS; i++) {
+        if (refusals_read(first, i, &refusal)) {
+            findings_add(
+                x->out, (struct finding){kinds[i].level, kinds[i].check, 0, say(kinds[i].problem, refusal.database),
+                            say("%s. To see the members' flags:", kinds[i].remedy),
+                            say("dust sql 'SELECT member, selection, other_flags FROM dust_starts' %s", x->db)});
+        }
+    }
+}
+
+struct dropped_sum {
+    long long count, bytes;
+};
+
+static void add_dropped_copy(void *ctx, const struct dropped_copy *copy)
+{
+    struct dropped_sum *sum = ctx;
+
+    sum->count++;
+    sum->bytes += copy->st.st_size;
+}
+
+static void check_dropped_copies(struct exam *x, const char *first)
+{
+    struct dropped_sum sum = {.count = 0};
+    struct root root;
+
+    if (root_load(first, &root, NULL) != DUST_OK || root.dir[0] == '\0') {
+        return;
+    }
+    dropped_copies_visit(root.dir, clock_ms() + DROPPED_SEARCH_MS, add_dropped_copy, &sum);
+    if (sum.count >= DROPPED_SEVERAL) {
+        findings_add(x->out,
+            (struct finding){FINDING_ADVICE, CHECK_DROPPED_COPIES, 0,
+                say("This machine keeps %lld copies of dropped databases, which take %.1f MB", sum.count,
+                    (double)sum.bytes / 1e6),
+                say("The program does not see them. `dust run --data` deletes them after a day. Otherwise delete those "
+                    "that you do not need, on each machine. To list them:"),
+                say("find %z -type f -name '*" DROPPED_SUFFIX "[0-9]*'", shell_word(root.dir))});
+    }
 }
 
 /* It is only advice, because tests run in such containers too. */
@@ -83,16 +171,19 @@ static void check_volume(struct exam *x, const char *first)
     }
 }
 
-void findings_of_local_files(const char *path, const char *first, bool has_data, struct findings *out)
+void findings_of_local_files(const char *path, const struct local_member *m, struct findings *out)
 {
+    const char *first = m->first;
     struct exam x = {.out = out, .db = shell_word(path)};
     struct local_files files;
     struct sync_summary replicated = sync_status_sum(first);
 
     local_files_list(first, replicated.directories, &files);
     plain_files_visit(first, add_plain_file, out);
+    check_refusals(&x, first);
+    check_dropped_copies(&x, first);
     check_volume(&x, first);
-    check_local_databases(&x, &files, has_data);
+    check_local_databases(&x, m, &files, replicated.directories);
     check_local_directories(&x, files.directories, files.n_directories);
     sqlite3_free(x.db);
 }

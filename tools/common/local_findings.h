@@ -4,8 +4,14 @@
 
 #include "tools/common/finding_list.h"
 
+struct local_member {
+    const char *first;                                        /* its first database */
+    bool has_data;                                            /* it has a database that is not empty */
+    bool (*is_excluded)(const char *first, const char *path); /* by --files-exclude */
+};
+
 /* It reads the summary in the data directory of `first`, and looks at the directories (local_files.h) and at the
- * member's file system. `has_data`: the member has a database that is not empty. */
-void findings_of_local_files(const char *path, const char *first, bool has_data, struct findings *out);
+ * member's file system. */
+void findings_of_local_files(const char *path, const struct local_member *m, struct findings *out);
 
 #endif

@@ -19,6 +19,7 @@
 #include "tools/dust/output.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "tools/sync/excluded_path.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -120,7 +121,7 @@ static int examine(const struct request *r, const char *path, struct findings *f
     deadline_end();
     if (rv == EXIT_OK) {
         findings_examine(&(struct facts){.path = path, .first = first, .value = value, .tables = tables}, found);
-        findings_of_local_files(path, first, has_data, found);
+        findings_of_local_files(path, &(struct local_member){first, has_data, excluded_path_is}, found);
         examine_files(r, path, tables, found);
     }
     for (int i = 0; i < FACT_TABLES; i++) {

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#define RUN_VARIABLE "LIBDUST_RUN_PID" /* the pid of `dust run`, which tells its programs from those of another */
+#include "vfs/util/run_variables.h"
 
 #define FILES_PASS (-1)
 #define FILES_SPARE_SUFFIX "-restoring.partial" /* for a file on its way. No database can have such a name */

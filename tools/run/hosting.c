@@ -24,6 +24,7 @@
 #include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/refusals.h"
 
 #define LOOK_MS 500
 #define DATA_LOOK_MS 100
@@ -177,6 +178,25 @@ static void settle_files(const char *path)
     settle_unwatched(&rules, first);
 }
 
+/* Says so once each time that they become frequent. */
+static void log_conflicts(const struct launch_plan *plan, const char *path)
+{
+    static bool is_logged;
+    char first[REAL_PATH_SIZE];
+    const char *remedy = NULL;
+    struct refusal refusal;
+
+    if (refusals_read(first_database(path, first), REFUSAL_CONFLICT, &refusal)) {
+        remedy = CONFLICTS_REMEDY;
+    } else if (refusals_read(first, REFUSAL_CONFLICT_IN_VIEW, &refusal)) {
+        remedy = CONFLICTS_REMEDY_IN_VIEW;
+    }
+    if (remedy != NULL && !is_logged && refusal.run == plan->pid) {
+        log_warning(CONFLICTS_PROBLEM ". %s", refusal.database, remedy);
+    }
+    is_logged = remedy != NULL;
+}
+
 /* Returns whether a signal has asked this process to stop. */
 static bool await_next_tick(const char *path, bool is_behind)
 {
@@ -198,6 +218,7 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
         host_reload();
     }
     settle_files(path);
+    log_conflicts(plan, path);
     news = host_tick();
     if (news == HOST_MUST_NOT_RUN && program != 0) { /* the program would serve the wrong data */
         kill(program, SIGTERM);

@@ -26,6 +26,7 @@
 #include "tools/run/old_sqlite.h"
 #include "tools/run/watch.h"
 #include "vfs/file/fencing.h"
+#include "vfs/util/run_variables.h"
 
 #define EXPORT __attribute__((visibility("default")))
 
@@ -64,7 +65,8 @@ static int_fn dust_register_fn(void)
 static struct {
     const char *name;
     char *value;
-} remembered[] = {{FENCING_VARIABLE, NULL}, {"DUST_DB", NULL}, {"DUST_MEMBER", NULL}};
+} remembered[] = {{FENCING_VARIABLE, NULL}, {"DUST_DB", NULL}, {"DUST_MEMBER", NULL}, {RUN_VARIABLE, NULL},
+    {LOCAL_FILES_VARIABLE, NULL}};
 
 __attribute__((constructor)) static void remember_variables(void)
 {

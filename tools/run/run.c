@@ -21,6 +21,7 @@
 #include "tools/run/reload_watch.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/refusals.h"
 
 /* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
 static void make_directory(void *ctx, const char *path, bool may_create)
@@ -80,6 +81,7 @@ int run_run(struct request *r)
     launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
     if (plan.member != NULL) {
         local_files_reset_if_full(plan.member);
+        refusals_forget_own(plan.member);
     }
     if (plan.member != NULL && (r->bind != NULL || is_member(plan.member))) {
         container_layer_warn(plan.member, plan.host.log);

@@ -39,6 +39,7 @@
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/refusals.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define FILES_MAX 16
@@ -302,6 +303,7 @@ static void locking(int fd)
 
             if (fstat(fd, &now) == 0 && now.st_ino == w->before.st_ino &&
                 dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
+                refusals_note(REFUSAL_OWN_SQLITE, w->path);
                 report(w);
             }
             atomic_store(&w->state, REPORTED);

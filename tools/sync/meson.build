@@ -5,5 +5,5 @@ sync_decision_sources = files(
   'sql.c', 'store.c', 'watcher.c', 'write_out.c',
 )
 sync_sources = sync_decision_sources + files(
-  'blind_spots.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c', 'reporting.c', 'sync.c', 'waiters.c',
+  'blind_spots.c', 'excluded_path.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c', 'reporting.c', 'sync.c', 'waiters.c',
 )

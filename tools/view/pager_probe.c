@@ -31,7 +31,9 @@ enum { BTREE_CONNECTION, BTREE_SHARED, BTREE_TRANSACTION };
 enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_TRUNCATE = 3, JOURNAL_MODE_MAX = 5 };
 enum { STATE_LOCKED = 2, STATE_FINISHED = 5 }; /* the states after the first, up to the second, have changes */
 
+#define TRANSACTION_READ 1
 #define TRANSACTION_WRITE 2
+#define STACK_SEARCHED_WORDS 128U
 #define DATABASES_MAX 127U
 #define PAGER_SEARCHED_BYTES 448U /* its files and names follow it in the same allocation */
 #define STATE_FIRST_BYTE 12U      /* after pVfs */
@@ -202,4 +204,46 @@ struct pager_transaction pager_probe_transaction(const struct pager *p)
     }
     txn.has_super_journal = n_durable > 1;
     return txn;
+}
+
+/* ---- the transaction that asks for a lock ---- */
+
+/* Is this a B-tree with a read transaction? It and its BtShared name the same connection, which lists it. */
+static bool is_reading_btree(const struct pager *p, uint64_t btree)
+{
+    uint64_t fields[BTREE_TRANSACTION + 1], databases;
+    unsigned n_databases;
+
+    if (!caller_read(p->caller, btree, fields, sizeof fields) ||
+        (uint8_t)fields[BTREE_TRANSACTION] != TRANSACTION_READ ||
+        field_of(p, fields[BTREE_SHARED], SHARED_CONNECTION) != fields[BTREE_CONNECTION]) {
+        return false;
+    }
+    databases = field_of(p, fields[BTREE_CONNECTION], CONNECTION_DATABASES);
+    n_databases = (uint32_t)field_of(p, fields[BTREE_CONNECTION], CONNECTION_COUNT);
+    for (size_t i = 0; i < n_databases && i < DATABASES_MAX; i++) {
+        if (field_of(p, databases, i * DB_FIELDS + DB_BTREE) == btree) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The lock's description is on the stack, and the functions above it have saved their pointer to the B-tree there. */
+bool pager_probe_has_read(const struct caller *c)
+{
+    const struct pager p = {.caller = c, .width = sizeof(uint64_t)};
+    uint64_t words[STACK_SEARCHED_WORDS];
+
+    if (!caller_read(c, c->args[2], words, sizeof words)) {
+        return false;
+    }
+    for (size_t i = 0; i < STACK_SEARCHED_WORDS; i++) {
+        bool may_be_pointer = words[i] > UINT16_MAX && words[i] % sizeof(uint64_t) == 0;
+
+        if (may_be_pointer && is_reading_btree(&p, words[i])) {
+            return true;
+        }
+    }
+    return false;
 }

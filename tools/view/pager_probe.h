@@ -28,4 +28,8 @@ bool pager_probe(struct pager *out, const struct caller *c, size_t page_size, ui
 /* All zeros if the structures are not known. */
 struct pager_transaction pager_probe_transaction(const struct pager *p);
 
+/* For a caller that asks for the write lock, or gives it back unused: has its transaction read already? SQLite then fails at once,
+ * whatever the busy timeout. False also if the structures are not found, as in a SQLite that is not compiled from C. */
+bool pager_probe_has_read(const struct caller *c);
+
 #endif

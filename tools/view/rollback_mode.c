@@ -282,7 +282,10 @@ static int begin_writing(struct view *v, const struct caller *c)
     if (error == 0 && v->facts.counter != v->txn.parent_counter) {
         view_end(v, !v->txn.was_kept);
         view_note_stale_writer(v, c);
-        return EAGAIN;
+        error = EAGAIN;
+    }
+    if (error == EAGAIN) {
+        view_note_refused_writer(v, c);
     }
     if (error == 0) {
         rollback_mode_forget_journal(v);

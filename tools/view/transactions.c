@@ -18,6 +18,7 @@
 #include "tools/view/view_impl.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/refusals.h"
 
 #define ALONE_WAIT_MS 5000U /* it outlasts an election */
 #define SHARED_WAIT_MS 100U /* it outlasts a hand-over of the write lease */
@@ -30,6 +31,8 @@
 #define QUIET_WAIT_MS 2000U /* a shorter wait is logged only if the program gives up */
 #define KEPT_MS 30U
 #define GRANT_MAX_MS 2000U
+#define QUICK_TURN_MS 100U
+#define PROBE_MS 20U /* between two looks at a caller that may have been refused */
 #define COUNT_MS 500U
 #define READS_PER_SIGN 256U
 
@@ -263,9 +266,46 @@ static int begin(struct view *v, const struct caller *c, bool was_resumed)
     return 0;
 }
 
+static bool is_probe_due(uint64_t *last_ms)
+{
+    if (clock_ms() - *last_ms < PROBE_MS) {
+        return false;
+    }
+    *last_ms = clock_ms();
+    return true;
+}
+
+void view_note_refused_writer(struct view *v, const struct caller *c)
+{
+    if (is_probe_due(&v->refusal_probed_ms) && pager_probe_has_read(c)) {
+        refusals_note(REFUSAL_CONFLICT_IN_VIEW, v->path);
+    }
+}
+
+/* SQLite settles a conflict between two threads of a process without any system call. The view can only tell that threads write
+ * in quick turn, which is when that happens. */
+static void note_turn(struct view *v, const struct caller *c)
+{
+    struct caller before = *c;
+    bool is_quick = clock_ms() - v->turns.last_ms < QUICK_TURN_MS;
+
+    before.thread = v->turns.last_thread;
+    v->turns.last_thread = c->thread;
+    v->turns.last_ms = clock_ms();
+    if (is_quick && before.thread != c->thread && is_probe_due(&v->turns.probed_ms) &&
+        caller_process(&before) == caller_process(c)) {
+        refusals_note(REFUSAL_UNSEEN_IN_VIEW, v->path);
+    }
+}
+
 int view_begin(struct view *v, const struct caller *c)
 {
-    return begin(v, c, false);
+    int error = begin(v, c, false);
+
+    if (error == 0) {
+        note_turn(v, c);
+    }
+    return error;
 }
 
 /* The view moves meanwhile if the program dies. */

@@ -113,10 +113,15 @@ struct view {
     struct dfile *shown;  /* the database file with the WAL on top of it */
     struct version_facts facts;
     struct header_form form;
-    uint64_t refused_ms;    /* when the write lock was last refused; 0 once it has been granted again */
-    bool has_ping_failed;   /* used only in ACQUIRING, without the mutex */
-    uint64_t behind_ms;     /* when another's commit was last shown */
-    uint64_t kept_until_ms; /* in QUEUED and KEPT */
+    struct {
+        pid_t last_thread;
+        uint64_t last_ms, probed_ms;
+    } turns;                    /* of the writers */
+    uint64_t refusal_probed_ms; /* see view_note_refused_writer */
+    uint64_t refused_ms;        /* when the write lock was last refused; 0 once it has been granted again */
+    bool has_ping_failed;       /* used only in ACQUIRING, without the mutex */
+    uint64_t behind_ms;         /* when another's commit was last shown */
+    uint64_t kept_until_ms;     /* in QUEUED and KEPT */
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
     uint64_t queued_ms;
@@ -221,6 +226,9 @@ void view_set_state(struct view *v, enum view_state to);
 
 /* For a call that takes SQLite's write lock: to WRITING. It may release the mutex while it waits. */
 int view_begin(struct view *v, const struct caller *c);
+
+/* The caller does not get to write. That is counted if its transaction has read, and so fails (vfs/util/refusals.h). */
+void view_note_refused_writer(struct view *v, const struct caller *c);
 
 /* The same for a write without a grant. It fails, in IDLE, if another transaction has committed. */
 int view_resume(struct view *v, const struct caller *c);

@@ -131,7 +131,12 @@ static int lock_to_write(struct view *v, const struct caller *c)
         return lock_to_fail(v);
     }
     if (!wal_mode_is_checkpointer(v, c)) {
-        return view_renew_grant(v, c) ? 0 : begin_writing(v, c);
+        int error = view_renew_grant(v, c) ? 0 : begin_writing(v, c);
+
+        if (error == EAGAIN) {
+            view_note_refused_writer(v, c);
+        }
+        return error;
     }
     view_keep_quiet(v);
     return v->state >= VIEW_ACQUIRING ? EAGAIN : 0;
@@ -141,6 +146,9 @@ static int lock_index(struct view *v, const struct caller *c, const struct flock
 {
     if (lock->l_type == F_UNLCK && lock->l_start == WAL_LOCK_WRITE && v->state >= VIEW_WRITING &&
         v->state != VIEW_COMMITTING) {
+        if (v->state == VIEW_WRITING && !v->txn.has_written) { /* SQLite may have found its snapshot out of date */
+            view_note_refused_writer(v, c);
+        }
         end_writing(v);
     }
     if (lock->l_type == F_UNLCK && lock->l_start == WAL_LOCK_CHECKPOINT) {

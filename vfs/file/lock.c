@@ -23,6 +23,8 @@
 #include "vfs/file/statements.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/refusals.h"
+#include "vfs/util/sync_names.h"
 
 /* Without the hook, the write lock waits this long for the turn at a time, then lets SQLite's busy handler decide
  * whether to go on. */
@@ -379,8 +381,17 @@ static bool comes_back(struct dfile *f)
     return f->waits;
 }
 
+/* A transaction that has read cannot write, and no busy timeout helps. The option `transactions` would. */
+static void note_conflict(const struct dfile *f)
+{
+    if (!f->options.immediate && !f->options.automatic && !is_file_store(f->db->path)) {
+        refusals_note(REFUSAL_CONFLICT, f->db->path);
+    }
+}
+
 static int say_stale(struct dfile *f)
 {
+    note_conflict(f);
     return file_refuse(f, DUST_STALE,
         "the database has changed since this transaction read it: roll back and retry. Use BEGIN IMMEDIATE to wait for "
         "the write lock before reading");
@@ -400,6 +411,9 @@ static int take_turn_late(struct dfile *f)
     if (rv == DUST_BUSY && !comes_back(f)) {
         file_leave_queue(f);
         rv = f->in_vain ? DUST_BUSY : take_turn(f, 0); /* it waits on if another member has it, and only then */
+    }
+    if (rv == DUST_BUSY && file_in_transaction(f)) {
+        note_conflict(f);
     }
     if (rv != DUST_OK) {
         return rv == DUST_BUSY ? waiting_refuse(f) : file_refuse(f, rv, no_turn(rv));

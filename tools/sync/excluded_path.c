@@ -1,0 +1,56 @@
+#include "tools/sync/excluded_path.h"
+
+#include <stdio.h>
+
+#include "raft/identity/start_record.h"
+#include "tools/files/names.h"
+#include "tools/sync/exclusions.h"
+#include "tools/sync/settings.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/patterns.h"
+
+/* A file outside the directories gets a key with only its name, so that an exclusion of that name applies to it too. */
+static void find_key(const char *first, const char *names, const char *path, char key[KEY_SIZE])
+{
+    static struct sync_settings settings;
+    char name[PATH_MAX], directory[PATH_MAX];
+
+    names_directory_of(first, settings.base);
+    while (list_next(&names, name)) {
+        sync_directory_path(&settings, name, directory);
+        if (path_below(directory, path) != NULL) {
+            sync_directory_key(name, key);
+            snprintf(key + ROOT_KEY_LENGTH, KEY_SIZE - ROOT_KEY_LENGTH, "%s", path_below(directory, path));
+            return;
+        }
+    }
+    snprintf(key, KEY_SIZE, ANY_ROOT_KEY "/%s", patterns_file_name(path));
+}
+
+static bool record_excludes(const struct start_record *record, const char *first, const char *path)
+{
+    const char *exclusions = record->field[START_EXCLUSIONS];
+    char key[KEY_SIZE], pattern[PATH_MAX];
+
+    find_key(first, record->field[START_FILES], path, key);
+    while (list_next(&exclusions, pattern)) {
+        if (exclusion_matches(pattern, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool excluded_path_is(const char *first, const char *path)
+{
+    static struct start_records records;
+    struct start_record record;
+
+    start_records_load(DATA_DIR(first), &records);
+    for (size_t offset = 0; start_records_next(&records, &offset, &record);) {
+        if (start_record_has(&record, START_STATE, START_ALIVE) && record_excludes(&record, first, path)) {
+            return true;
+        }
+    }
+    return false;
+}

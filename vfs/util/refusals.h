@@ -1,0 +1,42 @@
+/* refusals - the writes that a program under `dust run` is refused for lack of a flag, for the log and the doctor.
+ *
+ * The program's processes, or the view for them, keep one record of each kind in a file in the member's data directory. A record
+ * counts only while the `dust run` that it names is alive, so a start with other flags ends it. Outside `dust run` nothing is noted.
+ *
+ * Nothing is locked or flushed: an update may be lost, and the next refusal repeats it. Any thread and any process. */
+#ifndef DUST_VFS_UTIL_REFUSALS_H
+#define DUST_VFS_UTIL_REFUSALS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* docs/operations.md lists these. */
+#define REFUSALS_FREQUENT 10U /* so many conflicts in a minute */
+#define REFUSALS_RECENT_S 600 /* they count for this long afterwards */
+
+enum refusal_kind {
+    REFUSAL_OWN_SQLITE,       /* a SQLite without dust has a database open for writing */
+    REFUSAL_CONFLICT,         /* a transaction has read, and cannot write because of another one */
+    REFUSAL_CONFLICT_IN_VIEW, /* the same, where --transactions has no effect */
+    REFUSAL_UNSEEN_IN_VIEW,   /* there may have been one between two threads, which the view cannot see */
+    REFUSAL_KINDS
+};
+
+struct refusal {
+    int64_t run;        /* the pid of `dust run` */
+    int64_t count;      /* since `counted_s` */
+    int64_t counted_s;  /* these two are times of day */
+    int64_t frequent_s; /* when the count was last high enough, or 0 */
+    char database[480];
+};
+
+/* It keeps errno. */
+void refusals_note(enum refusal_kind kind, const char *database);
+
+/* Does the member whose first database is `first` have this trouble now? */
+bool refusals_read(const char *first, enum refusal_kind kind, struct refusal *out);
+
+/* For a `dust run` that starts. It may have the pid of an earlier one, as in a container. */
+void refusals_forget_own(const char *first);
+
+#endif

@@ -1,0 +1,8 @@
+/* run_variables - what `dust run` tells the processes of its program, and the library in them. */
+#ifndef DUST_VFS_UTIL_RUN_VARIABLES_H
+#define DUST_VFS_UTIL_RUN_VARIABLES_H
+
+#define RUN_VARIABLE "LIBDUST_RUN_PID" /* the pid of `dust run`, which tells its programs from those of another */
+#define LOCAL_FILES_VARIABLE "LIBDUST_RUN_LOCAL_FILES" /* the member's first database */
+
+#endif
