@@ -17,9 +17,11 @@
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/monitor.h"
+#include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/refusals.h"
 
 /* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
 static void make_directory(void *ctx, const char *path, bool may_create)
@@ -75,9 +77,11 @@ int run_run(struct request *r)
         return rv;
     }
     reload_watch_begin(&plan.host);
+    plain_watch_init(&plan);
     launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
     if (plan.member != NULL) {
         local_files_reset_if_full(plan.member);
+        refusals_forget_own(plan.member);
     }
     if (plan.member != NULL && (r->bind != NULL || is_member(plan.member))) {
         container_layer_warn(plan.member, plan.host.log);
@@ -90,7 +94,9 @@ int run_run(struct request *r)
         return rv;
     }
     if (plan.stays) {
-        return foreground_run(&plan);
+        rv = foreground_run(&plan);
+        plain_watch_finish();
+        return rv;
     }
     rv = plan.patterns != NULL ? monitor_start(&plan) : EXIT_OK;
     return rv == EXIT_OK ? program_execute(&plan.program) : rv;
