@@ -106,7 +106,8 @@ def test_only_the_holder_makes_a_database_and_a_path_can_be_a_file_again(box):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it changes the user")
-def test_a_program_that_owns_only_a_part_of_the_directory_keeps_its_databases(box):
+def test_a_database_keeps_its_owner_its_mode_and_its_time(box):
+    """The program owns only a part of the directory, and the member is root's."""
     write = ("import sqlite3, sys\nfor name in 'old', 'new':\n"
              "    sqlite3.connect(name).executescript('CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(2)')")
     as_user = f'cd db; setpriv --reuid 65534 --regid 65534 --clear-groups {sys.executable} -S -c "{write}"'
@@ -117,9 +118,13 @@ def test_a_program_that_owns_only_a_part_of_the_directory_keeps_its_databases(bo
         make_database(site[0].data / "db/old", 1)
         subprocess.run("chown -R 65534:65534 db; chmod 600 db/old", shell=True, cwd=site[0].data, check=True)
         holder = site.start("--election", "300ms")
-        holder.shell(as_user)
+        holder.shell(as_user + "; cp old backup; touch -d @1000000000 backup")
+        assert holder.query("db/backup?mode=ro", "SELECT count(*) FROM t") == [2]
+        wait_until("its time is stored", lambda: tool.sql(
+            str(holder.data / ".dust.app.files"), "SELECT 1 FROM database_status WHERE mtime"))
         holder.kill()
         holder = site.next_holder()
+        assert holder.run.py("import os; result = os.stat('data/db/backup').st_mtime") == 1e9
         holder.shell(as_user)
         assert [holder.query(name, "SELECT x FROM t") for name in ("db/old", "db/new")] == [[1, 2, 2], [2, 2]]
         assert (holder.data / "db/old").stat().st_mode & 0o777 == 0o600

@@ -29,6 +29,7 @@
 #include "tools/run/file_settings.h"
 #include "tools/run/foreground.h"
 #include "tools/run/lending.h"
+#include "tools/run/plain_watch.h"
 #include "tools/run/program_view.h"
 #include "tools/run/signals.h"
 #include "tools/run/user.h"
@@ -248,5 +249,6 @@ int run_exec(struct request *r)
         return complain(EXIT_FAILED, "`dust run` is stopped on this machine, so only its user %u can run a command",
             (unsigned)record.st_uid);
     }
+    plain_watch_init(&plan);
     return foreground_run(&plan);
 }

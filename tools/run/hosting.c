@@ -20,6 +20,7 @@
 #include "tools/dust/stop.h"
 #include "tools/files/settle.h"
 #include "tools/run/catch_up.h"
+#include "tools/run/dropped_files.h"
 #include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
@@ -235,6 +236,9 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
     *is_behind = catch_up_follow(plan, path, host_member());
     if (member_state_is_ready(host_member())) { /* until then, files wait for their import */
         plain_watch_tick_in_host(plan, path);
+    }
+    if (plan->host.request->data != NULL) {
+        dropped_files_expire(plan->host.request->data);
     }
     return news;
 }

@@ -6,7 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/sync/database_owners.h"
+#include "tools/sync/database_status.h"
 #include "tools/sync/manifest.h"
 #include "tools/sync/reading.h"
 #include "tools/sync/skipped.h"
@@ -310,9 +310,9 @@ static void leave_out_if_dusts(struct sync *s, struct location *at)
 
     if (at->st.st_mode == 0) {
         skipped_forget(s, at->key);
-        database_owners_store(s, at);
+        database_status_store(s, at);
     } else if (paths_is_dusts(s, at->key)) {
-        database_owners_store(s, at);
+        database_status_store(s, at);
         if (paths_has_reserved_name(at)) {
             skipped_note(s, at->key, SKIP_RESERVED, paths_full(s, at->key, path));
         }

@@ -76,6 +76,7 @@ struct sync {
     struct block_hashes *block_hashes;
     uint8_t zeros_hash[HASH_BYTES]; /* see block_hashes.h; all zeros until it is needed */
     uint64_t reread_bytes;          /* that block_hashes.h has recognised */
+    uint64_t next_times_ms;         /* see database_status_store_times */
     struct sync_progress progress;
 
     void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */

@@ -4,27 +4,20 @@
 
 #include "raft/identity/start_record.h"
 #include "tools/files/names.h"
-#include "tools/sync/exclusions.h"
 #include "tools/sync/settings.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/exclusions.h"
 #include "vfs/util/patterns.h"
 
 /* A file outside the directories gets a key with only its name, so that an exclusion of that name applies to it too. */
 static void find_key(const char *first, const char *names, const char *path, char key[KEY_SIZE])
 {
     static struct sync_settings settings;
-    char name[PATH_MAX], directory[PATH_MAX];
 
     names_directory_of(first, settings.base);
-    while (list_next(&names, name)) {
-        sync_directory_path(&settings, name, directory);
-        if (path_below(directory, path) != NULL) {
-            sync_directory_key(name, key);
-            snprintf(key + ROOT_KEY_LENGTH, KEY_SIZE - ROOT_KEY_LENGTH, "%s", path_below(directory, path));
-            return;
-        }
+    if (!sync_key_of(&settings, names, path, key)) {
+        snprintf(key, KEY_SIZE, ANY_ROOT_KEY "/%s", patterns_file_name(path));
     }
-    snprintf(key, KEY_SIZE, ANY_ROOT_KEY "/%s", patterns_file_name(path));
 }
 
 static bool record_excludes(const struct start_record *record, const char *first, const char *path)

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/sync/database_owners.h"
+#include "tools/sync/database_status.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/manifest.h"
 #include "tools/sync/skipped.h"
@@ -193,7 +193,7 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     databases_void_entries(s);
     databases_unblock(s);
     if (s->stored.holder != s->member) {
-        database_owners_apply(s);
+        database_status_apply(s);
     }
     s->local.trusted_ns = nanoseconds_of(began);
     s->local.is_complete = false;
@@ -327,6 +327,7 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     if (h->has_garbage && !hurries) {
         h->has_garbage = sync_store_collect_garbage(s, large_files_have_chunks(&c->large));
     }
+    database_status_store_times(s);
     blind_spots_look(s, &h->blind_spots, c, hurries);
     h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
 }

@@ -7,7 +7,7 @@
 #include <sys/eventfd.h>
 
 #include "tools/files/names.h"
-#include "tools/sync/database_owners.h"
+#include "tools/sync/database_status.h"
 #include "tools/sync/flush.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/holder.h"
@@ -189,7 +189,7 @@ static void follow_once(struct worker *w)
         sql_end(&s->store);
         if (w->checks_databases) {
             databases_unblock(s);
-            database_owners_apply(s);
+            database_status_apply(s);
         }
         publish_skipped(s);
         shared.lacks_files = skipped_count(s, SKIP_UNWRITTEN) != 0;

@@ -177,7 +177,7 @@ void watcher_mark(struct sync *s, struct watcher *w, const char *key, uint32_t m
     }
 }
 
-/* Each checkpoint writes to a database, and creates a journal. A new owner or mode counts (database_owners.h). */
+/* Each checkpoint writes to a database, and creates a journal. A new owner or mode counts (database_status.h). */
 static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
 {
     char path[FULL_PATH_SIZE];

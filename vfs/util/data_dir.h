@@ -5,6 +5,8 @@
 
 #include "vfs/util/path.h"
 
+#include <stdbool.h>
+
 #define DATA_SUFFIX "-dust"
 #define DATA_MEMBER "member"
 #define DATA_HOST "host"
@@ -36,7 +38,10 @@ const char *data_file(char *out, size_t size, const char *database, const char *
     __attribute__((format(printf, 4, 5)));
 const char *data_in(char *out, size_t size, const char *dir, const char *name);
 
-/* The same in a buffer on the stack, which lasts until the end of the block. */
+/* Is the path below a data directory? */
+bool data_dir_holds(const char *path);
+
+/* The three above, in a buffer on the stack, which lasts until the end of the block. */
 #define DATA_PATH_SIZE (PATH_SIZE + 32)
 #define DATA_DIR(database) data_dir((char[DATA_PATH_SIZE]){0}, DATA_PATH_SIZE, database)
 #define DATA_FILE(database, name) data_file((char[DATA_PATH_SIZE]){0}, DATA_PATH_SIZE, database, "%s", name)

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "vfs/util/data_dir.h"
 #include "vfs/util/exclusions.h"
@@ -104,31 +103,6 @@ static bool is_excluded(const char *below)
     return false;
 }
 
-/* A directory of the program's may have a name that ends in -dust too. It has none of these files. */
-static bool is_data_directory(const char *path, size_t length)
-{
-    static const char *const signs[] = {DATA_HOST, DATA_LABEL, DATA_MEMBER};
-    char sign[DATA_PATH_SIZE];
-
-    for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
-        snprintf(sign, sizeof sign, "%.*s/%s", (int)length, path, signs[i]);
-        if (access(sign, F_OK) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool is_in_data_directory(const char *path, const char *below)
-{
-    for (const char *at = below; (at = strstr(at, DATA_SUFFIX "/")) != NULL; at++) {
-        if (is_data_directory(path, (size_t)(at - path) + strlen(DATA_SUFFIX))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* These are files that dust has set aside or is about to put in place. An operator may look into them with SQLite. */
 static bool has_name_of_dusts(const char *below)
 {
@@ -154,7 +128,7 @@ bool data_scope_has(const char *path)
         return false;
     }
     below = path + length;
-    is_left_out = is_excluded(below) || has_name_of_dusts(below) || is_in_data_directory(path, below);
+    is_left_out = is_excluded(below) || has_name_of_dusts(below) || data_dir_holds(path);
     errno = saved;
     return !is_left_out;
 }

@@ -173,27 +173,9 @@ static bool matches_verbatim(const char *list, const char *path)
     return false;
 }
 
-/* A directory of the user's may have the same suffix, but none of these files. Not inlined, so that its buffer is gone when it
- * returns. */
-__attribute__((noinline)) static bool is_in_data_directory(const char *path)
-{
-    static const char *const signs[] = {DATA_HOST, DATA_LABEL, DATA_MEMBER};
-    char sign[DATA_PATH_SIZE];
-
-    for (const char *at = path; (at = strstr(at, DATA_SUFFIX "/")) != NULL; at++) {
-        for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
-            snprintf(sign, sizeof sign, "%.*s" DATA_SUFFIX "/%s", (int)(at - path), path, signs[i]);
-            if (access(sign, F_OK) == 0) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
 bool patterns_match(const char *list, const char *path)
 {
-    if (is_in_data_directory(path)) {
+    if (data_dir_holds(path)) {
         return false;
     }
     return matches_verbatim(list, path) || any_matches(list, ":", path) ||
