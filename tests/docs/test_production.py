@@ -11,16 +11,16 @@ START, DROP_TABLES = [block.text for block in blocks(read_unindented("production
 BEFORE = """export PATH="$PWD/build:$PATH"
 cd "$(mktemp -d)"
 until_true() { timeout 60 sh -c "until $1; do sleep 0.05; done" >/dev/null 2>&1; }
-mkdir 1 2 3 2/.app.db-litestream
-sqlite3 2/app.db >/dev/null <<'END' || true
+mkdir -p 1/data 2/data 3/data
+sqlite3 2/data/app.db >/dev/null <<'END' || true
 PRAGMA journal_mode = WAL;
 CREATE TABLE _litestream_seq(id INTEGER PRIMARY KEY, seq INTEGER);
 CREATE TABLE _litestream_lock(id INTEGER);
 CREATE TABLE orders AS SELECT 'tea' AS item;
 .shell kill -9 $PPID
 END
-grep -q tea 2/app.db-wal
-printf '#!/bin/sh\\nsqlite3 app.db "SELECT item FROM orders" >../served\\nexec sleep 600\\n' >server
+grep -q tea 2/data/app.db-wal
+printf '#!/bin/sh\\nsqlite3 data/app.db "SELECT item FROM orders" >../served\\nexec sleep 600\\n' >server
 chmod +x server
 URL="file://$PWD/archive"
 """
@@ -30,10 +30,11 @@ CLUSTER = "DUST_JOIN=127.0.0.1:4001,127.0.0.1:4002,127.0.0.1:4003 DUST_BOOTSTRAP
 def test_moving_from_litestream(box):
     start = "".join(f"(cd {n}; cp ../server .; export {CLUSTER} DUST_BIND=127.0.0.1:400{n}; exec {START}) 2>{n}.log &\n"
                     for n in (1, 2, 3))
-    output = paste(f"""{BEFORE}{start}until_true "test -s served && dust ready 1/app.db && dust ready 3/app.db"
+    output = paste(f"""{BEFORE}{start}until_true "test -s served"
+until_true "dust ready 1/data/app.db && dust ready 3/data/app.db"
 cat served
 (cd 3; {DROP_TABLES})
-dust sql --consistency linearizable "SELECT name, item FROM sqlite_schema, orders" 1/app.db
+dust sql --consistency linearizable "SELECT name, item FROM sqlite_schema, orders" 1/data/app.db
 until_true "dust history $URL | grep -q _litestream_lock"
 kill $(jobs -p); wait
 """, Path(box.dir))

@@ -114,13 +114,13 @@ class Machines:
         """Creates ann/notes, and gives the client's `curl -n` that user's password."""
         password = secrets.token_hex()
         _output(self.running[name], [*AS_NOBODY, "sh", "-c", (
-            "dust run --db gitea.db -- gitea --work-path /srv/app admin user create --username ann "
+            "dust exec data -- gitea --work-path /srv/app admin user create --username ann "
             f"--email ann@example.com --password {password} --must-change-password=false")])
         (self.folder / "home" / ".netrc").write_text(f"default login ann password {password}\n")
         self.on_client(f"curl -sSfn {name}:{PORT}/api/v1/user/repos -d name=notes")
 
     def member_id(self, name: str) -> int:
-        status = _output(self.running[name], [*AS_NOBODY, "dust", "status", "--json", "gitea.db"])
+        status = _output(self.running[name], [*AS_NOBODY, "dust", "status", "--json", "data"])
         return next(int(row["value"]) for row in json.loads(status) if row["name"] == "id")
 
     def on_client(self, command: str) -> str:

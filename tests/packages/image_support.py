@@ -11,7 +11,7 @@ from native_support import HERE, ROOT, run
 
 DEPLOY = ROOT / "tools/packaging/deploy"
 TWO_LINES = ["COPY --from=dust /dust /usr/local/bin/dust",
-             'ENTRYPOINT ["dust", "run", "--db", "/data/*.db", "--files", "/data", "--lock", "app", "--"]']
+             'ENTRYPOINT ["dust", "run", "--data", "/data", "--"]']
 APP_UID = 1000
 
 

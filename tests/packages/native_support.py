@@ -3,6 +3,7 @@ import os
 import platform
 import shlex
 import subprocess
+import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -56,9 +57,12 @@ def run(*argv, **options):
 
 
 def assert_command_works(dust):
-    """The command finds libdust.so for itself, and libdust-run.so for another program."""
+    """The command finds libdust.so for itself, and libdust-run.so and libdust-data.so for another program."""
     assert run(dust, "--version", cwd="/") == f"dust {VERSION}\n"
     assert run(dust, "run", "--", "sqlite3", ":memory:", "SELECT dust_version()", cwd="/") == f"{VERSION}\n"
+    with tempfile.TemporaryDirectory() as data:
+        assert run(dust, "run", "--data", data, "--no-restart", "--bind", "127.0.0.1:0", "--", "sqlite3",
+                   data + "/app.db", "SELECT dust_id()", cwd="/") == "1\n"
 
 
 def assert_serves_http(dust):

@@ -213,7 +213,7 @@ class Gitea:
         self.names = names
         self.headers = {"Content-Type": "application/json"}
         wait_until("Gitea answers", lambda: self.call("GET", "/version"), 180, 0.3)
-        output = podman("exec", podman.lock_holder(names), "dust", "run", "--db", "/data/*.db", "--",
+        output = podman("exec", podman.lock_holder(names), "dust", "exec", "/data", "--",
                         "gitea", "--config", "/etc/gitea.ini", "admin", "user", "create", "--username", "ann",
                         "--email", "ann@example.com", "--random-password", "--must-change-password=false",
                         "--access-token")

@@ -68,13 +68,13 @@ def test_the_manuals_commands_for_a_running_container(box, way, has_services):
     data, url = box.path("data"), "file://" + box.path("archive")
     env = {"DUST_BIND": address(), **({"DUST_ARCHIVE": url, "DUST_CHANGES": "1"} if has_services else {})}
     tables = "".join(f"CREATE TABLE {name}(x); INSERT INTO {name} VALUES(1);" for name in ["users", "sessions"])
-    entrypoint = dust_run(box, "--db", data + "/*.db", "--lock", "app", *way, "--", "sh", "-c",
+    entrypoint = dust_run(box, "--data", data, "--no-restart", *way, "--", "sh", "-c",
                           'sqlite3 "$0" "$1" && echo written >&2 && cat', data + "/app.db", tables, env=env)
     said(entrypoint, "written")
     lines = re.findall(r"^docker exec app1 dust (.*)", (ROOT / "docs/containers.md").read_text(), re.MULTILINE)
     query, command = (shlex.split(line.replace("/data", data)) for line in lines)
     done = [subprocess.run([tool.DUST, *words], env=child_env(env), capture_output=True, text=True, timeout=60 * SLOW)
-            for words in (query, [command[0], *way, *command[1:]])]
+            for words in (query, command)]
     assert [(each.returncode, each.stdout.split()[-1:]) for each in done] == [(0, ["1"]), (0, [])], done
     assert not any(re.search("warning|error", each.stderr) for each in done), done
     assert tool.sql(data + "/app.db", "SELECT count(*) FROM sessions") == [[0]]

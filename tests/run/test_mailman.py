@@ -27,7 +27,9 @@ SETTINGS = """\
 [mailman]
 layout: here
 [paths.here]
-var_dir: {folder}
+var_dir: {folder}/var
+log_dir: {folder}/logs
+pid_file: {folder}/master.pid
 bin_dir: /usr/lib/mailman3/bin
 [mta]
 incoming: mailman.mta.null.NullMTA
@@ -38,7 +40,8 @@ lmtp_port: {port}
 class MailmanMachine(Machine):
     def __init__(self, *place):
         super().__init__(*place)
-        self.path, self.port = self.file("data/mailman.db"), free_port()
+        self.path, self.port = self.file("var/data/mailman.db"), free_port()
+        (self.folder / "var").mkdir()
         self.prefix = ["setpriv", "--reuid", "list", "--regid", "list", "--clear-groups"]
         self.env = {**self.member_variables(), "DUST_KEYFILE": self.box.path("key"),
                     "MAILMAN_CONFIG_FILE": self.file("mailman.cfg"), "PATH": self.box.path("bin") + ":/usr/bin:/bin"}
@@ -46,7 +49,7 @@ class MailmanMachine(Machine):
         self.service, self.reload = [block.text for block in blocks(PAGE) if block.heading == "Mailman 3"]
 
     def command(self, lines):
-        lines = lines.replace("/var/lib/mailman3", str(self.folder)).replace("dust run", "exec dust run")
+        lines = lines.replace("/var/lib/mailman3", self.file("var")).replace("dust run", "exec dust run")
         return ["sh", "-ec", lines]
 
     def start(self):

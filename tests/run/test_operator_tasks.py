@@ -39,7 +39,8 @@ for item in map(str.strip, sys.stdin):
 """
 ONE, SEVERAL = ["data/app.db"], ["data/app.db", "data/sub/more.db"]
 WITH_FILES = "--db 'data/*.db' --files data --lock app"
-FORMS = {"directory": ("--db 'data/*.db'", SEVERAL), "directory and files": (WITH_FILES, SEVERAL),
+WITH_DATA = "--data data"
+FORMS = {"data": (WITH_DATA, SEVERAL), "directory": ("--db 'data/*.db'", SEVERAL),
          "file and files": ("--db data/app.db --files data --lock app", ONE)}
 
 
@@ -195,7 +196,8 @@ def test_sighup_after_a_change_reaches_only_a_program_that_uses_it(box, use):
 @pytest.mark.parametrize("flags, databases", FORMS.values(), ids=FORMS)
 def test_recovering_a_directory(box, flags, databases):
     recover, begin, clear = recipe("operations.md", "Recovering a directory")
-    flags += " --files-exclude settings" * ("--files" in flags)
+    has_files = flags == WITH_DATA or "--files" in flags
+    flags += " --files-exclude settings" * has_files
     lost, chosen, other = group = running(box, 3, flags, databases)
     (chosen.data / "settings").write_text("local")
     wait_until("it has all databases", lambda: all((chosen.folder / f"{name}-dust").exists() for name in databases))
@@ -206,7 +208,7 @@ def test_recovering_a_directory(box, flags, databases):
 
     for m in chosen, other:
         assert re.search(r"entry \d+ of term \d+", m.type(recover))
-    chosen.start(begin.replace(WITH_FILES, flags)).order("milk")
+    chosen.start(begin.replace(WITH_DATA, flags)).order("milk")
     other.type(clear)
     for m in lost, other:
         m.start(f"dust run {flags} -- ./server")
@@ -214,7 +216,7 @@ def test_recovering_a_directory(box, flags, databases):
         m.await_voters(3)
         wait_until("it has all databases", lambda m=m: all((m.folder / f"{name}-dust").exists() for name in databases))
         assert all(items(m, name) == ["tea", "milk"] for name in databases)
-        if "--files" in flags:
+        if has_files:
             wait_until("it has the files", lambda m=m: (m.data / "tea").exists() and (m.data / "milk").exists(), 60)
     assert (chosen.data / "settings").read_text() == "local"
     assert ".set-aside-dust" not in chosen.type("dust databases data")
@@ -229,7 +231,7 @@ def test_a_lone_old_member_does_not_stop_a_recovered_directory(box):
     old.start(f"dust run {WITH_FILES} -- ./server")
     wait_until("it does not know how the others were started",
                lambda: "the command is this member's" in old.type("dust doctor data || true"), 60, 0.5)
-    chosen.start(begin).says("another cluster").order("milk")
+    chosen.start(begin.replace(WITH_DATA, WITH_FILES)).says("another cluster").order("milk")
     assert all(items(chosen, name) == ["tea", "milk"] for name in SEVERAL)
     assert "differed" not in chosen.type("dust doctor data || true")
 

@@ -56,7 +56,7 @@ def check_story(lines):
     states = {title[2]: title[1] for line in lines if (title := re.fullmatch(r"(m\d) \(member \d+\): (.*)", line))}
     assert sorted(states) == ["killed", "runs Gitea", "waits"]
     assert lines[-2:] == ['"Written on %s"' % states["killed"], '"Written on %s"' % states["runs Gitea"]]
-    assert any(line.startswith("dust: took the lock gitea") for line in lines)
+    assert any(line.startswith("dust: took the lock app") for line in lines)
 
 
 def test_gitea_survives_a_machine_and_is_recorded(box, bridge):
@@ -80,7 +80,7 @@ def variables(name):
     """The flags of the first example that the ENTRYPOINT lacks."""
     flags = re.findall(r'--([\w-]+) "?([^\s"]+)', readme_command().partition(" -- ")[0])
     return {"DUST_" + flag.upper().replace("-", "_"): value.replace("$(hostname)", name)
-            for flag, value in flags if flag not in ("db", "files", "files-exclude", "lock")}
+            for flag, value in flags if flag != "data"}
 
 
 def test_the_entrypoint_keeps_an_application_running(box, bridge):

@@ -13,7 +13,7 @@ import pytest
 import tool
 from cluster import PYTHON, free_port, wait_until
 from machines import Machine, Site
-from manual import ROOT, blocks, section
+from manual import ROOT, blocks, section, table_rows
 from process_tree import signal_all, tree
 from programs import said
 
@@ -22,6 +22,12 @@ PAGE = (ROOT / "docs" / "applications.md").read_text()
 
 def recipe(heading):
     return next(block.text for block in blocks(PAGE) if block.heading == heading)
+
+
+def plain_line(application):
+    """The command for a row of the table of applications that need only --data."""
+    return next("dust run --data %s -- %s" % (cells[1].strip("`"), cells[2].strip("`"))
+                for cells in table_rows(section(PAGE, "Recipes")) if cells[0] == application)
 
 
 def script(path, text):
@@ -33,8 +39,8 @@ def script(path, text):
 class RecipeMachine(Machine):
     def __init__(self, *place):
         super().__init__(*place)
-        self.path = self.file("app.db")
-        self.env = {**self.member_variables(), "APP_DB": self.path,
+        self.data, self.path = self.file("data"), self.file("data/app.db")
+        self.env = {**self.member_variables(), "APP_DB": self.file("app.db"),
                     "PATH": os.path.dirname(tool.DUST) + ":/usr/bin:/bin"}
 
     def start(self, line):
@@ -47,6 +53,7 @@ def machines(box):
         yield site
 
 
+CRON_JOB, MIGRATION = recipe("Jobs and migrations").splitlines()
 # It writes for longer than a lease, so it needs a majority throughout.
 JOB = """db = sqlite3.connect(os.environ["APP_DB"], isolation_level=None, timeout=30)
 db.execute("CREATE TABLE IF NOT EXISTS t(x)")
@@ -61,9 +68,9 @@ def test_the_cron_job_runs_once_or_says_that_it_ran_nowhere(machines):
     for m in machines:
         script(m.folder / "nightly", JOB % 6)
     for _ in range(2):  # the members have to be made, and then they are there
-        runs = [m.start(recipe("A cron job")) for m in machines]
+        runs = [m.start(CRON_JOB) for m in machines]
         assert sorted(run.end() for run in runs) == [0, 3, 3], [run.stderr for run in runs]
-    alone = machines[0].start(recipe("A cron job"))
+    alone = machines[0].start(CRON_JOB)
     assert alone.end() == 1
     said(alone, "cannot take the lock nightly")
 
@@ -76,14 +83,14 @@ def test_a_job_that_is_skipped_does_not_wait_for_a_server_that_has_its_majority(
     server.p.terminate()
     server.end()
     script(m.folder / "nightly", "")
-    assert m.start(recipe("A cron job")).end() == 3
+    assert m.start(CRON_JOB).end() == 3
 
 
 @pytest.mark.parametrize("seconds", [0, 4])
 def test_every_machine_migrates(machines, seconds):
     for m in machines:
         script(m.folder / "migrate", JOB % seconds)
-    runs = [m.start(recipe("A migration")) for m in machines]
+    runs = [m.start(MIGRATION) for m in machines]
     assert [run.end() for run in runs] == [0, 0, 0]
     for run in runs:
         said(run, "finished")
@@ -92,7 +99,7 @@ def test_every_machine_migrates(machines, seconds):
 def test_a_migration_that_fails_does_so_everywhere(machines):
     for m in machines:
         script(m.folder / "migrate", JOB % 3 + "; sys.exit(5)")
-    assert [run.end() for run in [m.start(recipe("A migration")) for m in machines]] == [5, 5, 5]
+    assert [run.end() for run in [m.start(MIGRATION) for m in machines]] == [5, 5, 5]
 
 
 def test_a_migration_does_not_wait_for_the_server_that_follows_it(machines):
@@ -101,7 +108,7 @@ def test_a_migration_does_not_wait_for_the_server_that_follows_it(machines):
         assert run.end() == 0
     server = a.start("dust run --db app.db --lock app -- cat")
     script(b.folder / "migrate", JOB % 2)
-    assert b.start(recipe("A migration")).end() == 0 and server.alive()
+    assert b.start(MIGRATION).end() == 0 and server.alive()
 
 
 MIGRATE = 'sqlite3.connect(os.environ["APP_DB"], timeout=30).executescript("""%s""")' % (
@@ -117,6 +124,7 @@ while True:
 def test_the_old_version_never_runs_on_the_new_schema(machines, crashes):
     remove, link, transfer = re.findall(r"`([^`]+)`", section(PAGE, "Deploying a new version"))
     for m in machines:
+        m.env["APP_DB"] = m.path
         for version in 1, 2:
             script(m.folder / "releases" / str(version) / "migrate", MIGRATE.format(version))
             script(m.folder / "releases" / str(version) / "server", SERVER.format(version))
@@ -143,7 +151,7 @@ def test_the_old_version_never_runs_on_the_new_schema(machines, crashes):
     for m in set(machines) - {other}:
         assert m.start(link).end() == 0
     if not crashes:
-        assert other.start(transfer.replace("ID", str(tool.status(other.path)["id"]))).end() == 0
+        assert other.start(transfer.replace("ID", str(tool.status(other.data)["id"]))).end() == 0
     wait_until("the new version writes", lambda: versions()[1:])
     assert versions() == [[1, 1], [2, 2]] and len(serving(1)) == 1 and all(run.alive() for run in runs.values())
 
@@ -157,7 +165,7 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 http.server.HTTPServer(("127.0.0.1", %d), Handler).serve_forever()"""
 
 
-def test_the_systemd_unit(machines, box):
+def test_the_systemd_unit_and_the_commands_beside_it(machines, box):
     text, port = recipe("A systemd unit"), free_port()
     unit = configparser.ConfigParser(interpolation=None)
     unit.read_string(text)
@@ -168,9 +176,21 @@ def test_the_systemd_unit(machines, box):
     for m in machines:
         script(m.folder / "server", WEB_SERVER % port)
     runs = [m.start(unit["Service"]["ExecStart"].replace(":8000", ":%d" % port)) for m in machines]
-    active, = wait_until("a copy is ready", lambda: [run for m, run in zip(machines, runs) if not tool.run(
-        "ready", "--lock", "app", m.path, code=None)], 60)
+    holder, = wait_until("a copy is ready", lambda: [m for m in machines if not tool.run(
+        "ready", "--lock", "app", m.data, code=None)], 60)
+    active = holder.process
+
+    job, worker = recipe("Admin commands, cron jobs and workers").splitlines()
+    for m in machines:
+        script(m.folder / "job", 'open("data/report", "w").write("done")')
+        script(m.folder / "worker", 'print("found", open("data/report").read(), file=sys.stderr); signal.pause()')
+    assert [m.start(job).end() for m in machines] == [0 if m is holder else 3 for m in machines]
+    workers = {m: m.start(worker) for m in machines}
+    said(workers.pop(holder), "found done")
+    assert not any("found done\n" in run.stderr for run in workers.values())
+
     signal_all([active.pid, *tree(active.pid)[1:]], signal.SIGTERM)
     assert active.end() == 0
     wait_until("another copy passes", lambda: any(
         "passes its health check" in line for run in runs if run is not active for line in run.stderr))
+    wait_until("another worker starts", lambda: any("found done\n" in run.stderr for run in workers.values()))

@@ -13,7 +13,7 @@ import tool
 from cluster import SLOW, free_port, wait_until
 from machines import Site
 from process_tree import is_running
-from test_recipes import RecipeMachine, recipe
+from test_recipes import RecipeMachine, plain_line
 
 ROUNDCUBE = "/var/lib/roundcube"
 MODULES = Path("/usr/lib/apache2/modules")
@@ -68,7 +68,7 @@ class Server(RecipeMachine):
         (self.folder / "defaults.inc.php").symlink_to("/etc/roundcube/defaults.inc.php")
         (self.folder / "db").mkdir()
         self.env.update(PATH=f"{self.folder}:{self.env['PATH']}", ROUNDCUBE_CONFIG_DIR=str(self.folder))
-        self.start(recipe("Roundcube").replace("/var/roundcube", "/srv/app").replace(" /docker", " docker"))
+        self.start(plain_line("Roundcube's image").replace("/var/roundcube", "/srv/app").replace(" /docker", " docker"))
 
     def visit(self):
         """Returns the new session, or None if Apache does not run here."""

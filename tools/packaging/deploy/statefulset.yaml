@@ -64,8 +64,7 @@ spec:
           image: dust-gitea:local
           imagePullPolicy: IfNotPresent
           # The image's entrypoint, with a check of Gitea. A probe cannot do that, because most pods do not run it.
-          command: [dust, run, --db, "/data/*.db", --files, /data, --lock, app,
-                    --health, "http://127.0.0.1:3000/api/healthz", --restart, "--"]
+          command: [dust, run, --data, /data, --health, "http://127.0.0.1:3000/api/healthz", "--"]
           args: [gitea, --config, /etc/gitea.ini, web]
           env:
             - name: POD_NAME

@@ -1,9 +1,9 @@
-# Gitea on a replicated database, for compose.yaml here and for ../statefulset.yaml. It needs dust's image (../Dockerfile).
+# Gitea on replicated data, for compose.yaml here and for ../statefulset.yaml. It needs dust's image (../Dockerfile).
 ARG GITEA_IMAGE=gitea/gitea:1.25-rootless
 FROM $GITEA_IMAGE
 
 COPY --from=dust /dust /usr/local/bin/dust
-ENTRYPOINT ["dust", "run", "--db", "/data/*.db", "--files", "/data", "--lock", "app", "--"]
+ENTRYPOINT ["dust", "run", "--data", "/data", "--"]
 HEALTHCHECK CMD ["dust", "ready", "/data"]
 
 # A new volume gets the owner of the folder that it covers.
