@@ -1,7 +1,8 @@
 """Real servers: how to start each, send it a write, and find that write in its database.
 
 The settings are those of docs/applications.md, with update checks switched off. A server runs in the folder of its
-machine, on the files that `databases` matches. `stored` is a query on the file `main`."""
+machine. Its data is in the directory of `main`, and `databases` matches its databases. `stored` is a query on
+the file `main`."""
 import json
 import re
 import shutil
@@ -23,7 +24,7 @@ OFFLINE_MODE = true
 DB_TYPE = sqlite3
 PATH = {folder}/{database}
 [repository]
-ROOT = {folder}/../repositories
+ROOT = {folder}/{repositories}
 [security]
 INSTALL_LOCK = true
 [cron.update_checker]
@@ -33,6 +34,7 @@ LEVEL = Warn
 """
 
 MEDIAWIKI = "/usr/share/mediawiki"
+PICTURE = Path(MEDIAWIKI, "resources/assets/poweredby_mediawiki_88x31.png")
 MEDIAWIKI_SETTINGS = """
 $wgCacheDirectory = false;
 $wgLocalisationCacheConf["store"] = "db";
@@ -41,6 +43,8 @@ $wgJobRunRate = 0;
 $wgRateLimits = [];
 $wgPingback = false;
 $wgEnableEmail = false;
+$wgUploadDirectory = __DIR__ . "/images";
+$wgHashedUploadDirectory = false;
 """
 
 
@@ -63,6 +67,7 @@ def answers(port, path):
 class Application:
     databases = main = DATABASE
     tables = {}  # of each further file, a table that requests write to
+    files_elsewhere = []  # directories for --files
 
     def is_installed(self):
         return True
@@ -70,15 +75,21 @@ class Application:
     def install(self, folders):
         """Once, before the first start."""
 
+    def uploaded(self, requests):
+        """The contents by path of the files that each machine must have, once these requests are acknowledged."""
+        return {}
+
 
 class Gitea(Application):
     """SQLite through cgo. A write opens an issue."""
 
     program = "gitea"
+    repositories = "data/repositories"
     stored = "SELECT name FROM issue ORDER BY id"
 
     def configure(self, folder):
-        Path(folder, "app.ini").write_text(GITEA_SETTINGS.format(folder=folder, database=DATABASE))
+        Path(folder, "app.ini").write_text(
+            GITEA_SETTINGS.format(folder=folder, database=DATABASE, repositories=self.repositories))
 
     def command(self, folder, port, *action):
         return ["gitea", "--work-path", folder, "--config", "app.ini", *(action or ["web", "--port", str(port)])]
@@ -124,6 +135,7 @@ class MediaWiki(Application):
     program = "php"
     databases = "data/*.sqlite"
     main = "data/wiki.sqlite"
+    files_elsewhere = ["images"]
     tables = {"wikicache.sqlite": "objectcache", "wiki_l10n_cache.sqlite": "l10n_cache", "wiki_jobqueue.sqlite": "job"}
     stored = "SELECT lower(page_title) FROM page WHERE page_title LIKE 'request-%' ORDER BY page_id"
 
@@ -148,6 +160,11 @@ class MediaWiki(Application):
 
     def prepare(self, machine):
         wait_until("MediaWiki answers", lambda: answers(machine.port, "/api.php?action=query&format=json"), 120, 0.2)
+        shutil.copy(PICTURE, machine.file("Picture.png"))
+        machine.run_beside(["php", MEDIAWIKI + "/maintenance/importImages.php", "--conf", "LocalSettings.php", "."])
+
+    def uploaded(self, requests):
+        return {"images/Picture.png": PICTURE.read_bytes()}
 
     def write(self, port, name):
         form = {"action": "edit", "title": name, "text": "See [[Main Page]].", "token": "+\\", "format": "json"}
@@ -158,7 +175,7 @@ class MediaWiki(Application):
 
 
 class Rails(Application):
-    """Three databases, which `db:prepare` creates at the first start. A write adds a row to each."""
+    """Three databases, which `db:prepare` creates at the first start. A write adds a row to each, and a file."""
 
     program = "ruby"
     databases = "storage/*.sqlite3"
@@ -181,3 +198,6 @@ class Rails(Application):
 
     def write(self, port, name):
         call(port, "/notes", {"name": name})
+
+    def uploaded(self, requests):
+        return {"storage/uploads/" + name: name.encode() for name in requests}

@@ -56,21 +56,27 @@ class ApplicationMachine(Machine):
         super().__init__(*place)
         self.application, self.port = application, free_port(2)
         self.path = self.file(application.main)
-        self.flags, self.wrapper = [], []
+        self.flags, self.wrapper = ["--files=" + name for name in application.files_elsewhere], []
         os.makedirs(os.path.dirname(self.path), exist_ok=True)
         application.configure(str(self.folder))
         self.prefix = ["setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups"]
-        self.dust_run = ["dust", "run", "--db", application.databases]
+        data = os.path.dirname(application.main)
+        self.dust_run, self.beside = ["dust", "run", "--data", data], ["dust", "exec", data]
         self.env = {"PATH": self.box.path("bin") + ":/usr/bin:/bin", "LD_LIBRARY_PATH": self.box.path("bin"),
                     "HOME": str(self.folder), "USER": "nobody", "TMPDIR": str(self.folder), "DUST_SCRUB_INTERVAL": "6h"}
 
+    def use_pattern(self):
+        """Names the databases and the lock, instead of --data."""
+        self.beside = ["dust", "run", "--db", self.application.databases]
+        self.dust_run = [*self.beside, "--lock", "app"]
+
     def start(self):
-        run = self.spawn(*self.dust_run, *self.member_flags(), "--lock", "app", *self.flags, "--", *self.wrapper,
+        run = self.spawn(*self.dust_run, *self.member_flags(), *self.flags, "--", *self.wrapper,
                          *self.application.command(str(self.folder), self.port))
         threading.Thread(target=run.stderr.extend, args=[run.p.stdout], daemon=True).start()
 
     def run_beside(self, command):
-        return self.output_of(*self.dust_run, "--", *command)
+        return self.output_of(*self.beside, "--", *command)
 
     def heads(self):
         return tuple((row["name"], row["head"]) for row in tool.as_json("databases", self.path))
@@ -176,6 +182,9 @@ class ApplicationSite(Site):
                 path = os.path.join(os.path.dirname(machine.path), name)
                 assert tool.sql(path, "SELECT count(*) > 0, dust_id() > 0 FROM " + table) == [[1, 1]]
                 assert tool.sql(path, "PRAGMA integrity_check") == [["ok"]]
+            for name, content in self.application.uploaded(acknowledged).items():
+                path = machine.folder / name
+                wait_until(f"{path} is whole", lambda: path.exists() and path.read_bytes() == content)
         wait_until("all members have the same databases", lambda: len({each.heads() for each in self}) == 1)
         print("%s: %d requests, %d acknowledged, %d stored, none lost; %d went to a former copy, which stored none" % (
             self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
@@ -241,9 +250,14 @@ def test_it_survives_a_kill_a_pause_and_a_cut(site):
     site.check(has_late_requests=pause in faults)
 
 
-@pytest.mark.parametrize("site", [Gitea], indirect=True, ids=["gitea"])
+class GiteaOnSharedStorage(Gitea):
+    repositories = "../repositories"
+
+
+@pytest.mark.parametrize("site", [GiteaOnSharedStorage], indirect=True, ids=["gitea"])
 def test_it_survives_a_hang_a_crash_and_a_bad_release(site):
     for machine in site:
+        machine.use_pattern()
         machine.flags = ["--health", "http://127.0.0.1:%d/api/healthz" % machine.port, "--restart", "--builtin-sqlite"]
         machine.wrapper = ["sh", "-c", 'test ! -e bad-release && exec "$@"', "sh"]
     first = site.start()

@@ -53,11 +53,6 @@ class GiteaWithFiles(Gitea):
     def __init__(self):
         self.uploads = {self.attach: [], self.push: []}
 
-    def configure(self, folder):
-        super().configure(folder)
-        settings = Path(folder, "app.ini")
-        settings.write_text(settings.read_text().replace("/../repositories", "/data/repositories"))
-
     def prepare(self, machine):
         super().prepare(machine)
         self.write(machine.port, "attachments")
@@ -106,7 +101,7 @@ class Orthanc:
 
     program = "Orthanc"
     databases = main = "data/index"
-    flags = []
+    flags = files_elsewhere = []
     probe = "/system"
 
     def __init__(self):
@@ -143,6 +138,7 @@ def machines(box, only_loopback, request):
     share_programs(box, program)
     with Site(box, "abc", ApplicationMachine, application=application) as machines:
         for machine in machines:
+            machine.use_pattern()
             machine.flags = ["--files", "data", *application.flags]
         subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", box.dir], check=True)
         yield machines

@@ -39,6 +39,7 @@ class NotesController < ActionController::API
 
   # The job is written while the main database's transaction is open, so each needs a write lock of its own.
   def create
+    Rails.root.join("storage/uploads").tap(&:mkpath).join(params[:name]).write(params[:name])
     note = Note.transaction do
       Note.create!(name: params[:name]).tap { Job.create!(name: params[:name]) }
     end
