@@ -1,15 +1,17 @@
 """`dust run --data`: a database is what SQLite opens, and all else is a file."""
+import http.client
 import os
 import shutil
 import sqlite3
 import sys
 import textwrap
+from contextlib import closing
 
 import pytest
 
 import static_sqlite
 import tool
-from cluster import SqlError, wait_until
+from cluster import SqlError, address, wait_until
 from data_machines import DataSite, make_database
 from static_left_out import is_static
 from sync_machines import WAYS
@@ -187,3 +189,13 @@ def test_sql_on_the_directory_uses_the_only_database(site):
     m = site.start()
     tool.run("sql", "INSERT INTO t VALUES(9)", str(m.data))
     assert m.run.sql("SELECT x FROM t") == [(9,)]
+
+
+def test_http_creates_a_database_of_any_name(site):
+    web = address()
+    m = site.start("--http", web)
+    with closing(http.client.HTTPConnection(web)) as client:
+        client.request("PUT", "/tenants/acme%3F/db")
+        assert client.getresponse().status == 201
+    m.query("tenants/acme%3F?mode=rw", "CREATE TABLE t(x)")
+    assert sorted(m.databases()) == ["app.db", "tenants/acme?"]

@@ -151,7 +151,7 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
 static int copy_listed(const struct request *r, char **cells, int n, const char *dest)
 {
     char partial[REAL_PATH_SIZE + 16];
-    int rv, exported, copied = 0;
+    int rv, exported, n_users, copied = 0;
     struct err e;
 
     snprintf(partial, sizeof partial, "%s.partial", dest);
@@ -172,7 +172,8 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     if (folder_flush_parent(dest, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
-    print_line("%s: %d database%s", dest, n, n == 1 ? "" : "s");
+    n_users = has_store(cells, n) ? n - 1 : n;
+    print_line("%s: %d database%s", dest, n_users, n_users == 1 ? "" : "s");
     exported = saved_files_export(dest);
     return exported != EXIT_OK ? exported : rv;
 }

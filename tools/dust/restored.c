@@ -32,6 +32,7 @@
 #include "ext/util/folder.h"
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
+#include "tools/common/file_uri.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/sync/export.h"
@@ -462,25 +463,12 @@ int restored_list_found(const struct restored *r, const char *path, const char *
 
 /* ---- importing ---- */
 
-static void append_escaped(sqlite3_str *uri, const char *path)
-{
-    for (; *path != '\0'; path++) {
-        sqlite3_str_appendf(uri, strchr("%?#&=", *path) != NULL ? "%%%02x" : "%c", *path);
-    }
-}
-
 static int import_file(const char *path, const char *first, struct err *e)
 {
-    sqlite3_str *text = sqlite3_str_new(NULL);
+    char *uri = file_uri_in_member(path, first, "");
     sqlite3 *db = NULL;
-    char *uri;
     int rv = DUST_OK;
 
-    sqlite3_str_appendall(text, "file:");
-    append_escaped(text, path);
-    sqlite3_str_appendall(text, "?member=");
-    append_escaped(text, first);
-    uri = sqlite3_str_finish(text);
     if (uri == NULL) {
         return out_of_memory(e);
     }

@@ -6,6 +6,7 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
+#include "tools/common/file_uri.h"
 #include "tools/common/member_file.h"
 #include "tools/files/names.h"
 #include "tools/sync/skipped.h"
@@ -33,14 +34,6 @@ static const char schema[] =
     "CREATE TABLE unstored(path BLOB PRIMARY KEY, full_path, member, token);"
     "CREATE TABLE member(id INTEGER PRIMARY KEY, names, exclusions, epoch, digest, files, is_chosen DEFAULT 0,"
     " problem DEFAULT '', set_aside DEFAULT '');";
-
-static void append_escaped(sqlite3_str *uri, const char *prefix, const char *text)
-{
-    sqlite3_str_appendall(uri, prefix);
-    for (; *text != '\0'; text++) {
-        sqlite3_str_appendf(uri, "%%%02x", (unsigned char)*text);
-    }
-}
 
 static struct dfile *file_of(struct sync *s)
 {
@@ -122,13 +115,9 @@ bool sync_store_discard_leftover(const char *path)
 bool sync_open_in_member(
     const struct sync_settings *settings, const char *path, int flags, struct sql *out, struct err *e)
 {
-    sqlite3_str *text = sqlite3_str_new(NULL);
+    char *uri = file_uri_in_member(path, settings->first, "&statements=off");
     bool is_open;
-    char *uri;
 
-    append_escaped(text, "file:", path);
-    append_escaped(text, "?statements=off&member=", settings->first);
-    uri = sqlite3_str_finish(text);
     if (uri == NULL) {
         *out = (struct sql){.error = e};
         err_set(e, DUST_NOMEM, "out of memory");

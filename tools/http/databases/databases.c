@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "raft/identity/root.h"
+#include "tools/common/file_uri.h"
 #include "tools/common/utf8.h"
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/core/access.h"
@@ -17,6 +18,7 @@
 #include "tools/http/databases/lookup.h"
 #include "tools/http/sql/member.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"
 
 void databases_list(struct http_request *r)
@@ -56,6 +58,9 @@ static bool is_outside_patterns(const char *path)
 {
     const char *patterns = getenv("DUST_DB");
 
+    if (getenv(DATA_SCOPE_VARIABLE) != NULL) {
+        return false;
+    }
     return patterns != NULL && patterns[0] != '\0' && !patterns_match(patterns, path) && !is_taken(path, DATA_SUFFIX);
 }
 
@@ -120,12 +125,15 @@ static bool check_free(struct http_request *r, const char *path)
     return false;
 }
 
-/* Opening a file below a directory member creates it on all members. */
+/* Opening a file for a member creates it on all members. */
 static void open_new(struct http_request *r, const char *path)
 {
+    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOFOLLOW | SQLITE_OPEN_URI;
+    char *uri = file_uri_in_member(path, r->server->path, "");
     sqlite3 *db = NULL;
-    int rc = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOFOLLOW, "dust");
+    int rc = uri != NULL ? sqlite3_open_v2(uri, &db, flags, "dust") : SQLITE_NOMEM;
 
+    sqlite3_free(uri);
     if (rc == SQLITE_OK) {
         reply_empty(r, 201);
     } else {
