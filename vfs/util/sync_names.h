@@ -2,7 +2,10 @@
 #ifndef DUST_VFS_UTIL_SYNC_NAMES_H
 #define DUST_VFS_UTIL_SYNC_NAMES_H
 
+#include <inttypes.h>
+#include <limits.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "vfs/util/patterns.h"
@@ -20,6 +23,12 @@
 #define DATA_SETTINGS SYNC_FILE_PREFIX "data.settings"  /* tools/run/data_record.h */
 #define FLUSH_SOCKET SYNC_FILE_PREFIX "flush-%u.socket" /* the first is there from the first start with --files on */
 
+/* A pack (tools/sync/packs.h) is named like its store, with this sign and its id in hex after the lock's name. No lock's name has
+ * the sign. */
+#define FILE_PACK_SIGN "+"
+#define FILE_PACK_ID_DIGITS 16
+
+/* The store, or one of its packs. */
 static inline bool is_file_store(const char *path)
 {
     const char *name = patterns_file_name(path);
@@ -28,6 +37,25 @@ static inline bool is_file_store(const char *path)
     return n > strlen(FILE_STORE_PREFIX FILE_STORE_SUFFIX) &&
            strncmp(name, FILE_STORE_PREFIX, strlen(FILE_STORE_PREFIX)) == 0 &&
            strcmp(name + n - strlen(FILE_STORE_SUFFIX), FILE_STORE_SUFFIX) == 0;
+}
+
+static inline bool is_file_pack(const char *path)
+{
+    return is_file_store(path) && strstr(patterns_file_name(path), FILE_PACK_SIGN) != NULL;
+}
+
+/* The part of the store that has the names of the files, and says where their bytes are. */
+static inline bool is_file_index(const char *path)
+{
+    return is_file_store(path) && !is_file_pack(path);
+}
+
+/* `index` is a path or a database's name, and so is the result. Returns `out`. */
+static inline const char *file_pack_path(const char *index, int64_t id, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%.*s" FILE_PACK_SIGN "%0*" PRIx64 FILE_STORE_SUFFIX,
+        (int)(strlen(index) - strlen(FILE_STORE_SUFFIX)), index, FILE_PACK_ID_DIGITS, (uint64_t)id);
+    return out;
 }
 
 #endif
