@@ -22,6 +22,7 @@ dustvfs_sources = files(
   'util/report.c',
   'util/scratch.c',
   'util/quantity.c',
+  'util/pack_files.c',
   'util/tree.c',
   'util/typed.c',
   'util/wakeup.c',

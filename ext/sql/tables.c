@@ -1,6 +1,6 @@
 /* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives, dust_locks,
- * dust_health, dust_programs, dust_feeds, dust_reports, dust_starts, dust_databases: eponymous, read-only. Each scan takes
- * a copy of the state when it begins (xFilter) and hands out its rows.
+ * dust_health, dust_programs, dust_feeds, dust_reports, dust_starts, dust_databases, dust_all_databases: eponymous, read-only.
+ * Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -29,6 +29,7 @@
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 #define LOG_SLICE 512u           /* entries at a time: the member has other things to do */
@@ -528,12 +529,14 @@ int tables_status(struct conn *c, struct hosted *h, const char *name, struct row
 struct aux {
     struct conn *c;
     const struct table *t;
+    bool hides_packs;
 };
 
 struct vtab {
     sqlite3_vtab base; /* first */
     struct conn *c;
     const struct table *t;
+    bool hides_packs;
 };
 
 struct cursor {
@@ -561,6 +564,7 @@ static int x_connect(sqlite3 *db, void *arg, int argc, const char *const *argv, 
     memset(v, 0, sizeof *v);
     v->c = aux->c;
     v->t = aux->t;
+    v->hides_packs = aux->hides_packs;
     *out = &v->base;
     return SQLITE_OK;
 }
@@ -597,6 +601,20 @@ static int x_close(sqlite3_vtab_cursor *cursor)
     return SQLITE_OK;
 }
 
+/* The host process sends the packs of --files as rows of dust_databases, because an older archiver has to copy them too. */
+static void skip_packs(struct cursor *c)
+{
+    enum { NAME = 1 };
+
+    for (; ((struct vtab *)c->base.pVtab)->hides_packs && c->at < c->rows.n; c->at++) {
+        const struct cell *name = &c->rows.cells[c->at * c->rows.columns + NAME];
+
+        if (name->type != CELL_TEXT || !is_file_pack(name->text)) {
+            return;
+        }
+    }
+}
+
 static int x_filter(sqlite3_vtab_cursor *cursor, int number, const char *name, int argc, sqlite3_value **argv)
 {
     struct cursor *c = (struct cursor *)cursor;
@@ -623,12 +641,14 @@ static int x_filter(sqlite3_vtab_cursor *cursor, int number, const char *name, i
         v->base.zErrMsg = v->c->lib->api->mprintf("%s", e.text);
         return sqlite_code(rv);
     }
+    skip_packs(c);
     return SQLITE_OK;
 }
 
 static int x_next(sqlite3_vtab_cursor *cursor)
 {
     ((struct cursor *)cursor)->at++;
+    skip_packs((struct cursor *)cursor);
     return SQLITE_OK;
 }
 
@@ -680,18 +700,24 @@ static const sqlite3_module module = {
     .xRowid = x_rowid,
 };
 
+static int register_table(struct conn *c, const char *name, const struct table *t, bool hides_packs)
+{
+    struct aux *aux = malloc(sizeof *aux);
+
+    if (aux == NULL) {
+        return SQLITE_NOMEM;
+    }
+    *aux = (struct aux){.c = c, .t = t, .hides_packs = hides_packs};
+    return c->lib->api->create_module_v2(c->db, name, &module, aux, free);
+}
+
 int tables_register(struct conn *c)
 {
-    int rc = SQLITE_OK;
+    const struct table *databases = table_named("dust_databases");
+    int rc = register_table(c, "dust_all_databases", databases, false);
 
     for (size_t i = 0; rc == SQLITE_OK && i < sizeof tables / sizeof tables[0]; i++) {
-        struct aux *aux = malloc(sizeof *aux);
-
-        if (aux == NULL) {
-            return SQLITE_NOMEM;
-        }
-        *aux = (struct aux){.c = c, .t = &tables[i]};
-        rc = c->lib->api->create_module_v2(c->db, tables[i].fill.name, &module, aux, free);
+        rc = register_table(c, tables[i].fill.name, &tables[i], &tables[i] == databases);
     }
     return rc;
 }

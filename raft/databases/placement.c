@@ -37,6 +37,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
@@ -369,7 +370,14 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     if (is_unborn(p, paths->own)) {
         return give_back(p, paths->own, e);
     }
-    return keeps_name ? make_plain(p, paths->own, e) : set_aside(p, paths->own, paths->own, p->listing.id, e);
+    if (keeps_name) {
+        return make_plain(p, paths->own, e);
+    }
+    rv = set_aside(p, paths->own, paths->own, p->listing.id, e);
+    if (is_file_pack(paths->own)) {
+        pack_files_delete_dropped(paths->own);
+    }
+    return rv;
 }
 
 /* ---- creating ---- */

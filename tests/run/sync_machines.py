@@ -92,7 +92,7 @@ class SyncMachine(Machine):
 
     def stored(self):
         """The sizes of the stored regular files, by name."""
-        return dict(tool.sql(str(next(self.data.glob(".dust.*.files"))),
+        return dict(tool.sql(str(next(path for path in self.data.glob(".dust.*.files") if "+" not in path.name)),
                              "SELECT substr(CAST(path AS TEXT), 10), size FROM entry WHERE mode & 61440 = 32768"))
 
     def set_aside(self):

@@ -20,7 +20,7 @@ enum fact_table {
 };
 
 /* The rows of FACTS_DATABASES. With all of them, a file that was deleted while its database slept is found at once. */
-#define ALL_DATABASES "SELECT name, state, error, path, id FROM temp.dust_databases"
+#define ALL_DATABASES "SELECT name, state, error, path, id FROM temp.dust_all_databases"
 #define TROUBLED_DATABASES ALL_DATABASES " WHERE error IS NOT NULL ORDER BY name"
 
 struct facts {

@@ -14,6 +14,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/dust/backup_packs.h"
 #include "tools/dust/backup_point.h"
 #include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
@@ -23,6 +24,7 @@
 #include "tools/dust/saved_files.h"
 #include "tools/dust/subcommands.h"
 #include "tools/files/names.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
 #define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
@@ -81,6 +83,9 @@ static int hold_rows(const struct request *r, char **cells, int first, int n, st
         } else {
             rv = open_current(r, row[1], &point->dbs[point->n++]);
         }
+        if (rv == EXIT_OK && is_file_index(row[1])) {
+            rv = backup_point_keep_packs(point, row[1]);
+        }
     }
     if (rv == EXIT_OK) {
         rv = backup_point_hold(point);
@@ -121,6 +126,21 @@ static int back_up_row(const struct request *r, char **row, sqlite3 *held, const
     return rv;
 }
 
+/* The packs come last, because copying them is long, and needs no transaction to stay open. */
+static int copy_packs(const struct request *r, char **cells, int n, const char *dir, bool keeps_folders)
+{
+    char copy[2 * RESTORED_PATH_SIZE];
+    int rv = EXIT_OK;
+
+    for (int i = n; i >= 1 && has_store(cells, i) && rv == EXIT_OK; i--) {
+        char **row = cells + (size_t)i * 3;
+
+        snprintf(copy, sizeof copy, "%s/%s", dir, keeps_folders ? row[0] : patterns_file_name(row[0]));
+        rv = backup_packs(r, row[1], copy);
+    }
+    return rv;
+}
+
 /* The databases that a point has no room for are copied before it. */
 static int copy_rows(const struct request *r, char **cells, int n, const char *partial, int *copied)
 {
@@ -143,6 +163,11 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
         one = back_up_row(r, cells + (size_t)i * 3, point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
         *copied += is_copied(one);
         rv = !is_copied(one) || rv == EXIT_OK ? one : rv;
+    }
+    backup_point_close_databases(&point);
+    if (is_copied(rv) && copy_packs(r, cells, n, partial, true) != EXIT_OK) {
+        --*copied;
+        rv = EXIT_FAILED;
     }
     backup_point_close(&point);
     return rv;
@@ -226,6 +251,10 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
         snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
         rv = backup_point_copy(point.dbs[i - 1], copy);
     }
+    backup_point_close_databases(&point);
+    if (rv == EXIT_OK) {
+        rv = copy_packs(r, cells, n, companion, false);
+    }
     backup_point_close(&point);
     if (rv != EXIT_OK) {
         return rv;
@@ -272,6 +301,9 @@ int run_backup(struct request *r)
 
     if (names_directory(path)) {
         return back_up_all(r, path, dest);
+    }
+    if (is_file_index(path) && pack_files_visit(path, is_live_store, NULL)) {
+        log_warning("this copy lacks the store's packs, which have most of the files. Back up the member's directory");
     }
     names_directory_of(first_database(path, first), dir);
     if (!is_file_store(path) && saved_files_visit_stores(dir, 1, is_live_store, NULL)) {

@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -9,6 +11,7 @@
 #include "tools/common/complain.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
 #define ATTEMPTS 200
@@ -45,6 +48,18 @@ static void end_reads(struct backup_point *p)
     }
 }
 
+int backup_point_keep_packs(struct backup_point *p, const char *index)
+{
+    struct kept_packs kept = {.index = strdup(index), .lock = pack_files_keep_dropped(index)};
+
+    if (kept.lock < 0 || kept.index == NULL) {
+        free(kept.index);
+        return complain(EXIT_FAILED, "cannot lock the data directory of %s: %s", index, strerror(errno));
+    }
+    p->kept[p->n_kept++] = kept;
+    return EXIT_OK;
+}
+
 int backup_point_hold(struct backup_point *p)
 {
     for (int i = 0; i < ATTEMPTS; i++) {
@@ -62,48 +77,66 @@ int backup_point_hold(struct backup_point *p)
     return EXIT_OK;
 }
 
-static int copy_pages(sqlite3 *db, const char *dest)
+static int copy_pages(sqlite3 *db, const char *dest, struct err *e)
 {
     sqlite3_backup *backup = NULL;
     sqlite3 *to = NULL;
     bool is_done;
-    int rv = EXIT_OK;
+    int rv = DUST_OK;
 
     if (sqlite3_open_v2(dest, &to, SQLITE_OPEN_READWRITE, "unix") == SQLITE_OK) {
         backup = sqlite3_backup_init(to, "main", db, "main");
     }
     is_done = backup != NULL && sqlite3_backup_step(backup, -1) == SQLITE_DONE;
     if (sqlite3_backup_finish(backup) != SQLITE_OK || !is_done) {
-        rv = complain(EXIT_FAILED, "cannot write %s: %s", dest, sqlite3_errmsg(to));
+        rv = err_set(e, DUST_IO, "cannot write %s: %s", dest, sqlite3_errmsg(to));
     }
     sqlite3_close(to);
     return rv;
 }
 
-int backup_point_copy(sqlite3 *db, const char *dest)
+int backup_point_try_copy(sqlite3 *db, const char *dest, struct err *e)
 {
     int fd = open(dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR), rv;
     struct progress *progress;
-    struct err e;
 
     if (fd < 0) {
-        return complain(EXIT_FAILED, "cannot create %s: %s", dest, strerror(errno));
+        return err_sys(e, errno, "cannot create %s", dest);
     }
     close(fd);
     progress = progress_begin("backing up", dest, 0);
-    rv = copy_pages(db, dest);
+    rv = copy_pages(db, dest, e);
     progress_end(progress);
-    if (rv != EXIT_OK) {
+    if (rv != DUST_OK) {
         unlink(dest);
         return rv;
     }
-    return folder_flush_parent(dest, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+    return folder_flush_parent(dest, e);
 }
 
-void backup_point_close(struct backup_point *p)
+int backup_point_copy(sqlite3 *db, const char *dest)
+{
+    struct err e;
+
+    return backup_point_try_copy(db, dest, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+}
+
+void backup_point_close_databases(struct backup_point *p)
 {
     end_reads(p);
     while (p->n > 0) {
         sqlite3_close(p->dbs[--p->n]);
+    }
+}
+
+void backup_point_close(struct backup_point *p)
+{
+    backup_point_close_databases(p);
+    while (p->n_kept > 0) {
+        struct kept_packs *kept = &p->kept[--p->n_kept];
+
+        close(kept->lock);
+        pack_files_delete_dropped(kept->index);
+        free(kept->index);
     }
 }

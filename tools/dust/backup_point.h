@@ -9,20 +9,36 @@
 
 #include <sqlite3.h>
 
+#include "vfs/util/err.h"
+
 #define BACKUP_POINT_MAX 64
+
+struct kept_packs {
+    char *index;
+    int lock;
+};
 
 /* The caller opens the connections, with the stores last. */
 struct backup_point {
     sqlite3 *dbs[BACKUP_POINT_MAX];
     sqlite3_stmt *reads[BACKUP_POINT_MAX];
     int n;
+    struct kept_packs kept[BACKUP_POINT_MAX];
+    int n_kept;
 };
+
+/* From now until the point is closed, this machine does not delete the store's dropped packs. */
+int backup_point_keep_packs(struct backup_point *p, const char *index);
 
 int backup_point_hold(struct backup_point *p);
 
 /* Copies one of them to a new, private file. */
 int backup_point_copy(sqlite3 *db, const char *dest);
 
+/* The same for any connection. It prints no error, and returns dust's codes. */
+int backup_point_try_copy(sqlite3 *db, const char *dest, struct err *e);
+
+void backup_point_close_databases(struct backup_point *p);
 void backup_point_close(struct backup_point *p);
 
 #endif

@@ -69,7 +69,7 @@ static bool is_catching_up(sqlite3 *db)
     if (one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'caught_up'", 1) == 0) {
         return true;
     }
-    return one_int(db, "SELECT count(*) FROM temp.dust_databases WHERE state = 'catching up'", 0) != 0;
+    return one_int(db, "SELECT count(*) FROM temp.dust_all_databases WHERE state = 'catching up'", 0) != 0;
 }
 
 /* The command may have started the member just now. It then has to learn which databases it has, and which are blocked. */

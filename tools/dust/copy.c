@@ -22,6 +22,7 @@
 #include "tools/files/names.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
@@ -68,7 +69,8 @@ static int recovered(const char *from, const char *to, bool force, bool say)
     int rc = sqlite3_open(":memory:", &db), rv = EXIT_OK;
 
     if (rc == SQLITE_OK) {
-        rc = sqlite3_prepare_v2(db, force ? "SELECT dust_recover(?, ?, 'force')" : "SELECT dust_recover(?, ?)", -1, &stmt, NULL);
+        rc = sqlite3_prepare_v2(
+            db, force ? "SELECT dust_recover(?, ?, 'force')" : "SELECT dust_recover(?, ?)", -1, &stmt, NULL);
     }
     if (rc == SQLITE_OK) {
         sqlite3_bind_text(stmt, 1, from, -1, SQLITE_STATIC);
@@ -91,7 +93,8 @@ struct store_copies {
     bool recovers;
 };
 
-static int copy_store(const char *store, void *ctx)
+/* `store` is the index or a pack. */
+static int copy_part(const char *store, void *ctx)
 {
     char to[2 * RESTORED_PATH_SIZE], first[REAL_PATH_SIZE], source[REAL_PATH_SIZE];
     struct store_copies *c = ctx;
@@ -105,6 +108,13 @@ static int copy_store(const char *store, void *ctx)
     }
     snprintf(to, sizeof to, "%s/%s", c->companion, patterns_file_name(store));
     return c->recovers ? recovered(store, to, r->force, false) : copied(r, store, to);
+}
+
+static int copy_store(const char *index, void *ctx)
+{
+    int rv = copy_part(index, ctx);
+
+    return rv == EXIT_OK ? pack_files_visit(index, copy_part, ctx) : rv;
 }
 
 /* Gives the new database the files of the stores in `dir`. */
@@ -132,8 +142,8 @@ static int check_file_to_restore(const struct request *r, const char *from)
             real_path(from, real));
     }
     if (flag != NULL) {
-        return complain(EXIT_USAGE, "%s is for restoring from an archive, whose URL is file:///PATH or s3://BUCKET/PREFIX",
-            flag);
+        return complain(
+            EXIT_USAGE, "%s is for restoring from an archive, whose URL is file:///PATH or s3://BUCKET/PREFIX", flag);
     }
     if (r->bind == NULL) {
         return complain(EXIT_USAGE, "`dust restore` needs the address for the new member to listen on, for example "
@@ -196,9 +206,9 @@ int run_restore(struct request *r)
     if ((rv = restore_keep_programs_away(beside, true)) != EXIT_OK) {
         return rv;
     }
-    rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real), beside, &outcome)
+    rv = is_archive_url(from)                         ? restore_from_archive(r, real_path(path, real), beside, &outcome)
          : has_marks(from, false) && !is_member(from) ? recovered(from, path, false, false)
-                                                        : copied(r, from, path);
+                                                      : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
     }

@@ -72,7 +72,7 @@ static void examine_files(const struct request *r, const char *path, struct tabl
     sync_findings_of_machine(path, first_database_named(path, first), id != NULL ? strtoll(id, NULL, 10) : 0, found);
     for (size_t i = 0; i < (size_t)tables[FACTS_DATABASES].rows; i++) {
         const char *store = value(tables, FACTS_DATABASES, i, "path");
-        bool is_usable = store != NULL && is_file_store(store) && value(tables, FACTS_DATABASES, i, "error") == NULL;
+        bool is_usable = store != NULL && is_file_index(store) && value(tables, FACTS_DATABASES, i, "error") == NULL;
         sqlite3 *db;
 
         if (is_usable && open_running(r, store, &db) == EXIT_OK) {

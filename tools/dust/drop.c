@@ -40,6 +40,19 @@ static bool is_store_in_use(const char *member, const char *name)
     return use.is_used;
 }
 
+/* Each has the index's name up to the end of the lock's, and then the sign. */
+static void drop_packs(sqlite3 *db, const char *index)
+{
+    static const char sql[] =
+        "SELECT dust_drop(name) FROM temp.dust_all_databases WHERE instr(name, "
+        "substr(?1, 1, length(?1) - length('" FILE_STORE_SUFFIX "')) || '" FILE_PACK_SIGN "') = 1";
+    char *dropped;
+
+    while ((dropped = one_text(db, sql, index)) != NULL) {
+        sqlite3_free(dropped);
+    }
+}
+
 static int drop(const struct request *r, const char *member, const char *name)
 {
     char *id = NULL;
@@ -49,6 +62,9 @@ static int drop(const struct request *r, const char *member, const char *name)
     if (is_store_in_use(member, name)) {
         return complain(
             EXIT_FAILED, "%s holds the files of a running program. Restart every member without --files first", name);
+    }
+    if (is_file_pack(name)) {
+        return complain(EXIT_FAILED, "%s is a part of the store of --files. Drop that instead, if you must", name);
     }
     rv = connect_member(r, member, &db);
     if (rv != EXIT_OK) {
@@ -60,6 +76,11 @@ static int drop(const struct request *r, const char *member, const char *name)
     deadline_end();
     if (exit_code(sqlite3_errcode(db)) != EXIT_OK) {
         rv = complain_sql(db, NULL);
+    } else if (is_file_index(name)) {
+        drop_packs(db, name);
+        print_line("Dropped %s, and deleted its packs. Each member that had the file keeps it as %s" DROPPED_SUFFIX
+                   "%s, which you can delete.",
+            name, name, id != NULL ? id : "ID");
     } else {
         print_line("Dropped %s. Each member that had the file keeps it as %s" DROPPED_SUFFIX "%s, a plain database.",
             name, name, id != NULL ? id : "ID");

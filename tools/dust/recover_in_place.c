@@ -130,7 +130,7 @@ static enum tree_step prepare_staged(void *ctx, const char *path, enum tree_kind
         here.st_dev != there.st_dev) {
         err_set(
             &p->error, DUST_MISUSE, "%s is on another file system. Name a destination instead of --in-place", place);
-    } else if (kind == TREE_FILE && is_file_store(path)) {
+    } else if (kind == TREE_FILE && is_file_index(path)) {
         export_reset_store(path, &p->error);
     }
     return p->error.code == DUST_OK ? TREE_ENTER : TREE_STOP;

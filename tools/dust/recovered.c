@@ -40,6 +40,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
 
@@ -47,12 +48,12 @@
 
 struct search {
     char first[REAL_PATH_SIZE];
-    char root[REAL_PATH_SIZE]; /* with a slash at its end */
-    const char *patterns;      /* or NULL */
+    char root[REAL_PATH_SIZE];  /* with a slash at its end */
+    const char *patterns;       /* or NULL */
     char store[REAL_PATH_SIZE]; /* a saved one, with --data; otherwise empty */
-    bool takes_all;            /* the directory is served */
-    struct restored found;     /* its cluster is the origin of a part, if there is one */
-    bool has_other_databases;  /* without an origin */
+    bool takes_all;             /* the directory is served */
+    struct restored found;      /* its cluster is the origin of a part, if there is one */
+    bool has_other_databases;   /* without an origin */
     bool is_out_of_memory;
 };
 
@@ -207,15 +208,24 @@ static bool was_found(const struct search *s, const char *name)
 }
 
 /* A store of --files matches no pattern, and one from a backup has no origin. */
-static int add_store(const char *path, void *ctx)
+static int add_part_of_store(const char *path, void *ctx)
 {
     static const uint8_t no_origin[ORIGIN_SIZE];
     struct search *s = ctx;
 
-    if (!sync_store_discard_leftover(path) && is_importable(path) && !was_found(s, path + strlen(s->root))) {
+    if (is_importable(path) && !was_found(s, path + strlen(s->root))) {
         add(s, path + strlen(s->root), no_origin);
     }
     return s->is_out_of_memory;
+}
+
+static int add_store(const char *path, void *ctx)
+{
+    if (sync_store_discard_leftover(path) || !is_importable(path)) {
+        return 0;
+    }
+    pack_files_visit(path, add_part_of_store, ctx);
+    return add_part_of_store(path, ctx);
 }
 
 static int note_store(const char *path, void *ctx)

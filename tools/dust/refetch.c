@@ -48,7 +48,7 @@ static int set_aside(const char *path)
 
 static bool has_state(sqlite3 *member, const char *name, const char *wanted)
 {
-    char *state = one_text(member, "SELECT state FROM temp.dust_databases WHERE name = ?", name);
+    char *state = one_text(member, "SELECT state FROM temp.dust_all_databases WHERE name = ?", name);
     bool is_so = state != NULL && (wanted == NULL || strcmp(state, wanted) == 0);
 
     sqlite3_free(state);
@@ -66,7 +66,7 @@ static off_t size_of(const char *path)
 static bool await_stand_in(const struct request *r, sqlite3 *member, const char *first, const char *name)
 {
     char file[REAL_PATH_SIZE + 64], journal[sizeof file + 32], incoming[sizeof file + 32];
-    char *id = one_text(member, "SELECT id FROM temp.dust_databases WHERE name = ?", name);
+    char *id = one_text(member, "SELECT id FROM temp.dust_all_databases WHERE name = ?", name);
     uint64_t progress_ms = clock_ms();
     off_t most = 0;
 
@@ -90,7 +90,7 @@ static bool await_stand_in(const struct request *r, sqlite3 *member, const char 
 
 static int refuse_failed(sqlite3 *member, const char *name, const char *path)
 {
-    char *cause = one_text(member, "SELECT error FROM temp.dust_databases WHERE name = ?", name);
+    char *cause = one_text(member, "SELECT error FROM temp.dust_all_databases WHERE name = ?", name);
 
     complain(EXIT_FAILED,
         "%s has failed: %s. Its file stays, because it may be the last copy. Remove the cause; or, if another member "

@@ -518,7 +518,7 @@ static int go_through(FILE *list, const char *first, bool imports, struct err *e
     rv = root_raise(first, root, e);
     while (rv == DUST_OK && read_line(list, line, &number, &name)) {
         rv = database_name_check(name, strlen(name), e);
-        if (rv == DUST_OK && imports && is_file_store(name) && !is_member(join(root, name, path))) {
+        if (rv == DUST_OK && imports && is_file_index(name) && !is_member(join(root, name, path))) {
             rv = export_reset_store(path, e);
         }
         if (rv == DUST_OK && imports) {

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -9,8 +10,10 @@
 #include "tools/common/member_path.h"
 #include "tools/files/names.h"
 #include "tools/sync/export.h"
+#include "tools/sync/superseded.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
@@ -36,7 +39,7 @@ static enum tree_step visit_if_store(void *ctx, const char *path, enum tree_kind
     if (kind == TREE_DIRECTORY) {
         return TREE_ENTER;
     }
-    if (kind == TREE_FILE && is_file_store(path)) {
+    if (kind == TREE_FILE && is_file_index(path)) {
         search->result = search->visit(path, search->ctx);
     }
     return search->result == 0 ? TREE_NEXT : TREE_STOP;
@@ -79,6 +82,19 @@ int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SI
     return EXIT_OK;
 }
 
+static int withdraw_before(const char *other, void *store)
+{
+    return strcmp(other, store) != 0 ? superseded_withdraw(store, other) : EXIT_OK;
+}
+
+static int withdraw_if_superseded(const char *store, void *unused)
+{
+    char dir[PATH_SIZE];
+
+    (void)unused;
+    return saved_files_visit_stores(names_directory_of(store, dir), 1, withdraw_before, (void *)store);
+}
+
 static int export_store(const char *store, void *top)
 {
     return export_files(store, top, names_is_plain_database); /* the directory has nothing else yet */
@@ -88,10 +104,28 @@ int saved_files_export(const char *dir)
 {
     char real[REAL_PATH_SIZE];
     const char *top = real_path(dir, real);
+    int rv = saved_files_visit_stores(top, DATABASE_DEPTH_MAX, withdraw_if_superseded, NULL);
 
+    if (rv != EXIT_OK) {
+        return rv;
+    }
     return saved_files_visit_stores(top, DATABASE_DEPTH_MAX, export_store, (void *)top);
 }
 
+/* One of the same name is a former cluster's copy of it. */
+static int take_pack(const char *pack, void *dir)
+{
+    char path[RESTORED_PATH_SIZE];
+
+    snprintf(path, sizeof path, "%s/%s", (const char *)dir, patterns_file_name(pack));
+    if (access(path, F_OK) == 0 || is_member(path)) {
+        return complain(
+            EXIT_FAILED, "the new cluster begins with the files in %s. Move the former one's %s* away", pack, path);
+    }
+    return move(pack, path);
+}
+
+/* The index goes last, so that an interrupted move is repeated. */
 static int take_store(const char *store, void *dir)
 {
     char path[RESTORED_PATH_SIZE];
@@ -100,6 +134,9 @@ static int take_store(const char *store, void *dir)
     if (access(path, F_OK) == 0 || is_member(path)) {
         return complain(
             EXIT_FAILED, "the new cluster begins with the files in %s. Move the former one's %s* away", store, path);
+    }
+    if (pack_files_visit(store, take_pack, dir) != EXIT_OK) {
+        return EXIT_FAILED;
     }
     return move(store, path);
 }

@@ -101,7 +101,7 @@ static bool fetch(const char *path)
 
 void catch_up_fetch_deleted(const struct launch_plan *plan)
 {
-    static const char sql[] = "SELECT path FROM temp.dust_databases WHERE state = 'asleep' AND "
+    static const char sql[] = "SELECT path FROM temp.dust_all_databases WHERE state = 'asleep' AND "
                               "(SELECT count(*) FROM temp.dust_members) > 1";
     sqlite3_stmt *paths = NULL;
     sqlite3 *db = NULL;

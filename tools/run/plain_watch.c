@@ -281,7 +281,7 @@ static void look_for_import(void)
 
     if (watch.plan->host.patterns != NULL && open_to_hold(watch.first, false, &db) == SQLITE_OK &&
         sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK &&
-        one_int(db, "SELECT count(*) FROM temp.dust_databases WHERE state = 'importing'", 0) != 0) {
+        one_int(db, "SELECT count(*) FROM temp.dust_all_databases WHERE state = 'importing'", 0) != 0) {
         watch.imported_ms = clock_ms();
     }
     sqlite3_close(db);

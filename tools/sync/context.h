@@ -40,7 +40,7 @@ struct sync_directory {
 
 /* The store's table `state` (store.c). */
 struct store_state {
-    int64_t id, seq, pruned_seq, epoch, holder, token, n_entries, n_files, bytes;
+    int64_t id, seq, pruned_seq, epoch, holder, token, n_entries, n_files, bytes, format;
     char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];
 };
 
@@ -60,11 +60,30 @@ struct sync_progress {
     int64_t done_bytes, size_bytes;
 };
 
+struct pack {
+    int64_t id; /* 0: it is closed */
+    struct sql sql;
+};
+
+#define PACK_READERS 4
+
+/* See packs.h. */
+struct packs {
+    struct pack writer, readers[PACK_READERS];
+    unsigned n_opened; /* readers, of which the oldest is replaced */
+    struct err read_error;
+    int64_t full_bytes;     /* of the writer */
+    int64_t unpacked_bytes; /* of the chunks in the index; it may be too high */
+    int64_t recent_bytes;   /* of the chunks since the last version */
+    uint64_t next_try_ms;   /* after a pack could not be created */
+};
+
 struct sync {
     const struct sync_settings *settings;
     struct sync_directory directories[2 * SYNC_DIRECTORIES_MAX];
     unsigned n_directories;
     struct sql store, manifest;
+    struct packs packs;
     struct store_state stored;
     struct manifest_state local;
     int64_t member;

@@ -10,6 +10,7 @@
 #include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
 
 struct import_under_way {
     struct import_under_way *next;
@@ -105,7 +106,7 @@ bool databases_freeze(struct sync *s, struct imports *imports, struct watcher *w
     find_database(key, database);
     is_data_directory = strcmp(key + strlen(database), DATA_SUFFIX) == 0;
     paths_full(s, database, path);
-    if (strlen(path) > DATABASE_PATH_MAX || access(DATA_DIR(path), F_OK) != 0) {
+    if (is_file_pack(path) || strlen(path) > DATABASE_PATH_MAX || access(DATA_DIR(path), F_OK) != 0) {
         return false;
     }
 
@@ -219,7 +220,7 @@ void databases_void_entries(struct sync *s)
 /* The member looks at a blocked database's path again when that is opened. */
 void databases_unblock(struct sync *s)
 {
-    sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM temp.dust_databases WHERE state = 'blocked'", "");
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM temp.dust_all_databases WHERE state = 'blocked'", "");
     char key[KEY_SIZE];
 
     for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
@@ -227,7 +228,7 @@ void databases_unblock(struct sync *s)
         struct err ignored = {.code = DUST_OK};
         struct sql database;
 
-        if (paths_key_of(s, path, key) && access(path, F_OK) != 0) {
+        if ((is_file_pack(path) || paths_key_of(s, path, key)) && access(path, F_OK) != 0) {
             sync_open_in_member(s->settings, path, SQLITE_OPEN_READWRITE, &database, &ignored);
             sql_close(&database);
         }

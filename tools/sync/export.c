@@ -170,7 +170,7 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
         rv = complain(EXIT_FAILED, "the databases are complete, but not the files: %s", s->error.text);
     }
     manifest_close(s);
-    sql_close(&s->store);
+    sync_store_close(s);
     free(s);
     return rv;
 }

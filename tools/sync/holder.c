@@ -11,6 +11,7 @@
 #include "tools/sync/database_status.h"
 #include "tools/sync/follow.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/packs.h"
 #include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
 #include "vfs/util/clock.h"
@@ -184,6 +185,7 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     waiters_remove_socket(s, s->local.token);
     s->local.token = (int64_t)token;
     databases_withdraw_imports(s); /* a drop would wait for the sockets' answer */
+    packs_upgrade(s);
     open_sockets(s, h);
     blind_spots_open(s, &h->blind_spots);
     has_new_files = agreement_adds_files(s);
@@ -319,6 +321,7 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     if (clock_ms() - h->checked_ms >= CHECK_MS) {
         h->checked_ms = clock_ms();
         h->has_garbage = true;
+        packs_close_readers(s);
         manifest_save(s);
         if (paths_are_in_place(s) && sync_store_read_state(s) && s->stored.token != s->local.token) {
             sync_store_begin_version(s); /* it fails, with the reason */
@@ -326,6 +329,7 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     }
     if (h->has_garbage && !hurries) {
         h->has_garbage = sync_store_collect_garbage(s, large_files_have_chunks(&c->large));
+        h->has_garbage = h->has_garbage || compaction_step(s, &h->compaction);
     }
     database_status_store_times(s);
     blind_spots_look(s, &h->blind_spots, c, hurries);

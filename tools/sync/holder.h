@@ -17,6 +17,7 @@
 
 #include "tools/sync/agreement.h"
 #include "tools/sync/blind_spots.h"
+#include "tools/sync/compaction.h"
 #include "tools/sync/cut.h"
 #include "tools/sync/waiters.h"
 
@@ -24,6 +25,7 @@ struct holder {
     struct cut cut;
     struct waiters waiters;
     struct blind_spots blind_spots;
+    struct compaction compaction;
     struct err failure; /* of the last cut */
     bool is_broken;     /* no cut can succeed any more */
     bool has_work;      /* between cuts */

@@ -99,7 +99,7 @@ static int write_store(const char *first, const char *store, struct err *e)
         write_as_owner(s);
     }
     *e = s->error;
-    sql_close(&s->store);
+    sync_store_close(s);
     free(s);
     return e->code;
 }

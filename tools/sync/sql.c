@@ -148,7 +148,7 @@ void sql_begin_write(struct sql *c)
     }
 }
 
-bool sql_end(struct sql *c)
+static void end_transaction(struct sql *c)
 {
     for (size_t i = 0; i < SQL_STATEMENTS_MAX; i++) {
         if (sqlite3_stmt_busy(c->prepared[i].stmt)) {
@@ -161,5 +161,13 @@ bool sql_end(struct sql *c)
     if (is_in_transaction(c)) {
         sqlite3_exec(c->db, "ROLLBACK", NULL, NULL, NULL);
     }
+}
+
+bool sql_end(struct sql *c)
+{
+    if (c->ahead != NULL && c->ahead->db != NULL) {
+        end_transaction(c->ahead);
+    }
+    end_transaction(c);
     return check(c, SQLITE_OK);
 }

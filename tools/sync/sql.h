@@ -11,11 +11,12 @@
 
 #include "vfs/util/err.h"
 
-#define SQL_STATEMENTS_MAX 80
+#define SQL_STATEMENTS_MAX 128
 
 struct sql {
     sqlite3 *db;
     struct err *error;
+    struct sql *ahead;           /* its transaction ends before this one's, and it has the same `error`; may be NULL */
     bool has_failed, is_corrupt; /* this connection, since it was opened */
     struct {
         const char *text;

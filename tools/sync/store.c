@@ -9,11 +9,12 @@
 #include "tools/common/file_uri.h"
 #include "tools/common/member_file.h"
 #include "tools/files/names.h"
+#include "tools/sync/packs.h"
 #include "tools/sync/skipped.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
-#define FORMAT 1
 #define HEAD_START_MS 1000U
 #define OTHERS_START_MS 10000U
 #define BUSY_MS 2000
@@ -35,11 +36,11 @@ static const char schema[] =
     "CREATE TABLE member(id INTEGER PRIMARY KEY, names, exclusions, epoch, digest, files, is_chosen DEFAULT 0,"
     " problem DEFAULT '', set_aside DEFAULT '');";
 
-static struct dfile *file_of(struct sync *s)
+static struct dfile *file_of(struct sql *part)
 {
     sqlite3_file *file = NULL;
 
-    sqlite3_file_control(s->store.db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    sqlite3_file_control(part->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
     return member_api->file_of(file);
 }
 
@@ -73,7 +74,7 @@ static bool may_create(struct sync *s)
     }
     if (sql_open(&first, s->settings->first, SQLITE_OPEN_READWRITE, "dust", &s->error)) {
         is_alone = sql_run(&first, "SELECT count(*) = 1 FROM temp.dust_members", "");
-        if (sql_run(&first, "SELECT 1 FROM temp.dust_databases WHERE state = 'importing'", "")) {
+        if (sql_run(&first, "SELECT 1 FROM temp.dust_all_databases WHERE state = 'importing'", "")) {
             s->unopened_ms = s->unready_ms = now_ms;
         }
         if (sql_run(&first, "SELECT 1 FROM temp.dust_members WHERE id NOT IN (SELECT member FROM temp.dust_programs)",
@@ -88,28 +89,49 @@ static bool may_create(struct sync *s)
     return sync_ok(s);
 }
 
+bool sync_store_set_part_aside(const char *path, char to[PATH_MAX])
+{
+    char unnamed[PATH_MAX];
+    unsigned n = 0;
+
+    to = to != NULL ? to : unnamed;
+    do {
+        snprintf(to, PATH_MAX, "%s" DROPPED_SUFFIX "0.%u", path, ++n);
+    } while (access(to, F_OK) == 0);
+    return rename(path, to) == 0;
+}
+
+static int set_pack_aside(const char *pack, void *unused)
+{
+    (void)unused;
+    if (!names_is_member(pack)) {
+        sync_store_set_part_aside(pack, NULL);
+    }
+    return 0;
+}
+
 bool sync_store_discard_leftover(const char *path)
 {
     struct err e = {.code = DUST_OK};
     char to[PATH_MAX];
     struct sql store;
     bool is_leftover;
-    unsigned n = 0;
 
     if (!names_is_plain_database(path) || !sql_open(&store, path, SQLITE_OPEN_READONLY, "unix", &e)) {
         return false;
     }
     is_leftover = sql_run(&store, "SELECT holder != 0 FROM state", "");
     sql_close(&store);
-    do {
-        snprintf(to, sizeof to, "%s" DROPPED_SUFFIX "0.%u", path, ++n);
-    } while (access(to, F_OK) == 0);
-    if (is_leftover && rename(path, to) == 0) {
-        log_notice(
-            "%s is left over from a former cluster, and the files may be newer. It is now %s, which you can delete",
+    if (!is_leftover) {
+        return false;
+    }
+    pack_files_visit(path, set_pack_aside, NULL);
+    if (sync_store_set_part_aside(path, to)) {
+        log_notice("%s is left over from a former cluster, and the files may be newer. It is now %s. You can delete "
+                   "that, and all other files named " FILE_STORE_PREFIX "*" DROPPED_SUFFIX "0.*",
             path, to);
     }
-    return is_leftover;
+    return true;
 }
 
 bool sync_open_in_member(
@@ -128,6 +150,25 @@ bool sync_open_in_member(
     return is_open;
 }
 
+bool sync_store_open_part(struct sync *s, const char *path, int flags, struct sql *out, struct err *e)
+{
+    if (!sync_open_in_member(s->settings, path, flags, out, e)) {
+        return false;
+    }
+    if (file_of(out) == NULL) {
+        err_set(e, DUST_AGAIN, "%s cannot be opened as a database of the member", path);
+        return false;
+    }
+    sync_store_fence_part(out, 0);
+    sqlite3_busy_timeout(out->db, BUSY_MS);
+    return sql_script(out, "PRAGMA dust_consistency = local; PRAGMA secure_delete = OFF; PRAGMA temp_store = MEMORY");
+}
+
+void sync_store_fence_part(struct sql *part, uint64_t token)
+{
+    member_api->set_token(file_of(part), token);
+}
+
 bool sync_store_open(struct sync *s)
 {
     int flags = SQLITE_OPEN_READWRITE | (s->settings->names[0] != '\0' ? SQLITE_OPEN_CREATE : 0);
@@ -137,28 +178,31 @@ bool sync_store_open(struct sync *s)
     if (access(path, F_OK) != 0 && !names_is_member(path) && !may_create(s)) {
         return false;
     }
-    if (!sync_open_in_member(s->settings, path, flags, &s->store, &s->error) || file_of(s) == NULL) {
-        err_set(sync_error(s), DUST_AGAIN, "%s cannot be opened as a database of the member", path);
-    }
-    if (!sync_ok(s)) {
+    if (!sync_store_open_part(s, path, flags, &s->store, &s->error)) {
         return false;
     }
-    sync_store_set_token(s, 0);
-    sqlite3_busy_timeout(s->store.db, BUSY_MS);
-    sql_script(&s->store, "PRAGMA dust_consistency = local; PRAGMA secure_delete = OFF; PRAGMA temp_store = MEMORY");
     sync_store_create_tables(s);
     s->member = sql_run(&s->store, "SELECT dust_id()", "");
-    return sync_store_read_state(s);
+    if (sync_store_read_state(s)) {
+        packs_import_saved(s);
+    }
+    return sync_ok(s);
+}
+
+void sync_store_close(struct sync *s)
+{
+    packs_close(s);
+    sql_close(&s->store);
 }
 
 void sync_store_set_token(struct sync *s, uint64_t token)
 {
-    member_api->set_token(file_of(s), token);
+    sync_store_fence_part(&s->store, token);
 }
 
 bool sync_store_was_dropped(struct sync *s)
 {
-    return member_api->has_left(file_of(s));
+    return member_api->has_left(file_of(&s->store));
 }
 
 bool sync_store_read_state(struct sync *s)
@@ -166,7 +210,7 @@ bool sync_store_read_state(struct sync *s)
     struct store_state *to = &s->stored;
     int64_t *const numbers[] = {&to->id, &to->seq, &to->pruned_seq, &to->epoch, &to->holder, &to->token, &to->n_entries,
         &to->n_files, &to->bytes};
-    sqlite3_stmt *row = sql_query(&s->store, "SELECT * FROM state WHERE format = ?", "i", (int64_t)FORMAT);
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT * FROM state WHERE format <= ?", "i", (int64_t)PACKS_FORMAT);
     int i = 0;
 
     if (row == NULL) {
@@ -178,6 +222,7 @@ bool sync_store_read_state(struct sync *s)
     }
     snprintf(to->names, sizeof to->names, "%s", sql_text(row, i));
     snprintf(to->exclusions, sizeof to->exclusions, "%s", sql_text(row, i + 1));
+    to->format = sqlite3_column_int64(row, i + 2);
     for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
         d->is_seeded = sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", d->name);
     }
@@ -195,15 +240,30 @@ struct file_entry sync_store_get(struct sync *s, const char *key)
 }
 
 /* dust checks every page, so the hash is not computed again. */
+bool sync_store_copy_chunk(struct sync *s, sqlite3_stmt *row, size_t n)
+{
+    const void *bytes = row != NULL ? sqlite3_column_blob(row, 0) : NULL;
+    bool is_whole = bytes != NULL && (size_t)sqlite3_column_bytes(row, 0) == n;
+
+    if (is_whole) {
+        memcpy(s->block, bytes, n);
+    }
+    sqlite3_reset(row);
+    return is_whole;
+}
+
 bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n)
 {
-    sqlite3_stmt *row = sql_query(&s->store, "SELECT bytes FROM chunk JOIN chunk_data ON id = data WHERE hash = ?", "b",
-        hash, (size_t)HASH_BYTES);
-    const void *bytes = row != NULL ? sqlite3_column_blob(row, 0) : NULL;
+    enum { DATA = 3, PACK = 4 }; /* format 1 lacks the last column */
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT * FROM chunk WHERE hash = ?", "b", hash, (size_t)HASH_BYTES);
+    int64_t data = row != NULL ? sqlite3_column_int64(row, DATA) : 0;
+    int64_t pack = row != NULL && sqlite3_column_count(row) > PACK ? sqlite3_column_int64(row, PACK) : 0;
 
-    if (bytes != NULL && (size_t)sqlite3_column_bytes(row, 0) == n) {
-        memcpy(s->block, bytes, n);
-    } else {
+    if (pack != 0) {
+        sqlite3_reset(row);
+        return packs_read(s, pack, data, n);
+    }
+    if (!sync_store_copy_chunk(s, sql_query(&s->store, "SELECT bytes FROM chunk_data WHERE id = ?", "i", data), n)) {
         err_set(sync_error(s), DUST_CORRUPT, "%s lacks a part of a file. Drop it, and the files are stored again",
             sqlite3_db_filename(s->store.db, "main"));
     }
@@ -213,15 +273,42 @@ bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n)
 
 /* ---- writing ---- */
 
+/* A small change stays in the index, where it takes no commit of its own, and leaves the open pack out of the next snapshot. */
+static bool belongs_in_index(const struct sync *s, size_t n)
+{
+    int64_t unit = packs_smallest_bytes();
+
+    return s->packs.recent_bytes + (int64_t)n <= unit / 8 && s->packs.unpacked_bytes + (int64_t)n <= unit / 2;
+}
+
+static void put_in_index(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n)
+{
+    sql_begin_write(&s->store);
+    sql_run(&s->store, "INSERT INTO chunk_data(bytes) VALUES(?)", "b", bytes, n);
+    sql_run(&s->store, "INSERT INTO chunk(hash, refs, size, data) VALUES(?, 0, ?, last_insert_rowid())", "bi", hash,
+        (size_t)HASH_BYTES, (int64_t)n);
+    s->packs.unpacked_bytes += (int64_t)n;
+}
+
+static void put_in_pack(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n)
+{
+    int64_t row = packs_append(s, bytes, n);
+
+    sql_run(&s->store, "INSERT INTO chunk VALUES(?, 0, ?, ?, ?)", "biii", hash, (size_t)HASH_BYTES, (int64_t)n, row,
+        s->packs.writer.id);
+}
+
 void sync_store_put_chunk(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n)
 {
     if (sql_run(&s->store, "SELECT 1 FROM chunk WHERE hash = ?", "b", hash, (size_t)HASH_BYTES)) {
         return;
     }
-    sql_begin_write(&s->store);
-    sql_run(&s->store, "INSERT INTO chunk_data(bytes) VALUES(?)", "b", bytes, n);
-    sql_run(&s->store, "INSERT INTO chunk VALUES(?, 0, ?, last_insert_rowid())", "bi", hash, (size_t)HASH_BYTES,
-        (int64_t)n);
+    if (!belongs_in_index(s, n) && packs_prepare(s)) {
+        put_in_pack(s, hash, bytes, n);
+    } else {
+        put_in_index(s, hash, bytes, n);
+    }
+    s->packs.recent_bytes += (int64_t)n;
     s->uncommitted_bytes += n;
     if (s->uncommitted_bytes >= TRANSACTION_BYTES) {
         s->uncommitted_bytes = 0;
@@ -282,12 +369,30 @@ bool sync_store_commit_version(struct sync *s)
     sql_run(&s->store, "UPDATE state SET seq = ?, entries = ?, files = ?, bytes = ?", "iiii", now->seq, now->n_entries,
         now->n_files, now->bytes);
     s->uncommitted_bytes = 0;
+    s->packs.recent_bytes = 0;
     return sql_end(&s->store);
 }
 
 #define BATCH 64 /* the limit of both */
 #define SOME_GARBAGE "FROM chunk WHERE refs = 0 AND size <= ? ORDER BY size, hash LIMIT 64"
 #define SOME_TOMBSTONES "FROM entry INDEXED BY tombstone WHERE mode = 0 AND seq <= ? LIMIT 64"
+
+/* The bytes in a pack stay until that is dropped. */
+static void release_bytes(struct sync *s, int64_t largest)
+{
+    if (s->stored.format < PACKS_FORMAT) {
+        sql_run(&s->store, "DELETE FROM chunk_data WHERE id IN (SELECT data " SOME_GARBAGE ")", "i", largest);
+        return;
+    }
+    sql_run(&s->store,
+        "DELETE FROM chunk_data WHERE id IN (SELECT data FROM (SELECT data, pack " SOME_GARBAGE ") WHERE pack = 0)",
+        "i", largest);
+    sql_run(&s->store,
+        "WITH dead AS (SELECT pack AS pack_id, size " SOME_GARBAGE ") "
+        "UPDATE pack SET live_bytes = live_bytes - (SELECT sum(size) FROM dead WHERE pack_id = id) "
+        "WHERE id IN (SELECT pack_id FROM dead)",
+        "i", largest);
+}
 
 bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
 {
@@ -298,7 +403,7 @@ bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
 
     if (has_chunks) {
         sql_begin_write(&s->store);
-        sql_run(&s->store, "DELETE FROM chunk_data WHERE id IN (SELECT data " SOME_GARBAGE ")", "i", largest);
+        release_bytes(s, largest);
         sql_run(&s->store, "DELETE FROM chunk WHERE hash IN (SELECT hash " SOME_GARBAGE ")", "i", largest);
         has_more = sqlite3_changes(s->store.db) == BATCH;
     }

@@ -1,4 +1,4 @@
-/* store - the replicated database that holds the files of one lock.
+/* store - the replicated database that holds the files of one lock. Most of their bytes are in its packs (packs.h).
  *
  * Invariants
  *   - Only the holder of the lock changes entries and chunks, and its token fences that.
@@ -14,12 +14,20 @@
  * the name of a dropped one, and returns whether it was one. */
 bool sync_store_discard_leftover(const char *path);
 
+/* Gives a plain file of a store the name of a dropped one. `to` gets that name, and may be NULL. */
+bool sync_store_set_part_aside(const char *path, char to[PATH_MAX]);
+
 /* Opens one of the member's databases. `out` is to be closed after a failure too. */
 bool sync_open_in_member(
     const struct sync_settings *settings, const char *path, int flags, struct sql *out, struct err *e);
 
+/* Opens the index or a pack, without a token. `out` is to be closed after a failure too. */
+bool sync_store_open_part(struct sync *s, const char *path, int flags, struct sql *out, struct err *e);
+void sync_store_fence_part(struct sql *part, uint64_t token);
+
 /* It is created if --files is given. */
 bool sync_store_open(struct sync *s);
+void sync_store_close(struct sync *s);
 
 /* Creates those that are missing. */
 void sync_store_create_tables(struct sync *s);
@@ -35,6 +43,9 @@ struct file_entry sync_store_get(struct sync *s, const char *key);
 
 /* Reads a chunk into s->block. */
 bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n);
+
+/* Copies the blob in a row into s->block, if it has this size, and resets the statement. `row` may be NULL. */
+bool sync_store_copy_chunk(struct sync *s, sqlite3_stmt *row, size_t n);
 
 /* ---- for the holder ---- */
 

@@ -12,6 +12,7 @@
 #include "tools/sync/follow.h"
 #include "tools/sync/holder.h"
 #include "tools/sync/manifest.h"
+#include "tools/sync/packs.h"
 #include "tools/sync/reporting.h"
 #include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
@@ -78,7 +79,7 @@ static void tend(struct sync *s)
 static void close_all(struct worker *w)
 {
     manifest_close(&w->sync);
-    sql_close(&w->sync.store);
+    sync_store_close(&w->sync);
     w->sync.error.code = DUST_OK;
     w->agreement.epoch = w->compared_epoch = 0;
 }
@@ -187,6 +188,7 @@ static void follow_once(struct worker *w)
             follow_directories(w);
         }
         sql_end(&s->store);
+        packs_close_readers(s);
         if (w->checks_databases) {
             databases_unblock(s);
             database_status_apply(s);

@@ -124,7 +124,7 @@ static bool read_row(sqlite3_stmt *stmt, struct source_database *out)
 
 int source_list_load(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e)
 {
-    static const char sql[] = "SELECT id, name, idx, head, state IN ('blocked', 'failed') FROM temp.dust_databases "
+    static const char sql[] = "SELECT id, name, idx, head, state IN ('blocked', 'failed') FROM temp.dust_all_databases "
                               "WHERE id != 0 ORDER BY id";
     sqlite3_stmt *stmt = NULL;
     int rc, rv;
@@ -148,7 +148,8 @@ static void look_up_name(sqlite3 *member, uint64_t id, char name[DATABASE_NAME_M
 {
     sqlite3_stmt *stmt = NULL;
 
-    if (sqlite3_prepare_v2(member, "SELECT name FROM temp.dust_databases WHERE id = ?", -1, &stmt, NULL) == SQLITE_OK &&
+    if (sqlite3_prepare_v2(member, "SELECT name FROM temp.dust_all_databases WHERE id = ?", -1, &stmt, NULL) ==
+            SQLITE_OK &&
         sqlite3_bind_int64(stmt, 1, (sqlite3_int64)id) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW &&
         sqlite3_column_text(stmt, 0) != NULL) {
         snprintf(name, DATABASE_NAME_MAX + 1, "%s", (const char *)sqlite3_column_text(stmt, 0));
@@ -194,10 +195,10 @@ int source_open_listed(const struct archiver_options *o, sqlite3 *member, const 
 bool source_is_dropped(sqlite3 *member, uint64_t id)
 {
     sqlite3_stmt *stmt = NULL;
-    bool yes =
-        id != 0 &&
-        sqlite3_prepare_v2(member, "SELECT 1 FROM temp.dust_databases WHERE id = ?", -1, &stmt, NULL) == SQLITE_OK &&
-        sqlite3_bind_int64(stmt, 1, (sqlite3_int64)id) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_DONE;
+    bool yes = id != 0 &&
+               sqlite3_prepare_v2(member, "SELECT 1 FROM temp.dust_all_databases WHERE id = ?", -1, &stmt, NULL) ==
+                   SQLITE_OK &&
+               sqlite3_bind_int64(stmt, 1, (sqlite3_int64)id) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_DONE;
 
     sqlite3_finalize(stmt);
     return yes;
