@@ -22,11 +22,11 @@ struct task {
     /* task_open */
     struct database *db;
     struct database_content content;
-    bool is_own;        /* this member has written that version: its label or its page checksums say so */
+    bool is_own;           /* this member has written that version: its label or its page checksums say so */
     bool awaits_hand_over; /* the file in a stand-in's way may be a copy that `dust run --files` is about to delete */
-    struct vid written; /* the version of the page checksums, if the file has another; otherwise all zeros */
-    struct vid stopped; /* its version at the member's last stop, or all zeros */
-    struct vid trusted; /* given: a version that the file may have nevertheless */
+    struct vid written;    /* the version of the page checksums, if the file has another; otherwise all zeros */
+    struct vid stopped;    /* its version at the member's last stop, or all zeros */
+    struct vid trusted;    /* given: a version that the file may have nevertheless */
 
     /* task_close */
     struct replica *replica; /* NULL: the database is asleep */

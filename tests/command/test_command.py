@@ -14,8 +14,8 @@ from cluster import LIB, SLOW, address, child_env, plain, wait_until
 from deadline import within
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
-NAMES = ["serve", "run", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes", "sql",
-         "bench", "remove", "promote", "demote", "transfer", "drop", "rename", "leave",
+NAMES = ["serve", "run", "exec", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes",
+         "sql", "bench", "remove", "promote", "demote", "transfer", "drop", "rename", "leave",
          "key", "backup", "archive", "history", "diff",
          "undo", "verify", "restore", "recover", "refetch", "adopt", "files"]
 MAN_PAGE = os.path.join(os.path.dirname(LIB), "tools/dust/dust.1")

@@ -1,4 +1,4 @@
-"""The hand-over of a path from the files to the databases (tools/sync/databases.h), and the move of a cluster to --data."""
+"""The hand-over of a path from the files to the databases (tools/sync/databases.h), and a cluster's move to --data."""
 import itertools
 import os
 import shutil
@@ -47,7 +47,7 @@ def await_handed_over(site, holder, name):
 
 @pytest.mark.skipif(is_static(), reason="it preloads a library into the command")
 def test_a_kill_at_each_step_loses_nothing_and_blocks_no_member(box):
-    """At the full scale each step is tried with each kind of file. Otherwise, every few steps are, with the kinds in turn."""
+    """At the full scale each step is tried with each kind of file. Otherwise every few are, with the kinds in turn."""
     killer, templates = box.path("step_killer.so"), Path(box.path("templates"))
     subprocess.run(["cc", "-shared", "-fPIC", Path(__file__).with_name("step_killer.c"), "-o", killer], check=True)
     env = {"LD_PRELOAD": f"{os.environ.get('DUST_PRELOAD', '')} {killer}".strip()}
@@ -131,7 +131,7 @@ def test_a_database_keeps_its_owner_its_mode_and_its_time(box):
 
 
 def restart_in_turn(site, holder, *flags):
-    """The standbys first. The holder commits before each restart, and no second copy starts. Returns the next holder."""
+    """The standbys first. The holder commits before each restart, and no second copy starts. Returns the holder."""
     for machine in [*site.besides(holder), holder]:
         holder.query("missed", "INSERT INTO t VALUES(1)")
         assert [m.starts() - m.starts_seen for m in site] == [0] * len(site)

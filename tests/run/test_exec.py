@@ -47,7 +47,8 @@ def test_it_runs_only_where_the_program_does_and_a_worker_follows_the_lock(box):
         holder = site.start()
         standby = site.besides(holder)[0]
         refused = standby.exec("touch", "ran")
-        assert refused.returncode == 3 and "runs the program" in refused.stderr and not (standby.folder / "ran").exists()
+        assert refused.returncode == 3 and "runs the program" in refused.stderr
+        assert not (standby.folder / "ran").exists()
 
         def start(machine, *flags):
             process = machine.spawn(machine.dust, "exec", *flags, "data", "--", "sh", "-c", WORKER)

@@ -21,6 +21,8 @@ enum log_level { LOG_LEVEL_INFO, LOG_LEVEL_WARNING, LOG_LEVEL_ERROR };
 #define OTHER_DATABASE                                                                                                 \
     "%s is not replicated as a database, because --db does not match it. A failover loses it, or its last commits "    \
     "if --files copies it"
+#define OUTSIDE_DATA                                                                                                   \
+    "%s is not replicated, because it is outside the directory of --data, or excluded. A failover loses it"
 
 /* For vfs/util/refusals.h, in the log and in the doctor's findings. */
 #define CONFLICTS_PROBLEM "Transactions on %s often get \"database is locked\", because they read before they write"

@@ -14,6 +14,7 @@
 
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 
 #define FILE_NAME DATA_SUFFIX "/" DATA_LOCAL_FILES
 #define DEPTH_MIN 3U /* of a directory that is not below the database's */
@@ -398,4 +399,9 @@ void local_files_reset_if_full(const char *member)
         (void)!ftruncate(fd, 0);
     }
     close(fd);
+}
+
+bool local_files_has_data_flag(const char *first)
+{
+    return access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0;
 }

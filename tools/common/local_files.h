@@ -50,4 +50,7 @@ bool local_files_is_in_use_for_data(const char *member, const char *covered, con
 
 void local_files_reset_if_full(const char *member);
 
+/* Was this member last started by `dust run --data`? */
+bool local_files_has_data_flag(const char *first);
+
 #endif

@@ -56,21 +56,27 @@ static void check_local_directories(struct exam *x, const struct local_directory
 }
 
 /* `names` is NULL if there are none, and is freed. */
-static void add_local_databases(struct exam *x, enum finding_level level, char *names, bool has_data)
+static void add_local_databases(struct exam *x, const struct local_member *m, enum finding_level level, char *names)
 {
+    static const char data_remedy[] =
+        "A failover loses them. If the program needs them, keep them below the directory of --data, or add them with "
+        "--db. To keep one on this machine, name it in --files-exclude. To see what is replicated:";
+    static const char pattern_remedy[] =
+        "A failover loses them, or their last commits if --files copies them. " USE_DATA
+        ". Or change --db (DUST_DB) to match them. In a container, mount the volume there. To keep a cache on "
+        "this machine, name it in --files-exclude, or put it in a directory `cache` outside --files. To see "
+        "what is replicated:";
+    bool has_flag = local_files_has_data_flag(m->first);
+
     if (names == NULL) {
         return;
     }
     findings_add(x->out,
         (struct finding){level, CHECK_LOCAL_DATABASES, 0,
-            say("%s program %s SQLite databases that --db does not match: %z",
-                has_data ? "The" : "The cluster has no data, but the", level == FINDING_ADVICE ? "uses" : "writes",
-                names),
-            say("A failover loses them, or their last commits if --files copies them. " USE_DATA
-                ". Or change --db (DUST_DB) to match them. In a container, mount the volume there. To keep a cache on "
-                "this machine, name it in --files-exclude, or put it in a directory `cache` outside --files. To see "
-                "what is replicated:"),
-            say("dust databases %s", x->db)});
+            say("%s program %s SQLite databases %s: %z", m->has_data ? "The" : "The cluster has no data, but the",
+                level == FINDING_ADVICE ? "uses" : "writes",
+                has_flag ? "outside the directory of --data" : "that --db does not match", names),
+            say("%s", has_flag ? data_remedy : pattern_remedy), say("dust databases %s", x->db)});
 }
 
 static void check_local_databases(
@@ -87,8 +93,8 @@ static void check_local_databases(
             *names = say("%z%s%s", *names, *names != NULL ? ", " : "", path);
         }
     }
-    add_local_databases(x, FINDING_WARNING, at_risk, m->has_data);
-    add_local_databases(x, FINDING_ADVICE, others, m->has_data);
+    add_local_databases(x, m, FINDING_WARNING, at_risk);
+    add_local_databases(x, m, FINDING_ADVICE, others);
 }
 
 static void add_plain_file(void *out, struct plain_file file)

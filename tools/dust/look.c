@@ -15,12 +15,12 @@
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
+#include "tools/dust/only_database.h"
 #include "tools/dust/output.h"
 #include "tools/dust/query.h"
 #include "tools/dust/sql_intent.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
-#include "tools/run/data_directory.h"
 
 #define FOLLOW_WAIT_MS 200
 #define FOLLOW_EACH_MS 100 /* each look reads all of the log */
@@ -210,7 +210,7 @@ int run_sql(struct request *r)
     const char *path = r->args[at];
     char only[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = data_directory_choose_database(r, sql_intent_of(sql) == SQL_READS, &path, only);
+    int rv = only_database_choose(r, sql_intent_of(sql) == SQL_READS, &path, only);
 
     if (rv == EXIT_OK) {
         rv = open_for_sql(r, path, sql, &db);
@@ -240,7 +240,8 @@ int run_sql(struct request *r)
         sqlite3_finalize(stmt);
     }
     if (rv == EXIT_OK && sqlite3_get_autocommit(db) == 0) {
-        rv = complain(EXIT_FAILED, "the transaction was not committed and has been rolled back. End the SQL with COMMIT");
+        rv = complain(
+            EXIT_FAILED, "the transaction was not committed and has been rolled back. End the SQL with COMMIT");
     }
     sqlite3_close(db);
     return rv;

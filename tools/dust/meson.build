@@ -11,6 +11,7 @@ dust_command_sources = files_sources + run_sources + sync_sources + view_sources
   'progress.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c', 'rename.c', 'restore_if_empty.c', 'restored.c', 'schema.c',
   'serve.c', 'shared_folders.c', 'sql_intent.c', 'stop.c', 'table_history.c', 'temporary.c', 'undo.c', 'undo_choice.c',
   'undo_marks.c', 'versions.c', 'backup_point.c', 'saved_files.c', 'before_leave.c', 'recover_in_place.c', 'command_line.c', 'own_start.c', 'member_id.c',
+  'only_database.c',
   'archive_source.c', 'database_path.c', 'known_archives.c', 'pasted.c', 'restore_variables.c',
 )
 # The static command has tools/static/ instead of these.

@@ -47,12 +47,12 @@
 
 struct search {
     char first[REAL_PATH_SIZE];
-    char root[REAL_PATH_SIZE]; /* with a slash at its end */
-    const char *patterns;      /* or NULL */
+    char root[REAL_PATH_SIZE];  /* with a slash at its end */
+    const char *patterns;       /* or NULL */
     char store[REAL_PATH_SIZE]; /* a saved one, with --data; otherwise empty */
-    bool takes_all;            /* the directory is served */
-    struct restored found;     /* its cluster is the origin of a part, if there is one */
-    bool has_other_databases;  /* without an origin */
+    bool takes_all;             /* the directory is served */
+    struct restored found;      /* its cluster is the origin of a part, if there is one */
+    bool has_other_databases;   /* without an origin */
     bool is_out_of_memory;
 };
 
@@ -270,7 +270,7 @@ static int remove_if_useless(const struct search *s, bool was_listed, struct err
 static int prepare(struct search *s, bool only_joins, void (*log)(const char *line), struct err *e)
 {
     bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
-    char line[NAME_SIZE + 160], dir[PATH_SIZE];
+    char line[NAME_SIZE + 240], dir[PATH_SIZE];
     uint8_t origin[ORIGIN_SIZE];
     int rv;
 
@@ -304,7 +304,7 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     }
     snprintf(line, sizeof line,
         "%s has recovered or restored databases, so a new cluster begins with them. To join a cluster instead, move "
-        "them away",
+        "them away. Until other members have joined and vote, a commit is only on this machine",
         s->root);
     log(line);
     return restored_list_found(&s->found, s->first, s->first + strlen(s->root), e);

@@ -13,6 +13,7 @@
 #include "tools/common/lock_claim.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/files/names.h"
@@ -28,10 +29,6 @@
 #define LEADER_LOOK_MS 100
 #define QUIET_MS 3000U /* a shorter wait is not logged */
 #define NAMED_DATABASES_MAX "5"
-
-#define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
-#define PROGRAMS_DATABASES                                                                                             \
-    "FROM temp.dust_databases WHERE NOT " IS_STORE " AND ('/' || name) NOT GLOB '*/" DIRECTORY_MEMBER "'"
 
 static char directory[PATH_MAX];
 static char lock[LOCK_NAME_SIZE] = DEFAULT_LOCK; /* the request points here, unless it has --lock */
@@ -209,36 +206,6 @@ int data_directory_choose_lock(const struct request *r, const char *member)
 }
 
 /* ---- what was found ---- */
-
-int data_directory_choose_database(
-    const struct request *r, bool only_reads, const char **path, char room[REAL_PATH_SIZE])
-{
-    char first[REAL_PATH_SIZE], *only;
-    sqlite3 *db;
-    int rv;
-
-    if (!names_directory(*path) || !data_record_exists(first_database_named(*path, first))) {
-        return EXIT_OK;
-    }
-    if (only_reads) {
-        connect_only_to_read();
-    }
-    rv = open_running(r, first, &db);
-    if (rv != EXIT_OK) {
-        return rv;
-    }
-    only = one_text(db, "SELECT CASE count(*) WHEN 1 THEN min(path) END " PROGRAMS_DATABASES, NULL);
-    if (only != NULL) {
-        snprintf(room, REAL_PATH_SIZE, "%s", only);
-        *path = room;
-    } else if (!only_reads && is_directory_member(first)) {
-        rv = complain(EXIT_USAGE,
-            "%s does not have exactly one database. Name one of those that `dust databases %s` lists", *path, *path);
-    }
-    sqlite3_free(only);
-    sqlite3_close(db);
-    return rv;
-}
 
 /* Returns the text by sqlite3_malloc, or NULL. */
 static char *ask_store(const struct sync_settings *files, const char *sql)

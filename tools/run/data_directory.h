@@ -17,11 +17,6 @@ int data_directory_choose_member(const struct request *r, char member[REAL_PATH_
  * beside one with other flags. Call it once the member is open. It may wait for a leader. */
 int data_directory_choose_lock(const struct request *r, const char *member);
 
-/* For `dust sql` on such a directory: points *path to the program's only database, which is copied to `room`. With several, SQL
- * that only reads is left to the member's first database, which has dust's own tables. Any other path stays as it is. */
-int data_directory_choose_database(
-    const struct request *r, bool only_reads, const char **path, char room[REAL_PATH_SIZE]);
-
 /* Logs which databases and how many files the directory has. */
 void data_directory_describe(const struct request *r, const struct sync_settings *files);
 

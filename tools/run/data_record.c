@@ -61,11 +61,6 @@ void data_record_save(const struct launch_plan *plan, const char *first)
     }
 }
 
-bool data_record_exists(const char *first)
-{
-    return access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0;
-}
-
 /* Returns whether the file has every field. */
 static bool read_fields(const char *first, struct stat *owner)
 {

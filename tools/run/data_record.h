@@ -10,8 +10,6 @@
 /* A failure only keeps `dust exec` from running, and is logged. */
 void data_record_save(const struct launch_plan *plan, const char *first);
 
-bool data_record_exists(const char *first);
-
 /* Reads the record, and gives the request the flags that are in it. *owner gets the file's status. False: there is none. */
 bool data_record_load(const char *first, struct request *r, struct stat *owner);
 

@@ -28,6 +28,7 @@
 #include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 
@@ -287,7 +288,7 @@ void monitor_name_other_databases(void)
             char path[MONITOR_NAME_SIZE];
 
             snprintf(path, sizeof path, "%.*s", MONITOR_NAME_SIZE - 1, shared->to_name[i].path);
-            log_notice(OTHER_DATABASE, path);
+            log_notice(data_scope_is_set() ? OUTSIDE_DATA : OTHER_DATABASE, path);
         }
     }
 }

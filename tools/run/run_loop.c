@@ -55,9 +55,9 @@ struct loop {
     struct program_advice advice;
     char last_ending[PROGRAM_TEXT_SIZE];
     uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
-    uint64_t ran_ms;         /* the length of the last run */
-    bool has_left;           /* the member has left its cluster, so a server is not to run here any more */
-    bool has_described;      /* the log has said what --data has found */
+    uint64_t ran_ms;    /* the length of the last run */
+    bool has_left;      /* the member has left its cluster, so a server is not to run here any more */
+    bool has_described; /* the log has said what --data has found */
 };
 
 /* ---- the member ---- */

@@ -159,7 +159,8 @@ static struct library *library_for(void *caller)
 /* PHP-FPM, for one, empties the environment of its workers, and libdust reads it. */
 static void restore_variables(void)
 {
-    static const char *const names[] = {FENCING_VARIABLE, DATA_SCOPE_VARIABLE, RUN_VARIABLE, LOCAL_FILES_VARIABLE, "DUST_DB", "DUST_MEMBER"};
+    static const char *const names[] = {
+        FENCING_VARIABLE, DATA_SCOPE_VARIABLE, RUN_VARIABLE, LOCAL_FILES_VARIABLE, "DUST_DB", "DUST_MEMBER"};
 
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (getenv(names[i]) == NULL && program_variable(names[i]) != NULL) {

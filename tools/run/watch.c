@@ -36,6 +36,7 @@
 #include "tools/run/monitor.h"
 #include "tools/run/writes.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
@@ -135,7 +136,8 @@ static void name_once(const char *path)
         }
     }
     if (shared != NULL && has_stderr()) {
-        dprintf(STDERR_FILENO, "dust: " OTHER_DATABASE "\n", printable(path, shown));
+        dprintf(STDERR_FILENO, data_scope_is_set() ? "dust: " OUTSIDE_DATA "\n" : "dust: " OTHER_DATABASE "\n",
+            printable(path, shown));
     } else if (shared != NULL) {
         snprintf(shared->to_name[i].path, MONITOR_NAME_SIZE, "%.*s", MONITOR_NAME_SIZE - 1, path);
         atomic_store(&shared->to_name[i].is_waiting, true);

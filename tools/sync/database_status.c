@@ -84,8 +84,8 @@ static void store_time(struct sync *s, const char *path, const char *head)
         return;
     }
     head_facts_adjust(AT_FDCWD, path, &st);
-    if (is_old(&st) && sql_run(&s->store, "SELECT (head, mtime) IS NOT (?, ?) FROM database_status WHERE path = ?", "tik",
-                           head, nanoseconds_of(st.st_mtim), key)) {
+    if (is_old(&st) && sql_run(&s->store, "SELECT (head, mtime) IS NOT (?, ?) FROM database_status WHERE path = ?",
+                           "tik", head, nanoseconds_of(st.st_mtim), key)) {
         sql_begin_write(&s->store);
         sql_run(&s->store, "UPDATE database_status SET head = ?, mtime = ? WHERE path = ?", "tik", head,
             nanoseconds_of(st.st_mtim), key);
@@ -144,8 +144,8 @@ static void apply(struct sync *s, struct location *at, const struct file_entry *
 static void apply_to(struct sync *s, const char *key, const char *head)
 {
     sqlite3_stmt *row = sql_query(&s->store,
-        "SELECT mode, uid, gid, CASE head WHEN ? THEN mtime END, 0, NULL FROM database_status WHERE path = ?", "tk", head,
-        key);
+        "SELECT mode, uid, gid, CASE head WHEN ? THEN mtime END, 0, NULL FROM database_status WHERE path = ?", "tk",
+        head, key);
     struct file_entry wanted = file_entry_from_row(s, row);
     struct location at;
 

@@ -207,7 +207,7 @@ static int64_t open_beside_real_file(struct view_table *list, const struct calle
     }
     if (!is_wanted(list, path)) {
         if ((flags & (O_NOFOLLOW | O_CREAT)) == (O_NOFOLLOW | O_CREAT) && view_table_is_new_warning(list, path)) {
-            log_notice(OTHER_DATABASE, path);
+            log_notice(data_scope_is_set() ? OUTSIDE_DATA : OTHER_DATABASE, path);
         }
         return ANSWER_PASS;
     }

@@ -75,7 +75,8 @@ def test_the_systems_sqlite_gets_the_extension_and_a_second_one_the_view(site):
             result.append(second.sqlite3_open(name.encode(), ctypes.byref(db)))
             result.append(second.sqlite3_exec(db, sql.encode(), None, None, None))
             second.sqlite3_close(db)""", [["data/second", "CREATE TABLE t(x); INSERT INTO t VALUES(5)"],
-                                          ["data/app.db", "INSERT INTO t VALUES(6)"], ["data/app.db", "SELECT dust_id()"]])
+                                          ["data/app.db", "INSERT INTO t VALUES(6)"],
+                                          ["data/app.db", "SELECT dust_id()"]])
     assert codes == [0, 0, 0, 0, 0, sqlite3.SQLITE_ERROR]
     assert tool.sql(str(m.data / "second"), "SELECT x FROM t") == [[5]]
     assert m.run.sql("SELECT x FROM t") == [(6,)]
@@ -199,3 +200,12 @@ def test_http_creates_a_database_of_any_name(site):
         assert client.getresponse().status == 201
     m.query("tenants/acme%3F?mode=rw", "CREATE TABLE t(x)")
     assert sorted(m.databases()) == ["app.db", "tenants/acme?"]
+
+
+@WAYS
+def test_a_database_outside_the_directory_is_named_without_the_old_flags(site, way):
+    m = site.start(*way)
+    m.query("../settings", "CREATE TABLE t(x)")
+    m.says("settings is not replicated, because it is outside the directory of --data")
+    wait_until("the doctor names it", lambda: "databases outside the directory of --data" in m.attempt(
+        m.dust, "doctor", "data").stdout)
