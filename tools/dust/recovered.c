@@ -280,7 +280,7 @@ static int remove_if_useless(const struct search *s, bool was_listed, struct err
 static int prepare(struct search *s, bool only_joins, void (*log)(const char *line), struct err *e)
 {
     bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
-    char line[NAME_SIZE + 160], dir[PATH_SIZE];
+    char line[NAME_SIZE + 240], dir[PATH_SIZE];
     uint8_t origin[ORIGIN_SIZE];
     int rv;
 
@@ -314,7 +314,7 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     }
     snprintf(line, sizeof line,
         "%s has recovered or restored databases, so a new cluster begins with them. To join a cluster instead, move "
-        "them away",
+        "them away. Until other members have joined and vote, a commit is only on this machine",
         s->root);
     log(line);
     return restored_list_found(&s->found, s->first, s->first + strlen(s->root), e);
