@@ -52,6 +52,10 @@ LEFT_OUT = {
         "run/test_absent.py::test_a_process_that_keeps_its_hold_fails_the_open",
         "run/test_shared_folder.py::test_otherwise_it_is_refused_the_first_database_there",
     ],
+    "It finds a transaction by its SQL, which a view does not record.": [
+        "run/test_sync_one_file.py::test_the_point_before_a_transaction_has_the_files_that_it_deleted",
+        "run/test_sync_one_file.py::test_the_point_before_a_transaction_keeps_other_transactions_and_the_first_files",
+    ],
     "It kills the process that watches a written file. With a view, that is a thread of `dust run`.": [
         "run/test_file_order.py::test_the_watcher_dies",
     ],

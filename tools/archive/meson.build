@@ -30,7 +30,7 @@ archive_sources = files(
   'upload/shipper.c', 'upload/snapshotter.c', 'upload/maintenance.c',
   'restore/copies.c', 'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/name_history.c',
   'restore/recorded.c', 'restore/replay.c', 'restore/restore.c', 'restore/summary.c', 'restore/transaction.c',
-  'restore/verify.c',
+  'restore/awaited.c', 'restore/verify.c',
 )
 if archive_found
   dustarchive = static_library('dustarchive', archive_sources,

@@ -13,6 +13,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_readers.h"
 #include "tools/dust/archive_settings.h"
+#include "tools/dust/one_file.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/saved_files.h"
@@ -114,6 +115,9 @@ static int place(const struct request *r, const struct restore_request *request,
     if (rv == DUST_OK && !is_one) {
         out->is_directory = true;
         out->databases = restored->n - (strcmp(restored->files[0].name, DIRECTORY_MEMBER) == 0);
+        for (size_t i = 0; i < restored->n; i++) {
+            out->databases -= is_file_pack(restored->files[i].name);
+        }
         snprintf(out->first, sizeof out->first, "%s/%s", path, restored->files[0].name);
     }
     return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
@@ -152,7 +156,7 @@ static int export_stores(const struct restored *restored, const char *dir)
     int rv = EXIT_OK;
 
     for (size_t i = 0; rv == EXIT_OK && i < restored->n; i++) {
-        if (is_file_store(restored->files[i].name)) {
+        if (is_file_index(restored->files[i].name)) {
             snprintf(store, sizeof store, "%s/%s", top, restored->files[i].name);
             rv = export_files(store, top, restored_is_database);
         }
@@ -269,6 +273,15 @@ int run_history(struct request *r)
         request.since_us = settings->since_value;
     } else if (settings->since != NULL) {
         request.after_index = &settings->since_value;
+    }
+    if (settings->file != NULL) {
+        bool is_database = false;
+
+        rv = one_file_history(r, &request, &is_database);
+        if (!is_database) {
+            return rv;
+        }
+        request.end.databases = &settings->databases;
     }
     if (settings->tables.n != 0) {
         return table_history_run(r, &request);

@@ -19,6 +19,7 @@ struct archive_settings {
     enum wanted since_kind; /* WANTED_INDEX or WANTED_TIME */
     uint64_t since_value;
 
+    const char *file;
     struct selection databases, tables, texts;
     bool prints_rows, prints_json, prints_sql, applies, all_requests;
 };

@@ -152,6 +152,15 @@ static void name_databases(const char *argument, const char *member, struct sele
     *databases = named;
 }
 
+/* The archive names a file like a database, relative to the member's root. */
+static const char *name_file(const char *text)
+{
+    static char name[REAL_PATH_SIZE];
+    char first[REAL_PATH_SIZE];
+
+    return database_path_is_certain(text, first, name) ? name : text;
+}
+
 /* The first database and the directory stand for the whole member, and an added database for itself. */
 static void select_if_added(const char *path, const char *first, struct selection *databases)
 {
@@ -199,12 +208,17 @@ int archive_source_choose(struct request *r)
         return rv;
     }
     name_databases(argument, names_member ? first : NULL, &s->databases);
+    if (s->file != NULL) {
+        s->file = name_file(s->file);
+    }
     if (!names_member) {
         return EXIT_OK;
     }
     rv = find_archive(r, first, s);
     if (rv == EXIT_OK && r->command->id != COMMAND_UNDO) {
-        select_if_added(argument, first, &s->databases);
+        if (s->file == NULL) {
+            select_if_added(argument, first, &s->databases);
+        }
         r->args[0] = (char *)r->urls[0];
     }
     return rv;

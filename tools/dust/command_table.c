@@ -115,7 +115,8 @@ const struct command command_table[COMMANDS] = {
     {COMMAND_HISTORY, "history", "app.db|URL", 1, 1, NULL,
         "list the transactions in an archive",
         "Prints the index, time, member and SQL of each, oldest first, and any gaps.\n"
-        "With --table it lists those that changed the table, also if they have no SQL."},
+        "With --table it lists those that changed the table, also if they have no SQL.\n"
+        "With --file it lists the versions of a file or a directory."},
     {COMMAND_DIFF, "diff", "app.db|URL", 1, 1, NULL,
         "show the rows that a transaction in an archive has changed",
         "Without --index, --before or --at, it is the last transaction. With --since it\n"

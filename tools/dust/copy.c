@@ -16,6 +16,7 @@
 #include "tools/dust/flags.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
+#include "tools/dust/one_file.h"
 #include "tools/dust/recovered.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/subcommands.h"
@@ -182,6 +183,14 @@ int run_restore(struct request *r)
     bool is_into_directory = is_archive_url(from) && stat(path, &st) == 0 && S_ISDIR(st.st_mode);
     int rv = is_archive_url(from) ? EXIT_OK : check_file_to_restore(r, from);
 
+    if (rv == EXIT_OK && flags_given(r, "--file") != NULL) {
+        bool is_database = false;
+
+        rv = one_file_restore(r, &is_database);
+        if (!is_database) {
+            return rv;
+        }
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -52,6 +52,8 @@ static const struct flag own_flags[] = {
     {"--database", "NAME", "restore history", ARCHIVE(LIST, databases), .help = "only this one of several databases",
         .more = "Give its name or its path. Without it, [all of them](backup.md#several-databases) are "
                 "restored into a directory."},
+    {"--file", "PATH", "restore history", ARCHIVE(TEXT, file), .help = "only this file or directory, even if it was deleted",
+        .more = "Give its path below the data directory, or [on this machine](backup.md#one-file)."},
     {"--generation", "N", "restore history diff", ARCHIVE(NUMBER, generation), .min = 1, .max = 9999,
         .help = "use this generation of the archive only",
         .more = "Each cluster that is restored from the archive, or recovered from its cluster, is a new "

@@ -12,6 +12,7 @@ dust_command_sources = files_sources + run_sources + sync_sources + view_sources
   'serve.c', 'shared_folders.c', 'sql_intent.c', 'stop.c', 'table_history.c', 'temporary.c', 'undo.c', 'undo_choice.c',
   'undo_marks.c', 'versions.c', 'backup_point.c', 'saved_files.c', 'before_leave.c', 'recover_in_place.c', 'command_line.c', 'own_start.c', 'member_id.c',
   'archive_source.c', 'database_path.c', 'known_archives.c', 'pasted.c', 'restore_variables.c',
+  'one_file.c',
 )
 # The static command has tools/static/ instead of these.
 loading_sources = files('../common/libraries.c', '../run/preloading.c', '../view/seccomp_library.c')

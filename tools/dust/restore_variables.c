@@ -93,7 +93,7 @@ int restore_variables_choose(const struct request *r)
             "address of its own with --bind",
             text);
     }
-    if (asks_for_cluster || (!is_taken && takes_place_of_member(r, &bind))) {
+    if (asks_for_cluster || (!is_taken && flags_given(r, "--file") == NULL && takes_place_of_member(r, &bind))) {
         log_notice("%s begins a new cluster at %s, because DUST_BIND is set", r->args[1], text);
         return EXIT_OK;
     }

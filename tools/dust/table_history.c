@@ -15,6 +15,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/versions.h"
 #include "vfs/util/similar.h"
+#include "vfs/util/sync_names.h"
 
 /* What is kept about one database. */
 struct state {
@@ -259,6 +260,13 @@ static int note_names_in(struct search *s, const char *path, struct err *e)
     return rv;
 }
 
+static bool is_no_pack(void *unused, const char *name, bool is_dropped)
+{
+    (void)unused;
+    (void)is_dropped;
+    return !is_file_pack(name);
+}
+
 /* It may be in a database that nobody has written to meanwhile. */
 static int look_at_end(struct search *s, const struct versions *v, struct err *e)
 {
@@ -271,6 +279,7 @@ static int look_at_end(struct search *s, const struct versions *v, struct err *e
     snprintf(work, sizeof work, "%s/ends", v->dir);
     request.path = single;
     request.work = work;
+    request.accepts = is_no_pack;
     rv = v->module->restore(&request, &restored, e);
     archive_clear_progress();
     if (rv != DUST_OK || restored.n == 0) {
@@ -309,7 +318,7 @@ static int check_name(struct search *s, const struct versions *v)
 static int list(struct versions *v, const struct history_request *plain)
 {
     struct search s = {.n = v->settings->tables.n, .decoder = decoder_new(v->dir)};
-    const struct table_counter counter = {count, free_state, &s, v->dir};
+    const struct table_counter counter = {count, free_state, &s, v->dir, NULL};
     struct history_request request = *plain;
     struct err e;
     int rv;

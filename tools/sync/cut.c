@@ -8,6 +8,7 @@
 #include "tools/sync/overwrites.h"
 #include "tools/sync/skipped.h"
 #include "tools/sync/store.h"
+#include "vfs/file/sqltext.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -310,6 +311,12 @@ bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
         return sql_end(&s->store);
     }
     sync_store_begin_version(s);
+    if (!is_forced &&
+        sync_ok(s)) { /* for tools/archive/restore/awaited.h, which must not pass a holder's first version */
+        const char *mark = c->precedes_commit ? AWAITED_FILES_MARK : FILES_MARK;
+
+        sqlite3_file_control(s->store.db, "main", SQLTEXT_FCNTL_ADD, (void *)mark);
+    }
     for (; row != NULL; row = sql_next(&s->manifest, row)) {
         struct file_entry e = file_entry_from_row(s, sqlite3_column_int(row, ENTRY_N_COLUMNS) ? NULL : row);
 

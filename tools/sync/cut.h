@@ -25,6 +25,7 @@ struct cut {
     struct requests requests;
     bool is_awaited; /* by a commit or a flush. It may be set during the cut */
     uint64_t awaited_ms;
+    bool precedes_commit; /* one of those that wait is a commit */
     struct {
         uint64_t hash, until_ms;
     } busy[BUSY_PATHS_MAX];

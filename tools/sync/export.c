@@ -175,6 +175,58 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
     return rv;
 }
 
+static void write_below_key(struct sync *s, const char *key)
+{
+    const struct file_entry parent = {.mode = S_IFDIR | S_IRWXU, .uid = geteuid(), .gid = getegid()};
+    struct write_out w = {.keeps_local = true};
+    char above[KEY_SIZE];
+    sqlite3_stmt *row;
+
+    for (const char *slash = strchr(key, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        snprintf(above, sizeof above, "%.*s", (int)(slash - key), key);
+        write_out_entry(s, &w, above, &parent);
+    }
+    row = sql_query(&s->store,
+        "SELECT " ENTRY_COLUMNS ", path FROM entry WHERE path >= ?1 AND path < CAST(?1 || '0' AS BLOB) AND mode != 0 "
+        "AND (path = ?1 OR " BELOW_KEY ") ORDER BY path",
+        "k", key);
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        struct file_entry entry = file_entry_from_row(s, row);
+
+        write_out_entry(s, &w, sql_text(row, ENTRY_N_COLUMNS), &entry);
+        manifest_delete(s, sql_text(row, ENTRY_N_COLUMNS)); /* it is in memory, and would grow with each file */
+        file_entry_clear(&entry);
+    }
+    row = sql_query(&s->manifest, "SELECT reason FROM temp.skipped", "");
+    if (row != NULL) {
+        err_set(sync_error(s), DUST_IO, "%s. Choose another destination", sql_text(row, 0));
+    }
+}
+
+int export_key(const char *store, const char *name, const char *key, const char *top, struct err *e)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct sync *s = sodium_init() >= 0 ? calloc(1, sizeof *s) : NULL;
+
+    if (s == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    s->settings = &settings;
+    names_directory_of(store, settings.base);
+    if (open_and_reset(&s->store, store, &s->error) && manifest_open_temporary(s) && sync_store_read_state(s) &&
+        paths_open_directory(s, name, top) != NULL) {
+        write_below_key(s, key);
+        if (sync_ok(s) && syncfs(s->directories[0].fd) != 0) {
+            err_sys(&s->error, errno, "cannot flush %s", top);
+        }
+    }
+    *e = s->error;
+    manifest_close(s);
+    sql_close(&s->store);
+    free(s);
+    return e->code;
+}
+
 bool export_has_file(const char *store, const char *path)
 {
     struct sync_settings settings = {.lock = NULL};

@@ -21,6 +21,10 @@ int export_reset_store(const char *path, struct err *e);
  * whether a file that is there already is one of the saved databases. Returns an exit code. */
 int export_files(const char *store, const char *top, bool (*is_database)(const char *path));
 
+/* Writes only the entry with this key and what is below it. `top` is a new directory, and takes the place of the store's directory
+ * with this name. Returns dust's codes. */
+int export_key(const char *store, const char *name, const char *key, const char *top, struct err *e);
+
 /* Has the saved store a file at this path? If it cannot be read, the answer is yes. */
 bool export_has_file(const char *store, const char *path);
 

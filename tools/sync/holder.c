@@ -217,6 +217,7 @@ static void accept_waiters(struct sync *s, struct holder *h)
     if (!h->cut.is_awaited) {
         h->cut.awaited_ms = clock_ms();
     }
+    h->cut.precedes_commit = h->waiters.n != 0;
     h->cut.is_awaited =
         h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0 || requests_count(flushes, REQUEST_IN_CUT) != 0;
 }

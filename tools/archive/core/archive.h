@@ -27,6 +27,7 @@ struct archive {
     struct target *target;
     struct codec codec;
     struct buffer stored, unused;
+    unsigned workers_max; /* for a fetcher; 0: no limit of its own */
 };
 
 /* It does not contact the target. After a failure there is nothing to close. */

@@ -90,6 +90,7 @@ int fetcher_start(const struct archive *a, uint64_t count, name_fn name_of, cons
     f->name_of = name_of;
     f->ctx = ctx;
     f->n = workers < WORKERS_MAX ? workers : WORKERS_MAX;
+    f->n = a->workers_max != 0 && a->workers_max < f->n ? a->workers_max : f->n;
     f->n = count < f->n ? (unsigned)count : f->n;
     pthread_mutex_init(&f->mutex, NULL);
     while (f->started < f->n) {

@@ -75,6 +75,13 @@ struct restore_request {
     /* Unless NULL: only the database with this id is restored, to `path` or to `work`. DUST_VOID: it does not exist at
      * the point. */
     const uint64_t *database_id;
+
+    /* Unless NULL: only the databases that it accepts are restored. It is asked about each, last in its state at the point,
+     * and a name may be "" until then. DUST_VOID: it has accepted none, or there is a single one and no `path`. */
+    bool (*accepts)(void *user, const char *name, bool is_dropped);
+    void *user;
+
+    unsigned downloads; /* unless 0: at most so many objects are fetched at a time, which saves memory */
 };
 
 #define SQL_SHOWN_MAX 400
@@ -129,11 +136,13 @@ struct restored_file {
     char name[DATABASE_NAME_MAX + 1]; /* checked, as in database_name.h */
 };
 
-/* What a restore has left in its work directory. Zeros if it has written `path` instead. */
+/* What a restore has left in its work directory. It has no files if it has written `path` instead. */
 struct restored {
     struct vid cluster;
     struct restored_file *files; /* by ascending id, so the first database is first; from malloc */
     size_t n;
+    unsigned generation; /* these three are the point */
+    uint64_t index, time_us;
 };
 
 /* The versions of a database before and after one transaction. It is valid during the call that gets it. */
@@ -154,12 +163,23 @@ struct table_change {
     char other[SQL_SHOWN_MAX]; /* a change that is not one of rows, such as "drop table t", or "" */
 };
 
+/* A store of files (tools/sync/store.h) at one point, without its packs. */
+struct store_version {
+    const char *name, *file; /* the file is a plain database. It is missing while the store is empty */
+    unsigned generation;
+    uint64_t index, time_us;
+};
+
 /* The decoder of rows is a part of the command. */
 struct table_counter {
     int (*count)(void *user, const struct version_pair *pair, struct table_change *out, struct err *e);
     void (*free_state)(void *state);
     void *user;
     const char *dir; /* an empty directory for a copy of each database, which the caller removes */
+
+    /* In place of `count`: the history follows only the stores of files, and prints nothing. This gets a store before and after
+     * each of its transactions. */
+    int (*look)(void *user, const struct store_version *version, bool is_after, struct err *e);
 };
 
 struct history_request {
@@ -170,6 +190,9 @@ struct history_request {
     bool json;
     say_fn warn;
     const struct table_counter *table; /* unless NULL: only the transactions in which it finds a change */
+
+    /* Unless NULL, the log is read from one snapshot to the next, the newest part first, until this has become true. */
+    const bool *is_found;
 };
 
 struct archiver;

@@ -20,6 +20,7 @@
 
 #include "tools/archive/restore/readers.h"
 #include "tools/archive/util/new_file.h"
+#include "vfs/util/sync_names.h"
 
 /* The data of an account. */
 struct kept {
@@ -157,10 +158,18 @@ static int adopt(struct copies *c, const char *file, uint64_t id, const struct v
     return rename(file, path_of(c, "copy", id, path)) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", path);
 }
 
+static bool is_no_store(void *unused, const char *name, bool is_dropped)
+{
+    (void)unused;
+    (void)is_dropped;
+    return !is_file_store(name);
+}
+
 /* All databases are restored together the first time, because each restore has to read the log of them all. */
 static int restore_before(struct copies *c, const struct step *last, struct err *e)
 {
     char single[PATH_MAX], work[PATH_MAX], file[PATH_MAX + 32];
+    bool is_alone = c->has_restored || c->request->end.databases != NULL || c->request->table->look != NULL;
     struct restore_request r = {.from = c->request->end.from,
         .wanted = WANTED_INDEX,
         .value = last->record.index - 1,
@@ -171,7 +180,9 @@ static int restore_before(struct copies *c, const struct step *last, struct err 
         .progress = show_nothing,
         .path = path_of(c, "restored", 0, single),
         .work = path_of(c, "work", 0, work),
-        .database_id = c->has_restored || c->request->end.databases != NULL ? &last->database : NULL};
+        .database_id = is_alone ? &last->database : NULL,
+        .accepts = is_no_store,
+        .downloads = c->request->end.downloads};
     struct restored restored;
     int rv = restore_run(&r, &restored, e);
 
@@ -316,7 +327,7 @@ static int apply_and_count(struct copies *c, const struct account *a, struct cha
     }
     pair = (struct version_pair){
         &k->state, t->old_size, new_size, read_old, read_new, t, t->pages.at, t->pages.n, t->page_size};
-    rv = counter->count(counter->user, &pair, out, e);
+    rv = counter->count != NULL ? counter->count(counter->user, &pair, out, e) : DUST_OK;
     if (rv == DUST_OK && new_size != t->old_size && ftruncate(t->current.fd, (off_t)new_size) != 0) {
         return err_sys(e, errno, "cannot write %s", t->current.path);
     }
@@ -367,7 +378,27 @@ int copies_keep(struct copies *c, const struct step *step, struct err *e)
     return rv;
 }
 
-int copies_commit(struct copies *c, const struct step *last, struct table_change *out, struct err *e)
+static int advance_and_show(
+    struct copies *c, struct account *a, const struct entry *last, struct store_version pair[2], struct err *e)
+{
+    const struct table_counter *counter = c->request->table;
+    char path[PATH_MAX];
+    int rv;
+
+    pair[0].file = pair[1].file = path_of(c, "copy", a->id, path);
+    rv = counter->look(counter->user, &pair[0], false, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = advance(c, a, last, &(struct table_change){.inserts = 0}, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return counter->look(counter->user, &pair[1], true, e);
+}
+
+int copies_commit(
+    struct copies *c, const struct step *last, struct store_version pair[2], struct table_change *out, struct err *e)
 {
     struct account *a = account_of(c, last->database);
 
@@ -383,5 +414,8 @@ int copies_commit(struct copies *c, const struct step *last, struct table_change
         }
         a = ledger_find(&c->all, last->database);
     }
-    return vid_equal(&a->head, &last->entry.parent) ? advance(c, a, &last->entry, out, e) : DUST_OK;
+    if (!vid_equal(&a->head, &last->entry.parent)) {
+        return DUST_OK;
+    }
+    return pair != NULL ? advance_and_show(c, a, &last->entry, pair, e) : advance(c, a, &last->entry, out, e);
 }

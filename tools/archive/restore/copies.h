@@ -1,4 +1,4 @@
-/* copies - for `dust history --table`: a copy of each database, which follows the log one transaction at a time. */
+/* copies - for `dust history --table` and `--file`: a copy of each database, which follows the log one transaction at a time. */
 #ifndef DUST_TOOLS_ARCHIVE_COPIES_H
 #define DUST_TOOLS_ARCHIVE_COPIES_H
 
@@ -25,7 +25,9 @@ void copies_drop(struct copies *c, uint64_t database);
 /* Keeps a chunk of a transaction that may commit, unless it is the last one. */
 int copies_keep(struct copies *c, const struct step *step, struct err *e);
 
-/* For the last chunk, after the others have been kept. The index before it must be one that can be restored. */
-int copies_commit(struct copies *c, const struct step *last, struct table_change *out, struct err *e);
+/* For the last chunk, after the others have been kept. The index before it must be one that can be restored. Unless `pair` is
+ * NULL, it describes a store before and after the transaction, and the counter's `look` gets both, with their file. */
+int copies_commit(
+    struct copies *c, const struct step *last, struct store_version pair[2], struct table_change *out, struct err *e);
 
 #endif

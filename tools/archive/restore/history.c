@@ -1,5 +1,5 @@
 /* `dust history`: one line for each transaction, oldest first, and one for each gap. With a table, only those that
- * have changed it, which copies.c finds out. */
+ * have changed it, which copies.c finds out. For `--file` the command looks at copies of the stores, and prints the rows. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -41,8 +41,14 @@ struct history {
     uint64_t restorable;                                  /* the first index of this chain that can be restored */
     uint64_t uncounted, last_uncounted;                   /* the transactions up to that */
     struct table_change change;                           /* of the transaction that is being printed */
+    uint64_t part_start;                                  /* with is_found: the part that is read follows this index */
     struct err failure;                                   /* of the copies, which the walk must not take for damage */
 };
+
+static bool is_for_files(const struct history *h)
+{
+    return h->request->table != NULL && h->request->table->look != NULL;
+}
 
 static void begin_row(struct history *h, const char *kind)
 {
@@ -107,7 +113,7 @@ static bool is_before_range(const struct history *h, uint64_t index, uint64_t ti
 {
     const struct history_request *r = h->request;
 
-    return time_us < r->since_us || (r->after_index != NULL && index <= *r->after_index);
+    return time_us < r->since_us || index <= h->part_start || (r->after_index != NULL && index <= *r->after_index);
 }
 
 static bool is_after_range(const struct history *h, uint64_t index)
@@ -251,8 +257,13 @@ static int find_restorable(struct history *h, const struct header *object, struc
 }
 
 /* Sets h->change for the last chunk of a transaction. `first` is its first one, or this one. */
-static int count_change(struct history *h, const struct step *first, const struct step *step, struct err *e)
+static int count_change(
+    const struct walk *w, const struct step *first, const struct step *step, const char *name, struct err *e)
 {
+    struct history *h = w->ctx;
+    unsigned generation = h->archive.generation.number;
+    struct store_version pair[] = {{name, NULL, generation, step->record.index - 1, w->point.head_time_us},
+        {name, NULL, generation, step->record.index, first->time_us}};
     bool is_wanted = !is_before_range(h, step->record.index, first->time_us) && !is_after_range(h, step->record.index);
 
     h->change = (struct table_change){.inserts = 0};
@@ -270,7 +281,7 @@ static int count_change(struct history *h, const struct step *first, const struc
         h->last_uncounted = is_wanted ? step->record.index : h->last_uncounted;
         return DUST_OK;
     }
-    return copies_commit(&h->copies, step, &h->change, e);
+    return copies_commit(&h->copies, step, is_wanted && is_for_files(h) ? pair : NULL, &h->change, e);
 }
 
 /* For a chunk that takes effect. */
@@ -286,7 +297,7 @@ static int follow_table(struct walk *w, struct account *a, const struct step *st
     if (first == NULL) {
         return DUST_OK;
     }
-    if (count_change(h, first, step, &h->failure) != DUST_OK) {
+    if (count_change(w, first, step, name, &h->failure) != DUST_OK) {
         w->is_done = true;
         return DUST_OK;
     }
@@ -347,7 +358,7 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     int rv;
 
     if (!step->is_shared) {
-        return follow_unshared_log(w, step, e);
+        return is_for_files(h) ? DUST_OK : follow_unshared_log(w, step, e);
     }
     rv = ledger_follow(&h->ledger, step, &effect, &a, e);
     if (rv != DUST_OK) {
@@ -358,6 +369,9 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     }
     if (effect == EFFECT_RENAME) {
         return print_transaction(h, step, step->record.index, step->renaming.to, e);
+    }
+    if (is_for_files(h)) {
+        return is_file_index(a->name) ? follow_database(w, a, step, effect, e) : DUST_OK;
     }
     if (h->request->end.databases == NULL && is_file_store(a->name)) {
         return DUST_OK; /* it is listed only if the request names it */
@@ -381,9 +395,17 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
     if (object->header.kind != OBJECT_GAP || w->is_done || is_before_range(h, to->head_index, to->head_time_us)) {
         return DUST_OK;
     }
-    begin_row(h, "gap");
     time_text(from->head_time_us, from_time);
     time_text(to->head_time_us, to_time);
+    if (is_for_files(h)) {
+        char line[ERR_TEXT_MAX];
+
+        snprintf(
+            line, sizeof line, "the archive has a gap from %s to %s, and lacks the changes in it", from_time, to_time);
+        h->request->warn(line);
+        return DUST_OK;
+    }
+    begin_row(h, "gap");
     printf(h->request->json ? "\"after_index\": %" PRIu64 ", \"after_time\": \"%s\", \"index\": %" PRIu64
                               ", \"time\": \"%s\"}"
                             : "gap: the transactions after index %" PRIu64 " (%s), up to index %" PRIu64
@@ -406,7 +428,7 @@ static void warn_of_uncounted(struct history *h)
 {
     char line[ERR_TEXT_MAX];
 
-    if (h->uncounted != 0) {
+    if (h->uncounted != 0 && !is_for_files(h)) {
         snprintf(line, sizeof line,
             "%" PRIu64 " transaction%s up to index %" PRIu64 " may have changed the table too. That cannot be told, "
             "because no snapshot leads there. `dust history` without --table lists them",
@@ -428,6 +450,35 @@ static void warn_of_missing_sql(const struct history *h)
         h->without_sql == 1 ? " has" : "s have", r->texts != NULL ? " for --grep to search" : "");
     fflush(stdout);
     r->warn(line);
+}
+
+/* Each part begins where a snapshot leads to, so that its copies need none of the log before it. */
+static int walk_newest_part_first(struct history *h, const struct walk *model, struct err *e)
+{
+    const struct catalog *c = h->catalog;
+    const struct archive_end end = h->end;
+    struct manifest m = {.copies = NULL};
+    int rv = DUST_OK;
+
+    for (size_t i = c->snapshots.n; rv == DUST_OK && !*h->request->is_found && h->failure.code == DUST_OK && i-- > 0;) {
+        const struct snapshot_id *id = &c->snapshots.at[i].id;
+        size_t first = numbers_up_to(&c->log, id->index);
+        struct walk w = *model;
+
+        rv = snapshot_get(&h->archive, id, &m, e);
+        if (rv != DUST_OK) {
+            rv = is_damage(rv) ? DUST_OK : rv; /* the next part then includes this one */
+            continue;
+        }
+        clear_ledger(h);
+        h->chain = CHAIN_NEW;
+        h->part_start = manifest_first_point(&m.header);
+        rv = walk_log(&w, &c->log, first != 0 ? first - 1 : 0, c->log.n, e);
+        h->end = (struct archive_end){.generation = h->archive.generation.number, .index = h->part_start};
+    }
+    h->end = end;
+    manifest_free(&m);
+    return rv;
 }
 
 static int list_generation(struct history *h, unsigned number, struct err *e)
@@ -461,7 +512,9 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     if (rv == DUST_OK && h->request->end.databases != NULL) {
         rv = name_history_find(&h->archive, &c, first, h->request->end.databases, h->is_known, &h->chosen, e);
     }
-    rv = rv == DUST_OK ? walk_log(&w, &c.log, first, c.log.n, e) : rv;
+    if (rv == DUST_OK) {
+        rv = h->request->is_found != NULL ? walk_newest_part_first(h, &w, e) : walk_log(&w, &c.log, first, c.log.n, e);
+    }
     if (h->failure.code != DUST_OK) {
         *e = h->failure;
         rv = e->code;
@@ -483,7 +536,7 @@ static int find_range(struct history *h, struct err *e)
     const struct history_request *r = h->request;
     int rv;
 
-    if (r->end.wanted == WANTED_END && r->end.generation == 0 && r->after_index == NULL) {
+    if (r->end.wanted == WANTED_END && r->end.generation == 0 && r->after_index == NULL && r->is_found == NULL) {
         return DUST_OK;
     }
     rv = restore_locate(&r->end, &h->end, e);
@@ -529,6 +582,7 @@ int history_run(const struct history_request *r, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    h.archive.workers_max = r->end.downloads;
     h.copies = (struct copies){.request = r, .archive = &h.archive};
     for (; rv == DUST_OK && r->texts != NULL && h.n_matches < r->texts->n; h.n_matches++) {
         rv = match_init(&h.matches[h.n_matches], r->texts->items[h.n_matches], e);
@@ -537,8 +591,10 @@ int history_run(const struct history_request *r, struct err *e)
     rv = rv == DUST_OK ? generations_require(&h.archive, &all, e) : rv;
     h.has_generations = all.n > 1;
     for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
-        if (is_generation_listed(&h, (unsigned)all.at[i])) {
-            rv = list_generation(&h, (unsigned)all.at[i], e);
+        unsigned number = (unsigned)all.at[r->is_found != NULL ? all.n - 1 - i : i];
+
+        if (is_generation_listed(&h, number) && (r->is_found == NULL || !*r->is_found)) {
+            rv = list_generation(&h, number, e);
         }
     }
     if (r->json) {

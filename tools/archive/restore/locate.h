@@ -22,6 +22,10 @@ struct located {
     uint64_t gaps, incomplete_texts;
     uint64_t missing_texts; /* those of the incomplete ones of which nothing was recorded */
 
+    /* … and, from awaited.h, the first index of the file changes that it waited for, or 0. */
+    uint64_t files_index;
+    bool has_files_changed; /* `point` could not be put before those */
+
     /* For WANTED_TIME: why the times cannot be trusted, or "". */
     char doubt[160];
 };

@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "tools/archive/restore/image.h"
+#include "vfs/util/sync_names.h"
 
 #define SPOOL_BYTES ((uint64_t)256 << 20)
 
@@ -48,10 +49,17 @@ static const char *only_name(const struct replay *p)
 /* The first database's name may not be known yet. */
 static bool is_wanted(const struct replay *p, const struct account *a)
 {
+    const struct restore_request *r = p->request;
     const char *name = only_name(p);
 
     if (p->only_id != NULL) {
         return a->dropped_at == 0 && a->id == *p->only_id;
+    }
+    if (r->accepts != NULL && !r->accepts(r->user, a->name, a->dropped_at != 0)) {
+        return false;
+    }
+    if (r->databases != NULL && is_file_pack(a->name) && !selection_has(r->databases, a->name)) {
+        return false; /* a pack never gets another name */
     }
     return a->dropped_at == 0 &&
            (name == NULL || a->name[0] == '\0' || (a->renamed_at == 0 && strcmp(a->name, name) == 0));

@@ -17,6 +17,7 @@
 #include "tools/archive/core/pieces.h"
 #include "tools/archive/core/succession.h"
 #include "tools/archive/core/walk.h"
+#include "tools/archive/restore/awaited.h"
 #include "tools/archive/restore/image.h"
 #include "tools/archive/restore/locate.h"
 #include "tools/archive/restore/readers.h"
@@ -206,6 +207,15 @@ static void tell_point(const struct restore *s)
     if (r->wanted == WANTED_BEFORE) {
         tell(r->say, "  %" PRIu64 "  %s  member %" PRIu64 "  %s%s%s", l->index, time_text(l->time_us, time), l->member,
             l->name, l->name[0] != '\0' ? ": " : "", l->sql);
+    }
+    if (l->has_files_changed) {
+        tell(r->warn,
+            "files were changed just before that transaction, at index %" PRIu64 ", and this point has those changes. "
+            "`dust restore --file PATH` brings back a file that was deleted",
+            l->files_index);
+    } else if (l->files_index != 0) {
+        tell(r->say, "The file changes that led up to it are left out too. To keep them, use --index %" PRIu64 ".",
+            l->index - 1);
     }
     if (l->requests != 0) {
         tell(r->warn, "that transaction holds %u HTTP requests that were committed together, and all are left out",
@@ -442,12 +452,21 @@ static int build(struct restore *s, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    if (!s->located.point.at.is_shared && r->accepts != NULL && r->path == NULL) {
+        return err_set(e, DUST_VOID, "at that point the archive has only one database");
+    }
     if (!s->located.point.at.is_shared && (r->databases != NULL || r->path == NULL)) {
         return err_set(e, DUST_REFUSED, "at that point the archive has only one database, and not its name. %s",
             r->databases != NULL ? "Leave out --database" : "Restore it to a new file instead of a directory");
     }
     if (!s->located.point.at.is_shared && r->database_id != NULL && *r->database_id != 0) {
         return err_set(e, DUST_VOID, "the database does not exist at that point");
+    }
+    if (r->wanted == WANTED_BEFORE && r->databases == NULL && r->database_id == NULL) {
+        rv = awaited_leave_out(&s->archive, &s->catalog, &s->located, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
     }
     tell_point(s);
     return build_from_newest_sound_snapshot(s, e);
@@ -462,6 +481,7 @@ int restore_run(const struct restore_request *r, struct restored *out, struct er
     if (rv != DUST_OK) {
         return rv;
     }
+    s.archive.workers_max = r->downloads;
     if (r->path == NULL) {
         rv = build(&s, e);
     } else if ((rv = new_file_open(&s.file, r->path, r->mode, e)) == DUST_OK) {
@@ -470,6 +490,9 @@ int restore_run(const struct restore_request *r, struct restored *out, struct er
         set_unfinished(NULL);
         new_file_close(&s.file);
     }
+    out->generation = s.archive.generation.number;
+    out->index = s.located.point.head_index;
+    out->time_us = s.located.point.head_time_us;
     image_free(&s.image);
     manifest_free(&s.snapshot);
     catalog_free(&s.catalog);

@@ -10,6 +10,7 @@
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/readers.h"
 #include "tools/common/text.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 struct verification {
@@ -250,7 +251,7 @@ static int check_ending(struct verification *v, const struct walk *w, struct err
 static void list_databases(const struct verification *v)
 {
     for (const struct copy *c = v->sound.copies; c < v->sound.copies + v->sound.n; c++) {
-        if (c->n_pages != 0 && strcmp(c->name, DIRECTORY_MEMBER) != 0) {
+        if (c->n_pages != 0 && strcmp(c->name, DIRECTORY_MEMBER) != 0 && !is_file_pack(c->name)) {
             print_line("generation %u has the database %s in its snapshot at index %" PRIu64,
                 v->archive.generation.number, c->name, v->sound.header.to.at.index);
         }

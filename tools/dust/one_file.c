@@ -1,0 +1,583 @@
+#include "tools/dust/one_file.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <malloc.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/relative_path.h"
+#include "tools/common/text.h"
+#include "tools/dust/archive_library.h"
+#include "tools/dust/flags.h"
+#include "tools/dust/stop.h"
+#include "tools/dust/versions.h"
+#include "tools/sync/export.h"
+#include "tools/sync/saved_path.h"
+#include "vfs/util/sync_names.h"
+#include "vfs/util/wall_clock.h"
+
+#define DOWNLOADS 2                 /* each takes up to 16 MB */
+#define OWN_MAPPING_BYTES (1 << 20) /* a buffer of this size goes back to the system when it is freed */
+#define DELETION_PAUSE_US 10000000U /* deletions below a directory that are further apart are not one `rm -r` */
+
+/* What the stores say about the path at one point. */
+struct finding {
+    struct store_version store; /* the one that has an entry for it. Without one, only the point is set */
+    char name[DATABASE_NAME_MAX + 1], file[RESTORED_PATH_SIZE], namesake[REAL_PATH_SIZE];
+    bool has_stores, exists, may_have_existed;
+    bool is_database, was_database, holds_databases;
+};
+
+struct job {
+    struct versions v;
+    const char *path;
+    struct finding found;
+    unsigned n_restores;
+    int64_t seq; /* of the store before the transaction that is being looked at */
+
+    /* For the search: the last version, and the deletions that may be the beginning of the next one's end. */
+    struct store_version last, deleting;
+    uint64_t deleted_us;
+    bool has_last;
+
+    /* For the list. */
+    bool is_json, has_looked;
+    uint64_t rows;
+    unsigned shown_generation;
+};
+
+static char staging[RESTORED_PATH_SIZE];
+
+static int begin(const struct request *r, struct job *j)
+{
+    int rv = versions_begin(r, r->args[0], &j->v);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+#ifdef M_MMAP_THRESHOLD
+    mallopt(M_MMAP_THRESHOLD, OWN_MAPPING_BYTES);
+#endif
+    j->path = j->v.settings->file;
+    j->v.request.downloads = DOWNLOADS;
+    j->v.request.force = r->force;
+    j->v.request.databases = NULL; /* it chooses a store, and not where --before looks */
+    for (unsigned i = 0; i < j->v.settings->databases.n; i++) {
+        if (!is_file_index(j->v.settings->databases.items[i])) {
+            return complain(EXIT_USAGE, "--file and --database each choose what to read: give only one of them");
+        }
+    }
+    return versions_make_directory(&j->v);
+}
+
+static int fail(const struct job *j, struct err *e)
+{
+    if (e->code == DUST_FULL) {
+        err_add(e, ". Set TMPDIR to a directory with more room");
+    }
+    return archive_complain(j->v.request.from.url, e);
+}
+
+/* ---- the path at one point ---- */
+
+static bool is_chosen_store(const struct job *j, const char *name)
+{
+    const struct selection *chosen = &j->v.settings->databases;
+
+    return is_file_index(name) && (chosen->n == 0 || selection_has(chosen, name));
+}
+
+static const char *as_name(const char *path)
+{
+    return strncmp(path, "./", 2) == 0 ? path + 2 : path;
+}
+
+static bool accepts_store(void *job, const char *name, bool is_dropped)
+{
+    struct job *j = job;
+
+    if (is_file_store(name) || strcmp(name, DIRECTORY_MEMBER) == 0 || name[0] == '\0') {
+        return is_chosen_store(j, name);
+    }
+    if (strcmp(name, as_name(j->path)) == 0) {
+        j->found.is_database = !is_dropped;
+        j->found.was_database = true;
+    } else if (!is_dropped && saved_path_includes(j->path, name)) {
+        j->found.holds_databases = true;
+    }
+    return false;
+}
+
+/* Restores the databases that the request accepts into a new directory, `work`. */
+static int fetch(
+    struct job *j, struct restore_request request, char work[PATH_MAX], struct restored *out, struct err *e)
+{
+    int rv;
+
+    snprintf(work, PATH_MAX, "%s/restore-%u", j->v.dir, ++j->n_restores);
+    request.work = work;
+    rv = j->v.module->restore(&request, out, e);
+    archive_clear_progress();
+    return rv;
+}
+
+static int search_store(struct job *j, const char *work, const struct restored_file *store, struct err *e)
+{
+    struct finding *f = &j->found;
+    char file[RESTORED_PATH_SIZE];
+    struct saved_path p;
+
+    snprintf(file, sizeof file, "%s/%" PRIu64, work, store->id);
+    saved_path_open(&p, file, store->name, j->path);
+    f->may_have_existed = f->may_have_existed || p.key[0] != '\0' || p.has_forgotten;
+    if (p.key[0] == '\0' && f->namesake[0] == '\0') {
+        saved_path_namesake(&p, j->path, f->namesake);
+    }
+    if (saved_path_close(&p, e) != DUST_OK) {
+        return e->code;
+    }
+    if (p.key[0] != '\0' && f->name[0] != '\0') {
+        return err_set(e, DUST_REFUSED,
+            "the programs of two locks have had %.200s. Add --database %.200s or --database %.200s", j->path, f->name,
+            store->name);
+    }
+    if (p.key[0] != '\0') {
+        f->exists = p.mode != 0;
+        memcpy(f->name, store->name, sizeof f->name);
+        memcpy(f->file, file, sizeof f->file);
+    }
+    return DUST_OK;
+}
+
+/* Sets j->found for the request's point. Returns an exit code. */
+static int look_up(struct job *j, struct restore_request request)
+{
+    struct finding *f = &j->found;
+    struct restored stores;
+    char work[PATH_MAX];
+    struct err e;
+    int rv;
+
+    *f = (struct finding){.exists = false};
+    request.accepts = accepts_store;
+    request.user = j;
+    rv = fetch(j, request, work, &stores, &e);
+    f->has_stores = rv == DUST_OK;
+    f->store = (struct store_version){f->name, f->file, stores.generation, stores.index, stores.time_us};
+    for (size_t i = 0; rv == DUST_OK && i < stores.n; i++) {
+        rv = search_store(j, work, &stores.files[i], &e);
+    }
+    free(stores.files);
+    return rv == DUST_OK || rv == DUST_VOID ? EXIT_OK : fail(j, &e);
+}
+
+static struct restore_request request_at(const struct job *j, const struct store_version *point)
+{
+    struct restore_request request = j->v.request;
+
+    request.wanted = WANTED_INDEX;
+    request.value = point->index;
+    request.generation = point->generation;
+    return request;
+}
+
+static bool select_if_database(struct job *j)
+{
+    const struct finding *f = &j->found;
+
+    if (f->is_database || (f->was_database && !f->exists)) {
+        j->v.settings->databases = (struct selection){{as_name(j->path)}, 1};
+        return true;
+    }
+    return false;
+}
+
+static int not_found(const struct job *j)
+{
+    const struct finding *f = &j->found;
+
+    if (!f->has_stores) {
+        return complain(EXIT_FAILED,
+            "the archive has no files at that point, and no database named %s. It has files only with `dust run "
+            "--data` "
+            "or --files. For a member's only database, leave out --file",
+            j->path);
+    }
+    if (f->name[0] != '\0' && j->v.request.wanted == WANTED_END) {
+        return complain(
+            EXIT_FAILED, "%s was deleted before the oldest point that the archive keeps, or within a gap", j->path);
+    }
+    if (f->namesake[0] != '\0') {
+        return complain(EXIT_FAILED, "the archive has no file %s. Did you mean --file %s?", j->path, f->namesake);
+    }
+    if (j->v.request.wanted != WANTED_END) {
+        return complain(EXIT_FAILED,
+            "there is no file %s at that point. `dust history --file` lists its versions, and `dust restore` takes the "
+            "last one if you choose no point",
+            j->path);
+    }
+    return complain(EXIT_FAILED,
+        "the archive has no file %s. Give its path below the data directory. `dust history --file DIRECTORY` lists "
+        "what a directory has held",
+        j->path);
+}
+
+/* ---- the last version of a path that is gone ---- */
+
+static int note_last_version(void *job, const struct store_version *version, bool is_after, struct err *e)
+{
+    struct job *j = job;
+    bool has_stored = false, has_deleted = false;
+    struct saved_path p;
+
+    saved_path_open(&p, version->file, version->name, j->path);
+    if (is_after && is_chosen_store(j, version->name)) {
+        for (sqlite3_stmt *row = saved_path_changes(&p, j->seq); row != NULL; row = sql_next(&p.store, row)) {
+            *(sqlite3_column_int64(row, 1) != 0 ? &has_stored : &has_deleted) = true;
+        }
+    }
+    j->seq = p.seq;
+    if (has_stored) {
+        j->deleting.index = 0;
+        j->last = *version; /* it stays the last one if its deletion is in a gap */
+    } else if (has_deleted) {
+        /* A directory is emptied before it goes, often over several versions. Its last one is before all of those. */
+        if (j->deleting.index == 0 || version->time_us > j->deleted_us + DELETION_PAUSE_US) {
+            j->deleting = *version;
+        }
+        j->deleted_us = version->time_us;
+        j->last = j->deleting;
+        j->last.index--;
+    }
+    j->has_last = j->has_last || has_stored || has_deleted;
+    return saved_path_close(&p, e);
+}
+
+static int look_up_last_version(struct job *j)
+{
+    const struct table_counter counter = {.look = note_last_version, .user = j, .dir = j->v.dir};
+    const struct history_request search = {
+        .end = j->v.request, .warn = archive_warn, .table = &counter, .is_found = &j->has_last};
+    struct err e;
+
+    if (j->v.module->history(&search, &e) != DUST_OK) {
+        return fail(j, &e);
+    }
+    return j->has_last ? look_up(j, request_at(j, &j->last)) : EXIT_OK;
+}
+
+/* ---- restoring ---- */
+
+static bool accepts_listed(void *list, const char *name, bool is_dropped)
+{
+    (void)is_dropped;
+    return is_file_pack(name) && strstr(list, name) != NULL;
+}
+
+/* Puts the packs that the path needs beside the store, with the names by which the store finds them. */
+static int fetch_packs(struct job *j, struct saved_path *p, struct err *e)
+{
+    struct restore_request request = request_at(j, &j->found.store);
+    char work[PATH_MAX], name[PATH_MAX], from[RESTORED_PATH_SIZE], to[RESTORED_PATH_SIZE];
+    sqlite3_str *names = sqlite3_str_new(NULL);
+    struct restored packs = {.files = NULL};
+    int rv = DUST_OK;
+
+    for (sqlite3_stmt *row = saved_path_packs(p); row != NULL; row = sql_next(&p->store, row)) {
+        sqlite3_str_appendf(names, "%s\n", file_pack_path(j->found.name, sqlite3_column_int64(row, 0), name));
+    }
+    request.accepts = accepts_listed;
+    request.user = sqlite3_str_value(names);
+    if (sqlite3_str_errcode(names) != SQLITE_OK) {
+        rv = err_set(e, DUST_NOMEM, "out of memory");
+    } else if (request.user != NULL) {
+        rv = fetch(j, request, work, &packs, e);
+    }
+    for (size_t i = 0; rv == DUST_OK && i < packs.n; i++) {
+        snprintf(from, sizeof from, "%s/%" PRIu64, work, packs.files[i].id);
+        snprintf(to, sizeof to, "%s/%s", j->v.dir, patterns_file_name(packs.files[i].name));
+        rv = restored_move(from, to, e);
+    }
+    free(packs.files);
+    sqlite3_free(sqlite3_str_finish(names));
+    return rv;
+}
+
+static void abandon(void)
+{
+    restored_discard(staging);
+    versions_end();
+}
+
+/* A directory has to be writable to get another parent. */
+static int move_into_place(const char *from, const char *to, struct err *e)
+{
+    struct stat st;
+    bool is_closed = lstat(from, &st) == 0 && S_ISDIR(st.st_mode) && (st.st_mode & S_IWUSR) == 0;
+    int rv;
+
+    if (is_closed) {
+        chmod(from, st.st_mode | S_IWUSR);
+    }
+    rv = restored_move(from, to, e);
+    if (is_closed && rv == DUST_OK) {
+        chmod(to, st.st_mode);
+    }
+    return rv;
+}
+
+/* The result is written in a private directory beside its place. */
+static int write_result(const struct saved_path *p, const char *store, const char *to, struct err *e)
+{
+    char real[REAL_PATH_SIZE], parent[REAL_PATH_SIZE], top[RESTORED_PATH_SIZE + 8], from[2 * RESTORED_PATH_SIZE];
+    const char *place = real_path(to, real);
+    int rv;
+
+    snprintf(staging, sizeof staging, "%s/.dust-restore-XXXXXX", parent_path(place, parent));
+    stop_before_ending(abandon);
+    if (mkdtemp(staging) == NULL) {
+        return err_sys(e, errno, "cannot create %s", to);
+    }
+    snprintf(top, sizeof top, "%s/files", staging);
+    snprintf(from, sizeof from, "%s%s", top, p->key + ROOT_KEY_LENGTH);
+    rv = export_key(store, p->directory, p->key, top, e);
+    if (rv == DUST_OK) {
+        rv = move_into_place(from, place, e);
+    }
+    restored_discard(staging);
+    return rv;
+}
+
+/* As with cp, a directory gets the result under its own name. Returns an exit code. */
+static int choose_destination(const char *given, const char *path, char out[REAL_PATH_SIZE])
+{
+    bool ends_with_slash = given[0] != '\0' && given[strlen(given) - 1] == '/';
+    const char *name = patterns_file_name(path);
+    struct stat st;
+
+    snprintf(out, REAL_PATH_SIZE, "%s", given);
+    if (strspn(name, ".") != strlen(name) && (ends_with_slash || (stat(given, &st) == 0 && S_ISDIR(st.st_mode)))) {
+        if (mkdir(given, ACCESSPERMS) != 0 && errno != EEXIST) {
+            return complain(EXIT_FAILED, "cannot create %s: %s", given, strerror(errno));
+        }
+        snprintf(out, REAL_PATH_SIZE, "%s%s%s", given, ends_with_slash ? "" : "/", name);
+    }
+    if (lstat(out, &st) == 0) {
+        return complain(EXIT_FAILED, "%s already exists and will not be overwritten. Restore to another name", out);
+    }
+    return EXIT_OK;
+}
+
+static int restore_found(struct job *j, const char *given)
+{
+    const struct finding *f = &j->found;
+    char store[RESTORED_PATH_SIZE], path[REAL_PATH_SIZE], other[REAL_PATH_SIZE], to[REAL_PATH_SIZE];
+    char time[TIME_TEXT_SIZE], generation[32] = "";
+    struct saved_path p;
+    struct err e;
+    int rv;
+
+    snprintf(store, sizeof store, "%s/%s", real_path(j->v.dir, other), patterns_file_name(f->name));
+    if (restored_move(f->file, store, &e) != DUST_OK) {
+        return fail(j, &e);
+    }
+    saved_path_open(&p, store, f->name, j->path);
+    rv = p.key[0] != '\0' ? choose_destination(given, saved_path_of(&p, p.key, path), to) : EXIT_OK;
+    for (sqlite3_stmt *row = saved_path_unstored(&p); rv == EXIT_OK && row != NULL; row = sql_next(&p.store, row)) {
+        log_warning("%s is missing or out of date: it was unreadable, or larger than --files-max and not stored yet",
+            saved_path_of(&p, sql_text(row, 0), other));
+    }
+    if (rv == EXIT_OK && fetch_packs(j, &p, &e) != DUST_OK) {
+        rv = fail(j, &e);
+    }
+    if (saved_path_close(&p, &e) != DUST_OK) {
+        return fail(j, &e);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (write_result(&p, store, to, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    if (f->holds_databases) {
+        log_warning(
+            "the databases in %s are left out. Restore each with --database, or everything without --file", path);
+    }
+    if (f->store.generation != 1) {
+        snprintf(generation, sizeof generation, " of generation %u", f->store.generation);
+    }
+    print_line("%s is %s as it was at index %" PRIu64 "%s, at %s%s.", to, path, f->store.index, generation,
+        time_text(f->store.time_us, time), j->has_last ? ", before it was deleted" : "");
+    return EXIT_OK;
+}
+
+static void say(const char *line)
+{
+    archive_clear_progress();
+    print_line("%s", line);
+}
+
+static int restore(const struct request *r, struct job *j, bool *is_database)
+{
+    const struct archive_settings *settings = j->v.settings;
+    struct restore_request first;
+    int rv;
+
+    if (settings->since != NULL) {
+        j->v.request.wanted = settings->since_kind;
+        j->v.request.value = settings->since_value;
+    }
+    first = j->v.request;
+    if (first.wanted == WANTED_BEFORE) {
+        first.say = say; /* it names the transaction */
+    }
+    rv = look_up(j, first);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    *is_database = select_if_database(j);
+    if (*is_database) {
+        return EXIT_OK;
+    }
+    if (flags_given(r, "--bind") != NULL) {
+        return complain(EXIT_USAGE, "--bind begins a cluster, which needs a database. Leave out --bind or --file");
+    }
+    if (!j->found.exists && j->found.may_have_existed && first.wanted == WANTED_END) {
+        rv = look_up_last_version(j);
+        if (rv != EXIT_OK) {
+            return rv;
+        }
+    }
+    return j->found.exists ? restore_found(j, r->args[1]) : not_found(j);
+}
+
+int one_file_restore(const struct request *r, bool *is_database)
+{
+    struct job j = {.path = NULL};
+    int rv = begin(r, &j);
+
+    if (rv == EXIT_OK) {
+        rv = restore(r, &j, is_database);
+    }
+    versions_end();
+    return rv;
+}
+
+/* ---- the history ---- */
+
+static void print_row(
+    struct job *j, const struct store_version *at, const char *change, const char *path, int64_t mode, int64_t size)
+{
+    const char *type = S_ISDIR(mode) ? "directory" : S_ISLNK(mode) ? "link" : "file";
+    char time[TIME_TEXT_SIZE], bytes[24] = "";
+
+    time_text(at->time_us, time);
+    if (j->is_json) {
+        printf("%s{\"kind\": \"file\", \"generation\": %u, \"index\": %" PRIu64
+               ", \"time\": \"%s\", \"change\": \"%s\", ",
+            j->rows++ == 0 ? "[\n" : ",\n", at->generation, at->index, time, change);
+        if (mode != 0) {
+            printf("\"type\": \"%s\", \"size\": %" PRId64 ", ", type, size);
+        }
+        fputs("\"path\": ", stdout);
+        print_json_text(path, (int)strlen(path));
+        putchar('}');
+        return;
+    }
+    if (j->rows++ == 0) {
+        printf("%-10s  %-27s  %-7s  %12s  path\n", "index", "time", "change", "bytes");
+    }
+    if (at->generation != j->shown_generation) {
+        printf("generation %u\n", at->generation);
+        j->shown_generation = at->generation;
+    }
+    if (S_ISREG(mode)) {
+        snprintf(bytes, sizeof bytes, "%" PRId64, size);
+    }
+    print_line("%-10" PRIu64 "  %s  %-7s  %12s  %s%s", at->index, time, change, bytes, path, S_ISDIR(mode) ? "/" : "");
+}
+
+/* Before the first transaction it lists what is there already, unless the range has a beginning of its own. */
+static int list_version(void *job, const struct store_version *version, bool is_after, struct err *e)
+{
+    struct job *j = job;
+    bool is_first = !j->has_looked && j->v.settings->since == NULL;
+    char path[REAL_PATH_SIZE];
+    sqlite3_stmt *row = NULL;
+    struct saved_path p;
+
+    saved_path_open(&p, version->file, version->name, j->path);
+    if (is_after || is_first) {
+        row = saved_path_changes(&p, is_after ? j->seq : -1);
+    }
+    for (; row != NULL; row = sql_next(&p.store, row)) {
+        int64_t mode = sqlite3_column_int64(row, 1);
+
+        if (is_after || mode != 0) {
+            print_row(j, version,
+                !is_after   ? "present"
+                : mode != 0 ? "stored"
+                            : "deleted",
+                saved_path_of(&p, sql_text(row, 0), path), mode, sqlite3_column_int64(row, 2));
+        }
+    }
+    j->seq = p.seq;
+    j->has_looked = j->has_looked || p.key[0] != '\0';
+    return saved_path_close(&p, e);
+}
+
+static int list(struct job *j, const struct history_request *plain, bool *is_database)
+{
+    const struct table_counter counter = {.look = list_version, .user = j, .dir = j->v.dir};
+    struct history_request request = *plain;
+    struct err e;
+    int rv;
+
+    request.json = false;
+    request.table = &counter;
+    request.end.downloads = DOWNLOADS;
+    if (j->v.module->history(&request, &e) != DUST_OK) {
+        return fail(j, &e);
+    }
+    if (j->rows != 0) {
+        return EXIT_OK;
+    }
+
+    /* The path has not changed in that time, is a database, or is wrong. */
+    rv = look_up(j, j->v.request);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    *is_database = select_if_database(j);
+    if (*is_database) {
+        return EXIT_OK;
+    }
+    if (!j->found.exists) {
+        return j->found.name[0] != '\0' && j->v.settings->since != NULL ? EXIT_OK : not_found(j);
+    }
+    j->has_looked = false;
+    return list_version(j, &j->found.store, false, &e) == DUST_OK ? EXIT_OK : fail(j, &e);
+}
+
+int one_file_history(const struct request *r, const struct history_request *plain, bool *is_database)
+{
+    struct job j = {.is_json = plain->json, .shown_generation = 1};
+    int rv = begin(r, &j);
+
+    if (rv == EXIT_OK && (plain->texts != NULL || j.v.settings->tables.n != 0)) {
+        rv = complain(
+            EXIT_USAGE, "--grep and --table are for databases. Leave them out, or use --database instead of --file");
+    }
+    if (rv == EXIT_OK) {
+        rv = list(&j, plain, is_database);
+    }
+    if (j.is_json && !*is_database) {
+        puts(j.rows == 0 ? "[]" : "\n]");
+    }
+    versions_end();
+    return rv;
+}
