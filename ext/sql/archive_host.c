@@ -96,6 +96,8 @@ void archive_pack_report(struct pack *k, const struct archiver_report *report)
     pack_uint(k, report->errors, 8);
     pack_uint(k, report->error_us, 8);
     pack_text(k, report->error);
+    pack_uint(k, report->checked_us, 8);
+    pack_text(k, report->problem);
 }
 
 static bool unpack_report(struct unpack *k, struct archiver_report *report)
@@ -113,6 +115,12 @@ static bool unpack_report(struct unpack *k, struct archiver_report *report)
     report->errors = unpack_uint(k, 8);
     report->error_us = unpack_uint(k, 8);
     unpack_text(k, report->error, sizeof report->error);
+    report->checked_us = 0;
+    report->problem[0] = '\0';
+    if (k->left != 0) { /* an archiver of version 0.5.0 or older makes no check */
+        report->checked_us = unpack_uint(k, 8);
+        unpack_text(k, report->problem, sizeof report->problem);
+    }
     return !k->bad;
 }
 
@@ -258,6 +266,12 @@ int archive_fill_table(struct hosted *h, const struct cell *args, struct rows *r
         cell_time(r, &c[6], list[i].error_us);
         if (list[i].error_us != 0) {
             cell_text(r, &c[7], list[i].error);
+        }
+        if (r->columns == ARCHIVES_COLUMNS) { /* an older client asks for fewer */
+            cell_time(r, &c[8], list[i].checked_us);
+            if (list[i].problem[0] != '\0') {
+                cell_text(r, &c[9], list[i].problem);
+            }
         }
     }
     free(list);

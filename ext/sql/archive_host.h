@@ -24,10 +24,10 @@ void archive_pack_url(struct pack *k, const char *url);
 void archive_pack_report(struct pack *k, const struct archiver_report *report);
 bool archive_unpack_version(struct unpack *k, struct node_version *version);
 
-#define ARCHIVES_COLUMNS 8
+#define ARCHIVES_COLUMNS 10
 #define ARCHIVES_SCHEMA                                                                                                \
     "CREATE TABLE x(target TEXT, state TEXT, archived_index INTEGER, lag_ms INTEGER, snapshot_time TEXT, "             \
-    "errors INTEGER, last_error_time TEXT, last_error TEXT)"
+    "errors INTEGER, last_error_time TEXT, last_error TEXT, check_time TEXT, restore_problem TEXT)"
 
 /* The rows of dust_archives. */
 int archive_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);

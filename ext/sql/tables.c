@@ -383,7 +383,7 @@ static const struct table *table_named(const char *name)
     return NULL;
 }
 
-/* Rows travel between processes without a column count, and version 0.1.0 has fewer columns in two tables. So each shape
+/* Rows travel between processes without a column count, and earlier versions have fewer columns in some tables. So each shape
  * of those has its own name there. */
 static const struct shapes {
     struct callable first, second, now; /* of the versions 0.1.0, 0.2.0 and this one */
@@ -392,6 +392,8 @@ static const struct shapes {
         {"dust_members with 11 columns", 0, 11, fill_members, false}},
     {{"dust_log", 0, 9, fill_log, false}, {"dust_log with 10 columns", 0, 10, fill_log, false},
         {"dust_log with 11 columns", 0, 11, fill_log, false}},
+    {{"dust_archives", 0, 8, archive_fill_table, false}, {"dust_archives", 0, 8, archive_fill_table, false},
+        {"dust_archives with 10 columns", 0, 10, archive_fill_table, false}},
 };
 #define N_SHAPES (sizeof shapes / sizeof shapes[0])
 

@@ -33,6 +33,8 @@ struct archiver_report {
     uint64_t snapshot_us;
     uint64_t errors, error_us;
     char error[ERR_TEXT_MAX];
+    uint64_t checked_us;        /* when it last checked that a restore would work */
+    char problem[ERR_TEXT_MAX]; /* why one would fail, or "" */
 };
 
 struct node;

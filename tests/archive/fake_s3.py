@@ -116,13 +116,14 @@ class Handler(QuietHandler):
             return 204, b""
         if key:
             return (200, objects[key]) if key in objects else (404, "NoSuchKey")
-        return 200, listing(*self.server.page(query))
+        return 200, listing(*self.server.page(query), objects)
 
     do_GET = do_PUT = do_DELETE = serve
 
 
-def listing(keys, is_truncated, token):
-    contents = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in keys)
+def listing(keys, is_truncated, token, objects=()):
+    sizes = {key: f"<Size>{len(objects[key])}</Size>" for key in keys if key in objects}
+    contents = "".join(f"<Contents><Key>{escape(key)}</Key>{sizes.get(key, '')}</Contents>" for key in keys)
     more = f"<NextContinuationToken>{escape(token)}</NextContinuationToken>" if token else ""
     return (f"<ListBucketResult><IsTruncated>{str(is_truncated).lower()}</IsTruncated>{more}{contents}"
             "</ListBucketResult>").encode()

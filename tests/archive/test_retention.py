@@ -64,13 +64,18 @@ def test_an_idle_database_keeps_its_last_snapshot(box, url):
     assert values(box, url) == [0, 1, 2, 3]
 
 
-def test_nothing_is_deleted_while_the_base_lacks_a_piece(box, url):
-    a = table_member(box)
-    once_per_snapshot(a, url, 2)
-    os.remove(folder_of(url) / objects(url, "/pages/")[-1])
-    before = objects(url)
-    archiver(box, a, url, "--keep", "1s").says("nothing older is deleted").stop()
-    assert objects(url) == before and values(box, url) == [0, 1]
+def test_nothing_is_deleted_while_the_base_lacks_a_piece(box, fake_s3):
+    url, a = "s3://b/p", table_member(box)
+    running = archiver(box, a, url, "--snapshot-every", "1s").says("is complete")
+    insert(a, 1)
+    running.says("is complete", 2).stop()
+    del fake_s3.objects[fake_s3.keys("/pages/")[-1]]
+    before = fake_s3.keys("")
+    fake_s3.fault = lambda method, key: method == "PUT" and "/pages/" in key and (403, "AccessDenied")  # no replacement
+    running = archiver(box, a, url, "--keep", "1s")
+    wait_until("it gives up", lambda: "nothing older is deleted" in (report(a, url)["last_error"] or ""))
+    running.kill9()
+    assert fake_s3.keys("") == before and values(box, url) == [1]
 
 
 def test_deleting_that_was_interrupted_is_finished_later(box, fake_s3):

@@ -271,6 +271,21 @@ def test_a_damaged_piece_spoils_only_its_database_and_a_missing_one_is_uploaded_
     assert restore_all(box, url) == {"first.db": [1], "x.db": [2], "y.db": [3, 4]}
 
 
+@pytest.mark.parametrize("how", ["missing", "truncated"])
+def test_a_reused_piece_that_is_damaged_is_uploaded_again_and_the_others_are_not(box, url, a, how):
+    fill(a, "x.db", 2)
+    fill(a, "y.db", 3)
+    archive_once(a, url)
+    fill(a, "y.db", 4)
+    next_snapshot(a, url)
+    pieces = objects(url, "/pages/")
+    piece = folder_of(url) / pieces[1]
+    piece.unlink() if how == "missing" else piece.write_bytes(piece.read_bytes()[:-1])
+    assert "a restore would fail: " + pieces[1] in archive_once(a, url)
+    assert len(set(objects(url, "/pages/")) - set(pieces)) == 1
+    assert restore_all(box, url) == {"first.db": [1], "x.db": [2], "y.db": [3, 4]}
+
+
 def test_an_older_snapshot_stands_in_for_a_damaged_one(box, url, a):
     fill(a, "x.db", 2)
     archive_once(a, url)

@@ -663,6 +663,17 @@ def target_is_a_file(site):
     return Remedy(m, says="Not a directory", after=(m.folder / "archive").unlink)
 
 
+@row("archive_unrestorable")
+def key_file_is_gone(site):
+    m, = site
+    key, away = m.folder / "archive.key", m.folder / "away.key"
+    m.type(f"dust key {key}")
+    site.start(f"--archive {archive_of(m)} --archive-key {key}")
+    wait_until("it uploads", lambda: m.sql("SELECT state FROM dust_archives") == [["uploading"]], every=1)
+    key.rename(away)
+    return Remedy(m, says="Put the key back", after=lambda: away.rename(key))
+
+
 @row("archive_starting")
 def target_hangs(site):
     m, = site

@@ -26,6 +26,7 @@ archive_sources = files(
   'format/manifest.c', 'format/names.c', 'format/object.c',
   'core/ages.c', 'core/archive.c', 'core/catalog.c', 'core/fetcher.c', 'core/generations.c', 'core/inventory.c',
   'core/pieces.c', 'core/retention.c', 'core/succession.c', 'core/timeline.c', 'core/log_tail.c', 'core/walk.c',
+  'core/log_check.c', 'upload/checker.c',
   'upload/appender.c', 'upload/archiver.c', 'upload/copier.c', 'upload/destination.c', 'upload/expiry.c',
   'upload/shipper.c', 'upload/snapshotter.c', 'upload/maintenance.c',
   'restore/copies.c', 'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/name_history.c',

@@ -52,6 +52,7 @@
     X(CHECK_FILES_SET_ASIDE, "files_set_aside")                                                                        \
     X(CHECK_FILES_BUSY, "files_busy")                                                                                  \
     X(CHECK_ARCHIVE_FAILING, "archive_failing")                                                                        \
+    X(CHECK_ARCHIVE_UNRESTORABLE, "archive_unrestorable")                                                              \
     X(CHECK_ARCHIVE_STARTING, "archive_starting")                                                                      \
     X(CHECK_ARCHIVE_BEHIND, "archive_behind")                                                                          \
     X(CHECK_NO_ARCHIVE, "no_archive")                                                                                  \

@@ -59,13 +59,30 @@ static char *backup_command(const struct exam *x)
     return say("dust backup %z-backup %s", shell_word(home), x->db);
 }
 
+static void add_unrestorable(struct exam *x, size_t row, const char *problem)
+{
+    const char *time = text(x, FACTS_ARCHIVES, row, "check_time");
+
+    findings_add(x->out, (struct finding){FINDING_CRITICAL, CHECK_ARCHIVE_UNRESTORABLE, x->self,
+                             say("A restore from the archive %s would fail (last checked: %s)",
+                                 text(x, FACTS_ARCHIVES, row, "target"), time != NULL ? time : "not yet"),
+                             say("The cause: %s. Until that is mended, keep a copy:", problem), backup_command(x)});
+}
+
 static void check_own_archive(struct exam *x, size_t row)
 {
     const char *target = text(x, FACTS_ARCHIVES, row, "target"), *state = text(x, FACTS_ARCHIVES, row, "state");
     const char *error = text(x, FACTS_ARCHIVES, row, "last_error");
+    const char *problem = text(x, FACTS_ARCHIVES, row, "restore_problem");
     long long lag_ms = number(x, FACTS_ARCHIVES, row, "lag_ms");
     struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_ARCHIVE_FAILING, .member = x->self};
 
+    if (problem != NULL && !is(state, "stopped")) {
+        add_unrestorable(x, row, problem);
+        if (is(error, problem)) {
+            return; /* it is failing for that reason alone */
+        }
+    }
     if (is(state, "stopped")) {
         f.problem = say("The archive %s has stopped", target);
         f.advice = say("Its archiver has ended or hangs. Start it again, with --archive-key if it had one:");

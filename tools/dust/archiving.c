@@ -16,6 +16,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
@@ -65,6 +66,15 @@ bool archiving_restores(void)
     return module != NULL && settings->restore_if_empty;
 }
 
+/* A key that came through a pipe or a descriptor is not expected to stay there. */
+static bool is_lasting_file(const char *path)
+{
+    struct stat st;
+
+    return path != NULL && stat(path, &st) == 0 && S_ISREG(st.st_mode) && strcmp(path, "/dev/stdin") != 0 &&
+           strstr(path, "/dev/fd/") != path && strstr(path, "/proc/") != path;
+}
+
 int archiving_prepare(const char *path, void (*log)(const char *line))
 {
     int rv;
@@ -74,6 +84,8 @@ int archiving_prepare(const char *path, void (*log)(const char *line))
         return EXIT_OK;
     }
     settings->archiver.log = log;
+    settings->archiver.key_path = is_lasting_file(settings->key_path) ? settings->key_path : NULL;
+    settings->archiver.read_keys = keys_read_again;
     settings->archiver.restores = archiving_restores();
     rv = archive_library_api(&settings->archiver.api);
     return rv == EXIT_OK && archiving_restores() ? restore_if_empty_arrange(request, path, module, &settings->archiver)

@@ -84,6 +84,19 @@ static void examine_files(const struct request *r, const char *path, struct tabl
     }
 }
 
+/* A check that has found nothing is no finding, but its age says how much that is worth. */
+static void print_archive_checks(struct table *tables)
+{
+    for (size_t i = 0; i < (size_t)tables[FACTS_ARCHIVES].rows; i++) {
+        const char *target = value(tables, FACTS_ARCHIVES, i, "target");
+        const char *time = value(tables, FACTS_ARCHIVES, i, "check_time");
+
+        if (time != NULL && value(tables, FACTS_ARCHIVES, i, "restore_problem") == NULL) {
+            print_line("The archive %s had all that a restore needs when it was last checked, at %s.", target, time);
+        }
+    }
+}
+
 /* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
 static int examine(const struct request *r, const char *path, struct findings *found)
 {
@@ -123,6 +136,9 @@ static int examine(const struct request *r, const char *path, struct findings *f
         findings_examine(&(struct facts){.path = path, .first = first, .value = value, .tables = tables}, found);
         findings_of_local_files(path, &(struct local_member){first, has_data, excluded_path_is}, found);
         examine_files(r, path, tables, found);
+    }
+    if (rv == EXIT_OK && !r->json && (found->n == 0 || found->list[0].level == FINDING_ADVICE)) {
+        print_archive_checks(tables);
     }
     for (int i = 0; i < FACT_TABLES; i++) {
         sqlite3_free_table(tables[i].cells);

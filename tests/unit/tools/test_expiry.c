@@ -113,7 +113,7 @@ static int memory_list(
         const char *name = objects[i].name.text;
 
         if (strncmp(name, folder, n) == 0 && name[n] == '/' && strcmp(name + n + 1, after) > 0 &&
-            !listed(ctx, name + n + 1)) {
+            !listed(ctx, name + n + 1, SIZE_UNLISTED)) {
             break;
         }
     }

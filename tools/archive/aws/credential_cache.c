@@ -63,6 +63,36 @@ static bool is_same_choice(const struct aws_choice *a, const struct aws_choice *
            a->wants_instance_role == b->wants_instance_role;
 }
 
+struct credential_cache *credential_cache_new(const struct aws_choice *choice)
+{
+    struct credential_cache *c = calloc(1, sizeof *c);
+
+    if (c != NULL) {
+        c->choice = *choice;
+        cond_init_monotonic(&c->fetched);
+    }
+    return c;
+}
+
+void credential_cache_free(struct credential_cache *c)
+{
+    if (c != NULL) {
+        pthread_cond_destroy(&c->fetched);
+        sodium_memzero(&c->keys, sizeof c->keys);
+        free(c);
+    }
+}
+
+bool credential_cache_is_from_file(struct credential_cache *c)
+{
+    bool yes;
+
+    pthread_mutex_lock(&mutex);
+    yes = c->keys.can_change && !c->is_costly;
+    pthread_mutex_unlock(&mutex);
+    return yes;
+}
+
 struct credential_cache *credential_cache_for(const struct aws_choice *choice)
 {
     struct credential_cache *c;
@@ -70,9 +100,7 @@ struct credential_cache *credential_cache_for(const struct aws_choice *choice)
     pthread_mutex_lock(&mutex);
     for (c = caches; c != NULL && !is_same_choice(&c->choice, choice); c = c->next) {
     }
-    if (c == NULL && (c = calloc(1, sizeof *c)) != NULL) {
-        c->choice = *choice;
-        cond_init_monotonic(&c->fetched);
+    if (c == NULL && (c = credential_cache_new(choice)) != NULL) {
         c->next = caches;
         caches = c;
     }

@@ -16,6 +16,12 @@ enum credential_verdict {
 /* It lasts as long as the process. NULL if memory runs out. */
 struct credential_cache *credential_cache_for(const struct aws_choice *choice);
 
+/* An empty cache that is not shared. NULL if memory runs out. */
+struct credential_cache *credential_cache_new(const struct aws_choice *choice);
+void credential_cache_free(struct credential_cache *c);
+
+bool credential_cache_is_from_file(struct credential_cache *c);
+
 /* With `awaits_renewal`, a renewal that is due is waited for and its failure is returned, even if the present
  * credentials have not expired. The codes are those of credentials_find. */
 int credential_cache_get(struct credential_cache *c, bool awaits_renewal, const atomic_bool *cancelled,

@@ -55,6 +55,16 @@ int archive_get_header(struct archive *a, struct name name, struct header *h, st
     return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
 }
 
+int archive_get_listed_header(struct archive *a, struct name name, uint64_t size, struct header *h, struct err *e)
+{
+    int rv = archive_get_header(a, name, h, e);
+
+    if (rv == DUST_OK && size != SIZE_UNLISTED && size != h->size) {
+        return err_set(e, DUST_CORRUPT, "%s has %" PRIu64 " bytes instead of %" PRIu32, name.text, size, h->size);
+    }
+    return rv;
+}
+
 int archive_encode(
     struct archive *a, struct name name, struct header *h, const struct buffer *body, struct buffer *out, struct err *e)
 {
@@ -126,34 +136,38 @@ static struct listed_snapshot *add_snapshot(struct listing *l, const struct snap
     return &list->at[list->n - 1];
 }
 
-static bool on_generation(void *ctx, const char *name)
+static bool on_generation(void *ctx, const char *name, uint64_t size)
 {
     uint64_t number;
 
+    (void)size;
     return !name_read_cluster(name, &number) || add_number(ctx, number);
 }
 
-static bool on_log(void *ctx, const char *name)
+static bool on_log(void *ctx, const char *name, uint64_t size)
 {
     struct listing *l = ctx;
     uint64_t index;
 
+    (void)size;
     return !name_read_log(name, &index) || (index <= l->last && add_number(l, index) && --l->limit != 0);
 }
 
-static bool on_snapshot(void *ctx, const char *name)
+static bool on_snapshot(void *ctx, const char *name, uint64_t size)
 {
     struct snapshot_id id;
 
+    (void)size;
     return !name_read_snapshot(name, &id) || add_snapshot(ctx, &id) != NULL;
 }
 
-static bool on_piece(void *ctx, const char *name)
+static bool on_piece(void *ctx, const char *name, uint64_t size)
 {
     struct listed_snapshot *snapshot;
     struct snapshot_id id;
     uint64_t piece;
 
+    (void)size;
     if (!name_read_piece(name, &id, &piece)) {
         return true;
     }

@@ -40,6 +40,9 @@ int archive_get(struct archive *a, struct name name, struct header *h, struct bu
 /* Fetches and checks only the header. */
 int archive_get_header(struct archive *a, struct name name, struct header *h, struct err *e);
 
+/* The same, and compares the size that a listing has shown. */
+int archive_get_listed_header(struct archive *a, struct name name, uint64_t size, struct header *h, struct err *e);
+
 /* These fill in h->cluster. `body` may be NULL. */
 int archive_encode(struct archive *a, struct name name, struct header *h, const struct buffer *body, struct buffer *out,
     struct err *e);

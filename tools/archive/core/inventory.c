@@ -8,7 +8,7 @@ void inventory_free(struct inventory *v)
     *v = (struct inventory){.at = NULL};
 }
 
-static bool add_piece(void *ctx, const char *name)
+static bool add_piece(void *ctx, const char *name, uint64_t size)
 {
     struct inventory *v = ctx;
     struct snapshot_id id;
@@ -28,7 +28,8 @@ static bool add_piece(void *ctx, const char *name)
         v->at = longer;
         v->room = room;
     }
-    v->at[v->n++] = (struct stored_piece){.name = name_of_piece(v->generation, &id, piece), .index = id.index};
+    v->at[v->n++] =
+        (struct stored_piece){.name = name_of_piece(v->generation, &id, piece), .index = id.index, .size = size};
     return true;
 }
 
@@ -48,18 +49,29 @@ static int compare_names(const void *name, const void *piece)
     return strcmp(name, ((const struct stored_piece *)piece)->name.text);
 }
 
+static struct name name_in_copy(const struct inventory *v, const struct copy *copy, uint64_t i)
+{
+    return name_of_piece(v->generation, &copy->home, copy->first_piece + i);
+}
+
+static struct stored_piece *find_piece(const struct inventory *v, const struct copy *copy, uint64_t i)
+{
+    struct name name = name_in_copy(v, copy, i);
+
+    return v->n != 0 ? bsearch(name.text, v->at, v->n, sizeof *v->at, compare_names) : NULL;
+}
+
 bool inventory_claim(struct inventory *v, const struct copy *copy)
 {
     bool has_all = true;
 
     for (uint64_t i = 0; i < copy_pieces(copy); i++) {
-        struct name name = name_of_piece(v->generation, &copy->home, copy->first_piece + i);
-        struct stored_piece *found = v->n != 0 ? bsearch(name.text, v->at, v->n, sizeof *v->at, compare_names) : NULL;
+        struct stored_piece *found = find_piece(v, copy, i);
 
         if (found != NULL) {
             found->is_needed = true;
         }
-        has_all = has_all && found != NULL;
+        has_all = has_all && found != NULL && !found->is_damaged;
     }
     return has_all;
 }
@@ -72,4 +84,87 @@ bool inventory_claim_all(struct inventory *v, const struct manifest *m)
         has_all = inventory_claim(v, &m->copies[i]) && has_all;
     }
     return has_all;
+}
+
+/* ---- sizes ---- */
+
+uint32_t inventory_tally(const struct inventory *v, const struct copy *copy)
+{
+    uint32_t tally = 0;
+
+    for (uint64_t i = 0; i < copy_pieces(copy); i++) {
+        const struct stored_piece *found = find_piece(v, copy, i);
+
+        tally += found != NULL ? (uint32_t)found->size : 0;
+    }
+    return tally;
+}
+
+uint32_t inventory_tally_all(const struct inventory *v, const struct manifest *m)
+{
+    uint32_t tally = 0;
+
+    for (size_t i = 0; i < m->n; i++) {
+        tally += inventory_tally(v, &m->copies[i]);
+    }
+    return tally;
+}
+
+static int examine_piece(struct archive *a, struct stored_piece *piece, struct err *e)
+{
+    struct header h;
+    int rv = archive_get_listed_header(a, piece->name, piece->size, &h, e);
+
+    if (rv == DUST_OK) {
+        piece->size = h.size;
+    }
+    piece->is_damaged = is_damage(rv);
+    return piece->is_damaged ? DUST_OK : rv;
+}
+
+int inventory_find_damage(struct archive *a, struct inventory *v, const struct manifest *m, struct err *e)
+{
+    if (inventory_tally_all(v, m) == m->header.tally && m->header.tally != 0) {
+        return DUST_OK;
+    }
+    for (const struct copy *copy = m->copies; copy < m->copies + m->n; copy++) {
+        for (uint64_t i = 0; i < copy_pieces(copy); i++) {
+            struct stored_piece *found = find_piece(v, copy, i);
+            int rv = found != NULL ? examine_piece(a, found, e) : DUST_OK;
+
+            if (rv != DUST_OK) {
+                return rv;
+            }
+        }
+    }
+    return DUST_OK;
+}
+
+static int name_first_fault(const struct inventory *v, const struct manifest *m, struct err *e)
+{
+    for (const struct copy *copy = m->copies; copy < m->copies + m->n; copy++) {
+        for (uint64_t i = 0; i < copy_pieces(copy); i++) {
+            const struct stored_piece *found = find_piece(v, copy, i);
+
+            if (found == NULL || found->is_damaged) {
+                return err_set(
+                    e, DUST_CORRUPT, "%s is %s", name_in_copy(v, copy, i).text, found == NULL ? "missing" : "damaged");
+            }
+        }
+    }
+    return DUST_OK;
+}
+
+int inventory_check(struct archive *a, struct inventory *v, const struct manifest *m, struct err *e)
+{
+    int rv = name_first_fault(v, m, e); /* a missing piece takes no request to find */
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = inventory_find_damage(a, v, m, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return name_first_fault(v, m, e);
 }

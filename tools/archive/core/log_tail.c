@@ -70,6 +70,7 @@ int log_tail_mark(struct archive *a, struct log_tail *tail, uint64_t snapshot, s
     int rv;
 
     latest.kind = OBJECT_LATEST;
+    latest.tally = tally_after(&tail->header);
     latest.snapshot = snapshot;
     rv = archive_put(a, name_in_generation(a->generation.number, "latest"), &latest, NULL, PUT_REPLACE, e);
     if (rv == DUST_OK) {

@@ -36,6 +36,9 @@ struct archiver_options {
     const struct archive_api *api;
     const char *path; /* of the member, absolute */
     say_fn log;       /* any thread */
+
+    const char *key_path; /* unless NULL: the file that has to keep the key, and how it is read. Any thread */
+    int (*read_keys)(const char *path, struct keys *out, struct err *e);
 };
 
 /* How an archive is read. */

@@ -18,6 +18,7 @@ enum offset {
     AT_N_PAGES = 16,
     AT_BODY_LEN = 20,
     AT_STORED_LEN = 24,
+    AT_TALLY = 28,
     AT_CLUSTER = 32,
     AT_MEMBER = 48,
     AT_WRITTEN = 56,
@@ -95,6 +96,7 @@ static void put_fields(uint8_t *p, const char *name, const struct header *h)
     } else {
         put64(p + AT_PAGE_SIZE, h->last_jump);
     }
+    put32(p + AT_TALLY, h->tally);
     memcpy(p + AT_CLUSTER, h->cluster.b, 16);
     put64(p + AT_MEMBER, h->member);
     put64(p + AT_WRITTEN, h->written_us);
@@ -263,6 +265,8 @@ int object_decode_header(
         .to = get_point(p + AT_TO),
         .chain_start = get64(p + AT_CHAIN_START),
         .snapshot = get64(p + AT_SNAPSHOT),
+        .tally = get32(p + AT_TALLY),
+        .size = OBJECT_HEADER_SIZE + get32(p + AT_STORED_LEN),
         .key = key};
     if (h->kind == OBJECT_PAGES || h->kind == OBJECT_SNAPSHOT || h->kind == OBJECT_OLDEST) {
         h->page_size = get32(p + AT_PAGE_SIZE);

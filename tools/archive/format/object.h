@@ -41,8 +41,16 @@ struct header {
         uint64_t keep_ms;          /* the retention */
         uint64_t earlier_recorded; /* a cluster: as in struct generation */
     };
-    unsigned key; /* set by decoding: which of the codec's keys it has */
+    uint32_t tally; /* a sum of the sizes of other objects, as README.md says */
+    uint32_t size;  /* set by decoding: of the whole object, as it was stored */
+    unsigned key;   /* set by decoding: which of the codec's keys it has */
 };
+
+/* The tally of the log object that follows this one. `h` may be `latest`. */
+static inline uint32_t tally_after(const struct header *h)
+{
+    return h->kind == OBJECT_LATEST ? h->tally : h->tally + h->size;
+}
 
 struct codec {
     unsigned n_keys; /* 0: objects are not encrypted */

@@ -124,6 +124,11 @@ int target_check_absence(struct target *t, struct err *e)
     return t->methods->create != NULL ? directory_check_absence(t, e) : DUST_OK;
 }
 
+int target_check_credentials(struct target *t, const char *name, struct err *e)
+{
+    return target_is_directory(t) ? DUST_OK : s3_check_credentials(t, name, e);
+}
+
 int target_get(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e)
 {
     struct attempts attempts = {.first_ms = 0};
@@ -165,14 +170,14 @@ struct listing {
     char last[1024];
 };
 
-static bool note_listed(void *ctx, const char *name)
+static bool note_listed(void *ctx, const char *name, uint64_t size)
 {
     struct listing *l = ctx;
 
     if (strlen(name) < sizeof l->last) {
         memcpy(l->last, name, strlen(name) + 1);
     }
-    return l->listed(l->ctx, name);
+    return l->listed(l->ctx, name, size);
 }
 
 int target_list(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e)

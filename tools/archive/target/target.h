@@ -12,8 +12,10 @@
 
 enum put_mode { PUT_NEW, PUT_REPLACE };
 
-/* Gets a name without its folder. Returns false to end the listing. */
-typedef bool (*listed_fn)(void *ctx, const char *name);
+#define SIZE_UNLISTED UINT64_MAX
+
+/* Gets a name without its folder, and the object's size or SIZE_UNLISTED. Returns false to end the listing. */
+typedef bool (*listed_fn)(void *ctx, const char *name, uint64_t size);
 
 /* What becomes of a request that ends with DUST_AGAIN. Zeros: it is not repeated. */
 struct retries {
@@ -51,6 +53,10 @@ int target_create(struct target *t, struct err *e);
 /* The target has no objects, or no directory. Fails if that may be because its file system is not mounted. */
 int target_check_absence(struct target *t, struct err *e);
 
+/* Could a process that started now read this object? This one goes on with credentials that it has read from a file, even
+ * if that file has gone or changed. */
+int target_check_credentials(struct target *t, const char *name, struct err *e);
+
 /* Replaces the contents of *out with the object's first `limit` bytes. DUST_NOTFOUND. */
 int target_get(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e);
 
@@ -68,6 +74,12 @@ int target_list(struct target *t, const char *folder, const char *after, listed_
 int target_open_directory(const char *url, struct target **out, struct err *e);
 int directory_check_absence(struct target *t, struct err *e);
 int target_open_s3(const char *url, struct target **out, struct err *e);
+int s3_check_credentials(struct target *t, const char *name, struct err *e);
+
+static inline bool target_is_directory(const struct target *t)
+{
+    return t->methods->create != NULL;
+}
 
 static inline bool target_is_cancelled(const struct target *t)
 {

@@ -303,12 +303,18 @@ static int list(struct target *t, const char *folder, const char *after, listed_
         return errno == ENOENT ? check_root(t, e) : err_sys(e, errno, "cannot list %s", path);
     }
     rv = read_names(dir, path, after, &names, &offsets, e);
-    closedir(dir);
     if (rv == DUST_OK && offsets.n != 0) {
         qsort_r(offsets.at, offsets.n, sizeof *offsets.at, compare_names, names.data);
-        for (size_t i = 0; i < offsets.n && listed(ctx, (const char *)names.data + offsets.at[i]); i++) {
+        for (size_t i = 0; i < offsets.n; i++) {
+            const char *name = (const char *)names.data + offsets.at[i];
+            struct stat st;
+
+            if (!listed(ctx, name, fstatat(dirfd(dir), name, &st, 0) == 0 ? (uint64_t)st.st_size : SIZE_UNLISTED)) {
+                break;
+            }
         }
     }
+    closedir(dir);
     numbers_free(&offsets);
     buffer_free(&names);
     return rv;

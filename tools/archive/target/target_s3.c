@@ -117,6 +117,18 @@ static int bad_listing(const struct pages *p, const char *fault, struct err *e)
         e, DUST_IO, "the server's listing of %.300s %s. Use a server that implements ListObjectsV2", p->prefix, fault);
 }
 
+/* `rest` is what follows the object's key in the listing. */
+static uint64_t listed_size(struct s3_reply rest)
+{
+    char text[24];
+
+    rest.end = memmem(rest.at, (size_t)(rest.end - rest.at), "</Contents>", strlen("</Contents>"));
+    if (rest.end == NULL || !s3_reply_find(rest, "Size", text, sizeof text)) {
+        return SIZE_UNLISTED;
+    }
+    return strtoull(text, NULL, 10);
+}
+
 /* A key that does not fit the request is an error: to pass over it could make a full folder look empty. */
 static int read_keys(struct pages *p, struct s3_reply reply, listed_fn listed, void *ctx, struct err *e)
 {
@@ -136,7 +148,7 @@ static int read_keys(struct pages *p, struct s3_reply reply, listed_fn listed, v
         }
         p->idle = 0;
         memcpy(p->last, key, sizeof key);
-        p->is_done = !listed(ctx, key + prefix_len);
+        p->is_done = !listed(ctx, key + prefix_len, listed_size(reply));
     }
     return DUST_OK;
 }
@@ -185,6 +197,25 @@ static int list(struct target *t, const char *folder, const char *after, listed_
 }
 
 /* ---- the handle ---- */
+
+int s3_check_credentials(struct target *t, const char *name, struct err *e)
+{
+    struct s3_client *c = (struct s3_client *)t;
+    struct credential_cache *shared = c->cache;
+    struct buffer first = {.data = NULL};
+    int rv;
+
+    if (!credential_cache_is_from_file(shared)) {
+        return DUST_OK; /* variables cannot change, and the other sources are asked again before an expiry */
+    }
+    /* With a cache of its own, so that the uploads keep the credentials that work. */
+    c->cache = credential_cache_new(&c->settings.choice);
+    rv = c->cache != NULL ? target_get(t, name, 1, &first, e) : out_of_memory(e);
+    credential_cache_free(c->cache);
+    c->cache = shared;
+    buffer_free(&first);
+    return rv;
+}
 
 static void close_s3(struct target *t)
 {

@@ -61,7 +61,9 @@ static int put_object(struct appender *p, struct header *h, const struct buffer 
     int rv;
 
     p->name = name_of_log(p->archive->generation.number, p->tail->exists ? end_of(p) + 1 : 0);
+    h->tally = p->tail->exists ? tally_after(&p->tail->header) : 0;
     rv = archive_encode(p->archive, p->name, h, body, &p->stored, e);
+    h->size = (uint32_t)p->stored.len;
     p->header = *h;
     return rv == DUST_OK ? send_object(p, e) : rv;
 }

@@ -17,6 +17,7 @@
 
 #include <stdlib.h>
 
+#include "tools/archive/upload/checker.h"
 #include "tools/archive/upload/destination.h"
 #include "tools/archive/upload/shipper.h"
 #include "tools/archive/upload/snapshotter.h"
@@ -26,6 +27,7 @@
 
 #define TICK_MS 50u
 #define REPORT_MS 100u
+#define KEY_CHECK_MS 1000u
 #define SILENT_MS 5000u /* until a member that does not answer is reported */
 #define FINISH_WAIT_MS 50u
 #define FINISH_STALLED_MS 1500u /* longer than it takes to hear that the other members are finishing too */
@@ -106,7 +108,7 @@ static void await_next_tick(struct archiver *a, bool is_silent)
 static void *supervise(void *arg)
 {
     struct archiver *a = arg;
-    uint64_t reported_ms = 0, answered_ms = clock_ms();
+    uint64_t reported_ms = 0, key_checked_ms = 0, answered_ms = clock_ms();
     struct err e;
     int rv;
 
@@ -115,6 +117,10 @@ static void *supervise(void *arg)
         answered_ms = rv == DUST_OK ? clock_ms() : answered_ms;
         for (unsigned i = 0; (rv == DUST_OK || clock_ms() - answered_ms >= SILENT_MS) && i < a->options->n_urls; i++) {
             destination_note_result(&a->destinations[i], JOB_MEMBER, rv, &e);
+        }
+        if (clock_ms() - key_checked_ms >= KEY_CHECK_MS) {
+            key_checked_ms = clock_ms();
+            checker_check_key_file(a);
         }
         if (clock_ms() - reported_ms >= REPORT_MS) {
             reported_ms = clock_ms();
@@ -210,7 +216,7 @@ static int thorough_result(const struct destination *d)
     if (is_complete(d) && d->is_settled && d->thorough_rounds != 0) {
         return d->failures[JOB_EXPIRY] + d->failures[JOB_RETENTION] != 0 ? DUST_IO : DUST_OK;
     }
-    if (d->is_refused || d->failures[JOB_MEMBER] != 0) {
+    if (d->is_refused || d->failures[JOB_MEMBER] != 0 || (destination_is_damaged(d) && d->thorough_rounds != 0)) {
         return DUST_IO;
     }
     return d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] >= THOROUGH_FAILURES ? DUST_IO : DUST_AGAIN;

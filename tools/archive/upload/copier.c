@@ -13,7 +13,7 @@
  * Failure cases
  *   - A database is dropped meanwhile: it is left out. One that has taken its name comes from the log.
  *   - This member cannot read a database that has changed: the snapshot fails, and another member takes it.
- *   - A piece of the earlier snapshot is missing: that database is uploaded again. */
+ *   - A piece of the earlier snapshot is missing, or has the wrong size: that database is uploaded again. */
 #include "tools/archive/upload/copier.h"
 
 #include <poll.h>
@@ -51,6 +51,7 @@ int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned
         .n_pages = copy.n_pages};
     uint32_t per_piece = (uint32_t)(OBJECT_BODY_MAX / h.page_size);
     struct buffer pages = {.data = NULL};
+    uint32_t tally = 0;
     int rv = buffer_reserve(&pages, OBJECT_BODY_MAX) ? DUST_OK : out_of_memory(e);
 
     for (uint64_t done = 0; rv == DUST_OK && done < h.n_pages; done += per_piece) {
@@ -63,11 +64,15 @@ int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned
             rv == DUST_OK ? c->d->archiver->options->api->read_pages(db, (uint32_t)done + 1, count, pages.data, e) : rv;
         rv = rv == DUST_OK ? archive_put(c->archive, piece, &h, &pages, PUT_REPLACE, e) : rv;
         if (rv == DUST_OK) {
+            tally += (uint32_t)c->archive->stored.len;
             note_progress(c);
         }
     }
     buffer_free(&pages);
     buffer_free(&c->archive->stored);
+    if (rv == DUST_OK) {
+        c->manifest.header.tally += tally;
+    }
     snprintf(copy.name, sizeof copy.name, "%s", name);
     return rv == DUST_OK && !manifest_add(&c->manifest, &copy) ? out_of_memory(e) : rv;
 }
@@ -172,7 +177,14 @@ static int read_previous(struct round *r, const struct snapshot_id *id, struct e
         manifest_free(&r->previous);
         return DUST_OK;
     }
-    return rv == DUST_OK ? inventory_load(r->copier->archive, &r->inventory, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = inventory_load(r->copier->archive, &r->inventory, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return inventory_find_damage(r->copier->archive, &r->inventory, &r->previous, e);
 }
 
 int copier_add_all(struct copier *c, const struct node_version *start, const struct source_list *list,
@@ -189,6 +201,7 @@ int copier_add_all(struct copier *c, const struct node_version *start, const str
         struct copy copy;
 
         if (find_unchanged(&r, &list->at[i], &copy)) {
+            c->manifest.header.tally += inventory_tally(&r.inventory, &copy);
             rv = manifest_add(&c->manifest, &copy) ? DUST_OK : out_of_memory(e);
         } else {
             rv = upload_database(&r, &list->at[i], e);

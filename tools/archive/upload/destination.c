@@ -23,9 +23,15 @@ bool destination_covers(const struct destination *d, const struct sample *sample
                (end->at.is_shared ? sample->index == end->head_index : vid_equal(&sample->id, &end->at.head)));
 }
 
+bool destination_is_damaged(const struct destination *d)
+{
+    return d->problems[PROBLEM_DAMAGE][0] != '\0';
+}
+
 bool destination_is_restorable(const struct destination *d)
 {
-    return d->progress.has_tail && d->has_snapshot && d->snapshot.index >= d->progress.tail.chain_start;
+    return d->progress.has_tail && d->has_snapshot && d->snapshot.index >= d->progress.tail.chain_start &&
+           !destination_is_damaged(d);
 }
 
 bool destination_has_reached_goal(const struct destination *d)
@@ -90,7 +96,7 @@ static enum archiver_state state_of(const struct destination *d)
         }
     }
     if (!destination_is_restorable(d)) {
-        return ARCHIVER_STARTING;
+        return destination_is_damaged(d) ? ARCHIVER_FAILING : ARCHIVER_STARTING;
     }
     return d->progress.is_uploader ? ARCHIVER_UPLOADING : ARCHIVER_STANDBY;
 }
@@ -111,8 +117,12 @@ int destination_report(struct destination *d, sqlite3 *db, bool is_closing, stru
         .lag_ms = sampled_ms - d->restorable_ms,
         .snapshot_us = d->has_snapshot ? d->snapshot.time_us : 0,
         .errors = d->errors,
-        .error_us = d->error_us};
+        .error_us = d->error_us,
+        .checked_us = d->checked_us};
     memcpy(r.error, d->error, sizeof r.error);
+    for (enum problem which = 0; which < PROBLEMS && r.problem[0] == '\0'; which++) {
+        memcpy(r.problem, d->problems[which], sizeof r.problem);
+    }
     pthread_mutex_unlock(&a->mutex);
     snprintf(r.url, sizeof r.url, "%s", d->url);
     return a->options->api->report(db, &r, e);
@@ -128,6 +138,29 @@ void destination_log(struct destination *d, const char *fmt, ...)
     vsnprintf(line + n, sizeof line - n, fmt, ap);
     va_end(ap);
     d->archiver->options->log(line);
+}
+
+void destination_note_problem(struct destination *d, enum problem which, const char *text)
+{
+    bool has_changed, has_any = false;
+
+    destination_lock(d);
+    has_changed = strcmp(d->problems[which], text) != 0;
+    snprintf(d->problems[which], sizeof d->problems[which], "%s", text);
+    if (has_changed && which == PROBLEM_DAMAGE && text[0] != '\0') {
+        d->errors++;
+        d->error_us = wall_clock_us();
+        memcpy(d->error, d->problems[which], sizeof d->error);
+    }
+    for (enum problem other = 0; other < PROBLEMS; other++) {
+        has_any = has_any || d->problems[other][0] != '\0';
+    }
+    destination_unlock(d);
+    if (has_changed && text[0] != '\0') {
+        destination_log(d, "warning: a restore would fail: %s", text);
+    } else if (has_changed && !has_any) {
+        destination_log(d, "a restore would work again");
+    }
 }
 
 /* A failure that will not pass by itself, such as a full target, is tried again more slowly. */

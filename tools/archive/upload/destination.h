@@ -23,6 +23,9 @@ struct progress {
 /* A failure of the last two puts no data at risk. It is a warning, and does not make the archive "failing". */
 enum job { JOB_LOG, JOB_SNAPSHOTS, JOB_MEMBER, JOB_GENERATION, JOB_RETENTION, JOB_EXPIRY, JOBS };
 
+/* Why a restore would fail: the archive's objects, or this machine's files. Only the first makes the archive "failing". */
+enum problem { PROBLEM_DAMAGE, PROBLEM_KEY, PROBLEM_CREDENTIALS, PROBLEMS };
+
 /* One target. */
 struct destination {
     struct archiver *archiver; /* fixed */
@@ -57,6 +60,9 @@ struct destination {
     uint64_t errors, error_us, logged_ms;
     int logged_code;
     char error[ERR_TEXT_MAX];
+
+    uint64_t checked_us;                   /* when checker.c last finished, by the wall clock; 0: never */
+    char problems[PROBLEMS][ERR_TEXT_MAX]; /* "": none */
 };
 
 struct sample {
@@ -90,6 +96,7 @@ struct archiver {
 /* ---- with the mutex ---- */
 
 bool destination_covers(const struct destination *d, const struct sample *sample);
+bool destination_is_damaged(const struct destination *d);
 bool destination_is_restorable(const struct destination *d);
 bool destination_has_reached_goal(const struct destination *d);
 
@@ -113,6 +120,9 @@ bool destination_await_tick(struct destination *d, uint64_t *last_tick);
 int destination_report(struct destination *d, sqlite3 *db, bool is_closing, struct err *e);
 
 void destination_log(struct destination *d, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* Records a problem, or its end if `text` is empty, and logs a change. */
+void destination_note_problem(struct destination *d, enum problem which, const char *text);
 
 /* Is it time for the attempt that was planned for `retry_ms`? The last upload does not wait long. */
 bool destination_may_retry(struct destination *d, enum job job, uint64_t retry_ms);

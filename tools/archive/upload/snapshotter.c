@@ -16,12 +16,14 @@
  *   - The target fails: each request is repeated a few times. Then the read snapshot is released, so that the member
  *     does not keep old pages during an outage.
  *   - Two members upload one at once: both snapshots are valid.
+ *   - The newest snapshot does not lead to the end of the log any more (checker.c): another one is due.
  *   - The archive is deleted: the shipper is told to begin again. */
 #include "tools/archive/upload/snapshotter.h"
 
 #include <inttypes.h>
 
 #include "tools/archive/core/inventory.h"
+#include "tools/archive/upload/checker.h"
 #include "tools/archive/upload/copier.h"
 #include "tools/archive/upload/copy_start.h"
 #include "tools/archive/upload/maintenance.h"
@@ -45,6 +47,7 @@ struct snapshotter {
     bool is_last_round;       /* `--once` waits for a survey, and that copy has reached its goal */
     uint64_t attachments;     /* the last count that it has reacted to */
     struct maintenance maintenance;
+    struct checker checker;
 
     uint64_t next_survey_ms, due_since_ms;
     uint64_t idle_until_ms, surveyed_index; /* until then there is no survey, if the log still ends there */
@@ -121,8 +124,11 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
         rv = out_of_memory(e);
     }
     rv = rv == DUST_OK ? inventory_load(&s->archive, &pieces, e) : rv;
-    if (rv == DUST_OK && !inventory_claim_all(&pieces, m)) {
-        rv = err_set(e, DUST_IO, "pieces of the snapshot were deleted while it was being uploaded");
+    if (rv == DUST_OK) {
+        rv = inventory_check(&s->archive, &pieces, m, e);
+    }
+    if (rv == DUST_CORRUPT) {
+        rv = err_set(e, DUST_IO, "pieces of the snapshot were deleted or damaged while it was being uploaded");
     }
     if (rv == DUST_OK) {
         rv = archive_put(
@@ -141,6 +147,9 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     struct copier c = {.d = s->d, .archive = &s->archive, .id = {v->index, wall_clock_us(), s->member}};
     int rv;
 
+    if (previous != NULL && previous->index == c.id.index && previous->time_us >= c.id.time_us) {
+        c.id.time_us = previous->time_us + 1; /* a replacement has to be listed last, whatever the clocks say */
+    }
     c.manifest.header = (struct header){.kind = v->is_shared ? OBJECT_MANIFEST : OBJECT_SNAPSHOT,
         .member = s->member,
         .written_us = c.id.time_us,
@@ -196,7 +205,7 @@ static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest
 {
     const struct header *tail = &s->progress.tail;
 
-    return newest == NULL || newest->index < tail->chain_start ||
+    return newest == NULL || newest->index < tail->chain_start || checker_wants_snapshot(&s->checker, tail) ||
            (tail->to.head_index > newest->index &&
                ages_is_due(&s->maintenance.ages, maintenance_snapshot_every_ms(&s->maintenance)));
 }
@@ -235,7 +244,9 @@ static void remove_abandoned(
         s->progress.tail.to.at.is_shared && complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
 
     for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
-        if (snapshot_list_find(complete, &p->id) == NULL && p->id.index >= least_index &&
+        bool is_unused = p->id.index >= least_index || (s->is_upload_failing && snapshot_id_equal(&p->id, &s->failed));
+
+        if (snapshot_list_find(complete, &p->id) == NULL && is_unused &&
             (p->id.member == s->member || p->id.time_us + ABANDONED_US < wall_clock_us())) {
             remove_unfinished(s, &p->id, p->end);
         }
@@ -279,8 +290,8 @@ static void rest(struct snapshotter *s)
 {
     s->due_since_ms = 0;
     s->is_upload_failing = false;
-    s->next_survey_ms = clock_ms() + maintenance_pause_ms(&s->maintenance, true);
-    s->idle_until_ms = clock_ms() + maintenance_pause_ms(&s->maintenance, false);
+    s->next_survey_ms = clock_ms() + checker_pause_ms(&s->checker, true);
+    s->idle_until_ms = clock_ms() + checker_pause_ms(&s->checker, false);
     s->surveyed_index = s->progress.tail.to.at.index;
     destination_lock(s->d);
     s->d->thorough_rounds += s->is_last_round;
@@ -291,7 +302,8 @@ static int survey(struct snapshotter *s, struct err *e)
 {
     struct snapshot_list complete = {.at = NULL};
     const struct snapshot_id *newest;
-    int rv = check_generation(s, e);
+    struct err check_error;
+    int checked, rv = check_generation(s, e);
 
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
     rv = rv == DUST_OK ? maintenance_review(&s->maintenance, &complete, e) : rv;
@@ -304,6 +316,8 @@ static int survey(struct snapshotter *s, struct err *e)
     if (newest != NULL) {
         ages_note_newest(&s->maintenance.ages, newest, false);
     }
+    /* A check that cannot be finished must not hold up the expiry or a snapshot. */
+    checked = checker_run(&s->checker, &s->progress.tail, newest, &check_error);
     if (s->progress.is_uploader || s->is_last_round || log_is_failing(s)) {
         rv = maintenance_expire(&s->maintenance, &complete, s->is_last_round, e);
     }
@@ -315,6 +329,8 @@ static int survey(struct snapshotter *s, struct err *e)
         s->idle_until_ms = 0;
         taken = take_snapshot_unless_another_does(s, complete.n, rv == DUST_OK ? e : NULL);
         rv = rv == DUST_OK ? taken : rv;
+    } else if (rv == DUST_OK && checked != DUST_OK) {
+        rv = err_set(e, checked, "%s", check_error.text);
     } else if (rv == DUST_OK) {
         rest(s);
     }
@@ -346,6 +362,7 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     destination_unlock(d);
     if (s->archive.generation.number != s->progress.generation.number) {
         s->maintenance = (struct maintenance){.d = d, .archive = &s->archive, .member = s->member};
+        s->checker = (struct checker){.d = d, .archive = &s->archive, .maintenance = &s->maintenance};
         has_changed = true;
     }
     s->archive.generation = s->progress.generation;

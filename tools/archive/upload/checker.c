@@ -1,0 +1,323 @@
+/* A restore to the end needs the newest snapshot with all its pieces, the log from there on, `latest`, the key and the
+ * credentials. Every archiver checks those at its start, after each snapshot, and regularly. It compares listings with
+ * the tallies in a few headers, so its requests do not grow with each object.
+ *
+ *   sound ──`latest` or the last log object is damaged: it is written again──▶ sound
+ *     └──anything else is──▶ damaged: a snapshot is due ──a check finds nothing──▶ sound
+ *
+ * Invariants
+ *   - While the archive is damaged it does not count as restorable, so its lag grows and a last upload is not complete.
+ *   - Nothing is deleted, and an object is replaced only by what it should have held.
+ *
+ * Failure cases
+ *   - Another member completes a snapshot meanwhile, and the one that is being checked expires: the result is discarded.
+ *   - The member no longer has the records of the last log object: the damage lasts until the next commit.
+ *   - A new snapshot is damaged too: the next one waits for the next regular check.
+ *
+ * Limits: it does not see bytes that have changed in place, or damage before the newest snapshot. `dust verify` does. */
+#include "tools/archive/upload/checker.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+
+#include "tools/archive/core/inventory.h"
+#include "tools/archive/core/log_check.h"
+#include "tools/archive/core/log_tail.h"
+#include "tools/archive/core/pieces.h"
+#include "tools/archive/upload/source.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
+
+#define DIRECTORY_BUSY_MS 10000U /* a directory's requests cost no money */
+#define DIRECTORY_IDLE_MS 60000U
+#define PAUSE_PER_OBJECT_MS 30U /* so a large archive gets about one page of a listing in 30 s */
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+uint64_t checker_pause_ms(const struct checker *k, bool is_busy)
+{
+    bool is_soon = is_busy || k->damage != DAMAGE_NONE || k->lacks_credentials;
+    uint64_t ms = maintenance_pause_ms(k->maintenance, is_soon);
+
+    if (target_is_directory(k->archive->target)) {
+        return least(ms, is_soon ? DIRECTORY_BUSY_MS : DIRECTORY_IDLE_MS);
+    }
+    return ms;
+}
+
+bool checker_wants_snapshot(const struct checker *k, const struct header *tail)
+{
+    bool has_gone_on = tail->to.head_index > k->checked.index; /* otherwise a new one would need the same log object */
+
+    return clock_ms() >= k->next_snapshot_ms &&
+           (k->damage == DAMAGE_SNAPSHOT || (k->damage == DAMAGE_LOG && has_gone_on));
+}
+
+/* ---- the end of the log, which no snapshot can replace ---- */
+
+/* Reads the records of the log object with this header from the member. Returns false if it does not have them. */
+static bool read_records(const struct archiver_options *o, sqlite3 *db, const struct header *h, struct buffer *body)
+{
+    struct point point = h->from;
+
+    while (point.at.index < h->to.at.index) {
+        size_t len = 0, end;
+        struct step step;
+        struct err e;
+
+        if (body->len > OBJECT_BODY_MAX || !buffer_reserve(body, LOG_RECORDS_MAX) ||
+            o->api->read_log(db, &point.at, body->data + body->len, &len, &e) != DUST_OK || len == 0) {
+            return false;
+        }
+        for (end = body->len + len; body->len < end && point.at.index < h->to.at.index;) {
+            if (step_read(body->data, end, &body->len, h->written_us, &step, &e) != DUST_OK ||
+                !point_advance(&point, &step)) {
+                return false;
+            }
+        }
+    }
+    return point.at.index == h->to.at.index && point_agrees(&point, &h->to);
+}
+
+/* `last` is the object's header, or the copy of it in `latest`. If the object is damaged and can be made again, this writes it. */
+static int mend_last_object(struct checker *k, const struct header *last, struct err *e)
+{
+    const struct archiver_options *o = k->d->archiver->options;
+    bool is_start = last->from.at.index == 0 && vid_none(&last->from.at.head) && last->to.at.index == last->chain_start;
+    struct name name = name_of_log(k->archive->generation.number, is_start ? 0 : last->from.at.index + 1);
+    struct buffer body = {.data = NULL};
+    struct header h;
+    sqlite3 *db = NULL;
+    int found = archive_get(k->archive, name, &h, NULL, e), rv = DUST_OK;
+
+    if (found == DUST_OK ? h.to.at.index >= last->to.at.index : !is_damage(found)) {
+        return found;
+    }
+    h = *last;
+    h.kind = is_start ? OBJECT_START : h.to.at.index == h.chain_start ? OBJECT_GAP : OBJECT_LOG;
+    if (h.kind != OBJECT_LOG || (source_open(o, &db, e) == DUST_OK && read_records(o, db, &h, &body))) {
+        rv = archive_put(k->archive, name, &h, &body, found == DUST_NOTFOUND ? PUT_NEW : PUT_REPLACE, e);
+        if (rv == DUST_OK) {
+            destination_log(k->d, "warning: uploaded %s again, which was missing or damaged", name.text);
+        }
+    }
+    sqlite3_close(db);
+    buffer_free(&body);
+    return rv == DUST_EXISTS ? DUST_OK : rv;
+}
+
+/* Moves *last on to `latest`, if that is further. A damaged `latest` is written again. */
+static int check_latest(struct checker *k, struct header *last, struct err *e)
+{
+    struct name name = name_in_generation(k->archive->generation.number, "latest");
+    struct header latest;
+    int rv = archive_get(k->archive, name, &latest, NULL, e);
+
+    if (rv == DUST_OK && latest.to.at.index > last->to.at.index) {
+        *last = latest;
+    }
+    if (!is_damage(rv)) {
+        return rv;
+    }
+    rv = log_tail_mark(k->archive, &(struct log_tail){.exists = true, .header = *last}, k->checked.index + 1, e);
+    if (rv == DUST_OK) {
+        destination_log(k->d, "warning: uploaded %s again, which was missing or damaged", name.text);
+    }
+    return rv;
+}
+
+/* ---- one check ---- */
+
+/* Sets *first_point, which the log has to reach. */
+static int check_snapshot(struct checker *k, uint64_t *first_point, struct err *e)
+{
+    struct manifest m = {.copies = NULL};
+    struct inventory pieces = {.at = NULL};
+    int rv = snapshot_get(k->archive, &k->checked, &m, e);
+
+    if (rv == DUST_OK) {
+        *first_point = manifest_first_point(&m.header);
+        m.header.tally = m.header.tally != 0 ? m.header.tally : k->tally;
+        rv = inventory_load(k->archive, &pieces, e);
+    }
+    if (rv == DUST_OK) {
+        k->n_listed += pieces.n;
+        rv = inventory_check(k->archive, &pieces, &m, e);
+    }
+    if (rv == DUST_OK) {
+        k->tally = inventory_tally_all(&pieces, &m);
+    }
+    inventory_free(&pieces);
+    manifest_free(&m);
+    return rv;
+}
+
+/* Before damage is believed. DUST_STALE: the snapshot is not the newest any more, so what is missing may have expired. */
+static int check_is_still_newest(struct checker *k, struct err *e)
+{
+    struct snapshot_list all = {.at = NULL};
+    int rv = archive_list_snapshots(k->archive, &all, e);
+
+    if (rv == DUST_OK && (all.n == 0 || !snapshot_id_equal(&all.at[all.n - 1].id, &k->checked))) {
+        rv = DUST_STALE;
+    }
+    snapshot_list_free(&all);
+    return rv;
+}
+
+static int check_log(struct checker *k, struct header last, uint64_t first_point, struct err *e)
+{
+    uint64_t end;
+    int rv = check_latest(k, &last, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    end = last.to.at.index > first_point ? last.to.at.index : first_point;
+    rv = log_check(k->archive, k->checked.index, end, &k->n_listed, e);
+    if (!is_damage(rv)) {
+        return rv;
+    }
+    rv = check_is_still_newest(k, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = mend_last_object(k, &last, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return log_check(k->archive, k->checked.index, end, &k->n_listed, e);
+}
+
+/* If the result is one for which is_damage holds, *where says what is damaged. */
+static int check_objects(
+    struct checker *k, const struct header *tail, bool has_snapshot, enum damage *where, struct err *e)
+{
+    uint64_t first_point = 0;
+    int rv, newest;
+
+    *where = DAMAGE_SNAPSHOT;
+    if (!has_snapshot || k->checked.index + 1 < tail->snapshot) {
+        return err_set(e, DUST_CORRUPT, "the snapshot at index %" PRIu64 " is missing", tail->snapshot - 1);
+    }
+    rv = check_snapshot(k, &first_point, e);
+    if (is_damage(rv)) {
+        newest = check_is_still_newest(k, e);
+        return newest != DUST_OK ? newest : rv;
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    *where = DAMAGE_LOG;
+    return check_log(k, *tail, first_point, e);
+}
+
+static int check_credentials(struct checker *k, struct err *e)
+{
+    struct err why, problem = {.code = DUST_OK};
+    int rv = target_check_credentials(k->archive->target, name_of_cluster(k->archive->generation.number).text, &why);
+
+    if (rv == DUST_AGAIN || rv == DUST_INTERRUPTED) {
+        return err_set(e, rv, "%s", why.text);
+    }
+    k->lacks_credentials = rv != DUST_OK;
+    if (k->lacks_credentials) {
+        err_set(&problem, rv, "the credentials that the archiver uses are no longer in their file: %s", why.text);
+    }
+    destination_note_problem(k->d, PROBLEM_CREDENTIALS, problem.text);
+    return DUST_OK;
+}
+
+static void record_result(struct checker *k, enum damage damage, bool is_new_snapshot, struct err *why)
+{
+    uint64_t now_ms = clock_ms(), pause_ms = checker_pause_ms(k, true);
+    uint64_t share_ms = least(k->n_listed * PAUSE_PER_OBJECT_MS, maintenance_pause_ms(k->maintenance, false));
+
+    k->next_ms = now_ms + (share_ms > pause_ms ? share_ms : pause_ms);
+    if (damage == DAMAGE_NONE) {
+        k->next_snapshot_ms = 0;
+    } else if (k->damage != DAMAGE_NONE && is_new_snapshot) { /* the remedy has not helped */
+        k->next_snapshot_ms = k->next_ms;
+    }
+    k->damage = damage;
+    if (damage != DAMAGE_NONE) {
+        err_add(why, ". The archiver uploads a new snapshot%s. Find out what deletes or changes the archive's objects",
+            damage == DAMAGE_LOG ? ", at the latest after the next commit" : "");
+    }
+    destination_lock(k->d);
+    k->d->checked_us = wall_clock_us();
+    destination_unlock(k->d);
+    destination_note_problem(k->d, PROBLEM_DAMAGE, damage != DAMAGE_NONE ? why->text : "");
+}
+
+int checker_run(struct checker *k, const struct header *tail, const struct snapshot_id *newest, struct err *e)
+{
+    struct snapshot_id id = newest != NULL ? *newest : (struct snapshot_id){.index = 0};
+    bool is_new = !snapshot_id_equal(&id, &k->checked);
+    bool is_starting = newest != NULL ? id.index < tail->chain_start : tail->snapshot == 0;
+    enum damage where;
+    struct err why;
+    int rv;
+
+    if (is_starting || (!is_new && clock_ms() < k->next_ms)) {
+        return DUST_OK; /* in the first case a snapshot is due anyway, and is checked when it is complete */
+    }
+    k->checked = id;
+    k->tally = is_new ? 0 : k->tally;
+    k->n_listed = k->next_ms = 0;
+    rv = check_objects(k, tail, newest != NULL, &where, &why);
+    if (rv == DUST_STALE) {
+        k->damage = DAMAGE_NONE; /* no snapshot is due until the newer one has been checked */
+        return DUST_OK;
+    }
+    if (rv != DUST_OK && !is_damage(rv)) {
+        return err_set(e, rv, "%s", why.text);
+    }
+    record_result(k, rv == DUST_OK ? DAMAGE_NONE : where, is_new && newest != NULL, &why);
+    return check_credentials(k, e);
+}
+
+/* ---- the key file ---- */
+
+static bool has_key(const struct keys *keys, const uint8_t secret[KEY_BYTES])
+{
+    for (unsigned i = 0; i < keys->n; i++) {
+        if (sodium_memcmp(keys->key[i].secret, secret, KEY_BYTES) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void checker_check_key_file(struct archiver *a)
+{
+    const struct archiver_options *o = a->options;
+    struct keys keys = {.n = 0};
+    struct err why;
+
+    if (o->key_path == NULL) {
+        return;
+    }
+    if (o->read_keys(o->key_path, &keys, &why) == DUST_OK) {
+        err_set(&why, DUST_REFUSED, "it holds another one");
+    }
+    for (struct destination *d = a->destinations; d < a->destinations + o->n_urls; d++) {
+        struct err problem = {.code = DUST_OK};
+        struct progress progress;
+
+        destination_lock(d);
+        progress = d->progress;
+        destination_unlock(d);
+        if (progress.has_tail && !has_key(&keys, o->keys.key[progress.generation.key].secret)) {
+            err_set(&problem, DUST_REFUSED,
+                "%s does not give the archive's key any more (%s). Put the key back there. If it is lost, archive to "
+                "a new URL",
+                o->key_path, why.text);
+        }
+        destination_note_problem(d, PROBLEM_KEY, problem.text);
+    }
+    sodium_memzero(&keys, sizeof keys);
+}
