@@ -61,6 +61,10 @@
 #define RETRY_MS 1000u
 #define TRIES_MAX 10
 #define START_OVER_MS 100u
+#define PROGRESS_QUIET_MS 3000u
+#define PROGRESS_EVERY_MS 5000u
+#define PROGRESS_PAUSE_MS 60000u /* after so long without a page, the next ones are counted anew */
+#define PROGRESS_QUIET_BYTES 4000000u
 
 struct transfer {
     enum { IDLE, FETCHING, WRITING } state;
@@ -98,6 +102,9 @@ struct receiver {
     struct transfer transfer;
     uint64_t n_sessions; /* begun by this incarnation */
     uint32_t pages_done; /* in its finished transfers */
+
+    /* For the log, across the transfers that follow each other, such as those of a join. */
+    uint64_t bytes, last_page_ms, next_log_ms;
 };
 
 static void forget_transfer(struct receiver *r)
@@ -610,6 +617,31 @@ static bool has_version_changed(const struct transfer *t, const struct fetch_rep
     return !vid_equal(&t->head.id, &r->id) || t->head.n_pages != r->n_pages;
 }
 
+/* These lines bypass report(), where they would displace the recent errors. */
+static void log_progress(struct node *n, uint32_t n_pages)
+{
+    struct receiver *r = n->receiver;
+    const struct transfer *t = &r->transfer;
+    const struct report *to = &n->db->report;
+    uint64_t now = node_now(n);
+    char text[ADDRESS_TEXT_MAX + 128];
+
+    if (r->bytes == 0 || now - r->last_page_ms > PROGRESS_PAUSE_MS) {
+        r->bytes = 0;
+        r->next_log_ms = now + PROGRESS_QUIET_MS;
+    }
+    r->bytes += (uint64_t)n_pages * t->replica->db->page_size;
+    r->last_page_ms = now;
+    if (now < r->next_log_ms || r->bytes < PROGRESS_QUIET_BYTES || t->repairing || to->log == NULL) {
+        return;
+    }
+    r->next_log_ms = now + PROGRESS_EVERY_MS;
+    snprintf(text, sizeof text, "receiving the data from %s: %u MB so far, and %u %% of the current database",
+        t->address, (unsigned)(r->bytes / 1000000),
+        t->next_pgno <= t->head.n_pages ? (unsigned)((uint64_t)t->next_pgno * 100 / t->head.n_pages) : 100);
+    to->log(to->log_ctx, DUST_OK, text);
+}
+
 /* Keeps the reply's pages, and asks for the next ones if there are any. */
 static void take_reply(struct node *n, struct fetch_reply *r)
 {
@@ -633,6 +665,7 @@ static void take_reply(struct node *n, struct fetch_reply *r)
     }
     t->tries = 0;
     t->next_pgno += r->n;
+    log_progress(n, r->n);
     if (t->next_pgno > t->head.n_pages) {
         all_fetched(n);
     } else {

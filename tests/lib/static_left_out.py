@@ -29,6 +29,8 @@ LEFT_OUT = {
         "run/test_remedies.py::test_remedy[no_read_lease]",
         "run/test_supervision.py::test_the_lock_leaves_a_slow_disk",
         "run/test_sync_barrier.py",
+        "run/test_progress.py::test_the_first_storing_of_files",
+        "run/test_progress.py::test_the_writing_out_of_files_after_a_join_and_in_a_restore",
         "run/test_sync_sequences.py::test_each_copy_finds_a_state_that_the_promise_allows",
     ],
     "It makes the command load another version of a shared library.": [

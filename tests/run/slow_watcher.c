@@ -1,6 +1,7 @@
-/* A library for `dust run --files` that holds up the thread which watches the files. Three files in the working directory control it.
+/* A library for `dust run --files` that holds up the thread which watches the files. Four files in the working directory control it.
  *
  *   slow     Each opening of a file takes as many milliseconds as this has bytes, half before and half after.
+ *   slow-out While this exists, creating a file to write it out takes 400 ms.
  *   broken   While this exists, opening a file fails with EIO.
  *   pause    The queue of events is not read while this is locked. The library creates it. */
 #include <errno.h>
@@ -47,6 +48,9 @@ int slow_openat(int directory, const char *name, int flags, mode_t mode)
     if (is_watchers_read(flags) && access("broken", F_OK) == 0) {
         errno = EIO;
         return -1;
+    }
+    if ((flags & O_EXCL) != 0 && directory != AT_FDCWD && access("slow-out", F_OK) == 0) {
+        usleep(400000);
     }
     delay(flags);
     fd = (int)syscall(SYS_openat, directory, name, flags, mode);

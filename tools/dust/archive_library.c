@@ -2,17 +2,15 @@
 
 #include <stddef.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/json_log.h"
 #include "tools/common/libraries.h"
 #include "tools/common/member_file.h"
+#include "tools/common/progress_line.h"
 #include "vfs/util/clock.h"
 
-#define TERMINAL_EVERY_MS 100u
 #define FIRST_LINE_MS 1000u
-#define LINE_EVERY_MS 5000u
 
 _Static_assert(offsetof(struct archive_module, version) == 0, "module_load reads it");
 
@@ -51,42 +49,32 @@ int archive_complain(const char *url, const struct err *e)
     return complain(EXIT_FAILED, "%s: %s", url, e->text);
 }
 
-static struct {
-    uint64_t next_ms;
-    bool is_shown;
-} progress;
+static struct progress_line progress;
 
 void archive_show_progress(const char *what, uint64_t done, uint64_t total)
 {
-    uint64_t now = clock_ms();
     unsigned percent = done < total ? (unsigned)(100.0 * (double)done / (double)total) : 100;
+    char text[128];
 
-    if (now < progress.next_ms) {
+    if (progress.next_ms == 0 && !progress_has_terminal()) {
+        progress.next_ms = clock_ms() + FIRST_LINE_MS;
+    }
+    if (!progress_line_is_due(&progress)) {
         return;
     }
-    if (isatty(STDERR_FILENO) && !json_log_is_on()) {
-        fprintf(stderr, "%s: %u%%\033[K\r", what, percent); /* the cursor waits where the next output belongs */
-        progress.is_shown = true;
-        progress.next_ms = now + TERMINAL_EVERY_MS;
-    } else if (progress.next_ms == 0) {
-        progress.next_ms = now + FIRST_LINE_MS;
+    snprintf(text, sizeof text, "%s: %u%%", what, percent);
+    if (progress_has_terminal()) {
+        progress_line_draw(&progress, text);
+    } else if (json_log_is_on()) {
+        log_line(text);
     } else {
-        if (json_log_is_on()) {
-            log_event("%s: %u%%", what, percent);
-        } else {
-            fprintf(stderr, "%s: %u%%\n", what, percent);
-        }
-        progress.next_ms = now + LINE_EVERY_MS;
+        fprintf(stderr, "%s\n", text);
     }
 }
 
 void archive_clear_progress(void)
 {
-    if (progress.is_shown) {
-        fputs("\033[K", stderr);
-        progress.is_shown = false;
-        progress.next_ms = 0;
-    }
+    progress_line_clear(&progress);
 }
 
 void archive_warn(const char *line)

@@ -117,7 +117,7 @@ int run_join(struct request *r)
     if (r->role == NULL || strcmp(r->role, "voter") == 0) {
         r->role = "later"; /* this process ends, and a cluster of one would wait for the vote of a member that is down */
     }
-    p = progress_begin("joining", path, 0);
+    p = progress_begin_logged("joining", path, 0);
     rv = open_new(r, path, &db);
     progress_end(p);
     if (rv == EXIT_OK) {

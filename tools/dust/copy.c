@@ -26,8 +26,9 @@
 
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
 {
-    struct progress *p = progress_begin(
-        what, dest, one_int(db, "SELECT page_count * page_size FROM temp.pragma_page_count, temp.pragma_page_size", 0));
+    int64_t whole = one_int(db, "SELECT page_count * page_size FROM temp.pragma_page_count, temp.pragma_page_size", 0);
+    bool is_logged = strcmp(what, "restoring") == 0; /* cron would mail the lines of a backup */
+    struct progress *p = is_logged ? progress_begin_logged(what, dest, whole) : progress_begin(what, dest, whole);
     char *text = one_text(db, "SELECT dust_backup(?)", dest);
     int rv = EXIT_OK;
 

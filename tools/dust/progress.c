@@ -5,17 +5,17 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "tools/common/member_path.h"
+#include "tools/common/progress_line.h"
 #include "tools/dust/progress.h"
 #include "vfs/util/data_dir.h"
 
 #define EVERY_MS 200
 
 struct progress {
-    const char *what, *file;
-    int64_t whole;
+    const char *file;
+    struct byte_progress bytes;
     pthread_t thread;
     pthread_mutex_t mutex;
     pthread_cond_t cond;
@@ -41,19 +41,17 @@ int64_t progress_bytes(const char *file)
 static void *show(void *arg)
 {
     struct progress *p = arg;
-    unsigned ticks = 0;
 
     pthread_mutex_lock(&p->mutex);
     while (!p->over) {
         struct timespec until;
-        int64_t n = progress_bytes(p->file);
 
-        fprintf(stderr, "\r%s: %.1f MB", p->what, (double)n / 1e6);
-        if (p->whole > 0) {
-            fprintf(stderr, " of %.1f MB (%d %%)", (double)p->whole / 1e6, (int)(n * 100 / p->whole));
+        p->bytes.done = progress_bytes(p->file);
+        if (progress_has_terminal()) {
+            byte_progress_show(&p->bytes);
+        } else {
+            byte_progress_add(&p->bytes, 0);
         }
-        fprintf(stderr, ", %u s ", ticks * EVERY_MS / 1000);
-        ticks++;
         clock_gettime(CLOCK_REALTIME, &until);
         until.tv_nsec += EVERY_MS * 1000000L;
         until.tv_sec += until.tv_nsec / 1000000000L;
@@ -61,20 +59,24 @@ static void *show(void *arg)
         pthread_cond_timedwait(&p->cond, &p->mutex, &until);
     }
     pthread_mutex_unlock(&p->mutex);
-    fputs("\r\033[K", stderr);
+    byte_progress_end(&p->bytes);
     return NULL;
 }
 
 struct progress *progress_begin(const char *what, const char *file, int64_t whole)
 {
-    struct progress *p = isatty(STDERR_FILENO) ? calloc(1, sizeof *p) : NULL;
+    return progress_has_terminal() ? progress_begin_logged(what, file, whole) : NULL;
+}
+
+struct progress *progress_begin_logged(const char *what, const char *file, int64_t whole)
+{
+    struct progress *p = calloc(1, sizeof *p);
 
     if (p == NULL) {
         return NULL;
     }
-    p->what = what;
     p->file = file;
-    p->whole = whole;
+    byte_progress_begin(&p->bytes, what, whole);
     pthread_mutex_init(&p->mutex, NULL);
     pthread_cond_init(&p->cond, NULL);
     if (pthread_create(&p->thread, NULL, show, p) != 0) {

@@ -8,6 +8,10 @@
  * that have to do with it. `whole`: bytes it will have, 0 if not known. A thread of its own. */
 struct progress;
 struct progress *progress_begin(const char *what, const char *file, int64_t whole);
+
+/* The same, but without a terminal it logs a line every few seconds, if the work is long. */
+struct progress *progress_begin_logged(const char *what, const char *file, int64_t whole);
+
 void progress_end(struct progress *p);
 
 /* The size of the file and of those that have to do with it. Any thread. */

@@ -21,7 +21,7 @@
 /* ---- the offer ---- */
 
 struct survey {
-    int64_t n_entries, n_files, n_known;
+    int64_t n_entries, n_files, n_known, bytes;
     bool has_news, prevails;
     uint8_t digest[HASH_BYTES]; /* it does not depend on the order of a listing */
 };
@@ -34,6 +34,7 @@ static bool count_file(struct sync *s, struct location *at, void *ctx)
         return false;
     }
     survey->n_files += !S_ISDIR(at->st.st_mode);
+    survey->bytes += S_ISREG(at->st.st_mode) ? at->st.st_size : 0;
     if (++survey->n_entries > SYNC_ENTRIES_MAX) {
         err_set(sync_error(s), DUST_TOOBIG, TOO_MANY_FILES, SYNC_ENTRIES_MAX);
     }
@@ -138,12 +139,15 @@ static struct survey survey_directories(struct sync *s)
         }
         d->is_offered = survey.n_files != before;
     }
+    s->offered_bytes = survey.bytes;
     survey.prevails = (survey.n_files != 0 || removes_exclusion(s)) && has_programs_files(s);
     if (survey.prevails) {
         survey.has_news = true;
         randombytes_buf(survey.digest, sizeof survey.digest);
     } else {
+        byte_progress_begin(&s->reading, "reading the files", survey.bytes);
         digest_directories(s, &survey);
+        byte_progress_end(&s->reading);
     }
     return survey;
 }

@@ -7,6 +7,7 @@
 
 #include <sys/stat.h>
 
+#include "tools/common/progress_line.h"
 #include "tools/sync/settings.h"
 #include "tools/sync/sql.h"
 
@@ -78,6 +79,8 @@ struct sync {
     uint64_t reread_bytes;          /* that block_hashes.h has recognised */
     uint64_t next_times_ms;         /* see database_status_store_times */
     struct sync_progress progress;
+    struct byte_progress reading, writing; /* of files, during work that may be long */
+    int64_t offered_bytes;                 /* in the directories that are offered */
 
     void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */
     uint8_t block[BLOCK_BYTES];

@@ -196,6 +196,7 @@ void file_entry_read_on(
             }
         }
         e->size += (int64_t)n;
+        byte_progress_add(&s->reading, (int64_t)n);
     }
 }
 

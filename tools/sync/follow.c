@@ -23,6 +23,9 @@ static void write_entry(struct sync *s, struct follow *f, const char *key, const
 
 static void write_rows(struct sync *s, const struct sync_directory *d, struct follow *f, sqlite3_stmt *row)
 {
+    bool writes_all = s->n_directories == 1 && s->local.seq == 0; /* otherwise the amount is not known */
+
+    byte_progress_begin(&s->writing, "writing the files", writes_all ? s->stored.bytes : 0);
     for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
         const char *key = sql_text(row, 0);
 
@@ -37,6 +40,7 @@ static void write_rows(struct sync *s, const struct sync_directory *d, struct fo
             file_entry_clear(&known.entry);
         }
     }
+    byte_progress_end(&s->writing);
 }
 
 void follow_changes(struct sync *s, const struct sync_directory *d, struct follow *f)

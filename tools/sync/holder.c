@@ -132,7 +132,9 @@ static void store_first_version(struct sync *s, struct holder *h, bool has_new_f
         memcpy(s->stored.exclusions, s->settings->exclusions, sizeof s->stored.exclusions);
         drop_excluded(s);
     }
+    byte_progress_begin(&s->reading, "storing the files", has_new_files ? s->offered_bytes : 0);
     cut_read(s, &h->cut, has_new_files);
+    byte_progress_end(&s->reading);
     sql_begin_write(&s->store);
     sync_store_read_state(s);
     agreement_enact(s);

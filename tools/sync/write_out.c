@@ -71,6 +71,7 @@ static void write_chunks(
             paths_fail(s, "write", key);
         }
         offset += (int64_t)n;
+        byte_progress_add(&s->writing, (int64_t)n);
         if (!is_there && offset % UNWRITTEN_BYTES == 0) {
             sync_file_range(fd, 0, offset, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
         }

@@ -110,9 +110,20 @@ void replay_free(struct replay *p, bool is_complete)
 
 /* ---- one database ---- */
 
-static int write_piece(void *file, uint64_t offset, const struct buffer *pages, struct err *e)
+struct piece_writer {
+    struct new_file *file;
+    uint64_t size;
+    progress_fn progress;
+};
+
+static int write_piece(void *ctx, uint64_t offset, const struct buffer *pages, struct err *e)
 {
-    return pages != NULL ? new_file_write(file, pages->data, pages->len, offset, e) : e->code;
+    const struct piece_writer *w = ctx;
+
+    if (offset != 0) {
+        w->progress("restoring a large database", offset, w->size);
+    }
+    return pages != NULL ? new_file_write(w->file, pages->data, pages->len, offset, e) : e->code;
 }
 
 static int write_copy(struct replay *p, const struct account *a, struct new_file *file, struct err *e)
@@ -126,7 +137,8 @@ static int write_copy(struct replay *p, const struct account *a, struct new_file
     }
     b->page_size = copy->page_size;
     b->n_pages = copy->n_pages;
-    rv = pieces_read(p->archive, copy, write_piece, file, e);
+    rv = pieces_read(p->archive, copy, write_piece,
+        &(struct piece_writer){file, (uint64_t)copy->n_pages * copy->page_size, p->request->progress}, e);
     p->is_snapshot_damaged = is_damage(rv);
     if (is_damage(rv) && a->name[0] != '\0') {
         err_add(e, " (it holds pages of %s)", a->name);
