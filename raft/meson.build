@@ -121,6 +121,7 @@ dustraft_sources = files(
   'membership/join.c',
   'membership/move.c',
   'membership/roles.c',
+  'membership/retire.c',
   'membership/superseded.c',
 
   'lease/applicants.c',

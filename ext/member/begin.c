@@ -33,6 +33,7 @@
 #include "raft/net/own_name.h"
 #include "raft/util/address_input.h"
 #include "vfs/file/cksumvfs.h"
+#include "vfs/format/lineage.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
@@ -342,7 +343,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     if (bootstrapping) {
         db->page_size = 0; /* a restore may have changed it */
     }
-    rv = rv == DUST_OK ? open_database(db, o, bootstrapping, &content, e) : rv;
+    rv = rv == DUST_OK ? open_database(db, o, opt->bootstrap_expect != 0, &content, e) : rv;
     rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
     rv = rv == DUST_OK ? cksumvfs_check_file(db->file, path, e) : rv;
     if (rv != DUST_OK) {
@@ -371,7 +372,10 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     origin = new_cluster_origin(db->file);
     opt->self.cluster = new_cluster_choose_id(&origin);
     opt->n_pages = content.n_pages;
-    if (o->bootstrap_expect == 0) {
+    if (origin_is_recovery(&origin)) {
+        opt->self.recovered_from = origin;
+    }
+    if (opt->bootstrap_expect == 0) {
         superseded_watch(&opt->self, content.n_pages > 1 || new_cluster_has_databases(path));
     }
     rv = store_format(db->store, content.page_size, &opt->self.cluster, 0, content.n_pages, e);
@@ -467,6 +471,7 @@ static int check_content(struct database *db, struct database_content *content, 
         return leftover_empty_database(db, e);
     }
     opt->has_data = content->n_pages != 0;
+    opt->origin = new_cluster_origin(db->file);
     if (!opt->has_data && has_wal(db)) {
         return err_set(e, DUST_REFUSED,
             "%s-wal is left over from an earlier database, and may hold its last transactions: put it back beside that "
@@ -580,6 +585,9 @@ int begin_joined(
         opt->self = *founder;
         opt->counted_on = NULL;
         opt->founder = NULL;
+        if (opt->has_data && origin_is_restored(&opt->origin)) {
+            opt->bootstrap_expect = 0; /* it takes writes without waiting for more voters, which may be lost */
+        }
         return found(lib, db, o, opt, true, out, e);
     }
     enlist(h, node);

@@ -12,6 +12,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/format/lineage.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/placeholder.h"
@@ -47,8 +48,10 @@ static int restore_database(struct database *db, const struct member *self, stru
         return rv;
     }
     if (self->id == 1) { /* the next cluster continues whatever this one would have continued */
+        struct vid origin = origin_of_abandoned(&self->cluster);
+
         rv = unmark_copy(db->base, db->path, e);
-        return rv == DUST_OK ? new_cluster_record_origin(db->base, db->path, &self->cluster, NULL, e) : rv;
+        return rv == DUST_OK ? new_cluster_record_origin(db->base, db->path, &origin, NULL, e) : rv;
     }
     rv = database_open_file(db, &content, e);
     if (rv == DUST_OK && content.marked) {

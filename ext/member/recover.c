@@ -28,6 +28,7 @@
 #include "raft/net/lookup.h"
 #include "raft/node/salvage.h"
 #include "raft/replication/catalog.h"
+#include "vfs/format/lineage.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -455,6 +456,9 @@ int recovery_check_majority(const struct recovery *r, struct err *e)
     unsigned up = r->found.is_voter;
     char who[320] = "";
 
+    if (r->self.retired) {
+        return DUST_OK; /* whoever listens belongs to the cluster that has replaced it */
+    }
     for (unsigned i = 0; i < r->found.n_others; i++) {
         if (answers(r->found.others[i])) {
             size_t n = strlen(who);
@@ -513,6 +517,17 @@ static int check_names(struct recovery *r, struct err *e)
     return folder_check_new(r->dest, e);
 }
 
+/* The cluster that begins on the result may retire the old one, unless the source is known to be outdated. */
+static struct vid origin_of(const struct recovery *r)
+{
+    const struct salvage *log = r->log != NULL ? &r->log->found : &r->found;
+
+    if (r->self.refused && !r->self.superseded) {
+        return r->self.cluster; /* a clone, or a retired member */
+    }
+    return origin_of_recovery(&r->self.cluster, log->last_index, log->last_term);
+}
+
 int recovery_run_one(struct recovery *r, struct err *e)
 {
     int rv = r->log != NULL ? copy_all(r, e) : copy_locked(r, e);
@@ -534,7 +549,9 @@ int recovery_run_one(struct recovery *r, struct err *e)
         rv = database_end(r->db, e);
     }
     if (rv == DUST_OK && r->has_folder && (r->listing == NULL || r->part_name != NULL)) {
-        rv = new_cluster_record_origin(r->lib->base, r->dest, &r->self.cluster, r->part_name, e);
+        struct vid origin = origin_of(r);
+
+        rv = new_cluster_record_origin(r->lib->base, r->dest, &origin, r->part_name, e);
     }
     if (rv == DUST_OK) {
         ownership_give(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest);

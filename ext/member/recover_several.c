@@ -201,7 +201,7 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
     }
     snprintf(said, ERR_TEXT_MAX,
         "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Start your usual `dust run` or "
-        "`dust serve` on it to create a new cluster%s",
+        "`dust serve` on it to create a new cluster, on one machine only%s",
         dest, s->n_done, (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term,
         s->log.found.has_gap ? ". The log could not be read completely, so databases may lack their last transactions. "
                                "If a database is missing, recover its file by itself"

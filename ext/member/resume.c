@@ -22,6 +22,7 @@
 #include "ext/util/sqlite_api.h"
 #include "raft/health/backup_copy.h"
 #include "raft/identity/root.h"
+#include "raft/membership/retire.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
 #include "vfs/disk/unmark.h"
@@ -102,6 +103,9 @@ static int load(const char *path, const char *dir, const struct start_options *o
     }
     if (rv != DUST_OK) {
         return rv;
+    }
+    if (self->retired) {
+        return retire_error(self, path, NULL, e);
     }
     if (self->superseded) {
         return superseded_error(self, dir, NULL, e);

@@ -72,6 +72,7 @@ struct node_options {
     bool *counted_on;
     uint32_t bootstrap_expect; /* form a cluster of so many if there is none (membership/bootstrap.c); 0: only join */
     bool has_data;             /* with bootstrap_expect: the database is not empty */
+    struct vid origin;         /* with has_data: where that comes from (vfs/format/lineage.h), or zeros */
     /* With bootstrap_expect: gets the member's addresses if it is to begin the cluster. The caller then stops the node,
      * and starts one with NODE_BOOTSTRAP without releasing the host lock. */
     struct member *founder;

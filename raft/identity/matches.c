@@ -8,6 +8,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/wildcard.h"
 
 #define NEAR_DEPTH 4U
@@ -39,6 +40,9 @@ static bool visit_if_matching(struct search *s, const char *path)
 
 static bool visit_data_directory(struct search *s, const char *dir)
 {
+    if (strcmp(patterns_file_name(dir), SET_ASIDE_NAME) == 0) {
+        return false; /* it only has the suffix of one */
+    }
     return snprintf(s->database, PATH_SIZE, "%.*s", (int)(strlen(dir) - strlen(DATA_SUFFIX)), dir) < PATH_SIZE &&
            visit_if_matching(s, s->database);
 }

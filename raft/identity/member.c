@@ -17,7 +17,9 @@
  *     demoted=<id>                     at most 32 times: a member that is no voter on purpose
  *     state=alone                      optional: the other members are gone; or state=leaving: dust_leave() has begun
  *     refused=copy                     optional: the others have said that this folder is a copy of the member; or
- *                                      refused=superseded: another cluster has a member at this address
+ *                                      refused=superseded: another cluster has a member at this address; or
+ *                                      refused=retired, or retired_with_commits: a recovered cluster has replaced this one
+ *     recovered_from=<32 hex digits>   optional: it began its cluster on recovered data with this origin, not all zeros
  *     founded_empty=<number>           optional, until another member is heard: when the cluster was begun, in seconds
  *                                      since 1970, not 0; or founded_on_data=<number>, if the database was not empty
  *     file_version=<32 hex digits>     optional, with the next: app.db holds this version, not all zeros,
@@ -47,7 +49,7 @@
 #include "vfs/util/off_stack.h"
 
 #define FORMAT 1
-#define FILE_MAX 4608 /* bytes; member_save writes less than 4300, and less than 3900 without host names */
+#define FILE_MAX 4608 /* bytes; member_save writes less than 4400, and less than 4000 without host names */
 
 /* ---- the file's content ---- */
 
@@ -90,6 +92,14 @@ static void checksum(const char *text, size_t n, char hex[VID_HEX_SIZE])
     vid_hex(&sum, hex);
 }
 
+static const char *refusal_name(const struct member *m)
+{
+    if (m->retired) {
+        return m->has_later_commits ? "retired_with_commits" : "retired";
+    }
+    return m->superseded ? "superseded" : "copy";
+}
+
 /* Returns the number of bytes, less than FILE_MAX. */
 static size_t member_print(const struct member *m, char text[FILE_MAX])
 {
@@ -122,7 +132,10 @@ static size_t member_print(const struct member *m, char text[FILE_MAX])
         n += snprintf(text + n, FILE_MAX - (size_t)n, "state=%s\n", m->state == MEMBER_ALONE ? "alone" : "leaving");
     }
     if (m->refused) {
-        n += snprintf(text + n, FILE_MAX - (size_t)n, "refused=%s\n", m->superseded ? "superseded" : "copy");
+        n += snprintf(text + n, FILE_MAX - (size_t)n, "refused=%s\n", refusal_name(m));
+    }
+    if (!vid_none(&m->recovered_from)) {
+        n += snprintf(text + n, FILE_MAX - (size_t)n, "recovered_from=%s\n", vid_hex(&m->recovered_from, hex));
     }
     if (m->founded != 0) {
         n += snprintf(text + n, FILE_MAX - (size_t)n, "founded_%s=%" PRIu64 "\n",
@@ -283,7 +296,13 @@ static bool parse_lines(char *p, struct member *m)
     refused = take(&p, "refused");
     m->refused = refused != NULL;
     m->superseded = m->refused && strcmp(refused, "superseded") == 0;
-    if (m->refused && !m->superseded && strcmp(refused, "copy") != 0) {
+    m->has_later_commits = m->refused && strcmp(refused, "retired_with_commits") == 0;
+    m->retired = m->has_later_commits || (m->refused && strcmp(refused, "retired") == 0);
+    if (m->refused && strcmp(refused, refusal_name(m)) != 0) {
+        return false;
+    }
+    if (strncmp(p, "recovered_from=", 15) == 0 &&
+        (!take_vid(&p, "recovered_from", &m->recovered_from) || vid_none(&m->recovered_from))) {
         return false;
     }
     m->founded_on_data = strncmp(p, "founded_on_data=", 16) == 0;

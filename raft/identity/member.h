@@ -40,6 +40,9 @@ struct member {
     enum member_state state;
     bool refused; /* the others said that this folder is a copy, or an older state, of the member: it is not started again */
     bool superseded;      /* with `refused`: the reason is not that it is a copy, but membership/superseded.h */
+    bool retired;         /* with `refused`: a cluster that was recovered from this one has replaced it (retire.h) */
+    bool has_later_commits;    /* with `retired`: its log has transactions that the recovery did not have */
+    struct vid recovered_from; /* it began its cluster on the result of dust_recover, with this origin; or vid_none */
     uint64_t founded;     /* when `bind` alone began its cluster, in seconds since 1970; 0 once another member is heard */
     bool founded_on_data; /* the database was not empty then */
     struct vid file_version; /* app.db holds this version; vid_none: not said */

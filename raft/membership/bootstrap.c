@@ -11,6 +11,10 @@
  *     │                                                                      └──that member has a cluster──▶ joining
  *     └──a member's cluster has formed (in any state but founder)──▶ joining, for good
  *
+ * A member whose database was recovered or restored needs no quorum, because the others may be lost. It is the founder
+ * once GRACE_MS have passed, unless another member has a database, or a cluster with a leader, or is connected but
+ * does not reply. Two such members that cannot reach each other each begin a cluster. A plain backup has no origin, so it waits.
+ *
  * Invariants
  *   - A promise is on disk before anybody hears of it, and ends only on a reply to a probe that was sent after it.
  *   - A ballot is never used again, so a candidate that has withdrawn cannot count the promises that it had.
@@ -33,6 +37,7 @@
 #include "raft/core/state.h"
 #include "raft/membership/bootstrap_impl.h"
 #include "raft/membership/join.h"
+#include "vfs/format/lineage.h"
 
 #define PROBE_MS 100u
 #define GRACE_MS 2000u     /* after the start, for silent members to reply: one may have a cluster or a database */
@@ -44,6 +49,7 @@
 struct census {
     unsigned listed;            /* members in `join`, standbys aside */
     unsigned silent;            /* of those */
+    const struct contact *mute; /* one of those that is connected, as with another key or while it starts */
     unsigned seen, seen_listed; /* with the same N */
     unsigned promised, promised_listed;
     unsigned with_data;
@@ -68,6 +74,11 @@ static uint64_t random_name(void)
 static bool is_new(const struct node *n)
 {
     return n->self.id == 0;
+}
+
+static bool has_restored_data(const struct node *n)
+{
+    return n->opt.has_data && origin_is_restored(&n->opt.origin);
 }
 
 /* False: the member has failed. */
@@ -170,6 +181,9 @@ static struct census take_census(const struct node *n)
             self_listed = self_listed || k->seeds != 0;
         } else if (!contact_is_up(n, k)) {
             s.silent += contacts_is_listed(n, c, k);
+            if (has_restored_data(n) && k->seeds != 0 && n->peers != NULL && peers_connected(n->peers, k->address)) {
+                s.mute = k;
+            }
         } else if (!is_duplicate(n, k)) {
             count_member(n->bootstrap, k, contacts_is_listed(n, c, k), &s);
         }
@@ -193,7 +207,7 @@ static struct probe_reply own_state(const struct node *n)
 
     if (!is_new(n)) {
         return n->forming ? (struct probe_reply){.state = PROBE_BOOTSTRAPPING, .nonce = b->file.nonce}
-                          : (struct probe_reply){.state = PROBE_FORMED};
+                          : (struct probe_reply){.state = PROBE_FORMED, .is_leaderless = n->running && !node_is_led(n)};
     }
     return (struct probe_reply){.state = n->opt.standby ? PROBE_STANDBY : PROBE_NEW,
         .nonce = b->has_file ? b->file.nonce : n->boot,
@@ -321,6 +335,20 @@ static void campaign(struct node *n, const struct census *s)
     }
 }
 
+/* The members of a cluster that is up may be electing a leader, so this waits even if all have replied. */
+static bool may_begin_alone(const struct node *n, const struct census *s)
+{
+    return has_restored_data(n) && s->mute == NULL && n->ticks * TICK_MS >= GRACE_MS;
+}
+
+static void begin_alone(struct node *n)
+{
+    report(&n->db->report, DUST_OK, "this member has recovered or restored data, so it begins the cluster alone");
+    n->bootstrap->chosen = true;
+    *n->opt.founder = n->self;
+    node_set_up(n);
+}
+
 static void decide(struct node *n)
 {
     struct bootstrap *b = n->bootstrap;
@@ -345,6 +373,8 @@ static void decide(struct node *n)
         promise(n, s.forming);
     } else if (yields_to_best(b, &s, &own)) {
         support(n, s.best);
+    } else if (!sees_quorum && may_begin_alone(n, &s)) {
+        begin_alone(n);
     } else {
         campaign(n, &s);
     }
@@ -407,6 +437,13 @@ void bootstrap_describe(const struct node *n, char *text, size_t size)
     } else if (b->file.founder != 0) {
         snprintf(text, size, "this member has agreed that %s begins the cluster, and waits to be added by it",
             b->file.address);
+    } else if (s.mute != NULL) {
+        snprintf(text, size,
+            "this member has recovered or restored data, but the member at %s does not reply. Check that it has the "
+            "same key, or stop it",
+            s.mute->address);
+    } else if (has_restored_data(n)) {
+        snprintf(text, size, "this member has recovered or restored data, and begins with it unless another has a cluster");
     } else if (s.dissenter != NULL && s.dissenter->reply.expect != 0) {
         snprintf(text, size,
             "this member has bootstrap_expect=%u, but %s has bootstrap_expect=%u: give all members the same number",
@@ -509,6 +546,9 @@ void bootstrap_reply_received(struct node *n, const struct wire_head *from, cons
     k = contacts_replied(n, &b->contacts, from, note);
     if (k == NULL || !is_new(n)) {
         return;
+    }
+    if (has_restored_data(n) && k->reply.is_leaderless && lineage_is_origin(&k->cluster, &n->opt.origin)) {
+        return; /* a survivor of the lost cluster */
     }
     if (k->reply.state == PROBE_FORMED) {
         cluster_found(n, k->advertised, 0);

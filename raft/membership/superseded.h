@@ -7,8 +7,9 @@
  *   just begun ──another member joins, or a day passes──▶ established: such calls are only logged
  *       └──called as a member of another cluster──▶ failed, and refused at every later start
  *
- * A cluster that was begun on existing data yields only to a leader. It may be the result of dust_recover, and a
- * survivor of the old cluster that has no majority must not stop it.
+ * A cluster that was begun on existing data yields only to a leader. It may be restored from a backup, and a survivor
+ * of the old cluster that has no majority must not stop it. One that was recovered from the caller's never yields
+ * (retire.h).
  *
  * Failure cases
  *   - Writes are accepted until the first call arrives. They stay in this member's files, where dust_recover finds
@@ -22,7 +23,7 @@
 
 struct node;
 
-/* Note in *self that its cluster is begun now, by `bind` alone. Any thread. */
+/* Note in *self that its cluster is begun now, without the agreement of other members. Any thread. */
 void superseded_watch(struct member *self, bool has_data);
 
 /* A message of another cluster has arrived. Event loop thread only. */

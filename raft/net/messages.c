@@ -461,3 +461,13 @@ struct read_lease_answer read_lease_answer_decode(const struct note *note)
     return (struct read_lease_answer){
         .term = note->term, .request = note->req, .state = note->num[0], .index = note->num[1]};
 }
+
+struct note retire_notice_encode(const struct retire_notice *m)
+{
+    return (struct note){.kind = RPC_RETIRE, .num[0] = m->called_as, .id = {m->retired, m->origin}};
+}
+
+struct retire_notice retire_notice_decode(const struct note *note)
+{
+    return (struct retire_notice){.retired = note->id[0], .origin = note->id[1], .called_as = note->num[0]};
+}

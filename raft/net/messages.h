@@ -50,11 +50,23 @@ enum rpc_kind {
     RPC_SHAPE,             /* note.data is a shape (identity/shape.h) */
     RPC_READ_LEASE,        /* struct read_lease_report */
     RPC_READ_LEASE_ANSWER, /* struct read_lease_answer */
+    RPC_RETIRE,            /* struct retire_notice */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
  * note.code and note_text(). */
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text);
+
+/* ---- a recovered cluster (membership/retire.c) ---- */
+
+/* To a member of the cluster that the sender's was recovered from. */
+struct retire_notice {
+    struct vid retired; /* the receiver's cluster */
+    struct vid origin;  /* of the sender's cluster (vfs/format/lineage.h) */
+    uint64_t called_as; /* the member that the receiver's message was for; 0: whoever is at that address */
+};
+struct note retire_notice_encode(const struct retire_notice *m);
+struct retire_notice retire_notice_decode(const struct note *note);
 
 /* ---- transactions (replication/submit.c) ---- */
 

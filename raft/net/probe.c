@@ -27,6 +27,7 @@ struct note probe_reply_encode(const struct probe_reply *m)
         .num[4] = m->able,
         .num[5] = m->ballot,
         .num[6] = m->promised,
+        .num[7] = m->is_leaderless,
     };
 }
 
@@ -42,5 +43,6 @@ struct probe_reply probe_reply_decode(const struct note *note)
         .able = note->num[4] != 0,
         .ballot = note->num[5],
         .promised = note->num[6],
+        .is_leaderless = note->num[7] != 0,
     };
 }

@@ -31,6 +31,8 @@ struct probe_reply {
     uint64_t state;        /* enum probe_state */
     uint64_t nonce;        /* names the sender; 0 with PROBE_FORMED */
 
+    bool is_leaderless; /* with PROBE_FORMED: it has not heard from a leader lately */
+
     /* With PROBE_NEW: */
     uint64_t expect;   /* its bootstrap_expect; 0: it only joins */
     bool has_data;     /* its database is not empty */

@@ -30,6 +30,7 @@
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
+#include "raft/membership/retire.h"
 #include "raft/membership/roles.h"
 #include "raft/membership/superseded.h"
 #include "raft/replication/early_commit.h"
@@ -140,6 +141,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         read_lease_member_told(n, &m);
         break;
     }
+    case RPC_RETIRE: /* it counts only from another cluster */
     case RPC_VIEWS:
         break;
     case RPC_LOCATE:
@@ -230,6 +232,9 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
     char theirs[VID_HEX_SIZE], ours[VID_HEX_SIZE];
 
     if (memcmp(h->cluster, n->self.cluster.b, sizeof h->cluster) != 0) {
+        if (retire_handle(n, h, b)) {
+            return false;
+        }
         report(&n->db->report, DUST_REFUSED,
             REPORT_IGNORED " from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s. "
                            "If this member has the newer data, save that with `dust recover` before you replace it",

@@ -64,6 +64,7 @@ static void check_messages(const struct note *n)
     check_note(n, ROUND_TRIP(change_request, n), RPC_CHANGE, "nnbb----", REQUEST);
     check_note(n, ROUND_TRIP(removal_notice, n), RPC_REMOVED, "nnn-----", 0);
     check_note(n, ROUND_TRIP(clone_notice, n), RPC_CLONE_DETECTED, "n-------", 0);
+    check_note(n, ROUND_TRIP(retire_notice, n), RPC_RETIRE, "n-------", IDS);
     check_note(n, ROUND_TRIP(read_index_request, n), RPC_READ_INDEX, "nnn-----", REQUEST);
     check_note(n, ROUND_TRIP(read_index_reply, n), RPC_READ_INDEX_REPLY, "n-------", REQUEST | CODE);
     check_note(n, ROUND_TRIP(locate, n), RPC_LOCATE, "nn------", DATA);
@@ -80,7 +81,7 @@ static void check_probes(const struct note *n)
     struct release release;
 
     check_note(n, probe_encode(&join, probe_tag(n)), RPC_JOIN, "nbnb---n", TERM | REQUEST | TEXT | DATA);
-    check_note(n, ROUND_TRIP(probe_reply, n), RPC_PROBE_REPLY, "nnnbbnn-", TERM | REQUEST);
+    check_note(n, ROUND_TRIP(probe_reply, n), RPC_PROBE_REPLY, "nnnbbnnb", TERM | REQUEST);
     check(release_probe_decode(n, &release) == (n->req == 0 && n->num[0] == 0));
     check_note(n, release_probe_encode(RPC_FETCH, release), RPC_FETCH, "-------n", 0);
 }

@@ -231,7 +231,8 @@ def test_a_lone_old_member_does_not_stop_a_recovered_directory(box):
     old.start(f"dust run {WITH_FILES} -- ./server")
     wait_until("it does not know how the others were started",
                lambda: "the command is this member's" in old.type("dust doctor data || true"), 60, 0.5)
-    chosen.start(begin.replace(WITH_DATA, WITH_FILES)).says("another cluster").order("milk")
+    chosen.start(begin.replace(WITH_DATA, WITH_FILES)).says("a member of the old cluster").order("milk")
+    old.says("this member is retired").await_end()
     assert all(items(chosen, name) == ["tea", "milk"] for name in SEVERAL)
     assert "differed" not in chosen.type("dust doctor data || true")
 

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 import old_release
-from cluster import DUST, PYTHON, ROOT, SLOW, Late, Process, free_port, wait_until
+from cluster import DUST, PYTHON, ROOT, SLOW, Late, Process, free_port, plain, wait_until
 from pairs import scaled_pairs
 from process_tree import kill_tree
 from programs import said
@@ -99,6 +99,37 @@ def stalled(site):
     m, = site.start()
     m.processes[0].freeze()
     return Remedy(m, says="does not answer")
+
+
+def retire_last(site):
+    """The first machine is recovered without the last commit, and the last comes back with it."""
+    a, b = site.start()
+    stale = a.folder / "stale"
+    a.kill()
+    shutil.copytree(a.data, stale, symlinks=True, ignore=shutil.ignore_patterns("socket"))
+    a.start()
+    b.sql("CREATE TABLE IF NOT EXISTS later(x)")
+    a.kill()
+    b.kill()
+    shutil.rmtree(a.data)
+    stale.rename(a.data)
+    a.type(f"dust recover --in-place {site.path}")
+    a.start()
+    a.await_ready()
+    b.start()
+    b.says("this member is retired").process.p.wait(60 * SLOW)
+
+
+@row("old_commits", 2)
+def commits_of_a_retired_member(site):
+    retire_last(site)
+    m = site[-1]
+    m.type(m.finds("offline", "commits that the recovered cluster lacks")["command"])
+    m.start()
+    saved = m.data / ".set-aside-dust/member-commits-1"
+    site.formed()
+    assert plain(saved / "app.db", "SELECT * FROM later") == []
+    return Remedy(m, says=str(saved), after=lambda: shutil.rmtree(saved))
 
 
 @row("waiting", 2)

@@ -10,6 +10,7 @@
 #define CHECK_LIST(X)                                                                                                  \
     X(CHECK_OFFLINE, "offline")                                                                                        \
     X(CHECK_WAITING, "waiting")                                                                                        \
+    X(CHECK_OLD_COMMITS, "old_commits")                                                                                \
     X(CHECK_NO_LEADER, "no_leader")                                                                                    \
     X(CHECK_WRONG_KEY, "wrong_key")                                                                                    \
     X(CHECK_KEYS_DIFFER, "keys_differ")                                                                                \

@@ -11,6 +11,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/local_findings.h"
 #include "tools/common/member_path.h"
+#include "tools/common/retired_member.h"
 #include "tools/common/silent_findings.h"
 #include "tools/common/sync_findings.h"
 #include "tools/common/text.h"
@@ -146,6 +147,10 @@ static int look(const struct request *r, const char *path, struct findings *foun
     }
     if (faccessat(AT_FDCWD, DATA_FILE(first, DATA_SOCKET), W_OK, AT_EACCESS) != 0 && errno == EACCES) {
         return complain(EXIT_FAILED, "cannot examine %s: run this as a user who may write to it", path);
+    }
+    findings_of_old_commits(first, found);
+    if (findings_of_retired_member(path, first, found)) {
+        return EXIT_OK;
     }
     rv = link_connect(&link.fd, data_dir(dir, sizeof dir, first), &e);
     rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;

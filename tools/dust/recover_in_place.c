@@ -6,6 +6,9 @@
  *
  * While switching, the other databases move to old/, and those of new/ take their places. At the end, old/ gets a number.
  *
+ * A member that a recovered cluster has retired is to join that one. So nothing takes the place of its databases, and they
+ * are recovered only if they have commits that the other lacks, into a numbered directory beside old/.
+ *
  * Invariants
  *   - No file is deleted or overwritten.
  *   - The first data directory moves last, so no new cluster can begin with only some of the databases.
@@ -22,13 +25,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/identity/member.h"
 #include "raft/identity/root.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/retired_member.h"
 #include "tools/common/text.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/query.h"
+#include "tools/dust/saved_files.h"
 #include "tools/dust/subcommands.h"
 #include "tools/files/names.h"
 #include "tools/sync/export.h"
@@ -45,6 +51,7 @@ struct in_place {
     char first[REAL_PATH_SIZE];
     struct root root;
     char work[WORK_SIZE], old[WORK_SIZE], staged[WORK_SIZE];
+    struct member self; /* zeros if it cannot be read */
     struct err error;
 };
 
@@ -155,6 +162,22 @@ static int recover_to_staging(const struct in_place *p, bool force, char **repor
     return rv;
 }
 
+/* Keeps the commits of a retired member, as plain databases with their files. */
+static int keep_staged(struct in_place *p)
+{
+    char kept[NAME_SIZE];
+    int rv = saved_files_export(p->staged);
+
+    if (rv != EXIT_OK && rv != EXIT_INCOMPLETE) {
+        return rv;
+    }
+    if (!move_to_numbered(p, p->staged, OLD_COMMITS_NAME, kept) || !flush(p)) {
+        return complain(EXIT_FAILED, "%s", p->error.text);
+    }
+    print_line("This member has commits that the recovered cluster lacks. Its databases and files are saved in %s.", kept);
+    return EXIT_OK;
+}
+
 static int stage(struct in_place *p, bool force, char **report)
 {
     char name[NAME_SIZE];
@@ -169,6 +192,9 @@ static int stage(struct in_place *p, bool force, char **report)
         rmdir(p->work);
         rmdir(names_directory_of(p->work, name));
         return rv;
+    }
+    if (p->self.retired) {
+        return keep_staged(p);
     }
     if (tree_walk(p->staged, DATABASE_DEPTH_MAX, prepare_staged, p) || !flush(p)) {
         return complain(EXIT_FAILED, "%s", p->error.text);
@@ -231,7 +257,7 @@ static bool finish_switch(struct in_place *p)
 
     snprintf(path, sizeof path, "%s/", p->root.dir);
     if (tree_walk(path, DATABASE_DEPTH_MAX, set_added_aside, p) ||
-        tree_walk(p->staged, DATABASE_DEPTH_MAX, put_in_place, p)) {
+        (!p->self.retired && tree_walk(p->staged, DATABASE_DEPTH_MAX, put_in_place, p))) {
         return false;
     }
     snprintf(path, sizeof path, "%s/" DIRECTORY_MEMBER, p->root.dir);
@@ -273,6 +299,12 @@ static void print_result(const char *member, const char *report, const char *kep
     print_line("The old member's files are in %s. Delete that once the new cluster works.", kept);
 }
 
+static void print_retired(const char *member, const char *kept)
+{
+    print_line("A recovered cluster has replaced that of %s. The old member's files are in %s.", member, kept);
+    print_line("Start your usual `dust run` or `dust serve` here, with --join. It joins the recovered cluster.");
+}
+
 int recover_in_place(const struct request *r)
 {
     static struct in_place p;
@@ -296,13 +328,16 @@ int recover_in_place(const struct request *r)
         return complain(EXIT_FAILED, "%s leads through a symbolic link. Remove that", p.work);
     }
     has_begun = exists(p.old) && !has_marks(p.first, false);
-    if (!has_begun) {
+    (void)member_load(DATA_DIR(p.first), &p.self, NULL); /* the recovery explains a failure */
+    if (!has_begun && (!p.self.retired || p.self.has_later_commits)) {
         rv = stage(&p, r->force, &report);
     }
     if (rv == EXIT_OK) {
         rv = switch_files(&p, has_begun, kept);
     }
-    if (rv == EXIT_OK) {
+    if (rv == EXIT_OK && p.self.retired) {
+        print_retired(r->args[0], kept);
+    } else if (rv == EXIT_OK) {
         print_result(r->args[0], report, kept);
     }
     sqlite3_free(report);

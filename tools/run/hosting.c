@@ -11,6 +11,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/retired_member.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
@@ -226,6 +227,10 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
     settle_files(path);
     log_conflicts(plan, path);
     news = host_tick();
+    if (news == HOST_MEMBER_HAS_FAILED && is_retired_member(path)) {
+        log_warning("stopping, because %s", host_member()->failure);
+        news = HOST_MUST_NOT_RUN;
+    }
     if (news == HOST_MUST_NOT_RUN && program != 0) { /* the program would serve the wrong data */
         kill(program, SIGTERM);
     }
@@ -243,7 +248,7 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
     return news;
 }
 
-/* A member that has failed is left running, because the program may be able to do without it. */
+/* A member that has failed is left running unless it is retired, because the program may be able to do without it. */
 int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void))
 {
     enum host_news news = HOST_RUNS;

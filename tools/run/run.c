@@ -2,6 +2,7 @@
  *
  * The command replaces itself with the program, and leaves a monitor behind (monitor.h), unless a view or the program's supervision
  * needs it to stay (foreground.h). docs/architecture.md draws the processes. */
+#include "tools/common/retired_member.h"
 #include "tools/run/run.h"
 
 #include <signal.h>
@@ -75,6 +76,12 @@ int run_run(struct request *r)
     rv = launch_plan_make(&plan, r);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (plan.member != NULL && is_retired_member(plan.member)) { /* the program would serve old data */
+        return complain(EXIT_MEMBER_FAILED,
+            "this member is retired: a recovered cluster has replaced its own. `dust doctor %s` says whether it has "
+            "commits that the recovered cluster lacks, and how to join that",
+            r->data != NULL ? r->data : plan.member);
     }
     reload_watch_begin(&plan.host);
     plain_watch_init(&plan);

@@ -13,6 +13,14 @@
  *         74     2  the start of a BLAKE2b-128 hash of the database's name
  *         76    16  the id of the cluster that the data comes from
  *
+ * Only the second half of that id is needed to continue the cluster. The first half differs in two cases. It is zeros in a file
+ * whose cluster was abandoned while it formed. And in the result of `dust recover`, it says where the
+ * survivor's log ended, which lets the next cluster retire the old one (raft/membership/retire.h):
+ *
+ *          0     4  the index of the last entry, little-endian and modulo 2^32
+ *          4     1  its term, modulo 256
+ *          5     3  "rec"
+ *
  * A cluster that is begun on such a file derives its id from that one, so every member knows its ancestors:
  *
  *          0     4  random
@@ -33,6 +41,7 @@
 
 static const uint8_t origin_tag[4] = {'f', 'r', 'o', 'm'};
 static const uint8_t part_tag[2] = {'o', 'f'};
+static const uint8_t recovery_tag[3] = {'r', 'e', 'c'};
 
 /* `part_name` is NULL unless the file is a part. */
 static inline void origin_encode(uint8_t out[ORIGIN_SIZE], const struct vid *cluster, const char *part_name)
@@ -64,6 +73,50 @@ static inline struct vid origin_decode(const uint8_t bytes[ORIGIN_SIZE])
     return cluster;
 }
 
+static inline struct vid origin_of_abandoned(const struct vid *cluster)
+{
+    struct vid origin = *cluster;
+
+    memset(origin.b, 0, 8);
+    return origin;
+}
+
+/* Does the data come from `dust restore` or `dust recover`? */
+static inline bool origin_is_restored(const struct vid *origin)
+{
+    return !sodium_is_zero(origin->b, 8);
+}
+
+static inline struct vid origin_of_recovery(const struct vid *cluster, uint64_t last_index, uint64_t last_term)
+{
+    struct vid origin = *cluster;
+
+    for (int i = 0; i < 4; i++) {
+        origin.b[i] = (uint8_t)(last_index >> (8 * i));
+    }
+    origin.b[4] = (uint8_t)last_term;
+    memcpy(origin.b + 5, recovery_tag, sizeof recovery_tag);
+    return origin;
+}
+
+static inline bool origin_is_recovery(const struct vid *origin)
+{
+    return memcmp(origin->b + 5, recovery_tag, sizeof recovery_tag) == 0;
+}
+
+/* Is this entry of the old cluster beyond the end of the survivor's log, or of a later term? */
+static inline bool origin_lacks_entry(const struct vid *origin, uint64_t index, uint64_t term)
+{
+    uint32_t last_index = 0, entries_ahead;
+    uint8_t terms_ahead = (uint8_t)(term - origin->b[4]);
+
+    for (int i = 0; i < 4; i++) {
+        last_index |= (uint32_t)origin->b[i] << (8 * i);
+    }
+    entries_ahead = (uint32_t)index - last_index;
+    return (entries_ahead != 0 && entries_ahead <= INT32_MAX) || (terms_ahead != 0 && terms_ahead <= INT8_MAX);
+}
+
 static inline uint16_t lineage_depth(const struct vid *cluster)
 {
     return (uint16_t)(cluster->b[14] | cluster->b[15] << 8);
@@ -88,6 +141,12 @@ static inline void lineage_mark_restored(struct vid *cluster)
 static inline bool lineage_is_restored(const struct vid *cluster)
 {
     return memcmp(cluster->b + 4, origin_tag, sizeof origin_tag) == 0;
+}
+
+/* Does the data with this origin come from that cluster, or from one that was restored from the same predecessor? */
+static inline bool lineage_is_origin(const struct vid *cluster, const struct vid *origin)
+{
+    return memcmp(cluster->b + 8, origin->b + 8, 8) == 0;
 }
 
 /* Does the cluster come from `ancestor`, directly or through others? */
