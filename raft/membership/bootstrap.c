@@ -443,7 +443,8 @@ void bootstrap_describe(const struct node *n, char *text, size_t size)
             "same key, or stop it",
             s.mute->address);
     } else if (has_restored_data(n)) {
-        snprintf(text, size, "this member has recovered or restored data, and begins with it unless another has a cluster");
+        snprintf(
+            text, size, "this member has recovered or restored data, and begins with it unless another has a cluster");
     } else if (s.dissenter != NULL && s.dissenter->reply.expect != 0) {
         snprintf(text, size,
             "this member has bootstrap_expect=%u, but %s has bootstrap_expect=%u: give all members the same number",

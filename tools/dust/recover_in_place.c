@@ -166,16 +166,14 @@ static int recover_to_staging(const struct in_place *p, bool force, char **repor
 static int keep_staged(struct in_place *p)
 {
     char kept[NAME_SIZE];
-    int rv = saved_files_export(p->staged);
+    int rv;
 
-    if (rv != EXIT_OK && rv != EXIT_INCOMPLETE) {
-        return rv;
-    }
-    if (!move_to_numbered(p, p->staged, OLD_COMMITS_NAME, kept) || !flush(p)) {
+    if (!move_to_numbered(p, p->staged, OLD_COMMITS_NAME, kept)) {
         return complain(EXIT_FAILED, "%s", p->error.text);
     }
-    print_line("This member has commits that the recovered cluster lacks. Its databases and files are saved in %s.", kept);
-    return EXIT_OK;
+    print_line("This member has commits that the recovered cluster lacks. They are saved in %s.", kept);
+    rv = saved_files_export(kept);
+    return rv == EXIT_INCOMPLETE ? EXIT_OK : rv; /* the export has named the files that were never stored */
 }
 
 static int stage(struct in_place *p, bool force, char **report)
