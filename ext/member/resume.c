@@ -24,6 +24,7 @@
 #include "raft/identity/root.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
+#include "vfs/db/overwritten.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/attachment.h"
@@ -164,6 +165,9 @@ static int host(
     bool unfinished, fits;
     int rv = database_in_place(db, e);
 
+    if (rv == DUST_OK) {
+        rv = overwritten_check(db, e);
+    }
     if (rv == DUST_OK) {
         rv = database_host(db, e);
     }

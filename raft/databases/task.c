@@ -13,6 +13,7 @@
 #include "raft/identity/placement_lock.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
+#include "vfs/db/overwritten.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
@@ -29,7 +30,9 @@ static void remove_store(const struct database *db)
 void task_abandon(struct task *t)
 {
     if (t->db != NULL) {
-        remove_store(t->db);
+        if (t->db->store != NULL) { /* otherwise it is the previous host's, which overwritten_check needs again */
+            remove_store(t->db);
+        }
         database_unhost(t->db);
         t->node->opt.hooks.release(t->db);
         t->db = NULL;
@@ -41,8 +44,12 @@ static int open_file(struct task *t)
 {
     struct database *db = t->db;
     uint32_t page_size = t->place.listing.page_size;
-    int rv = database_set_page_size(db, page_size) ? database_host(db, &t->e) : DUST_EXISTS;
+    int rv = database_set_page_size(db, page_size) ? overwritten_check(db, &t->e) : DUST_EXISTS;
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = database_host(db, &t->e);
     rv = rv == DUST_OK ? database_open_file(db, &t->content, &t->e) : rv;
     if (rv == DUST_CORRUPT) {
         t->place.is_malformed = true;

@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import sqlite3
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -194,6 +195,77 @@ def test_a_crash_is_no_put_back(box, flaw):
     else:
         os.truncate(a.file("x.db-dust/database"), 50)
     assert (values(a.restart(), "x.db"), a.heads()) == ([1, 2, 3], before)
+
+
+def crash_after_backup(a, name):
+    """The backup is the last checkpoint, and the mistake is only in the log."""
+    path, backup = Path(a.file(name)), Path(a.box.path("backup"))
+    add(a, name, "saved")
+    for _ in range(10):
+        assert a.end() == 0
+        shutil.copy2(path, backup)
+        a.restart().use(name, conn="x").sql("INSERT INTO t VALUES ('mistake')", conn="x")
+        a.kill9()
+        if not os.path.exists(f"{path}-journal") and path.read_bytes() == backup.read_bytes():
+            return
+        a.restart().once(name, "DELETE FROM t WHERE x = 'mistake'")
+    pytest.fail("a checkpoint always came before the kill")
+
+
+@pytest.mark.parametrize("way", ["cp", "vacuum"])
+def test_the_journal_of_a_crash_does_not_undo_a_backup(box, way):
+    a, = directories(box, 1)
+    path, journal = a.file("x.db"), a.file("x.db-journal")
+    add(a, "x.db", "saved")
+    BACKUPS[way](path, box.path("backup"))
+    add(a, "x.db", "mistake")
+    with contextlib.closing(sqlite3.connect(path)) as reader:
+        reader.executescript("BEGIN; SELECT * FROM t")  # every checkpoint waits for it, with its journal
+        while not os.path.exists(journal):
+            if not a.alive():
+                a.restart()
+            a.use("x.db", conn="x").sql("INSERT INTO t VALUES ('mistake')", conn="x")
+            wait_until("a checkpoint", lambda: os.path.exists(journal))
+            a.kill9()
+    shutil.copyfile(box.path("backup"), path)
+    assert "delete %s." % journal in str(a.restart().open_error(path))
+    assert a.end() == 0
+    os.remove(journal)
+    assert values(a.restart(), "x.db") == ["saved"]
+
+
+@pytest.mark.parametrize("name", ["first.db", "x.db"])
+@pytest.mark.parametrize("put", [shutil.copyfile, shutil.copy2, os.rename])
+def test_the_last_checkpoint_is_refused_after_a_crash(box, name, put):
+    a, = directories(box, 1)
+    crash_after_backup(a, name)
+    shutil.copy2(box.path("backup"), box.path("again"))
+    put(box.path("backup"), a.file(name))
+    for _ in range(2):
+        error = run("sql", "SELECT x FROM t", a.file(name), code=None)
+        assert "overwritten or touched after a crash" in error
+    os.remove(re.search(r"delete (\S+)\. ", error)[1])
+    assert values(a.restart(), name) == ["saved", "mistake"]
+    assert a.end() == 0
+    shutil.copyfile(box.path("again"), a.file(name))
+    assert values(a.restart(), name) == ["saved"]
+
+
+@pytest.mark.parametrize("event", ["chmod", "cp -a", "cp -r", "reboot"])
+def test_what_else_follows_a_crash_is_no_put_back(box, event):
+    a, = directories(box, 1)
+    crash_after_backup(a, "x.db")
+    if event == "chmod":
+        os.chmod(a.file("x.db"), 0o640)
+    elif event == "reboot":
+        store = next(Path(a.dir).glob("x.db-dust/pages*"))
+        boot = Path("/proc/sys/kernel/random/boot_id").read_bytes().strip()
+        store.write_bytes(store.read_bytes().replace(boot, boot[::-1]))
+        os.utime(a.file("x.db"), (1, 1))  # the time had not reached the disk
+    else:
+        os.rename(a.dir, box.path("old"))
+        subprocess.run([*event.split(), box.path("old"), a.dir], check=True)
+    assert values(a.restart(), "x.db") == ["saved", "mistake"]
 
 
 def test_processes_that_open_the_file_at_once_all_get_it(box):

@@ -67,6 +67,8 @@ def lose(undo, rng, keep=0.5):
     pending = [r for w in writes.values() for r in w] + names
     for path in sorted(writes):
         lose_writes(path, writes[path], rng, keep)
+        for store in "pages", "pages.new":
+            change_boot_id(path + "-dust/" + store)
     for kind, path, other, _, _, data in reversed(names):
         if rng.random() < keep:
             continue
@@ -86,6 +88,15 @@ def lose(undo, rng, keep=0.5):
         name = os.path.basename(r[1])
         count[name] = count.get(name, 0) + 1
     return count
+
+
+def change_boot_id(store):
+    """A page store that is left after a real loss of power is from another boot (vfs/store/file_stamp.h)."""
+    if os.path.exists(store):
+        with open("/proc/sys/kernel/random/boot_id", "rb") as boot, open(store, "r+b") as f:
+            at = f.read(4096).find(boot.read().strip())
+            if at >= 0:
+                os.pwrite(f.fileno(), b"x", at)
 
 
 def size_of(r):

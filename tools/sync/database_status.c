@@ -84,8 +84,8 @@ static void store_time(struct sync *s, const char *path, const char *head)
         return;
     }
     head_facts_adjust(AT_FDCWD, path, &st);
-    if (is_old(&st) && sql_run(&s->store, "SELECT (head, mtime) IS NOT (?, ?) FROM database_status WHERE path = ?", "tik",
-                           head, nanoseconds_of(st.st_mtim), key)) {
+    if (is_old(&st) && sql_run(&s->store, "SELECT (head, mtime) IS NOT (?, ?) FROM database_status WHERE path = ?",
+                           "tik", head, nanoseconds_of(st.st_mtim), key)) {
         sql_begin_write(&s->store);
         sql_run(&s->store, "UPDATE database_status SET head = ?, mtime = ? WHERE path = ?", "tik", head,
             nanoseconds_of(st.st_mtim), key);
@@ -108,6 +108,14 @@ void database_status_store_times(struct sync *s)
         store_time(s, sql_text(row, 0), sql_text(row, 1));
     }
     sql_end(&s->store);
+}
+
+/* The next checkpoint sets the time of such a file, and until then another one would make it seem overwritten (vfs/db/overwritten.h). */
+static bool lacks_commits(const char *path)
+{
+    struct head_facts facts;
+
+    return head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file;
 }
 
 /* The program's user may exchange the file meanwhile, so the one that was examined is changed through its descriptor. One with
@@ -133,7 +141,7 @@ static void apply(struct sync *s, struct location *at, const struct file_entry *
         if (changes_owner) {
             (void)!chown(link, (uid_t)wanted->uid, (gid_t)wanted->gid);
         }
-        if (changes_time) {
+        if (changes_time && !lacks_commits(path)) {
             file_time_set(link, (struct timespec){wanted->mtime_ns / NS_PER_S, wanted->mtime_ns % NS_PER_S});
         }
         ownership_follow(path);
@@ -144,8 +152,8 @@ static void apply(struct sync *s, struct location *at, const struct file_entry *
 static void apply_to(struct sync *s, const char *key, const char *head)
 {
     sqlite3_stmt *row = sql_query(&s->store,
-        "SELECT mode, uid, gid, CASE head WHEN ? THEN mtime END, 0, NULL FROM database_status WHERE path = ?", "tk", head,
-        key);
+        "SELECT mode, uid, gid, CASE head WHEN ? THEN mtime END, 0, NULL FROM database_status WHERE path = ?", "tk",
+        head, key);
     struct file_entry wanted = file_entry_from_row(s, row);
     struct location at;
 

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include "vfs/format/new_header.h"
+#include "vfs/store/file_stamp.h"
 #include "vfs/store/last_change.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
@@ -54,15 +55,19 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
     if (src->lengthening == NULL) {
         lengthening_pause(&db->lengthening);
     }
+    file_stamp_begin(db->store);
     rv = checkpoint_fold(db->base, db->file, hold.name, src, e);
     lengthening_resume(&db->lengthening, db->file);
+    file_stamp_end(db->store, db->path, true);
     placeholder_release(&hold);
     return rv;
 }
 
 static void set_time(const struct database *db, struct timespec time)
 {
+    file_stamp_begin(db->store);
     (void)futimens(db->app_lock.fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, time});
+    file_stamp_end(db->store, db->path, true);
 }
 
 static uint64_t nanoseconds(struct timespec time)
@@ -106,7 +111,8 @@ int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_
     return rv;
 }
 
-static void lengthen_and_stamp(struct database *db, uint32_t n_pages)
+/* Returns whether it may have changed the file. */
+static bool lengthen_and_stamp(struct database *db, uint32_t n_pages)
 {
     bool has_grown = lengthening_commit(&db->lengthening, db->file, (int64_t)n_pages * db->page_size);
     uint64_t now_ms = clock_ms();
@@ -120,13 +126,19 @@ static void lengthen_and_stamp(struct database *db, uint32_t n_pages)
         clock_gettime(CLOCK_REALTIME, &now);
         (void)utimensat(AT_FDCWD, db->path, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, provisional(db, now)}, 0);
     }
+    return has_grown || is_due;
 }
 
 /* No program sees the store of --files. */
 void writing_note_commit(struct database *db, uint32_t n_pages)
 {
     if (!is_file_store(db->path)) {
-        lengthen_and_stamp(db, n_pages);
+        bool has_changed;
+
+        file_stamp_begin(db->store);
+        file_stamp_note_commit(db->store);
+        has_changed = lengthen_and_stamp(db, n_pages);
+        file_stamp_end(db->store, db->path, has_changed);
     }
 }
 
@@ -141,9 +153,11 @@ int writing_marker(struct database *db, struct fold_source *src, struct err *e)
     }
     src->lock = lock_of(db, hold.name);
     (void)stat(hold.name, &before);
+    file_stamp_begin(db->store);
     rv = checkpoint_marker(db->base, db->file, hold.name, *src, e);
     lengthening_resume(&db->lengthening, db->file);
     set_time(db, before.st_mtim);
+    file_stamp_end(db->store, db->path, true);
     placeholder_release(&hold);
     return rv;
 }
@@ -156,7 +170,9 @@ int writing_settle(struct database *db, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    file_stamp_begin(db->store);
     rv = checkpoint_settle(db->base, db->file, hold.name, lock_of(db, hold.name), e);
+    file_stamp_end(db->store, db->path, true);
     placeholder_release(&hold);
     return rv;
 }

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 
 #include "vfs/store/conflicts.h"
+#include "vfs/store/file_stamp.h"
 #include "vfs/store/last_change.h"
 #include "vfs/store/locals.h"
 #include "vfs/store/lock_info.h"
@@ -73,6 +74,7 @@ struct store_head {
     _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
     struct last_change last_change;
     _Alignas(64) _Atomic uint64_t read_lease; /* see read_lease.h */
+    _Alignas(64) struct file_stamp file_stamp;
 };
 
 struct store_readers {

@@ -1,0 +1,155 @@
+#include "vfs/store/file_stamp.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vfs/store/store_impl.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
+
+#define ONE_ENDED ((uint64_t)1 << 32)
+
+/* The kernel's id of this boot. It is all zeros if it cannot be read. */
+static char boot_id[BOOT_ID_SIZE];
+static pthread_once_t boot_id_once = PTHREAD_ONCE_INIT;
+
+static void read_boot_id(void)
+{
+    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+
+    if (fd >= 0) {
+        (void)!read(fd, boot_id, sizeof boot_id);
+        close(fd);
+    }
+}
+
+/* Returns 0 if the file is missing, or has a journal. */
+static uint64_t settled_time(const char *path)
+{
+    char journal[DATA_PATH_SIZE];
+    struct stat st;
+
+    snprintf(journal, sizeof journal, "%s-journal", path);
+    if (access(journal, F_OK) == 0 || stat(path, &st) != 0) {
+        return 0;
+    }
+    return (uint64_t)st.st_mtim.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)st.st_mtim.tv_nsec;
+}
+
+/* ---- the host process ---- */
+
+static struct file_stamp *stamp_of(struct store *s)
+{
+    return s != NULL && store_page_size(s) != 0 ? &s->head->file_stamp : NULL;
+}
+
+void file_stamp_note_commit(struct store *s)
+{
+    struct file_stamp *stamp = stamp_of(s);
+    struct stat st;
+
+    if (stamp == NULL) {
+        return;
+    }
+    stamp->parent_seq = s->head->agreed;
+    if (stamp->inode == 0 && fstat(s->fd, &st) == 0) {
+        pthread_once(&boot_id_once, read_boot_id);
+        memcpy(stamp->boot_id, boot_id, sizeof boot_id);
+        stamp->inode = st.st_ino;
+    }
+}
+
+void file_stamp_begin(struct store *s)
+{
+    struct file_stamp *stamp = stamp_of(s);
+
+    if (stamp != NULL) {
+        stamp->changes++;
+    }
+}
+
+void file_stamp_end(struct store *s, const char *path, bool has_changed)
+{
+    struct file_stamp *stamp = stamp_of(s);
+    uint64_t seen;
+
+    if (stamp == NULL) {
+        return;
+    }
+    seen = stamp->changes;
+    do { /* if another thread has come between, this one may have stored an older time over that one's */
+        if (has_changed) {
+            stamp->time_ns = settled_time(path);
+        }
+    } while (!atomic_compare_exchange_strong(&stamp->changes, &seen, seen - 1 + ONE_ENDED));
+}
+
+/* ---- its successor ---- */
+
+static int open_old_store(const char *path, const char *name, int flags)
+{
+    return fd_high(open(DATA_FILE(path, name), flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+}
+
+static bool is_valid(const struct file_stamp *stamp, const struct stat *store)
+{
+    pthread_once(&boot_id_once, read_boot_id);
+    if (boot_id[0] == '\0' || memcmp(stamp->boot_id, boot_id, sizeof boot_id) != 0) {
+        return false;
+    }
+    return stamp->inode == store->st_ino;
+}
+
+static bool has_other_time(const struct file_stamp *stamp, const char *path)
+{
+    return stamp->changes % ONE_ENDED == 0 && stamp->time_ns != 0 && settled_time(path) != stamp->time_ns;
+}
+
+static bool find_in(const char *path, const char *name, struct stamped_file *out)
+{
+    int fd = open_old_store(path, name, O_RDONLY);
+    const struct store_told *told;
+    struct store_head head;
+    struct stat st;
+    bool is_read;
+
+    if (fd < 0) {
+        return false;
+    }
+    is_read = fstat(fd, &st) == 0 && pread(fd, &head, sizeof head, 0) == sizeof head;
+    close(fd);
+    if (!is_read || head.magic != STORE_MAGIC || head.format != STORE_FORMAT || !is_valid(&head.file_stamp, &st)) {
+        return false;
+    }
+    told = &head.told[head.told_gen % 2];
+    if (told->base.seq > head.file_stamp.parent_seq) {
+        return false; /* the file has every commit */
+    }
+    *out = (struct stamped_file){.store = name,
+        .version = told->base.id,
+        .next = told->next,
+        .page_size = head.page_size,
+        .n_pages = told->base.n_pages,
+        .has_other_time = has_other_time(&head.file_stamp, path)};
+    return true;
+}
+
+/* A page store has the first name until database_supersede. */
+bool file_stamp_find(const char *path, struct stamped_file *out)
+{
+    return find_in(path, DATA_PAGES ".new", out) || find_in(path, DATA_PAGES, out);
+}
+
+void file_stamp_forget(const char *path, const struct stamped_file *found)
+{
+    const uint64_t none = 0;
+    int fd = open_old_store(path, found->store, O_WRONLY);
+
+    if (fd >= 0) {
+        (void)!pwrite(fd, &none, sizeof none, offsetof(struct store_head, file_stamp.inode));
+        close(fd);
+    }
+}
