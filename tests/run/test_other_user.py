@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster import SLOW, Process, address, child_env, wait_until
+from cluster import PYTHON, SLOW, Process, address, child_env, wait_until
 from process_tree import is_running
+from services import Service, is_ready
 from tool import DUST, run, sql
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
@@ -83,3 +84,86 @@ def test_a_directory_of_roots_is_named_with_the_remedy(box, dust, command, state
     assert done.returncode != 0
     assert ("the directory %s does not exist" % folder if state == "missing" else
             "`chown -R %d %s`" % (NOBODY, folder)) in done.stderr
+
+
+# ---- what root has saved or restored ----
+
+APPLICATION = """
+import os, sqlite3
+os.makedirs("data/deep", exist_ok=True)
+open("data/upload", "a").write("x")
+for name in "data/app.db", "data/deep/other.db":
+    db = sqlite3.connect(name)
+    db.executescript("CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(1)")
+    print(*db.execute("SELECT count(*) FROM t").fetchone())
+    db.close()
+"""
+SELECTIONS = {"data": ["--data", "data", "--no-restart"],
+              "files": ["--db", "data/*.db", "--files", "data", "--lock", "app"], "db": ["--db", "data/*.db"]}
+
+
+def run_application(box, dust, flags, by_root=True):
+    """Returns the number of runs that each database has seen."""
+    command = [dust, "run", "--bind", address(), *flags, "--"]
+    command = command + AS_NOBODY if by_root else AS_NOBODY + command
+    done = subprocess.run([*command, PYTHON, "-c", APPLICATION], cwd=box.dir, env=child_env(), stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True, timeout=60 * SLOW)
+    assert done.returncode == 0, done.stderr
+    wait_until("the member has stopped", lambda: not is_ready(box.path("data")))
+    return done.stdout.split()
+
+
+def archive(box, data):
+    url = "file://" + box.path("archive")
+    served = Service(box, "serve", data + "/", "--archive", url).up()
+    served.says("is complete")
+    assert served.stop() == 0
+    return url
+
+
+@pytest.mark.parametrize("selection, command, by_root", [
+    ("data", "backup", False), ("files", "backup", True), ("db", "backup", True), ("data", "recover", True),
+    ("data", "restore", True), ("files", "restore", False), ("db", "restore", True)])
+def test_the_application_runs_on_what_root_has_saved(box, data, dust, selection, command, by_root):
+    flags, saved = SELECTIONS[selection], box.path("saved")
+    assert run_application(box, dust, flags) == ["1", "1"]
+    if command == "restore":
+        run("restore", archive(box, data), saved + "/")
+    else:
+        run(command, *([saved, data] if command == "backup" else [data, saved]))
+    shutil.rmtree(data)
+    os.rename(saved, data)
+    if (selection, command) == ("db", "restore"):
+        os.chown(data, NOBODY, NOBODY)  # without a store, only the directory tells
+    assert run_application(box, dust, flags, by_root) == ["2", "2"]
+
+
+def test_restore_if_empty_gives_the_databases_to_the_owner(box, data, dust):
+    assert run_application(box, dust, SELECTIONS["db"]) == ["1", "1"]
+    url = archive(box, data)
+    shutil.rmtree(data)
+    os.mkdir(data)
+    os.chown(data, NOBODY, NOBODY)
+    assert run_application(box, dust, [*SELECTIONS["db"], "--archive", url, "--restore-if-empty"]) == ["2", "2"]
+
+
+def test_one_database_keeps_its_owner_and_its_writers(box, data):
+    path = data + "/app.db"
+    run("start", path, "--bind", address())
+    sql(path, "CREATE TABLE t(x)")
+    os.chown(path, NOBODY, 4242)
+    os.chmod(path, 0o664)
+    run("backup", box.path("saved.db"), path)
+    saved = os.stat(box.path("saved.db"))
+    assert (saved.st_uid, saved.st_gid, saved.st_mode & 0o777) == (NOBODY, 4242, 0o660)
+    run("restore", box.path("saved.db"), data + "/new.db", "--bind", address())
+    assert [os.stat(data + name).st_uid for name in ("/new.db", "/new.db-dust")] == [NOBODY, NOBODY]
+
+
+def test_a_restore_leaves_a_private_directory_of_root_alone(box, data, dust):
+    run_application(box, dust, SELECTIONS["db"])
+    url = archive(box, data)
+    os.makedirs(box.path("new/deep"), mode=0o700)
+    os.chown(box.path("new"), NOBODY, NOBODY)
+    run("restore", url, box.path("new"))
+    assert [os.stat(box.path("new/" + name)).st_uid for name in ("app.db", "deep", "deep/other.db")] == [NOBODY, 0, 0]

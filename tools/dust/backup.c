@@ -21,6 +21,7 @@
 #include "tools/dust/directory.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
+#include "tools/dust/saved_owners.h"
 #include "tools/dust/subcommands.h"
 #include "tools/files/names.h"
 #include "vfs/util/sync_names.h"
@@ -44,6 +45,13 @@ static int open_current(const struct request *r, const char *path, sqlite3 **db)
     return rv == SQLITE_OK ? EXIT_OK : complain_sql(*db, path);
 }
 
+static void copy_owner(const char *path, const char *dest)
+{
+    char real[REAL_PATH_SIZE];
+
+    saved_owners_copy(path, real_path(dest, real));
+}
+
 static int back_up_one(const struct request *r, const char *path, const char *dest, bool say)
 {
     sqlite3 *db;
@@ -51,6 +59,9 @@ static int back_up_one(const struct request *r, const char *path, const char *de
     int completeness = rv == EXIT_OK ? behind_log_warn(db, path) : EXIT_OK;
 
     rv = rv == EXIT_OK ? copy_to(db, "backing up", dest, say) : rv;
+    if (rv == EXIT_OK && say) { /* otherwise it is one of several */
+        copy_owner(sqlite3_db_filename(db, "main"), dest);
+    }
     if (rv == EXIT_BUSY && db != NULL && !r->stale) {
         log_notice("to copy the data that this member has, which may be out of date, add --stale");
     }
@@ -148,6 +159,25 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
     return rv;
 }
 
+/* It comes last, so that no other user can change a directory while root writes in it. */
+static void copy_owners(char **cells, int n, const char *dest)
+{
+    char real[REAL_PATH_SIZE], original[REAL_PATH_SIZE], copy[2 * REAL_PATH_SIZE];
+    const char *top = real_path(dest, real);
+
+    for (int i = 1; i <= n; i++) {
+        char *end, *original_end;
+
+        snprintf(copy, sizeof copy, "%s/%s", top, cells[(size_t)i * 3]);
+        snprintf(original, sizeof original, "%s", cells[(size_t)i * 3 + 1]);
+        saved_owners_copy(original, copy);
+        while ((end = strrchr(copy + strlen(top), '/')) != NULL && (original_end = strrchr(original, '/')) != NULL) {
+            *end = *original_end = '\0';
+            saved_owners_copy(original, copy);
+        }
+    }
+}
+
 static int copy_listed(const struct request *r, char **cells, int n, const char *dest)
 {
     char partial[REAL_PATH_SIZE + 16];
@@ -175,6 +205,7 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     n_users = has_store(cells, n) ? n - 1 : n;
     print_line("%s: %d database%s", dest, n_users, n_users == 1 ? "" : "s");
     exported = saved_files_export(dest);
+    copy_owners(cells, n, dest);
     return exported != EXIT_OK ? exported : rv;
 }
 
@@ -234,7 +265,14 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
         return complain(EXIT_FAILED, "%s", e.text);
     }
     print_line("%s: 1 database", dest);
-    return saved_files_export(companion);
+    rv = saved_files_export(companion);
+    for (int i = 2; i <= n; i++) {
+        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
+        copy_owner(cells[(size_t)i * 3 + 1], copy);
+    }
+    copy_owner(cells[4], companion);
+    copy_owner(cells[4], dest);
+    return rv;
 }
 
 static int is_live_store(const char *store, void *unused)

@@ -18,6 +18,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/recovered.h"
 #include "tools/dust/saved_files.h"
+#include "tools/dust/saved_owners.h"
 #include "tools/dust/subcommands.h"
 #include "tools/files/names.h"
 #include "vfs/format/mark.h"
@@ -201,6 +202,9 @@ int run_restore(struct request *r)
                                                         : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
+    }
+    if (!is_archive_url(from)) {
+        saved_owners_give_one(beside);
     }
     restore_keep_programs_away(beside, false);
     rv = is_archive_url(from) ? outcome.files_status : copy_files(r, saved_files_companion(from, beside), false);

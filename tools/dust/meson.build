@@ -10,6 +10,7 @@ dust_command_sources = files_sources + run_sources + sync_sources + view_sources
   'look.c', 'member_options.c', 'member_state.c', 'move_lock.c', 'output.c', 'own_stack.c', 'plan.c', 'port_keeper.c',
   'progress.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c', 'rename.c', 'restore_if_empty.c', 'restored.c', 'schema.c',
   'serve.c', 'shared_folders.c', 'sql_intent.c', 'stop.c', 'table_history.c', 'temporary.c', 'undo.c', 'undo_choice.c',
+  'saved_owners.c',
   'undo_marks.c', 'versions.c', 'backup_point.c', 'saved_files.c', 'before_leave.c', 'recover_in_place.c', 'command_line.c', 'own_start.c', 'member_id.c',
   'archive_source.c', 'database_path.c', 'known_archives.c', 'pasted.c', 'restore_variables.c',
 )

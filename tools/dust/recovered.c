@@ -34,6 +34,7 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/saved_files.h"
+#include "tools/dust/saved_owners.h"
 #include "tools/files/names.h"
 #include "tools/sync/export.h"
 #include "tools/sync/store.h"
@@ -300,6 +301,9 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
         return out_of_memory(e);
     }
     if (s->found.n == 0) {
+        if (restored_read_origin(s->first, origin)) { /* with others, restored_import does this */
+            saved_owners_give_one(s->first);
+        }
         return DUST_OK;
     }
     snprintf(line, sizeof line,

@@ -35,6 +35,7 @@
 #include "tools/common/file_uri.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
+#include "tools/dust/saved_owners.h"
 #include "tools/sync/export.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
@@ -238,8 +239,12 @@ static int remove_waiting(const char *path, struct err *e)
 int restored_to_file(const struct restored *r, const char *work, const char *path, struct err *e)
 {
     char from[SIZE];
+    int rv = restored_move(file_of(work, r->files[0].id, from), path, e);
 
-    return restored_move(file_of(work, r->files[0].id, from), path, e);
+    if (rv == DUST_OK) {
+        saved_owners_give_one(path);
+    }
+    return rv;
 }
 
 int restored_to_companion(const struct restored *r, const char *work, const char *dir, struct err *e)
@@ -250,7 +255,29 @@ int restored_to_companion(const struct restored *r, const char *work, const char
     for (size_t i = 1; rv == DUST_OK && i < r->n; i++) {
         rv = put_in_place(file_of(work, r->files[i].id, from), dir, patterns_file_name(r->files[i].name), e);
     }
+    saved_owners_give_one(dir);
+    for (size_t i = 1; rv == DUST_OK && i < r->n; i++) {
+        saved_owners_give_one(join(dir, patterns_file_name(r->files[i].name), from));
+    }
     return rv;
+}
+
+/* The owner may be the one who starts the member, and could not take them then. */
+static void give_directory(const struct restored *r, const char *dir, bool is_new)
+{
+    char real[REAL_PATH_SIZE], first[SIZE], waiting[SIZE], names[SIZE];
+    const char *root = real_path(dir, real);
+    struct saved_owners owners;
+
+    saved_owners_init(&owners, join(root, r->files[0].name, first));
+    if (is_new) {
+        saved_owners_give(&owners, root);
+    }
+    for (size_t i = 0; i < r->n; i++) {
+        saved_owners_give_below(&owners, root, r->files[i].name, is_new);
+    }
+    saved_owners_give(&owners, waiting_of(first, waiting));
+    saved_owners_give(&owners, join(waiting, "names", names));
 }
 
 static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
@@ -284,14 +311,22 @@ int restored_to_directory(const struct restored *r, const char *work, const char
     int rv;
 
     if (access(dir, F_OK) == 0) {
-        return fill_directory(r, work, dir, for_member, e);
+        rv = fill_directory(r, work, dir, for_member, e);
+        if (rv == DUST_OK) {
+            give_directory(r, dir, false);
+        }
+        return rv;
     }
     rv = mkdir(join(work, "root", tree), 0700) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", tree);
     rv = rv == DUST_OK ? fill_directory(r, work, tree, for_member, e) : rv;
     if (rv == DUST_OK && rename(tree, dir) != 0) { /* it could only replace an empty directory */
         return err_sys(e, errno, "cannot create %s", dir);
     }
-    return rv == DUST_OK ? folder_flush_parent(dir, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    give_directory(r, dir, true);
+    return folder_flush_parent(dir, e);
 }
 
 /* ---- --restore-if-empty ---- */
@@ -498,11 +533,14 @@ static bool read_line(FILE *list, char line[SIZE], uint64_t *id, const char **na
     return true;
 }
 
+enum pass { PASS_PLACE, PASS_GIVE, PASS_IMPORT };
+
 /* One pass over the list. All files are put in place first, because that is quick, and a program that finds a file
  * does not create one. */
-static int go_through(FILE *list, const char *first, bool imports, struct err *e)
+static int go_through(FILE *list, const char *first, enum pass pass, struct err *e)
 {
     char line[SIZE], root[SIZE], waiting[SIZE], path[SIZE];
+    struct saved_owners owners;
     const char *name;
     uint64_t number = 0;
     int rv;
@@ -515,14 +553,19 @@ static int go_through(FILE *list, const char *first, bool imports, struct err *e
             waiting_of(first, waiting));
     }
     root_above(first, (unsigned)number, root);
+    if (pass == PASS_GIVE) {
+        saved_owners_init(&owners, first);
+    }
     rv = root_raise(first, root, e);
     while (rv == DUST_OK && read_line(list, line, &number, &name)) {
         rv = database_name_check(name, strlen(name), e);
-        if (rv == DUST_OK && imports && is_file_store(name) && !is_member(join(root, name, path))) {
+        if (rv == DUST_OK && pass == PASS_IMPORT && is_file_store(name) && !is_member(join(root, name, path))) {
             rv = export_reset_store(path, e);
         }
-        if (rv == DUST_OK && imports) {
+        if (rv == DUST_OK && pass == PASS_IMPORT) {
             rv = import_file(join(root, name, path), first, e);
+        } else if (rv == DUST_OK && pass == PASS_GIVE) {
+            saved_owners_give_below(&owners, root, name, false);
         } else if (rv == DUST_OK && access(file_of(waiting_of(first, waiting), number, path), F_OK) == 0) {
             rv = put_in_place(path, root, name, e);
         }
@@ -545,8 +588,13 @@ int restored_import(const char *path, say_fn say, struct err *e)
         return err_sys(e, errno, "cannot read %s", names);
     }
     say("adding the restored databases to the member");
-    rv = go_through(list, path, false, e);
-    rv = rv == DUST_OK ? go_through(list, path, true, e) : rv;
+    rv = go_through(list, path, PASS_PLACE, e);
+    /* Those that were found may come from a backup or a recovery, and be root's by right. */
+    if (rv == DUST_OK && (!restored_were_found(path) || saved_owners_are_missing(path))) {
+        rv = go_through(list, path, PASS_GIVE, e);
+        saved_owners_give_one(path); /* last, so that an interrupted start does this again */
+    }
+    rv = rv == DUST_OK ? go_through(list, path, PASS_IMPORT, e) : rv;
     fclose(list);
     rv = rv == DUST_OK ? remove_waiting(path, e) : rv;
     unlock_directory();

@@ -193,3 +193,45 @@ bool export_has_file(const char *store, const char *path)
     sql_close(&saved);
     return has_file || e.code != DUST_OK;
 }
+
+/* Only a store of --data has the owners of databases (database_status.h). */
+static sqlite3_stmt *find_owner(struct sql *saved, char *key)
+{
+    static const char of_directory[] = "SELECT uid, gid FROM entry WHERE path = ? AND mode != 0";
+    char *slash = strrchr(key, '/');
+    sqlite3_stmt *row = NULL;
+
+    if (sql_run(saved, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "")) {
+        row = sql_query(saved, "SELECT uid, gid FROM database_status WHERE path = ?", "k", key);
+    }
+    if (row == NULL) {
+        row = sql_query(saved, of_directory, "k", key);
+    }
+    if (row == NULL && slash != NULL) {
+        *slash = '\0';
+        row = sql_query(saved, of_directory, "k", key);
+    }
+    return row;
+}
+
+bool export_find_owner(const char *store, const char *path, uid_t *uid, gid_t *gid)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct err e = {.code = DUST_OK};
+    sqlite3_stmt *state, *row = NULL;
+    char key[KEY_SIZE];
+    struct sql saved;
+
+    names_directory_of(store, settings.base);
+    sql_open(&saved, store, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix", &e);
+    state = sql_query(&saved, "SELECT names FROM state", "");
+    if (state != NULL && sync_key_of(&settings, sql_text(state, 0), path, key)) {
+        row = find_owner(&saved, key);
+    }
+    if (row != NULL) {
+        *uid = (uid_t)sqlite3_column_int64(row, 0);
+        *gid = (gid_t)sqlite3_column_int64(row, 1);
+    }
+    sql_close(&saved);
+    return row != NULL;
+}

@@ -11,6 +11,7 @@
 #define DUST_TOOLS_SYNC_EXPORT_H
 
 #include <stdbool.h>
+#include <sys/types.h>
 
 #include "vfs/util/err.h"
 
@@ -23,5 +24,8 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
 
 /* Has the saved store a file at this path? If it cannot be read, the answer is yes. */
 bool export_has_file(const char *store, const char *path);
+
+/* Who has owned the database or directory at this path, or else the directory that it is in? False: the saved store does not say. */
+bool export_find_owner(const char *store, const char *path, uid_t *uid, gid_t *gid);
 
 #endif

@@ -1,0 +1,42 @@
+/* saved_owners - gives the databases of a backup or a restore to their application's user, as their files are.
+ *
+ * A backup takes the owners from the originals. An archive has none, so they come from a saved store (tools/sync/export.h), or
+ * else from the database's directory.
+ *
+ * Invariant: no link is followed, and no file with a second name is changed, because that user may write to the directories.
+ *
+ * Failure case: the change is not allowed, as without root. The file stays private to the user who has made it.
+ *
+ * All paths are real ones, except that of an original. */
+#ifndef DUST_TOOLS_DUST_SAVED_OWNERS_H
+#define DUST_TOOLS_DUST_SAVED_OWNERS_H
+
+#include <limits.h>
+#include <stdbool.h>
+
+/* Gives a new database or directory the owner and group of its original. Whoever may write the original database may write the copy. */
+void saved_owners_copy(const char *original, const char *copy);
+
+/* The rest acts only under root, and on what is root's. */
+
+struct saved_owners {
+    char store[PATH_MAX]; /* or empty */
+};
+
+/* Looks for a saved store beside this first database. */
+void saved_owners_init(struct saved_owners *owners, const char *first);
+
+/* Gives away a restored database or directory. */
+void saved_owners_give(const struct saved_owners *owners, const char *path);
+
+/* The same for the database `name` below `root`, and for the directories between them. A private directory may have root's own
+ * files, so it stays root's unless they are `all_new`. */
+void saved_owners_give_below(const struct saved_owners *owners, const char *root, const char *name, bool all_new);
+
+/* saved_owners_init and saved_owners_give for one path. */
+void saved_owners_give_one(const char *path);
+
+/* Is this process root, and the first database still root's, as a restore makes it? */
+bool saved_owners_are_missing(const char *first);
+
+#endif
