@@ -17,6 +17,7 @@
  *     finds a member, or waits for one.
  *   - Several load dust on connections that have the plain file open already: they take turns, because none could leave
  *     WAL mode while another reads the file.
+ *   - Several open a file that was put back: one starts over, and the others wait until it has a data directory again.
  *   - The process that was creating the member dies or gives up: those that waited find a leftover, and take it over.
  *   - The state keeps changing: the open fails with DUST_BUSY after ATTEMPTS_MAX attempts, or when a join's time is up. */
 #include "ext/member/open.h"
@@ -44,6 +45,7 @@
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
@@ -97,6 +99,9 @@ static int make_plain(struct opening *op, struct err *e)
 {
     int rv = unmark_copy(op->lib->base, op->name, e);
 
+    if (rv != DUST_OK && classify(op->lib->base, op->name) != op->state) {
+        return DUST_AGAIN; /* another connection was first, and is making it a member */
+    }
     if (rv != DUST_OK) {
         return op->o.bind == NULL ? opening_read_with_warning(op, e) : rv;
     }
@@ -265,6 +270,9 @@ static int resume(struct opening *op, struct err *e)
     if (rv == DUST_OK) {
         return op->h != NULL ? DUST_OK : DUST_AGAIN; /* it has just left its cluster */
     }
+    if (place_lost(&op->directory, DATA_DIR(op->name))) {
+        return DUST_AGAIN; /* another connection has started over meanwhile */
+    }
     return rv == DUST_REPLACED || still_selects(op) ? rv : DUST_AGAIN;
 }
 
@@ -331,7 +339,17 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
     return rv;
 }
 
-static int start_over(struct opening *op, struct err *e)
+/* Waits a moment for the connection that prepares the file. Returns DUST_BUSY once this open has waited too long. */
+static int pause_for_other(const struct opening *op, struct err *e)
+{
+    if (clock_ms() - op->begun_ms >= JOIN_DEFAULT_MS + CREATOR_WAIT_MS) {
+        return err_set(e, DUST_BUSY, "another process is preparing %s for its cluster; try again", op->name);
+    }
+    poll(NULL, 0, 1 + (int)(clock_us() % POLL_MS));
+    return DUST_OK;
+}
+
+static int replace_member(struct opening *op, struct err *e)
 {
     OFF_STACK(struct predecessor, old, 1);
     int rv = replaced_set_aside(op->lib, op->name, old, e);
@@ -340,6 +358,44 @@ static int start_over(struct opening *op, struct err *e)
         replaced_put_back(op->name, old);
     }
     return rv;
+}
+
+/* Between the two members the file looks like a plain database or a copy, so the lock keeps other opens away. */
+static int start_over(struct opening *op, struct err *e)
+{
+    bool has_waited = false;
+    int lock, rv;
+
+    while (!name_lock_try(op->name, NAME_PREPARED, &lock)) {
+        has_waited = true;
+        if (pause_for_other(op, e) != DUST_OK) {
+            return DUST_BUSY;
+        }
+    }
+    if (has_waited || place_lost(&op->directory, DATA_DIR(op->name))) {
+        rv = DUST_AGAIN; /* the member that is there now may be the successor */
+    } else {
+        rv = replace_member(op, e);
+    }
+    name_lock_release(lock);
+    return rv;
+}
+
+/* Returns DUST_AGAIN if the state was found in the middle of another connection's start_over. */
+static int await_successor(const struct opening *op, struct err *e)
+{
+    bool has_waited = false;
+
+    if ((op->state != PATH_PLAIN && op->state != PATH_COPY_OF_SINGLE) || !replaced_has_predecessor(op->name)) {
+        return DUST_OK;
+    }
+    while (name_lock_is_held(op->name, NAME_PREPARED) && classify_directory(op->name) == PATH_PLAIN) {
+        has_waited = true;
+        if (pause_for_other(op, e) != DUST_OK) {
+            return DUST_BUSY;
+        }
+    }
+    return has_waited || classify_directory(op->name) != PATH_PLAIN ? DUST_AGAIN : DUST_OK;
 }
 
 /* ---- the decision ---- */
@@ -456,6 +512,9 @@ static int act(struct opening *op, struct err *e)
 /* A join has its own way of waiting, which can take much longer. */
 static bool prepares_open_file(const struct opening *op)
 {
+    if (op->state == PATH_COPY_OF_SINGLE) {
+        return opening_may_write(op);
+    }
     return op->plain != NULL && op->own_state == PATH_PLAIN && opening_may_write(op) &&
            (op->state == PATH_ADDED || request_of(op) == REQUEST_START);
 }
@@ -463,17 +522,15 @@ static bool prepares_open_file(const struct opening *op)
 /* Acts while no other connection prepares the file. Once that has a data directory, another action waits for the rest. */
 static int act_in_turn(struct opening *op, struct err *e)
 {
-    uint64_t until = clock_ms() + JOIN_DEFAULT_MS + CREATOR_WAIT_MS;
     int lock, rv;
 
     while (!name_lock_try(op->name, NAME_PREPARED, &lock)) {
         if (classify_directory(op->name) != PATH_PLAIN) {
             return DUST_AGAIN;
         }
-        if (clock_ms() >= until) {
-            return err_set(e, DUST_BUSY, "another process is preparing %s for its cluster; try again", op->name);
+        if (pause_for_other(op, e) != DUST_OK) {
+            return DUST_BUSY;
         }
-        poll(NULL, 0, 1 + (int)(clock_us() % POLL_MS));
     }
     rv = classify_directory(op->name) == PATH_PLAIN ? act(op, e) : DUST_AGAIN;
     name_lock_release(lock);
@@ -541,6 +598,14 @@ static int attempt(struct opening *op, struct err *e)
         return rv;
     }
     op->state = classify(op->plain == NULL || op->plain->sees_marker ? op->lib->base : NULL, op->name);
+    rv = await_successor(op, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    op->directory.known = false;
+    if (op->state == PATH_MEMBER) {
+        place_note(&op->directory, DATA_DIR(op->name));
+    }
     op->o.is_deferred = op->name == op->uri && first_use_is_deferred(op->name);
     rv = find_member(op, e);
     if (op->state != PATH_RUNNING && op->state != PATH_ADDED && !options_in_uri(&op->o, "bind") &&

@@ -11,6 +11,7 @@
 #include "raft/identity/owning_member.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/place.h"
 
 /* One call of open_member. */
 struct opening {
@@ -24,7 +25,8 @@ struct opening {
 
     /* Of the present attempt. */
     enum path_state state;
-    enum path_state own_state; /* before it was found to be PATH_ADDED */
+    enum path_state own_state;   /* before it was found to be PATH_ADDED */
+    struct file_place directory; /* the data directory of PATH_MEMBER; otherwise not known */
     char first[FIRST_PATH_SIZE], root[PATH_SIZE];
     char first_name[DATABASE_NAME_MAX + 1]; /* with which the leader has told it to join instead */
     struct start_options o;

@@ -178,6 +178,14 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
     return rv;
 }
 
+bool replaced_has_predecessor(const char *path)
+{
+    char old[NAME_SIZE];
+
+    snprintf(old, sizeof old, "%s" DATA_SUFFIX ".old", path);
+    return access(old, F_OK) == 0;
+}
+
 void replaced_put_back(const char *path, const struct predecessor *old)
 {
     (void)renameat2(AT_FDCWD, old->dir, AT_FDCWD, DATA_DIR(path), RENAME_NOREPLACE);

@@ -27,6 +27,9 @@ struct predecessor {
  * untouched: it is not such a member. DUST_AGAIN: another process was first. DUST_BUSY, DUST_IO. */
 int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predecessor *old, struct err *e);
 
+/* Has a data directory of this path been set aside? */
+bool replaced_has_predecessor(const char *path);
+
 /* No successor could be started: rename the data directory back, so that the next open tries again. */
 void replaced_put_back(const char *path, const struct predecessor *old);
 

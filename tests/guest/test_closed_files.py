@@ -122,6 +122,27 @@ def test_a_backup_is_put_in_its_place(box, next_user, backup, put):
     assert second.one("SELECT dust_status('key')") not in ("none", None)
 
 
+@pytest.mark.parametrize("has_directory", [True, False])
+def test_workers_that_open_a_backup_at_once_all_get_it(box, has_directory):
+    """With the data directory, no option says that it is a member, and yet no worker may open it as plain."""
+    path, at = box.path("app.db"), address()
+    run("start", path, "--bind", at)
+    run("sql", "CREATE TABLE t AS SELECT 'saved' AS x", path)
+    shutil.copy(path, box.path("saved"))
+    for _ in range(3):
+        run("sql", "DELETE FROM t", path)
+        shutil.copy(box.path("saved"), path)
+        if not has_directory:
+            shutil.rmtree(path + "-dust")
+        workers = [box.worker("w%d" % i, env=None if has_directory else dict(ENV, DUST_BIND=at)) for i in range(4)]
+        for w, opening in [(w, w.start("open", path=path, busy=30)) for w in workers]:
+            w.get(opening)
+            w.sql("INSERT INTO t VALUES(dust_id())")
+        assert workers[0].sql("SELECT x FROM t") == [("saved",)] + [(1,)] * len(workers)
+        for w in reversed(workers):
+            assert w.end() == 0
+
+
 def test_a_backup_is_put_in_its_place_during_a_scrub(box):
     w, path = box.worker(env=dict(ENV, DUST_SCRUB_RATE="102400", DUST_SCRUB_INTERVAL="0")), box.path("app.db")
     write(w, path, "saved")
