@@ -101,6 +101,21 @@ def test_a_new_connection_gets_a_new_page_size(box):
     assert tool.sql(path, "SELECT x FROM t") == [["saved"], ["new"]]
 
 
+@MODES
+@pytest.mark.parametrize("put", ["os.rename", "shutil.copyfile"])
+def test_a_new_connection_sees_a_replacement_beside_a_reader(box, mode, put):
+    program, path = start(box, *VIEW)
+    create(program, path, "old", mode)
+    program.script("BEGIN; SELECT * FROM t", conn="old")
+    plain(box.path("backup"), "CREATE TABLE t AS SELECT 'saved' AS x")
+    program.py("import shutil; %s(*arg)" % put, [box.path("backup"), path])
+    program.open(path, conn="new", timeout=5)
+    assert program.sql("SELECT x FROM t", conn="new") == [("saved",)]
+    program.sql("INSERT INTO t VALUES('new')", conn="new")
+    program.close("old")
+    assert tool.sql(path, "SELECT x FROM t") == [["saved"], ["new"]]
+
+
 # ---- the first start ----
 
 @pytest.mark.parametrize("first", ["", "PRAGMA user_version = 1; "], ids=["at-once", "after-a-write"])

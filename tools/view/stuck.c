@@ -3,7 +3,7 @@
  *   following ──the database is dropped or renamed, or gets another page size──▶ cut off
  *   cut off ──another view takes its place (view_table.h)──▶ retired, for good
  *   following ──another's commit, beside a lock that the program keeps──▶ held back ──it unlocks──▶ following
- *   held back by the program's own replacement of the file ──a new connection──▶ retired
+ *   kept by a lock or a reader from showing the program's own replacement of the file ──a new connection──▶ retired
  *
  * A view is *stuck* while it is held back, or while it is cut off and the program keeps using it. `dust run` then reports the
  * program as failing, or restarts it (tools/run/supervision.h).
@@ -18,13 +18,16 @@
  *
  * Any thread. */
 #include <errno.h>
+#include <poll.h>
 #include <unistd.h>
 
+#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
 
 #define HELD_BACK_MS 2000U
+#define READER_WAIT_MS 200U /* for a read to end, before its view is given up */
 
 /* ---- cut off ---- */
 
@@ -61,6 +64,27 @@ void view_expect_replacement(struct view *v)
     v->expects_replacement = true;
 }
 
+/* With a rollback journal, any reader keeps the view from showing the file that the program has put in place. */
+static bool reader_hides_replacement(struct view *v)
+{
+    if (!v->expects_replacement || v->form.is_wal || v->state >= VIEW_ACQUIRING) {
+        return false;
+    }
+    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED) && !view_refresh(v);
+}
+
+/* Most reads are short, and their connections can then go on. It releases the mutex while it waits. */
+static void await_readers(struct view *v)
+{
+    uint64_t until = clock_ms() + READER_WAIT_MS;
+
+    while (!v->is_retired && reader_hides_replacement(v) && clock_ms() < until) {
+        view_unlock(v);
+        poll(NULL, 0, 2);
+        pthread_mutex_lock(&v->mutex);
+    }
+}
+
 static bool is_obsolete(struct view *v)
 {
     if (member_api->has_left(v->shown)) {
@@ -68,6 +92,9 @@ static bool is_obsolete(struct view *v)
     }
     if (v->is_cut_off) {
         return !view_refresh(v);
+    }
+    if (reader_hides_replacement(v)) {
+        return true;
     }
     if (!v->expects_replacement || v->state != VIEW_IDLE) {
         return false;
@@ -80,6 +107,7 @@ bool view_retire_if_obsolete(struct view *v)
     bool is_retired;
 
     pthread_mutex_lock(&v->mutex);
+    await_readers(v);
     if (!v->is_retired && is_obsolete(v)) {
         v->is_retired = true;
         if (view_is_lent(v)) {
