@@ -25,6 +25,7 @@
 #include "raft/membership/retire.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
+#include "vfs/db/overwritten.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/attachment.h"
@@ -168,6 +169,9 @@ static int host(
     bool unfinished, fits;
     int rv = database_in_place(db, e);
 
+    if (rv == DUST_OK) {
+        rv = overwritten_check(db, e);
+    }
     if (rv == DUST_OK) {
         rv = database_host(db, e);
     }

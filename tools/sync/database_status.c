@@ -110,6 +110,14 @@ void database_status_store_times(struct sync *s)
     sql_end(&s->store);
 }
 
+/* The next checkpoint sets the time of such a file, and until then another one would make it seem overwritten (vfs/db/overwritten.h). */
+static bool lacks_commits(const char *path)
+{
+    struct head_facts facts;
+
+    return head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file;
+}
+
 /* The program's user may exchange the file meanwhile, so the one that was examined is changed through its descriptor. One with
  * O_PATH releases no locks when it is closed. `wanted` has no time if that is not known for this version. */
 static void apply(struct sync *s, struct location *at, const struct file_entry *wanted)
@@ -133,7 +141,7 @@ static void apply(struct sync *s, struct location *at, const struct file_entry *
         if (changes_owner) {
             (void)!chown(link, (uid_t)wanted->uid, (gid_t)wanted->gid);
         }
-        if (changes_time) {
+        if (changes_time && !lacks_commits(path)) {
             file_time_set(link, (struct timespec){wanted->mtime_ns / NS_PER_S, wanted->mtime_ns % NS_PER_S});
         }
         ownership_follow(path);
