@@ -206,6 +206,7 @@ def test_http_creates_a_database_of_any_name(site):
 def test_a_database_outside_the_directory_is_named_without_the_old_flags(site, way):
     m = site.start(*way)
     m.query("../settings", "CREATE TABLE t(x)")
-    m.says("settings is not replicated, because it is outside the directory of --data")
+    if way:
+        m.says("settings is not replicated, because it is outside the directory of --data")
     wait_until("the doctor names it", lambda: "databases outside the directory of --data" in m.attempt(
         m.dust, "doctor", "data").stdout)

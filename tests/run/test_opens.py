@@ -187,7 +187,7 @@ def test_io_uring_needs_the_narrow_filter(member):
     view = ["run", "--db", member.path, "--builtin-sqlite"]
     assert int(tool.run(*view, "--", "env", "-i", *command)) == errno.ENOSYS
     assert int(tool.run(*view, "--trap", "sqlite", "--", *command)) == int(subprocess.check_output(command))
-    assert "all, sqlite or none" in tool.run(*view, "--trap", "some", "--", "true", code=2)
+    assert "use all, sqlite or none" in tool.run(*view, "--trap", "some", "--", "true", code=2)
     assert "needs the view" in tool.run(*view, "--trap", "none", "--", "true", code=2)
 
 
