@@ -182,6 +182,21 @@ def test_a_saved_store_begins_a_cluster_with_its_packs(box, way):
         assert assert_rows_have_files(m.folder / "again") == list(range(20))
 
 
+def test_one_file_comes_back_from_a_pack_even_if_that_was_dropped(box):
+    with DataSite(box, 1) as site:
+        m, archive = site[0], site[0].folder / "archive"
+        archive.mkdir()
+        site.start("--archive", f"file://{archive}", "--snapshot-every", "1s", env=SMALL_PACKS).says("is complete")
+        upload(m, range(20))
+        delete(m, range(10))
+        await_compact(m, 10 * FILE_BYTES)
+        m.stop()
+        for n in 3, 15:
+            m.output_of(m.dust, "restore", f"file://{archive}", f"back.{n}", "--file", f"photo.{n}")
+            assert (m.folder / f"back.{n}").read_bytes() == content(n)
+        assert ".dust.app+" not in m.output_of(m.dust, "history", f"file://{archive}")
+
+
 def test_a_missing_pack_fails_the_export_and_dropping_the_store_deletes_its_packs(box):
     with DataSite(box, 1) as site:
         m = site.start(env=SMALL_PACKS)
