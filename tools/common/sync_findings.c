@@ -231,7 +231,7 @@ static const struct store_check {
         "status"},
     {FINDING_ADVICE, CHECK_FILES_SET_ASIDE,
         "SELECT id, printf('Member %d at %s has set aside files, such as %s', id, address, set_aside) FROM " OTHERS
-        " AND set_aside != ''",
+        " AND set_aside != '' AND set_aside NOT GLOB '*/" SET_ASIDE_NAME "/member-*'", /* that is no stray file */
         "They differed from the cluster's. To see them, on that machine:", "doctor"},
 };
 
