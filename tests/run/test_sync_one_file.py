@@ -177,3 +177,20 @@ def test_the_point_before_a_transaction_keeps_other_transactions_and_the_first_f
     assert "left out too" not in said
     assert ("files were changed just before" in said) == ((dropped - stored).total_seconds() <= 1)
     assert rows(a.out / "other.db") == [1] and (a.out / "a").exists()
+
+
+def test_a_file_that_only_an_earlier_generation_has(box):
+    a = Archived(box, "data/*.db")
+    a.m.stop()
+    a.m.output_of(a.m.dust, "recover", "data", "early")
+    a.site.start(*FILES, "--archive", a.url)
+    a.change("echo late > late")
+    a.m.stop()
+    a.m.data.rename(a.m.folder / "former")
+    (a.m.folder / "early").rename(a.m.data)
+    a.site.start(*FILES, "--archive", a.url)
+    a.change("touch other")
+    a.m.stop()
+    assert "give its --generation" in dust("history", a.url, "--file", "late")
+    a.restore("late")
+    assert a.out.read_text() == "late\n"

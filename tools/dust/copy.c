@@ -141,8 +141,10 @@ static int check_file_to_restore(const struct request *r, const char *from)
     struct stat st;
 
     if (stat(from, &st) == 0 && S_ISDIR(st.st_mode)) {
-        return complain(EXIT_FAILED, "%s is a directory, not a database. If it is an archive, write file://%s", from,
-            real_path(from, real));
+        return complain(EXIT_FAILED,
+            "%s is a directory, not a database. If it is from `dust backup`, move it into place and start your usual "
+            "command. If it is an archive, write file://%s",
+            from, real_path(from, real));
     }
     if (flag != NULL) {
         return complain(

@@ -446,6 +446,9 @@ static int restore(const struct request *r, struct job *j, bool *is_database)
     if (flags_given(r, "--bind") != NULL) {
         return complain(EXIT_USAGE, "--bind begins a cluster, which needs a database. Leave out --bind or --file");
     }
+
+    /* A restore or a recovery begins a new generation, whose store may never have had the path. */
+    j->found.may_have_existed = j->found.may_have_existed || (j->found.has_stores && j->found.store.generation > 1);
     if (!j->found.exists && j->found.may_have_existed && first.wanted == WANTED_END) {
         rv = look_up_last_version(j);
         if (rv != EXIT_OK) {

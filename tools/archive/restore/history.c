@@ -600,6 +600,10 @@ int history_run(const struct history_request *r, struct err *e)
     if (r->json) {
         puts(h.rows == 0 ? "[]" : "\n]");
     }
+    if (h.has_generations && is_for_files(&h) && r->is_found == NULL) {
+        r->warn("the archive has several generations, and rows without a heading are of the first. To restore a "
+                "version, give its --generation with its --index");
+    }
     warn_of_missing_sql(&h);
     if (rv == DUST_OK && h.damaged != 0) {
         rv = err_set(e, DUST_CORRUPT, "the archive is damaged, so the list may be incomplete. Run `dust verify` on it");
