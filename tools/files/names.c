@@ -121,11 +121,12 @@ bool names_is_wanted(const char *patterns, const char *path)
 
 bool names_keeps_database(const char *patterns, const char *path)
 {
-    const char *below = data_scope_has(path) ? path + strlen(data_scope_directory()) + 1 : NULL;
+    if (data_scope_has(path) && strlen(path) <= DATABASE_PATH_MAX) {
+        const char *below = path + strlen(data_scope_directory()) + 1;
 
-    if (below != NULL && strlen(path) <= DATABASE_PATH_MAX &&
-        database_name_check(below, strlen(below), NULL) == DUST_OK) {
-        return true;
+        if (database_name_check(below, strlen(below), NULL) == DUST_OK) {
+            return true;
+        }
     }
     return names_is_wanted(patterns, path);
 }
