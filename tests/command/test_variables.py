@@ -51,7 +51,8 @@ def test_a_bad_value_is_refused_in_the_same_words(box, name):
         beside = {given[other] for prefix, other in COMPANIONS.items() if flag.startswith(prefix)}
         if name in ("archive", "history", "diff", "verify", "undo", "restore") and flag != "--archive":
             beside.add(given["--archive"])
-        words = [*beside, *["--db=app.db"] * (name == "run"), *ARGUMENTS.get(name, "").split()]
+        words = [*beside, *["--db=app.db"] * (name == "run" and flag != "--data"),  # --db turns DUST_DATA off
+                 *ARGUMENTS.get(name, "").split()]
         bad = "bad://value/" + "@" * 3
         by_flag = outcome(box, name, [flag + "=" + bad, *words], {})
         by_variable = outcome(box, name, words, {variable: bad})
@@ -139,4 +140,4 @@ def test_the_archive_can_stand_for_the_argument(box, give, name):
 
 def test_the_help_of_run_begins_with_the_main_flags():
     flags = re.findall(r"^  (--[\w-]+)", run("run", "--help"), re.M)
-    assert flags[:3] == ["--db", "--bind", "--join"] and "--lock" in flags[:8] and len(flags) == len(set(flags))
+    assert flags[:3] == ["--data", "--bind", "--join"] and "--health" in flags[:8] and len(flags) == len(set(flags))
