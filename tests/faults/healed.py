@@ -19,6 +19,8 @@ def is_true(run, finding):
     if finding["check"] == "disk":
         disk = os.statvfs(run.box.dir)
         return disk.f_bavail < disk.f_blocks / 10
+    if finding["check"] == "write_conflicts":  # the clients read before they write, to provoke just that
+        return True
     if finding["check"] == "versions":
         return len({m.library() for m in run.members}) > 1
     if finding["check"] == "program_restarts":  # the doctor tells of a crash for ten minutes

@@ -17,7 +17,7 @@ from cluster import Late, wait_until
 NOTICE_S = 30
 CALM_S = 8  # for the warnings about earlier faults to pass
 START_S = 90
-LASTING = {"disk", "versions", "program_restarts"}
+LASTING = {"disk", "versions", "program_restarts", "write_conflicts"}
 SURVIVED, WARNED = "failovers after a content doctor", "warnings of no failover"
 
 
