@@ -13,8 +13,8 @@ enum opener { OPENER_PROGRAM, OPENER_COMMAND, OPENER_RUN, OPENER_READER };
 extern enum opener dust_opener __attribute__((weak, visibility("default")));
 
 /* The command defines this too (tools/sync/creation.c). Its member calls it before it creates or imports the database at `path`.
- * It returns one of dust's codes, and may replace a token of 0 by the one that is to fence the create. Any thread but the event
- * loop's. */
+ * It returns one of dust's codes. If *token is 0, it may set it to the lock's token, which then fences the creation. Any
+ * thread but the event loop's. */
 struct err;
 extern int dust_check_creation(const char *first, const char *path, uint64_t *token, struct err *e)
     __attribute__((weak, visibility("default")));

@@ -63,7 +63,7 @@
 #define START_OVER_MS 100u
 #define PROGRESS_QUIET_MS 3000u
 #define PROGRESS_EVERY_MS 5000u
-#define PROGRESS_PAUSE_MS 60000u /* after so long without a page, the next ones are counted anew */
+#define PROGRESS_PAUSE_MS 60000u /* the count restarts after this long without a page */
 #define PROGRESS_QUIET_BYTES 4000000u
 
 struct transfer {

@@ -5,7 +5,7 @@
  *
  * Invariant: no link is followed, and no file with a second name is changed, because that user may write to the directories.
  *
- * Failure case: the change is not allowed, as without root. The file stays private to the user who has made it.
+ * Failure case: this process may not change owners. The file then stays private to the user who created it.
  *
  * All paths are real ones, except that of an original. */
 #ifndef DUST_TOOLS_DUST_SAVED_OWNERS_H

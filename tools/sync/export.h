@@ -29,7 +29,7 @@ int export_key(const char *store, const char *name, const char *key, const char 
 /* Has the saved store a file at this path? If it cannot be read, the answer is yes. */
 bool export_has_file(const char *store, const char *path);
 
-/* Who has owned the database or directory at this path, or else the directory that it is in? False: the saved store does not say. */
+/* Finds the stored owner of this path, or else of its parent directory. Returns false if the store has neither. */
 bool export_find_owner(const char *store, const char *path, uid_t *uid, gid_t *gid);
 
 #endif

@@ -10,7 +10,7 @@
  *   - Nothing is deleted, and an object is replaced only by what it should have held.
  *
  * Failure cases
- *   - Another member completes a snapshot meanwhile, and the one that is being checked expires: the result is discarded.
+ *   - The snapshot expires during its check, because another member has made a newer one: the result is discarded.
  *   - The member no longer has the records of the last log object: the damage lasts until the next commit.
  *   - A new snapshot is damaged too: the next one waits for the next regular check.
  *
