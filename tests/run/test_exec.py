@@ -6,7 +6,7 @@ import sys
 import pytest
 
 import tool
-from cluster import wait_until
+from cluster import SLOW, wait_until
 from data_machines import DataSite
 from process_tree import tree
 from sync_machines import WAYS
@@ -67,7 +67,7 @@ def test_it_runs_only_where_the_program_does_and_a_worker_follows_the_lock(box):
         assert starts(waiting) == 0
         move_to(standby)
         assert (standby.data / "stopped").read_text() == "stopped\n"
-        assert command.p.wait(30) == 1 and worker.alive()
+        assert command.p.wait(30 * SLOW) == 1 and worker.alive()
         wait_until("the other worker starts", lambda: starts(waiting))
         move_to(holder)
         wait_until("the first worker starts again", lambda: starts(worker) == 2)
@@ -75,7 +75,7 @@ def test_it_runs_only_where_the_program_does_and_a_worker_follows_the_lock(box):
         os.kill(holder.run.pid, signal.SIGKILL)
         wait_until("only the launcher is left of it", lambda: len(tree(worker.pid)) == 2)
         worker.p.terminate()
-        assert worker.p.wait(30) == -signal.SIGTERM
+        assert worker.p.wait(30 * SLOW) == -signal.SIGTERM
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it changes the user")

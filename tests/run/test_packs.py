@@ -9,7 +9,7 @@ import pytest
 
 import old_release
 import tool
-from cluster import SCALE, Dead, SqlError, wait_until
+from cluster import SCALE, SLOW, Dead, SqlError, wait_until
 from data_machines import DataSite
 from static_left_out import is_static
 
@@ -154,7 +154,7 @@ def test_a_backup_is_consistent_while_packs_are_dropped(box):
             wait_until("most are dropped", lambda: len(packs(holder)) < 5, 90, 0.1)
         finally:
             backup.send_signal(subprocess.signal.SIGCONT)
-        output = backup.communicate(timeout=100)[0]
+        output = backup.communicate(timeout=100 * SLOW)[0]
         assert backup.returncode == 0 and "saved: 1 database\n" in output, output
         assert assert_rows_have_files(holder.folder / "saved") == list(range(n_files))
         wait_until("the dropped packs are deleted", lambda: not list(holder.data.glob("*-dropped-*")))
