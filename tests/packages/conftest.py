@@ -56,7 +56,7 @@ def package(tmp_path_factory):
 @pytest.fixture(scope="session")
 def dist(package):
     """The folder with the debs, the tarballs, the wheels and the npm package."""
-    return package()
+    return package("all")
 
 
 @pytest.fixture(scope="session")

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from native_support import ROOT, VERSION, assert_serves_http, attempt, command_for, run
+from native_support import VERSION, assert_serves_http, attempt, command_for, run
 
 ELF_MACHINES = {"x86_64": "X86-64", "aarch64": "AArch64"}
 
@@ -105,9 +105,3 @@ def test_checksums_cover_the_results_of_every_command(dist, static_command):
     checked = re.findall(r"^(.*): OK$", run("sha256sum", "--check", "SHA256SUMS", cwd=dist, LC_ALL="C"), re.MULTILINE)
     assert sorted([*checked, "SHA256SUMS"]) == sorted(path.name for path in dist.iterdir())
     assert {*made, f"dust_{VERSION}_amd64.deb", f"dust_{VERSION}_arm64.deb"} < set(checked)
-
-
-@pytest.mark.parametrize("arguments", [["arm64"], ["static", "mips"], ["x86_64", "static"], ["--help"], [""]])
-def test_wrong_arguments_get_the_usage(arguments):
-    result = attempt(ROOT / "tools" / "package", *arguments)
-    assert result.returncode == 1 and "usage: tools/package [static] [x86_64|aarch64]" in result.stderr

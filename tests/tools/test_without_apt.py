@@ -24,7 +24,7 @@ def run(path, *argv, **env):
                           text=True, timeout=60 * SLOW)
 
 
-@pytest.mark.parametrize("tool", ["demo", "check"])
+@pytest.mark.parametrize("tool", ["demo", "check", "install"])
 def test_a_missing_program_is_named_with_the_remedy(path, tool):
     (path / "meson").unlink()
     done = run(path, f"tools/{tool}")

@@ -5,7 +5,8 @@
 #     tools/packaging/deploy/prepare-image
 #     docker build -f tools/packaging/deploy/Dockerfile -t dust -t dust:local .
 #
-# To build for Arm on another machine, add --platform linux/arm64 --build-arg TARGETARCH=arm64. See docs/containers.md.
+# To build for Arm on another machine, add aarch64 to the first line, and --platform linux/arm64
+# --build-arg TARGETARCH=arm64 to the last. See docs/containers.md.
 FROM scratch
 # Docker without BuildKit leaves this empty.
 ARG TARGETARCH
