@@ -60,6 +60,7 @@ FETCHED = {
     "archive": ["tools/dev/fetch-s3-tools"],
     "run": ["tools/dev/fetch-conda", "gitea", "temporal", "syncthing"],
     "packages": ["tools/dev/fetch-conda", "gitea"],
+    "deploy": ["tools/dev/install-haproxy"],
     "clients": ["tools/bench", "--help"],  # it installs PostgreSQL and etcd without leaving them running
 }
 

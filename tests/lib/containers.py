@@ -10,11 +10,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
+
 from cluster import SLOW
 
 SUBNET = "10.88.0"
 # The container's root directory consists of these directories of the machine, and of its own mounts.
 SHARED = ("usr", "bin", "sbin", "lib", "lib64", "dev")
+
+
+def skip_without_bridges() -> None:
+    if os.getuid() != 0 or subprocess.run(["unshare", "--net", "ip", "link", "add", "type", "bridge"]).returncode != 0:
+        pytest.skip("cannot make network namespaces with a bridge")
 
 
 @dataclass
