@@ -8,14 +8,16 @@ import shutil
 import signal
 import subprocess
 import threading
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import pytest
 import yaml
 
 from cluster import LIB, PYTHON, wait_until
-from containers import Mount, Network, Spec
+from containers import Mount, Network, Spec, skip_without_bridges
 from manifest import Manifest
+from manual import ROOT, blocks
 from tool import run
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "tools/packaging/deploy"
@@ -59,8 +61,7 @@ sys.exit(b" 200 " not in server.recv(100))
 
 @pytest.fixture
 def network(box):
-    if os.getuid() != 0 or subprocess.run(["unshare", "--net", "ip", "link", "add", "type", "bridge"]).returncode != 0:
-        pytest.skip("cannot make network namespaces with a bridge")
+    skip_without_bridges()
     network = Network(Path(box.dir), Path(LIB).parent)
     yield network
     print(network.logs())
@@ -108,6 +109,52 @@ def test_compose(box, network):
     query(containers[0], "CREATE TABLE t AS SELECT 'kept' AS x")
     assert [c.stop() for c in containers] == [0, 0, 0]
     assert [query(c, "SELECT x FROM t") for c in up()] == [[("kept",)]] * 3
+
+
+def test_the_proxies_of_gitea_hand_the_floating_address_on(box, network):
+    compose = yaml.safe_load((EXAMPLES / "gitea/compose.yaml").read_text())
+    command = json.loads(re.search(r"^CMD (.*)", (EXAMPLES / "gitea/proxy.Dockerfile").read_text(), re.M)[1])
+    floating, = re.findall(r"^ +(\d+\.[\d.]+)$", (EXAMPLES / "gitea/keepalived.conf").read_text(), re.M)
+    assert ip_address(floating) in ip_network(compose["networks"]["default"]["ipam"]["config"][0]["subnet"])
+    network.namespace.ip(f"route add {floating} dev bridge0")
+    (network.etc / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+
+    def start(name):
+        service = compose["services"][name]
+        mounts = [Mount(EXAMPLES / "gitea" / source, target, True)
+                  for source, target, _ in (volume.split(":") for volume in service["volumes"])]
+        for target in service["tmpfs"]:
+            os.mkdir(box.path(name + "-" + target[1:]))
+            mounts.append(Mount(Path(box.path(name + "-" + target[1:])), target))
+        rights = ",".join(["-all", *("+" + right.lower() for right in service["cap_add"])])
+        argv = ["setpriv", "--no-new-privs", "--bounding-set", rights, *command]
+        return network.start(name, Spec(argv, service["environment"], mounts))
+
+    def owner():
+        found = [proxy for proxy in proxies if floating + "/" in proxy.run(["ip", "address"]).stdout]
+        connect = [PYTHON, "-I", "-c", "import socket; socket.create_connection((%r, 3000), 1)" % floating]
+        return len(found) == 1 and subprocess.run([*network.namespace.enter, *connect]).returncode == 0 and found[0]
+
+    proxies = [start(f"proxy{number}") for number in (1, 2, 3)]
+    while proxies:
+        proxy = wait_until("one proxy listens on the floating address", owner, every=0.2)
+        proxies.remove(proxy)
+        proxy.stop(signal.SIGKILL)
+
+
+@pytest.mark.parametrize("settings", [
+    pytest.param((EXAMPLES / "gitea/haproxy.cfg").read_text(), id="compose"),
+    pytest.param(MANIFEST.objects["ConfigMap", "gitea-proxy"]["data"]["haproxy.cfg"], id="statefulset")])
+def test_the_proxy_follows_the_manual(tmp_path, settings):
+    """test_proxy_recipe.py shows what the recipe does. MediaWiki's lines must fit it too."""
+    page = list(blocks((ROOT / "docs/applications.md").read_text()))
+    recipe, check = [block.text for block in page if block.language == "haproxy"]
+    for line in recipe.splitlines():
+        assert line.strip() in settings or re.match(r"listen| +bind| +server \w 10\.", line)
+    for text in (settings, recipe + check):
+        (tmp_path / "haproxy.cfg").write_text(text)
+        subprocess.run(["/usr/sbin/haproxy", "-c", "-f", tmp_path / "haproxy.cfg"], check=True,
+                       env={"POD_NAMESPACE": "default"})
 
 
 class StatefulSet:

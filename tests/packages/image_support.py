@@ -49,7 +49,8 @@ def add_user(root, name):
 
 def bootstrap_debian(root):
     fresh_root.bootstrap("bookworm", root)
-    install = "apt-get update && apt-get install -y --no-install-recommends python3 gosu git haproxy && apt-get clean"
+    packages = "python3 gosu git haproxy keepalived"
+    install = f"apt-get update && apt-get install -y --no-install-recommends {packages} && apt-get clean"
     run(*fresh_root.command(root, ["sh", "-c", install], online=True), timeout=900)
 
 
@@ -105,7 +106,7 @@ class Images:
         return self._application("notes-debian", self.debian_base(), fill, '["/entrypoint.sh", "python3", "/notes.py"]')
 
     def haproxy(self):
-        """Stands in for HAProxy's own image."""
+        """Stands in for HAProxy's own image. It has keepalived too."""
         return self._build("haproxy", lambda root: None, [f"FROM {self.debian_base()}", "USER haproxy"])
 
     def gitea(self):

@@ -188,7 +188,11 @@ def test_an_application_survives_the_kill_of_its_container(podman, images, tmp_p
 
 @pytest.fixture
 def deploy(tmp_path):
-    return shutil.copytree(DEPLOY, tmp_path / "deploy", ignore=shutil.ignore_patterns("secrets"))
+    """The examples, without the line that installs keepalived, because the containers have no route out."""
+    folder = shutil.copytree(DEPLOY, tmp_path / "deploy", ignore=shutil.ignore_patterns("secrets"))
+    proxy = folder / "gitea/proxy.Dockerfile"
+    proxy.write_text(re.sub(r"(?m)^RUN apt-get .*\n", "", proxy.read_text()))
+    return folder
 
 
 def test_the_compose_file_of_dust_serve(podman, deploy):
@@ -272,7 +276,7 @@ def group_volume(folder, group):
 def test_the_pods_of_the_statefulset_in_a_rolling_update(podman, images, deploy, tmp_path):
     manifest = Manifest(yaml.safe_load_all((deploy / "statefulset.yaml").read_text()))
     *prepare, _ = instructions(deploy / "gitea/compose.yaml")
-    podman.shell("\n".join(prepare), deploy / "gitea", GITEA_IMAGE=images.gitea())
+    podman.shell("\n".join(prepare), deploy / "gitea", GITEA_IMAGE=images.gitea(), HAPROXY_IMAGE=images.haproxy())
     (deploy / "gitea/secrets").chmod(0o755)
     podman("network", "create", "cluster")
     pods = {pod.name: pod for pod in map(manifest.member, range(3))}

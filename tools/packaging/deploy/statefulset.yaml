@@ -5,7 +5,8 @@
 #     kubectl apply -f statefulset.yaml
 #
 # Only the pod that holds the lock runs Gitea. A pod counts as ready if its member is, because a rolling update waits for
-# every pod to be ready. So HAProxy, not a Service, finds the pod that answers. See docs/containers.md.
+# every pod to be ready. So HAProxy, not a Service, finds the pod that answers, and holds requests while none does.
+# See docs/containers.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -154,12 +155,16 @@ data:
     listen gitea
         bind :3000
         mode http
-        timeout connect 2s
+        timeout connect 500ms
         timeout client 1m
         timeout server 1m
-        option httpchk GET /api/healthz
-        default-server check inter 1s resolvers cluster init-addr none
-        server-template pod 7 "gitea-members.${POD_NAMESPACE}.svc.cluster.local:3000"
+        option forwardfor
+        option httpclose
+        option redispatch 1
+        retries 60
+        default-server inter 500ms rise 1 fall 2 observe layer4 error-limit 1 on-error mark-down resolvers cluster init-addr none
+        server-template pod 7 "gitea-members.${POD_NAMESPACE}.svc.cluster.local:3000" check
+        server wait 127.0.0.1:1 backup
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -1,5 +1,5 @@
-# Gitea on three members, behind HAProxy at http://localhost:3000. One member runs Gitea, and another takes over if it
-# fails. Build dust's image (see ../Dockerfile), and then, in this folder:
+# Gitea on three members, at http://localhost:3000. One member runs Gitea, and another takes over if it fails. Requests
+# wait meanwhile. Build dust's image (see ../Dockerfile), and then, in this folder:
 #
 #     docker compose build
 #     mkdir -m 700 secrets
@@ -9,6 +9,9 @@
 #     done
 #     chmod 644 secrets/*
 #     docker compose up -d
+#
+# Each member has a proxy, on the ports 3000 to 3002 of localhost. A published port cannot move, so to rehearse the loss of
+# a proxy, use the floating address: http://10.213.0.250:3000. A Linux host can reach it, unless Docker is rootless.
 #
 # The first user to register becomes the administrator. The variables GITEA_IMAGE and HAPROXY_IMAGE choose other images.
 # See docs/containers.md.
@@ -31,6 +34,17 @@ x-member: &member
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
   stop_grace_period: 30s
+  restart: unless-stopped
+
+x-proxy: &proxy
+  image: dust-proxy:local
+  pull_policy: never
+  volumes: ["./haproxy.cfg:/etc/haproxy.cfg:ro", "./keepalived.conf:/etc/keepalived/keepalived.conf:ro"]
+  read_only: true
+  tmpfs: [/run]
+  cap_drop: [ALL]
+  cap_add: [NET_ADMIN, NET_RAW, SETGID, SETUID]
+  security_opt: [no-new-privileges]
   restart: unless-stopped
 
 services:
@@ -56,15 +70,29 @@ services:
       <<: *cluster
       DUST_ADVERTISE: gitea3:4001
     volumes: ["data3:/data"]
-  haproxy:
-    image: ${HAPROXY_IMAGE:-haproxy:lts}
-    command: [haproxy, -W, -db, -f, /etc/haproxy.cfg]
+  proxy1:
+    <<: *proxy
+    build:
+      context: .
+      dockerfile: proxy.Dockerfile
+      args:
+        HAPROXY_IMAGE: ${HAPROXY_IMAGE:-haproxy:lts}
+    environment: {PROXY: proxy1}
     ports: ["127.0.0.1:3000:3000"]
-    volumes: ["./haproxy.cfg:/etc/haproxy.cfg:ro"]
-    read_only: true
-    cap_drop: [ALL]
-    security_opt: [no-new-privileges]
-    restart: unless-stopped
+  proxy2:
+    <<: *proxy
+    environment: {PROXY: proxy2}
+    ports: ["127.0.0.1:3001:3000"]
+  proxy3:
+    <<: *proxy
+    environment: {PROXY: proxy3}
+    ports: ["127.0.0.1:3002:3000"]
+
+networks:
+  default:
+    ipam:
+      config:
+        - subnet: 10.213.0.0/24
 
 secrets:
   cluster_key:
