@@ -5,7 +5,8 @@ from pathlib import Path
 from manual import blocks
 from test_examples import paste, read_unindented
 
-START, DROP_TABLES = [block.text for block in blocks(read_unindented("production.md"))]
+START, DROP_TABLES = [block.text for block in blocks(read_unindented("production.md"))
+                      if block.heading == "Moving from Litestream or LiteFS"]
 
 # The row is only in the WAL, because the writer is killed. The server prints what it finds, and then only waits.
 BEFORE = """export PATH="$PWD/build:$PATH"
