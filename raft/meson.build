@@ -139,7 +139,7 @@ dustraft_sources = files(
   'health/key_reload.c',
   'health/moved_files.c',
   'health/feeds.c',
-  'health/programs.c',
+  'health/pings.c', 'health/programs.c',
   'health/refetch.c',
   'health/repair.c',
   'health/reports.c',

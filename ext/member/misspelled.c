@@ -34,7 +34,7 @@ static bool has_another_use(const char *name)
         "HTTP_MAX_DEPTH", "HTTP_MAX_HEADER", "HTTP_MAX_LOAD", "HTTP_STATEMENT_TIMEOUT", "AUTOEXT", "BUILD",
         "CHECK_JOBS", "DIST", "FAULTS", "KEEP", "LIB", "LOCK_TOKEN", "LOG_FORMAT", "OTHER_LIB", "PRELOAD", "SCALE",
         "SEED", "SLOW", "TESTING", "TMP", "VERSION", "CHANGES", "CHANGES_KEEP", "WEBHOOK", "TRAP", "FILES",
-        "FILES_EXCLUDE", "FILES_MAX", "DATA"};
+        "FILES_EXCLUDE", "FILES_MAX", "DATA", "CONFIG_DIR", "SYSTEMD_ROOT"};
 
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         if (strncmp(name, PREFIX, strlen(PREFIX)) == 0 && strcmp(name + strlen(PREFIX), others[i]) == 0) {

@@ -62,7 +62,10 @@ static const char *state_of(const struct node_locks *locks, unsigned i)
 {
     const struct lock_row *row = &locks->table.rows[i];
 
-    if (row->state >= LOCK_ACCEPTED) {
+    if (row->state == LOCK_PAUSED) {
+        return "paused";
+    }
+    if (lock_is_moving(row)) {
         return "moving";
     }
     return row->member == locks->member && clock_boot_ms() - locks->confirmed_ms[i] > lock_stop_after_ms(row->lease_ms)

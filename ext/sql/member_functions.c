@@ -268,6 +268,9 @@ const struct callable *function_find(const char *name, unsigned n_args)
     if (strcmp(program_report_call.name, name) == 0 && program_report_call.n_args == n_args) {
         return &program_report_call;
     }
+    if (strcmp(old_program_report_call.name, name) == 0 && old_program_report_call.n_args == n_args) {
+        return &old_program_report_call;
+    }
     return strcmp(databases_open_call.name, name) == 0 && databases_open_call.n_args == n_args ? &databases_open_call
                                                                                                : NULL;
 }

@@ -7,7 +7,19 @@
 #include "vfs/file/file.h"
 
 enum { ARG_NAME, ARG_PROBLEM, ARG_NUMBERS, ARGS };
-enum { OBSTACLE, HAS_SUCCESSOR, IS_LOADED, DELAYS_WRITES, WRITER, IS_VOTER, IS_SPARED, USE_LOCK, MAY_COME, COLUMNS };
+enum {
+    OBSTACLE,
+    HAS_SUCCESSOR,
+    IS_LOADED,
+    DELAYS_WRITES,
+    WRITER,
+    IS_VOTER,
+    IS_SPARED,
+    USE_LOCK,
+    MAY_COME,
+    OLD_COLUMNS
+};
+enum { COMMITS = OLD_COLUMNS, COLUMNS };
 
 /* ---- in the host process ---- */
 
@@ -56,10 +68,15 @@ static int take_report(struct hosted *h, const struct cell *args, struct rows *o
     cell_int(&c[IS_SPARED], a.is_spared);
     cell_int(&c[USE_LOCK], a.others_use_lock);
     cell_int(&c[MAY_COME], a.others_may_come);
+    if (out->columns > COMMITS) {
+        cell_int(&c[COMMITS], a.commits);
+    }
     return DUST_OK;
 }
 
-const struct callable program_report_call = {"dust report program", ARGS, COLUMNS, take_report, false};
+const struct callable program_report_call = {
+    "dust report program and count commits", ARGS, COLUMNS, take_report, false};
+const struct callable old_program_report_call = {"dust report program", ARGS, OLD_COLUMNS, take_report, false};
 
 static void add_row(struct rows *r, const struct program_row *row)
 {
@@ -141,11 +158,15 @@ int program_send_report(struct dfile *f, const struct program_report *report, st
     if (h != NULL) {
         rv = args.nomem ? DUST_NOMEM : call_member(h, f, CALL_FUNCTION, &program_report_call, &args, &answer, NULL);
     }
+    if (rv == DUST_VERSION) {
+        rv = call_member(h, f, CALL_FUNCTION, &old_program_report_call, &args, &answer, NULL);
+    }
     if (rv == DUST_OK && answer.n != 1) {
         rv = DUST_AGAIN;
     }
     if (rv == DUST_OK) {
         *out = read_advice(answer.cells);
+        out->commits = answer.columns > COMMITS ? (uint64_t)cell_get_int(&answer.cells[COMMITS]) : 0;
     }
     rows_free(&args);
     rows_free(&answer);

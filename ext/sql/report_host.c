@@ -6,8 +6,6 @@
 #include "raft/node/health_calls.h"
 #include "vfs/util/clock.h"
 
-_Static_assert(STARTS_COLUMNS * sizeof(struct cell) <= sizeof(((struct rows *)NULL)->nowhere), "a row fits");
-
 static void put_keys(struct rows *r, struct cell *c, const struct health_line *line)
 {
     char text[HEALTH_KEYS_MAX * (2 * HEALTH_KEY_BYTES + 1)] = "none";
@@ -53,6 +51,10 @@ static void add_report(struct rows *r, const struct member_report *report)
         cell_int(&c[9], (uint64_t)report->writer.process);
         cell_int(&c[10], clock_ms() - report->writer.since_ms);
     }
+    if (r->columns > OLD_REPORTS_COLUMNS && line->unheard != 0) {
+        cell_int(&c[12], line->unheard);
+        cell_int(&c[13], line->unheard_ms);
+    }
 }
 
 static void add_starts(struct rows *r, const struct member_report *report)
@@ -62,8 +64,11 @@ static void add_starts(struct rows *r, const struct member_report *report)
     for (size_t offset = 0; start_records_next(&report->starts, &offset, &record);) {
         struct cell *c = row_new(r);
 
+        if (r->nomem) { /* the cells that stand in for a row are too few */
+            return;
+        }
         cell_int(&c[0], report->line.id);
-        for (unsigned i = 0; i < START_FIELDS; i++) {
+        for (unsigned i = 0; 1 + i < r->columns; i++) {
             cell_text(r, &c[1 + i], record.field[i]);
         }
     }

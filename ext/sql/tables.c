@@ -395,6 +395,12 @@ static const struct shapes {
         {"dust_log with 11 columns", 0, 11, fill_log, false}},
     {{"dust_archives", 0, 8, archive_fill_table, false}, {"dust_archives", 0, 8, archive_fill_table, false},
         {"dust_archives with 10 columns", 0, 10, archive_fill_table, false}},
+    {{"dust_reports", 0, OLD_REPORTS_COLUMNS, reports_fill_table, false},
+        {"dust_reports", 0, OLD_REPORTS_COLUMNS, reports_fill_table, false},
+        {"dust_reports of 0.6.0", 0, REPORTS_COLUMNS, reports_fill_table, false}},
+    {{"dust_starts", 0, OLD_STARTS_COLUMNS, starts_fill_table, false},
+        {"dust_starts", 0, OLD_STARTS_COLUMNS, starts_fill_table, false},
+        {"dust_starts of 0.6.0", 0, STARTS_COLUMNS, starts_fill_table, false}},
 };
 #define N_SHAPES (sizeof shapes / sizeof shapes[0])
 

@@ -118,6 +118,7 @@ struct node {
     bool stopping;              /* the instance is being closed: start nothing new */
     bool raft_closed;           /* libraft has finished closing; node.c */
     bool restarting;            /* while `stopping`: another instance follows */
+    uint64_t program_commits;   /* on this member, without those to a store of files; submit.c */
     uint64_t messages_rejected; /* malformed, or not meant for this member; dispatch.c */
 
     bool restart_pending;    /* there is no instance until the disk works again; restart.c */

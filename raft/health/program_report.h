@@ -18,6 +18,7 @@ enum program_state {
     PROGRAM_STOPPING,
     PROGRAM_STARTING, /* it has not passed its health check yet */
     PROGRAM_FAILING,
+    PROGRAM_PAUSED, /* `dust run` holds the lock, and stores the files */
     PROGRAM_STATES
 };
 
@@ -42,6 +43,7 @@ struct program_advice {
     bool is_loaded;     /* a large transaction is being written or replicated */
     bool delays_writes; /* so; or there is no leader, a commit is slow, or another member has a long transaction */
     uint64_t writer;    /* the process that has held a write lock for long, or 0 */
+    uint64_t commits;   /* counts those on this member, except dust's own of files; 0: it is not known */
 
     /* For a `dust run` that would take the member with it. */
     bool is_voter;        /* and not the only one */

@@ -100,6 +100,7 @@ static void describe_load(struct node *n, struct program_advice *a)
         p->applied = n->raft.last_applied;
         p->applied_ms = node_now(n);
     }
+    a->commits = n->program_commits;
     a->delays_writes = !node_is_led(n);
     FOR_EACH_REPLICA (r, n) {
         struct turn_holder holder = turn_holder(&r->db->turn);
@@ -153,7 +154,8 @@ const char *program_state_name(enum program_state state)
         [PROGRAM_RUNNING] = "running",
         [PROGRAM_STOPPING] = "stopping",
         [PROGRAM_STARTING] = "starting",
-        [PROGRAM_FAILING] = "failing"};
+        [PROGRAM_FAILING] = "failing",
+        [PROGRAM_PAUSED] = "paused"};
 
     return states[state];
 }

@@ -7,6 +7,7 @@
 #include "raft/core/rpc.h"
 #include "raft/health/condition.h"
 #include "raft/health/feeds.h"
+#include "raft/health/pings.h"
 #include "raft/health/programs.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/spares.h"
@@ -31,6 +32,7 @@ struct reports {
     uint64_t audience; /* a checksum of whom it was sent to */
     raft_id leader;    /* at that time */
     bool has_news;     /* on the leader: of another member */
+    struct pings pings;
 };
 
 struct reports *reports_new(void)
@@ -56,7 +58,8 @@ static bool is_news(const struct health_line *was, const struct health_line *now
            before > after * 3 / 2 + NOTABLE_US || was->awaited_locks != now->awaited_locks ||
            was->used_locks != now->used_locks || was->program_state != now->program_state ||
            was->restarts != now->restarts || was->condition != now->condition || was->starts_hash != now->starts_hash ||
-           was->lacks_starts < now->lacks_starts || was->refuses_key != now->refuses_key;
+           was->lacks_starts < now->lacks_starts || was->refuses_key != now->refuses_key ||
+           was->unheard != now->unheard;
 }
 
 /* ---- this member's line ---- */
@@ -74,6 +77,7 @@ static struct health_line begin_line(struct node *n)
     feeds_summarize(n, &line);
     condition_summarize(n, &line);
     start_table_summarize(n, &line);
+    pings_summarize(n, &n->reports->pings, &line);
     return line;
 }
 
@@ -205,6 +209,7 @@ void reports_tick(struct node *n)
     if (n->ticks % LOOK_TICKS != 0) {
         return;
     }
+    pings_send(n, &r->pings);
     line = begin_line(n);
     if (node_now(n) < r->due_ms && !r->has_news && !is_news(&r->own, &line) && audience(n) == r->audience) {
         return;
@@ -214,8 +219,11 @@ void reports_tick(struct node *n)
     if (line.starts_hash != r->own.starts_hash) {
         send_starts(n, n->self.id, 0);
     }
-    *r = (struct reports){
-        .own = line, .due_ms = node_now(n) + PERIOD_MS, .audience = audience(n), .leader = node_leader(n, NULL)};
+    *r = (struct reports){.own = line,
+        .due_ms = node_now(n) + PERIOD_MS,
+        .audience = audience(n),
+        .leader = node_leader(n, NULL),
+        .pings = r->pings};
     health_table_put(n, &line);
     send_lines(n);
 }

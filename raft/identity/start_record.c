@@ -48,8 +48,11 @@ bool start_records_next(const struct start_records *all, size_t *offset, struct 
     unsigned count = *offset < all->size ? (unsigned char)all->bytes[*offset] : 0;
     size_t at = *offset + 1;
 
-    if (count < START_FIELDS) {
+    if (count < OLD_START_FIELDS) {
         return false;
+    }
+    for (unsigned i = count; i < START_FIELDS; i++) {
+        out->field[i] = "";
     }
     for (unsigned i = 0; i < count; i++) {
         if (memchr(all->bytes + at, '\0', all->size - at) == NULL) {

@@ -12,8 +12,8 @@
 #define START_RECORD_BYTES 16384U
 #define START_RECORDS_BYTES 32768U /* of one member */
 
-/* In the order of the format. They are columns of dust_starts, which docs/reference.md explains. Those from `selection` on are the
- * parts of the command line: words for a shell, with a space before each. */
+/* In the order of the format. They are columns of dust_starts, which docs/reference.md explains. Those from `selection` to
+ * `program` are the parts of the command line: words for a shell, with a space before each. */
 #define START_FIELD_LIST(X)                                                                                            \
     X(START_KIND, kind)                                                                                                \
     X(START_NAME, name)                                                                                                \
@@ -37,10 +37,18 @@
     X(START_KEY_FLAG, key_flag)                                                                                        \
     X(START_OTHER_FLAGS, other_flags)                                                                                  \
     X(START_PRIVATE_FLAGS, private_flags) /* these two may hold a secret */                                            \
-    X(START_PROGRAM, program)
+    X(START_PROGRAM, program)                                                                                          \
+    X(START_CONFIG, config)                                                                                            \
+    X(START_UNIT, unit)                                                                                                \
+    X(START_TOKEN, token) /* the rest is about the program's last run */                                               \
+    X(START_STARTUP_MS, startup_ms)                                                                                    \
+    X(START_PORTS, ports)                                                                                              \
+    X(START_FAILURES, failures)                                                                                        \
+    X(START_PROBLEM, problem)
 
 #define START_FIELD_CONSTANT(constant, column) constant,
 enum start_field { START_FIELD_LIST(START_FIELD_CONSTANT) START_FIELDS };
+#define OLD_START_FIELDS (START_PROGRAM + 1) /* in version 0.5.0. The others then count as empty */
 
 /* The kinds. */
 #define START_SERVE "serve"

@@ -193,6 +193,11 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
             "this cluster uses named locks, which this version of dust does not support: upgrade dust and join again";
         return false;
     }
+    if ((joiner.features & FEATURE_PAUSE) == 0 && named_locks_have_pause(n)) {
+        *why = "this cluster's program is paused, which this version of dust does not support: upgrade dust and join "
+               "again";
+        return false;
+    }
     return true;
 }
 

@@ -34,6 +34,9 @@ enum {
     OFF_KEYS = 112,
     OFF_DATABASE = 124,
     OFF_STARTS_HASH = 132,
+    OFF_UNHEARD = 140,
+    OFF_UNHEARD_MS = 148,
+    OFF_PINGS = 152,
 };
 
 static void put_feed(uint8_t *p, const struct feed_health *h)
@@ -89,6 +92,9 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         memcpy(p + OFF_KEYS, line->keys, sizeof line->keys);
         put64(p + OFF_DATABASE, line->database);
         put64(p + OFF_STARTS_HASH, line->starts_hash);
+        put64(p + OFF_UNHEARD, line->unheard);
+        put32(p + OFF_UNHEARD_MS, line->unheard_ms);
+        p[OFF_PINGS] = line->pings;
     }
     return (struct note){
         .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
@@ -123,7 +129,10 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .lacks_starts = p[OFF_LACKS_STARTS],
         .n_keys = p[OFF_N_KEYS],
         .database = get64(p + OFF_DATABASE),
-        .starts_hash = get64(p + OFF_STARTS_HASH)};
+        .starts_hash = get64(p + OFF_STARTS_HASH),
+        .pings = p[OFF_PINGS],
+        .unheard = get64(p + OFF_UNHEARD),
+        .unheard_ms = get32(p + OFF_UNHEARD_MS)};
     memcpy(out->keys, p + OFF_KEYS, sizeof out->keys);
     return true;
 }

@@ -12,9 +12,11 @@
  *
  *   108  1  condition              111  1  n_keys                 124  8  database
  *   109  1  refuses_key            112 12  keys                   132  8  starts_hash
- *   110  1  lacks_starts
+ *   110  1  lacks_starts           140  8  unheard                148  4  unheard_ms
+ *   152  1  pings
  *
- * The lines of version 0.3.0 end at 56, and those of 0.4.0 at 108, also those that they pass on. The rest then counts as zeros.
+ * The lines of version 0.3.0 end at 56, those of 0.4.0 at 108 and those of 0.5.0 at 140, also those that they pass on. The rest then
+ * counts as zeros.
  *
  * If the first number is 0, the second is a member, and the data is its start records (identity/start_record.h). Those two versions
  * find no line in such a note.
@@ -29,7 +31,7 @@
 #include "raft/net/feed_health.h"
 #include "raft/net/wire.h"
 
-#define HEALTH_LINE_SIZE 140U
+#define HEALTH_LINE_SIZE 153U
 #define HEALTH_KEYS_MAX 4
 #define HEALTH_KEY_BYTES 3
 
@@ -92,6 +94,11 @@ struct health_line {
     /* raft/health/start_table.h */
     uint64_t starts_hash; /* 0: it has no records */
     uint8_t lacks_starts; /* it asks for those of other members */
+
+    /* raft/health/pings.h */
+    uint8_t pings;
+    uint64_t unheard;    /* a member that is up, but whose pings do not arrive; or 0 */
+    uint32_t unheard_ms; /* for how long there has been one */
 };
 
 /* `room` has HEALTH_LINE_SIZE bytes for each line. The note points into it. */

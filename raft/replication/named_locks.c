@@ -131,6 +131,18 @@ bool named_locks_in_use(const struct node *n)
     return n->named_locks->is_in_use;
 }
 
+bool named_locks_have_pause(const struct node *n)
+{
+    const struct lock_table *t = &n->named_locks->table;
+
+    for (unsigned i = 0; i < t->n; i++) {
+        if (t->rows[i].state == LOCK_PAUSED) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool named_locks_need_snapshot(const struct node *n)
 {
     return inside_snapshot_index(&n->raft) < n->named_locks->first_use;

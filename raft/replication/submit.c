@@ -36,6 +36,7 @@
 #include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/sync_names.h"
 
 #define RESEND_MS 300u
 #define RESEND_MAX_MS 5000u
@@ -231,6 +232,9 @@ static void answer(struct replica *r, struct inflight *list, int code, const cha
         : what == OUTCOME_VOID ? METRIC_COMMITS_VOID
                                : METRIC_COMMITS_UNKNOWN,
         count - counted);
+    if (what == OUTCOME_AGREED && !is_file_store(r->db->path)) {
+        r->node->program_commits += count;
+    }
     atomic_fetch_sub(&r->submit->count, count);
     jobs_group_answered(r, count, eager, now_us);
     while (list != NULL) {

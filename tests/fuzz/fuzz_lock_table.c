@@ -11,7 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (lock_table_decode(copy, size, &t)) {
         check(t.n <= LOCKS_MAX && lock_table_encode(&t, again) == size && memcmp(again, copy, size) == 0);
         for (const struct lock_row *row = t.rows; row < t.rows + t.n; row++) {
-            check(lock_name_is_valid(row->name) && row->state <= LOCK_RESERVED);
+            check(lock_name_is_valid(row->name) && row->state <= LOCK_PAUSED);
             check(lock_table_find(&t, row->name) != NULL);
         }
         check(!lock_table_decode(copy, size - 1, &t));

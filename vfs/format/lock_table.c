@@ -52,7 +52,7 @@ size_t lock_table_encode(const struct lock_table *t, uint8_t out[LOCK_TABLE_BYTE
     for (const struct lock_row *row = t->rows; row < t->rows + t->n; row++, p += LOCK_ROW_FIXED_BYTES) {
         uint8_t n = (uint8_t)strlen(row->name);
 
-        assert(lock_name_is_valid(row->name) && row->state <= LOCK_RESERVED); /* or no member could decode it */
+        assert(lock_name_is_valid(row->name) && row->state <= LOCK_PAUSED); /* or no member could decode it */
         *p++ = n;
         memcpy(p, row->name, n);
         p += n;
@@ -71,7 +71,7 @@ static size_t decode_row(const uint8_t *p, size_t len, struct lock_row *row)
 {
     size_t n = len > 0 ? *p++ : 0;
 
-    if (n >= LOCK_NAME_SIZE || len < 1 + n + LOCK_ROW_FIXED_BYTES || p[n + OFF_STATE] > LOCK_RESERVED) {
+    if (n >= LOCK_NAME_SIZE || len < 1 + n + LOCK_ROW_FIXED_BYTES || p[n + OFF_STATE] > LOCK_PAUSED) {
         return 0;
     }
     *row = (struct lock_row){.member = get64(p + n + OFF_MEMBER),

@@ -23,12 +23,13 @@
 #define LOCK_ROW_FIXED_BYTES 37U
 #define LOCK_TABLE_BYTES_MAX (1 + LOCKS_MAX * (LOCK_NAME_SIZE + LOCK_ROW_FIXED_BYTES))
 
-/* A move on request goes through these in order. They are part of the format. */
+/* A move on request goes through the first four in order. They are part of the format. */
 enum lock_state {
     LOCK_HELD,
     LOCK_OFFERED,  /* a user wants it moved to `next` */
     LOCK_ACCEPTED, /* a process there is waiting for it, so the holder stops its program */
     LOCK_RESERVED, /* released; only `next` may take it before the lease has run out */
+    LOCK_PAUSED,   /* no program runs, and only `member` may take it. Versions before 0.6.0 cannot decode this */
 };
 
 struct lock_row {
@@ -55,6 +56,12 @@ static inline uint32_t lock_stop_after_ms(uint32_t lease_ms)
 static inline uint32_t lock_kill_after_ms(uint32_t lease_ms)
 {
     return lease_ms / 100 * 95;
+}
+
+/* Has the member to which the lock is to move agreed to take it? */
+static inline bool lock_is_moving(const struct lock_row *row)
+{
+    return row->state == LOCK_ACCEPTED || row->state == LOCK_RESERVED;
 }
 
 /* 1 to 63 letters, digits, '.', '_' or '-'. */
