@@ -23,8 +23,9 @@
 #include "tools/files/helper.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/run.h"
+#include "tools/setup/subcommands.h"
 
-#define READING_COMMANDS "status ready doctor members databases log changes backup history diff verify recover"
+#define READING_COMMANDS "status ready doctor members databases log changes backup history diff verify recover invite"
 #define ARCHIVE_READERS "history diff undo restore verify"
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
@@ -62,6 +63,11 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_DROP] = run_drop,
     [COMMAND_RENAME] = run_rename,
     [COMMAND_CHANGES] = run_changes,
+    [COMMAND_SETUP] = run_setup,
+    [COMMAND_INVITE] = run_invite,
+    [COMMAND_REHEARSE] = run_rehearse,
+    [COMMAND_PAUSE] = run_pause,
+    [COMMAND_RESUME] = run_resume,
 };
 
 static unsigned manner_of_stopping(const struct request *r)
@@ -69,7 +75,7 @@ static unsigned manner_of_stopping(const struct request *r)
     if (r->command->id == COMMAND_SERVE || r->command->id == COMMAND_ARCHIVE) {
         return STOP_SIGHUP_RELOADS | (flags_given(r, "--once") == NULL ? STOP_SERVICE : 0);
     }
-    return r->follow || r->command->id == COMMAND_LOG || r->command->id == COMMAND_BENCH ? STOP_ALWAYS_SIGINT : 0;
+    return r->follow || command_is_among(r->command, "log bench rehearse") ? STOP_ALWAYS_SIGINT : 0;
 }
 
 static int read_request(struct request *r, int argc, char **argv)

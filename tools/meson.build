@@ -7,6 +7,7 @@ subdir('files')
 subdir('view')
 subdir('sync')
 subdir('run')
+subdir('setup')
 subdir('dust')
 if static
   subdir('static')

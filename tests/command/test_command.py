@@ -14,7 +14,8 @@ from cluster import LIB, SLOW, address, child_env, plain, wait_until
 from deadline import within
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
-NAMES = ["serve", "run", "exec", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes",
+NAMES = ["setup", "invite", "rehearse", "pause", "resume",
+         "serve", "run", "exec", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes",
          "sql", "bench", "remove", "promote", "demote", "transfer", "drop", "rename", "leave",
          "key", "backup", "archive", "history", "diff",
          "undo", "verify", "restore", "recover", "refetch", "adopt", "files"]
@@ -32,13 +33,13 @@ def test_help_and_manual_agree():
     """Each subcommand has its help and its paragraph, with the same arguments and options."""
     with open(MAN_PAGE) as f:
         page = re.sub(r"\\f[IBR]|\\(?=-)", "", f.read())
-    paragraphs = dict(re.findall(r"^\.TP\n\.B (\w+) (.*)$", page[page.index(".SH SUBCOMMANDS"):page.index(".SH FLAGS")], re.M))
+    paragraphs = dict(re.findall(r"^\.TP\n\.B (\w+) ?(.*)$", page[page.index(".SH SUBCOMMANDS"):page.index(".SH FLAGS")], re.M))
     assert re.findall(r"^  (\w+) ", run("help"), re.M) == NAMES == list(paragraphs)
     described = re.findall(r"^\.TP\n(--[a-z-]+) .*\n.*\n\.br\nSubcommands: (all but )?(.*)\.$", page, re.M)
     for name in NAMES:
         text = run(name, "--help")
         assert text == run("help", name)
-        assert re.match(r"usage: dust %s (.*)" % name, text).group(1) == paragraphs[name]
+        assert re.match(r"usage: dust %s ?(.*)" % name, text).group(1) == paragraphs[name]
         in_order = sorted if name == "run" else list  # its help begins with the main flags
         assert in_order(re.findall(r"^  (--[a-z-]+)", text, re.M)) == in_order(
             flag for flag, others, names in described if (name in names.split(", ")) != bool(others)), name

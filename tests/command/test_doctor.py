@@ -32,8 +32,8 @@ def test_its_commands_make_a_cluster_healthy(box):
     c = Served(box, "c", "--join", a.address, "--role", "standby")
     wait_until("it knows the standby", lambda: "promote" in finds(a.path, "voters")["command"], every=0.3)
     code, found = doctor(a.path)
-    assert code == 1 and [(f["check"], f["level"]) for f in found.values()] == [("voters", "warning"),
-                                                                                ("no_archive", "advice")]
+    assert code == 1 and [(f["check"], f["level"]) for f in found.values()] == [
+        ("voters", "warning"), ("cannot_rejoin", "advice"), ("no_archive", "advice")]
     assert run("doctor", a.path, code=1).startswith("warning: The cluster has two voters.\n")
     run(*shlex.split(found["voters"]["command"])[1:])
     assert run("doctor", a.path).endswith("The cluster is healthy.\n")
@@ -44,7 +44,8 @@ def test_its_commands_make_a_cluster_healthy(box):
     assert down["level"] == "warning" and c.address in down["problem"]
     run("remove", str(down["member"]), b.path)
     run(*shlex.split(finds(b.path, "voters")["command"])[1:])
-    wait_until("nothing is wrong", lambda: doctor(b.path) == (0, {}), every=0.3)
+    wait_until("only the first member's command line is left", lambda: list(doctor(b.path)[1]) == ["cannot_rejoin"],
+               every=0.3)
 
 
 def test_a_member_that_is_stalled_offline_or_not_running(box):
@@ -148,6 +149,16 @@ def test_a_job_that_has_ended_is_not_missed(box, script, is_forgotten):
     run("run", "--db", a.path, "--lock", "job", "--", "sh", "-c", script, code=None)
     assert os.path.exists(a.path + "-dust/started-lock.job") != is_forgotten
     wait_until("the doctor agrees", lambda: ("program_not_running" in doctor(a.path)[1]) != is_forgotten, every=0.3)
+
+
+@pytest.mark.parametrize("flags, code", [([], 0), (["--restart"], 2)])
+def test_an_interrupted_job_is_only_advice_but_a_stopped_server_is_critical(box, flags, code):
+    a = Served(box, "a")
+    job = Service(box, "run", "--db", a.path, "--lock", "job", *flags, "--", "cat")
+    wait_until("it is recorded", lambda: os.path.exists(a.path + "-dust/started-lock.job"))
+    job.p.terminate()
+    finds(a.path, "program_stopped")
+    assert doctor(a.path)[0] == code
 
 
 def test_beside_a_member_of_version_0_4_0(box):

@@ -119,7 +119,7 @@ def test_promtool_accepts_the_metrics(servers, promtool):
 def test_promtool_accepts_the_alert_rules(box, promtool):
     with open(box.path("rules.yml"), "w") as file:
         file.write(alert_rules())
-    assert "SUCCESS: 10 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
+    assert "SUCCESS: 12 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
 
 
 def test_the_alert_rules_use_metrics_that_are_served(box, server):
@@ -130,4 +130,6 @@ def test_the_alert_rules_use_metrics_that_are_served(box, server):
     found = samples(server)
     used = set(re.findall(r"dust_\w+(?:{.*?})?", alert_rules()))
     assert len(used) >= 8
+    assert found['dust_findings{check="no_archive",level="advice"}'] == 1
+    used = {"dust_findings" if name.startswith("dust_findings{level=") else name for name in used}
     assert used <= set(found) | {series.partition("{")[0] for series in found}

@@ -9,12 +9,12 @@ from check_plan import Plan
 BY_SUITE = {
     "http": ["openssl"],
     "guest": ["libsqlite3-mod-spatialite"],
-    "packages": ["debootstrap", "lintian", "man-db", "qemu-user"],
+    "packages": ["debootstrap", "systemd-container", "lintian", "man-db", "qemu-user"],
     "clients": ["libdbd-sqlite3-perl"],
     "changes": ["e2fsprogs"],
     "deploy": ["ca-certificates"],
     "faults": ["python3-dev"],
-    "run": ["busybox-static", "rsync", "restic"],
+    "run": ["busybox-static", "rsync", "restic", "strace"],
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.

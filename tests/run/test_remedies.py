@@ -216,6 +216,50 @@ def two_voters(site):
                   before=(lambda: None) if site.is_directory else new.data.mkdir)
 
 
+def connect_by_switch(site):
+    """Each machine gets a network namespace. Returns a function that runs `ip` on the switch."""
+    def namespace():
+        holder = Process(site.box, ["unshare", "--net", "sh", "-c", "echo up >&2; exec cat"])
+        said(holder, "up\n")
+        return holder.pid
+
+    def ip(pid, line):
+        subprocess.run(["nsenter", "--net", "--target", str(pid), "ip", *line.split()], check=True)
+    switch = namespace()
+    ip(switch, "link add name hub up type bridge")
+    for i, m in enumerate(site):
+        pid, m.address = namespace(), f"192.0.2.{i + 1}:4001"
+        ip(switch, f"link add name port{i} up master hub type veth peer name eth0 netns {pid}")
+        for line in "link set lo up", f"address add 192.0.2.{i + 1}/24 dev eth0", "link set eth0 up":
+            ip(pid, line)
+        m.prefix = ["nsenter", "--net", "--target", str(pid)]
+        m.env |= {"DUST_BIND": m.address, "DUST_JOIN": ",".join(f"192.0.2.{k + 1}:4001" for k in range(len(site)))}
+    return lambda line: ip(switch, line)
+
+
+@row("voters_unreachable", 3)
+def closed_between_followers(site):
+    on_switch = connect_by_switch(site)
+    leader = site[0] if site.start().is_served else site.holder_first()[0]
+    leader.type(f"dust transfer {leader.address} {site.path}")
+
+    def isolate(state):
+        for m in site.besides(leader):
+            on_switch(f"link set port{site.index(m)} type bridge_slave isolated {state}")
+    isolate("on")
+    assert leader.address not in leader.finds("voters_unreachable")["problem"]
+    return Remedy(leader, before=lambda: isolate("off"))
+
+
+@row("cannot_rejoin")
+def began_alone(site):
+    a = site[0]
+    del a.env["DUST_JOIN"], a.env["DUST_BOOTSTRAP_EXPECT"]
+    b = start_with_standby(site)[1]
+    assert a.finds("cannot_rejoin", "would begin a second cluster")["level"] == "advice"
+    return Remedy(a, says=b.address, before=a.stop, after=a.await_ready)
+
+
 @row("versions")
 def an_older_member(site):
     old = site.start().add_machine()
@@ -387,7 +431,7 @@ def leave_program_out(site, m):
 
 @row("program_not_running")
 def stopped_in_order(site):
-    m, = site.start_programs().holder_first()
+    m, = site.start_programs("--restart").holder_first()
     m.stop()
     if not site.is_served:
         m.serve()
@@ -491,6 +535,21 @@ def crashes(site):
     site.start_programs("--restart")
     return Remedy(m, says="exited with 9",
                   after=lambda: ((m.folder / "broken").unlink(), m.rerun("--restart"), site.holder_first()))
+
+
+@row("program_crashing", 2)
+def crashes_everywhere(site):
+    for m in site:
+        (m.folder / "broken").touch()
+    site.start_programs("--restart")
+    return Remedy(site[0], says="exited with 9", after=lambda: [(m.folder / "broken").unlink() for m in site])
+
+
+@row("program_paused")
+def paused(site):
+    m, = site.start_programs().holder_first()
+    m.type(f"dust pause {site.path}")
+    return Remedy(m, after=site.holder_first)
 
 
 # ---- files ----
@@ -810,7 +869,8 @@ def test_every_finding_has_a_row_here_and_in_the_manual():
 @pytest.mark.parametrize("name", TABLE)
 def test_remedy(box, name):
     check, machines, make = TABLE[name]
-    if check in {"disk", "no_volume"} and subprocess.run(["unshare", "--mount", "true"]).returncode != 0:
+    if check in {"disk", "no_volume",
+                 "voters_unreachable"} and subprocess.run(["unshare", "--mount", "true"]).returncode != 0:
         pytest.skip("cannot mount a file system")
 
     def try_on(site):

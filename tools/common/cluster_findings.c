@@ -1,5 +1,6 @@
 #include "tools/common/cluster_findings.h"
 
+#include "raft/util/address.h"
 #include "tools/common/remedy.h"
 #include "vfs/util/report.h"
 
@@ -68,7 +69,7 @@ static bool hears_other_member(const struct exam *x)
     return false;
 }
 
-/* Followers do not talk to each other, so without a leader no member is suspected for its silence. */
+/* Without a leader, followers do not talk to each other, so no member is suspected for its silence. */
 static void check_wrong_keys(struct exam *x)
 {
     bool has_leader = exam_has_leader(x);
@@ -290,6 +291,14 @@ static long long surplus_voter(const struct exam *x)
     return id;
 }
 
+static bool is_on_loopback(const struct exam *x)
+{
+    const char *own = text(x, FACTS_STATUS, 0, "address");
+    struct address address;
+
+    return own != NULL && address_parse(own, &address, NULL) == DUST_OK && address_is_loopback(&address);
+}
+
 static void check_voters(struct exam *x)
 {
     long long standby = exam_sound_member(x, false, 0);
@@ -315,6 +324,11 @@ static void check_voters(struct exam *x)
     } else if (standby != 0) {
         f.advice = say("%s Make member %lld a voter:", risk, standby);
         f.command = say("dust promote %lld %s", standby, x->db);
+    } else if (is_on_loopback(x)) {
+        f.advice = say("%s For members on other machines, first start this one with a key from `dust key`, and with an "
+                       "address that they can reach. To try a further member on this machine:",
+            risk);
+        f.command = remedy_add_member(x, remedy_main_start(x, x->self));
     } else {
         f.advice = say("%s Add a member, on another machine:", risk);
         f.command = remedy_add_member(x, remedy_main_start(x, x->self));

@@ -21,8 +21,9 @@ enum part {
 
 struct lock_facts {
     const char *name;
-    size_t model;            /* a record with its command, or NO_ROW */
-    long long holder;        /* as dust_locks has it, or 0 */
+    size_t model;     /* a record with its command, or NO_ROW */
+    long long holder; /* as dust_locks has it, or 0 */
+    bool is_paused;
     long long member[PARTS]; /* one with each part, or 0 */
 };
 
@@ -115,6 +116,7 @@ static struct lock_facts gather(const struct exam *x, const char *name)
     for (size_t i = 0; text(x, FACTS_LOCKS, i, "name") != NULL; i++) {
         if (is(text(x, FACTS_LOCKS, i, "name"), name)) {
             lock.holder = number(x, FACTS_LOCKS, i, "member");
+            lock.is_paused = is(text(x, FACTS_LOCKS, i, "state"), "paused");
         }
     }
     for (size_t i = 0; i < x->n_members; i++) {
@@ -221,13 +223,52 @@ static void check_standby(struct exam *x, const struct lock_facts *lock)
     }
 }
 
+static bool has_flag(const char *words, const char *flag)
+{
+    const char *at = strstr(words, flag);
+
+    return at != NULL && (at[strlen(flag)] == ' ' || at[strlen(flag)] == '\0');
+}
+
+static bool has_signs_of_server(const struct exam *x, size_t row)
+{
+    return has_flag(started(x, row, START_OTHER_FLAGS), " --restart") ||
+           has_flag(started(x, row, START_PRIVATE_FLAGS), " --health") || started(x, row, START_FILES)[0] != '\0' ||
+           started(x, row, START_PORTS)[0] != '\0';
+}
+
+/* Was the lock's program a one-off job that was interrupted? It then has only one record, and nothing of a server about it. */
+static bool was_job(const struct exam *x, const char *name)
+{
+    size_t only = first_record_of(x, name);
+
+    for (size_t i = 0; i < x->n_starts; i++) {
+        if (i != only && has_lock(x, i, name)) {
+            return false;
+        }
+    }
+    return is(started(x, only, START_STATE), START_STOPPED) && !has_signs_of_server(x, only);
+}
+
+static void add_pause(struct exam *x, const struct lock_facts *lock)
+{
+    findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_PROGRAM_PAUSED, lock->holder,
+                             say("The program of the lock %s is paused on member %lld", lock->name, lock->holder),
+                             say("It runs nowhere, and no other member takes over. To start it again:"),
+                             say("dust resume --lock %z %s", shell_word(lock->name), x->db)});
+}
+
 static void check_lock(struct exam *x, const char *name)
 {
     struct lock_facts lock = gather(x, name);
 
+    if (lock.is_paused) {
+        add_pause(x, &lock);
+        return;
+    }
     if (lock.member[PART_RUNS] == 0) {
         add_with_remedy(x, &lock,
-            (struct finding){.level = FINDING_CRITICAL,
+            (struct finding){.level = was_job(x, name) ? FINDING_ADVICE : FINDING_CRITICAL,
                 .check = CHECK_PROGRAM_NOT_RUNNING,
                 .problem = say("The program of the lock %s runs nowhere", name)});
         return;
@@ -243,7 +284,9 @@ static void check_stopped(struct exam *x, size_t row)
     bool is_supervised = is(kind, START_LOCK) || is(kind, START_SERVICE);
 
     if (is_supervised && m.is_current && is(started(x, row, START_STATE), START_STOPPED)) {
-        findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_PROGRAM_STOPPED, m.id,
+        enum finding_level level = is(kind, START_LOCK) && was_job(x, name) ? FINDING_ADVICE : FINDING_WARNING;
+
+        findings_add(x->out, (struct finding){level, CHECK_PROGRAM_STOPPED, m.id,
                                  say("Member %lld at %s is up, but its `dust run` for the %s %s has stopped", m.id,
                                      m.address, is(kind, START_LOCK) ? "lock" : "program", name),
                                  say("If the program is not to run there any more, delete the file " DATA_STARTED
@@ -267,7 +310,9 @@ static void check_unrecorded_lock(struct exam *x, const char *name)
 {
     struct lock_facts lock = gather(x, name);
 
-    if (lock.member[PART_RUNS] == 0 && lock.member[PART_READY] == 0 && lock.member[PART_HINDERED] == 0) {
+    if (lock.is_paused) {
+        add_pause(x, &lock);
+    } else if (lock.member[PART_RUNS] == 0 && lock.member[PART_READY] == 0 && lock.member[PART_HINDERED] == 0) {
         findings_add(
             x->out, (struct finding){FINDING_WARNING, CHECK_LOCK_ABANDONED, 0,
                         say("The lock %s is listed for member %lld, but its program runs nowhere", name, lock.holder),

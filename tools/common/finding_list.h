@@ -26,8 +26,12 @@
     X(CHECK_CLOCK, "clock")                                                                                            \
     X(CHECK_WRITE_LOCK, "write_lock")                                                                                  \
     X(CHECK_VOTERS, "voters")                                                                                          \
+    X(CHECK_VOTERS_UNREACHABLE, "voters_unreachable")                                                                  \
+    X(CHECK_CANNOT_REJOIN, "cannot_rejoin")                                                                            \
     X(CHECK_VERSIONS, "versions")                                                                                      \
     X(CHECK_PROGRAM_NOT_RUNNING, "program_not_running")                                                                \
+    X(CHECK_PROGRAM_CRASHING, "program_crashing")                                                                      \
+    X(CHECK_PROGRAM_PAUSED, "program_paused")                                                                          \
     X(CHECK_PROGRAM_STOPPED, "program_stopped")                                                                        \
     X(CHECK_NO_STANDBY, "no_standby")                                                                                  \
     X(CHECK_CANNOT_TAKE_OVER, "cannot_take_over")                                                                      \

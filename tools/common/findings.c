@@ -4,6 +4,7 @@
 #include "tools/common/failover_findings.h"
 #include "tools/common/member_findings.h"
 #include "tools/common/program_findings.h"
+#include "tools/common/reach_findings.h"
 #include "tools/common/service_findings.h"
 
 void findings_examine(const struct facts *facts, struct findings *out)
@@ -13,6 +14,7 @@ void findings_examine(const struct facts *facts, struct findings *out)
     exam_init(&x, facts, out);
     if (cluster_check_online(&x)) {
         cluster_check(&x);
+        reach_check(&x);
         members_check(&x);
         failover_check(&x);
         programs_check(&x);

@@ -37,8 +37,16 @@ static struct lock_row *own_row(struct lock_claim *h)
 
 /* ---- waiting ---- */
 
+static bool is_paused_elsewhere(const struct lock_claim *h, const struct lock_row *row)
+{
+    return row != NULL && row->state == LOCK_PAUSED && row->member != h->seen.member;
+}
+
 static bool may_take(const struct lock_claim *h, const struct lock_row *row)
 {
+    if (is_paused_elsewhere(h, row)) {
+        return false;
+    }
     if (row == NULL || (row->token == h->watched && h->silence_ms >= row->lease_ms)) {
         return true;
     }
@@ -54,6 +62,9 @@ static bool is_offered_here(const struct lock_claim *h, const struct lock_row *r
 /* A process that does not wait gives up at the first sign that the holder is alive, such as its release. */
 static bool gives_up(const struct lock_claim *h, const struct lock_row *row)
 {
+    if (!h->waits && is_paused_elsewhere(h, row)) {
+        return true;
+    }
     return !h->waits && h->watched != 0 && (row == NULL || row->token != h->watched);
 }
 
@@ -103,7 +114,8 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
         row->since_us = wall_clock_us();
         row->lease_ms = h->lease_ms;
         row->next = 0;
-        row->state = LOCK_HELD;
+        h->is_paused = row->state == LOCK_PAUSED;
+        row->state = h->is_paused ? LOCK_PAUSED : LOCK_HELD;
     }
     rv = end_change(h, rv, e);
     if (rv != DUST_OK) {
@@ -159,12 +171,15 @@ static bool holds_back(struct lock_claim *h, const struct lock_row *row)
 {
     uint64_t now = clock_ms();
 
-    if (is_offered_here(h, row) || (row != NULL && row->next == h->seen.member && row->state >= LOCK_ACCEPTED)) {
+    if (is_offered_here(h, row) || (row != NULL && row->next == h->seen.member && lock_is_moving(row))) {
         return false;
     }
     if (!may_take(h, row)) {
         h->free_since_ms = 0;
         return true;
+    }
+    if (row != NULL && row->state == LOCK_PAUSED && h->not_before_ms != UINT64_MAX) { /* no other member can take it */
+        return false;
     }
     h->free_since_ms = h->free_since_ms != 0 ? h->free_since_ms : now;
     return now < h->not_before_ms || now - h->free_since_ms < h->reluctance_ms;
@@ -205,6 +220,7 @@ enum claim_news claim_renew(struct lock_claim *h)
     if (row == NULL || row->token != h->token) {
         return h->seen.index > h->token + 1 ? CLAIM_LOST : CLAIM_KEPT; /* a new host process may be behind */
     }
+    h->is_paused = row->state == LOCK_PAUSED;
     return row->state == LOCK_ACCEPTED ? CLAIM_ASKED_TO_MOVE : CLAIM_KEPT;
 }
 
@@ -221,11 +237,11 @@ bool claim_release(struct lock_claim *h)
     struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
 
     h->token = 0;
-    if (row == NULL || row->token != h->former) {
+    if (row == NULL || row->token != h->former || row->state == LOCK_PAUSED) {
         member_api->release(h->file.f);
         return rv == DUST_OK;
     }
-    if (row->state >= LOCK_ACCEPTED) {
+    if (lock_is_moving(row)) {
         row->state = LOCK_RESERVED;
     } else {
         lock_table_remove(&h->seen.table, row);
@@ -242,7 +258,9 @@ int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct
 
     if (rv == DUST_OK && row == NULL) {
         rv = err_set(e, DUST_NOTFOUND, "nobody holds the lock %s. SELECT * FROM dust_locks lists the locks", h->name);
-    } else if (rv == DUST_OK && row->state >= LOCK_ACCEPTED) {
+    } else if (rv == DUST_OK && row->state == LOCK_PAUSED) {
+        rv = err_set(e, DUST_EXISTS, "the program of the lock %s is paused. Run `dust resume` first", h->name);
+    } else if (rv == DUST_OK && lock_is_moving(row)) {
         rv = err_set(e, DUST_EXISTS, "the lock %s is already moving to member %llu. Wait for that", h->name,
             (unsigned long long)row->next);
     } else if (rv == DUST_OK) {
@@ -250,6 +268,43 @@ int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct
 
         row->state = is_needed ? LOCK_OFFERED : LOCK_HELD;
         row->next = is_needed ? member : 0;
+    }
+    return end_change(h, rv, e);
+}
+
+/* ---- pausing it ---- */
+
+static int pause_row(struct lock_claim *h, struct err *e)
+{
+    struct lock_row *row = own_row(h);
+
+    if (row != NULL && lock_is_moving(row)) {
+        return err_set(e, DUST_AGAIN, "the lock %s is moving to another member. Wait for that", h->name);
+    }
+    if (row == NULL) { /* as between two starts of a program that keeps crashing */
+        row = lock_table_add(&h->seen.table, h->name);
+        if (row == NULL) {
+            return err_set(e, DUST_TOOBIG, "the cluster has %u named locks already, which is the limit", LOCKS_MAX);
+        }
+        row->member = h->seen.member;
+        row->token = h->seen.index;
+        row->since_us = wall_clock_us();
+        row->lease_ms = LEASE_MIN_MS;
+    }
+    row->state = LOCK_PAUSED;
+    row->next = 0;
+    return DUST_OK;
+}
+
+int claim_set_paused(struct lock_claim *h, bool is_paused, struct err *e)
+{
+    int rv = begin_change(h, e);
+    struct lock_row *row = own_row(h);
+
+    if (rv == DUST_OK && is_paused) {
+        rv = pause_row(h, e);
+    } else if (rv == DUST_OK && row != NULL && row->state == LOCK_PAUSED) {
+        row->state = LOCK_HELD;
     }
     return end_change(h, rv, e);
 }

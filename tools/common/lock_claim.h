@@ -6,6 +6,8 @@
  *   waiting ──a majority has heard no renewal for the lease──▶ holding
  *   holding ──claim_release──▶ waiting
  *
+ * A paused lock stays in the table when it is released, and stays paused when it is taken. Only its own member takes it.
+ *
  * Invariants
  *   - The deadline comes from a renewal that a majority has confirmed, and ends before anybody else may take the lock
  *     (raft/lease/lock_renewal.h).
@@ -52,6 +54,7 @@ struct lock_claim {
     uint64_t former; /* a token of this process whose program has ended */
     uint64_t confirmed_ms;
     uint32_t lease_ms;
+    bool is_paused; /* when this holder last saw the lock */
 
     uint64_t watched;                           /* the token of another holder, */
     uint64_t watched_ms, probed_ms, silence_ms; /* since when, and what is known of its silence */
@@ -74,5 +77,8 @@ bool claim_release(struct lock_claim *h);
 
 /* For `dust transfer --lock`: offers the lock to a member, or withdraws that offer. */
 int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct err *e);
+
+/* For `dust pause` and `dust resume`. A lock that nobody holds is paused on this member. DUST_AGAIN: it is moving. */
+int claim_set_paused(struct lock_claim *h, bool is_paused, struct err *e);
 
 #endif

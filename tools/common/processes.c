@@ -50,6 +50,35 @@ bool process_descends_from(pid_t pid, pid_t ancestor)
     return pid == ancestor;
 }
 
+/* The service is the last part of the control group's path with that ending. A container's path may have its host's before it. */
+bool process_unit(pid_t pid, char out[NAME_MAX + 1])
+{
+    char line[PATH_MAX];
+    FILE *groups;
+
+    snprintf(line, sizeof line, "/proc/%d/cgroup", (int)pid);
+    groups = fopen(line, "re");
+    out[0] = '\0';
+    while (groups != NULL && fgets(line, sizeof line, groups) != NULL) {
+        char *rest = NULL;
+
+        if (strncmp(line, "0::", strlen("0::")) != 0 && strstr(line, ":name=systemd:") == NULL) {
+            continue;
+        }
+        for (const char *part = strtok_r(line, "/\n", &rest); part != NULL; part = strtok_r(NULL, "/\n", &rest)) {
+            const char *ending = strrchr(part, '.');
+
+            if (ending != NULL && strcmp(ending, ".service") == 0) {
+                snprintf(out, NAME_MAX + 1, "%s", part);
+            }
+        }
+    }
+    if (groups != NULL) {
+        fclose(groups);
+    }
+    return out[0] != '\0';
+}
+
 bool process_is_stopped(pid_t pid)
 {
     char text[STAT_SIZE];

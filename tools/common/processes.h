@@ -2,6 +2,7 @@
 #ifndef DUST_TOOLS_COMMON_PROCESSES_H
 #define DUST_TOOLS_COMMON_PROCESSES_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <sys/types.h>
 
@@ -22,6 +23,9 @@ bool thread_is_active(pid_t thread);
 bool process_has_default_action(pid_t pid, int number);
 
 bool process_descends_from(pid_t pid, pid_t ancestor);
+
+/* The systemd service that it belongs to. False, with an empty text: there is none. */
+bool process_unit(pid_t pid, char out[NAME_MAX + 1]);
 
 /* It says on stderr, once, if this process may not. */
 bool process_signal(pid_t pid, int number);

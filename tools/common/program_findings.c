@@ -3,6 +3,7 @@
 #include "tools/common/remedy.h"
 
 #define RECENT_RESTART_S 600 /* docs/operations.md lists it */
+#define CRASHES_MIN 3
 
 /* ---- health ---- */
 
@@ -55,10 +56,14 @@ static void check_successor(struct exam *x, const struct listed_member *m, size_
 
 /* ---- flags; a `row` is one of FACTS_STARTS ---- */
 
+static bool is_live(const struct exam *x, size_t row)
+{
+    return !is(started(x, row, START_STATE), START_STOPPED) && exam_member(x, started_on(x, row)).is_current;
+}
+
 static bool is_live_run(const struct exam *x, size_t row)
 {
-    return started(x, row, START_DB)[0] != '\0' && !is(started(x, row, START_STATE), START_STOPPED) &&
-           exam_member(x, started_on(x, row)).is_current;
+    return started(x, row, START_DB)[0] != '\0' && is_live(x, row);
 }
 
 /* Empty without one. */
@@ -167,6 +172,39 @@ static void check_flags(struct exam *x, size_t row)
     }
 }
 
+/* ---- crashes ---- */
+
+/* The finding is added for the first record of a program, if each member that could run it has failed to. */
+static void check_crashes(struct exam *x, size_t row)
+{
+    long long n_failures = 0;
+    size_t shown = row;
+
+    for (size_t i = 0; i < x->n_starts; i++) {
+        long long n = strtoll(started(x, i, START_FAILURES), NULL, 10);
+
+        if (!are_equal(x, i, row, START_KIND) || !are_equal(x, i, row, START_NAME) || !is_live(x, i)) {
+            continue;
+        }
+        if (i < row || n <= 0 || n > INT32_MAX || is(started(x, i, START_STATE), "paused")) {
+            return;
+        }
+        n_failures += n;
+        shown = started_on(x, i) == x->self ? i : shown;
+    }
+    if (n_failures >= CRASHES_MIN) {
+        findings_add(x->out,
+            (struct finding){FINDING_CRITICAL, CHECK_PROGRAM_CRASHING, 0,
+                say("The program %s keeps failing on every member that runs it", started(x, row, START_NAME)),
+                say("On member %lld, %s. The program's own log may say more. dust keeps starting it. To see each "
+                    "member's last failure:",
+                    started_on(x, shown),
+                    started(x, shown, START_PROBLEM)[0] != '\0' ? started(x, shown, START_PROBLEM)
+                                                                : "it has just started again"),
+                say("dust sql 'SELECT member, name, failures, problem FROM dust_starts' %s", x->db)});
+    }
+}
+
 void programs_check(struct exam *x)
 {
     for (size_t i = 0; text(x, FACTS_PROGRAMS, i, "member") != NULL; i++) {
@@ -180,6 +218,9 @@ void programs_check(struct exam *x)
     for (size_t i = 0; i < x->n_starts; i++) {
         if (is_live_run(x, i)) {
             check_flags(x, i);
+        }
+        if (is_live(x, i)) {
+            check_crashes(x, i);
         }
     }
 }

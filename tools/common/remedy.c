@@ -115,6 +115,9 @@ char *remedy_place(const struct exam *x, long long member)
     bool is_other_user = user[0] != '\0' && (x->facts->is_public || strtoul(user, NULL, 10) != geteuid());
     char *place = say("%s", member != x->self ? ", on its machine" : "");
 
+    if (started(x, row, START_UNIT)[0] != '\0') {
+        return place;
+    }
     if (member != x->self && directory[0] != '\0' && !needs_cd(x, directory)) {
         place = say("%z, in %s", place, directory);
     }
@@ -205,12 +208,28 @@ static void require_key(struct start_record *record)
 
 char *remedy_start(const struct exam *x, size_t row)
 {
+    if (started(x, row, START_UNIT)[0] != '\0') {
+        return say("sudo systemctl restart %z", shell_word(started(x, row, START_UNIT)));
+    }
     return format_command(x, record_to_repeat(x, row));
 }
 
 char *remedy_restart(const struct exam *x, long long member)
 {
-    return format_command(x, record_of_member(x, member));
+    size_t row = remedy_main_start(x, member);
+
+    return row != NO_ROW ? remedy_start(x, row) : format_command(x, record_of_member(x, member));
+}
+
+char *remedy_start_with_join(const struct exam *x, size_t row, const char *addresses)
+{
+    struct start_record record = record_at(x, row);
+    char *join = say(" --join %z", shell_word(addresses)), *command;
+
+    record.field[START_JOIN_FLAGS] = join;
+    command = join != NULL ? format_command(x, record) : NULL;
+    sqlite3_free(join);
+    return command;
 }
 
 /* `dust run` ignores a key file that has none of the member's keys, so `dust serve` has to store it first. */
@@ -298,6 +317,10 @@ char *remedy_add_member(const struct exam *x, size_t model)
     char join[REAL_PATH_SIZE], path[REAL_PATH_SIZE];
     const char *given = record.field[START_PATH];
 
+    if (record.field[START_UNIT][0] != '\0') {
+        return say(
+            "sudo dust setup %z --invitation -  # from `sudo dust invite`", shell_word(record.field[START_UNIT]));
+    }
     if (is_directory_member(x->facts->first) && !is_directory_member(given) && !is(strrchr(given, '/'), "/")) {
         snprintf(path, sizeof path, "%s/", given);
         record.field[START_PATH] = path;

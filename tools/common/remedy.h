@@ -31,6 +31,9 @@ char *remedy_restart(const struct exam *x, long long member);
 /* The same, so that its key file replaces the keys that it has. */
 char *remedy_restart_with_key(const struct exam *x, long long member);
 
+/* The command of the record, with these addresses as its --join. */
+char *remedy_start_with_join(const struct exam *x, size_t row, const char *addresses);
+
 /* The command of the record, with the --db, --lock and --files of another. */
 char *remedy_start_like(const struct exam *x, size_t row, size_t model);
 

@@ -7,7 +7,7 @@
 
 #include "tools/common/selection.h"
 
-#define FLAGS_MAX 128
+#define FLAGS_MAX 160
 #define URLS_MAX 8
 
 struct request {
@@ -21,6 +21,11 @@ struct request {
     bool may_bootstrap; /* it has bootstrap_expect */
     bool join_is_empty; /* DUST_JOIN is set, but empty */
     const char *data, *db, *clients, *lock, *health, *trap, *log_format;
+    const char *config, *config_path; /* as it was given, and the file that was read; that may also have been guessed */
+    bool join_is_from_config;
+    const char *invitation, *setup_text; /* the latter takes the flags of `dust setup` that only go into its file */
+    bool yes, undo, prints, votes_only;
+    uint64_t health_timeout_ms, stop_timeout_ms;
     const char *new_role; /* of `dust demote` */
     bool json, follow, force, stale, refetch, builtin_sqlite, no_wait, restart, no_restart, waits, in_place;
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */
@@ -37,6 +42,7 @@ struct request {
     int timeout_ms;
     uint64_t given_timeout_ms, bench_ms;
     int n; /* what is left of the command line */
+    int n_before_end_of_flags;
     char **args;
 };
 
@@ -74,6 +80,11 @@ enum command_id {
     COMMAND_ADOPT,
     COMMAND_FILES,
     COMMAND_EXEC,
+    COMMAND_SETUP,
+    COMMAND_INVITE,
+    COMMAND_REHEARSE,
+    COMMAND_PAUSE,
+    COMMAND_RESUME,
     COMMANDS
 };
 

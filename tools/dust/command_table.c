@@ -4,6 +4,27 @@
 
 /* clang-format off */
 const struct command command_table[COMMANDS] = {
+    {COMMAND_SETUP, "setup", "NAME --data DIR|--invitation -", 0, 1, "Replicate a service",
+        "put a systemd service under dust, or add this machine to one",
+        "NAME is the service's unit. With --data, this machine begins the cluster, and\n"
+        "the service restarts once. With --invitation, it joins without data of its own.\n"
+        "Without such a unit, it prints the `dust run` line instead. It shows its plan\n"
+        "and asks first. If it is interrupted, run it again."},
+    {COMMAND_INVITE, "invite", "", 0, 0, NULL,
+        "print the invitation for `dust setup` on another machine",
+        "The invitation contains the cluster key, so keep it secret. It works for any\n"
+        "number of machines, until the key is replaced."},
+    {COMMAND_REHEARSE, "rehearse", "DIR", 1, 1, NULL,
+        "run the application on each machine in turn, and bring it back",
+        "It asks first, and prints how long each pause was. It exits with 1 if a machine\n"
+        "fails. The application then returns at once."},
+    {COMMAND_PAUSE, "pause", "DIR", 1, 1, NULL,
+        "stop the application without a failover",
+        "The pause lasts until `dust resume`, also across restarts. What you change in\n"
+        "the directory meanwhile, on the machine that ran the application, is kept."},
+    {COMMAND_RESUME, "resume", "DIR", 1, 1, NULL,
+        "start the application again after `dust pause`",
+        "It starts where it was paused. If that machine is down, another takes over."},
     {COMMAND_SERVE, "serve", "app.db|DIR [--bind HOST:PORT [--join HOST:PORT,...]]", 1, 1, "Run a member",
         "run a member in the foreground until it is stopped",
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"

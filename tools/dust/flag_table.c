@@ -123,6 +123,25 @@ static const struct flag own_flags[] = {
         .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
         .more = "A connection on which the client sends or reads nothing for that long is closed."},
 
+    {"--config", "NAME", "run serve exec invite rehearse pause resume status ready doctor members databases log changes "
+        "sql bench remove promote demote transfer leave backup history diff undo verify files", COMMAND(TEXT, config),
+        .repeat = REPEAT_REFUSED, .help = "use the flags in /etc/dust/NAME.flags, or in a file",
+        .more = "`run` and `serve` take [its flags](setup.md#the-file-of-flags), and the others the member's path. All but "
+                "`run`, `serve` and `leave` use the machine's only such file if their path is missing."},
+    {"--data", "DIR", "setup", COMMAND(TEXT, setup_text), .help = "the directory with all of the service's data"},
+    {"--invitation", "FILE", "setup", COMMAND(TEXT, invitation), .help = "join with the invitation in FILE; - asks for it"},
+    {"--vote-only", NULL, "setup", COMMAND(SWITCH, votes_only), .help = "join without the application, as a third vote"},
+    {"--bind", "HOST:PORT", "setup", COMMAND(TEXT, setup_text), .unset = "port 4001", .help = "address to listen on"},
+    {"--advertise", "HOST:PORT", "setup", COMMAND(TEXT, setup_text), .help = "address that other members connect to"},
+    {"--join", "HOST:PORT,...", "setup", COMMAND(TEXT, setup_text), .separator = ",",
+        .help = "members to try besides those in the invitation"},
+    {"--undo", NULL, "setup", COMMAND(SWITCH, undo), .help = "take this machine out, and go back to plain SQLite"},
+    {"--print", NULL, "setup", COMMAND(SWITCH, prints), .help = "only show the plan and the files"},
+    {"--yes", NULL, "setup rehearse", COMMAND(SWITCH, yes), .help = "do not ask first"},
+    {"--lock", "NAME", "pause resume rehearse", COMMAND(TEXT, lock), .repeat = REPEAT_REFUSED, .unset = "the only one",
+        .help = "the lock of the application"},
+    {"--timeout", "DURATION", "setup rehearse pause resume", COMMAND(DURATION, given_timeout_ms), .max = INT_MAX,
+        .bare_ms = 1, .unset = "60s", .help = "wait for the application to start or to stop"},
     {"--data", "DIR", "run", COMMAND(TEXT, data), .variable = "DUST_DATA", .repeat = REPEAT_WARNS,
         .help = "replicate all of the program's data, which is below DIR",
         .more = "It [implies](applications.md#one-flag) a lock, `--restart`, `--transactions auto`, and that commits "
@@ -132,7 +151,7 @@ static const struct flag own_flags[] = {
         .more = "[One member](applications.md#several-databases) holds all files that match. "
                 "Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
                 "also reports on stderr when the program writes to a matching file without dust."},
-    {"--builtin-sqlite", NULL, "run", COMMAND(SWITCH, builtin_sqlite),
+    {"--builtin-sqlite", NULL, "run setup", COMMAND(SWITCH, builtin_sqlite),
         .help = "the program has a copy of SQLite of its own",
         .more = "It is [chosen by itself](applications.md#programs-with-their-own-sqlite) if the program's file contains "
                 "SQLite."},
@@ -144,21 +163,27 @@ static const struct flag own_flags[] = {
         .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
                 "`.`, `_` and `-`."},
-    {"--files", "DIR", "run", COMMAND(LIST, files), .variable = "DUST_FILES",
+    {"--files", "DIR", "run setup", COMMAND(LIST, files), .variable = "DUST_FILES",
         .help = "replicate the other files in DIR too",
         .more = "It needs `--lock`. A commit or a flush [waits for the files](uploads.md) that were written before it. "
                 "The variable has `:` between directories."},
-    {"--files-exclude", "PATTERN", "run", COMMAND(LIST, files_exclude), .variable = "DUST_FILES_EXCLUDE",
+    {"--files-exclude", "PATTERN", "run setup", COMMAND(LIST, files_exclude), .variable = "DUST_FILES_EXCLUDE",
         .help = "leave out this name or path",
         .more = "It may have wildcards. The variable has `:` between patterns."},
     {"--files-max", "SIZE", "run", COMMAND(SIZE, files_max), .min = 1, .max = (uint64_t)32 << 30, .initial = "64M",
         .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger new file",
         .more = "It is [stored meanwhile](uploads.md#large-and-busy-files). They do once it has been stored or flushed. "
                 "With `--data`, the default is no limit."},
-    {"--health", "CHECK", "run", COMMAND(TEXT, health), .syntax = SYNTAX_SHELL, .repeat = REPEAT_WARNS,
+    {"--health", "CHECK", "run setup", COMMAND(TEXT, health), .syntax = SYNTAX_SHELL, .repeat = REPEAT_WARNS,
         .help = "replace the program if this URL or command keeps failing",
         .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "
                 "[The manual](applications.md#hangs-and-crashes) has the times."},
+    {"--health-timeout", "DURATION", "run setup", COMMAND(DURATION, health_timeout_ms), .min = 1000, .max = 86400000,
+        .bare_ms = 1000, .initial = "8s", .help = "how long the check may fail",
+        .more = "A program that keeps committing gets 15 times as long."},
+    {"--stop-timeout", "DURATION", "run setup", COMMAND(DURATION, stop_timeout_ms), .min = 100, .max = 86400000,
+        .bare_ms = 1000, .initial = "10s", .help = "time between SIGTERM and SIGKILL",
+        .more = "It applies when the lock moves, and to a pause. `setup` takes the unit's `TimeoutStopSec`."},
     {"--restart", NULL, "run", COMMAND(SWITCH, restart), .help = "keep the member running, and restart a program that exits",
         .more = "With `--lock`, the lock goes to another member first."},
     {"--no-restart", NULL, "run", COMMAND(SWITCH, no_restart), .help = "with --data, exit when the program does"},

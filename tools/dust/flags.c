@@ -13,6 +13,7 @@
 #include "tools/common/member_path.h"
 #include "tools/common/times.h"
 #include "tools/dust/command_table.h"
+#include "tools/dust/config_flags.h"
 #include "tools/dust/help.h"
 #include "tools/dust/member_options.h"
 #include "tools/dust/pasted.h"
@@ -387,6 +388,11 @@ static int take_value(struct request *r, const struct flag *flag, const char *va
     return flag->kind == FLAG_URL ? add_url(r, value) : EXIT_OK;
 }
 
+static int take_untrimmed_value(struct request *r, const struct flag *flag, const char *value)
+{
+    return take_value(r, flag, trimmed(value, flag->syntax));
+}
+
 static int check_repeats(const struct request *r)
 {
     bool is_range = flags_given(r, "--since") != NULL;
@@ -439,7 +445,7 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
             (int)strcspn(argv[*i + 1], "="), argv[*i + 1], word, flag->argument);
     }
     value = value != NULL ? value + 1 : flag->argument == NULL ? "1" : argv[++*i];
-    return take_value(r, flag, trimmed(value, flag->syntax));
+    return take_untrimmed_value(r, flag, value);
 }
 
 /* A program's arguments, the name of a database to drop, and the statements of `dust sql` stay as they are. */
@@ -478,6 +484,7 @@ static int take_words(struct request *r, int argc, char **argv)
         } else {
             r->args[r->n] = trimmed_argument(r, argv[i]);
             r->n++;
+            r->n_before_end_of_flags += !flags_have_ended;
             flags_have_ended = flags_have_ended || (command_runs_program(r->command) && r->n >= r->command->min);
         }
     }
@@ -513,6 +520,9 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
 {
     int rv = take_words(r, argc, argv);
 
+    if (rv == EXIT_OK) {
+        rv = config_flags_apply(r, take_untrimmed_value);
+    }
     rv = rv == EXIT_OK ? trim_variables() : rv;
     rv = rv == EXIT_OK ? flags_read_group(r, GROUP_COMMAND, r) : rv;
     rv = rv == EXIT_OK ? read_urls(r) : rv;

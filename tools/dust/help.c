@@ -19,6 +19,7 @@ void help_all(FILE *out)
         fprintf(out, "  %-9s %s\n", c->name, c->summary);
     }
     fputs("\nWhere a member is meant, any of its databases or its directory will do.\n", out);
+    fputs("After `dust setup`, it can be left out.\n", out);
     fputs("Run `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n", out);
     fputs("`dust --version` prints the version.\n", out);
 }
@@ -57,8 +58,8 @@ void help_one(const struct command *c, FILE *out)
 {
     const struct flag *flag, *example = NULL;
 
-    fprintf(out, "usage: dust %s %s\n\n%c%s.\n\n%s\n", c->name, c->synopsis, toupper((unsigned char)c->summary[0]),
-        c->summary + 1, c->details);
+    fprintf(out, "usage: dust %s%s%s\n\n%c%s.\n\n%s\n", c->name, c->synopsis[0] != '\0' ? " " : "", c->synopsis,
+        toupper((unsigned char)c->summary[0]), c->summary + 1, c->details);
     if (c->id == COMMAND_RUN) {
         fputs("\nMain flags:\n", out);
         example = flag_find(c, main_flags[0], strlen(main_flags[0]));

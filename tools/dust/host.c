@@ -20,6 +20,7 @@
 #include "tools/dust/http.h"
 #include "tools/dust/import.h"
 #include "tools/dust/own_start.h"
+#include "tools/dust/promotion.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/recovered.h"
@@ -105,6 +106,14 @@ bool host_is_importing_again(void)
     return host.imports_again;
 }
 
+static int tick_promotion(void)
+{
+    if (!host.is_starting) {
+        promotion_tick(host.first, host.plan->log);
+    }
+    return EXIT_OK;
+}
+
 static int tick_feed(void)
 {
     feeding_tick(host.first, host_log_of_service);
@@ -149,6 +158,7 @@ static const struct service {
 } services[] = {
     {NULL, tick_folders, NULL, NULL},
     {prepare_import, tick_import, NULL, NULL},
+    {NULL, tick_promotion, NULL, NULL},
     {NULL, tick_feed, NULL, feeding_stop},
     {prepare_archive, tick_archive, archiving_reload, archiving_stop},
     {prepare_http, tick_http, http_reload, http_stop},

@@ -6,6 +6,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
+#include "tools/dust/examination.h"
 #include "tools/dust/ready.h"
 
 _Static_assert(READY_TEXT_MAX == HTTP_ERROR_MAX, "the server calls ready_probe");
@@ -40,6 +41,7 @@ int http_start(struct http_options options)
     }
     options.unwritten = &unwritten;
     options.ready = ready_probe;
+    options.examine_files = examine_files_often;
     server = module->start(&options, error);
     return server != NULL ? EXIT_OK : complain(EXIT_FAILED, "%s", error);
 }

@@ -3,7 +3,7 @@ option_table = files('../../ext/member/option_table.c')
 ext_copies = option_table + files('../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c',
   '../../ext/util/rows.c')
 tables = files('command_table.c', 'flag_table.c')
-dust_command_sources = files_sources + run_sources + sync_sources + view_sources + webhook_sources + tables + files('../main.c', 'adopt.c',
+dust_command_sources = files_sources + run_sources + setup_sources + sync_sources + view_sources + webhook_sources + tables + files('../main.c', 'adopt.c',
   'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'backup.c', 'behind_log.c', 'bench.c',
   'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'diff.c',
   'directory.c', 'doctor.c', 'drop.c', 'feeding.c', 'files.c', 'flags.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c',
@@ -13,7 +13,7 @@ dust_command_sources = files_sources + run_sources + sync_sources + view_sources
   'undo_marks.c', 'versions.c', 'backup_packs.c', 'backup_point.c', 'saved_files.c', 'before_leave.c', 'recover_in_place.c', 'command_line.c', 'own_start.c', 'member_id.c',
   'only_database.c', 'saved_owners.c',
   'archive_source.c', 'database_path.c', 'known_archives.c', 'pasted.c', 'restore_variables.c',
-  'one_file.c',
+  'one_file.c', 'config_file.c', 'config_flags.c', 'examination.c', 'promotion.c',
 )
 # The static command has tools/static/ instead of these.
 loading_sources = files('../common/libraries.c', '../run/preloading.c', '../view/seccomp_library.c')

@@ -3,8 +3,10 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <sodium.h>
+#include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/wait.h>
@@ -12,8 +14,11 @@
 
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/processes.h"
+#include "tools/common/shell_word.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/command_line.h"
+#include "tools/dust/config_file.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
@@ -30,10 +35,18 @@ static struct {
     const struct request *request;   /* NULL: nothing is to be stored */
     struct start_record record;
     char first[REAL_PATH_SIZE], waiting[ERR_TEXT_MAX], time[TIME_TEXT_SIZE], user[16], given_key[KEY_HINT_TEXT];
+    char unit[NAME_MAX + 1], join_flags[CONFIG_BYTES_MAX];
+    struct run_fields run;
     uint64_t began_ms, key_looked_ms;
     int fd; /* of the stored record, or -1 */
     bool is_open, is_outdated, had_record;
 } own = {.mutex = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
+
+/* It has a mutex of its own, because the other is held while the file is written. */
+static struct {
+    pthread_mutex_t mutex;
+    struct run_fields run;
+} noted = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
 /* ---- the file; all under the mutex ---- */
 
@@ -134,16 +147,56 @@ static void look_at_key_file(void)
     char hint[KEY_HINT_TEXT];
     struct keys keys;
 
-    if (own.request->keyfile == NULL || clock_ms() - own.key_looked_ms < KEY_LOOK_MS) {
-        return;
-    }
-    own.key_looked_ms = clock_ms();
     if (keys_read_again(own.request->keyfile, &keys, &(struct err){0}) == DUST_OK &&
         strcmp(key_hint(&keys, 0, hint), own.given_key) != 0) {
         memcpy(own.given_key, hint, sizeof hint);
         own.is_outdated = true;
     }
     sodium_memzero(&keys, sizeof keys);
+}
+
+/* The list in the file is the one that the next start gets. `dust setup` and `dust rehearse` add members to it. */
+static void look_at_join_list(void)
+{
+    char flags[sizeof own.join_flags], *word;
+    struct config config;
+
+    if (config_load(own.request->config_path, &config, NULL) != DUST_OK) {
+        return;
+    }
+    word = config_get(&config, "--join") != NULL ? shell_word(config_get(&config, "--join")) : NULL;
+    if (word != NULL && snprintf(flags, sizeof flags, " --join %s", word) < (int)sizeof flags &&
+        !start_record_has(&own.record, START_JOIN_FLAGS, flags)) {
+        memcpy(own.join_flags, flags, sizeof flags);
+        own.record.field[START_JOIN_FLAGS] = own.join_flags;
+        own.is_outdated = true;
+    }
+    sqlite3_free(word);
+    config_free(&config);
+}
+
+static void look_at_files(void)
+{
+    if (clock_ms() - own.key_looked_ms < KEY_LOOK_MS) {
+        return;
+    }
+    own.key_looked_ms = clock_ms();
+    if (own.request->keyfile != NULL) {
+        look_at_key_file();
+    }
+    if (own.request->join_is_from_config && !own.request->may_bootstrap) {
+        look_at_join_list();
+    }
+}
+
+static void take_noted_run(void)
+{
+    pthread_mutex_lock(&noted.mutex);
+    if (memcmp(&own.run, &noted.run, sizeof own.run) != 0) {
+        own.run = noted.run;
+        own.is_outdated = true;
+    }
+    pthread_mutex_unlock(&noted.mutex);
 }
 
 static void store(bool hosts_member)
@@ -158,7 +211,8 @@ static void store(bool hosts_member)
         own.record.field[START_REHEARSAL] = rehearsal;
         own.is_outdated = true;
     }
-    look_at_key_file();
+    look_at_files();
+    take_noted_run();
     if (!own.is_outdated) {
         return;
     }
@@ -205,6 +259,14 @@ static const char *kind_of(const struct plan *plan)
     return r->restart || r->health != NULL ? START_SERVICE : START_RUN;
 }
 
+/* Only the main process of a system service is started again by restarting that. */
+static void find_own_unit(void)
+{
+    if (own.unit[0] == '\0' && getppid() == 1 && getenv("INVOCATION_ID") != NULL) {
+        process_unit(getpid(), own.unit);
+    }
+}
+
 void own_start_describe(const struct plan *plan, struct run_description run)
 {
     snprintf(own.user, sizeof own.user, "%u", (unsigned)geteuid());
@@ -217,7 +279,17 @@ void own_start_describe(const struct plan *plan, struct run_description run)
         [START_GIVEN_KEY] = own.given_key,
         [START_USER] = own.user,
         [START_FILES] = run.files,
-        [START_EXCLUSIONS] = run.exclusions}};
+        [START_EXCLUSIONS] = run.exclusions,
+        [START_CONFIG] = plan->request->config,
+        [START_UNIT] = own.unit,
+        [START_TOKEN] = own.run.token,
+        [START_STARTUP_MS] = own.run.startup_ms,
+        [START_PORTS] = own.run.ports,
+        [START_FAILURES] = own.run.failures,
+        [START_PROBLEM] = own.run.problem}};
+    if (plan->request->config != NULL) {
+        find_own_unit();
+    }
     if (!plan->request->no_wait && command_line_describe(plan, &own.record)) {
         own.request = plan->request;
     }
@@ -271,6 +343,13 @@ void own_start_stopping(void)
 void own_start_rehearsed(bool has_passed)
 {
     own.rehearsal = has_passed ? REHEARSAL_PASSED : REHEARSAL_FAILED;
+}
+
+void own_start_note_run(const struct run_fields *run)
+{
+    pthread_mutex_lock(&noted.mutex);
+    noted.run = *run;
+    pthread_mutex_unlock(&noted.mutex);
 }
 
 static bool was_job(int status)

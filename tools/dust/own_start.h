@@ -18,6 +18,8 @@
 #ifndef DUST_TOOLS_DUST_OWN_START_H
 #define DUST_TOOLS_DUST_OWN_START_H
 
+#include "raft/health/program_report.h"
+#include "tools/common/open_files.h"
 #include "tools/dust/plan.h"
 
 /* What only `dust run` has. All may be NULL. */
@@ -39,6 +41,16 @@ void own_start_stopping(void);
 
 /* The program has passed its check here, or has failed before it did. It does not wait for the disk. */
 void own_start_rehearsed(bool has_passed);
+
+/* The fields of the record that are about the program's last run. */
+struct run_fields {
+    char token[24], startup_ms[24], failures[12];
+    char ports[PORTS_TEXT_SIZE];
+    char problem[PROGRAM_TEXT_SIZE];
+};
+
+/* It does not wait for the disk either. */
+void own_start_note_run(const struct run_fields *run);
 
 /* The program has ended by itself, with this status from waitpid, and is not started again. */
 void own_start_finished(int status);

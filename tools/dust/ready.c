@@ -146,6 +146,8 @@ static int check_lock(struct link *link, const char *name, uint64_t until, struc
     } else if (rv == DUST_OK && cell_get_int(&row[IS_SELF]) == 0) {
         rv = err_set(e, DUST_BUSY, "member %lld holds the lock %s", (long long)cell_get_int(&row[MEMBER]), name);
         explain_if_cut_off(link, name, until, e);
+    } else if (rv == DUST_OK && is_text(&row[STATE], "paused")) {
+        rv = err_set(e, DUST_BUSY, "its program is paused, until `dust resume`");
     } else if (rv == DUST_OK && !is_text(&row[STATE], "held")) {
         rv = err_set(e, DUST_BUSY, "its lock %s has expired or is moving", name);
     }

@@ -88,6 +88,11 @@ static int await_token(struct borrowing *b, uint64_t *token)
                                        "doctor` says why");
         }
         hear_from_lender(b, &news);
+        if (waits && news.is_paused) { /* it hangs up, or the lender would count it as running */
+            news.token = 0;
+            hang_up(b);
+            poll(NULL, 0, RECONNECT_MS);
+        }
     }
     *token = news.token;
     return EXIT_OK;

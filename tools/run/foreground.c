@@ -22,6 +22,7 @@
 #include "tools/run/hosting.h"
 #include "tools/run/lending.h"
 #include "tools/run/monitor.h"
+#include "tools/run/paused_databases.h"
 #include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "tools/run/run_loop.h"
@@ -93,6 +94,7 @@ static int start_host(struct foreground *s)
         return EXIT_OK;
     }
     is_new = !is_member(plan->member);
+    paused_databases_mark_missing(first_database(plan->member, (char[REAL_PATH_SIZE]){0}));
     rv = host_start(&plan->host, plan->member, open_planned, s);
     if (rv != EXIT_OK) {
         return is_needed || (r->bind != NULL && !hosting_gives_way(plan)) ? rv : EXIT_OK;

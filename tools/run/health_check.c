@@ -31,6 +31,7 @@
 
 static struct {
     const char *text;
+    uint64_t timeout_ms;
     const struct http_client_functions *http; /* NULL: it is a command */
     char **argv, **environment;
 
@@ -53,7 +54,7 @@ static bool is_cancelled(const void *turn)
 static bool ask_url(unsigned turn, char why[PROBLEM_SIZE])
 {
     struct err e;
-    int rv = check.http->get(check.text, CHECK_TIMEOUT_MS, is_cancelled, &turn, &e);
+    int rv = check.http->get(check.text, (unsigned)check.timeout_ms, is_cancelled, &turn, &e);
 
     snprintf(why, PROBLEM_SIZE, "%.*s", (int)PROBLEM_SIZE - 1, rv != DUST_OK ? e.text : "");
     return rv == DUST_OK;
@@ -107,7 +108,7 @@ static bool has_exited(pid_t child)
 static bool await_command(pid_t child, int output, unsigned turn, int *status, char said[OUTPUT_SIZE])
 {
     struct pollfd readable = {.fd = output, .events = POLLIN};
-    uint64_t until_ms = clock_ms() + CHECK_TIMEOUT_MS;
+    uint64_t until_ms = clock_ms() + check.timeout_ms;
     bool has_ended = false;
 
     while (!has_ended && clock_ms() < until_ms && !is_cancelled(&turn)) {
@@ -144,7 +145,7 @@ static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
     if (error != 0) {
         snprintf(why, PROBLEM_SIZE, "cannot run %s: %s", check.argv[0], strerror(error));
     } else if (!has_ended) {
-        snprintf(why, PROBLEM_SIZE, "the command did not end within %u s", CHECK_TIMEOUT_MS / 1000);
+        snprintf(why, PROBLEM_SIZE, "the command did not end within %.3g s", (double)check.timeout_ms / 1000);
     } else {
         snprintf(why, PROBLEM_SIZE, "the command %s%s%s", describe_ending(status, ending), said[0] != '\0' ? ": " : "",
             said);
@@ -304,9 +305,10 @@ static bool lacks_scheme(const char *text)
     return strchr(text, ' ') == NULL && text[host] == ':';
 }
 
-int health_check_configure(const char *text)
+int health_check_configure(const char *text, uint64_t timeout_ms)
 {
     check.text = text;
+    check.timeout_ms = timeout_ms;
     if (text == NULL) {
         return EXIT_OK;
     }

@@ -7,7 +7,7 @@
  * Invariant: a result belongs to a check that began after the last health_check_begin.
  *
  * Failure cases
- *   - A check takes longer than CHECK_TIMEOUT_MS: it fails, and a command's process group is killed.
+ *   - A check takes longer than its time: it fails, and a command's process group is killed.
  *   - The command cannot be started: the check fails.
  *   - There is no /bin/sh, as in a distroless image: the command is split at its spaces.
  *
@@ -18,7 +18,7 @@
 #include "tools/run/supervision.h"
 
 /* Checks the text, and loads libcurl for a URL. It starts no thread. The text must stay valid. Returns an exit code. */
-int health_check_configure(const char *text);
+int health_check_configure(const char *text, uint64_t timeout_ms);
 
 /* False: the thread cannot be created. */
 bool health_check_start(void);

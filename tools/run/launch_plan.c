@@ -284,6 +284,9 @@ static int check_lock(const struct request *r)
     if (r->no_wait && r->restart) {
         return complain(EXIT_USAGE, "--no-wait runs the program at most once, so it does not go with --restart");
     }
+    if (r->health == NULL && flags_given(r, "--health-timeout") != NULL) {
+        return complain(EXIT_USAGE, "--health-timeout has no effect without --health. Add --health CHECK");
+    }
     if (r->lock == NULL) {
         return r->no_wait ? complain(EXIT_USAGE, "--no-wait needs --lock NAME") : EXIT_OK;
     }
@@ -448,7 +451,7 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     }
     rv = check_lock(r);
     if (rv == EXIT_OK) {
-        rv = health_check_configure(r->health);
+        rv = health_check_configure(r->health, supervision_check_timeout_ms(r->health_timeout_ms));
     }
     if (rv == EXIT_OK) {
         rv = plan_make(&plan->host, r);
@@ -472,6 +475,7 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     plan->program.is_supervised = supervising_flag(r) != NULL;
     plan->pid = getpid();
     plan->program.restarts = r->restart;
+    plan->program.stop_timeout_ms = r->stop_timeout_ms != 0 ? r->stop_timeout_ms : STOP_TIMEOUT_MS;
     plan->stays = plan->program.filter != NULL || plan->program.is_supervised;
     warn_of_mistakes(plan);
     warn_of_options_without_effect(plan);

@@ -22,7 +22,6 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
-#define LEFTOVER_GRACE_MS 10000U
 #define CRASH_GRACE_MS 1500U        /* for what a program leaves behind that has failed */
 #define PROCESS_NAME "run-launcher" /* `pkill -9 dust` must leave it, to kill the program */
 #define KILL_AGAIN_MS 10
@@ -181,6 +180,7 @@ static void keep_deadline(struct watch *w)
         ask_to_stop(w);
     }
     if (w->kill_ms != 0 && clock_boot_ms() >= w->kill_ms) {
+        w->end.was_killed = true;
         signal_program(w, SIGKILL);
     }
 }
@@ -210,7 +210,8 @@ static void reap(struct watch *w)
         w->end.left_processes = has_child_other_than(HELPER_WATCHER_NAME);
         w->stops_leftovers = !all_have_sigterm;
         w->stops.has_sigterm = true;
-        kill_by(w, clock_boot_ms() + (has_crashed && w->program->restarts ? CRASH_GRACE_MS : LEFTOVER_GRACE_MS));
+        kill_by(
+            w, clock_boot_ms() + (has_crashed && w->program->restarts ? CRASH_GRACE_MS : w->program->stop_timeout_ms));
     }
     if (w->stops_leftovers) { /* a shell passes no signal on, and its children come here when it has gone */
         signal_children(SIGTERM, &w->told);

@@ -5,7 +5,7 @@
  *
  *   idle ──launcher_run_program──▶ running ──the last process has gone──▶ idle, with a report
  *   running ──the deadline passes──▶ lapsed: SIGTERM, then SIGKILL
- *   running, supervised or after SIGTERM ──the first process exits──▶ the others get SIGTERM, and SIGKILL 10 s later
+ *   running, supervised or after SIGTERM ──the first process exits──▶ the others get SIGTERM, and SIGKILL after --stop-timeout
  *
  * Invariants
  *   - A deadline that has passed is not extended.
@@ -35,6 +35,7 @@ struct launcher {
 struct program_end {
     int status; /* of the first process, as from waitpid */
     bool has_lapsed, left_processes;
+    bool was_killed; /* a process was still there when its time was over */
 };
 
 /* The calling process must have one thread. The program gets its signal mask and dispositions. False, with errno. */

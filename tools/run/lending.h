@@ -26,6 +26,7 @@ struct loan_news {
     uint64_t token;  /* not 0: the command may start */
     uint64_t holder; /* another member that holds the lock, or 0 */
     uint64_t is_recalled;
+    uint64_t is_paused; /* a single command may start, but no worker */
 };
 
 /* ---- the lender ---- */

@@ -15,6 +15,7 @@
 
 #define EXIT_NOT_EXECUTABLE 126
 #define EXIT_NOT_FOUND 127
+#define STOP_TIMEOUT_MS 10000U /* the default of --stop-timeout */
 
 struct program {
     char path[PATH_MAX];
@@ -24,9 +25,10 @@ struct program {
     const char *locked_path;              /* the member that has the named lock; NULL: none */
     bool is_supervised;                   /* with --lock, --health or --restart: it ends with its first process */
     bool restarts;
-    bool has_extension; /* the system's SQLite gets the extension, and not the view */
-    bool has_files;     /* its member has --files, so flushes have to wait */
-    int64_t stuck_byte; /* see vfs/file/stuck_sign.h */
+    uint64_t stop_timeout_ms; /* between SIGTERM and SIGKILL */
+    bool has_extension;       /* the system's SQLite gets the extension, and not the view */
+    bool has_files;           /* its member has --files, so flushes have to wait */
+    int64_t stuck_byte;       /* see vfs/file/stuck_sign.h */
 };
 
 /* What the flags ask for. */

@@ -21,8 +21,11 @@
 #include "tools/run/init_hint.h"
 #include "tools/run/lending.h"
 #include "tools/run/other_programs.h"
+#include "tools/run/paused_databases.h"
 #include "tools/run/program_view.h"
+#include "tools/run/run_record.h"
 #include "tools/run/signals.h"
+#include "tools/sync/kept_edits.h"
 #include "tools/sync/sync.h"
 #include "vfs/file/other_members.h"
 #include "vfs/file/stuck_sign.h"
@@ -30,8 +33,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
-#define MOVE_GRACE_MS 10000U /* between SIGTERM and SIGKILL, when the lock moves */
-#define HUNG_GRACE_MS 2000U
+#define HUNG_GRACE_MS 2000U /* between SIGTERM and SIGKILL */
 #define LOST_GRACE_MS 250U
 #define DESCRIBE_AFTER_MS 1500U
 #define LAST_FILES_MS 5000U  /* after a signal to stop */
@@ -51,10 +53,12 @@ struct loop {
     char member[REAL_PATH_SIZE]; /* the same, also without a claim */
     struct lock_claim claim;     /* without a name if there is no lock */
     struct supervision supervision;
+    struct run_record record;
     struct program_report report;
     struct program_advice advice;
     char last_ending[PROGRAM_TEXT_SIZE];
     uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
+    uint64_t turn_ms;   /* when the lock was taken, or the pause ended */
     uint64_t ran_ms;    /* the length of the last run */
     bool has_left;      /* the member has left its cluster, so a server is not to run here any more */
     bool has_described; /* the log has said what --data has found */
@@ -70,6 +74,12 @@ static bool keeps_serving(const struct loop *l)
 static bool is_to_end(const struct loop *l)
 {
     return signals_stop_signal() != 0 || l->has_left;
+}
+
+/* A single job, as under `dust exec`, runs during a pause too. */
+static bool is_paused(const struct loop *l)
+{
+    return l->claim.token != 0 && l->claim.is_paused && l->claim.waits;
 }
 
 static void report(struct loop *l, enum program_state state)
@@ -147,6 +157,7 @@ static bool tend_while_waiting(void *ctx)
 
     l->settings.tick(l->settings.ctx);
     report(l, PROGRAM_WAITING);
+    run_record_tick_idle(&l->record);
     if (l->claim.name != NULL) {
         uint64_t holder = holder_of(&l->claim);
 
@@ -201,11 +212,18 @@ static int check_may_wait(const struct loop *l, const struct lock_wait *w, int r
     return EXIT_OK;
 }
 
+static bool is_own_pause(struct lock_claim *h)
+{
+    const struct lock_row *row = lock_table_find(&h->seen.table, h->name);
+
+    return row != NULL && row->state == LOCK_PAUSED && row->member == h->seen.member;
+}
+
 static void log_new_holder(struct lock_claim *h, struct lock_wait *w)
 {
     uint64_t holder = holder_of(h);
 
-    if (holder != 0 && holder != w->logged_holder) {
+    if (holder != 0 && holder != w->logged_holder && !is_own_pause(h)) {
         w->logged_holder = holder;
         log_notice("waiting for the lock %s, which member %llu holds", h->name, (unsigned long long)holder);
     }
@@ -240,6 +258,10 @@ static int await_lock(struct loop *l)
         if (rv == DUST_OK) {
             break;
         }
+        if (rv == DUST_AGAIN && holder_of(&l->claim) != 0 && holder_of(&l->claim) != l->claim.seen.member &&
+            w.logged_holder == 0) { /* a pause on this member is over */
+            paused_databases_forget(l->first);
+        }
         if (rv == DUST_AGAIN) {
             w.failing_since_ms = w.tried_ms;
         }
@@ -251,7 +273,8 @@ static int await_lock(struct loop *l)
         poll(NULL, 0, CLAIM_LOOK_MS);
     }
     has_logged_wait = w.logged_holder != 0 || w.logged_error != DUST_OK;
-    if (l->claim.token != 0 && has_logged_wait) {
+    l->turn_ms = clock_ms();
+    if (l->claim.token != 0 && has_logged_wait && !l->claim.is_paused) {
         log_notice("took the lock %s; starting the program", l->claim.name);
     }
     return EXIT_OK;
@@ -337,15 +360,23 @@ struct run {
     enum stuck_cause stuck;
     uint64_t began_ms, looked_ms;
     uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
+    uint64_t grace_ms;
+    uint64_t commits; /* as in the last advice that had them */
     enum verdict verdict;
     bool has_led, is_lost, has_logged_slow_start;
 };
 
 static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
 {
+    run->grace_ms = grace_ms;
     run->kill_ms = clock_ms() + grace_ms;
     launcher_signal(l->settings.launcher, SIGTERM);
     launcher_signal(l->settings.launcher, SIGCONT);
+}
+
+static void stop_in_order(struct loop *l, struct run *run)
+{
+    stop_with_grace(l, run, l->settings.plan->program.stop_timeout_ms);
 }
 
 static enum stuck_cause find_stuck_cause(const struct loop *l, const struct run *run)
@@ -405,7 +436,7 @@ static void act_on_verdict(struct loop *l, struct run *run)
     if (run->verdict == VERDICT_OBSTRUCTED) {
         log_warning("stopping the program and passing the lock %s on, because %s on this member", l->claim.name,
             obstacles[l->advice.obstacle]);
-        stop_with_grace(l, run, MOVE_GRACE_MS);
+        stop_in_order(l, run);
     } else if (run->verdict == VERDICT_STUCK) {
         snprintf(l->last_ending, sizeof l->last_ending, "%s", describe_stuck(run->stuck));
         log_warning("stopping the program, because %s", l->last_ending);
@@ -414,7 +445,11 @@ static void act_on_verdict(struct loop *l, struct run *run)
         snprintf(l->last_ending, sizeof l->last_ending, "it %s its health check: %.*s",
             run->verdict == VERDICT_HUNG ? "kept failing" : "never passed", (int)PROBLEM_SIZE, l->report.problem);
         log_warning("stopping the program, because %s", l->last_ending);
-        stop_with_grace(l, run, run->verdict == VERDICT_HUNG ? HUNG_GRACE_MS : MOVE_GRACE_MS);
+        if (run->verdict == VERDICT_HUNG) {
+            stop_with_grace(l, run, HUNG_GRACE_MS);
+        } else {
+            stop_in_order(l, run);
+        }
     }
 }
 
@@ -428,6 +463,10 @@ static void judge(struct loop *l, struct run *run)
     enum program_state before = l->supervision.state;
     enum stuck_cause stuck_before = run->stuck;
 
+    if (l->advice.commits != 0) {
+        o.has_committed = l->advice.commits != run->commits;
+        run->commits = l->advice.commits;
+    }
     run->stuck = find_stuck_cause(l, run);
     o.is_stuck = run->stuck != STUCK_NOT;
     run->looked_ms += o.elapsed_ms;
@@ -447,6 +486,7 @@ static void judge(struct loop *l, struct run *run)
         log_change_of_health(l, before);
     }
     log_slow_start(l, run, &o.check);
+    run_record_tick_running(&l->record, &l->supervision, l->report.problem);
     act_on_verdict(l, run);
 }
 
@@ -469,7 +509,10 @@ static void keep_lock(struct loop *l, struct run *run)
     run->is_lost = news == CLAIM_LOST;
     if (news == CLAIM_ASKED_TO_MOVE && run->kill_ms == 0) {
         log_notice("stopping the program, because the lock %s is to move to another member", l->claim.name);
-        stop_with_grace(l, run, MOVE_GRACE_MS);
+        stop_in_order(l, run);
+    } else if (is_paused(l) && run->kill_ms == 0) {
+        log_notice("stopping the program, because of `dust pause`");
+        stop_in_order(l, run);
     } else if (news == CLAIM_KEPT && is_time_to_lead(l, run)) {
         run->has_led = true;
         lead_if_cheap(l);
@@ -479,7 +522,9 @@ static void keep_lock(struct loop *l, struct run *run)
 /* A program has usually opened its databases once it passes its check, or has run for a moment. */
 static void describe_data(struct loop *l)
 {
-    if (!l->has_described && l->request->data != NULL && l->request->command->id == COMMAND_RUN) {
+    bool is_setup = l->request->config != NULL && l->request->no_wait;
+
+    if (!l->has_described && l->request->data != NULL && l->request->command->id == COMMAND_RUN && !is_setup) {
         data_directory_describe(l->request, l->settings.plan->files);
     }
     l->has_described = true;
@@ -499,7 +544,7 @@ static void watch(struct loop *l, struct run *run)
         stop_with_grace(l, run, HUNG_GRACE_MS);
     }
     if (run->kill_ms == 0 && l->has_left) {
-        stop_with_grace(l, run, MOVE_GRACE_MS);
+        stop_in_order(l, run);
     }
     if (run->kill_ms == 0 && signals_stop_signal() == 0) {
         judge(l, run);
@@ -532,6 +577,10 @@ static void launch(struct loop *l, struct run *run)
 
     l->settings.tick(l->settings.ctx); /* the program has to find data that came while it waited for the lock */
     handover_if_changed();
+    if (l->claim.name != NULL && l->claim.waits) {
+        kept_edits_end(l->first, l->claim.name);
+        paused_databases_forget(l->first);
+    }
     program_view_launch(&run->view, l->settings.plan, rules_of(l), deadline);
 }
 
@@ -542,6 +591,7 @@ static void back_off(struct loop *l)
     if (!supervision_has_worked(&l->supervision)) {
         own_start_rehearsed(false);
     }
+    run_record_failed(&l->record, &l->supervision, l->last_ending);
     l->report.restarts++;
     l->restarted_ms = clock_ms();
     l->next_start_ms = l->restarted_ms + ms;
@@ -553,8 +603,25 @@ static void back_off(struct loop *l)
     }
 }
 
+static void log_kill(const struct loop *l, const struct run *run, const struct program_end *end)
+{
+    uint64_t allowed_ms = l->settings.plan->program.stop_timeout_ms;
+
+    if (!end->has_lapsed && run->kill_ms != 0 && run->grace_ms == allowed_ms) {
+        log_warning(
+            "killed the program with SIGKILL, because it had not ended %g s after SIGTERM. --stop-timeout gives "
+            "it longer",
+            (double)allowed_ms / 1000);
+    } else {
+        log_warning("killed what was left of the program with SIGKILL, because it had not ended in time");
+    }
+}
+
 static void log_end(const struct loop *l, const struct run *run, const struct program_end *end)
 {
+    if (end->was_killed) {
+        log_kill(l, run, end);
+    }
     if (end->has_lapsed && !l->has_left) {
         log_notice("stopped the program, because %s",
             run->is_lost ? "another member has taken its lock" : "a majority did not confirm its lock in time");
@@ -571,6 +638,15 @@ static void log_end(const struct loop *l, const struct run *run, const struct pr
 static bool is_cut_short(const struct run *run, const struct program_end *end)
 {
     return end->status == 0 && signals_stop_signal() == 0 && (end->has_lapsed || run->verdict != VERDICT_KEEP);
+}
+
+/* Shells and dust use these two codes if they cannot start a program. */
+static const char *explain_ending(int status)
+{
+    if (status == W_EXITCODE(EXIT_NOT_FOUND, 0)) {
+        return ", which means that the program or a file that it needs is missing";
+    }
+    return status == W_EXITCODE(EXIT_NOT_EXECUTABLE, 0) ? ", which means that the program cannot be executed" : "";
 }
 
 /* Returns whether it is to run again. */
@@ -590,7 +666,8 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
         return false;
     }
     if (!is_unhealthy) {
-        snprintf(l->last_ending, sizeof l->last_ending, "it %s", describe_ending(end->status, ending));
+        snprintf(l->last_ending, sizeof l->last_ending, "it %s%s", describe_ending(end->status, ending),
+            explain_ending(end->status));
         log_warning("the program %s", ending);
     }
     back_off(l);
@@ -641,7 +718,9 @@ static bool run_program(struct loop *l, struct program_end *end)
     bool runs_again;
 
     supervision_begin_run(&l->supervision);
+    run.commits = l->advice.commits;
     launch(l, &run);
+    run_record_begin(&l->record, run.view.first, l->claim.token, l->claim.name != NULL ? l->turn_ms : run.began_ms);
     health_check_begin();
     report(l, l->supervision.state);
     while (!launcher_await_end(l->settings.launcher, CLAIM_RENEW_MS, end)) {
@@ -669,6 +748,36 @@ static bool run_program(struct loop *l, struct program_end *end)
     runs_again = plan_next_run(l, &run, end);
     set_problem(l, l->last_ending);
     return runs_again;
+}
+
+/* ---- a pause ---- */
+
+/* The lock may have lapsed meanwhile, which no other member could act on. The program must not start with such a lock. */
+static bool has_lapsed(const struct loop *l)
+{
+    return clock_boot_ms() >= claim_deadline(&l->claim).stop_ms;
+}
+
+/* Returns whether the program is to start. Otherwise the lock is to be released. */
+static bool await_resume(struct loop *l)
+{
+    log_notice("the program is paused on this machine, until `dust resume`");
+    kept_edits_begin(l->first, l->claim.name, EDITS_IN_PAUSE);
+    paused_databases_settle(l->first);
+    while (!is_to_end(l) && sync_phase() != SYNC_FAILED && claim_renew(&l->claim) != CLAIM_LOST) {
+        if (!is_paused(l) && !has_lapsed(l)) {
+            log_notice("starting the program, because of `dust resume`");
+            l->turn_ms = clock_ms();
+            return true;
+        }
+        l->settings.tick(l->settings.ctx);
+        report(l, PROGRAM_PAUSED);
+        lending_tell((struct loan_news){.token = l->claim.token, .is_paused = true});
+        poll(NULL, 0, CLAIM_RENEW_MS);
+    }
+    recall_borrowers(l, &(struct program_end){.status = 0});
+    store_last_files(l);
+    return false;
 }
 
 /* ---- the end ---- */
@@ -752,6 +861,10 @@ static bool run_unless_ending(struct loop *l, struct program_end *end)
 {
     bool may_launch = false;
 
+    if (is_paused(l) && !await_resume(l)) {
+        *end = (struct program_end){.status = signals_stop_signal()};
+        return !is_to_end(l);
+    }
     if (!l->has_left) {
         may_launch = signals_launching();
     }
@@ -813,7 +926,9 @@ int run_loop(struct run_loop_settings settings)
     l = (struct loop){.settings = settings,
         .request = r,
         .claim = {.name = r->lock, .waits = !r->no_wait},
-        .supervision = {.has_check = r->health != NULL, .restarts = r->restart},
+        .supervision = {.has_check = r->health != NULL,
+            .restarts = r->restart,
+            .health_timeout_ms = r->health_timeout_ms},
         .report = {.id = clock_us() << 22 | (uint64_t)getpid(),
             .has_lock = r->lock != NULL,
             .has_check = r->health != NULL},

@@ -5,6 +5,9 @@
  *   running ──it fails its health check──▶ the program is stopped ──▶ waiting, with a back-off
  *   running ──it cannot write again, with --restart──▶ the program is stopped ──▶ waiting, with a back-off
  *   running ──it ends, with --restart──▶ waiting, with a back-off
+ *   running ──`dust pause`──▶ the program is stopped ──▶ waiting ──the lock is taken again──▶ paused ──`dust resume`──▶ running
+ *
+ * While it is paused, it holds the lock, stores the files, and lets `dust exec` run commands.
  *
  * A member that this process hosts goes with it. So after a job has ended, or has been left to another member, the process
  * stays while the job on another member needs its vote; after a failure, for a limited time.
@@ -22,6 +25,7 @@
  * Failure cases
  *   - The member does not answer: the lock lapses. Without a lock, the time does not count against the program.
  *   - The member leaves its cluster: with --health or --restart the program is stopped, and the exit code is 0.
+ *   - The paused member dies: nothing takes over until `dust resume`. If it returns before that, it is paused again.
  *   - The host process runs an older release: the program is supervised all the same, but nothing shows its state.
  *   - The job on the other member is killed with its machine: this process goes when that member has been silent for a while.
  *   - The holder gets its signal a second or more after the others, or its program needs longer than they stay: the lock lapses,

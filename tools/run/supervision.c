@@ -5,6 +5,8 @@
 #include <sys/wait.h>
 
 #define ELAPSED_MAX_MS 1000U /* more means that this process stood still too */
+#define CHECK_MIN_MS 1000U
+#define CHECK_MS 5000U /* with the default health timeout */
 #define START_DOUBLINGS_MAX 3U
 #define STEADY_MS 60000U /* a run of this length ends the back-off */
 #define WORKED_MS 5000U
@@ -26,10 +28,21 @@ static uint64_t least(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+static uint64_t most(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+uint64_t supervision_check_timeout_ms(uint64_t health_timeout_ms)
+{
+    return most(health_timeout_ms * CHECK_MS / FAILING_MS, CHECK_MIN_MS);
+}
+
 void supervision_begin_run(struct supervision *s)
 {
     *s = (struct supervision){.has_check = s->has_check,
         .restarts = s->restarts,
+        .health_timeout_ms = s->health_timeout_ms,
         .short_runs = s->short_runs,
         .failed_starts = s->failed_starts,
         .state = s->has_check ? PROGRAM_STARTING : PROGRAM_RUNNING};
@@ -41,7 +54,7 @@ static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
     s->state = PROGRAM_STARTING;
     s->failing_ms = 0;
     s->starting_ms += counted_ms;
-    if (s->starting_ms < (uint64_t)START_MS << least(s->failed_starts, START_DOUBLINGS_MAX)) {
+    if (s->starting_ms < most(START_MS, s->health_timeout_ms) << least(s->failed_starts, START_DOUBLINGS_MAX)) {
         return VERDICT_KEEP;
     }
     s->failed_starts++;
@@ -51,7 +64,13 @@ static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
 static enum verdict judge_health(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
     bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_kept_waiting || s->finishing_ms != 0);
+    bool is_busy;
 
+    s->busy_ms -= least(s->busy_ms, elapsed_ms);
+    if (o->has_committed) {
+        s->busy_ms = s->health_timeout_ms;
+    }
+    is_busy = s->busy_ms != 0 && !o->is_stopped;
     if (!o->is_stopped && o->check.is_known && o->check.passes) {
         s->state = PROGRAM_RUNNING;
         s->has_passed = true;
@@ -63,11 +82,11 @@ static enum verdict judge_health(struct supervision *s, const struct observation
         return judge_start(s, is_excused ? 0 : elapsed_ms);
     }
     if (s->state != PROGRAM_FAILING && !o->is_stopped) { /* it has been failing since that check began */
-        elapsed_ms = least(o->check.took_ms, CHECK_TIMEOUT_MS);
+        elapsed_ms = least(o->check.took_ms, supervision_check_timeout_ms(s->health_timeout_ms));
     }
     s->state = PROGRAM_FAILING;
     s->failing_ms += is_excused ? 0 : elapsed_ms;
-    return s->failing_ms >= FAILING_MS ? VERDICT_HUNG : VERDICT_KEEP;
+    return s->failing_ms >= s->health_timeout_ms * (is_busy ? BUSY_FACTOR : 1) ? VERDICT_HUNG : VERDICT_KEEP;
 }
 
 static enum verdict judge_program(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)

@@ -1,8 +1,11 @@
 /* supervision - when `dust run` stops its program, and how long it waits before the next start. Pure functions, which get the
  * time that has passed; docs/applications.md has the figures.
  *
- *   starting ──the check passes──▶ running ◀──▶ failing ──for FAILING_MS──▶ hung
+ *   starting ──the check passes──▶ running ◀──▶ failing ──for the health timeout──▶ hung
  *   starting ──the limit for a start passes──▶ hung
+ *
+ * A failing program that keeps committing is busy rather than hung, and gets BUSY_FACTOR times as long. It gets no more, because a
+ * background job may commit while the server is stuck.
  *
  * A program whose first process is stopped, as by SIGSTOP, is failing in any state. A stuck program is failing too: it
  * cannot write until it closes a connection. If it is still stuck after STUCK_MS and may be restarted, dust stops it.
@@ -15,8 +18,8 @@
 
 #include "raft/health/program_report.h"
 
-#define CHECK_TIMEOUT_MS 5000U
-#define FAILING_MS 8000U
+#define FAILING_MS 8000U /* the default of --health-timeout */
+#define BUSY_FACTOR 15U
 #define STUCK_MS 3000U
 #define START_MS 300000U
 #define PROBLEM_SIZE 200U
@@ -33,15 +36,17 @@ struct observation {
     uint64_t elapsed_ms; /* since the last one */
     struct check_result check;
     bool is_stopped, is_stuck;
+    bool has_committed;
     bool is_kept_waiting; /* another program on this member has a long transaction */
     struct program_advice advice;
 };
 
 enum verdict { VERDICT_KEEP, VERDICT_HUNG, VERDICT_NEVER_STARTED, VERDICT_OBSTRUCTED, VERDICT_STUCK };
 
-/* It begins as zeros, except for the first two fields. */
+/* It begins as zeros, except for the first three fields. */
 struct supervision {
     bool has_check, restarts;
+    uint64_t health_timeout_ms;
     unsigned short_runs, failed_starts; /* in a row */
 
     /* Of the present run. */
@@ -49,7 +54,11 @@ struct supervision {
     bool has_passed;
     uint64_t starting_ms, failing_ms, running_ms, obstructed_ms, stuck_ms;
     uint64_t finishing_ms, settling_ms; /* what is left, after a large transaction, for the program and for the disk */
+    uint64_t busy_ms;                   /* what is left of the health timeout since the last commit */
 };
+
+/* The time for one check. */
+uint64_t supervision_check_timeout_ms(uint64_t health_timeout_ms);
 
 void supervision_begin_run(struct supervision *s);
 enum verdict supervision_judge(struct supervision *s, const struct observation *o);

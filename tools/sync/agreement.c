@@ -250,9 +250,11 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
         a->heard_ms = clock_ms();
     }
     snprintf(a->reason, sizeof a->reason,
-        "the member at %.100s has not said yet which files it has. Start it with the same flags. "
-        "To go on without it, run " USE " on the machine that has the files",
-        sql_text(row, 0), s->settings->shown);
+        "the member at %.100s has not said yet which files it has. %s. To go on without it, run " USE
+        " on the machine that has the files",
+        sql_text(row, 0),
+        sqlite3_column_int(row, 1) ? "Start it with the same flags" : "If it runs no program, this wait ends by itself",
+        s->settings->shown);
     sqlite3_reset(row);
     return clock_ms() - a->heard_ms < patience_ms;
 }

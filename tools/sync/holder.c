@@ -10,6 +10,7 @@
 #include "tools/common/complain.h"
 #include "tools/sync/database_status.h"
 #include "tools/sync/follow.h"
+#include "tools/sync/kept_edits.h"
 #include "tools/sync/manifest.h"
 #include "tools/sync/packs.h"
 #include "tools/sync/skipped.h"
@@ -45,9 +46,10 @@ static bool take_store(struct sync *s, struct agreement *a, uint64_t token)
 static void settle_directory(struct sync *s, struct holder *h, struct sync_directory *d, bool offers, bool compares_all)
 {
     bool was_last = s->stored.holder == s->member && s->local.seq == s->stored.seq;
-    struct follow f = {.out.keeps_local = !d->is_seeded || (was_last && s->local.is_complete),
+    bool keeps_edits = kept_edits_apply(s);
+    struct follow f = {.out.keeps_local = !d->is_seeded || keeps_edits || (was_last && s->local.is_complete),
         .keeps_unstored = s->stored.holder == s->member,
-        .keeps_deletions = !d->is_seeded && offers && d->is_offered,
+        .keeps_deletions = d->is_seeded ? keeps_edits && d->is_known : offers && d->is_offered,
         .watch = d->is_given ? watcher_add : NULL,
         .ctx = &h->cut.capture.watcher};
 

@@ -6,7 +6,7 @@
  * Invariants
  *   - A commit is let through only by a cut that began after it asked, or while nothing is queued, pending or unpublished.
  *   - A change made while no program ran is kept only on a machine that seeds, or that was the last holder and ended in order. Only
- *     the first can delete a file that way.
+ *     the first can delete a file that way. kept_edits.h has the exceptions.
  *
  * Failure cases
  *   - The cluster does not answer: the cut is repeated, and the commits wait until their own timeout.

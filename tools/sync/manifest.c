@@ -10,7 +10,6 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
 
-#define BOOT_ID_SIZE 40
 #define MIXER UINT64_C(0x9e3779b97f4a7c15)
 
 /* The record of a file that is gone keeps its content while it is dirty, in case the file was only renamed. */
@@ -63,15 +62,22 @@ static bool forget_fingerprints(struct sync *s, int64_t since_ns)
     return sqlite3_changes(s->manifest.db) != 0;
 }
 
-static void notice_reboot(struct sync *s)
+void manifest_read_boot_id(char out[BOOT_ID_SIZE])
 {
     int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    char boot[BOOT_ID_SIZE] = "";
 
+    memset(out, 0, BOOT_ID_SIZE);
     if (fd >= 0) {
-        (void)!read(fd, boot, sizeof boot - 1);
+        (void)!read(fd, out, BOOT_ID_SIZE - 1);
         close(fd);
     }
+}
+
+static void notice_reboot(struct sync *s)
+{
+    char boot[BOOT_ID_SIZE];
+
+    manifest_read_boot_id(boot);
     if (boot[0] != '\0' && sql_run(&s->manifest, "SELECT boot = ? FROM state", "t", boot)) {
         return;
     }

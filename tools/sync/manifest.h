@@ -19,6 +19,8 @@
 #define FINGERPRINT_NONE 0       /* the file has to be read */
 #define FINGERPRINT_UNVERIFIED 2 /* the same, except for the holder that has made the record (large_files.h) */
 
+#define BOOT_ID_SIZE 40
+
 struct file_record {
     struct file_entry entry;
     int64_t fingerprint;
@@ -36,6 +38,9 @@ bool manifest_open_temporary(struct sync *s);
 void manifest_save(struct sync *s);
 
 void manifest_add_directory(struct sync *s, struct sync_directory *d);
+
+/* It changes when the machine starts again. Empty: it is not known. */
+void manifest_read_boot_id(char out[BOOT_ID_SIZE]);
 
 int64_t fingerprint_of(const struct stat *st);
 

@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <stdio.h>
 
+#include "tools/sync/kept_edits.h"
+
 /* Returns 0 if the file system does not say. */
 static int64_t birth_of(const char *path)
 {
@@ -69,6 +71,6 @@ enum disk same_disk_check(struct sync *s, const char *name, const char *path)
     if (remembered_ns != 0 && birth_ns != 0 && birth_ns != remembered_ns) {
         return DISK_NEW;
     }
-    /* While the directory is not replicated, the program may replace all that is in it. */
-    return is_seeded ? judge_content(s, name, path) : DISK_SAME;
+    /* While the directory is not replicated, the program may replace all that is in it. So may the operator in a pause. */
+    return is_seeded && !kept_edits_apply(s) ? judge_content(s, name, path) : DISK_SAME;
 }

@@ -31,7 +31,7 @@ static uint64_t until(struct supervision *s, struct observation o, uint64_t ms, 
 
 static struct supervision running(void)
 {
-    struct supervision s = {.has_check = true};
+    struct supervision s = {.has_check = true, .health_timeout_ms = FAILING_MS};
 
     supervision_begin_run(&s);
     assert_int_equal(until(&s, passing, STEP_MS, VERDICT_KEEP), 0);
@@ -41,7 +41,7 @@ static struct supervision running(void)
 static void test_a_start_has_minutes_and_more_each_time(void **state)
 {
     static const uint64_t minutes[] = {5, 10, 20, 40, 40};
-    struct supervision s = {.has_check = true};
+    struct supervision s = {.has_check = true, .health_timeout_ms = FAILING_MS};
 
     (void)state;
     for (size_t i = 0; i < sizeof minutes / sizeof minutes[0]; i++) {
@@ -73,7 +73,8 @@ static void test_a_check_that_timed_out_counts_from_its_beginning(void **state)
 
     (void)state;
     o.check.took_ms = HOUR_MS; /* this process was stopped too */
-    assert_int_equal(until(&s, o, HOUR_MS, VERDICT_HUNG), FAILING_MS - CHECK_TIMEOUT_MS + STEP_MS);
+    assert_int_equal(
+        until(&s, o, HOUR_MS, VERDICT_HUNG), FAILING_MS - supervision_check_timeout_ms(FAILING_MS) + STEP_MS);
 }
 
 static void test_waiting_for_dust_does_not_count_unless_it_is_stopped(void **state)
@@ -150,10 +151,29 @@ static void test_a_stuck_program_is_stopped_only_to_be_restarted(void **state)
     assert_int_equal(until(&s, stuck, HOUR_MS, VERDICT_STUCK), STUCK_MS);
 }
 
+static void test_a_program_that_commits_has_longer_but_not_for_ever(void **state)
+{
+    struct observation committing = failing;
+    struct supervision s = running();
+
+    (void)state;
+    committing.has_committed = true;
+    assert_int_equal(until(&s, committing, HOUR_MS, VERDICT_HUNG), BUSY_FACTOR * FAILING_MS);
+
+    s = running();
+    assert_int_equal(until(&s, committing, 3 * (uint64_t)FAILING_MS, VERDICT_KEEP), 0);
+    assert_int_equal(until(&s, failing, HOUR_MS, VERDICT_HUNG), FAILING_MS);
+
+    s = running();
+    s.health_timeout_ms = 60000;
+    assert_int_equal(until(&s, failing, HOUR_MS, VERDICT_HUNG), 60000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_start_has_minutes_and_more_each_time),
+        cmocka_unit_test(test_a_program_that_commits_has_longer_but_not_for_ever),
         cmocka_unit_test(test_only_failures_in_a_row_count),
         cmocka_unit_test(test_a_check_that_timed_out_counts_from_its_beginning),
         cmocka_unit_test(test_waiting_for_dust_does_not_count_unless_it_is_stopped),

@@ -8,6 +8,7 @@
 
 #include "tools/common/sync_status.h"
 #include "tools/http/cluster/cluster_view.h"
+#include "tools/http/cluster/view_findings.h"
 #include "tools/http/core/reply.h"
 #include "vfs/util/data_dir.h"
 
@@ -414,6 +415,38 @@ static void write_webhook(FILE *f, const json_object *feeds)
     }
 }
 
+/* ---- the doctor ---- */
+
+static unsigned count_alike(const struct finding *begin, const struct finding *end, const struct finding *model)
+{
+    unsigned n = 0;
+
+    for (const struct finding *f = begin; f < end; f++) {
+        n += f->check == model->check && f->level == model->level;
+    }
+    return n;
+}
+
+static void write_findings(FILE *f, const struct server *server, struct view *v)
+{
+    struct findings found = {.n = 0};
+
+    view_examine(v, server, &found);
+    family(f, "dust_findings", "gauge", "The doctor's findings on this member, by their check and level.");
+    for (size_t i = 0; i < found.n; i++) {
+        const struct finding *one = &found.list[i];
+
+        if (count_alike(found.list, one, one) == 0) { /* two samples must not have the same labels */
+            fputs("dust_findings", f);
+            label(f, '{', "check", finding_check_name(one->check));
+            label(f, ',', "level", finding_level_name(one->level));
+            fputc('}', f);
+            value(f, count_alike(one, found.list + found.n, one), UNIT_BASE);
+        }
+    }
+    findings_free(&found);
+}
+
 /* ---- the HTTP server ---- */
 
 static void write_route_requests(FILE *f, const struct route_stats *route, const char *name)
@@ -488,7 +521,7 @@ static void write_server(FILE *f, const struct server *server)
 
 /* ---- the route ---- */
 
-static void write_page(FILE *f, const struct server *server, const struct view *v)
+static void write_page(FILE *f, const struct server *server, struct view *v)
 {
     write_identity(f, v->status);
     write_pairs(f, v->status, "gauge", status_gauges, COUNT(status_gauges));
@@ -508,6 +541,7 @@ static void write_page(FILE *f, const struct server *server, const struct view *
     write_programs(f, v->programs);
     write_feed(f, v);
     write_webhook(f, v->feeds);
+    write_findings(f, server, v);
     write_server(f, server);
 }
 
@@ -519,10 +553,7 @@ void metrics_get_page(struct http_request *r)
     bool ok = false;
     FILE *f;
 
-    if (!view_read(r,
-            VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_PROGRAMS | VIEW_FEEDS |
-                VIEW_DATABASE_SUMS,
-            &v)) {
+    if (!view_read(r, VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_DATABASE_SUMS | VIEW_FOR_FINDINGS, &v)) {
         return;
     }
     f = open_memstream(&text, &size);

@@ -238,7 +238,7 @@ static void add_dust(json_object *dust, const struct server *server, struct view
     put(dust, "archives", json_object_get(v->archives));
     put(dust, "locks", json_object_get(v->locks));
     put(dust, "programs", json_object_get(v->programs));
-    put(dust, "findings", view_findings(v, server->path));
+    put(dust, "findings", view_findings(v, server));
 }
 
 /* ---- the route ---- */
@@ -265,10 +265,7 @@ void status_get(struct http_request *r)
     struct view v;
 
     if (atomic_load(&r->server->attached)) {
-        if (view_read(r,
-                VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH | VIEW_PROGRAMS | VIEW_FEEDS |
-                    VIEW_TROUBLED_DATABASES,
-                &v)) {
+        if (view_read(r, VIEW_METRICS | VIEW_FOR_FINDINGS, &v)) {
             if (!only_dust) {
                 add_rqlite(root, r->served, &v);
                 status = field_is(v.status, "slow", "") ? 200 : 503;

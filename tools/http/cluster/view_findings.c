@@ -3,7 +3,6 @@
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
 #include "tools/common/relative_path.h"
-#include "tools/common/sync_findings.h"
 #include "vfs/util/err.h"
 
 static const char *value(void *view, enum fact_table table, size_t row, const char *column)
@@ -24,16 +23,22 @@ static const char *value(void *view, enum fact_table table, size_t row, const ch
     return json_object_get_string(json_object_object_get(object, column));
 }
 
-json_object *view_findings(struct view *v, const char *first)
+void view_examine(struct view *v, const struct server *server, struct findings *out)
 {
     char home[REAL_PATH_SIZE];
-    const char *path = is_directory_member(first) ? parent_path(first, home) : first;
+    const char *first = server->path, *path = is_directory_member(first) ? parent_path(first, home) : first;
+
+    findings_examine(
+        &(struct facts){.path = path, .first = first, .is_public = true, .value = value, .tables = v}, out);
+    server->options.examine_files(path, first, field_int(v->status, "id"), out);
+}
+
+json_object *view_findings(struct view *v, const struct server *server)
+{
     struct findings found = {.n = 0};
     json_object *array;
 
-    findings_examine(
-        &(struct facts){.path = path, .first = first, .is_public = true, .value = value, .tables = v}, &found);
-    sync_findings_of_machine(path, first, field_int(v->status, "id"), &found);
+    view_examine(v, server, &found);
     array = found.is_incomplete ? NULL : json_object_new_array();
     for (size_t i = 0; i < found.n; i++) {
         const struct finding *f = &found.list[i];

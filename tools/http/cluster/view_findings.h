@@ -2,10 +2,17 @@
 #ifndef DUST_TOOLS_HTTP_VIEW_FINDINGS_H
 #define DUST_TOOLS_HTTP_VIEW_FINDINGS_H
 
+#include "tools/common/finding_list.h"
 #include "tools/http/cluster/cluster_view.h"
+#include "tools/http/core/server.h"
 
-/* A new array, as `dust doctor --json` prints it. NULL: out of memory. The view needs the members, their health and the
- * archives. `path` is the database. */
-json_object *view_findings(struct view *v, const char *first);
+/* The parts that the view needs. */
+#define VIEW_FOR_FINDINGS                                                                                              \
+    (VIEW_MEMBERS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH | VIEW_PROGRAMS | VIEW_FEEDS | VIEW_TROUBLED_DATABASES)
+
+void view_examine(struct view *v, const struct server *server, struct findings *out);
+
+/* The same as a new array, as `dust doctor --json` prints it. NULL: out of memory. */
+json_object *view_findings(struct view *v, const struct server *server);
 
 #endif

@@ -18,6 +18,8 @@
 #define HTTP_MODULE_SYMBOL "dust_http_module"
 #define HTTP_ERROR_MAX 1024
 
+struct findings;
+
 /* The strings are borrowed, and NULL if not given. */
 struct http_options {
     const char *listen, *advertise;
@@ -36,6 +38,9 @@ struct http_options {
 
     /* The check of `dust ready` (tools/dust/ready.h). Any thread. */
     bool (*ready)(const char *path, int timeout_ms, char why[HTTP_ERROR_MAX]);
+
+    /* Adds the doctor's findings about files (tools/dust/examination.h). Any thread. */
+    void (*examine_files)(const char *path, const char *first, int64_t member, struct findings *out);
 };
 
 struct server;

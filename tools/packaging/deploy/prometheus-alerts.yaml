@@ -5,6 +5,17 @@
 groups:
   - name: dust
     rules:
+      # These two cover every finding of `dust doctor`, which prints the cause and the remedy.
+      - alert: DustDoctorCritical
+        expr: dust_findings{level="critical"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} finds {{ $labels.check }}. Run dust doctor there"}
+      - alert: DustDoctorWarning
+        expr: dust_findings{level="warning"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} finds {{ $labels.check }}. Run dust doctor there"}
       - alert: DustNoLeader
         expr: dust_has_leader == 0
         for: 30s

@@ -1,0 +1,181 @@
+#include "tools/common/open_files.h"
+
+#include <dirent.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define SOCKET_PREFIX "socket:["
+#define EPHEMERAL_PORT_MIN 32768U
+#define STATE_LISTEN "0A"
+#define READS_PER_CHANGE 5U
+
+/* These bound the time of one look. A server opens its listening sockets early. */
+#define SOCKETS_MAX 512U
+#define PROCESSES_MAX 64U
+#define DESCRIPTORS_MAX 4096U
+
+void open_files_visit(pid_t pid, open_file_fn visit, void *ctx)
+{
+    char folder[32], link[32 + NAME_MAX + 1], target[PATH_MAX];
+    bool goes_on = true;
+    DIR *stream;
+
+    snprintf(folder, sizeof folder, "/proc/%d/fd", (int)pid);
+    stream = opendir(folder);
+    if (stream == NULL) {
+        return;
+    }
+    for (const struct dirent *entry; goes_on && (entry = readdir(stream)) != NULL;) {
+        ssize_t n = readlinkat(dirfd(stream), entry->d_name, target, sizeof target - 1);
+
+        if (n > 0) {
+            target[n] = '\0';
+            snprintf(link, sizeof link, "%s/%s", folder, entry->d_name);
+            goes_on = visit(ctx, link, target);
+        }
+    }
+    closedir(stream);
+}
+
+/* ---- ports ---- */
+
+struct search {
+    pid_t processes[PROCESSES_MAX];
+    uint64_t inodes[SOCKETS_MAX], checksum;
+    unsigned n_processes, n_sockets, n_descriptors;
+    bool listens[EPHEMERAL_PORT_MIN];
+};
+
+static bool note_socket(void *ctx, const char *link, const char *target)
+{
+    struct search *s = ctx;
+
+    (void)link;
+    if (s->n_sockets < SOCKETS_MAX && strncmp(target, SOCKET_PREFIX, strlen(SOCKET_PREFIX)) == 0) {
+        s->inodes[s->n_sockets] = strtoull(target + strlen(SOCKET_PREFIX), NULL, 10);
+        s->checksum += s->inodes[s->n_sockets++];
+    }
+    return ++s->n_descriptors < DESCRIPTORS_MAX;
+}
+
+/* The kernel lists a child under the thread that has started it. */
+static void add_children(struct search *s, pid_t pid)
+{
+    char path[64 + NAME_MAX], *word = NULL;
+    size_t size = 0;
+    DIR *threads;
+
+    snprintf(path, sizeof path, "/proc/%d/task", (int)pid);
+    threads = opendir(path);
+    for (const struct dirent *thread; threads != NULL && (thread = readdir(threads)) != NULL;) {
+        FILE *children;
+
+        snprintf(path, sizeof path, "/proc/%d/task/%s/children", (int)pid, thread->d_name);
+        children = fopen(path, "re");
+        while (children != NULL && s->n_processes < PROCESSES_MAX && getdelim(&word, &size, ' ', children) > 0) {
+            s->processes[s->n_processes++] = (pid_t)strtol(word, NULL, 10);
+        }
+        if (children != NULL) {
+            fclose(children);
+        }
+    }
+    free(word);
+    if (threads != NULL) {
+        closedir(threads);
+    }
+}
+
+/* The table has the listening sockets first, so the connections of a busy server are not read. */
+static void read_socket_table(struct search *s, const char *name)
+{
+    char line[256], port[5], state[3], inode[21];
+    FILE *table;
+
+    snprintf(line, sizeof line, "/proc/%d/net/%s", (int)s->processes[0], name);
+    table = fopen(line, "re");
+    while (table != NULL && fgets(line, sizeof line, table) != NULL) {
+        unsigned long number;
+
+        if (sscanf(line, "%*s %*[0-9A-F]:%4s %*s %2s %*s %*s %*s %*s %*s %20s", port, state, inode) != 3) {
+            continue;
+        }
+        if (strcmp(state, STATE_LISTEN) != 0) {
+            break;
+        }
+        number = strtoul(port, NULL, 16);
+        for (unsigned i = 0; i < s->n_sockets && number < EPHEMERAL_PORT_MIN; i++) {
+            s->listens[number] = s->listens[number] || s->inodes[i] == strtoull(inode, NULL, 10);
+        }
+    }
+    if (table != NULL) {
+        fclose(table);
+    }
+}
+
+static void write_ports(const struct search *s, char out[PORTS_TEXT_SIZE])
+{
+    size_t n = 0;
+
+    out[0] = '\0';
+    for (unsigned port = 1; port < EPHEMERAL_PORT_MIN && n + sizeof " 65535" <= PORTS_TEXT_SIZE; port++) {
+        if (s->listens[port]) {
+            n += (size_t)snprintf(out + n, PORTS_TEXT_SIZE - n, "%s%u", n != 0 ? " " : "", port);
+        }
+    }
+}
+
+void ports_update(struct ports *ports, pid_t pid)
+{
+    struct search *s = calloc(1, sizeof *s);
+
+    if (s == NULL) {
+        return;
+    }
+    s->processes[s->n_processes++] = pid;
+    for (unsigned i = 0; i < s->n_processes; i++) {
+        open_files_visit(s->processes[i], note_socket, s);
+        add_children(s, s->processes[i]);
+    }
+
+    /* The kernel takes milliseconds for its tables. So they are read when the sockets have changed, and a few times more, because a
+     * socket may not have been listening yet. */
+    if (s->checksum != ports->sockets) {
+        ports->n_reads = 0;
+    }
+    if (s->n_sockets != 0 && ports->n_reads < READS_PER_CHANGE) {
+        read_socket_table(s, "tcp");
+        read_socket_table(s, "tcp6");
+        write_ports(s, ports->text);
+        ports->n_reads++;
+    }
+    ports->sockets = s->checksum;
+    free(s);
+}
+
+static bool has_port(const char *list, unsigned long port)
+{
+    for (char *end = NULL; *list != '\0'; list = end) {
+        if (strtoul(list, &end, 10) == port) {
+            return true;
+        }
+        if (end == list) {
+            break;
+        }
+    }
+    return false;
+}
+
+unsigned ports_find_missing(const char *expected, const char *found)
+{
+    char *end = NULL;
+
+    for (unsigned long port; (port = strtoul(expected, &end, 10)) != 0; expected = end) {
+        if (!has_port(found, port)) {
+            return (unsigned)port;
+        }
+    }
+    return 0;
+}

@@ -1,0 +1,249 @@
+#include "tools/dust/config_file.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sqlite3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vfs/util/typed.h"
+
+#define SYSTEM_DIRECTORY "/etc/dust"
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define BLANKS " \t\r"
+
+/* ---- finding it ---- */
+
+const char *config_directory(char out[PATH_MAX])
+{
+    const char *chosen = getenv(CONFIG_DIRECTORY_VARIABLE), *home = getenv("HOME");
+
+    if (!typed_is_blank(chosen)) {
+        snprintf(out, PATH_MAX, "%s", chosen);
+    } else if (geteuid() != 0 && !typed_is_blank(home)) {
+        snprintf(out, PATH_MAX, "%s/.config/dust", home);
+    } else {
+        snprintf(out, PATH_MAX, SYSTEM_DIRECTORY);
+    }
+    return out;
+}
+
+static bool looks_in_system_directory(void)
+{
+    return typed_is_blank(getenv(CONFIG_DIRECTORY_VARIABLE));
+}
+
+static bool is_in(const char *directory, const char *name, char out[PATH_MAX])
+{
+    return snprintf(out, PATH_MAX, "%s/%s" CONFIG_SUFFIX, directory, name) < PATH_MAX && access(out, F_OK) == 0;
+}
+
+bool config_find(const char *name, char out[PATH_MAX])
+{
+    char directory[PATH_MAX];
+
+    if (strchr(name, '/') != NULL) {
+        return realpath(name, out) != NULL;
+    }
+    return is_in(config_directory(directory), name, out) ||
+           (looks_in_system_directory() && is_in(SYSTEM_DIRECTORY, name, out));
+}
+
+static unsigned list_directory(const char *directory, char out[PATH_MAX])
+{
+    DIR *stream = opendir(directory);
+    unsigned count = 0;
+
+    out[0] = '\0';
+    for (const struct dirent *entry; stream != NULL && (entry = readdir(stream)) != NULL;) {
+        const char *suffix = strrchr(entry->d_name, '.');
+        size_t n = strlen(out);
+
+        if (suffix != NULL && entry->d_name[0] != '.' && strcmp(suffix, CONFIG_SUFFIX) == 0) {
+            snprintf(out + n, PATH_MAX - n, "%s%.*s", n != 0 ? ", " : "", (int)(suffix - entry->d_name), entry->d_name);
+            count++;
+        }
+    }
+    if (stream != NULL) {
+        closedir(stream);
+    }
+    return count;
+}
+
+unsigned config_list(char out[PATH_MAX])
+{
+    unsigned count = list_directory(config_directory((char[PATH_MAX]){0}), out);
+
+    return count == 0 && looks_in_system_directory() ? list_directory(SYSTEM_DIRECTORY, out) : count;
+}
+
+/* ---- its lines ---- */
+
+bool config_add(struct config *c, const char *name, const char *value)
+{
+    struct config_line line = {NULL, NULL};
+
+    if (c->n == CONFIG_LINES_MAX || (value != NULL && strchr(value, '\n') != NULL)) {
+        return false;
+    }
+    line.name = name != NULL ? strdup(name) : NULL;
+    line.value = value != NULL ? strdup(value) : NULL;
+    if ((name != NULL && line.name == NULL) || (value != NULL && line.value == NULL)) {
+        free(line.name);
+        free(line.value);
+        return false;
+    }
+    c->lines[c->n++] = line;
+    return true;
+}
+
+static bool has_name(const struct config_line *line, const char *name)
+{
+    return line->name != NULL && strcmp(line->name, name) == 0;
+}
+
+bool config_set(struct config *c, const char *name, const char *value)
+{
+    unsigned n_kept = 0;
+
+    if (!config_add(c, name, value)) {
+        return false;
+    }
+    for (unsigned i = 0; i < c->n; i++) {
+        if (i + 1 < c->n && has_name(&c->lines[i], name)) {
+            free(c->lines[i].name);
+            free(c->lines[i].value);
+        } else {
+            c->lines[n_kept++] = c->lines[i];
+        }
+    }
+    c->n = n_kept;
+    return true;
+}
+
+const char *config_get(const struct config *c, const char *name)
+{
+    for (unsigned i = c->n; i > 0; i--) {
+        if (has_name(&c->lines[i - 1], name)) {
+            return c->lines[i - 1].value != NULL ? c->lines[i - 1].value : "";
+        }
+    }
+    return NULL;
+}
+
+void config_free(struct config *c)
+{
+    for (unsigned i = 0; i < c->n; i++) {
+        free(c->lines[i].name);
+        free(c->lines[i].value);
+    }
+    c->n = 0;
+}
+
+char *config_text(const struct config *c)
+{
+    sqlite3_str *text = sqlite3_str_new(NULL);
+
+    for (const struct config_line *line = c->lines; line < c->lines + c->n; line++) {
+        bool has_both = line->name != NULL && line->value != NULL;
+
+        sqlite3_str_appendf(text, "%s%s%s\n", line->name, has_both ? " " : "", line->value); /* NULL prints nothing */
+    }
+    return sqlite3_str_finish(text);
+}
+
+/* ---- reading it ---- */
+
+/* A line that was copied from a command may end in a backslash. */
+static char *without_blanks(char *line)
+{
+    size_t n = strlen(line);
+
+    while (n > 0 && (strchr(BLANKS, line[n - 1]) != NULL || (line[n - 1] == '\\' && n > 1 && line[n - 2] == ' '))) {
+        line[--n] = '\0';
+    }
+    return line + strspn(line, BLANKS);
+}
+
+static bool add_flag(struct config *c, char *line)
+{
+    char *value = line + strcspn(line, BLANKS "=");
+
+    if (*value == '\0') {
+        return config_add(c, line, NULL);
+    }
+    *value++ = '\0';
+    return config_add(c, line, value + strspn(value, BLANKS));
+}
+
+int config_parse(const char *text, const char *source, struct config *out, struct err *e)
+{
+    char *copy = strdup(text), *rest = copy;
+    int rv = DUST_OK;
+
+    out->n = 0;
+    if (copy == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    if (strncmp(rest, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK)) == 0) {
+        rest += strlen(BYTE_ORDER_MARK);
+    }
+    while (rv == DUST_OK && rest != NULL && *rest != '\0') {
+        char *line = without_blanks(strsep(&rest, "\n"));
+        bool is_comment = line[0] == '\0' || line[0] == '#';
+
+        if (!is_comment && strncmp(line, "--", 2) != 0) {
+            rv = err_set(e, DUST_MISUSE,
+                "%s, line %u, is no flag. Write one flag on each line, as in `--data /srv/app`", source, out->n + 1);
+        } else if (!(is_comment ? config_add(out, NULL, line) : add_flag(out, line))) {
+            rv = err_set(e, DUST_TOOBIG, "%s has more than %u lines, which is the limit", source, CONFIG_LINES_MAX);
+        }
+    }
+    free(copy);
+    if (rv != DUST_OK) {
+        config_free(out);
+    }
+    return rv;
+}
+
+/* Whoever can write the file can have dust run a command, through --health. */
+static int read_trusted(int fd, const char *path, char text[CONFIG_BYTES_MAX + 1], struct err *e)
+{
+    struct stat st;
+    ssize_t size;
+
+    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size > CONFIG_BYTES_MAX) {
+        return err_set(e, DUST_MISUSE, "%s is not a file of at most %u bytes", path, CONFIG_BYTES_MAX);
+    }
+    if ((st.st_uid != 0 && st.st_uid != geteuid()) || (st.st_mode & (S_IWGRP | S_IWOTH)) != 0) {
+        return err_set(e, DUST_REFUSED,
+            "another user may write to %s. Check its lines, give it to root or to this user, and run `chmod go-w` on "
+            "it",
+            path);
+    }
+    size = read(fd, text, CONFIG_BYTES_MAX);
+    if (size < 0) {
+        return err_sys(e, errno, "cannot read %s", path);
+    }
+    text[size] = '\0';
+    return strlen(text) == (size_t)size ? DUST_OK : err_set(e, DUST_MISUSE, "%s is not text. Save it as UTF-8", path);
+}
+
+int config_load(const char *path, struct config *out, struct err *e)
+{
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    char text[CONFIG_BYTES_MAX + 1] = "";
+    int rv;
+
+    out->n = 0;
+    if (fd < 0) {
+        return err_sys(e, errno, "cannot read %s", path);
+    }
+    rv = read_trusted(fd, path, text, e);
+    close(fd);
+    return rv == DUST_OK ? config_parse(text, path, out, e) : rv;
+}

@@ -1,0 +1,188 @@
+#include "tools/dust/config_flags.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/dust/command_table.h"
+#include "tools/dust/config_file.h"
+#include "tools/dust/pasted.h"
+#include "vfs/util/typed.h"
+
+#define NEVER_GUESS "run serve leave" /* a released command line would change its meaning, or data is at stake */
+#define TAKE_LOCK "pause resume rehearse"
+#define READ_ARCHIVE "history diff verify"
+
+static struct config config; /* the request points into it */
+static char path[PATH_MAX];
+
+static const struct flag *flag_of(const struct command *c, const char *name)
+{
+    return flag_find(c, name, strlen(name));
+}
+
+static bool is_set_by_variable(const struct flag *flag)
+{
+    return flag->variable != NULL && !typed_is_blank(getenv(flag->variable));
+}
+
+/* ---- the lines ---- */
+
+static bool is_relative_path(const struct flag *flag, const char *value)
+{
+    size_t n;
+    bool is_path = strcmp(flag->argument, "FILE") == 0 || strcmp(flag->argument, "DIR") == 0 ||
+                   strcmp(flag->argument, "PATH") == 0 || strcmp(flag->name, "--db") == 0;
+
+    return is_path && pasted_trim(value, flag->syntax, &n)[0] != '/';
+}
+
+static int check_line(const struct config_line *line, unsigned number)
+{
+    const struct flag *flag = flag_of(command_named("run"), line->name);
+    const char *fault = NULL;
+
+    if (flag == NULL || strcmp(line->name, "--config") == 0) {
+        fault = "is not a flag for this file. `dust run --help` lists them";
+    } else if (flag->argument == NULL) {
+        fault = line->value != NULL && flag->group == GROUP_COMMAND ? "takes no value" : NULL;
+    } else if (line->value == NULL) {
+        fault = "needs a value on the same line";
+    } else if (flag->syntax == SYNTAX_PLAIN && strstr(line->value, " --") != NULL) {
+        fault = "is followed by another flag. Give each a line of its own";
+    } else if (is_relative_path(flag, line->value)) {
+        fault = "needs a path that begins with a slash. Nothing is expanded here";
+    }
+    return fault != NULL ? complain(EXIT_USAGE, "%s, line %u: %s %s", path, number, line->name, fault) : EXIT_OK;
+}
+
+static bool is_wanted(const struct request *r, const char *name)
+{
+    return command_is_among(r->command, "run serve") ||
+           (command_is_among(r->command, TAKE_LOCK) && strcmp(name, "--lock") == 0);
+}
+
+static int take_lines(struct request *r, take_value_fn take)
+{
+    const char *on_command_line[FLAGS_MAX];
+    int rv = EXIT_OK;
+
+    memcpy((void *)on_command_line, (void *)r->given, sizeof on_command_line);
+    for (unsigned i = 0; rv == EXIT_OK && i < config.n; i++) {
+        const struct config_line *line = &config.lines[i];
+        const struct flag *flag;
+
+        if (line->name == NULL) {
+            continue;
+        }
+        rv = check_line(line, i + 1);
+        flag = is_wanted(r, line->name) ? flag_of(r->command, line->name) : NULL;
+        if (rv == EXIT_OK && flag != NULL && on_command_line[flag_number(flag)] == NULL && !is_set_by_variable(flag)) {
+            r->join_is_from_config = r->join_is_from_config || strcmp(line->name, "--join") == 0;
+            rv = take(r, flag, line->value != NULL ? line->value : "1");
+        }
+    }
+    return rv;
+}
+
+/* ---- the member ---- */
+
+static bool lacks_member(const struct request *r)
+{
+    if (r->command->id == COMMAND_RUN) {
+        return false;
+    }
+    if (r->command->id == COMMAND_EXEC) {
+        return r->n != 0 && r->n_before_end_of_flags == 0 && !names_directory(r->args[0]);
+    }
+    if (command_is_among(r->command, READ_ARCHIVE) &&
+        (r->n_urls != 0 || is_set_by_variable(flag_of(r->command, "--archive")))) {
+        return false;
+    }
+    return r->n == r->command->min - 1;
+}
+
+/* A directory gets a slash, because it may not exist yet. */
+static int add_member(struct request *r)
+{
+    static char member[PATH_MAX + 1];
+    const char *data = config_get(&config, "--data"), *named = config_get(&config, "--member");
+    const char *text = data != NULL ? data : named != NULL ? named : config_get(&config, "--db");
+    char *wildcard;
+    size_t n;
+
+    if (text == NULL) {
+        return complain(EXIT_USAGE, "%s has neither --data nor --db. Add one, or give the member's path", path);
+    }
+    text = pasted_trim(text, SYNTAX_PLAIN, &n);
+    snprintf(member, sizeof member, "%.*s%s", (int)n, text, data != NULL && r->command->id == COMMAND_SERVE ? "/" : "");
+    wildcard = strpbrk(member, "*?[:");
+    if (wildcard != NULL) {
+        *wildcard = '\0';
+        strrchr(member, '/')[1] = '\0';
+    }
+    if (r->command->id == COMMAND_EXEC) {
+        memmove((void *)(r->args + 1), (void *)r->args, (size_t)r->n * sizeof *r->args);
+        r->args[0] = member;
+    } else {
+        r->args[r->n] = member;
+    }
+    r->n++;
+    return EXIT_OK;
+}
+
+/* ---- choosing the file ---- */
+
+/* *name stays NULL if there is no file, and the missing argument is reported as ever. */
+static int guess_name(const struct request *r, const char **name)
+{
+    static char names[PATH_MAX];
+    bool needs_file = lacks_member(r) || r->command->id == COMMAND_INVITE;
+    unsigned count = needs_file && !command_is_among(r->command, NEVER_GUESS) ? config_list(names) : 0;
+
+    if (count > 1) {
+        return complain(EXIT_USAGE, "this machine has several set-ups: %s. Choose one with --config NAME", names);
+    }
+    *name = count == 1 ? names : NULL;
+    return EXIT_OK;
+}
+
+/* `dust setup` has the name of a unit, so users give that here too. */
+static bool find_file(const char *name)
+{
+    const char *suffix = strrchr(name, '.');
+    char shorter[NAME_MAX + 1];
+
+    if (config_find(name, path)) {
+        return true;
+    }
+    if (suffix == NULL || strcmp(suffix, ".service") != 0) {
+        return false;
+    }
+    snprintf(shorter, sizeof shorter, "%.*s", (int)(suffix - name), name);
+    return config_find(shorter, path);
+}
+
+int config_flags_apply(struct request *r, take_value_fn take)
+{
+    const struct flag *flag = flag_of(r->command, "--config");
+    const char *name = flag != NULL ? r->given[flag_number(flag)] : NULL;
+    int rv = flag != NULL && name == NULL ? guess_name(r, &name) : EXIT_OK;
+    struct err e;
+
+    if (rv != EXIT_OK || name == NULL) {
+        return rv;
+    }
+    if (!find_file(name)) {
+        return complain(
+            EXIT_USAGE, "--config: there is no %s. `dust setup` writes such files to %s", name, config_directory(path));
+    }
+    if (config_load(path, &config, &e) != DUST_OK) {
+        return complain(EXIT_USAGE, "%s", e.text);
+    }
+    r->config_path = path;
+    rv = take_lines(r, take);
+    return rv == EXIT_OK && lacks_member(r) ? add_member(r) : rv;
+}

@@ -1,0 +1,235 @@
+#include "tools/dust/examination.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/findings.h"
+#include "tools/common/first_database.h"
+#include "tools/common/local_findings.h"
+#include "tools/common/member_path.h"
+#include "tools/common/retired_member.h"
+#include "tools/common/silent_findings.h"
+#include "tools/common/sync_findings.h"
+#include "tools/common/text.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/deadline.h"
+#include "tools/dust/query.h"
+#include "tools/sync/excluded_path.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
+
+#define HELLO_MIN_MS 200
+#define REST_FACTOR 20U /* the findings about files are kept for so many times as long as they took */
+
+/* An empty database has at most one page. */
+#define HAS_DATA "SELECT count(*) FROM temp.dust_databases WHERE bytes > 4096 OR state = 'importing'"
+#define USABLE_STORES "SELECT path FROM temp.dust_databases WHERE error IS NULL AND path GLOB '*" FILE_STORE_SUFFIX "'"
+
+/* From sqlite3_get_table. */
+struct table {
+    char **cells;
+    int rows, columns;
+};
+
+static const char *value(void *tables, enum fact_table which, size_t row, const char *column)
+{
+    const struct table *t = (const struct table *)tables + which;
+
+    for (int i = 1; which == FACTS_STATUS && i <= t->rows; i++) {
+        char **pair = t->cells + (size_t)i * 2;
+
+        if (strcmp(pair[0], column) == 0) {
+            return pair[1];
+        }
+    }
+    for (int i = 0; which != FACTS_STATUS && row < (size_t)t->rows && i < t->columns; i++) {
+        if (strcmp(t->cells[i], column) == 0) {
+            return t->cells[(row + 1) * (size_t)t->columns + (size_t)i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- files ---- */
+
+static void examine_store(const char *path, const char *store, struct findings *found)
+{
+    sqlite3 *db = NULL;
+
+    if (open_to_hold(store, false, &db) == SQLITE_OK && sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK) {
+        sync_findings_of_store(path, db, found);
+    }
+    sqlite3_close(db);
+}
+
+/* A store with an error has a finding as a database. `db` is the member's first database. */
+static void examine_files(const char *path, const char *first, sqlite3 *db, int64_t member, struct findings *found)
+{
+    struct local_member local = {first, one_int(db, HAS_DATA, 1) != 0, excluded_path_is};
+    struct table stores = {.cells = NULL};
+
+    findings_of_local_files(path, &local, found);
+    sync_findings_of_machine(path, first, member, found);
+    sqlite3_get_table(db, USABLE_STORES, &stores.cells, &stores.rows, &stores.columns, NULL);
+    for (int i = 1; i <= stores.rows; i++) {
+        if (is_file_index(stores.cells[i])) {
+            examine_store(path, stores.cells[i], found);
+        }
+    }
+    sqlite3_free_table(stores.cells);
+}
+
+void examine_files_often(const char *path, const char *first, int64_t member, struct findings *out)
+{
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    static struct findings last;
+    static uint64_t due_ms;
+
+    pthread_mutex_lock(&mutex);
+    if (clock_ms() >= due_ms) {
+        uint64_t began_ms = clock_ms();
+        sqlite3 *db = NULL;
+
+        findings_free(&last);
+        findings_of_old_commits(first, &last);
+        open_to_hold(first, false, &db);
+        sqlite3_exec(db, STALE, NULL, NULL, NULL);
+        examine_files(path, first, db, member, &last);
+        sqlite3_close(db);
+        due_ms = clock_ms() + (clock_ms() - began_ms) * REST_FACTOR;
+    }
+    for (size_t i = 0; i < last.n; i++) {
+        struct finding copy = last.list[i];
+
+        copy.problem = sqlite3_mprintf("%s", copy.problem);
+        copy.advice = sqlite3_mprintf("%s", copy.advice);
+        copy.command = sqlite3_mprintf("%s", copy.command);
+        findings_add(out, copy);
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
+/* ---- the member ---- */
+
+/* A check that has found nothing is no finding, but its age says how much that is worth. */
+static void print_archive_checks(struct table *tables)
+{
+    for (size_t i = 0; i < (size_t)tables[FACTS_ARCHIVES].rows; i++) {
+        const char *target = value(tables, FACTS_ARCHIVES, i, "target");
+        const char *time = value(tables, FACTS_ARCHIVES, i, "check_time");
+
+        if (time != NULL && value(tables, FACTS_ARCHIVES, i, "restore_problem") == NULL) {
+            print_line("The archive %s had all that a restore needs when it was last checked, at %s.", target, time);
+        }
+    }
+}
+
+/* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
+static int examine(const struct request *r, const char *path, bool prints_checks, struct findings *found)
+{
+    static const char *const queries[FACT_TABLES] = {[FACTS_STATUS] = "SELECT name, value FROM temp.dust_status",
+        [FACTS_MEMBERS] = "SELECT * FROM temp.dust_members ORDER BY id",
+        [FACTS_HEALTH] = "SELECT * FROM temp.dust_health",
+        [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives",
+        [FACTS_DATABASES] = (ALL_DATABASES " ORDER BY name"),
+        [FACTS_PROGRAMS] = "SELECT * FROM temp.dust_programs",
+        [FACTS_FEEDS] = "SELECT * FROM temp.dust_feeds",
+        [FACTS_LOCKS] = "SELECT * FROM temp.dust_locks",
+        [FACTS_REPORTS] = "SELECT * FROM temp.dust_reports",
+        [FACTS_STARTS] = "SELECT * FROM temp.dust_starts"};
+    struct table tables[FACT_TABLES] = {{.cells = NULL}};
+    char first[REAL_PATH_SIZE];
+    sqlite3 *db;
+    int rv = open_running(r, member_argument(path, first), &db);
+
+    first_database_named(path, first);
+    if (rv != EXIT_OK) {
+        findings_of_silent_member(path, first, SILENCE_CANNOT_OPEN, found);
+        return EXIT_OK;
+    }
+    deadline_begin(r, path, "the member's host process does not answer");
+    for (int i = 0; rv == EXIT_OK && i < FACT_TABLES; i++) {
+        struct table *t = &tables[i];
+
+        if (sqlite3_get_table(db, queries[i], &t->cells, &t->rows, &t->columns, NULL) != SQLITE_OK &&
+            i == FACTS_STATUS) {
+            rv = complain_sql(db, path);
+        }
+    }
+    deadline_end();
+    if (rv == EXIT_OK) {
+        const char *id = value(tables, FACTS_STATUS, 0, "id");
+
+        findings_examine(&(struct facts){.path = path, .first = first, .value = value, .tables = tables}, found);
+        deadline_begin(r, path, "the member's host process does not answer");
+        examine_files(path, first, db, id != NULL ? strtoll(id, NULL, 10) : 0, found);
+        deadline_end();
+    }
+    if (rv == EXIT_OK && prints_checks && (found->n == 0 || found->list[0].level == FINDING_ADVICE)) {
+        print_archive_checks(tables);
+    }
+    for (int i = 0; i < FACT_TABLES; i++) {
+        sqlite3_free_table(tables[i].cells);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+int examine_member(const struct request *r, const char *path, bool prints_checks, struct findings *found)
+{
+    uint64_t until = clock_ms() + (uint64_t)(r->timeout_ms > HELLO_MIN_MS ? r->timeout_ms : HELLO_MIN_MS);
+    char dir[REAL_PATH_SIZE + 8], first[REAL_PATH_SIZE];
+    struct link link = {.fd = -1};
+    struct welcome welcome;
+    struct err e;
+    int rv;
+
+    if (!is_member(first_database_named(path, first))) {
+        return complain(
+            EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give a member's database or directory", path);
+    }
+    if (faccessat(AT_FDCWD, DATA_FILE(first, DATA_SOCKET), W_OK, AT_EACCESS) != 0 && errno == EACCES) {
+        return complain(EXIT_FAILED, "cannot examine %s: run this as a user who may write to it", path);
+    }
+    findings_of_old_commits(first, found);
+    if (findings_of_retired_member(path, first, found)) {
+        return EXIT_OK;
+    }
+    rv = link_connect(&link.fd, data_dir(dir, sizeof dir, first), &e);
+    rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
+    link_close(&link);
+    if (rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_BUSY) {
+        findings_of_silent_member(path, first, rv == DUST_NOTFOUND ? SILENCE_NO_SOCKET : SILENCE_STALLED, found);
+        return EXIT_OK;
+    }
+    return rv == DUST_OK ? examine(r, path, prints_checks, found)
+                         : complain(EXIT_FAILED, "cannot examine %s: %s", path, e.text);
+}
+
+/* ---- printing ---- */
+
+/* A program's argument may have line breaks, and has to stay as it is. */
+static void print_command(const char *command)
+{
+    fputs("    ", stdout);
+    for (const char *end; (end = strchr(command, '\n')) != NULL; command = end + 1) {
+        print_line("%.*s", (int)(end - command), command);
+    }
+    print_line("%s", command);
+}
+
+void finding_print(const struct finding *f)
+{
+    print_line("%s: %s.", finding_level_name(f->level), f->problem);
+    print_line("  %s", f->advice);
+    print_command(f->command);
+    putchar('\n');
+}

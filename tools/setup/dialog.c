@@ -1,0 +1,104 @@
+#include "tools/setup/dialog.h"
+
+#include <sqlite3.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/shell_word.h"
+#include "tools/common/text.h"
+#include "vfs/util/typed.h"
+
+#define TIMEOUT_MS 60000U
+
+const char *formatted(const char *format, ...)
+{
+    struct kept_text {
+        struct kept_text *next;
+        char text[];
+    };
+    static struct kept_text *all;
+    struct kept_text *kept;
+    va_list args;
+    char *text;
+
+    va_start(args, format);
+    text = sqlite3_vmprintf(format, args);
+    va_end(args);
+    kept = text != NULL ? malloc(sizeof *kept + strlen(text) + 1) : NULL;
+    if (kept == NULL) {
+        exit(complain(EXIT_FAILED, "out of memory"));
+    }
+    memcpy(kept->text, text, strlen(text) + 1);
+    sqlite3_free(text);
+    kept->next = all;
+    all = kept;
+    return kept->text;
+}
+
+const char *quoted(const char *word)
+{
+    return formatted("%z", shell_word(word));
+}
+
+void print_indented(const char *text)
+{
+    while (*text != '\0') {
+        size_t n = strcspn(text, "\n");
+
+        print_line("    %.*s", (int)n, text);
+        text += n + (text[n] == '\n');
+    }
+}
+
+enum answer { ANSWER_NONE, ANSWER_YES, ANSWER_NO };
+
+/* A pipe may still have the end of the mail that an invitation came in, so other lines are skipped there. */
+static enum answer read_answer(FILE *in)
+{
+    char line[64];
+
+    while (fgets(line, sizeof line, in) != NULL) {
+        if (typed_is(line, "y") || typed_is(line, "yes")) {
+            return ANSWER_YES;
+        }
+        if (isatty(fileno(in)) || typed_is(line, "n") || typed_is(line, "no")) {
+            return ANSWER_NO;
+        }
+    }
+    return ANSWER_NONE;
+}
+
+int confirm(const struct request *r, const char *question)
+{
+    enum answer answer;
+    FILE *terminal;
+
+    if (r->yes) {
+        return EXIT_OK;
+    }
+    printf("%s [y/N] ", question);
+    fflush(stdout);
+    answer = read_answer(stdin);
+
+    /* A job in the background would be stopped if it read from its terminal. */
+    terminal = answer == ANSWER_NONE && !isatty(STDIN_FILENO) ? fopen("/dev/tty", "re") : NULL;
+    if (terminal != NULL && tcgetpgrp(fileno(terminal)) == getpgrp()) {
+        answer = read_answer(terminal);
+    }
+    if (terminal != NULL) {
+        fclose(terminal);
+    }
+    if (answer == ANSWER_NONE) {
+        putchar('\n');
+        return complain(EXIT_FAILED, "stopped, because nobody has answered. Add --yes to go on without the question");
+    }
+    return answer == ANSWER_YES ? EXIT_OK : complain(EXIT_FAILED, "stopped, because the answer was not yes");
+}
+
+uint64_t timeout_ms_of(const struct request *r)
+{
+    return r->timeout_given ? (uint64_t)r->timeout_ms : TIMEOUT_MS;
+}

@@ -1,0 +1,128 @@
+#include "tools/setup/going_back.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+#include "tools/dust/ready.h"
+#include "tools/setup/child.h"
+#include "tools/setup/dialog.h"
+
+/* Another process asks, because the member may be stopped, and would then run here until this command ends. -1: it has failed. */
+static long long ask_member(const struct installation *in, const char *query)
+{
+    const char *output = "", *value;
+
+    child_run(in->user, WORDS(own_program(), "sql", "--stale", "--json", query, installation_member(in)), &output);
+    value = strrchr(output, ':');
+    return value != NULL ? strtoll(value + 1, NULL, 10) : -1;
+}
+
+/* A voter that only stopped would leave the others without a majority if they are two. */
+static int give_up_vote(const struct installation *in)
+{
+    long long id = ask_member(in, "SELECT max(is_self AND role = 'voter') * dust_id() FROM dust_members");
+    long long n_voters = ask_member(in, "SELECT count(*) FROM dust_members WHERE role = 'voter'");
+
+    if (id > 0 && n_voters == 1) {
+        return complain(
+            EXIT_FAILED, "this machine is the only voter. Undo the others first, or `dust remove` those that are lost");
+    }
+    if (id > 0 &&
+        !child_run(in->user, WORDS(own_program(), "demote", formatted("%lld", id), installation_data(in)), NULL)) {
+        return complain(EXIT_FAILED, "nothing was changed. `dust doctor` says what the cluster lacks");
+    }
+    return EXIT_OK;
+}
+
+static int begin(struct installation *in, bool asks)
+{
+    long long n_members = installation_has_member(in) ? ask_member(in, "SELECT count(*) FROM dust_members") : 0;
+    bool is_last = n_members == 1 || in->step == STEP_PREPARING;
+    int rv = EXIT_OK;
+
+    if (n_members < 0) {
+        return complain(EXIT_FAILED, "nothing was changed, because the member does not answer. `dust doctor` says why");
+    }
+    if (asks && is_last) {
+        print_line("This is the last member. The application goes back to plain SQLite here, with all its data.");
+    } else if (asks) {
+        print_line(
+            "This machine leaves the cluster, and the application goes on without it. It is disabled here, because");
+        print_line("the copy of the data that stays here goes out of date. Undo the machine that is to keep it last.");
+    }
+    if (asks && !in->request->prints) {
+        rv = confirm(in->request, "Go on?");
+    }
+    if (rv != EXIT_OK || in->request->prints) {
+        return rv;
+    }
+    if (n_members > 1) {
+        rv = give_up_vote(in);
+    }
+    return rv == EXIT_OK ? installation_save_step(in, is_last ? STEP_LEAVING_LAST : STEP_LEAVING) : rv;
+}
+
+static int leave(const struct installation *in)
+{
+    bool has_unit = in->unit.name != NULL && (!in->only_votes || access(in->unit_path, F_OK) == 0);
+
+    if (has_unit && (in->step == STEP_LEAVING || in->only_votes) && !unit_do(&in->unit, "disable")) {
+        return EXIT_FAILED;
+    }
+
+    /* A service without the drop-in is the former one, which an earlier run may have started again. */
+    if (has_unit && (in->step == STEP_LEAVING || access(in->unit_path, F_OK) == 0) && !unit_do(&in->unit, "stop")) {
+        return EXIT_FAILED;
+    }
+    if (installation_has_member(in) &&
+        !child_run(in->user, WORDS(own_program(), "leave", installation_data(in)), NULL)) {
+        return complain(
+            EXIT_FAILED, "the member has not left. Remove the cause, and run `dust setup %s --undo` again", in->name);
+    }
+    return EXIT_OK;
+}
+
+static int finish(struct installation *in)
+{
+    bool is_last = in->step == STEP_LEAVING_LAST;
+    int rv = installation_delete_member(in);
+
+    if (rv == EXIT_OK) {
+        rv = installation_delete_files(in);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (is_last && !in->only_votes && !unit_do(&in->unit, "start")) {
+        rv = complain(
+            EXIT_FAILED, "dust is removed, but %s does not start. `journalctl -u` shows its log", in->unit.name);
+    } else if (is_last) {
+        print_line("The data is plain SQLite again, and the application %s without dust.",
+            in->unit.name != NULL ? "runs" : "can be started");
+    } else {
+        print_line("This machine has left the cluster. Do not start the application here: its data is out of date.");
+    }
+    return installation_save_step(in, STEP_NONE) == EXIT_OK ? rv : EXIT_FAILED;
+}
+
+int go_back(struct installation *in, bool asks)
+{
+    bool has_begun = in->step == STEP_LEAVING || in->step == STEP_LEAVING_LAST;
+    int rv = EXIT_OK;
+
+    if (in->unit.name == NULL && in->has_flags && ready_host_pid(installation_member(in)) != 0) {
+        return complain(EXIT_FAILED, "the member is running. Stop its `dust run` first, and run this again");
+    }
+    if (!has_begun) {
+        rv = begin(in, asks);
+    }
+    if (rv != EXIT_OK || in->request->prints) {
+        return rv;
+    }
+    rv = leave(in);
+    return rv == EXIT_OK ? finish(in) : rv;
+}

@@ -1,0 +1,331 @@
+#include "tools/setup/installation.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "raft/util/smallfile.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/common/open_files.h"
+#include "tools/common/text.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/directory.h"
+#include "tools/dust/query.h"
+#include "tools/setup/child.h"
+#include "tools/setup/dialog.h"
+#include "vfs/format/lock_table.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/sync_names.h"
+
+#define PUBLIC_MODE 0644
+#define PRIVATE_MODE 0600
+
+static const char *const step_names[STEPS] = {"", "preparing", "starting", "joining", "leaving", "leaving-last"};
+
+/* ---- files ---- */
+
+static int replace_file(const char *path, const char *text, mode_t mode, uid_t owner)
+{
+    const char *fresh = formatted("%s.new", path);
+    bool is_written;
+    int fd;
+
+    directory_make_parents(path);
+    unlink(fresh);
+    fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, PRIVATE_MODE);
+    is_written = fd >= 0 && fd_write_all(fd, text, strlen(text), FD_POSITION) && fchown(fd, owner, (gid_t)-1) == 0 &&
+                 fchmod(fd, mode) == 0 && fsync(fd) == 0 && rename(fresh, path) == 0;
+    if (!is_written) {
+        complain(EXIT_FAILED, "cannot write %s: %s", path, strerror(errno));
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_written && folder_flush_parent(path, NULL) == DUST_OK ? EXIT_OK : EXIT_FAILED;
+}
+
+static int delete_file(const char *path)
+{
+    if (unlink(path) != 0) {
+        return errno == ENOENT ? EXIT_OK : complain(EXIT_FAILED, "cannot delete %s: %s", path, strerror(errno));
+    }
+    (void)folder_flush_parent(path, NULL);
+    return EXIT_OK;
+}
+
+/* The operator may have hidden a secret in the file, so it keeps its owner, group and mode. */
+static int write_flags(const char *path, const struct config *flags)
+{
+    struct stat st = {.st_mode = PUBLIC_MODE, .st_uid = geteuid(), .st_gid = (gid_t)-1};
+    int rv;
+
+    (void)stat(path, &st);
+    rv = replace_file(path, formatted("%z", config_text(flags)), st.st_mode & ALLPERMS, st.st_uid);
+    (void)!lchown(path, (uid_t)-1, st.st_gid);
+    return rv;
+}
+
+/* ---- opening ---- */
+
+/* The name is the lock's too, so an instance such as app@main becomes app-main. */
+static const char *name_for(const char *given)
+{
+    const char *suffix = strrchr(given, '.');
+    int n = suffix != NULL && strcmp(suffix, UNIT_SUFFIX) == 0 ? (int)(suffix - given) : (int)strlen(given);
+    char name[NAME_MAX + 1], *sign;
+
+    snprintf(name, sizeof name, "%.*s", n, given);
+    sign = strchr(name, '@');
+    if (sign != NULL) {
+        *sign = '-';
+    }
+    return formatted("%s", name);
+}
+
+static int find_unit(struct installation *in, const char *given)
+{
+    bool names_unit = strlen(name_for(given)) != strlen(given);
+    const char *voter = formatted("dust-%s" UNIT_SUFFIX, name_for(given));
+
+    in->name = name_for(given);
+    in->only_votes = in->request->votes_only || access(formatted(UNIT_DIRECTORY "/%s", voter), F_OK) == 0;
+    if (!systemd_is_running()) {
+        return names_unit && !in->only_votes
+                   ? complain(EXIT_FAILED, "systemd does not run here. `dust setup %s` does all but the unit", in->name)
+                   : EXIT_OK;
+    }
+    if (in->only_votes) {
+        in->unit = (struct unit){.name = voter, .properties = "", .files = ""};
+        in->unit_path = formatted(UNIT_DIRECTORY "/%s", voter);
+    } else if (unit_find(names_unit ? given : formatted("%s" UNIT_SUFFIX, given), &in->unit)) {
+        in->name = name_for(in->unit.name);
+        in->unit_path = formatted(UNIT_DIRECTORY "/%s.d/zz-dust.conf", in->unit.name);
+    } else if (names_unit) {
+        return complain(
+            EXIT_FAILED, "there is no service %s here, or it is masked. Install the application first", given);
+    }
+    if (in->unit.name != NULL && geteuid() != 0) {
+        return complain(EXIT_FAILED, "only root can change %s. Run this with sudo", in->unit.name);
+    }
+    return EXIT_OK;
+}
+
+/* `id` also knows the users of a directory service, which the static command cannot look up. */
+static int find_user(struct installation *in)
+{
+    const char *name = unit_property(&in->unit, "User"), *number = NULL;
+
+    in->user = geteuid();
+    if (name[0] == '\0' || strcmp(unit_property(&in->unit, "DynamicUser"), "yes") == 0) {
+        return EXIT_OK;
+    }
+    if (name[strspn(name, "0123456789")] == '\0') {
+        number = name;
+    } else if (!child_run(geteuid(), WORDS("id", "-u", "--", name), &number)) {
+        return complain(EXIT_FAILED, "%s runs as %s, who is not a user here. Create that user", in->unit.name, name);
+    }
+    in->user = (uid_t)strtoul(number, NULL, 10);
+    return EXIT_OK;
+}
+
+static void read_step(struct installation *in)
+{
+    char text[sizeof "leaving-last " + PORTS_TEXT_SIZE] = "", *ports = text;
+    size_t n;
+
+    (void)smallfile_read(in->step_path, text, sizeof text - 1, &n, NULL);
+    text[strcspn(text, "\n")] = '\0';
+    strsep(&ports, " ");
+    in->ports = formatted("%s", ports);
+    for (enum step step = STEP_NONE; step < STEPS; step++) {
+        if (strcmp(text, step_names[step]) == 0) {
+            in->step = step;
+        }
+    }
+}
+
+/* The lock lasts as long as the process. */
+static int take_turn(const char *directory)
+{
+    int fd;
+
+    directory_make_parents(formatted("%s/", directory));
+    fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0 || access(directory, W_OK) != 0) {
+        return complain(EXIT_FAILED, "cannot write to %s: %s. Run this with sudo", directory, strerror(errno));
+    }
+    if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
+        print_line("Waiting for another `dust setup` on this machine to end.");
+        flock(fd, LOCK_EX);
+    }
+    return EXIT_OK;
+}
+
+int installation_open(struct installation *in, const struct request *r, const char *name)
+{
+    char directory[PATH_MAX];
+    struct stat key;
+    struct err e;
+    int rv;
+
+    in->request = r;
+    umask(S_IWGRP | S_IWOTH); /* the service's user has to get into the directory of the flags */
+    if (!lock_name_is_valid(name_for(name)) || name[0] == '.' || name[0] == '-') {
+        return complain(EXIT_USAGE, "NAME is a unit, or has 1 to 63 letters, digits, '.', '_' and '-'");
+    }
+    rv = find_unit(in, name);
+    if (rv == EXIT_OK) {
+        rv = find_user(in);
+    }
+    if (rv == EXIT_OK && !r->prints) {
+        rv = take_turn(config_directory(directory));
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    in->flags_path =
+        formatted("%s/%s" CONFIG_SUFFIX, real_path(config_directory(directory), (char[REAL_PATH_SIZE]){0}), in->name);
+    in->key_path = formatted("%.*s.key", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path);
+    in->step_path = formatted("%.*s.step", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path);
+    read_step(in);
+    if (in->unit.name == NULL && stat(in->key_path, &key) == 0) {
+        in->user = key.st_uid;
+    }
+    in->has_flags = access(in->flags_path, F_OK) == 0;
+    if (in->has_flags && config_load(in->flags_path, &in->flags, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    if (in->has_flags && installation_data(in) == NULL) {
+        return complain(
+            EXIT_FAILED, "%s has no --data, so it is not from `dust setup`. Choose another name", in->flags_path);
+    }
+    return EXIT_OK;
+}
+
+/* ---- what it has ---- */
+
+const char *installation_data(const struct installation *in)
+{
+    return config_get(&in->flags, "--data");
+}
+
+const char *installation_member(const struct installation *in)
+{
+    return formatted("%s/" DIRECTORY_MEMBER, installation_data(in));
+}
+
+bool installation_has_member(const struct installation *in)
+{
+    return in->has_flags && access(DATA_FILE(installation_member(in), DATA_MEMBER), F_OK) == 0;
+}
+
+/* A service does not have this process's variables, and its user may have another home. */
+const char *installation_config(const struct installation *in)
+{
+    bool is_found_by_name = in->unit.name == NULL || getenv(CONFIG_DIRECTORY_VARIABLE) == NULL;
+
+    return is_found_by_name ? in->name : in->flags_path;
+}
+
+const char *installation_unit_text(const struct installation *in)
+{
+    return in->only_votes ? unit_for_voter(installation_config(in)) : unit_drop_in(&in->unit, installation_config(in));
+}
+
+/* ---- changing it ---- */
+
+int installation_save_step(struct installation *in, enum step step)
+{
+    in->step = step;
+    if (step == STEP_NONE) {
+        return delete_file(in->step_path);
+    }
+    return replace_file(in->step_path, formatted("%s %s\n", step_names[step], in->ports), PUBLIC_MODE, geteuid());
+}
+
+int installation_save_flags(struct installation *in)
+{
+    if (in->keys != NULL && replace_file(in->key_path, in->keys, PRIVATE_MODE, in->user) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+    in->has_flags = true;
+    return write_flags(in->flags_path, &in->flags);
+}
+
+int installation_save_unit(struct installation *in)
+{
+    int rv = replace_file(in->unit_path, installation_unit_text(in), PUBLIC_MODE, geteuid());
+
+    return rv == EXIT_OK && unit_reload_files(&in->unit) ? EXIT_OK : EXIT_FAILED;
+}
+
+/* The directory is the user's, who could lead root elsewhere with a link. So that user deletes. */
+int installation_delete_member(const struct installation *in)
+{
+    static const char script[] = "rm -rf -- \"$1\"/" FILE_STORE_PREFIX "*" FILE_STORE_SUFFIX
+                                 "* \"$1\"/" DIRECTORY_MEMBER " \"$1\"/" DIRECTORY_MEMBER "-*";
+
+    return !in->has_flags || child_run(in->user, WORDS("sh", "-c", script, "sh", installation_data(in)), NULL)
+               ? EXIT_OK
+               : EXIT_FAILED;
+}
+
+int installation_delete_files(struct installation *in)
+{
+    if (in->unit_path != NULL && (delete_file(in->unit_path) != EXIT_OK || !unit_reload_files(&in->unit))) {
+        return EXIT_FAILED;
+    }
+    if (in->unit_path != NULL && !in->only_votes) {
+        rmdir(formatted(UNIT_DIRECTORY "/%s.d", in->unit.name));
+    }
+    if (delete_file(in->flags_path) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+    in->has_flags = false;
+    return delete_file(in->key_path);
+}
+
+/* ---- the other members ---- */
+
+int list_members(const struct request *r, const char *data, const char **out)
+{
+    static const char sql[] = "SELECT group_concat(address) FROM (SELECT address FROM temp.dust_members ORDER BY NOT "
+                              "is_self, role != 'voter', id LIMIT 16)"; /* which is the limit of --join */
+    sqlite3 *db = NULL;
+    int rv = open_to_look(r, data, &db);
+
+    *out = rv == EXIT_OK ? formatted("%z", one_text(db, sql, NULL)) : "";
+    sqlite3_close(db);
+    if (rv == EXIT_OK && (*out)[0] == '\0') {
+        return complain(EXIT_FAILED, "the member in %s lists no members. `dust doctor` says why", data);
+    }
+    return rv;
+}
+
+int update_join_list(const struct request *r, const char *flags_path)
+{
+    static struct config flags;
+    const char *members, *before;
+    int rv;
+
+    if (config_load(flags_path, &flags, NULL) != DUST_OK || config_get(&flags, "--data") == NULL) {
+        return EXIT_OK; /* it is not from `dust setup` */
+    }
+    rv = list_members(r, config_get(&flags, "--data"), &members);
+    before = config_get(&flags, "--join");
+    if (rv == EXIT_OK && before != NULL && strcmp(before, members) != 0 && config_set(&flags, "--join", members)) {
+        print_line("Listing all members in %s, so that this one finds the others after losing its disk.", flags_path);
+        rv = write_flags(flags_path, &flags);
+    }
+    config_free(&flags);
+    return rv;
+}

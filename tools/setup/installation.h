@@ -1,0 +1,63 @@
+/* installation - what `dust setup` keeps on one machine.
+ *
+ *     /etc/dust/NAME.flags                                the flags (tools/dust/config_file.h)
+ *     /etc/dust/NAME.key                                  the cluster key, which belongs to the service's user
+ *     /etc/dust/NAME.step                                 the step that is under way; there is none afterwards
+ *     /etc/systemd/system/UNIT.d/zz-dust.conf             the drop-in. It has to be the last
+ *     /etc/systemd/system/dust-NAME.service               instead of that, on a machine that only votes
+ *
+ * Each file is replaced whole and durably. The functions return exit codes. Main thread only. */
+#ifndef DUST_TOOLS_SETUP_INSTALLATION_H
+#define DUST_TOOLS_SETUP_INSTALLATION_H
+
+#include "tools/dust/command.h"
+#include "tools/dust/config_file.h"
+#include "tools/setup/unit.h"
+
+/* setup.c has the order. */
+enum step { STEP_NONE, STEP_PREPARING, STEP_STARTING, STEP_JOINING, STEP_LEAVING, STEP_LEAVING_LAST, STEPS };
+
+struct installation {
+    const struct request *request;
+    const char *name;
+    const char *flags_path, *key_path, *step_path, *unit_path;
+    struct unit unit;
+    bool only_votes;
+    uid_t user; /* who runs the member */
+
+    enum step step;
+    const char *ports; /* on which the service listened before it ran under dust */
+    struct config flags;
+    bool has_flags;   /* their file exists */
+    const char *keys; /* the text for the key file; NULL: that stays as it is */
+};
+
+/* Finds the unit, and reads what is there. It keeps another `dust setup` out until this one ends. */
+int installation_open(struct installation *in, const struct request *r, const char *name);
+
+/* The directory of --data, which may be NULL, and the first database of its member. */
+const char *installation_data(const struct installation *in);
+const char *installation_member(const struct installation *in);
+bool installation_has_member(const struct installation *in);
+
+/* What --config needs to find the flags, and the text of the unit's file. */
+const char *installation_config(const struct installation *in);
+const char *installation_unit_text(const struct installation *in);
+
+int installation_save_step(struct installation *in, enum step step);
+int installation_save_flags(struct installation *in); /* and the key */
+int installation_save_unit(struct installation *in);
+
+/* Deletes the member's files from the directory, without a word to any cluster. */
+int installation_delete_member(const struct installation *in);
+
+/* Deletes the files above, except the step's. */
+int installation_delete_files(struct installation *in);
+
+/* The addresses of all members, with commas between them. */
+int list_members(const struct request *r, const char *data, const char **out);
+
+/* Sets --join in the file to that list, so that the member finds the others after losing its disk. */
+int update_join_list(const struct request *r, const char *flags_path);
+
+#endif

@@ -1,0 +1,89 @@
+/* dust invite: prints the invitation (invitation.h) for this machine's set-up. */
+#include <sodium.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "raft/identity/key.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/setup/dialog.h"
+#include "tools/setup/installation.h"
+#include "tools/setup/invitation.h"
+#include "tools/setup/subcommands.h"
+#include "vfs/util/data_dir.h"
+
+/* The member's own keys are the cluster's, also while its key file is behind or ahead in a rotation. */
+static int add_keys(const char *first, struct config *out)
+{
+    char digits[2 * KEY_BYTES + 1];
+    struct keys keys;
+    struct err e;
+
+    if (keys_load(DATA_DIR(first), &keys, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s. Run this as root", e.text);
+    }
+    if (keys.n == 0) {
+        return complain(EXIT_FAILED, "this cluster has no key. Make one with `dust key`, and start with --keyfile");
+    }
+    for (unsigned i = 0; i < keys.n; i++) {
+        sodium_bin2hex(digits, sizeof digits, keys.key[i].secret, KEY_BYTES);
+        config_add(out, INVITATION_KEY, formatted("dust-key-1:%s", digits));
+    }
+    return EXIT_OK;
+}
+
+static void add_flags(const struct config *own, struct config *out)
+{
+    const char *health = config_get(own, "--health");
+    bool has_check = health != NULL && invitation_carries("--health", health);
+
+    for (const struct config_line *line = own->lines; line < own->lines + own->n; line++) {
+        if (line->name == NULL || !invitation_carries(line->name, line->value)) {
+            continue;
+        }
+        if (has_check || strcmp(line->name, "--health-timeout") != 0) {
+            config_add(out, line->name, line->value);
+        }
+    }
+    if (health != NULL && !has_check) {
+        log_warning(
+            "--health is left out, because it is not a URL on loopback. Give it to `dust setup` on each machine");
+    }
+    if (config_get(own, "--archive") != NULL) {
+        log_warning("--archive is left out. Add it, and its key, to the file of flags on each machine");
+    }
+}
+
+int run_invite(struct request *r)
+{
+    static struct config own, flags;
+    char first[REAL_PATH_SIZE];
+    const char *data, *members, *line;
+    int rv;
+
+    if (r->config_path == NULL || config_load(r->config_path, &own, NULL) != DUST_OK) {
+        return complain(EXIT_NO_MEMBER, "this machine has no set-up to invite to. Run `dust setup` first");
+    }
+    data = config_get(&own, "--data");
+    if (data == NULL || config_get(&own, "--lock") == NULL) {
+        return complain(EXIT_FAILED, "an invitation needs --data and --lock in %s. Add them", r->config_path);
+    }
+    rv = list_members(r, data, &members);
+    if (rv == EXIT_OK) {
+        rv = add_keys(first_database_named(data, first), &flags);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    add_flags(&own, &flags);
+    line = config_set(&flags, "--join", members) ? invitation_encode(&flags) : NULL;
+    if (line == NULL) {
+        return complain(EXIT_FAILED, "the flags in %s are too long for an invitation. Shorten them", r->config_path);
+    }
+    log_notice("this line has the cluster key: whoever has it can read and change all the data. Send it over a secure "
+               "channel. On each other machine, install the application without its data, and run `sudo dust setup "
+               "UNIT --invitation -`");
+    puts(line);
+    return EXIT_OK;
+}

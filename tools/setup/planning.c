@@ -1,0 +1,296 @@
+#include "tools/setup/planning.h"
+
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/key.h"
+#include "raft/util/address_input.h"
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+#include "tools/dust/flag_table.h"
+#include "tools/dust/flags.h"
+#include "tools/run/health_check.h"
+#include "tools/setup/addresses.h"
+#include "tools/setup/dialog.h"
+#include "tools/setup/inspection.h"
+#include "tools/setup/invitation.h"
+#include "tools/sync/settings.h"
+
+#define HEADING "# The flags of `dust run`, one on each line. They apply from the next start."
+#define STOP_TIMEOUT_MAX_MS 86400000U
+
+/* ---- the flags ---- */
+
+/* Returns the path as `dust run` will see it, or NULL. */
+static const char *absolute(const char *given)
+{
+    char path[PATH_MAX];
+
+    return sync_resolve_path(given, path) && path[0] != '\0' ? formatted("%s", path) : NULL;
+}
+
+static bool add_once(struct config *flags, const char *name, const char *value)
+{
+    for (const struct config_line *line = flags->lines; value != NULL && line < flags->lines + flags->n; line++) {
+        if (line->name != NULL && line->value != NULL && strcmp(line->name, name) == 0 &&
+            strcmp(line->value, value) == 0) {
+            return true;
+        }
+    }
+    return config_add(flags, name, value);
+}
+
+static bool is_list(const char *name)
+{
+    return strcmp(name, "--files") == 0 || strcmp(name, "--files-exclude") == 0 || strcmp(name, "--db") == 0;
+}
+
+/* The command line outranks the invitation and the file. */
+static int take_given_flags(struct installation *in)
+{
+    static const char *const names[] = {"--bind", "--advertise", "--health", "--health-timeout", "--stop-timeout"};
+    const struct request *r = in->request;
+    const char *data = flags_given(r, "--data");
+    bool is_taken = true;
+
+    if (data != NULL) {
+        is_taken = absolute(data) != NULL && config_set(&in->flags, "--data", absolute(data));
+    }
+    for (size_t i = 0; i < sizeof names / sizeof names[0] && is_taken; i++) {
+        is_taken = flags_given(r, names[i]) == NULL || config_set(&in->flags, names[i], flags_given(r, names[i]));
+    }
+    for (unsigned i = 0; i < r->files.n && is_taken; i++) {
+        is_taken = absolute(r->files.items[i]) != NULL && add_once(&in->flags, "--files", absolute(r->files.items[i]));
+    }
+    for (unsigned i = 0; i < r->files_exclude.n && is_taken; i++) {
+        is_taken = add_once(&in->flags, "--files-exclude", r->files_exclude.items[i]);
+    }
+    if (is_taken && r->builtin_sqlite) {
+        is_taken = config_set(&in->flags, "--builtin-sqlite", NULL);
+    }
+    if (!is_taken) {
+        return complain(
+            EXIT_USAGE, "a flag has a line break, or names the root directory or no path at all. Correct it");
+    }
+    if (config_get(&in->flags, "--health-timeout") != NULL && config_get(&in->flags, "--health") == NULL) {
+        return complain(EXIT_USAGE, "--health-timeout has no effect without --health. Add --health CHECK");
+    }
+    return health_check_configure(config_get(&in->flags, "--health"), FAILING_MS);
+}
+
+static void take_invitation(struct installation *in, const struct config *invitation)
+{
+    for (const struct config_line *line = invitation->lines; line < invitation->lines + invitation->n; line++) {
+        if (strcmp(line->name, INVITATION_KEY) == 0) {
+            in->keys = formatted("%s%s\n", in->keys, line->value);
+        } else if (is_list(line->name)) {
+            add_once(&in->flags, line->name, line->value);
+        } else if (strcmp(line->name, "--join") == 0 && in->has_flags && config_get(&in->flags, "--join") != NULL) {
+            config_set(&in->flags, "--join", formatted("%s,%s", line->value, config_get(&in->flags, "--join")));
+        } else if (!in->has_flags || config_get(&in->flags, line->name) == NULL) {
+            config_set(&in->flags, line->name, line->value);
+        }
+    }
+}
+
+/* A service that is moved gets as long to stop as systemd would give it. */
+static void add_own_flags(struct installation *in)
+{
+    uint64_t stop_ms = unit_stop_timeout_ms(&in->unit);
+    char text[DURATION_TEXT_SIZE];
+
+    if (stop_ms >= 1000 && stop_ms <= STOP_TIMEOUT_MAX_MS && config_get(&in->flags, "--stop-timeout") == NULL) {
+        config_set(&in->flags, "--stop-timeout", duration_text(stop_ms, text));
+    }
+    if (in->keys != NULL) {
+        config_set(&in->flags, "--keyfile", in->key_path);
+    }
+}
+
+/* Without a unit, the application is taken to run as the owner of its data. */
+static void choose_user(struct installation *in)
+{
+    struct stat st;
+
+    if (in->unit.name == NULL && geteuid() == 0 && stat(installation_data(in), &st) == 0) {
+        in->user = st.st_uid;
+    }
+}
+
+static const char *own_address(const struct installation *in)
+{
+    const char *advertised = config_get(&in->flags, "--advertise");
+
+    return advertised != NULL ? advertised : config_get(&in->flags, "--bind");
+}
+
+/* `members` is NULL on the first machine. */
+static int choose_address(struct installation *in, const char *members)
+{
+    const char *address = config_get(&in->flags, "--bind");
+    struct address own;
+    struct err e;
+    int rv = EXIT_OK;
+
+    if (address == NULL) {
+        rv = members != NULL ? addresses_choose_towards(members, &address) : addresses_choose_first(&address);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    rv = addresses_check_free(address);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    config_set(&in->flags, "--bind", formatted("%s", address));
+    if (address_read(own_address(in), &own, &e) != DUST_OK) {
+        return complain(EXIT_USAGE, "--advertise: %s", e.text);
+    }
+    if (address_is_any(&own)) {
+        return complain(EXIT_USAGE, "other members cannot connect to %s. Add --advertise HOST:PORT", own.text);
+    }
+    return EXIT_OK;
+}
+
+/* ---- showing it ---- */
+
+static int show_and_ask(const struct installation *in, const char *plan)
+{
+    const char *others = unit_other_commands(&in->unit);
+
+    print_line("%s", plan);
+    print_line("%s will have:", in->flags_path);
+    print_indented(formatted("%z", config_text(&in->flags)));
+    if (in->unit.name != NULL) {
+        print_line("%s will have:", in->unit_path);
+        print_indented(installation_unit_text(in));
+    }
+    if (others[0] != '\0') {
+        print_line(
+            "These commands of the unit run outside dust, also on the machines that wait. If one uses the data or");
+        print_line("needs the application to answer, first move it into the unit's ExecStart, or remove it:");
+        print_indented(others);
+    }
+    return in->request->prints ? EXIT_OK : confirm(in->request, "Go on?");
+}
+
+static int check_unit(const struct installation *in)
+{
+    return in->unit.name != NULL && !in->only_votes ? unit_check(&in->unit) : EXIT_OK;
+}
+
+/* ---- the three cases ---- */
+
+int plan_first_machine(struct installation *in)
+{
+    char key[KEY_LINE_MAX];
+    struct err e;
+    int rv;
+
+    if (in->only_votes || flags_given(in->request, "--join") != NULL) {
+        return complain(EXIT_USAGE, "--vote-only and --join are for a machine that joins. Add --invitation -");
+    }
+    if (key_make(key, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    in->keys = formatted("%s", key);
+    config_add(&in->flags, NULL, HEADING);
+    config_add(&in->flags, "--lock", in->name);
+    rv = take_given_flags(in);
+    if (rv == EXIT_OK) {
+        rv = check_unit(in);
+    }
+    if (rv == EXIT_OK) {
+        rv = inspect_first_machine(in);
+    }
+    if (rv == EXIT_OK) {
+        rv = choose_address(in, NULL);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    choose_user(in);
+    add_own_flags(in);
+
+    /* With its own address, the member starts as long as it has its data, and never begins a second cluster. */
+    config_set(&in->flags, "--join", formatted("%s", own_address(in)));
+    return show_and_ask(in, formatted("This machine begins a cluster at %s, with the data in %s.%s", own_address(in),
+                                installation_data(in), in->unit.name != NULL ? " The service restarts once." : ""));
+}
+
+static int choose_members(struct installation *in)
+{
+    const char *members = formatted("%s", config_get(&in->flags, "--join")), *more = flags_given(in->request, "--join");
+    int rv;
+
+    if (more != NULL) {
+        members = formatted("%s,%s", more, members);
+    }
+    rv = choose_address(in, members);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (strcmp(members, own_address(in)) == 0) {
+        members = addresses_add_callers(members, config_get(&in->flags, "--bind"));
+    }
+    if (strcmp(members, own_address(in)) == 0) {
+        return complain(EXIT_FAILED,
+            "no member is known but this machine's own address, %s. Add --join with another's, or use a new invitation",
+            members);
+    }
+    return config_set(&in->flags, "--join", members) ? EXIT_OK : complain(EXIT_USAGE, "--join has a line break");
+}
+
+int plan_joining_machine(struct installation *in, const struct config *invitation)
+{
+    int rv;
+
+    if (!in->has_flags) {
+        config_add(&in->flags, NULL, HEADING);
+    }
+    take_invitation(in, invitation);
+    rv = take_given_flags(in);
+    if (rv == EXIT_OK && installation_data(in)[0] != '/') {
+        rv = complain(EXIT_FAILED, "the invitation has no absolute path for the data. Add --data DIR");
+    }
+    if (rv == EXIT_OK) {
+        rv = check_unit(in);
+    }
+    if (rv == EXIT_OK) {
+        rv = inspect_joining_machine(in);
+    }
+    if (rv == EXIT_OK) {
+        rv = choose_members(in);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    choose_user(in);
+    add_own_flags(in);
+    config_set(&in->flags, "--role", "standby");
+    return show_and_ask(in, formatted("This machine joins the cluster, at %s. Its members can then write to %s here.",
+                                own_address(in), installation_data(in)));
+}
+
+int plan_update(struct installation *in)
+{
+    const char *before = formatted("%z", config_text(&in->flags)), *data = formatted("%s", installation_data(in));
+    int rv = take_given_flags(in);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (strcmp(data, installation_data(in)) != 0) {
+        return complain(EXIT_FAILED,
+            "%s is set up with the data in %s. To change that, first run `dust setup %s --undo`", in->name, data,
+            in->name);
+    }
+    if (in->request->prints) {
+        return show_and_ask(in, "This machine is set up.");
+    }
+    if (in->step == STEP_NONE && strlen(before) != strlen(formatted("%z", config_text(&in->flags)))) {
+        print_line("The new flags apply from the next start. Give the other machines the same.");
+    }
+    return check_unit(in);
+}

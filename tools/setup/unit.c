@@ -1,0 +1,307 @@
+#include "tools/setup/unit.h"
+
+#include <sqlite3.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+#include "tools/setup/child.h"
+#include "tools/setup/dialog.h"
+#include "vfs/util/patterns.h"
+
+#define OWN_COMMAND " run --config "
+#define COMMAND_PREFIXES "-:+!@|"
+
+#define RESTART_SETTINGS "Restart=on-failure\nRestartSec=1\nRestartPreventExitStatus=\nRestartPreventExitStatus=2\n"
+#define START_ORDER "[Unit]\nAfter=network-online.target\nWants=network-online.target\nStartLimitIntervalSec=0\n"
+
+/* What dust needs beyond a minimal service. A call that is still refused then fails, instead of killing the process. */
+#define SYSTEM_CALLS                                                                                                   \
+    "SystemCallFilter=@basic-io @file-system @io-event @ipc @network-io @process @signal @sync @timer\n"               \
+    "SystemCallFilter=seccomp pidfd_getfd copy_file_range fadvise64 flock ioctl madvise mremap umask uname\n"          \
+    "SystemCallErrorNumber=EPERM\n"
+
+bool systemd_is_running(void)
+{
+    return access("/run/systemd/system", F_OK) == 0;
+}
+
+static bool run_systemctl(const char *verb, const char *name, const char **output)
+{
+    return child_run(geteuid(), WORDS("systemctl", "--quiet", verb, "--", name), output);
+}
+
+void unit_look(struct unit *u)
+{
+    run_systemctl("show", u->name, &u->properties);
+    u->properties = formatted("\n%s", u->properties);
+}
+
+bool unit_find(const char *name, struct unit *out)
+{
+    struct unit u = {.name = name};
+
+    unit_look(&u);
+    if (strcmp(unit_property(&u, "LoadState"), "loaded") != 0 || !run_systemctl("cat", name, &u.files)) {
+        return false;
+    }
+    u.name = unit_property(&u, "Id");
+    *out = u;
+    return true;
+}
+
+const char *unit_property(const struct unit *u, const char *name)
+{
+    const char *line = u->name != NULL ? strstr(u->properties, formatted("\n%s=", name)) : NULL;
+    const char *value = line != NULL ? strchr(line, '=') + 1 : "";
+
+    return formatted("%.*s", (int)strcspn(value, "\n"), value);
+}
+
+static bool has_property(const struct unit *u, const char *name, const char *value)
+{
+    return strcmp(unit_property(u, name), value) == 0;
+}
+
+pid_t unit_main_process(const struct unit *u)
+{
+    return (pid_t)strtol(unit_property(u, "MainPID"), NULL, 10);
+}
+
+bool unit_do(const struct unit *u, const char *verb)
+{
+    return u->name == NULL || run_systemctl(verb, u->name, NULL);
+}
+
+bool unit_reload_files(const struct unit *u)
+{
+    return u->name == NULL || child_run(geteuid(), WORDS("systemctl", "daemon-reload"), NULL);
+}
+
+/* ---- its files ---- */
+
+/* Returns the next setting, with its continuation lines joined, and moves *text past it. */
+static const char *next_setting(const char **text)
+{
+    const char *joined = "";
+
+    while (**text != '\0') {
+        const char *line = *text + strspn(*text, " \t");
+        int n = (int)strcspn(line, "\r\n");
+        bool is_comment = n == 0 || line[0] == '#' || line[0] == ';';
+        bool goes_on = is_comment || line[n - 1] == '\\';
+
+        *text = line + n + strspn(line + n, "\r\n");
+        if (!is_comment) {
+            joined = formatted("%s%.*s%s", joined, goes_on ? n - 1 : n, line, goes_on ? " " : "");
+        }
+        if (!goes_on) {
+            break;
+        }
+    }
+    return joined;
+}
+
+/* NULL: the setting has another name. */
+static const char *value_of(const char *setting, const char *name)
+{
+    const char *rest = strncmp(setting, name, strlen(name)) == 0 ? setting + strlen(name) : "";
+
+    rest += strspn(rest, " \t");
+    return *rest == '=' ? rest + 1 + strspn(rest + 1, " \t") : NULL;
+}
+
+/* The application's own command line, as it is written, because systemd expands variables in it at each start. */
+static const char *own_command(const struct unit *u)
+{
+    const char *command = "";
+
+    for (const char *text = u->files; *text != '\0';) {
+        const char *value = value_of(next_setting(&text), "ExecStart");
+
+        if (value != NULL && value[0] != '\0' && strstr(value, OWN_COMMAND) == NULL) {
+            command = value;
+        }
+    }
+    return command;
+}
+
+const char *unit_other_commands(const struct unit *u)
+{
+    static const char *const names[] = {"ExecCondition", "ExecStartPre", "ExecStartPost", "ExecStop", "ExecStopPost"};
+    const char *all = "";
+
+    for (const char *text = u->name != NULL ? u->files : ""; *text != '\0';) {
+        const char *setting = next_setting(&text);
+
+        for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+            if (value_of(setting, names[i]) != NULL) {
+                all = formatted("%s%s\n", all, setting);
+            }
+        }
+    }
+    return all;
+}
+
+/* ---- what it may have ---- */
+
+static bool is_among(const char *word, const char *list)
+{
+    return strstr(formatted(" %s ", list), formatted(" %s ", word)) != NULL;
+}
+
+static bool allows_only_loopback(const struct unit *u)
+{
+    const char *allowed = unit_property(u, "IPAddressAllow");
+
+    if (strstr(unit_property(u, "IPAddressDeny"), "0.0.0.0/0") == NULL) {
+        return false;
+    }
+    for (size_t n; (n = strcspn(allowed, " ")) != 0; allowed += n + (allowed[n] == ' ')) {
+        if (!is_among(formatted("%.*s", (int)n, allowed), "127.0.0.0/8 127.0.0.1/32 ::1/128")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* `program` is the first word of its command. NULL: there is none. */
+static const char *find_obstacle(const struct unit *u, const char *program)
+{
+    const char *command = own_command(u), *type = unit_property(u, "Type");
+
+    if (!is_among(type, "simple exec notify notify-reload idle")) {
+        return formatted("it has Type=%s. Make it run in the foreground, with Type=simple", type);
+    }
+    if (command[0] == '\0' || strcmp(patterns_file_name(program), "dust") == 0) {
+        return "its command runs dust already";
+    }
+    if (is_among(
+            patterns_file_name(program), "docker docker-compose podman podman-compose nerdctl systemd-nspawn snap")) {
+        return "it starts a container, into which dust cannot see. docs/containers.md says how to add dust to the "
+               "image";
+    }
+    if (memchr(command, '@', strspn(command, COMMAND_PREFIXES)) != NULL) {
+        return "its ExecStart begins with @. Leave that out, and the name after the program's path";
+    }
+    if (strstr(unit_property(u, "TriggeredBy"), ".socket") != NULL) {
+        return "a socket unit starts it. Let the application open its port itself, and remove that unit";
+    }
+    if (has_property(u, "DynamicUser", "yes")) {
+        return "it has DynamicUser=yes. Give it a user of its own, with User=";
+    }
+    if (!has_property(u, "RootDirectory", "") || !has_property(u, "RootImage", "")) {
+        return "it has a root directory of its own, in which dust is missing. Remove that setting";
+    }
+    if (has_property(u, "PrivateNetwork", "yes") || allows_only_loopback(u)) {
+        return "it may not use the network. Remove PrivateNetwork=, or add the other machines to IPAddressAllow=";
+    }
+    return NULL;
+}
+
+int unit_check(const struct unit *u)
+{
+    const char *command = own_command(u) + strspn(own_command(u), COMMAND_PREFIXES);
+    const char *program = formatted("%.*s", (int)strcspn(command, " \t"), command);
+    const char *obstacle = find_obstacle(u, program);
+
+    if (obstacle != NULL) {
+        return complain(EXIT_FAILED, "%s cannot run under dust, because %s", u->name, obstacle);
+    }
+    if (program[0] == '/' && strpbrk(program, "%\\") == NULL && access(program, X_OK) != 0) {
+        return complain(EXIT_FAILED, "%s runs %s, which is missing on this machine. Install the application first",
+            u->name, program);
+    }
+    return EXIT_OK;
+}
+
+/* systemd prints it as "1min 30s". */
+uint64_t unit_stop_timeout_ms(const struct unit *u)
+{
+    static const struct {
+        const char *name;
+        double ms;
+    } units[] = {{"ms", 1}, {"min", 60000}, {"s", 1000}, {"h", 3600000}};
+    const char *text = unit_property(u, "TimeoutStopUSec");
+    double sum = 0;
+    char *end = NULL;
+
+    for (; *text >= '0' && *text <= '9'; text = end + strspn(end, " ")) {
+        double number = strtod(text, &end);
+        size_t n = strcspn(end, " ");
+
+        for (size_t i = 0; i < sizeof units / sizeof units[0]; i++) {
+            sum += strlen(units[i].name) == n && strncmp(end, units[i].name, n) == 0 ? number * units[i].ms : 0;
+        }
+        end += n;
+    }
+    return (uint64_t)sum;
+}
+
+/* ---- dust's files ---- */
+
+/* One word of a command in a unit. */
+static const char *escaped(const char *word)
+{
+    sqlite3_str *text = sqlite3_str_new(NULL);
+
+    for (const char *c = word; *c != '\0'; c++) {
+        if (strchr("\\\"", *c) != NULL) {
+            sqlite3_str_appendchar(text, 1, '\\');
+        }
+        sqlite3_str_appendchar(text, strchr("%$", *c) != NULL ? 2 : 1, *c);
+    }
+    return formatted(strpbrk(word, " \t'\"\\") != NULL ? "\"%z\"" : "%z", sqlite3_str_finish(text));
+}
+
+/* Each of these settings would begin a restriction in a unit that has none, so it is added only to one that exists. */
+static const char *sandbox_settings(const struct unit *u)
+{
+    const char *families = unit_property(u, "RestrictAddressFamilies"), *settings = "";
+    bool is_root = is_among(unit_property(u, "User"), " root 0");
+
+    if (!is_among(unit_property(u, "SystemCallFilter"), " ~")) {
+        settings = SYSTEM_CALLS;
+    }
+    if (families[0] != '\0' && families[0] != '~') {
+        settings = formatted("%sRestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK\n", settings);
+    }
+    if (has_property(u, "ProcSubset", "pid")) {
+        settings = formatted("%sProcSubset=all\n", settings);
+    }
+    if (is_root && !is_among("cap_sys_ptrace", unit_property(u, "CapabilityBoundingSet"))) {
+        settings = formatted("%sCapabilityBoundingSet=CAP_SYS_PTRACE\n", settings);
+    }
+    return settings;
+}
+
+/* A machine that waits would never report that it is ready, so the unit's type and its watchdog are overridden. */
+const char *unit_drop_in(const struct unit *u, const char *config)
+{
+    const char *command = own_command(u);
+    int n_prefixes = (int)strspn(command, COMMAND_PREFIXES);
+
+    return formatted("# Written by `dust setup`. Run that again if the unit's own ExecStart changes.\n" START_ORDER
+                     "\n[Service]\nType=simple\nWatchdogSec=0\nPIDFile=\nKillSignal=SIGTERM\n" RESTART_SETTINGS
+                     "OOMPolicy=continue\n%sExecStart=\nExecStart=%.*s%s" OWN_COMMAND "%s -- %s\n",
+        sandbox_settings(u), n_prefixes, command, escaped(own_program()), escaped(config), command + n_prefixes);
+}
+
+const char *unit_for_voter(const char *config)
+{
+    return formatted("# Written by `dust setup`.\n" START_ORDER "Description=dust member that only votes\n"
+                     "\n[Service]\n" RESTART_SETTINGS "ExecStart=%s serve --config %s\n"
+                     "\n[Install]\nWantedBy=multi-user.target\n",
+        escaped(own_program()), escaped(config));
+}
+
+void unit_print_log(const struct unit *u)
+{
+    const char *log = "";
+
+    child_run(geteuid(), WORDS("journalctl", "--quiet", "--lines", "20", "--output", "cat", "--unit", u->name), &log);
+    print_line("The end of the log of %s:", u->name);
+    print_indented(log);
+}
