@@ -44,6 +44,7 @@
 #include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
+#include "raft/lease/read_lease_leader.h"
 #include "raft/membership/features.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
@@ -480,7 +481,7 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
     } else if (row != NULL && (request.waiting_writers != 0 || request.in_flight != 0 || request.held_grant != 0)) {
         catalog_want(n, row); /* once it is awake, it asks every member */
     }
-    if (r != NULL) {
+    if (r != NULL && !read_lease_leader_bars_writer(n, from->from)) { /* a member repeats its request */
         lease_leader_update(r, from->from, &request);
         lease_leader_poll(r);
     }

@@ -8,8 +8,9 @@
  * A request is refused while its member would slow the writers:
  *
  *   behind   It does not show what was committed LATE_TICKS ago.
- *   slow     It has often taken much longer to show an entry than the majority took to commit it. Or it has fallen
- *            behind repeatedly as a holder, and is barred for a time that doubles.
+ *   slow     Writers have spent more than a quarter of their time on long waits for it. A wait is long if it takes much
+ *            more time than the majority took to commit. Or the member has fallen behind repeatedly as a holder, and is
+ *            barred for a time that doubles.
  *
  * Invariants
  *   - A lease ends before its record, because it counts from the sending of the request, and the record from the arrival.
@@ -23,6 +24,8 @@
  *   - A new leader cannot reach a member, and has not heard from it lately: commits wait once, because the member may
  *     hold a lease from the earlier leader.
  *   - A holder is removed from the cluster: it is not waited for.
+ *   - A member's release is unknown, because it is joining or has been down since all restarted: leases are granted. If it
+ *     turns out to run a release whose writers do not wait, it gets no write lease until those leases have ended.
  *   - Messages are reordered: a release ends only the requests that it names. */
 #include "raft/lease/read_lease_leader.h"
 
@@ -43,11 +46,12 @@
 #include "vfs/util/bug.h"
 
 #define LATE_TICKS 10U
-#define SILENT_MS 10      /* a member without a connection has ended if it is also silent for this long */
-#define PROMPT_COMMITS 2U /* an entry is shown promptly within this many times its commit's duration, */
-#define PROMPT_US 5000U   /* and this much more */
-#define STRIKES_MAX 16U
-#define STRIKES_PER_PROMPT 4U
+#define SILENT_MS 10          /* a member without a connection has ended if it is also silent for this long */
+#define PROMPT_COMMITS 2U     /* an entry is shown promptly within this many times its commit's duration, */
+#define PROMPT_US 5000U       /* and this much more */
+#define TOLERATED_SHARE 4U    /* long waits may take one part in so many of the writers' time */
+#define EXCESS_MAX_US 500000U /* beyond that share; then the member is slow until it has no excess left */
+#define PAUSE_MAX_US 50000U   /* a longer pause between commits is not the writers' time */
 #define FORGIVE_MS 10000U
 #define BAR_LEAST_MS 125U
 #define BAR_MOST_MS 30000U
@@ -69,9 +73,10 @@ struct record {
     bool has_ended;
 
     struct sample sample;
-    unsigned strikes;
+    uint64_t judged_us; /* when the last sample ended */
+    uint64_t excess_us; /* of the long waits, over their tolerated share */
     bool is_slow, is_late;
-    uint64_t struck_ms, barred_until_ms, next_bar_ms;
+    uint64_t long_wait_ms, barred_until_ms, next_bar_ms;
 
     bool expects_writer;
     raft_index awaited, told;
@@ -80,7 +85,8 @@ struct record {
 struct read_lease_leader {
     raft_term term;
     raft_index highest_told;
-    raft_index polled_last; /* the end of the log at the last poll */
+    uint64_t granted_until_ms; /* when the last lease of this term ends */
+    raft_index polled_last;    /* the end of the log at the last poll */
     raft_index commit_at_tick[LATE_TICKS];
     raft_index overdue; /* a member that shows less is behind */
     unsigned n_records;
@@ -182,17 +188,35 @@ raft_index read_lease_leader_visible(struct node *n)
 
 /* ---- members that would slow the writers ---- */
 
-static void judge_sample(struct record *h, uint64_t now_us)
+static uint64_t at_most(uint64_t value, uint64_t limit)
+{
+    return value < limit ? value : limit;
+}
+
+/* The member has just shown the sampled entry. Samples follow each other, so together they cover the writers' time. */
+static void judge_sample(struct node *n, struct record *h, uint64_t now_us)
 {
     const struct sample *s = &h->sample;
+    uint64_t commit_us = s->committed_us - s->proposed_us;
+    uint64_t wait_us = at_most(now_us - s->committed_us, (uint64_t)READ_LEASE_OVER_MS * 1000);
+    uint64_t pause_us = at_most(s->proposed_us - h->judged_us, PAUSE_MAX_US);
+    uint64_t tolerated_us = (pause_us + commit_us + wait_us) / TOLERATED_SHARE;
 
-    if (now_us - s->committed_us > PROMPT_COMMITS * (s->committed_us - s->proposed_us) + PROMPT_US) {
-        h->strikes += h->strikes < STRIKES_MAX;
-        h->struck_ms = now_us / 1000;
-    } else {
-        h->strikes = h->strikes > STRIKES_PER_PROMPT ? h->strikes - STRIKES_PER_PROMPT : 0;
+    h->judged_us = now_us;
+    if (wait_us > PROMPT_COMMITS * commit_us + PROMPT_US) {
+        h->excess_us += wait_us;
+        h->long_wait_ms = now_us / 1000;
     }
-    h->is_slow = h->is_slow ? h->strikes != 0 : h->strikes == STRIKES_MAX;
+    h->excess_us -= at_most(tolerated_us, h->excess_us);
+    h->excess_us = at_most(h->excess_us, EXCESS_MAX_US);
+
+    /* The two thresholds lie apart, so that the lease does not come and go. */
+    if (h->excess_us == EXCESS_MAX_US && !h->is_slow) {
+        h->is_slow = true;
+        metrics_add(&n->db->metrics, METRIC_READ_LEASE_STALLS, 1);
+    } else if (h->excess_us == 0) {
+        h->is_slow = false;
+    }
 }
 
 static void time_entries(struct node *n, struct record *h, uint64_t now_us)
@@ -204,7 +228,7 @@ static void time_entries(struct node *n, struct record *h, uint64_t now_us)
         s->committed_us = now_us;
     }
     if (s->committed_us != 0 && h->shown >= s->index) {
-        judge_sample(h, now_us);
+        judge_sample(n, h, now_us);
         *s = (struct sample){.index = 0};
     }
     if (s->index == 0 && last > n->read_lease_leader->polled_last) {
@@ -239,8 +263,8 @@ void read_lease_leader_tick(struct node *n)
         if (h->is_late && !was_late) {
             note_stall(n, h, now);
         }
-        if (now - h->struck_ms >= FORGIVE_MS) {
-            h->strikes = 0;
+        if (now - h->long_wait_ms >= FORGIVE_MS) {
+            h->excess_us = 0;
             h->is_slow = false;
         }
     }
@@ -262,7 +286,7 @@ static void answer(struct node *n, raft_id id, uint64_t request, enum read_lease
 
 static enum read_lease_state judge_request(const struct node *n, const struct record *h, uint64_t now)
 {
-    if (!features_all(n, FEATURE_READ_LEASE)) { /* a writer of an older release would not wait */
+    if (features_known_to_lack(n, FEATURE_READ_LEASE)) { /* a writer of an older release would not wait */
         return READ_LEASE_UNANSWERED;
     }
     if (h->is_slow || now < h->barred_until_ms) {
@@ -281,7 +305,13 @@ static void handle_request(struct node *n, struct record *h, uint64_t request, u
     }
     h->accepted = request;
     h->holds_until_ms = now + READ_LEASE_OVER_MS;
+    n->read_lease_leader->granted_until_ms = h->holds_until_ms;
     read_index_confirm_lease(n, h->id, request);
+}
+
+bool read_lease_leader_bars_writer(const struct node *n, raft_id id)
+{
+    return clock_ms() < n->read_lease_leader->granted_until_ms && !features_member_supports(n, id, FEATURE_READ_LEASE);
 }
 
 void read_lease_leader_confirmed(struct node *n, raft_id id, uint64_t request, raft_index index)

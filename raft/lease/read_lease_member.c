@@ -15,6 +15,11 @@
  *   held ──a refusal, or the lease expires──▶ waived
  *   held, waived ──the word expires because this process has stood still──▶ asking
  *   held, waived ──nobody has read for IDLE_MS──▶ idle
+ *   held ──other members have committed UNREAD_COMMITS_MAX times since the last read──▶ idle
+ *
+ * The last step keeps a rare reader, such as a health check, from slowing every commit. Its next read asks again, which
+ * costs about as much as those commits have paid. A member with a view in WAL mode does not take that step, because it
+ * cannot see every read of the program.
  *
  * Invariants
  *   - If a commit has returned, every member whose lease has not expired shows it.
@@ -49,6 +54,8 @@
 #define RENEW_MS 100U
 #define STUCK_VIEW_TICKS (2000U / TICK_MS)
 #define IDLE_MS 10000U
+#define UNREAD_COMMITS_MAX 8U
+#define UNREAD_LEAST_MS 10U  /* so that a reader that has waited for the lease gets to use it */
 #define REQUEST_TIME_SHIFT 8 /* a request's number is its time, so it also grows from one process to the next */
 
 /* Times are by clock_boot_ms(). */
@@ -57,7 +64,9 @@ struct read_lease_member {
     uint64_t until_ms;
     bool is_asking, has_asked_twice;
     uint64_t asking_since_ms;
-    uint64_t read_ms, polled_ms, resumed_ms;
+    uint64_t read_ms, held_since_ms, polled_ms, resumed_ms;
+    unsigned unread_commits;            /* of other members, since the last read. Those applied together count once */
+    raft_index counted, counted_before; /* the applied index at the last two counts */
     uint64_t seen_ticks;
     bool is_possible;
 
@@ -144,6 +153,42 @@ void read_lease_member_stop(struct node *n)
     }
 }
 
+/* Returns whether the member has applied something since the last call. A commit is known to be this member's own only
+ * once its writer has waited for it, so each is counted one step late. */
+static bool count_commits(struct node *n)
+{
+    struct read_lease_member *m = n->read_lease_member;
+    raft_index applied = fsm_applied(n);
+
+    if (applied == m->counted) {
+        return false;
+    }
+    if (m->awaited <= m->counted_before) {
+        m->unread_commits++;
+    }
+    m->counted_before = m->counted;
+    m->counted = applied;
+    return true;
+}
+
+/* Has the lease cost the other members' writers more than it has saved this member's readers? */
+static bool is_wasted(const struct node *n, uint64_t now)
+{
+    const struct read_lease_member *m = n->read_lease_member;
+    bool is_recent = now - m->read_ms < UNREAD_LEAST_MS || now - m->held_since_ms < UNREAD_LEAST_MS;
+
+    if (m->state != READ_LEASE_HELD || m->is_asking || is_recent || m->unread_commits < UNREAD_COMMITS_MAX) {
+        return false;
+    }
+    FOR_EACH_REPLICA (r, n) {
+        if (mirrors_are_following(r->db->store)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Asks for a lease when somebody has read, and gives it back when it no longer pays. */
 static void follow_readers(struct node *n, uint64_t now)
 {
     struct read_lease_member *m = n->read_lease_member;
@@ -154,11 +199,13 @@ static void follow_readers(struct node *n, uint64_t now)
     }
     if (has_read) {
         m->read_ms = now;
+        m->unread_commits = 0;
     }
     if (has_read && !wants_lease(m)) {
         begin_asking(m, now);
-    } else if (wants_lease(m) && now - m->read_ms >= IDLE_MS) {
-        enter(m, READ_LEASE_IDLE, now);
+    } else if (wants_lease(m) && (now - m->read_ms >= IDLE_MS || is_wasted(n, now))) {
+        /* The time tells a reader that is still waiting until when the lease was good. */
+        enter(m, READ_LEASE_IDLE, now < m->until_ms ? now : m->until_ms);
         forget_requests(m);
     }
 }
@@ -233,6 +280,10 @@ static void use_grant(struct read_lease_member *m, uint64_t now)
     if (now >= until_ms || (m->state == READ_LEASE_HELD && until_ms <= m->until_ms)) {
         m->answer.request = 0;
     } else if (m->shown >= m->answer.index || BUG(UNSHOWN)) {
+        if (m->state != READ_LEASE_HELD || m->is_asking) {
+            m->held_since_ms = now;
+            m->unread_commits = 0;
+        }
         enter(m, READ_LEASE_HELD, until_ms);
         m->answer.request = 0;
     }
@@ -325,11 +376,12 @@ static void report_to_leader(struct node *n, uint64_t now, bool is_tick)
 static void keep_lease(struct node *n, uint64_t now)
 {
     struct read_lease_member *m = n->read_lease_member;
+    bool has_applied = count_commits(n);
 
     if (m->state == READ_LEASE_OFF) {
         enter(m, READ_LEASE_IDLE, now);
     }
-    if (!wants_lease(m) || now >= m->renew_ms) {
+    if (!wants_lease(m) || now >= m->renew_ms || has_applied) {
         follow_readers(n, now);
     }
     if (wants_lease(m)) {

@@ -54,7 +54,7 @@ static struct release_line *find(const struct node *n, raft_id id)
 
 /* ---- what is known ---- */
 
-static bool supports(const struct node *n, raft_id id, enum feature feature)
+bool features_member_supports(const struct node *n, raft_id id, enum feature feature)
 {
     const struct release_line *line = find(n, id);
 
@@ -78,7 +78,7 @@ bool features_all(const struct node *n, enum feature feature)
     const struct raft_configuration *conf = &n->raft.configuration;
 
     for (unsigned i = 0; i < conf->n; i++) {
-        if (!supports(n, conf->servers[i].id, feature)) {
+        if (!features_member_supports(n, conf->servers[i].id, feature)) {
             return feature == FEATURE_HOST_NAMES && uses_host_names(n);
         }
     }
@@ -90,7 +90,7 @@ bool features_known_to_lack(const struct node *n, enum feature feature)
     const struct raft_configuration *conf = &n->raft.configuration;
 
     for (unsigned i = 0; i < conf->n; i++) {
-        if (!supports(n, conf->servers[i].id, feature) && find(n, conf->servers[i].id) != NULL) {
+        if (!features_member_supports(n, conf->servers[i].id, feature) && find(n, conf->servers[i].id) != NULL) {
             return true;
         }
     }
@@ -107,7 +107,7 @@ bool features_member_has(const struct node *n, raft_id id, enum feature feature)
 
 bool features_member_lacks(const struct node *n, raft_id id, enum feature feature)
 {
-    return find(n, id) != NULL && !supports(n, id, feature);
+    return find(n, id) != NULL && !features_member_supports(n, id, feature);
 }
 
 void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MAX])
@@ -132,7 +132,7 @@ void features_explain(const struct node *n, enum feature feature, const char *wh
         raft_id id = conf->servers[i].id;
         size_t used = strlen(list);
 
-        if (!supports(n, id, feature) && lacking++ < LISTED_MAX) {
+        if (!features_member_supports(n, id, feature) && lacking++ < LISTED_MAX) {
             features_version(n, id, version);
             snprintf(list + used, sizeof list - used, "%smember %llu %s%s", used != 0 ? ", " : "",
                 (unsigned long long)id, version[0] != '\0' ? "runs " : "has not reported its version", version);
@@ -209,7 +209,8 @@ static void update_commit_times(struct node *n)
     bool on = features_all(n, FEATURE_COMMIT_TIMES) || commit_time_enabled(n->db->store);
 
     for (unsigned i = 0; on && i < conf->n; i++) {
-        on = supports(n, conf->servers[i].id, FEATURE_COMMIT_TIMES) || find(n, conf->servers[i].id) == NULL;
+        on = features_member_supports(n, conf->servers[i].id, FEATURE_COMMIT_TIMES) ||
+             find(n, conf->servers[i].id) == NULL;
     }
     commit_time_enable(n->db->store, on);
 }

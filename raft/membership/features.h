@@ -18,6 +18,9 @@ struct features *features_new(void);
 /* Do all members of the configuration support this feature? Meant for the leader, which hears from everybody. */
 bool features_all(const struct node *n, enum feature feature);
 
+/* Is this member known to support it, by its last report? */
+bool features_member_supports(const struct node *n, raft_id id, enum feature feature);
+
 /* Has a member said that it runs a release without it? */
 bool features_known_to_lack(const struct node *n, enum feature feature);
 

@@ -1,8 +1,11 @@
 """A read sees every commit that has returned, on any healthy member (raft/lease/read_lease_member.c)."""
+import threading
+import time
 import urllib.request
 
 import pytest
 
+import old_release
 import tool
 from cluster import address, scaled, wait_until
 
@@ -62,6 +65,117 @@ def test_a_commit_succeeds_although_its_wait_outlasts_the_timeout(box):
     c.freeze()
     hasty.sql(INSERT)
     assert metric(a, "view_waits") == waits + 1
+
+
+def write_for(member, seconds):
+    member.py(f"import time\nend = time.monotonic() + arg\nwhile time.monotonic() < end: conn.execute('{INSERT}')", seconds)
+
+
+@pytest.mark.quiet
+def test_a_rare_reader_gives_its_lease_back_and_still_sees_every_commit(box):
+    a, _, c = cluster(box)
+    c.again("status").sql("PRAGMA dust_consistency = stale", conn="status")
+    for _ in range(scaled(20)):
+        hold(c)
+        write_for(a, 0.05)
+        a.py(f"for _ in range(100): conn.execute('{INSERT}')")
+        assert c.one("SELECT dust_status('read_lease')", conn="status") == "idle"
+        waits = metric(a, "view_waits")
+        a.sql(INSERT)
+        assert metric(a, "view_waits") == waits
+        assert c.one(COUNT) == a.one(COUNT)
+
+
+@pytest.mark.quiet
+def test_a_members_own_commits_do_not_end_its_lease(box):
+    _, b, _ = cluster(box)
+    b.again("status").sql("PRAGMA dust_consistency = stale", conn="status")
+    hold(b)
+    b.sql("PRAGMA dust_consistency = stale")
+    write_for(b, 0.3)
+    assert b.one("SELECT dust_status('read_lease')", conn="status") == "held"
+
+
+@pytest.mark.quiet
+def test_a_throttled_holder_loses_its_lease_and_the_doctor_names_it(box):
+    a, _, c = cluster(box)
+    reader, has_ended = box.member("reader", path=c.path).again(), threading.Event()
+
+    def throttle():
+        while not has_ended.is_set():
+            c.freeze()
+            time.sleep(0.07)
+            c.thaw()
+            time.sleep(0.03)
+
+    def is_reported():
+        for _ in range(20):
+            a.sql(INSERT)
+            reader.sql(COUNT)
+        return lease(reader) == "slow" and a.one("SELECT max(lacks_read_lease) FROM dust_reports") == 1
+    limiter = threading.Thread(target=throttle)
+    limiter.start()
+    try:
+        wait_until("it has lost its lease", is_reported)
+        assert f"member {c.id()} " in tool.run("doctor", a.path, code=None)
+        assert metric(a, "read_lease_stalls") > 0
+    finally:
+        has_ended.set()
+        limiter.join()
+    wait_until("it has a lease again", lambda: not is_reported() and lease(reader) == "held")
+
+
+def restart_without(absent, *members):
+    """The members forget which release the absent one runs."""
+    for m in absent, *members:
+        m.kill9()
+    for m in members:
+        m.restart(open_=False)
+    opening = threading.Thread(target=members[0].again)
+    opening.start()
+    members[1].again()
+    opening.join()
+
+
+@pytest.mark.quiet
+def test_two_members_have_leases_after_a_restart_without_the_third(box):
+    a, b, c = cluster(box)
+    restart_without(c, a, b)
+    hold(a, b)
+    for n, (writer, reader) in enumerate([(a, b), (b, a)] * scaled(40), 1):
+        writer.sql(INSERT)
+        assert reader.one(COUNT) == n
+
+
+@pytest.mark.quiet
+def test_an_older_member_that_returns_writes_only_after_the_leases_have_ended(box):
+    a, b = cluster(box, 2)
+    library = old_release.built("0.4.0", "libdust.so")
+    old = box.member("old", load=False)
+    old.call("load", lib=library, conn="loader")
+    old.join(a)
+    wait_until("it votes", lambda: a.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
+    restart_without(old, a, b)
+    hold(a, b)
+    old = box.member("old again", path=old.path, load=False)
+    old.call("load", lib=library, conn="loader")
+    old.again().sql(INSERT)
+    assert "held" not in (lease(a), lease(b))
+
+
+@pytest.mark.quiet
+def test_a_lease_outlasts_the_join_of_another_member(box):
+    a, b, _ = cluster(box)
+    hold(b)
+    joining = threading.Thread(target=lambda: [box.member(name).join(a) for name in "de"])
+    joining.start()
+    n = 0
+    while joining.is_alive():
+        n += 1
+        a.sql(INSERT)
+        assert b.one(COUNT) == n
+        assert lease(b) != "unanswered"
+    joining.join()
 
 
 def test_reads_go_on_without_a_leader_and_without_the_host_process(box):

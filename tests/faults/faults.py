@@ -15,7 +15,6 @@ With --upgrade, all begin with that second build, and change to DUST_LIB one by 
 """
 import argparse
 import json
-import math
 import mmap
 import os
 import random
@@ -327,7 +326,6 @@ class Run:
         self.upgrades, self.to_upgrade = args.upgrade, []
         if self.upgrades:
             self.to_upgrade = self.random.sample(self.members, len(self.members))
-            self.leases.possible_from = math.inf
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
         if self.supervises and not args.faults:
             self.faults += 3 * supervised.FAULTS + survival.FAULTS
@@ -664,8 +662,6 @@ def kill(run):
 def upgrade(run):
     """The next member comes back with the build under test."""
     m = run.to_upgrade.pop()
-    if not run.to_upgrade:
-        run.leases.possible_from = time.monotonic_ns()
     m.kill9()
     yield m.name
     m.come_back()

@@ -70,7 +70,6 @@ def beside_another(ops):
 class Leases:
     def __init__(self):
         self.excuses = collections.defaultdict(list)  # by a member's name: [start, end]
-        self.possible_from = 0  # in an upgrade, when the last member stopped running the older release
         self.counts = dict.fromkeys(KINDS, 0)
         self.exempt = 0
 
@@ -95,8 +94,6 @@ class Leases:
         commits, overlapping, found = returned(ops), beside_another(ops), []
         excused_until = {name: Highest(self.excuses[name]) for name in {op.member for op in ops}}
         for op in (op for op in ops if op.result.get("lease")):
-            if op.end < self.possible_from:
-                found.append("lease: %s had one while a member ran the older release" % op.id)
             is_held_back = op.result.get("may_be_held_back") and op.id in overlapping
             if is_held_back or op.start <= excused_until[op.member].before(op.end):
                 self.exempt += 1

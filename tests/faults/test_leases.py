@@ -48,9 +48,3 @@ def test_a_member_is_exempt_until_its_removal_ends():
     assert not checker.check(ops)
     checker.end_removal("b")
     assert checker.check(ops)
-
-
-def test_a_lease_before_the_last_upgrade_is_found():
-    checker = leases.Leases()
-    checker.possible_from = 30 * 10**9
-    assert len(checker.check([read(20), read(40)])) == 1

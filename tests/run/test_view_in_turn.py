@@ -207,6 +207,18 @@ def test_leases_begin_when_the_last_member_is_upgraded(box, version):
     in_turn(b, program)
 
 
+def test_the_lease_is_not_called_held_while_a_reader_keeps_a_view_behind(box, members):
+    a, _, c = members
+    program = view(box, c.path, "delete")
+    program.open(c.path, conn="other")
+    program.script("BEGIN; SELECT count(*) FROM t", conn="other")
+    wait_until("it has a lease", lambda: lease(c) == "held")
+    a.sql(INSERT)
+    assert (program.one("SELECT count(*) FROM t"), lease(c)) == (0, "behind")
+    program.sql("COMMIT", conn="other")
+    wait_until("it has caught up", lambda: program.one("SELECT count(*) FROM t") == 1 and lease(c) == "held")
+
+
 @pytest.mark.parametrize("mode, has_other_reader", [("wal", False), ("wal", True), ("delete", False)])
 def test_a_view_reads_every_commit(box, members, mode, has_other_reader):
     a, b, c = members

@@ -178,10 +178,13 @@ static void check_read_lease(struct exam *x, const struct listed_member *m)
     if (!m->is_current || !is(reported(x, m, "lacks_read_lease"), "1")) {
         return;
     }
-    f.problem = say("%z is too far behind for a read lease, so its reads can miss the latest commits", subject_of(m));
+    f.problem = say("%z is too slow for a read lease, because writers would have to wait for it. So its reads can miss "
+                    "the latest commits",
+        subject_of(m));
     f.advice = say(
         "If `dust run` there is paused, or logs that its program keeps SQLite's write lock, restart it. Otherwise give "
-        "the member a faster disk or network. Or give its programs --consistency linearizable, which costs each read a "
+        "the member more processor time, or a faster disk or network. Or give its programs --consistency linearizable, "
+        "which costs each read a "
         "round trip, or `stale` if they can do with older data. To compare the members:");
     f.command = say("dust sql 'SELECT id, flush_ms, lag FROM dust_health JOIN dust_members USING (id)' %s", x->db);
     findings_add(x->out, f);

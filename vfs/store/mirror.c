@@ -67,6 +67,38 @@ bool mirrors_are_held_back(const struct store *s)
     return false;
 }
 
+bool mirrors_are_following(const struct store *s)
+{
+    if (atomic_load(&s->readers->had_mirror) == 0) {
+        return false;
+    }
+    /* A mirror that moves marks its new slot before it clears the old one, so two passes cannot both miss it. */
+    for (uint32_t i = 0; i < 2 * n_slots(s); i++) {
+        uint32_t slot = i % n_slots(s);
+        uint64_t seq = atomic_load(&s->slots[slot].following);
+
+        if (seq != 0 && seq == slot_seq(s, slot)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool mirrors_lag_unawaited(const struct store *s)
+{
+    uint64_t agreed = atomic_load(&s->head->agreed);
+
+    for (uint32_t slot = 0; slot < n_slots(s); slot++) {
+        uint64_t shown = atomic_load(&s->slots[slot].shown);
+        bool lags = shown != 0 && shown < agreed && shown == slot_seq(s, slot);
+
+        if (lags && shown != atomic_load(&s->slots[slot].following)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_awaited(const struct store *s, uint32_t slot, uint64_t seq)
 {
     return seq == slot_seq(s, slot) && seq != atomic_load(&s->slots[slot].given_up);

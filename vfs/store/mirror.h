@@ -33,6 +33,12 @@ uint64_t mirrors_shown_index(struct store *s);
 /* Those that lack a commit now count as held back, until they move. In the host process. */
 void mirrors_give_up_on_laggards(struct store *s);
 
+/* Does any mirror rely on the commits' wait to stay up to date? */
+bool mirrors_are_following(const struct store *s);
+
+/* Does a mirror that no commit waits for lack one? Its program may then miss that commit, whatever the lease says. */
+bool mirrors_lag_unawaited(const struct store *s);
+
 /* Is any mirror held back? Its program then reads without the member's lease. */
 bool mirrors_are_held_back(const struct store *s);
 

@@ -21,7 +21,7 @@ const char *read_lease_describe(const struct store *s)
     static const char *const names[] = {"off", "idle", "held", "unanswered", "behind", "slow"};
     enum read_lease_state state = read_lease_state(s);
 
-    if (state == READ_LEASE_HELD && (!read_lease_is_held(s) || mirrors_are_held_back(s))) {
+    if (state == READ_LEASE_HELD && (!read_lease_is_held(s) || mirrors_are_held_back(s) || mirrors_lag_unawaited(s))) {
         state = READ_LEASE_BEHIND;
     }
     return names[state <= READ_LEASE_SLOW ? state : READ_LEASE_OFF];
@@ -56,10 +56,12 @@ void read_lease_await(struct store *s)
 {
     struct timespec pause = {.tv_nsec = FIRST_PAUSE_NS};
     uint64_t until_ms = clock_ms() + READ_LEASE_MS;
+    uint64_t began_ms = clock_boot_ms();
     uint64_t word = atomic_load(&s->head->read_lease);
     unsigned changes = 0;
 
-    while (must_wait(s, word)) {
+    /* A word that was good after the read began is enough, even if the member has given the lease back since. */
+    while (must_wait(s, word) && word >> READ_LEASE_STATE_BITS <= began_ms) {
         uint64_t before = word;
 
         if (clock_ms() >= until_ms) {
@@ -67,6 +69,7 @@ void read_lease_await(struct store *s)
             atomic_store(&s->has_other_clock, changes > 1);
             return;
         }
+        (void)read_lease_use(s); /* the first note may have gone to a lease that has just been given back */
         nanosleep(&pause, NULL);
         if (pause.tv_nsec < LONGEST_PAUSE_NS) {
             pause.tv_nsec += pause.tv_nsec / 4;

@@ -1,8 +1,8 @@
 /* read_lease - the member's read lease (raft/lease/read_lease_member.c), as the readers of one page store see it.
  *
  * The host process publishes one word, which has a state and the time until which readers may go on, by clock_boot_ms().
- * It also renews that time while the lease is waived. So the time passes only if nobody has read lately, or if the host
- * process has stood still. A reader that finds it passed waits for the next word, for at most READ_LEASE_MS.
+ * It also renews that time while the lease is waived. So the time passes only if the member has given the lease back,
+ * or if the host process has stood still. A reader that finds it passed waits for the next word, for at most READ_LEASE_MS.
  *
  * Invariant: while a word in the state READ_LEASE_HELD has not expired, the store has every commit that has returned.
  *
@@ -49,7 +49,7 @@ static inline bool read_lease_has_expired(uint64_t word)
 enum read_lease_state read_lease_state(const struct store *s);
 
 /* The state for dust_status. A lease that has expired, because the event loop is held up, is "behind". So is one
- * that does not cover all readers, because a mirror is held back. */
+ * that does not cover all readers, because a mirror is held back or has not moved yet. */
 const char *read_lease_describe(const struct store *s);
 
 /* Is it held at this moment? */

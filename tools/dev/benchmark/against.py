@@ -13,9 +13,9 @@ from databases import creating_seconds
 from report import Report, network, number, with_range
 from systems import BUILD, LIB, ROOT, Failed
 from transactions import compare
-from workloads import POINT_READ, WORKLOADS, Case, Workload, shares, start_cluster
+from workloads import BUSY_READER_MS, POINT_READ, RARE_READER_MS, WORKLOADS, Case, Workload, shares, start_cluster
 
-PARTS = ("leader", "members", "reads", "follower", "readers", "create")
+PARTS = ("leader", "members", "reads", "follower", "readers", "rare-readers", "create")
 DEFAULT_PARTS = PARTS[:3]
 BUILD_OPTIONS = ("optimization", "debug", "b_ndebug", "b_lto")
 
@@ -67,9 +67,10 @@ def rates(opt: argparse.Namespace, folder: str, builds: dict[str, str], parts: l
     rtt_ms, rows = opt.rtt_ms or 0, rate_rows(opt, parts)
     if not rows:
         return Report()
+    pause_ms = BUSY_READER_MS if "readers" in parts else RARE_READER_MS if "rare-readers" in parts else 0
     with contextlib.ExitStack() as stack:
         clusters = {build: start_cluster(stack, folder, rtt_ms, lib) for build, lib in builds.items()}
-        cases = {(row, build): Case(cluster, workload, threads, has_readers="readers" in parts)
+        cases = {(row, build): Case(cluster, workload, threads, reader_pause_ms=pause_ms)
                  for row, (workload, threads) in rows.items() for build, cluster in clusters.items()}
         report = compare(opt, f"Per second, {network(rtt_ms)}", cases)
     heading, *lines = report.tables[0]

@@ -164,7 +164,8 @@ def make_parser() -> argparse.ArgumentParser:
         help=f"for transactions and against: some of {', '.join(WORKLOADS)}")
     add("--parts", type=part_names, metavar="A,B",
         help=f"for builtin: some of {', '.join(builtin.PARTS)}; for against: some of {', '.join(against.PARTS)} "
-             "(default: the first three; readers adds one to each member, and create times the creation of databases)")
+             "(default: the first three; readers adds one to each member, rare-readers one that reads once a second, "
+             "and create times the creation of databases)")
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
         help="for transactions, placement, archive, changes, against and static: the number of writers "
              "(default %(default)s)")

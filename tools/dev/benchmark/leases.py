@@ -7,23 +7,24 @@ import time
 from report import Report, network, number, ratio, with_range
 from systems import Dust, Failed, until
 from transactions import FAILOVER_WRITERS, RTT_MS
-from workloads import WARM_UP_S, WORKLOADS, Case, measure_in_turn, start_cluster
+from workloads import BUSY_READER_MS, RARE_READER_MS, WARM_UP_S, WORKLOADS, Case, measure_in_turn, start_cluster
 
 
 def rates(opt: argparse.Namespace, folder: str, rtt_ms: float) -> Report:
-    """A lease outlasts a sample, so the writers without readers have a cluster of their own."""
     rows = {f"{opt.writers} writers on the leader": [opt.writers], "1 writer on the leader": [1],
             f"{opt.writers} writers on a follower": [0, opt.writers], "1 writer on a follower": [0, 1]}
-    read, unread = (f"{word} readers, {network(rtt_ms)}" for word in ("with", "without"))
+    pauses_ms = {f"{readers} readers, {network(rtt_ms)}": pause_ms
+                 for readers, pause_ms in (("no", 0), ("rare", RARE_READER_MS), ("busy", BUSY_READER_MS))}
     with contextlib.ExitStack() as stack:
-        clusters = {column: start_cluster(stack, folder, rtt_ms) for column in (read, unread)}
-        cases = {(row, column): Case(cluster, WORKLOADS["blind"], writers, has_readers=column == read)
-                 for row, writers in rows.items() for column, cluster in clusters.items()}
+        cluster = start_cluster(stack, folder, rtt_ms)
+        cases = {(row, column): Case(cluster, WORKLOADS["blind"], writers, reader_pause_ms=pause_ms)
+                 for row, writers in rows.items() for column, pause_ms in pauses_ms.items()}
         report = measure_in_turn(cases, opt.seconds, opt.reps)
-    table = [[f"Blind `INSERT` {read}", "Commits per second", "To the rate without"]]
+    table = [[f"Blind `INSERT`, {network(rtt_ms)}", "Commits per second, no reader", "With 1 read a second",
+              "With 200 reads a second"]]
     for row in rows:
-        own, base = cases[row, read].samples, cases[row, unread].samples
-        table.append([row, str(own), number(ratio(own.rate, base.rate))])
+        base, *with_readers = (cases[row, column].samples for column in pauses_ms)
+        table.append([row, str(base), *(number(ratio(each.rate, base.rate)) for each in with_readers)])
     report.tables.append(table)
     return report
 

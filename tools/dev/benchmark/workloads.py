@@ -52,7 +52,7 @@ SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
 AUTO = "PRAGMA dust_transactions = auto"
 # Loading the schema is a read, whose lease would outlast the sample. A connection that has run for a while has none.
 CONNECT = "PRAGMA dust_consistency = stale; PRAGMA synchronous = FULL; PRAGMA dust_consistency = local"
-READER_PAUSE_US = 5000
+BUSY_READER_MS, RARE_READER_MS = 5, 1000  # the mean pause between two reads
 LOCKED = "database is locked"
 WORK = r"\sleep 2000 us"
 INSERT = "INSERT INTO history(note) VALUES('entry')"
@@ -174,7 +174,7 @@ class Case:
     writers: Sequence[int]
     client_processes: int = 0  # on each member; with 0, the writers run in the host process
     think_ms: float = 0
-    has_readers: bool = False  # a light one on each member, in a client process
+    reader_pause_ms: int = 0  # of one reader on each member, in a client process; with 0, there is none
     samples: Samples = field(default_factory=Samples)
 
     def _processes(self, stack: contextlib.ExitStack) -> list[tuple[Worker, int]]:
@@ -191,11 +191,12 @@ class Case:
 
     def _readers(self, stack: contextlib.ExitStack) -> list[Worker]:
         readers = []
-        for host in self.system.workers if self.has_readers else []:
+        for host in self.system.workers if self.reader_pause_ms else []:
             assert isinstance(self.system, Dust)
             readers.append(reader := Worker("bench-script", host.target, BENCH_LOAD=self.system.lib))
             stack.callback(reader.end)
-            reader.do("\t".join([f"open 1 {READER_PAUSE_US} {ACCOUNTS} {next(SEEDS)} 0", CONNECT, SELECT]))
+            pause_us = self.reader_pause_ms * 1000
+            reader.do("\t".join([f"open 1 {pause_us} {ACCOUNTS} {next(SEEDS)} 0", CONNECT, SELECT]))
         return readers
 
     def _run(self, seconds: float, meanwhile: Callable[[], object]) -> list[list[str]]:
