@@ -36,6 +36,9 @@ def test_from_one_machine_to_three_and_back(site):
     a.await_rows("SELECT count(*) FROM dust_starts WHERE state = 'ready'", [[1]])
     assert a.rows(ROLES, "data/.member") == [["voter"], ["standby"]]
     assert "three voters" in a.dust("rehearse", "--yes", code=1)
+    a.stop()
+    a.start().says("the server is up")
+    assert b.starts() == 0
     c.join(invitation)
     c.start().says("has three voters now")
     assert a.starts() == 1 and "cannot_rejoin" in a.findings()
@@ -59,7 +62,7 @@ def test_from_one_machine_to_three_and_back(site):
         m.dust("setup", "shop", "--undo", "--yes")
         assert not list(m.settings.iterdir())
     assert sorted(path.name for path in a.data.iterdir()) == ["app.db", "upload"]
-    assert plain(str(a.data / "app.db"), "SELECT x FROM t") == [("kept",)] + [("start",)] * 4
+    assert plain(str(a.data / "app.db"), "SELECT x FROM t") == [("kept",)] + [("start",)] * 5
 
 
 def test_a_rehearsal_names_the_machine_and_the_cause_and_comes_home(site):
@@ -96,6 +99,39 @@ def test_a_third_machine_only_votes(site):
     a.kill()
     b.says("the server is up")
     assert (b.data / "upload").read_text() == "kept"
+
+
+def test_the_last_machine_with_the_application_is_not_undone_before_one_that_only_votes(site):
+    a, b, _ = site.begin()
+    b.join(site.invitation, "--vote-only")
+    b.spawn(tool.DUST, "serve", "--config", "shop")
+    a.await_rows("SELECT count(*) FROM dust_starts WHERE kind = 'serve'", [[1]])
+    a.stop()
+    assert "no other member runs the application" in a.dust("setup", "shop", "--undo", "--yes", code=1)
+    assert (a.settings / "shop.flags").exists()
+
+
+def test_files_are_stored_ahead_while_the_former_service_keeps_writing(site):
+    """This is the step that `dust setup` takes for a unit."""
+    a = site[0]
+    a.set_up()
+    with closing(sqlite3.connect(a.data / "app.db", isolation_level=None)) as db:
+        db.execute("PRAGMA synchronous = OFF")
+        db.execute("CREATE TABLE ballast AS SELECT randomblob(30000000)")
+        ahead = a.spawn("env", "LIBDUST_RUN_AHEAD=1", tool.DUST, "run", "--config", "shop", "--no-wait", "--", "true")
+
+        def has_ended():
+            db.execute("INSERT INTO t VALUES('meanwhile')")
+            (a.data / "upload").write_text(str(db.total_changes))
+            return ahead.p.poll() is not None
+        wait_until("the files are stored", has_ended, 60, 0)
+        rows, upload = db.total_changes, (a.data / "upload").read_text()
+    assert ahead.p.returncode == 0, a.log()
+    (a.data / ".member-dust" / "files-shop.edits").touch()
+    a.start().says("the server is up")
+    a.dust("backup", "data", "copy")
+    assert (a.folder / "copy" / "upload").read_text() == upload
+    assert plain(str(a.folder / "copy" / "app.db"), "SELECT count(*) FROM t WHERE x = 'meanwhile'") == [(rows,)]
 
 
 def forged(invitation, line):

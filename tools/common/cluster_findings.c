@@ -321,7 +321,7 @@ static void check_voters(struct exam *x)
     if (standby == 0 && x->voters > 2 && surplus_voter(x) != 0) {
         f.advice = say("%s Add a member, or make member %lld a spare:", risk, surplus_voter(x));
         f.command = say("dust demote %lld --role spare %s", surplus_voter(x), x->db);
-    } else if (standby != 0) {
+    } else if (standby != 0 && !remedy_awaits_third_machine(x)) {
         f.advice = say("%s Make member %lld a voter:", risk, standby);
         f.command = say("dust promote %lld %s", standby, x->db);
     } else if (is_on_loopback(x)) {

@@ -134,6 +134,9 @@ static struct lock_facts gather(const struct exam *x, const char *name)
 
 static char *rehearsal(const struct exam *x, const struct lock_facts *lock, long long member)
 {
+    if (started(x, lock->model, START_UNIT)[0] != '\0' && x->voters >= 3) {
+        return say("sudo dust rehearse %s", x->db);
+    }
     return say("dust transfer --lock %z %lld %s", shell_word(lock->name), member, x->db);
 }
 
@@ -217,8 +220,13 @@ static void check_standby(struct exam *x, const struct lock_facts *lock)
         add_with_remedy(x, lock, f);
     } else if (x->voters == 1) {
         f.problem = say("No member can take over the lock %s if the only voter fails", lock->name);
-        f.advice = say("A failover needs three voters. Begin with this one:");
-        f.command = say("dust promote %lld %s", exam_sound_member(x, false, 0), x->db);
+        if (remedy_awaits_third_machine(x)) {
+            f.advice = say("A failover needs three voters. Set up a third machine:");
+            f.command = remedy_add_member(x, lock->model);
+        } else {
+            f.advice = say("A failover needs three voters. Begin with this one:");
+            f.command = say("dust promote %lld %s", exam_sound_member(x, false, 0), x->db);
+        }
         findings_add(x->out, f);
     }
 }

@@ -309,6 +309,11 @@ char *remedy_start_beside(const struct exam *x, long long member, size_t model)
     return format_like(x, record_to_copy(x, model), model, started(x, row, START_HOME));
 }
 
+bool remedy_awaits_third_machine(const struct exam *x)
+{
+    return x->n_members == 2 && x->voters == 1 && started(x, remedy_main_start(x, x->self), START_UNIT)[0] != '\0';
+}
+
 /* A directory that does not exist yet needs its slash. */
 char *remedy_add_member(const struct exam *x, size_t model)
 {
@@ -318,8 +323,10 @@ char *remedy_add_member(const struct exam *x, size_t model)
     const char *given = record.field[START_PATH];
 
     if (record.field[START_UNIT][0] != '\0') {
-        return say(
-            "sudo dust setup %z --invitation -  # from `sudo dust invite`", shell_word(record.field[START_UNIT]));
+        bool only_votes = is(record.field[START_KIND], "serve"); /* its unit is not the application's */
+
+        return say("sudo dust setup %z --invitation -  # from `sudo dust invite`",
+            shell_word(record.field[only_votes ? START_CONFIG : START_UNIT]));
     }
     if (is_directory_member(x->facts->first) && !is_directory_member(given) && !is(strrchr(given, '/'), "/")) {
         snprintf(path, sizeof path, "%s/", given);

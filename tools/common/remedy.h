@@ -43,4 +43,7 @@ char *remedy_start_beside(const struct exam *x, long long member, size_t model);
 /* The command of the record, which may be NO_ROW, for a new member. */
 char *remedy_add_member(const struct exam *x, size_t model);
 
+/* Has `dust setup` made two machines? They get their votes with the third, and must not be promoted before. */
+bool remedy_awaits_third_machine(const struct exam *x);
+
 #endif

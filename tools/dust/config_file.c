@@ -108,8 +108,12 @@ static bool has_name(const struct config_line *line, const char *name)
 
 bool config_set(struct config *c, const char *name, const char *value)
 {
+    const char *before = config_get(c, name);
     unsigned n_kept = 0;
 
+    if (before != NULL && strcmp(before, value != NULL ? value : "") == 0) {
+        return true; /* the line keeps its place */
+    }
     if (!config_add(c, name, value)) {
         return false;
     }

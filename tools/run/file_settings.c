@@ -106,6 +106,7 @@ int file_settings_make(struct launch_plan *plan)
     }
     settings = (struct sync_settings){.lock = r->lock, .patterns = plan->patterns, .max_bytes = r->files_max};
     name_member(&settings, plan->member);
+    settings.is_ahead = getenv(AHEAD_VARIABLE) != NULL;
     add_directories(&settings, r, &e);
     for (unsigned i = 0; settings.names[0] != '\0' && i < r->files_exclude.n && e.code == DUST_OK; i++) {
         sync_settings_add_exclusion(&settings, r->files_exclude.items[i], &e);

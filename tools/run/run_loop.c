@@ -13,6 +13,7 @@
 #include "tools/common/processes.h"
 #include "tools/dust/host.h"
 #include "tools/dust/own_start.h"
+#include "tools/dust/promotion.h"
 #include "tools/files/handover.h"
 #include "tools/files/settle.h"
 #include "tools/run/catch_up.h"
@@ -36,11 +37,12 @@
 #define HUNG_GRACE_MS 2000U /* between SIGTERM and SIGKILL */
 #define LOST_GRACE_MS 250U
 #define DESCRIBE_AFTER_MS 1500U
-#define LAST_FILES_MS 5000U  /* after a signal to stop */
-#define LEAD_AFTER_MS 2000U  /* a short job is not worth an election */
-#define NO_WAIT_MS 15000U    /* for a leader, or for a dead holder's lease */
-#define QUIET_MS 3000U       /* a reason for waiting that passes sooner is not logged */
-#define ANNOUNCE_MS 1000U    /* until the others know that this member is leaving */
+#define LAST_FILES_MS 5000U /* after a signal to stop */
+#define LEAD_AFTER_MS 2000U /* a short job is not worth an election */
+#define NO_WAIT_MS 15000U   /* for a leader, or for a dead holder's lease */
+#define QUIET_MS 3000U      /* a reason for waiting that passes sooner is not logged */
+#define ANNOUNCE_MS 1000U   /* until the others know that this member is leaving */
+#define NO_VOTE_YET_MS 10000U
 #define LATECOMER_MS 10000U  /* from the start, for the same job on a machine that is slower */
 #define FAILED_STAY_MS 5000U /* and as long as the job took */
 #define FAILED_STAY_MAX_MS 60000U
@@ -166,6 +168,15 @@ static bool tend_while_waiting(void *ctx)
     return !is_to_end(l);
 }
 
+/* How long to leave a free lock to the others. */
+static unsigned reluctance_ms(const struct loop *l)
+{
+    /* Until `dust setup` has completed the cluster, a restart must not move the program, because clients may not follow. */
+    unsigned for_vote_ms = promotion_is_requested(l->first) ? NO_VOTE_YET_MS : 0;
+
+    return supervision_reluctance_ms(&l->supervision, &l->advice) + sync_reluctance_ms() + for_vote_ms;
+}
+
 static int try_lock(struct loop *l, struct err *e)
 {
     bool has_files = sync_may_take_lock();
@@ -175,8 +186,7 @@ static int try_lock(struct loop *l, struct err *e)
     l->claim.ctx = l;
     l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE || !has_files;
     l->claim.not_before_ms = has_files ? l->next_start_ms : UINT64_MAX;
-    l->claim.reluctance_ms =
-        l->claim.waits ? supervision_reluctance_ms(&l->supervision, &l->advice) + sync_reluctance_ms() : 0;
+    l->claim.reluctance_ms = l->claim.waits ? reluctance_ms(l) : 0;
     return claim_try(&l->claim, e);
 }
 

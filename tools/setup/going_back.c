@@ -38,14 +38,41 @@ static int give_up_vote(const struct installation *in)
     return EXIT_OK;
 }
 
+/* The application needs a machine to go on with, and a machine that only votes has the files in no usable form. */
+static int check_order(const struct installation *in, long long n_members)
+{
+    /* A member that was stopped first has to hear from the others. The recursion waits up to 3 s for that. */
+    static const char others_only_vote[] =
+        "WITH RECURSIVE look(n, serving, running) AS (SELECT 0, 0, 0 UNION ALL SELECT n + 1 + dust_wait(1 << 60, 100), "
+        "(SELECT count(*) FROM dust_starts WHERE kind = 'serve' AND member != dust_id() AND n >= 0), "
+        "(SELECT count(*) FROM dust_starts WHERE kind = 'lock' AND member != dust_id() AND n >= 0) "
+        "FROM look WHERE n < 30 AND running = 0) SELECT max(serving) > 0 AND max(running) = 0 FROM look";
+
+    if (n_members == 1 && in->only_votes) {
+        return complain(EXIT_FAILED,
+            "nothing was changed, because this is the last member, and it has no application. Set up a machine with "
+            "the application, undo this one, and then that");
+    }
+    if (n_members > 1 && !in->only_votes && ask_member(in, others_only_vote) == 1) {
+        return complain(EXIT_FAILED,
+            "nothing was changed, because no other member runs the application. Undo the others first, or "
+            "`dust remove` those that are lost");
+    }
+    return EXIT_OK;
+}
+
 static int begin(struct installation *in, bool asks)
 {
     long long n_members = installation_has_member(in) ? ask_member(in, "SELECT count(*) FROM dust_members") : 0;
     bool is_last = n_members == 1 || in->step == STEP_PREPARING;
-    int rv = EXIT_OK;
+    int rv;
 
     if (n_members < 0) {
         return complain(EXIT_FAILED, "nothing was changed, because the member does not answer. `dust doctor` says why");
+    }
+    rv = check_order(in, n_members);
+    if (rv != EXIT_OK) {
+        return rv;
     }
     if (asks && is_last) {
         print_line("This is the last member. The application goes back to plain SQLite here, with all its data.");

@@ -28,8 +28,9 @@ struct installation {
     enum step step;
     const char *ports; /* on which the service listened before it ran under dust */
     struct config flags;
-    bool has_flags;   /* their file exists */
-    const char *keys; /* the text for the key file; NULL: that stays as it is */
+    bool has_flags;     /* their file exists */
+    bool has_new_flags; /* this run has changed them */
+    const char *keys;   /* the text for the key file; NULL: that stays as it is */
 };
 
 /* Finds the unit, and reads what is there. It keeps another `dust setup` out until this one ends. */

@@ -175,9 +175,26 @@ static int show_and_ask(const struct installation *in, const char *plan)
     return in->request->prints ? EXIT_OK : confirm(in->request, "Go on?");
 }
 
+/* On a machine that only votes, the application's own service would answer clients from data that is not the cluster's. */
+static int check_application_is_off(const struct installation *in)
+{
+    struct unit application = {.name = NULL};
+
+    if (!systemd_is_running() || !unit_find(formatted("%s" UNIT_SUFFIX, in->name), &application) ||
+        unit_main_process(&application) == 0) {
+        return EXIT_OK;
+    }
+    return complain(EXIT_FAILED,
+        "%s runs here without dust. Leave out --vote-only, or first run `systemctl disable --now %s`", application.name,
+        application.name);
+}
+
 static int check_unit(const struct installation *in)
 {
-    return in->unit.name != NULL && !in->only_votes ? unit_check(&in->unit) : EXIT_OK;
+    if (in->only_votes) {
+        return check_application_is_off(in);
+    }
+    return in->unit.name != NULL ? unit_check(&in->unit) : EXIT_OK;
 }
 
 /* ---- the three cases ---- */
@@ -268,7 +285,6 @@ int plan_joining_machine(struct installation *in, const struct config *invitatio
     }
     choose_user(in);
     add_own_flags(in);
-    config_set(&in->flags, "--role", "standby");
     return show_and_ask(in, formatted("This machine joins the cluster, at %s. Its members can then write to %s here.",
                                 own_address(in), installation_data(in)));
 }
@@ -289,7 +305,8 @@ int plan_update(struct installation *in)
     if (in->request->prints) {
         return show_and_ask(in, "This machine is set up.");
     }
-    if (in->step == STEP_NONE && strlen(before) != strlen(formatted("%z", config_text(&in->flags)))) {
+    in->has_new_flags = strcmp(before, formatted("%z", config_text(&in->flags))) != 0;
+    if (in->step == STEP_NONE && in->has_new_flags) {
         print_line("The new flags apply from the next start. Give the other machines the same.");
     }
     return check_unit(in);

@@ -1,5 +1,6 @@
 #include "tools/setup/program_lock.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -10,6 +11,9 @@
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/setup/dialog.h"
+#include "vfs/util/clock.h"
+
+#define SERVICE_START_MS 2000U
 
 static int choose_name(struct program_lock *p)
 {
@@ -29,6 +33,17 @@ static int choose_name(struct program_lock *p)
     return EXIT_OK;
 }
 
+/* `systemctl start` returns before the member runs. */
+static bool await_host(const char *first)
+{
+    uint64_t until_ms = clock_ms() + SERVICE_START_MS;
+
+    while (ready_host_pid(first) == 0 && clock_ms() < until_ms) {
+        poll(NULL, 0, LOOK_MS);
+    }
+    return ready_host_pid(first) != 0;
+}
+
 int program_lock_open(struct program_lock *p, const struct request *r, const char *path, const char *name)
 {
     char first[REAL_PATH_SIZE];
@@ -36,7 +51,7 @@ int program_lock_open(struct program_lock *p, const struct request *r, const cha
     int rv;
 
     *p = (struct program_lock){.claim.name = name};
-    if (is_member(first_database_named(path, first)) && ready_host_pid(first) == 0) {
+    if (is_member(first_database_named(path, first)) && !await_host(first)) {
         return complain(EXIT_FAILED,
             "the member in %s is not running, or this user may not use it. Start its service first, and use sudo",
             path);

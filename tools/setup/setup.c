@@ -37,6 +37,7 @@
 #include "tools/setup/starting.h"
 #include "tools/setup/subcommands.h"
 #include "tools/sync/kept_edits.h"
+#include "tools/sync/settings.h"
 #include "vfs/util/data_dir.h"
 
 #define DATA_MODE 0750
@@ -71,8 +72,10 @@ static bool store_files_ahead(const struct installation *in)
     const char *first = installation_member(in);
 
     print_line("Storing the files in %s, while the service goes on.", installation_data(in));
-    if (!child_run(
-            in->user, WORDS(own_program(), "run", "--config", in->flags_path, "--no-wait", "--", "true"), NULL)) {
+    if (!child_run(in->user,
+            WORDS("env", formatted("%s=1", AHEAD_VARIABLE), own_program(), "run", "--config", in->flags_path,
+                "--no-wait", "--", "true"),
+            NULL)) {
         return false;
     }
 

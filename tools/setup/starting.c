@@ -47,6 +47,7 @@ static uint64_t bytes_written_by(pid_t pid)
 struct outlook {
     const char *lack; /* NULL: the service is as it should be */
     bool is_final;
+    bool has_own_writes; /* the program runs, and no import does: the member's writes are no sign of progress */
 };
 
 /* The member is opened only for each look. Otherwise this process would host it if the service failed. */
@@ -58,22 +59,28 @@ static struct outlook look_at_member(const struct installation *in)
     struct machine m;
 
     if (!ready_probe(installation_member(in), SERVICE_LOOK_MS * 4, why)) {
-        return (struct outlook){formatted("its member is not ready: %s", why), false};
+        return (struct outlook){.lack = formatted("its member is not ready: %s", why)};
     }
     if (in->only_votes) {
-        return (struct outlook){NULL, false};
+        return (struct outlook){.lack = NULL};
     }
     if (program_lock_open(&lock, in->request, installation_data(in), config_get(&in->flags, "--lock")) == EXIT_OK) {
         m = program_lock_machine(&lock, lock.self);
         if (m.n_failures != 0 && in->step == STEP_STARTING) {
-            o = (struct outlook){formatted("%s", m.problem[0] != '\0' ? m.problem : "it has exited"), true};
+            o = (struct outlook){
+                .lack = formatted("%s", m.problem[0] != '\0' ? m.problem : "it has exited"), .is_final = true};
         } else if (in->step == STEP_STARTING && one_int(lock.db, "SELECT count(*) FROM temp.dust_members", 1) == 1) {
             o.lack = machine_lacks(&m, in->ports);
+        } else if (strcmp(m.state, "running") == 0) {
+            o.lack = machine_lacks(&m, "");
         } else {
             o.lack = strcmp(m.state, "waiting") == 0 || m.state[0] == '\0' || strcmp(m.state, "alive") == 0
                          ? "it is not ready to take over. `dust doctor` says why"
                          : NULL;
         }
+        o.has_own_writes =
+            strcmp(m.state, "running") == 0 &&
+            one_int(lock.db, "SELECT count(*) FROM temp.dust_databases WHERE state = 'importing'", 0) == 0;
     }
     program_lock_close(&lock);
     return o;
@@ -90,10 +97,11 @@ static int await_service(struct installation *in)
         struct outlook o;
 
         unit_look(&in->unit);
-        o = pid != 0 && unit_main_process(&in->unit) == pid ? look_at_member(in)
-                                                            : (struct outlook){"dust has exited", true};
+        o = pid != 0 && unit_main_process(&in->unit) == pid
+                ? look_at_member(in)
+                : (struct outlook){.lack = "dust has exited", .is_final = true};
         written = bytes_written_by(pid);
-        if (written >= written_before + WORK_BYTES) {
+        if (!o.has_own_writes && written >= written_before + WORK_BYTES) {
             until_ms = clock_ms() + timeout_ms_of(in->request);
         }
         if (o.lack != NULL && (o.is_final || clock_ms() >= until_ms)) {
@@ -120,10 +128,12 @@ int start_service(struct installation *in)
         log_warning("%s does not start at boot. Give it an [Install] section, and enable it", in->unit.name);
     }
     unit_look(&in->unit);
-    if (!runs_under_dust(in)) {
+    if (!runs_under_dust(in) || (in->has_new_flags && in->step != STEP_NONE)) {
         print_line("Starting %s under dust.", in->unit.name);
         unit_do(&in->unit, "restart"); /* the wait reports a failure, with the log */
         unit_look(&in->unit);
+    } else {
+        print_line("Checking that %s is up.", in->unit.name);
     }
     return await_service(in);
 }

@@ -240,7 +240,7 @@ static void read_rounds(struct sync *s, struct cut *c)
     while (!is_done && sync_ok(s)) {
         enum listing listing = read_round(s, c);
 
-        if (BUG(DRAIN)) {
+        if (s->settings->is_ahead || BUG(DRAIN)) {
             break;
         }
         watcher_drain(s, w);

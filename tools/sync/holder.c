@@ -66,7 +66,7 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
     }
     follow_scan(s, d, &f);
     manifest_add_directory(s, d);
-    if (d->is_given && (f.has_differences || !agreement_is_in_force(s))) {
+    if (d->is_given && (f.has_differences || keeps_edits || !agreement_is_in_force(s))) {
         watcher_mark(s, f.ctx, d->key, CHANGE_BELOW);
     }
 }

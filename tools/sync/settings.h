@@ -22,6 +22,9 @@
 /* With --data, the exclusions have this line, which matches no key. So the members agree on it as they do on the others. */
 #define DATA_MODE_LINE "--data"
 
+/* Set by `dust setup` for the run that stores the files while the former service still changes them. */
+#define AHEAD_VARIABLE "LIBDUST_RUN_AHEAD"
+
 struct sync_settings {
     char first[PATH_SIZE]; /* the member's first database, without symbolic links */
     char base[PATH_SIZE];  /* the directory of the member */
@@ -29,6 +32,7 @@ struct sync_settings {
     const char *lock;
     const char *patterns; /* of --db, or NULL */
     uint64_t max_bytes;   /* a larger file is not waited for, unless it has been stored or flushed */
+    bool is_ahead;        /* each file is read once, and may be stored torn. The next holder compares them all */
 
     /* Sorted, with a line break after each. Both are empty without --files. */
     char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];

@@ -217,7 +217,9 @@ static bool watch(struct worker *w)
     struct holder *h = &w->holder;
 
     set_phase(w, SYNC_WATCHING);
-    while (!is_released(w) && s->n_directories != 0) {
+
+    /* A service that dust does not hold up can keep its files changing for ever, so there is no further cut. */
+    while (!is_released(w) && s->n_directories != 0 && !s->settings->is_ahead) {
         bool is_finishing = shared.is_finishing;
         bool is_stored = holder_step(s, h, is_finishing ? -1 : shared.wake, is_finishing);
 
