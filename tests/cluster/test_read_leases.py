@@ -117,7 +117,7 @@ def test_a_throttled_holder_loses_its_lease_and_the_doctor_names_it(box):
     limiter.start()
     try:
         wait_until("it has lost its lease", is_reported)
-        assert f"member {c.id()} " in tool.run("doctor", a.path, code=None)
+        assert f"{c.address} is too slow for a read lease" in tool.run("doctor", a.path, code=None)
         assert metric(a, "read_lease_stalls") > 0
     finally:
         has_ended.set()

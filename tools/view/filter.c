@@ -105,6 +105,7 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     trap_range(c, f, SYS_newfstatat, 0, DATABASES, &SCMP_A3(SCMP_CMP_NE, UNTRAPPED | AT_EMPTY_PATH));
     trap_range(c, f, SYS_fcntl, 0, DATABASES, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
     trap_range(c, f, SYS_fcntl, 0, RANGE_INDEX, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
+    trap_range(c, f, SYS_fcntl, 0, RANGE_LOG, &SCMP_A1(SCMP_CMP_EQ, F_GET_SHARED));
     if (c->scope == FILTER_ALL) {
         trap_range(c, f, SYS_getdents64, 0, RANGE_DIRECTORY, NULL);
         trap_range(c, f, SYS_dup, 0, RANGE_DIRECTORY, NULL);

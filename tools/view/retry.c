@@ -1,4 +1,4 @@
-/* libdust-retry - stands between a dynamically linked program and the calls that `dust run` traps. It lets a reader's calls
+/* libdust-retry - stands between a dynamically linked program and the calls that `dust run` traps. It lets many calls
  * go past the filter (shortcut.h), and repeats the others if a signal has interrupted them.
  *
  * Until `dust run` has received a trapped call, a signal handler without SA_RESTART makes it fail with EINTR. It has had no
@@ -39,6 +39,8 @@ static bool opens_at_once(int dirfd, const char *path)
 #define LOCK shortcut_fcntl(fd, command, a), (command != F_SETLKW && command != F_OFD_SETLKW)
 #define STAT shortcut_fstat(fd, out), true
 #define READ shortcut_pread(fd, out, n, offset, &result), false
+#define WRITE shortcut_pwrite(fd, bytes, n, offset, &result), false
+#define SYNC shortcut_fsync(fd), true
 #define ALWAYS false, true
 #define CLOSE false, shortcut_may_be_views(fd)
 #define OPEN(dirfd) false, opens_at_once(dirfd, path)
@@ -55,9 +57,11 @@ static bool opens_at_once(int dirfd, const char *path)
     X(__fxstat64, int, -1, (int a, int fd, void *out), (a, fd, out), STAT)                                             \
     X(pread, ssize_t, -1, (int fd, void *out, size_t n, off_t offset), (fd, out, n, offset), READ)                     \
     X(pread64, ssize_t, -1, (int fd, void *out, size_t n, off_t offset), (fd, out, n, offset), READ)                   \
+    X(pwrite, ssize_t, -1, (int fd, const void *bytes, size_t n, off_t offset), (fd, bytes, n, offset), WRITE)         \
+    X(pwrite64, ssize_t, -1, (int fd, const void *bytes, size_t n, off_t offset), (fd, bytes, n, offset), WRITE)       \
     X(close, int, -1, (int fd), (fd), CLOSE)                                                                           \
-    X(fsync, int, -1, (int fd), (fd), ALWAYS)                                                                          \
-    X(fdatasync, int, -1, (int fd), (fd), ALWAYS)                                                                      \
+    X(fsync, int, -1, (int fd), (fd), SYNC)                                                                            \
+    X(fdatasync, int, -1, (int fd), (fd), SYNC)                                                                        \
     X(msync, int, -1, (void *a, size_t b, int c), (a, b, c), ALWAYS)                                                   \
     X(ftruncate, int, -1, (int fd, off_t a), (fd, a), ALWAYS)                                                          \
     X(ftruncate64, int, -1, (int fd, off_t a), (fd, a), ALWAYS)                                                        \

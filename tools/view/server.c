@@ -1,3 +1,9 @@
+/* Threads that answer the trapped calls. The kernel wakes every thread that waits for a call, so only a few do.
+ *
+ *   receiving ──a call──▶ serving ──it is answered──▶ receiving, or resting if RECEIVERS_MAX receive already
+ *   resting ──the last receiver has got a call──▶ receiving
+ *
+ * Invariant: a call that waits holds up no other, as long as the limit on threads is not reached. */
 #include "tools/view/server.h"
 
 #include <errno.h>
@@ -25,14 +31,17 @@
 
 #define WORKING_THREADS_MAX 64U
 #define THREADS_MAX 1024U /* with those that wait in a flush, which must not hold up other calls */
+#define RECEIVERS_MAX 2U  /* with one, each call would have to wake the next receiver */
 #define RESEND_MS 5U
 
 struct server {
     int listener;
     struct view_table list;
     atomic_bool is_stopping;
-    atomic_uint n_idle;
+    atomic_uint n_receiving;
     pthread_mutex_t mutex;
+    pthread_cond_t is_needed;
+    unsigned n_resting, n_called; /* those that are called count as receiving, and have yet to wake */
     pthread_t threads[THREADS_MAX];
     unsigned n_threads;
 };
@@ -178,18 +187,55 @@ static int64_t serve(struct view_table *list, const struct caller *c)
 
 static void *receive(void *arg);
 
-static bool add_thread(struct server *s)
+/* The caller holds the mutex. */
+static bool start_thread(struct server *s)
 {
-    bool has_room, is_added;
+    bool has_room = s->n_threads < THREADS_MAX && s->n_threads < WORKING_THREADS_MAX + s->list.n_flushing;
+
+    if (s->is_stopping || !has_room || thread_begin(&s->threads[s->n_threads], receive, s) != 0) {
+        return false;
+    }
+    s->n_threads++;
+    return true;
+}
+
+static bool add_receiver(struct server *s)
+{
+    bool is_added = true;
 
     pthread_mutex_lock(&s->mutex);
-    s->n_idle++;
-    has_room = s->n_threads < THREADS_MAX && s->n_threads < WORKING_THREADS_MAX + s->list.n_flushing;
-    is_added = !s->is_stopping && has_room && thread_begin(&s->threads[s->n_threads], receive, s) == 0;
-    s->n_threads += is_added;
-    s->n_idle -= !is_added;
+    s->n_receiving++;
+    if (s->n_resting != 0) {
+        s->n_resting--;
+        s->n_called++;
+        pthread_cond_signal(&s->is_needed);
+    } else if (!start_thread(s)) {
+        s->n_receiving--;
+        is_added = false;
+    }
     pthread_mutex_unlock(&s->mutex);
     return is_added;
+}
+
+/* The calling thread counts as receiving, before and after. */
+static void rest_if_spare(struct server *s)
+{
+    if (s->n_receiving <= RECEIVERS_MAX) {
+        return;
+    }
+    pthread_mutex_lock(&s->mutex);
+
+    /* The others may all have got a call since the test. If one gets it later, it finds this thread resting. */
+    if (--s->n_receiving == 0) {
+        s->n_receiving++;
+    } else {
+        s->n_resting++;
+        while (s->n_called == 0 && !s->is_stopping) {
+            pthread_cond_wait(&s->is_needed, &s->mutex);
+        }
+        s->n_called -= s->n_called != 0;
+    }
+    pthread_mutex_unlock(&s->mutex);
 }
 
 static void *receive(void *arg)
@@ -213,12 +259,13 @@ static void *receive(void *arg)
             continue;
         }
         pthread_sigmask(SIG_BLOCK, &stop, NULL);
-        if (--s->n_idle == 0) {
-            add_thread(s);
+        if (--s->n_receiving == 0) {
+            add_receiver(s);
         }
         answer = serve(&s->list, &c);
-        s->n_idle++;
+        s->n_receiving++;
         caller_answer(&c, answer);
+        rest_if_spare(s);
     }
     return NULL;
 }
@@ -239,9 +286,10 @@ struct server *server_start(int listener, struct view_settings settings)
     s->listener = listener;
     view_table_init(&s->list, settings);
     pthread_mutex_init(&s->mutex, NULL);
+    pthread_cond_init(&s->is_needed, NULL);
     sigaction(SERVER_SIGNAL, &(struct sigaction){.sa_handler = on_stop}, NULL);
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SET_FLAGS, SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP);
-    if (!add_thread(s)) {
+    if (!add_receiver(s)) {
         server_stop(s);
         return NULL;
     }
@@ -260,6 +308,7 @@ void server_stop(struct server *s)
     }
     pthread_mutex_lock(&s->mutex);
     s->is_stopping = true;
+    pthread_cond_broadcast(&s->is_needed);
     pthread_mutex_unlock(&s->mutex);
     for (unsigned i = 0; i < s->n_threads; i++) {
         do { /* the signal may come just before the thread begins to wait */
@@ -268,6 +317,7 @@ void server_stop(struct server *s)
     }
     view_table_free(&s->list);
     close(s->listener);
+    pthread_cond_destroy(&s->is_needed);
     pthread_mutex_destroy(&s->mutex);
     free(s);
 }

@@ -13,6 +13,7 @@
 #include "tools/view/sqlite_file.h"
 #include "tools/view/status_page.h"
 #include "vfs/store/read_lease.h"
+#include "vfs/util/bytes.h"
 
 #define ENTRIES 4096U
 #define MAPPED_BYTES 4096U
@@ -189,6 +190,64 @@ bool shortcut_pread(int fd, void *out, size_t n, off_t offset, ssize_t *result)
            release(e, saved,
                identify(e, fd, &st) && has_flag(e, STATUS_PAGE_WHOLE) &&
                    (*result = syscall(SYS_preadv2, fd, &(struct iovec){out, n}, 1, offset, 0, UNTRAPPED)) >= 0);
+}
+
+/* ---- a writer's calls on the WAL ---- */
+
+static bool is_wal(struct entry *e, int fd, struct stat *st)
+{
+    return identify(e, fd, st) && ((const struct status_page *)e->status_page)->wal_inode == st->st_ino;
+}
+
+/* SQLite writes a frame's header, and then its page. The header has the size of the database only in a commit frame. */
+static bool may_write_frame(struct entry *e, int fd, size_t n, off_t offset)
+{
+    uint8_t header[WAL_FRAME_HEADER_BYTES];
+    uint32_t page_size;
+    struct stat st;
+
+    if (!is_wal(e, fd, &st) || offset > st.st_size) {
+        return false;
+    }
+    page_size = ((const struct status_page *)e->status_page)->frame_page_size;
+    if (page_size == 0) {
+        return false;
+    }
+    if (n == sizeof header) {
+        return wal_is_at_page(page_size, (uint64_t)offset + n);
+    }
+    if (n != page_size || !wal_is_at_page(page_size, (uint64_t)offset)) {
+        return false;
+    }
+    return syscall(SYS_pread64, fd, header, sizeof header, offset - (off_t)sizeof header) == sizeof header &&
+           get_be32(header + sizeof(uint32_t)) == 0;
+}
+
+/* The filter does not trap pwritev2 on a WAL. */
+bool shortcut_pwrite(int fd, const void *bytes, size_t n, off_t offset, ssize_t *result)
+{
+    struct entry *e = range_by_number(fd) == RANGE_LOG && offset >= 0 ? claim(fd) : NULL;
+    int saved = errno;
+    bool is_written = false;
+
+    if (e == NULL) {
+        return false;
+    }
+    if (may_write_frame(e, fd, n, offset)) {
+        *result = syscall(SYS_pwritev2, fd, &(struct iovec){(void *)bytes, n}, 1, offset, 0, 0);
+        is_written = *result == (ssize_t)n;
+    }
+    return release(e, saved, is_written);
+}
+
+/* The cluster has made the commit durable. The WAL is only the program's copy of it. */
+bool shortcut_fsync(int fd)
+{
+    struct entry *e = range_by_number(fd) == RANGE_LOG ? claim(fd) : NULL;
+    int saved = errno;
+    struct stat st;
+
+    return e != NULL && release(e, saved, is_wal(e, fd, &st));
 }
 
 bool shortcut_may_be_views(int fd)

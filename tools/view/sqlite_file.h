@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 #define PAGE_SIZE_MAX 65536u
 #define HEADER_BYTES 100U
@@ -45,6 +46,14 @@ static inline bool lock_begins_read(const struct flock *lock)
 static inline bool lock_is_on_read_marks(const struct flock *lock)
 {
     return lock->l_start >= WAL_LOCK_READ_0 && lock->l_start < WAL_LOCK_IN_USE;
+}
+
+/* Does the page of a frame begin at this offset in a WAL? */
+static inline bool wal_is_at_page(uint32_t page_size, uint64_t offset)
+{
+    uint64_t first = WAL_HEADER_BYTES + WAL_FRAME_HEADER_BYTES;
+
+    return offset >= first && (offset - first) % (WAL_FRAME_HEADER_BYTES + page_size) == 0;
 }
 
 #endif

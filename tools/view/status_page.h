@@ -10,6 +10,7 @@
  * Invariants
  *   - `shown` is 0 before `epoch` changes, and a program reads `shown` first.
  *   - `shown` is 0 whenever the view has to see readers' locks for another reason.
+ *   - The page of a commit frame is always trapped. Other frames may go straight into the WAL, where the commit finds them.
  *
  * Failure cases
  *   - The program cannot map one of the two: its calls are trapped.
@@ -28,6 +29,8 @@ struct status_page {
     _Atomic uint32_t flags;
     uint32_t newest_at, ended_at, lease_at; /* as in vfs/store/head_page.h */
     uint64_t device, inode;                 /* of the member's file */
+    uint64_t wal_inode;                     /* of the private WAL */
+    _Atomic uint32_t frame_page_size;       /* 0: every write to the WAL has to be trapped */
 };
 
 enum {

@@ -11,6 +11,7 @@
 #include "vfs/util/clock.h"
 
 #define QUIET_MS 20U
+#define UNTRAPPED_FRAMES_MS 500U
 
 int view_complain(struct view *v, int error, const char *text)
 {
@@ -41,6 +42,14 @@ bool view_is_following(const struct view *v)
     return can_move && v->confirmed == NULL && v->status_page->lease_at != 0;
 }
 
+/* The writes of a longer transaction are trapped, because they show the member that it is not idle. */
+static bool allows_untrapped_frames(const struct view *v)
+{
+    bool is_plain_writer = v->state == VIEW_WRITING && v->form.is_wal && !v->is_exclusive && !v->is_cut_off;
+
+    return is_plain_writer && clock_ms() - v->txn.granted_ms < UNTRAPPED_FRAMES_MS;
+}
+
 void view_unlock(struct view *v)
 {
     struct head_page page;
@@ -49,6 +58,7 @@ void view_unlock(struct view *v)
     v->status_page->shown = v->confirmed == NULL && !must_see_readers(v) ? member_api->locate(v->shown, &page) : 0;
     v->status_page->flags = STATUS_PAGE_OPEN | (v->confirmed == NULL ? STATUS_PAGE_OWN_LOCKS : 0) |
                             (v->copy.is_whole ? STATUS_PAGE_WHOLE : 0) | (v->form.is_wal ? 0 : STATUS_PAGE_ROLLBACK);
+    v->status_page->frame_page_size = allows_untrapped_frames(v) ? v->facts.page_size : 0;
     pthread_mutex_unlock(&v->mutex);
 }
 

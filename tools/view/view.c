@@ -174,12 +174,12 @@ static int open_member(struct view *v, uint64_t token, struct err *e)
 static int open_status_page(struct view *v)
 {
     struct head_page page;
-    struct stat real;
+    struct stat real, wal;
     void *map;
 
     v->status_page_fd = memfd_create("dust-beacon", MFD_CLOEXEC);
     if (v->status_page_fd < 0 || ftruncate(v->status_page_fd, sizeof *v->status_page) != 0 ||
-        stat(v->path, &real) != 0) {
+        stat(v->path, &real) != 0 || fstat(v->fds[VIEW_WAL], &wal) != 0) {
         return errno;
     }
     map = mmap(NULL, sizeof *v->status_page, PROT_READ | PROT_WRITE, MAP_SHARED, v->status_page_fd, 0);
@@ -193,7 +193,8 @@ static int open_status_page(struct view *v)
         .ended_at = page.ended_at,
         .lease_at = page.lease_at,
         .device = real.st_dev,
-        .inode = real.st_ino};
+        .inode = real.st_ino,
+        .wal_inode = wal.st_ino};
     return 0;
 }
 

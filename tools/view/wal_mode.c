@@ -81,6 +81,7 @@ static int begin_writing(struct view *v, const struct caller *c)
     if (error == 0) {
         wal_checkpoint_if_due(v);
         v->txn.granted_ms = clock_ms();
+        v->answered.call.thread = 0; /* the next commit may be the first trapped write, and look like the last */
     }
     return error;
 }
@@ -369,6 +370,22 @@ static void note_if_frame_header(struct view *v, const uint8_t *bytes, size_t n,
     }
 }
 
+/* The header before a whole page may have been written without a trap (status_page.h). Returns 0 or an errno value. */
+static int note_header_of_page(struct view *v, size_t n, uint64_t offset)
+{
+    uint8_t header[WAL_FRAME_HEADER_BYTES];
+
+    if (n != v->facts.page_size || !wal_is_at_page(v->facts.page_size, offset)) {
+        return 0;
+    }
+    offset -= sizeof header;
+    if (pread(v->fds[VIEW_WAL], header, sizeof header, (off_t)offset) != sizeof header) {
+        return EIO;
+    }
+    note_if_frame_header(v, header, sizeof header, offset);
+    return 0;
+}
+
 static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     bool restarts_wal = offset < WAL_HEADER_BYTES;
@@ -390,6 +407,9 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
     error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
     if (restarts_wal) {
         v->exclusive_frames = 0;
+    }
+    if (error == 0) {
+        error = note_header_of_page(v, n, offset);
     }
     if (error != 0 || restarts_wal) {
         v->commit_frame = 0;
