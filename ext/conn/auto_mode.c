@@ -22,6 +22,8 @@
  *   - Between its statements the program sees its transaction, its savepoints and one snapshot.
  *   - A query never fails because of this mode: if it cannot have the write lock or move, it reads where it is.
  *   - In any doubt the transaction stays on its snapshot.
+ *   - After a refusal, the connection's next transaction waits, for up to RETRY_WAIT_MS and without the write lock,
+ *     until the version that caused it is committed or aborted.
  *
  * Failure cases
  *   - The authorizer refuses COMMIT or BEGIN, or there is no memory: they are prepared before anything is run.
@@ -48,6 +50,7 @@
 #define QUERIES_MAX 64u
 #define CONTROLS_MAX 16u
 #define BEGIN_TRIES 3
+#define RETRY_WAIT_MS 1000u
 #define SQLITE_NEEDED 3039000 /* for sqlite3_db_name */
 
 enum phase { PHASE_NONE, PHASE_READING, PHASE_FIXED, PHASE_LOST };
@@ -73,6 +76,10 @@ struct reads {
     bool was_stale;          /* before the statement that first asked to write to the file */
     bool was_refused;        /* it moved, and rows differed */
     bool may_defer_keys;     /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
+    struct {
+        struct head_info head; /* at that time; its seq is 0 if there is nothing to wait for */
+        uint32_t n_bound;      /* the file's, because a seq has a meaning in only one page store */
+    } refusal;                 /* of the previous transaction */
 };
 
 static int run(struct conn *c, const char *sql)
@@ -162,9 +169,14 @@ static void forget(struct conn *c)
     r->was_stale = r->was_refused = false;
 }
 
-static void learn(const struct reads *r, struct store *store, bool has_written)
+static void learn(struct reads *r, const struct dfile *f)
 {
+    struct store *store = f->store;
+    bool has_written = f->upgrade.has_asked_to_write;
+
     if (r->was_refused || (has_written && r->was_stale)) {
+        store_head(store, &r->refusal.head);
+        r->refusal.n_bound = f->n_bound;
         conflicts_note(store, r->suspect != 0 ? r->suspect : r->steps[0].query, CONFLICT_REFUSED);
         return;
     }
@@ -180,7 +192,7 @@ static void end(struct conn *c)
     struct dfile *f = c->files;
 
     if (f->store != NULL && !f->forked) {
-        learn(c->reads, f->store, f->upgrade.has_asked_to_write);
+        learn(c->reads, f);
     }
     fix(c, 0);
     forget(c);
@@ -314,6 +326,19 @@ static void park_if_possible(struct conn *c, sqlite3_stmt *ended)
 
 /* ---- the program's statements ---- */
 
+/* A write is refused as soon as another transaction has changed its rows, but reads see that change only once it is
+ * committed. A retry that began sooner would be refused again, and two refusals in a row make every connection take the
+ * write lock before this query. */
+static void wait_for_cause_of_refusal(struct reads *r, struct dfile *f)
+{
+    const struct head_info *cause = &r->refusal.head;
+
+    if (cause->seq != 0 && r->refusal.n_bound == f->n_bound && f->store != NULL && !f->forked && !f->has_turn) {
+        (void)file_wait_agreed_for(f, cause->seq, &cause->id, RETRY_WAIT_MS);
+    }
+    r->refusal.head.seq = 0;
+}
+
 static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     struct reads *r = c->reads;
@@ -322,6 +347,7 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     struct step *step;
 
     if (f->snap.seq == 0) { /* earlier queries have read no table */
+        wait_for_cause_of_refusal(r, f);
         forget_steps(c);
         upgrade_record(f);
         conn_trace_rows(c, true);

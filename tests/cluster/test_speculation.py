@@ -2,6 +2,7 @@
 
 The earlier transaction changes the table `hot` and cannot commit while the followers are stopped. A read that waits for
 it is therefore interrupted after `timeout`, and a read that returns has not waited."""
+import concurrent.futures
 import contextlib
 
 import pytest
@@ -175,6 +176,30 @@ def test_speculative_reads(scene, begin):
         scene.sql("UPDATE hot SET n = 2")
     scene.sql("COMMIT")
     assert scene.leader.one("SELECT n FROM hot") == 2
+
+
+@pytest.mark.parametrize("commits_in_time", [True, False])
+def test_the_retry_of_a_refused_transaction_waits_for_the_commit_that_refused_it(scene, commits_in_time):
+    read, write = "SELECT n FROM hot", "UPDATE hot SET n = n + 10"
+    scene.sql("PRAGMA dust_transactions = auto")
+    # One refusal and many writes make the next refusal a rare one, so that its retry does not take the write lock first.
+    for sql in "BEGIN", read:
+        scene.sql(sql)
+    scene.writer.sql("UPDATE hot SET n = -1")
+    assert scene.error(write) == "SQLITE_BUSY_SNAPSHOT"
+    scene.sql("ROLLBACK")
+    scene.reader.py("for sql in arg * 260: conn.execute(sql).fetchall()", ["BEGIN", read, write, "COMMIT"], conn="reader")
+    with scene.uncommitted():
+        scene.sql("BEGIN")
+        assert scene.sql(read) == [(0,)]
+        assert scene.error(write) == "SQLITE_BUSY_SNAPSHOT"
+        scene.sql("ROLLBACK")
+        scene.sql("BEGIN")
+        retry = scene.start(read)
+        concurrent.futures.wait([retry], 0.05 if commits_in_time else 60 * SLOW)
+        assert retry.done() != commits_in_time
+    scene.reader.get(retry)
+    assert scene.sql(read) == [(int(commits_in_time),)]
 
 
 def test_a_first_read_that_fails_leaves_the_transaction_open(impatient):
