@@ -83,6 +83,17 @@ def test_in_the_file(box, where):
     box.same_files(*members)
 
 
+def test_a_scan_in_a_client_process_does_not_keep_a_damaged_page_that_it_has_read_ahead(box):
+    m = cluster(box, 3)[1]
+    client = box.worker("client")
+    client.open(m.path)
+    page = flip(m.path, b"row 000200 ")
+    assert client.error("SELECT * FROM t").name.startswith("SQLITE_CORRUPT")
+    wait_until("the page is named", lambda: "page %d " % page in log_of(m), 20)
+    repaired(m)
+    assert right(client.sql("SELECT * FROM t"))
+
+
 def test_on_the_leader_while_another_one_is_down(box):
     """The third one gives the page, though nobody writes and so the one that is down has all of the log, too."""
     members = cluster(box, 3)

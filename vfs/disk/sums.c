@@ -533,7 +533,7 @@ void sums_save_scrub(struct sums *s, const struct sums_scrub *progress)
 
 /* ---- attached ---- */
 
-#define PEEK_BLOCKS 64u
+#define PEEK_BLOCKS 512u /* enough for a database of 1 GiB with pages of 4 KiB */
 
 struct sums_peek {
     int fd;
@@ -542,7 +542,7 @@ struct sums_peek {
     struct {
         bool known;
         uint32_t block;
-        uint8_t bytes[BLOCK];
+        uint8_t *bytes; /* BLOCK of them, from the first use on */
     } at[PEEK_BLOCKS]; /* a block is at its number, modulo this */
 };
 
@@ -564,6 +564,9 @@ static struct sums_peek *peek_new(const char *dir)
 void sums_peek_free(struct sums_peek *p)
 {
     if (p != NULL) {
+        for (uint32_t i = 0; i < PEEK_BLOCKS; i++) {
+            free(p->at[i].bytes);
+        }
         close(p->fd);
         free(p);
     }
@@ -608,6 +611,9 @@ bool sums_peek(struct sums_peek **peek, const char *dir, const struct vid *id, u
         uint64_t stored;
 
         p->at[at].known = false;
+        if (p->at[at].bytes == NULL && (p->at[at].bytes = malloc(BLOCK)) == NULL) {
+            return false;
+        }
         if (pread(p->fd, p->at[at].bytes, BLOCK, BLOCK * ((off_t)block + 1)) != BLOCK) {
             return false;
         }

@@ -65,7 +65,7 @@ uint8_t *file_spare_page(struct dfile *f)
 static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
 {
     const struct timespec ms2 = {.tv_nsec = 2000000};
-    uint32_t size = f->db->page_size, within = (uint32_t)(offset % size);
+    uint32_t size = f->db->page_size, within = (uint32_t)(offset % size), pgno = (uint32_t)(offset / size) + 1;
     uint8_t *page = n == size ? buf : file_spare_page(f);
     int rc = SQLITE_OK;
 
@@ -73,20 +73,22 @@ static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset
         return SQLITE_IOERR_NOMEM;
     }
     for (int i = 0; i < PEEK_TRIES; i++) {
-        rc = read_unchecked(f, page, size, offset - within);
+        rc = ahead_read(&f->ahead, f->store, read_unchecked, f, pgno, size, page);
         if (rc == SQLITE_OK && base_is_gone(f)) {
             rc = SQLITE_BUSY_SNAPSHOT;
         }
         if (rc != SQLITE_OK) {
+            ahead_drop(&f->ahead); /* a later host may have written it, and does not change this store's generation */
             return rc;
         }
-        rc = peek_at(f, (uint32_t)(offset / size) + 1, page);
+        rc = peek_at(f, pgno, page);
         if (rc == SQLITE_OK && page != buf) {
             memcpy(buf, page + within, n);
         }
         if (rc == SQLITE_OK) {
             break;
         }
+        ahead_drop(&f->ahead); /* the next try must read app.db again */
         if (has_left(f) || store_state(f->store) != STORE_LIVE) {
             return SQLITE_BUSY_SNAPSHOT; /* of a later host, then: its checkpoint may be being undone, page 1 first */
         }
