@@ -6,6 +6,7 @@ import json
 import mmap
 import os
 import random
+import shutil
 import socket
 import subprocess
 import sys
@@ -24,10 +25,12 @@ BUILD = os.path.dirname(LIB)
 sys.path.append(str(BENCHMARK))
 
 import flushes  # noqa: E402
+import hosting  # noqa: E402
 import over_http  # noqa: E402
 import postgres  # noqa: E402
 import relay  # noqa: E402
 import served  # noqa: E402
+import sites  # noqa: E402
 import systems  # noqa: E402
 import vacuum  # noqa: E402
 import workloads  # noqa: E402
@@ -93,7 +96,7 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
 @pytest.mark.parametrize("arguments, measurements", [
     (["placement", "--writers", 6], 5 + 2),
     (["lock"], 12),
-    (["reads"], 4),
+    (["reads", "--megabytes", 4], 12),
     (["leases", "--writers", 4, "--rtt-ms", 0], 2 + 8),
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
@@ -158,6 +161,35 @@ def test_all_fills_a_page_with_only_the_groups_that_it_shows(tmp_path):
     page.write_text("<!-- bench builtin -->\nstale\n<!-- end -->\n")
     assert measure(tmp_path, "all", "--megabytes", 5, "--page", page)["group"] == "builtin"
     assert "Static program: scan" in page.read_text() and "stale" not in page.read_text()
+
+
+def test_a_run_of_some_groups_leaves_the_rest_of_the_page(tmp_path):
+    page = tmp_path / "page.md"
+    others = "<!-- bench machine -->\nformer conditions\n<!-- end -->\n<!-- bench lock -->\nformer\n<!-- end -->\n"
+    page.write_text(others + "<!-- bench failover -->\nstale\n<!-- end -->\n")
+    measure(tmp_path, "failover", "--page", page)
+    text = page.read_text()
+    assert text.startswith(others) and "no commit fails" in text and "stale" not in text
+
+
+@needs_postgres
+@pytest.mark.skipif(not (shutil.which("gitea") or Path(ROOT, "build/gitea/bin/gitea").exists()),
+                    reason="Gitea is not installed (tools/dev/fetch-conda)")
+def test_applications_run_on_every_system(reachable_path):
+    result = measure(reachable_path, "applications")
+    assert len(result["measurements"]) == 4 * 3 + 2 * 2
+    assert all(measurement["transactions"] > 0 for measurement in result["measurements"].values())
+
+
+def test_a_write_that_the_members_lack_stops_the_applications(reachable_path):
+    with hosting.own_network(), contextlib.ExitStack() as stack:
+        site = sites.Django(hosting.Replicated(stack, reachable_path, 0))
+        site.prepare()
+        site.deposit()
+        site.check()
+        site.deposits += 1
+        with pytest.raises(systems.Failed, match="wrong data"):
+            site.check()
 
 
 def test_django_sees_no_locked_database_with_immediate_transactions(tmp_path):
@@ -229,7 +261,7 @@ def test_relay_delays_and_delivers_everything_before_it_closes():
 @pytest.mark.parametrize("arguments, message", [
     (["--rtt-ms", "-1"], "from 0 to 200"),
     (["writers"], "unknown group 'writers'"),
-    (["reads", "--page", Path(ROOT) / "docs" / "performance.md"], "this run lacks: transactions"),
+    (["recovery", "--page", Path(ROOT) / "docs" / "performance.md"], "shows none of the groups"),
     (["--workloads", "tpcc"], "unknown workload 'tpcc'"),
     (["against"], "needs --against"),
     (["--against", "missing.so"], "no such file or commit"),

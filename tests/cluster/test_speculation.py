@@ -182,13 +182,13 @@ def test_speculative_reads(scene, begin):
 def test_the_retry_of_a_refused_transaction_waits_for_the_commit_that_refused_it(scene, commits_in_time):
     read, write = "SELECT n FROM hot", "UPDATE hot SET n = n + 10"
     scene.sql("PRAGMA dust_transactions = auto")
-    # One refusal and many writes make the next refusal a rare one, so that its retry does not take the write lock first.
+    # One refusal and many writes make the next refusal a rare one, so its retry does not take the write lock first.
     for sql in "BEGIN", read:
         scene.sql(sql)
     scene.writer.sql("UPDATE hot SET n = -1")
     assert scene.error(write) == "SQLITE_BUSY_SNAPSHOT"
     scene.sql("ROLLBACK")
-    scene.reader.py("for sql in arg * 260: conn.execute(sql).fetchall()", ["BEGIN", read, write, "COMMIT"], conn="reader")
+    scene.reader.py("for sql in arg: conn.execute(sql).fetchall()", ["BEGIN", read, write, "COMMIT"] * 260, "reader")
     with scene.uncommitted():
         scene.sql("BEGIN")
         assert scene.sql(read) == [(0,)]

@@ -61,7 +61,7 @@ FETCHED = {
     "run": ["tools/dev/fetch-conda", "gitea", "temporal", "syncthing"],
     "packages": ["tools/dev/fetch-conda", "gitea"],
     "deploy": ["tools/dev/install-haproxy"],
-    "clients": ["tools/bench", "--help"],  # it installs PostgreSQL and etcd without leaving them running
+    "clients": ["tools/bench", "--help"],  # it installs PostgreSQL, Gitea and etcd without leaving them running
 }
 
 

@@ -5,10 +5,11 @@ repetitions, followed by their range. After each measurement, the data of every 
 and clients share this machine, unlike in production. docs/performance.md has the published results.
 
 groups (default: transactions and reads):
+  applications  Gitea and Django under `dust run --data`, on a plain directory and on PostgreSQL, 0.5 ms round trip
   transactions  dust, PostgreSQL and plain SQLite, on loopback, with a 5 ms round trip and with flushes of 3 ms
   placement     writers on the leader, on all members, on a follower and in client processes
   lock          transactions that change nothing, and transactions=auto with a transaction for each request
-  reads         point reads, compared with plain SQLite
+  reads         point reads and a scan, also of a table of 160 MiB, compared with plain SQLite
   leases        writers while every member has a reader, and while one of those members is killed or paused
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, always on loopback
@@ -37,6 +38,7 @@ from pathlib import Path
 from typing import Any
 
 import against
+import applications
 import archiving
 import bars
 import builtin
@@ -44,6 +46,7 @@ import change_feed
 import databases
 import leases
 import over_http
+import reads
 import recovery
 import static_command
 import transactions
@@ -74,10 +77,11 @@ def machine(opt: argparse.Namespace, folder: str) -> Report:
 
 GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "machine": machine,
+    "applications": applications.measure,
     "transactions": transactions.transactions,
     "placement": transactions.placement,
     "lock": transactions.lock,
-    "reads": transactions.reads,
+    "reads": reads.measure,
     "leases": leases.measure,
     "django": web.measure,
     "http": over_http.measure,
@@ -154,7 +158,8 @@ def make_parser() -> argparse.ArgumentParser:
     add("--json", metavar="FILE", help="write all results to this file")
     add("--show", type=saved_results, metavar="FILE", help="measure nothing, and take the results that --json wrote")
     add("--page", type=existing_file, metavar="FILE",
-        help="write the results into this page, such as docs/performance.md, and its chart beside it")
+        help="write the results into this page, such as docs/performance.md, and its chart beside it; "
+             "the figures of other groups stay as they are")
     add("--against", type=file_or_commit, metavar="BUILD",
         help="run the group 'against' with this other libdust.so, or with a build of this commit")
     add("--static", type=existing_file, metavar="FILE", help="run the group 'static' with this static command")
@@ -169,7 +174,8 @@ def make_parser() -> argparse.ArgumentParser:
         help="for transactions, placement, archive, changes, against and static: the number of writers "
              "(default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=1024, metavar="N",
-        help="for vacuum, archive, builtin and changes: the size of the database in MiB (default %(default)s)")
+        help="for vacuum, archive, builtin and changes: the size of the database in MiB (default %(default)s); "
+             "for reads: a limit on it")
     add("--databases", type=between(int, 20, 10000), default=1000, metavar="N",
         help="for databases and against: their number; databases also measures a tenth of it (default %(default)s)")
     return parser
@@ -210,6 +216,9 @@ def measure(groups: list[str], opt: argparse.Namespace) -> Results:
 
 
 def write_page(page: Path, results: Results) -> None:
+    """The page's conditions describe most of its figures, so only a run of all its groups replaces them."""
+    if not set(groups_of(page.read_text())) <= {saved["group"] for saved in results}:
+        results = [saved for saved in results if saved["group"] != "machine"]
     page.write_text(fill_page(page.read_text(), results))
     for saved in results:
         if saved["chart"] and saved["group"] in groups_of(page.read_text()):
@@ -220,8 +229,8 @@ def main() -> int:
     parser = make_parser()
     opt = parser.parse_intermixed_args()
     groups = chosen_groups(parser, opt) if opt.show is None else [saved["group"] for saved in opt.show]
-    if opt.page and (missing := [name for name in groups_of(Path(opt.page).read_text()) if name not in groups]):
-        parser.error(f"a page is filled from one run, and this run lacks: {', '.join(missing)}")
+    if opt.page and not set(groups_of(Path(opt.page).read_text())) & set(groups) - {"machine"}:
+        parser.error(f"{opt.page} shows none of the groups of this run")
     if opt.page and opt.parts:
         parser.error("a page needs all parts, so --page cannot be combined with --parts")
     try:

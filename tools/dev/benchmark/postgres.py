@@ -66,7 +66,7 @@ class Postgres(System):
 
     def __init__(self, stack: contextlib.ExitStack, folder: str, rtt_ms: float, clients: int, flush_ms: float = 0):
         if (found := programs()) is None:
-            raise Failed("the group 'transactions' needs PostgreSQL: run tools/dev/fetch-conda postgres")
+            raise Failed("this group needs PostgreSQL: run tools/dev/fetch-conda postgres")
         super().__init__("PostgreSQL", folder)
         self.relays: list[Relay] = []
         stack.callback(self.end)

@@ -67,6 +67,7 @@ def groups_of(page: str) -> list[str]:
 
 
 def fill_page(page: str, results: list[dict[str, Any]]) -> str:
-    """Replaces what is between each line `<!-- bench GROUP -->` and the next `<!-- end -->`."""
+    """Replaces what is between each line `<!-- bench GROUP -->` and the next `<!-- end -->`, if GROUP has a result."""
     texts = {saved["group"]: render(saved, with_chart=True) for saved in results}
-    return BLOCK.sub(lambda found: f"<!-- bench {found[1]} -->\n\n{texts[found[1]]}\n\n<!-- end -->", page)
+    blocks = {group: f"<!-- bench {group} -->\n\n{text}\n\n<!-- end -->" for group, text in texts.items()}
+    return BLOCK.sub(lambda found: blocks.get(found[1], found[0]), page)

@@ -146,10 +146,12 @@ class System:
 
 
 class Plain(System):
-    """One file, not replicated."""
+    """One file, not replicated. `seed` is a database file, which is moved there."""
 
-    def __init__(self, folder: str, tables: tuple[str, ...], flush_ms: float = 0):
+    def __init__(self, folder: str, tables: tuple[str, ...], flush_ms: float = 0, seed: str | None = None):
         super().__init__("plain SQLite", folder)
+        if seed:
+            os.rename(seed, os.path.join(self.dir, "plain.db"))
         w = Worker("bench-script", os.path.join(self.dir, "plain.db"), (), **slow_flushes(BUILD, self.dir, flush_ms))
         self.workers.append(w)
         w.sql("PRAGMA journal_mode=WAL")

@@ -1,7 +1,6 @@
-"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `lock`, `reads` and `failover`."""
+"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `lock` and `failover`."""
 import argparse
 import contextlib
-import dataclasses
 import time
 from collections.abc import Iterable
 
@@ -9,8 +8,8 @@ from bars import Chart
 from postgres import Pgbench, Postgres
 from report import PLAIN, Report, network, number, ratio, with_range
 from systems import Dust, Failed, until
-from workloads import (POINT_READ, REQUEST, UNCHANGED, WARM_UP_S, WORKLOADS, Case, Measurable, Samples, Totals,
-                       Workload, measure_in_turn, shares, start_cluster, start_plain)
+from workloads import (REQUEST, UNCHANGED, WARM_UP_S, WORKLOADS, Case, Measurable, Samples, Totals, Workload,
+                       measure_in_turn, shares, start_cluster, start_plain)
 
 RTT_MS = 5
 FLUSH_MS = 3
@@ -141,16 +140,6 @@ def lock(opt: argparse.Namespace, folder: str) -> Report:
                                      ("Read, 2 ms of work, one in ten writes, per second", modes)])
     report.text = f"There are {BUSY_WRITERS} threads in all ({network(rtt_ms)})."
     report.extend(requests)
-    return report
-
-
-def reads(opt: argparse.Namespace, folder: str) -> Report:
-    rows = {"From SQLite's cache": POINT_READ,
-            "With a cache of 10 pages": dataclasses.replace(POINT_READ, setup="PRAGMA cache_size = 10")}
-    with contextlib.ExitStack() as stack:
-        systems = {"dust": start_cluster(stack, folder, opt.rtt_ms or 0), PLAIN: start_plain(stack, folder)}
-        report = compare(opt, "Point reads per second, 1 reader", {
-            (row, name): Case(system, read, [1]) for row, read in rows.items() for name, system in systems.items()})
     return report
 
 

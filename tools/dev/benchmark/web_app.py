@@ -1,6 +1,7 @@
 """The Django application that web.py runs under gunicorn. It uses Django's own SQLite backend.
 
 BENCH_DATABASE is the database's path. If BENCH_LOAD is set, it names the libdust to load.
+GET /statement/N shows account N and the latest entries.
 POST /ALIAS/N adds 1 to account N. The database aliases differ only in how a transaction takes the write lock.
 """
 import os
@@ -12,6 +13,7 @@ from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.db import OperationalError, connections, models, transaction
 from django.http import HttpResponse
+from django.template import Context, Engine
 from django.urls import path
 
 
@@ -63,4 +65,13 @@ def deposit(request: Any, alias: str, key: int) -> Any:
     return HttpResponse(str(account.balance))
 
 
-urlpatterns = [path("<str:alias>/<int:key>", deposit)]
+STATEMENT = Engine().from_string("<h1>Account {{ account.pk }}: {{ account.balance }}</h1>"
+                                 "<ul>{% for entry in entries %}<li>{{ entry.pk }}: {{ entry.note }}{% endfor %}</ul>")
+
+
+def statement(request: Any, key: int) -> Any:
+    values = {"account": Account.objects.get(pk=key), "entries": Entry.objects.order_by("-pk")[:20]}
+    return HttpResponse(STATEMENT.render(Context(values)))
+
+
+urlpatterns = [path("statement/<int:key>", statement), path("<str:alias>/<int:key>", deposit)]

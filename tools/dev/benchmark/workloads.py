@@ -46,6 +46,7 @@ class Workload:
     statements: tuple[str, ...]  # script.c explains the parameters
     adds: Totals  # with each commit
     setup: str = ""  # for each connection
+    keys: int = ACCOUNTS
 
 
 SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
@@ -205,7 +206,7 @@ class Case:
         with contextlib.ExitStack() as stack:
             processes, readers = self._processes(stack), self._readers(stack)
             for worker, threads in processes:
-                numbers = f"{threads} {round(self.think_ms * 1000)} {ACCOUNTS} {next(SEEDS)} {timed}"
+                numbers = f"{threads} {round(self.think_ms * 1000)} {self.workload.keys} {next(SEEDS)} {timed}"
                 worker.do("\t".join([f"open {numbers}", setup, *self.workload.statements]))
             from_ns = time.monotonic_ns() + round(min(WARM_UP_S, seconds) * 1e9)
             for worker in [*(writer for writer, _ in processes), *readers]:

@@ -1,0 +1,219 @@
+"""The applications of the group `applications`: how each is set up, its requests, and the check of what they wrote."""
+import contextlib
+import http.client
+import json
+import os
+import random
+import secrets
+import shutil
+import sqlite3
+import subprocess
+import sys
+import urllib.parse
+from base64 import b64encode
+from collections.abc import Callable
+from pathlib import Path
+
+from hosting import DATABASE, Hosted, Machine, unprivileged
+from postgres import Postgres
+from systems import HERE, PATIENCE_S, ROOT, Failed, System, until
+from workloads import ACCOUNTS, TABLES
+
+LISTED_ISSUES = 20  # one full page of them
+
+# The recipe of docs/applications.md, and what keeps Gitea offline and quiet.
+GITEA_SETTINGS = """\
+[database]
+{database}
+[session]
+PROVIDER = db
+[security]
+INSTALL_LOCK = true
+[server]
+HTTP_ADDR = 127.0.0.1
+HTTP_PORT = {port}
+DISABLE_SSH = true
+OFFLINE_MODE = true
+[cron.update_checker]
+ENABLED = false
+[log]
+LEVEL = Warn
+"""
+
+
+def request(machine: Machine, path: str, body: str | None = None, headers: dict[str, str] | None = None,
+            status: int = 200) -> tuple[str, http.client.HTTPMessage]:
+    """Sends a POST if there is a body. Returns the response's body and headers."""
+    try:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", machine.port, timeout=PATIENCE_S)) as server:
+            server.request("GET" if body is None else "POST", path, body, headers or {})
+            response = server.getresponse()
+            text = response.read().decode()
+    except (OSError, http.client.HTTPException) as error:
+        raise Failed(f"{path}: no answer on port {machine.port}: {error}") from None
+    if response.status != status:
+        raise Failed(f"{path}: status {response.status} instead of {status}: {text[:200]}")
+    return text, response.headers
+
+
+def answers(machine: Machine, path: str) -> bool:
+    try:
+        request(machine, path)
+    except Failed:
+        return False
+    return True
+
+
+class Site:
+    """An application on one system. The constructor starts it, so that several can start at the same time."""
+    title: str
+
+    def __init__(self, host: Hosted, database: System):
+        self.host, self.database = host, database
+
+    def prepare(self) -> None:
+        """Waits until it answers, and adds the data that the requests need."""
+        raise NotImplementedError
+
+    def requests(self) -> dict[str, Callable[[], None]]:
+        """By title. The pages come first, so that they show the same data on every system."""
+        raise NotImplementedError
+
+    def check(self) -> None:
+        """Raises Failed unless every copy has exactly the acknowledged writes."""
+        raise NotImplementedError
+
+    def _page(self, path: str, expected: str, headers: dict[str, str] | None = None) -> None:
+        if expected not in request(self.host.serving, path, headers=headers)[0]:
+            raise Failed(f"{self.title}, {self.host.name}: the page {path} lacks '{expected}'")
+
+    def _check_rows(self, table: str, expected: int) -> None:
+        self.database.settle()
+        if set(found := self.database.on_each(f"SELECT count(*) FROM {table}")) != {str(expected)}:
+            raise Failed(f"{self.title}, {self.host.name}: wrong data: expected {expected} rows in {table}, "
+                         f"but the copies have {found}")
+
+
+def gitea_programs(folder: str) -> Path:
+    """The directory with Gitea and its git."""
+    found = Path(shutil.which("gitea") or Path(ROOT, "build/gitea/bin/gitea"))
+    if not found.exists():
+        raise Failed("the group 'applications' needs Gitea: run tools/dev/fetch-conda gitea")
+    if subprocess.run(["test", "-x", found], **unprivileged()).returncode == 0:
+        return found.parent
+    # The user nobody cannot enter a checkout in /root.
+    fetched = subprocess.run([Path(ROOT, "tools/dev/fetch-conda"), "gitea"], env=dict(os.environ, FETCH_INTO=folder))
+    if fetched.returncode != 0:
+        raise Failed(f"cannot install Gitea into {folder}")
+    return Path(folder, "gitea/bin")
+
+
+class Gitea(Site):
+    title = "Gitea"
+
+    def __init__(self, host: Hosted, programs: Path, postgres: Postgres | None = None):
+        super().__init__(host, postgres or host)
+        self.issues = self.pushes = 0
+        self.token = self.cookie = ""
+        self.clone = Path(host.dir, "clone")
+        self.path = f"{os.defpath}:{programs}"  # the system's git, if there is one
+
+        def setup(machine: Machine) -> list[str]:
+            database = f"DB_TYPE = sqlite3\nPATH = {machine.home / DATABASE}\nSQLITE_JOURNAL_MODE = WAL"
+            if postgres:
+                database = (f"DB_TYPE = postgres\nHOST = 127.0.0.1:{postgres.ports[0]}\nNAME = postgres\n"
+                            f"USER = bench\nPASSWD = {postgres.password}")
+            settings = machine.home / "custom/conf/app.ini"
+            settings.parent.mkdir(parents=True)
+            settings.write_text(GITEA_SETTINGS.format(database=database, port=machine.port))
+            return [str(programs / "gitea"), "--work-path", str(machine.home), "web"]
+
+        host.start(setup, PATH=self.path)
+
+    def _api(self, path: str, body: dict[str, object], authorization: str = "") -> str:
+        headers = {"Content-Type": "application/json", "Authorization": authorization or f"token {self.token}"}
+        return request(self.host.serving, f"/api/v1{path}", json.dumps(body), headers, status=201)[0]
+
+    def _git(self, *arguments: str) -> str:
+        done = subprocess.run(["git", "-c", "user.name=Ann", "-c", "user.email=ann@example.com", *arguments],
+                              cwd=self.clone, env={"PATH": self.path}, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise Failed(f"Gitea, {self.host.name}: git {arguments[0]}: {done.stderr.strip()}")
+        return done.stdout.strip()
+
+    def prepare(self) -> None:
+        self.host.await_server(lambda machine: answers(machine, "/api/healthz"))
+        password = secrets.token_hex()
+        form = urllib.parse.urlencode({"user_name": "ann", "email": "ann@example.com", "password": password,
+                                       "retype": password})
+        _, headers = request(self.host.serving, "/user/sign_up", form,
+                             {"Content-Type": "application/x-www-form-urlencoded"}, status=303)
+        cookies = dict(line.partition(";")[0].split("=", 1) for line in headers.get_all("Set-Cookie", []))
+        self.cookie = "; ".join(f"{name}={value}" for name, value in cookies.items())
+        self.token = json.loads(self._api("/users/ann/tokens", {"name": "bench", "scopes": ["all"]},
+                                          "Basic " + b64encode(f"ann:{password}".encode()).decode()))["sha1"]
+        self._api("/user/repos", {"name": "notes"})
+        self.clone.mkdir()
+        self._git("init", "--initial-branch", "main")
+        (self.clone / "README.md").write_text("# Notes\n\nWhat Ann has written down.\n")
+        self.push()
+        until("Gitea to process the first push",
+              lambda: answers(self.host.serving, "/ann/notes/raw/branch/main/README.md"))
+        for _ in range(LISTED_ISSUES):
+            self.new_issue()
+
+    def requests(self) -> dict[str, Callable[[], None]]:
+        return {"a repository's page": lambda: self._page("/ann/notes", "What Ann has written down"),
+                "the list of issues, signed in": lambda: self._page("/ann/notes/issues", "/user/logout",
+                                                                    {"Cookie": self.cookie}),
+                "a new issue": self.new_issue, "a commit and `git push`": self.push}
+
+    def new_issue(self) -> None:
+        self._api("/repos/ann/notes/issues", {"title": f"Issue {self.issues}", "body": "Something is wrong. " * 10})
+        self.issues += 1
+
+    def push(self) -> None:
+        (self.clone / "note.txt").write_text(secrets.token_hex(500))
+        self._git("add", ".")
+        self._git("commit", "--message", f"Note {self.pushes}")
+        self._git("push", f"http://ann:{self.token}@127.0.0.1:{self.host.serving.port}/ann/notes.git", "main")
+        self.pushes += 1
+
+    def check(self) -> None:
+        self._check_rows("issue", self.issues)
+        head = self._git("rev-parse", "HEAD")
+        for machine in self.host.machines:
+            branch = machine.home / "data/gitea-repositories/ann/notes.git/refs/heads/main"
+            until(f"the last push to be in {branch}", lambda: branch.exists() and branch.read_text().strip() == head)
+
+
+class Django(Site):
+    title = "Django"
+
+    def __init__(self, host: Hosted):
+        super().__init__(host, host)
+        self.deposits = 0
+
+        def setup(machine: Machine) -> list[str]:
+            shutil.copy(Path(HERE, "web_app.py"), machine.home)
+            if machine is host.machines[0]:
+                with contextlib.closing(sqlite3.connect(machine.home / DATABASE)) as connection:
+                    connection.executescript(";".join(["PRAGMA journal_mode = WAL", *TABLES]))
+            return [sys.executable, "-B", "-m", "gunicorn", "--bind", f"127.0.0.1:{machine.port}", "--workers", "2",
+                    "--preload", "--log-level", "warning", "web_app:application"]
+
+        host.start(setup, BENCH_DATABASE=DATABASE)
+
+    def prepare(self) -> None:
+        self.host.await_server(lambda machine: answers(machine, "/statement/1"))
+
+    def requests(self) -> dict[str, Callable[[], None]]:
+        return {"a page": lambda: self._page(f"/statement/{random.randint(1, ACCOUNTS)}", "<li>"),
+                "a write": self.deposit}
+
+    def deposit(self) -> None:
+        request(self.host.serving, f"/default/{random.randint(1, ACCOUNTS)}", "")
+        self.deposits += 1
+
+    def check(self) -> None:
+        self._check_rows("history", ACCOUNTS + self.deposits)
