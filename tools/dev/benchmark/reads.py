@@ -30,7 +30,7 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
             "Point read with a cache of 10 pages": dataclasses.replace(POINT_READ, setup="PRAGMA cache_size = 10"),
             f"Point read in {mebibytes} MiB": Workload("Point read", ("SELECT amount FROM large WHERE id = ?1",),
                                                        Totals(), keys=keys),
-            f"Scan of {mebibytes} MiB": Workload("Scan", ("SELECT sum(amount) FROM large",), Totals())}
+            f"Scan of {mebibytes} MiB": Workload("Scan", ("SELECT sum(amount) FROM large",), Totals(), is_long=True)}
     seed = os.path.join(folder, "large.db")
     create(seed, keys)
     with contextlib.ExitStack() as stack:

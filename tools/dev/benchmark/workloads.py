@@ -47,6 +47,7 @@ class Workload:
     adds: Totals  # with each commit
     setup: str = ""  # for each connection
     keys: int = ACCOUNTS
+    is_long: bool = False  # so few fit into a sample that its rate comes from their times; for one connection
 
 
 SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
@@ -202,7 +203,7 @@ class Case:
     def _run(self, seconds: float, meanwhile: Callable[[], object]) -> list[list[str]]:
         """The answer of each process."""
         setup = f"{CONNECT}; {self.workload.setup}"
-        timed = int(any(self.workload.adds))  # reads are too many to keep their times
+        timed = int(any(self.workload.adds) or self.workload.is_long)  # point reads are too many to keep their times
         with contextlib.ExitStack() as stack:
             processes, readers = self._processes(stack), self._readers(stack)
             for worker, threads in processes:
@@ -221,7 +222,10 @@ class Case:
         """Adds one repetition to the samples, and checks the data."""
         before = totals(self.system)[0]
         self.samples.may_conflict = self.workload.setup == AUTO
+        earlier = len(self.samples.latencies_ms)
         commits, failures, value_sum = self.samples.add(self._run(seconds, meanwhile), seconds)
+        if self.workload.is_long and (times_ms := self.samples.latencies_ms[earlier:]):
+            self.samples.rates[-1] = 1e3 / statistics.mean(times_ms)
         check(self.system, self.workload.title, before, self.workload.adds, commits, failures)
         if self.workload is WORKLOADS["returning"] and not failures:
             if value_sum != sum(range(before.history_rows + 1, before.history_rows + commits + 1)):
