@@ -7,12 +7,14 @@ import random
 import secrets
 import shutil
 import sqlite3
+import string
 import subprocess
 import sys
 import urllib.parse
 from base64 import b64encode
 from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 from hosting import DATABASE, Hosted, Machine, unprivileged
 from postgres import Postgres
@@ -64,6 +66,11 @@ def answers(machine: Machine, path: str) -> bool:
     return True
 
 
+class Request(NamedTuple):
+    send: Callable[[], None]
+    settle: Callable[[], None] | None = None  # waits for what the application does in the background afterwards
+
+
 class Site:
     """An application on one system. The constructor starts it, so that several can start at the same time."""
     title: str
@@ -75,7 +82,7 @@ class Site:
         """Waits until it answers, and adds the data that the requests need."""
         raise NotImplementedError
 
-    def requests(self) -> dict[str, Callable[[], None]]:
+    def requests(self) -> dict[str, Request]:
         """By title. The pages come first, so that they show the same data on every system."""
         raise NotImplementedError
 
@@ -114,7 +121,7 @@ class Gitea(Site):
     def __init__(self, host: Hosted, programs: Path, postgres: Postgres | None = None):
         super().__init__(host, postgres or host)
         self.issues = self.pushes = 0
-        self.token = self.cookie = ""
+        self.token = self.cookie = self.last_title = ""
         self.clone = Path(host.dir, "clone")
         self.path = f"{os.defpath}:{programs}"  # the system's git, if there is one
 
@@ -162,15 +169,21 @@ class Gitea(Site):
         for _ in range(LISTED_ISSUES):
             self.new_issue()
 
-    def requests(self) -> dict[str, Callable[[], None]]:
-        return {"a repository's page": lambda: self._page("/ann/notes", "What Ann has written down"),
-                "the list of issues, signed in": lambda: self._page("/ann/notes/issues", "/user/logout",
-                                                                    {"Cookie": self.cookie}),
-                "a new issue": self.new_issue, "a commit and `git push`": self.push}
+    def requests(self) -> dict[str, Request]:
+        return {"a repository's page": Request(lambda: self._page("/ann/notes", "What Ann has written down")),
+                "the list of issues, signed in": Request(
+                    lambda: self._page("/ann/notes/issues", "/user/logout", {"Cookie": self.cookie})),
+                "a new issue": Request(self.new_issue, self.await_index),
+                "a commit and `git push`": Request(self.push)}
 
     def new_issue(self) -> None:
-        self._api("/repos/ann/notes/issues", {"title": f"Issue {self.issues}", "body": "Something is wrong. " * 10})
+        self.last_title = "".join(random.choices(string.ascii_lowercase, k=16))
+        self._api("/repos/ann/notes/issues", {"title": self.last_title, "body": "Something is wrong. " * 10})
         self.issues += 1
+
+    def await_index(self) -> None:
+        search = f"/api/v1/repos/ann/notes/issues?q={self.last_title}"
+        until("Gitea to index the last issue", lambda: self.last_title in request(self.host.serving, search)[0])
 
     def push(self) -> None:
         (self.clone / "note.txt").write_text(secrets.token_hex(500))
@@ -207,9 +220,9 @@ class Django(Site):
     def prepare(self) -> None:
         self.host.await_server(lambda machine: answers(machine, "/statement/1"))
 
-    def requests(self) -> dict[str, Callable[[], None]]:
-        return {"a page": lambda: self._page(f"/statement/{random.randint(1, ACCOUNTS)}", "<li>"),
-                "a write": self.deposit}
+    def requests(self) -> dict[str, Request]:
+        return {"a page": Request(lambda: self._page(f"/statement/{random.randint(1, ACCOUNTS)}", "<li>")),
+                "a write": Request(self.deposit)}
 
     def deposit(self) -> None:
         request(self.host.serving, f"/default/{random.randint(1, ACCOUNTS)}", "")
