@@ -68,7 +68,7 @@ def kill_at_each_call(box, age, mode, moment):
 
     assert outcomes == OUTCOMES, "kills in each phase"
     reports = [i for i, call in enumerate(writer["calls"]) if call == "report"]
-    assert {"write", "pwrite64", "pwritev2"} & set(writer["calls"][reports[0]:reports[1]]), "the cache spills"
+    assert {"write", "pwrite64"} & set(writer["calls"][reports[0]:reports[1]]), "the cache spills"
 
 
 @pytest.mark.parametrize("age, mode", scaled_pairs(static_sqlite.AGES, ["delete", "wal"]))

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -17,6 +18,8 @@
 
 #define ENTRIES 4096U
 #define MAPPED_BYTES 4096U
+#define LINK_PREFIX "/proc/self/fd/"
+#define LINK_SIZE (sizeof LINK_PREFIX + 10)
 
 /* What is known of a descriptor. Its mappings are replaced, but never removed. */
 struct entry {
@@ -223,21 +226,46 @@ static bool may_write_frame(struct entry *e, int fd, size_t n, off_t offset)
            get_be32(header + sizeof(uint32_t)) == 0;
 }
 
-/* The filter does not trap pwritev2 on a WAL. */
+/* Writes "/proc/self/fd/N". snprintf is not safe in a signal handler. */
+static void format_link(int fd, char out[LINK_SIZE])
+{
+    size_t end = sizeof LINK_PREFIX - 1;
+
+    memcpy(out, LINK_PREFIX, end);
+    for (int rest = fd; rest != 0; rest /= 10) {
+        end++;
+    }
+    out[end] = '\0';
+    for (int rest = fd; rest != 0; rest /= 10) {
+        out[--end] = (char)('0' + rest % 10);
+    }
+}
+
+/* The program's descriptor is read-only, so that no commit can go unseen. The one for this write is closed at once, because the
+ * program would not know to leave it alone. That releases no lock, since SQLite takes none on a WAL. */
+static bool write_untrapped(int fd, const void *bytes, size_t n, off_t offset)
+{
+    char link[LINK_SIZE];
+    bool is_written;
+    long writable;
+
+    format_link(fd, link);
+    writable = syscall(SYS_openat, untrapped_directory(AT_FDCWD), link, (long)(O_WRONLY | O_CLOEXEC), 0L);
+    if (writable < 0) {
+        return false;
+    }
+    is_written = writable < first_descriptor && syscall(SYS_pwrite64, writable, bytes, n, offset) == (long)n;
+    syscall(SYS_close, writable);
+    return is_written;
+}
+
 bool shortcut_pwrite(int fd, const void *bytes, size_t n, off_t offset, ssize_t *result)
 {
     struct entry *e = range_by_number(fd) == RANGE_LOG && offset >= 0 ? claim(fd) : NULL;
     int saved = errno;
-    bool is_written = false;
 
-    if (e == NULL) {
-        return false;
-    }
-    if (may_write_frame(e, fd, n, offset)) {
-        *result = syscall(SYS_pwritev2, fd, &(struct iovec){(void *)bytes, n}, 1, offset, 0, 0);
-        is_written = *result == (ssize_t)n;
-    }
-    return release(e, saved, is_written);
+    *result = (ssize_t)n;
+    return e != NULL && release(e, saved, may_write_frame(e, fd, n, offset) && write_untrapped(fd, bytes, n, offset));
 }
 
 /* The cluster has made the commit durable. The WAL is only the program's copy of it. */
