@@ -45,7 +45,9 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
             "database again. If the driver runs PRAGMAs first, load dust on a connection to :memory:");
     }
     rv = options_check_uri(c->lib, api->db_filename(c->db, "main"), e);
-    rv = rv == DUST_OK ? private_cache_check(c->lib, c->db, e) : rv;
+    if (rv == DUST_OK) {
+        rv = private_cache_check(c->lib, c->db, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

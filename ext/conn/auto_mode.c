@@ -312,7 +312,9 @@ static void park_if_possible(struct conn *c, sqlite3_stmt *ended)
     struct reads *r = c->reads;
     const struct dfile *f = c->files;
 
-    r->repeating = r->repeating != ended ? r->repeating : NULL;
+    if (r->repeating == ended) {
+        r->repeating = NULL;
+    }
     if (f->lock != SQLITE_LOCK_SHARED || f->has_turn || f->forked || api->column_count(ended) == 0 ||
         r->repeating != NULL) {
         return;
@@ -356,7 +358,9 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     r->newest_from = f->upgrade.n_reads;
     assert(r->n_parked <= STEPS_MAX);
     step = &r->steps[r->n_parked];
-    step->query = step->query != 0 ? step->query : query;
+    if (step->query == 0) {
+        step->query = query;
+    }
     if (begins_with(sql, "PRAGMA")) { /* the transaction cannot move now, so only a lock at its first read helps */
         f->upgrade.locks_early = f->snap.seq == 0 && f->store != NULL && conflicts_expected(f->store, query);
         fix(c, r->steps[0].query);

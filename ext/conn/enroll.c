@@ -163,8 +163,12 @@ static int prepare(void *ctx, const struct start_options *o, struct err *e)
         return rv;
     }
     rv = check_connection(c, path, &why);
-    rv = rv == DUST_OK && o->bind != NULL ? begin_check_own(o, &why) : rv;
-    rv = rv == DUST_OK ? prepare_file(c, file, o, &why) : rv;
+    if (rv == DUST_OK && o->bind != NULL) {
+        rv = begin_check_own(o, &why);
+    }
+    if (rv == DUST_OK) {
+        rv = prepare_file(c, file, o, &why);
+    }
     return rv == DUST_OK ? DUST_OK : err_set(e, rv, "%s cannot become a member: %s", path, why.text);
 }
 

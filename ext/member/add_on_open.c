@@ -55,7 +55,9 @@ static int add_through_connection(struct opening *op, struct hosted *first, stru
     struct start_options o = {.join = ""};
     int rv = prepare_unless_added(op, &o, e);
 
-    rv = rv == DUST_OK ? added_registry_open(first, op->name, false, &op->h, e) : rv;
+    if (rv == DUST_OK) {
+        rv = added_registry_open(first, op->name, false, &op->h, e);
+    }
     if (rv != DUST_NOTFOUND) {
         return rv;
     }
@@ -169,7 +171,9 @@ int add_on_open_follow_redirect(struct opening *op, struct err *e)
     choose_first(op, name);
     snprintf(dir, PATH_SIZE, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
     rv = placement_make_room(dir, name, e);
-    rv = rv == DUST_OK ? open_first(op, false, &first, e) : rv;
+    if (rv == DUST_OK) {
+        rv = open_first(op, false, &first, e);
+    }
     if (rv != DUST_OK || first == NULL) {
         return rv != DUST_OK ? rv : DUST_AGAIN;
     }

@@ -473,7 +473,9 @@ int added_registry_serve(struct hosted *first, const char *name, bool may_create
     OFF_STACK(struct root, root, 1);
     int rv = database_name_check(name, strlen(name), e);
 
-    rv = rv == DUST_OK ? root_load(first->db->path, root, e) : rv;
+    if (rv == DUST_OK) {
+        rv = root_load(first->db->path, root, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

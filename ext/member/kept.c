@@ -44,7 +44,9 @@ int kept_read(const char *dir, struct start_options *o, struct err *e)
     size_t n = 0;
     int rv = smallfile_path(path, dir, FILE_NAME, &why);
 
-    rv = rv == DUST_OK ? smallfile_read(path, text, TEXT_MAX, &n, &why) : rv;
+    if (rv == DUST_OK) {
+        rv = smallfile_read(path, text, TEXT_MAX, &n, &why);
+    }
     if (rv == DUST_NOTFOUND) {
         return DUST_OK;
     }
@@ -98,7 +100,9 @@ static int merge(const char *dir, struct start_options *wanted, struct err *e)
     int rv = kept_read(dir, &old, e);
     size_t n;
 
-    rv = rv == DUST_OK ? kept_read(dir, wanted, e) : rv;
+    if (rv == DUST_OK) {
+        rv = kept_read(dir, wanted, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

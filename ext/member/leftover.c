@@ -87,7 +87,9 @@ int leftover_clear(struct database *db, struct err *e)
     }
     if (!is_missing(db->dir, "/" DATA_MEMBER) && !placeholder_exists(db->path)) { /* that goes with the rest */
         rv = member_load(db->dir, self, e);
-        rv = rv == DUST_OK ? restore_database(db, self, e) : rv;
+        if (rv == DUST_OK) {
+            rv = restore_database(db, self, e);
+        }
     }
     return rv == DUST_OK ? folder_clear(db->path, e) : rv;
 }

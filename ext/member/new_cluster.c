@@ -210,7 +210,9 @@ static int restore(struct sqlite_lib *lib, const struct new_cluster_hooks *hooks
 {
     int rv = check_no_journal(path, e);
 
-    rv = rv == DUST_OK ? hooks->restore(restored, e) : rv;
+    if (rv == DUST_OK) {
+        rv = hooks->restore(restored, e);
+    }
     if (rv != DUST_OK) {
         return rv == DUST_NOTFOUND ? DUST_OK : rv;
     }

@@ -154,9 +154,13 @@ static int start(struct opening *op, struct err *e)
         rv = op->plain->prepare(op->plain->ctx, &op->o, e);
     } else {
         rv = begin_check_own(&op->o, e);
-        rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, &op->o, false, e) : rv;
+        if (rv == DUST_OK) {
+            rv = begin_prepare(op->lib, op->name, &op->o, false, e);
+        }
     }
-    rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
+    if (rv == DUST_OK) {
+        rv = registry_start(op->lib, op->name, &op->o, &op->h, e);
+    }
     return outcome_of_new_member(op, rv);
 }
 
@@ -318,7 +322,9 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
     bool was_empty = unmark_inspect(op->lib->base, op->name).kind != FILE_PLAIN, inherits;
     int rv = options_read_environment(op->lib, op->uri, &op->o, e);
 
-    rv = rv == DUST_OK ? kept_read(old->dir, &op->o, e) : rv;
+    if (rv == DUST_OK) {
+        rv = kept_read(old->dir, &op->o, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
@@ -328,7 +334,9 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
     if (inherits) {
         op->o.bind = old->self.bind;
         op->o.advertise = strcmp(old->self.address, old->self.bind) != 0 ? old->self.address : NULL;
-        op->o.keyfile = op->o.keyfile == NULL && old->keyfile[0] != '\0' ? old->keyfile : op->o.keyfile;
+        if (op->o.keyfile == NULL && old->keyfile[0] != '\0') {
+            op->o.keyfile = old->keyfile;
+        }
     }
     while ((rv = op->o.join != NULL ? join(op, e) : start(op, e)) == DUST_EXISTS && clock_ms() < until) {
         poll(NULL, 0, POLL_MS);
@@ -612,8 +620,12 @@ static int attempt(struct opening *op, struct err *e)
         environment_root(op->uri, op->root)) {
         op->o.root = op->root;
     }
-    rv = rv == DUST_OK ? complete_options(op, e) : rv;
-    rv = rv == DUST_OK ? check_departure(op, e) : rv;
+    if (rv == DUST_OK) {
+        rv = complete_options(op, e);
+    }
+    if (rv == DUST_OK) {
+        rv = check_departure(op, e);
+    }
     if (rv == DUST_OK) {
         rv = prepares_open_file(op) ? act_in_turn(op, e) : act(op, e);
     }

@@ -84,10 +84,18 @@ static int read_log(struct several *s, struct err *e)
     int rv = folder_make(log->dest, e);
 
     log->made_folder = rv == DUST_OK;
-    rv = rv == DUST_OK ? recovery_copy_log(log, e) : rv;
-    rv = rv == DUST_OK ? database_new(&log->db, log->lib->base, log->dest, &options, e) : rv;
-    rv = rv == DUST_OK ? member_load(log->db->dir, &log->self, e) : rv;
-    rv = rv == DUST_OK ? store_format(log->db->store, log->self.page_size, &log->self.cluster, 0, 0, e) : rv;
+    if (rv == DUST_OK) {
+        rv = recovery_copy_log(log, e);
+    }
+    if (rv == DUST_OK) {
+        rv = database_new(&log->db, log->lib->base, log->dest, &options, e);
+    }
+    if (rv == DUST_OK) {
+        rv = member_load(log->db->dir, &log->self, e);
+    }
+    if (rv == DUST_OK) {
+        rv = store_format(log->db->store, log->self.page_size, &log->self.cluster, 0, 0, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
@@ -160,7 +168,9 @@ static int recover_one(
         memcpy(one->src, s->log.src, sizeof one->src);
     }
     one->mode = placeholder_stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
-    rv = rv == DUST_OK ? recovery_run_one(one, e) : rv;
+    if (rv == DUST_OK) {
+        rv = recovery_run_one(one, e);
+    }
     return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
 }
 
@@ -172,7 +182,9 @@ static void recover_into(struct several *s, const struct listing *l)
     int rv = placement_make_room(s->request->dest, name, &why);
 
     snprintf(dest, 2 * PATH_SIZE, "%s/%s", s->request->dest, name);
-    rv = rv == DUST_OK ? recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why) : rv;
+    if (rv == DUST_OK) {
+        rv = recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why);
+    }
     s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0 && !is_file_store(name);
     if (rv != DUST_OK && s->n_failed++ == 0) {
         s->failure = why;
@@ -239,7 +251,9 @@ static int recover_locked(struct several *s, bool is_directory, char said[ERR_TE
         return rv;
     }
     rv = hostlock_take_to_read(&lock, data_dir(dir, PATH_SIZE + 16, s->log.src), e);
-    rv = rv == DUST_OK ? read_log(s, e) : rv;
+    if (rv == DUST_OK) {
+        rv = read_log(s, e);
+    }
     rv = rv != DUST_OK ? rv : is_directory ? recover_all(s, said, e) : recover_added(s, said, e);
     recovery_undo(&s->log, e);
     hostlock_close(&lock);
@@ -258,8 +272,12 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     rv = is_directory ? first_in(r->src, first, e) : first_of(r->src, first, e);
-    rv = rv == DUST_OK ? folder_check_new(r->dest, e) : rv;
-    rv = rv == DUST_OK ? root_load(first, &s->root, e) : rv;
+    if (rv == DUST_OK) {
+        rv = folder_check_new(r->dest, e);
+    }
+    if (rv == DUST_OK) {
+        rv = root_load(first, &s->root, e);
+    }
     if (rv == DUST_OK) {
         s->request = r;
         s->log.lib = r->lib;

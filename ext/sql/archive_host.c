@@ -153,7 +153,9 @@ static int serve_version(struct hosted *h, const struct cell *args, struct rows 
         return malformed(e);
     }
     rv = node_version(h->node, (enum node_question)question, h->db->id, seq, &version, e);
-    rv = rv == DUST_OK && is_old && version.is_shared ? too_old(e) : rv;
+    if (rv == DUST_OK && is_old && version.is_shared) {
+        rv = too_old(e);
+    }
     if (rv == DUST_OK) {
         pack_version(&answer, &version);
         cell_blob(out, row_new(out), bytes, answer.n);

@@ -52,7 +52,9 @@ int databases_fill_table(struct hosted *h, const struct cell *args, struct rows 
     int rv = root_load(member_of(h)->db->path, &root, e);
 
     (void)args;
-    rv = rv == DUST_OK ? node_databases(h->node, &list, &n, e) : rv;
+    if (rv == DUST_OK) {
+        rv = node_databases(h->node, &list, &n, e);
+    }
     for (unsigned i = 0; i < n; i++) {
         if (!is_hidden(&root, &list[i])) {
             add_row(r, &root, &list[i]);
@@ -106,7 +108,9 @@ static int drop(struct hosted *h, const struct cell *args, uint64_t token, struc
             "or run dust_leave() on every member",
             root.first);
     }
-    rv = rv == DUST_OK ? node_drop_database(h->node, args[0].text, token, h->db->options.timeout_ms, &id, e) : rv;
+    if (rv == DUST_OK) {
+        rv = node_drop_database(h->node, args[0].text, token, h->db->options.timeout_ms, &id, e);
+    }
     if (rv == DUST_OK) {
         cell_int(row_new(out), id);
     }

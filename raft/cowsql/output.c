@@ -90,7 +90,9 @@ void output_write(struct write *write, raft_index first, const struct raft_entry
 
     if (first <= entries_last(log)) {
         entries_truncate(log, first);
-        rv = rv != 0 ? rv : r->io->truncate(r->io, first);
+        if (rv == 0) {
+            rv = r->io->truncate(r->io, first);
+        }
     }
     entries_append(log, write->share, entries, n);
     for (unsigned i = 0; i < n; i++) {
@@ -101,7 +103,9 @@ void output_write(struct write *write, raft_index first, const struct raft_entry
     write->first = first;
     write->n = n;
     entries_lend(log, first, write->entries, n);
-    rv = rv != 0 ? rv : r->io->append(r->io, &write->request, write->entries, n, on_written);
+    if (rv == 0) {
+        rv = r->io->append(r->io, &write->request, write->entries, n, on_written);
+    }
     if (rv != 0) {
         on_written(&write->request, rv);
     }

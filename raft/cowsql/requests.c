@@ -137,7 +137,9 @@ static int submit_change(struct raft *r, struct raft_server server)
 
         rv = s->address != NULL ? raft_configuration_add(&next, s->id, s->address, s->role) : 0;
     }
-    rv = rv != 0 ? rv : raft_configuration_encode(&next, &buf);
+    if (rv == 0) {
+        rv = raft_configuration_encode(&next, &buf);
+    }
     raft_configuration_close(&next);
     if (rv != 0) {
         return driver_error(r, rv);

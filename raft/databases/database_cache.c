@@ -150,7 +150,9 @@ static void note_failure(struct node *n, struct catalog_row *row, const struct e
             report_err(&n->db->report, e);
         }
     }
-    row->failure = row->failure != NULL ? row->failure : malloc(sizeof *row->failure);
+    if (row->failure == NULL) {
+        row->failure = malloc(sizeof *row->failure);
+    }
     if (row->failure != NULL) {
         *row->failure = *e;
     }

@@ -131,9 +131,13 @@ static int seal_pages(struct database *db, const struct vid *seed, uint32_t n_pa
         } else if (database_read_raw(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size) != SQLITE_OK) {
             rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, db->path);
         }
-        rv = rv == DUST_OK ? seal_page(&seal, pgno, page, NULL, NULL, e) : rv;
+        if (rv == DUST_OK) {
+            rv = seal_page(&seal, pgno, page, NULL, NULL, e);
+        }
     }
-    rv = rv == DUST_OK ? seal_finish(&seal, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = seal_finish(&seal, out, e);
+    }
     seal_abort(&seal);
     free(page);
     return rv;
@@ -152,8 +156,12 @@ static int seal_placeholder(const struct placement *p, uint32_t page_size, struc
     }
     header_write_placeholder(page, page_size);
     rv = seal_begin(&seal, &meta, ENTRY_PART_MAX, e);
-    rv = rv == DUST_OK ? seal_page(&seal, 1, page, NULL, NULL, e) : rv;
-    rv = rv == DUST_OK ? seal_finish(&seal, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = seal_page(&seal, 1, page, NULL, NULL, e);
+    }
+    if (rv == DUST_OK) {
+        rv = seal_finish(&seal, out, e);
+    }
     seal_abort(&seal);
     free(page);
     return rv;
@@ -165,19 +173,27 @@ static int seal_and_mark(struct database *db, struct placement *p, struct sealed
     struct database_content content;
     int rv = database_open_file(db, &content, e);
 
-    rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
-    rv = rv == DUST_OK ? cksumvfs_check_file(db->file, db->path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = database_reserve(db, &content, e);
+    }
+    if (rv == DUST_OK) {
+        rv = cksumvfs_check_file(db->file, db->path, e);
+    }
     if (rv == DUST_OK && (content.n_pages == 0 || content.wal)) {
         return err_set(
             e, DUST_BUSY, "%s cannot be imported while another program uses it: close that, and try again", db->path);
     }
-    rv = rv == DUST_OK ? seal_pages(db, &seed, content.n_pages, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = seal_pages(db, &seed, content.n_pages, out, e);
+    }
     if (*out == NULL) {
         return rv;
     }
     p->label.imported = (*out)->id;
     rv = label_save(db->dir, &p->label, e);
-    rv = rv == DUST_OK ? database_sums_open(db, &(*out)->id, 0, e) : rv;
+    if (rv == DUST_OK) {
+        rv = database_sums_open(db, &(*out)->id, 0, e);
+    }
     return rv == DUST_OK ? database_begin(db, &(*out)->id, content.n_pages, e) : rv;
 }
 
@@ -192,14 +208,18 @@ static int take_file(
     p->cluster = n->self.cluster;
     p->listing = *listing;
     rv = folder_claims_take(n, listing->name, e);
-    rv = rv == DUST_OK ? placement_import(p, e) : rv;
+    if (rv == DUST_OK) {
+        rv = placement_import(p, e);
+    }
     if (rv == DUST_OK && placement_is_empty(p)) {
         return seal_placeholder(p, hook->page_size(hook->ctx), out, e);
     }
     if (rv == DUST_OK && unmark_inspect(n->db->base, p->path).kind != FILE_MARKED) {
         rv = hook->prepare(hook->ctx, p->path, e);
     }
-    rv = rv == DUST_OK ? database_prepare(&db, n->db->base, p->path, &n->db->options, e) : rv;
+    if (rv == DUST_OK) {
+        rv = database_prepare(&db, n->db->base, p->path, &n->db->options, e);
+    }
     if (rv == DUST_OK) {
         database_belong_to(db, n->db, listing->id);
         db->alone = atomic_load(&n->db->alone); /* for the header marker */
@@ -323,8 +343,12 @@ int import_run(
     int rv = jobs_call(n, reserve_run, id, token, CALL_MS, NULL, e);
     bool is_reserved = rv == DUST_OK;
 
-    rv = rv == DUST_OK ? take_file(n, hook, &status->listing, &sealed, e) : rv;
-    rv = rv == DUST_OK && sealed != NULL ? send_chunks(n, sealed, timeout_ms, status, e) : rv;
+    if (rv == DUST_OK) {
+        rv = take_file(n, hook, &status->listing, &sealed, e);
+    }
+    if (rv == DUST_OK && sealed != NULL) {
+        rv = send_chunks(n, sealed, timeout_ms, status, e);
+    }
     sealed_free(sealed);
     if (rv != DUST_OK && is_reserved) {
         (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id},

@@ -354,8 +354,12 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     OFF_STACK(struct paths, paths, 1);
     int rv = find_paths(p, paths, e);
 
-    rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, &owner, e) : rv;
-    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(p, paths, e) : rv;
+    if (rv == DUST_OK && has_no_links(paths)) {
+        rv = find_owner(p, paths, paths->own, &p->label, &owner, e);
+    }
+    if (rv == DUST_OK && owner == OWNER_THIS) {
+        rv = end_move(p, paths, e);
+    }
     if (rv == DUST_OK && (exists(paths->stand_in, "") || exists(paths->stand_in, DATA_SUFFIX))) {
         rv = owner == OWNER_THIS ? remove_directory(paths->own, e) : DUST_OK; /* the file there is another one */
         return rv == DUST_OK ? set_aside(p, paths->stand_in, p->first->path, p->listing.id, e) : rv;
@@ -470,8 +474,12 @@ static int complete(struct placement *p, const struct paths *paths, bool has_lab
         return DUST_OK;
     }
     rv = p->is_stand_in ? DUST_OK : make_parents(paths, e);
-    rv = rv == DUST_OK && !is_current ? make_label(p, paths, !has_label, e) : rv;
-    rv = rv == DUST_OK ? make_file(p, e) : rv;
+    if (rv == DUST_OK && !is_current) {
+        rv = make_label(p, paths, !has_label, e);
+    }
+    if (rv == DUST_OK) {
+        rv = make_file(p, e);
+    }
     return rv == DUST_OK && (p->is_stand_in || !placement_is_empty(p)) ? flush_parent(p->path, e) : rv;
 }
 
@@ -525,8 +533,12 @@ static int find_own_path(struct placement *p, struct paths *paths, enum owner *o
     int rv = root_fix(p->first->path, e);
 
     *owner = OWNER_OTHER;
-    rv = rv == DUST_OK ? find_paths(p, paths, e) : rv;
-    rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, owner, e) : rv;
+    if (rv == DUST_OK) {
+        rv = find_paths(p, paths, e);
+    }
+    if (rv == DUST_OK && has_no_links(paths)) {
+        rv = find_owner(p, paths, paths->own, &p->label, owner, e);
+    }
     memcpy(p->path, paths->own, sizeof p->path);
     memcpy(p->own_path, paths->own, sizeof p->own_path);
     p->is_stand_in = false;
@@ -565,14 +577,18 @@ static int move_in(struct placement *p, const struct paths *paths, struct err *e
             rename(suffixed(paths->stand_in, DATA_SUFFIX, from), suffixed(paths->own, DATA_SUFFIX, to)) != 0) {
             return errno == EXDEV ? copy_in(paths, e) : err_sys(e, errno, "cannot move %s to %s", from, to);
         }
-        rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
+        if (rv == DUST_OK) {
+            rv = flush_parent(paths->own, e);
+        }
     }
     unlink(suffixed(paths->own, "-journal", to));
     if (rv == DUST_OK && rename(paths->stand_in, paths->own) != 0 && errno != ENOENT) {
         return errno == EXDEV ? copy_in(paths, e)
                               : err_sys(e, errno, "cannot move %s to %s", paths->stand_in, paths->own);
     }
-    rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
+    if (rv == DUST_OK) {
+        rv = flush_parent(paths->own, e);
+    }
     return rv == DUST_OK ? flush_parent(paths->stand_in, e) : rv;
 }
 
@@ -764,7 +780,9 @@ int placement_import(struct placement *p, struct err *e)
     if (rv == DUST_OK && owner == OWNER_EARLIER && has_started_over(p)) {
         return take_directory(p, paths, e);
     }
-    rv = rv == DUST_OK ? clear_own_path(p, &owner, e) : rv;
+    if (rv == DUST_OK) {
+        rv = clear_own_path(p, &owner, e);
+    }
     if (rv == DUST_OK && owner == OWNER_OTHER) {
         return err_set(e, DUST_EXISTS,
             "%s cannot be added to the member: its path has a symbolic link, or %s-dust belongs to something else",

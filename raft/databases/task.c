@@ -50,7 +50,9 @@ static int open_file(struct task *t)
         return rv;
     }
     rv = database_host(db, &t->e);
-    rv = rv == DUST_OK ? database_open_file(db, &t->content, &t->e) : rv;
+    if (rv == DUST_OK) {
+        rv = database_open_file(db, &t->content, &t->e);
+    }
     if (rv == DUST_CORRUPT) {
         t->place.is_malformed = true;
         return DUST_EXISTS;
@@ -108,13 +110,21 @@ static int open_once(struct task *t)
     const struct database_hooks *hooks = &t->node->opt.hooks;
     int rv = folder_claims_take(t->node, t->place.listing.name, &t->e);
 
-    rv = rv == DUST_OK ? place_under_lock(t, placement_open) : rv;
-    rv = rv == DUST_OK ? hooks->acquire(hooks->ctx, t->place.path, t->place.listing.id, &t->db, &t->e) : rv;
-    rv = rv == DUST_OK ? open_file(t) : rv;
+    if (rv == DUST_OK) {
+        rv = place_under_lock(t, placement_open);
+    }
+    if (rv == DUST_OK) {
+        rv = hooks->acquire(hooks->ctx, t->place.path, t->place.listing.id, &t->db, &t->e);
+    }
+    if (rv == DUST_OK) {
+        rv = open_file(t);
+    }
     if (rv == DUST_OK && t->content.n_pages != 0 && !vid_equal(&t->content.id, &t->place.saved)) {
         rv = flush_directory(t);
     }
-    rv = rv == DUST_OK ? open_sums(t) : rv;
+    if (rv == DUST_OK) {
+        rv = open_sums(t);
+    }
     if (rv != DUST_OK) {
         task_abandon(t);
     }

@@ -71,7 +71,9 @@ static struct absence *absence_of(struct node *n, raft_id id)
         if (a->id == id) {
             return a;
         }
-        unused = unused == NULL && !node_knows(n, a->id) ? a : unused;
+        if (unused == NULL && !node_knows(n, a->id)) {
+            unused = a;
+        }
     }
     if (unused != NULL) {
         *unused = (struct absence){.id = id};

@@ -52,7 +52,9 @@ int bootstrap_file_load(const char *dir, struct bootstrap_file *out, struct err 
     size_t n = 0;
     int rv = smallfile_path(path, dir, "bootstrap", e);
 
-    rv = rv == DUST_OK ? smallfile_read(path, text, FILE_MAX, &n, e) : rv;
+    if (rv == DUST_OK) {
+        rv = smallfile_read(path, text, FILE_MAX, &n, e);
+    }
     if (rv == DUST_TOOBIG || (rv == DUST_OK && !parse(text, n, &f))) {
         return err_set(e, DUST_CORRUPT,
             "%s is corrupt. This member has never been up: delete its data directory, and start it again",

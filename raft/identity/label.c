@@ -63,7 +63,9 @@ int label_load(const char *dir, struct label *out, struct err *e)
     size_t len = 0;
     int rv = smallfile_path(path, dir, DATA_LABEL, e);
 
-    rv = rv == DUST_OK ? smallfile_read(path, bytes, BYTES_MAX, &len, e) : rv;
+    if (rv == DUST_OK) {
+        rv = smallfile_read(path, bytes, BYTES_MAX, &len, e);
+    }
     if (rv != DUST_OK && rv != DUST_TOOBIG) {
         return rv;
     }

@@ -109,9 +109,13 @@ int bootstrap_start(struct node *n, struct err *e)
     }
     rv = bootstrap_file_load(n->db->dir, &b->file, e);
     b->has_file = rv == DUST_OK || n->opt.bootstrap_expect != 0;
-    rv = rv == DUST_NOTFOUND ? DUST_OK : rv;
+    if (rv == DUST_NOTFOUND) {
+        rv = DUST_OK;
+    }
     if (rv == DUST_OK && n->opt.bootstrap_expect != 0 && b->file.expect != n->opt.bootstrap_expect) {
-        b->file.nonce = b->file.nonce != 0 ? b->file.nonce : random_name();
+        if (b->file.nonce == 0) {
+            b->file.nonce = random_name();
+        }
         b->file.expect = n->opt.bootstrap_expect;
         rv = bootstrap_file_save(n->db->dir, &b->file, e);
     }

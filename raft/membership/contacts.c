@@ -29,7 +29,9 @@ struct contact *contacts_add(struct contacts *c, const char *address)
             k->wanted_round = c->round;
             return k;
         }
-        unused = unused == NULL && k->address[0] == '\0' ? k : unused;
+        if (unused == NULL && k->address[0] == '\0') {
+            unused = k;
+        }
     }
     if (unused != NULL) {
         *unused = (struct contact){.first_round = c->round, .wanted_round = c->round, .is_v6 = address[0] == '['};

@@ -176,7 +176,9 @@ static int add_listener(struct peers *p, struct address address, uint16_t *port,
     address_set_text(&address);
     nn_setsockopt(p->socket, NN_SOL_SOCKET, NN_IPV4ONLY, &v4_only, sizeof v4_only);
     rv = listen_bind(p->socket, address.text, bound, &l->endpoint, e);
-    rv = rv == DUST_OK ? address_parse(bound, &l->address, e) : rv;
+    if (rv == DUST_OK) {
+        rv = address_parse(bound, &l->address, e);
+    }
     if (rv == DUST_OK) {
         *port = l->address.port;
         p->n_listeners++;

@@ -256,7 +256,9 @@ static int find_in_cluster(struct node *n, const char *name, uint32_t timeout_ms
 
     if (rv == DUST_NOTFOUND) {
         rv = node_catch_up(n, timeout_ms, e);
-        rv = rv == DUST_OK ? requests_find(n, name, 0, out, e) : rv;
+        if (rv == DUST_OK) {
+            rv = requests_find(n, name, 0, out, e);
+        }
     }
     return rv;
 }
@@ -439,7 +441,9 @@ int node_drop_database(
     struct err why;
     int rv = node_catch_up(n, timeout_ms, e);
 
-    rv = rv == DUST_OK ? requests_find(n, name, 0, &status, e) : rv;
+    if (rv == DUST_OK) {
+        rv = requests_find(n, name, 0, &status, e);
+    }
     if (rv != DUST_OK) {
         return rv != DUST_NOTFOUND ? rv : err_set(e, rv, "the cluster has no database %s: " HOW_TO_LIST, name);
     }

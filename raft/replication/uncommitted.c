@@ -35,7 +35,9 @@ static int stage_pages(struct database *db, uint32_t slot, const struct entry *e
         return rv;
     }
     rv = assembly_add(&a, entry, &e);
-    rv = rv == DUST_OK ? assembly_stage(&a, &entry->id, &entry->parent, NULL, v, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = assembly_stage(&a, &entry->id, &entry->parent, NULL, v, &e);
+    }
     if (rv == DUST_OK) {
         store_set_hosts_own(db->store, v->seq); /* no client process could send it again */
     }

@@ -50,7 +50,9 @@ static void *data_in_file(struct spill *s, raft_index index, const struct log_pl
     while (f != NULL && f->number != place->file) {
         f = f->older;
     }
-    f = f != NULL ? f : map_file(s, index, place);
+    if (f == NULL) {
+        f = map_file(s, index, place);
+    }
     if (f == NULL) {
         return NULL;
     }
@@ -110,7 +112,9 @@ static void move_entries(struct spill *s, struct raft *r)
             continue;
         }
         if (is_in_use(r, i)) {
-            s->awaited = s->awaited != 0 ? s->awaited : i;
+            if (s->awaited == 0) {
+                s->awaited = i;
+            }
             continue;
         }
         if (!log_locate(s->log, i, entry->term, &place)) {

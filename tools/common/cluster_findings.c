@@ -15,7 +15,9 @@ bool cluster_check_online(struct exam *x)
     if (why == NULL && !is(role, "recovering") && !is(role, "failed") && !is(role, "stopped")) {
         return true;
     }
-    why = why != NULL ? why : text(x, FACTS_STATUS, 0, "slow");
+    if (why == NULL) {
+        why = text(x, FACTS_STATUS, 0, "slow");
+    }
     if (is(role, "recovering") && is(text(x, FACTS_REPORTS, report, "condition"), "disk full")) {
         why = "its disk is full. It comes back by itself once it can write 10 MB";
     }
@@ -346,7 +348,9 @@ static void check_versions(struct exam *x)
 
         if (m.version != NULL) {
             oldest = oldest.version == NULL || strverscmp(m.version, oldest.version) < 0 ? m : oldest;
-            newest = newest == NULL || strverscmp(m.version, newest) > 0 ? m.version : newest;
+            if (newest == NULL || strverscmp(m.version, newest) > 0) {
+                newest = m.version;
+            }
         }
     }
     if (newest != NULL && !is(newest, oldest.version)) {

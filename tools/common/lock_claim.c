@@ -25,7 +25,9 @@ static int begin_change(struct lock_claim *h, struct err *e)
 /* Commits the table if `rv` is DUST_OK. Returns the outcome. */
 static int end_change(struct lock_claim *h, int rv, struct err *e)
 {
-    rv = rv == DUST_OK ? member_api->commit_locks(h->file.f, &h->seen.table, e) : rv;
+    if (rv == DUST_OK) {
+        rv = member_api->commit_locks(h->file.f, &h->seen.table, e);
+    }
     member_api->release(h->file.f);
     return rv;
 }
@@ -105,7 +107,9 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
     int rv = DUST_OK;
 
     h->lease_ms = h->seen.election_ms / 2 * 7 > LEASE_MIN_MS ? h->seen.election_ms / 2 * 7 : LEASE_MIN_MS;
-    row = row != NULL ? row : lock_table_add(&h->seen.table, h->name);
+    if (row == NULL) {
+        row = lock_table_add(&h->seen.table, h->name);
+    }
     if (row == NULL) {
         rv = err_set(e, DUST_TOOBIG, "the cluster has %u named locks already, which is the limit", LOCKS_MAX);
     } else {
@@ -181,7 +185,9 @@ static bool holds_back(struct lock_claim *h, const struct lock_row *row)
     if (row != NULL && row->state == LOCK_PAUSED && h->not_before_ms != UINT64_MAX) { /* no other member can take it */
         return false;
     }
-    h->free_since_ms = h->free_since_ms != 0 ? h->free_since_ms : now;
+    if (h->free_since_ms == 0) {
+        h->free_since_ms = now;
+    }
     return now < h->not_before_ms || now - h->free_since_ms < h->reluctance_ms;
 }
 

@@ -46,7 +46,9 @@ static void add_database(struct exam *x, const struct listed_member *m, size_t r
     if (!m->is_self) {
         f.check = CHECK_MEMBER_INCOMPLETE;
     }
-    name = name != NULL ? name : reported(x, m, "database");
+    if (name == NULL) {
+        name = reported(x, m, "database");
+    }
     if (check == CHECK_DATABASE_BLOCKED) {
         f.problem = say("The database %s is blocked on %z", name, name_of(m));
         f.advice = say("Another file has its path. If it is a backup to restore, `dust adopt` makes it the content on "

@@ -220,7 +220,9 @@ static void check_delivery(struct exam *x, const struct webhook_facts *w)
     } else {
         return;
     }
-    f.command = f.command != NULL ? f.command : say("dust sql 'SELECT * FROM dust_feeds' %s", x->db);
+    if (f.command == NULL) {
+        f.command = say("dust sql 'SELECT * FROM dust_feeds' %s", x->db);
+    }
     findings_add(x->out, f);
 }
 

@@ -195,7 +195,9 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     struct err e;
     int rv = prepare(r, &restoring, &settings);
 
-    rv = rv == EXIT_OK ? check_new_cluster(r) : rv;
+    if (rv == EXIT_OK) {
+        rv = check_new_cluster(r);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -80,8 +80,14 @@ int archive_settings_read(const struct request *r, struct archive_settings **out
     rv = choose_point(r, &settings);
     memcpy((void *)settings.archiver.urls, (const void *)r->urls, sizeof r->urls);
     settings.archiver.n_urls = r->n_urls;
-    rv = rv == EXIT_OK ? flags_read_group(r, GROUP_ARCHIVE, &settings) : rv;
-    rv = rv == EXIT_OK ? read_since(&settings) : rv;
-    rv = rv == EXIT_OK ? read_key(r, &settings) : rv;
+    if (rv == EXIT_OK) {
+        rv = flags_read_group(r, GROUP_ARCHIVE, &settings);
+    }
+    if (rv == EXIT_OK) {
+        rv = read_since(&settings);
+    }
+    if (rv == EXIT_OK) {
+        rv = read_key(r, &settings);
+    }
     return rv == EXIT_OK ? check_restore_variable(r, &settings) : rv;
 }

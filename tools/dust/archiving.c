@@ -362,12 +362,16 @@ int run_archive(struct request *r)
     signal(SIGPIPE, SIG_IGN);
     restored_drop_if_stale(real_path(r->args[0], real));
     rv = archiving_configure(r);
-    rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_line) : rv;
+    if (rv == EXIT_OK) {
+        rv = archiving_prepare(r->args[0], log_line);
+    }
     if (rv == EXIT_OK && module == NULL) {
         rv = complain(
             EXIT_USAGE, "`dust archive` needs a target: add --archive file:///PATH or --archive s3://BUCKET/PREFIX");
     }
-    rv = rv == EXIT_OK ? open_to_read(r, r->args[0], true, &db) : rv;
+    if (rv == EXIT_OK) {
+        rv = open_to_read(r, r->args[0], true, &db);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -60,7 +60,9 @@ static int back_up_one(const struct request *r, const char *path, const char *de
     int rv = open_current(r, path, &db);
     int completeness = rv == EXIT_OK ? behind_log_warn(db, path) : EXIT_OK;
 
-    rv = rv == EXIT_OK ? copy_to(db, "backing up", dest, say) : rv;
+    if (rv == EXIT_OK) {
+        rv = copy_to(db, "backing up", dest, say);
+    }
     if (rv == EXIT_OK && say) { /* otherwise it is one of several */
         copy_owner(sqlite3_db_filename(db, "main"), dest);
     }
@@ -257,7 +259,9 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     if (rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) != SQLITE_OK) {
         rv = complain_sql(db, dir);
     }
-    rv = rv == EXIT_OK ? copy_listed(r, cells, n, dest) : rv;
+    if (rv == EXIT_OK) {
+        rv = copy_listed(r, cells, n, dest);
+    }
     sqlite3_free_table(cells);
     sqlite3_close(db);
     return rv == EXIT_OK ? completeness : rv;
@@ -321,7 +325,9 @@ static int back_up_beside_store(const struct request *r, const char *path, const
 
     if (is_alone && access(cells[(size_t)n * 3 + 1], W_OK) == 0) {
         rv = copy_with_files(r, cells, n, dest);
-        rv = rv == EXIT_OK ? behind_log_warn(db, path) : rv;
+        if (rv == EXIT_OK) {
+            rv = behind_log_warn(db, path);
+        }
     } else if (rv == EXIT_OK) {
         log_warning("this copy lacks the files of --files. Back up the member's directory as its owner");
         rv = back_up_one(r, path, dest, true);

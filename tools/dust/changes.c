@@ -71,7 +71,9 @@ static int find_end(struct printer *p, struct err *e)
     sqlite3 *db;
     int rv = source_open(&p->member, &db, e);
 
-    rv = rv == DUST_OK ? p->member.api->head(db, &head, e) : rv;
+    if (rv == DUST_OK) {
+        rv = p->member.api->head(db, &head, e);
+    }
     sqlite3_close(db);
     p->end = rv == DUST_OK && head.index > p->after.index ? head.index : p->after.index;
     return rv;
@@ -299,8 +301,12 @@ int run_changes(struct request *r)
     setvbuf(stdout, buffer, _IOFBF, sizeof buffer);
     p.query.after = r->after != NULL || !r->follow ? &p.after : NULL;
     rv = choose_database(&p, r->args[0], &e);
-    rv = rv == DUST_OK ? open_reader(&p, &e) : rv;
-    rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = open_reader(&p, &e);
+    }
+    if (rv == DUST_OK && !r->follow) {
+        rv = find_end(&p, &e);
+    }
     if (rv == DUST_OK) {
         rv = check_names(&p, &e);
     }
@@ -311,7 +317,9 @@ int run_changes(struct request *r)
     if (rv == DUST_OK && !r->follow && p.after.index == 0 && feed_reader_index(p.reader) < p.end) {
         rv = reopen_at_oldest(&p, &e);
     }
-    rv = rv == DUST_OK ? print_events(&p, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = print_events(&p, &e);
+    }
     feed_reader_close(p.reader);
     return rv == DUST_OK ? EXIT_OK : complain_of(&e);
 }

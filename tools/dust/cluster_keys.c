@@ -62,10 +62,14 @@ static int store(const char *dir, const char *keyfile, struct err *e)
     struct keys given = {.n = 0}, own = {.n = 0};
     int rv = keys_read_again(keyfile, &given, e);
 
-    rv = rv == DUST_OK ? keys_load(dir, &own, e) : rv;
+    if (rv == DUST_OK) {
+        rv = keys_load(dir, &own, e);
+    }
     if (rv == DUST_OK && !keys_equal(&given, &own)) {
         rv = check_round(&own, &given, keyfile, e);
-        rv = rv == DUST_OK ? keys_save(dir, &given, e) : rv;
+        if (rv == DUST_OK) {
+            rv = keys_save(dir, &given, e);
+        }
     }
     sodium_memzero(&given, sizeof given);
     sodium_memzero(&own, sizeof own);

@@ -126,7 +126,9 @@ static int print_sql(const struct diff *d, struct err *e)
         .only_tables = selection_or_null(&d->flags->tables)};
     int rv = changeset_load(&c, e);
 
-    rv = rv == DUST_OK ? script_print(&c, e) : rv;
+    if (rv == DUST_OK) {
+        rv = script_print(&c, e);
+    }
     changeset_free(&c);
     return rv;
 }
@@ -163,9 +165,15 @@ static int diff_one_database(void *request)
     int rv = versions_begin(r, r->args[0], &d.versions);
 
     d.flags = d.versions.settings;
-    rv = rv == EXIT_OK ? read_flags(&d) : rv;
-    rv = rv == EXIT_OK ? check_databases(&d.versions) : rv;
-    rv = rv == EXIT_OK ? restore_versions(&d) : rv;
+    if (rv == EXIT_OK) {
+        rv = read_flags(&d);
+    }
+    if (rv == EXIT_OK) {
+        rv = check_databases(&d.versions);
+    }
+    if (rv == EXIT_OK) {
+        rv = restore_versions(&d);
+    }
     if (rv == EXIT_OK && print_diff(&d, &e) != DUST_OK) {
         rv = e.code == DUST_CLOSED ? EXIT_FAILED : complain(EXIT_FAILED, "%s", e.text); /* main() reports the first */
     }

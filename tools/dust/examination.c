@@ -204,7 +204,9 @@ int examine_member(const struct request *r, const char *path, bool prints_checks
         return EXIT_OK;
     }
     rv = link_connect(&link.fd, data_dir(dir, sizeof dir, first), &e);
-    rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = attachment_hello(&link, 0, 0, false, &welcome, until, &e);
+    }
     link_close(&link);
     if (rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_BUSY) {
         findings_of_silent_member(path, first, rv == DUST_NOTFOUND ? SILENCE_NO_SOCKET : SILENCE_STALLED, found);

@@ -523,12 +523,24 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
     if (rv == EXIT_OK) {
         rv = config_flags_apply(r, take_untrimmed_value);
     }
-    rv = rv == EXIT_OK ? trim_variables() : rv;
-    rv = rv == EXIT_OK ? flags_read_group(r, GROUP_COMMAND, r) : rv;
-    rv = rv == EXIT_OK ? read_urls(r) : rv;
-    rv = rv == EXIT_OK ? count_arguments(r) : rv;
-    rv = rv == EXIT_OK ? choose_log_format(r->log_format) : rv;
-    rv = rv == EXIT_OK ? check_repeats(r) : rv;
+    if (rv == EXIT_OK) {
+        rv = trim_variables();
+    }
+    if (rv == EXIT_OK) {
+        rv = flags_read_group(r, GROUP_COMMAND, r);
+    }
+    if (rv == EXIT_OK) {
+        rv = read_urls(r);
+    }
+    if (rv == EXIT_OK) {
+        rv = count_arguments(r);
+    }
+    if (rv == EXIT_OK) {
+        rv = choose_log_format(r->log_format);
+    }
+    if (rv == EXIT_OK) {
+        rv = check_repeats(r);
+    }
     if (rv == EXIT_OK && r->command->id != COMMAND_RUN && flags_given(r, "--timeout") != NULL) {
         member_options_set_timeout(r, r->given_timeout_ms);
     }

@@ -78,7 +78,9 @@ void help_one(const struct command *c, FILE *out)
                 fprintf(out, "\n%s:\n", flag_group_title(group));
             }
             has_title = true;
-            example = example == NULL && flag->variable != NULL ? flag : example;
+            if (example == NULL && flag->variable != NULL) {
+                example = flag;
+            }
             print_flag(flag, out);
         }
     }

@@ -66,7 +66,9 @@ int move_lock(const struct request *r, const char *path, uint64_t member)
     int rv = member_file_open(&h.file, first_database_named(path, first), &e);
 
     h.name = r->lock;
-    rv = rv == DUST_OK ? offer(&h, member, false, until, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = offer(&h, member, false, until, &e);
+    }
     rv = rv == DUST_OK ? await_move(&h, member, until)
                        : complain(is_passing(rv) ? EXIT_BUSY : EXIT_FAILED, "%s", e.text);
     member_file_close(&h.file);

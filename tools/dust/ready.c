@@ -283,7 +283,9 @@ static bool probe(const char *path, const char *lock, int timeout_ms, char why[R
         }
     } else if (rv == DUST_OK) {
         rv = check_status(&link, until, &e);
-        rv = rv == DUST_OK ? confirm_read(&link, until, &e) : rv;
+        if (rv == DUST_OK) {
+            rv = confirm_read(&link, until, &e);
+        }
     }
     link_close(&link);
     snprintf(why, READY_TEXT_MAX, "%s", rv == DUST_OK ? "" : e.text);

@@ -141,7 +141,9 @@ int run_refetch(struct request *r)
 
     if (!names_directory(path) && member_responsible_for(file, first) && strcmp(first, file) != 0) {
         rv = connect_member(r, first, &member);
-        rv = rv == EXIT_OK ? make_room(r, member, first, file) : rv;
+        if (rv == EXIT_OK) {
+            rv = make_room(r, member, first, file);
+        }
         r->member = first;
     }
     if (rv == EXIT_OK) {

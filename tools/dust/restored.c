@@ -136,7 +136,9 @@ static int put_in_place(const char *from, const char *root, const char *name, st
     if (is_file_store(name)) {
         (void)chmod(from, S_IRUSR | S_IWUSR);
     }
-    rv = rv == DUST_OK ? check_parents(root, name, true, e) : rv;
+    if (rv == DUST_OK) {
+        rv = check_parents(root, name, true, e);
+    }
     return rv == DUST_OK ? restored_move(from, join(root, name, path), e) : rv;
 }
 
@@ -298,9 +300,15 @@ static int fill_directory(const struct restored *r, const char *work, const char
     if (rv == DUST_OK && for_member) {
         waiting_of(join(dir, r->files[0].name, first), waiting);
         rv = check_parents(dir, r->files[0].name, true, e);
-        rv = rv == DUST_OK ? write_list(r, r->files, levels_of(r->files[0].name), work, e) : rv;
-        rv = rv == DUST_OK && mkdir(waiting, 0700) != 0 ? err_sys(e, errno, "cannot create %s", waiting) : rv;
-        rv = rv == DUST_OK ? restored_move(join(work, "names", from), join(waiting, "names", first), e) : rv;
+        if (rv == DUST_OK) {
+            rv = write_list(r, r->files, levels_of(r->files[0].name), work, e);
+        }
+        if (rv == DUST_OK && mkdir(waiting, 0700) != 0) {
+            rv = err_sys(e, errno, "cannot create %s", waiting);
+        }
+        if (rv == DUST_OK) {
+            rv = restored_move(join(work, "names", from), join(waiting, "names", first), e);
+        }
     }
     return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
 }
@@ -318,7 +326,9 @@ int restored_to_directory(const struct restored *r, const char *work, const char
         return rv;
     }
     rv = mkdir(join(work, "root", tree), 0700) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", tree);
-    rv = rv == DUST_OK ? fill_directory(r, work, tree, for_member, e) : rv;
+    if (rv == DUST_OK) {
+        rv = fill_directory(r, work, tree, for_member, e);
+    }
     if (rv == DUST_OK && rename(tree, dir) != 0) { /* it could only replace an empty directory */
         return err_sys(e, errno, "cannot create %s", dir);
     }
@@ -388,10 +398,18 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
         rv = is_added(f, first) ? check_is_free(root, f->name, e) : DUST_OK;
     }
     file_of(work, first != NULL ? first->id : UINT64_MAX, file);
-    rv = rv == DUST_OK && first == NULL ? create_empty(file, e) : rv;
-    rv = rv == DUST_OK ? record_origin(file, &r->cluster, NULL, e) : rv;
-    rv = rv == DUST_OK ? write_list(r, first, levels, work, e) : rv;
-    rv = rv == DUST_OK ? restored_move(file, to, e) : rv;
+    if (rv == DUST_OK && first == NULL) {
+        rv = create_empty(file, e);
+    }
+    if (rv == DUST_OK) {
+        rv = record_origin(file, &r->cluster, NULL, e);
+    }
+    if (rv == DUST_OK) {
+        rv = write_list(r, first, levels, work, e);
+    }
+    if (rv == DUST_OK) {
+        rv = restored_move(file, to, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
@@ -594,9 +612,13 @@ int restored_import(const char *path, say_fn say, struct err *e)
         rv = go_through(list, path, PASS_GIVE, e);
         saved_owners_give_one(path); /* last, so that an interrupted start does this again */
     }
-    rv = rv == DUST_OK ? go_through(list, path, PASS_IMPORT, e) : rv;
+    if (rv == DUST_OK) {
+        rv = go_through(list, path, PASS_IMPORT, e);
+    }
     fclose(list);
-    rv = rv == DUST_OK ? remove_waiting(path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = remove_waiting(path, e);
+    }
     unlock_directory();
     return rv;
 }

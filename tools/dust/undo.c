@@ -289,7 +289,9 @@ static int write_undo(struct session *s)
     if (rv == DUST_OK && sqlite3_exec(s->db, "BEGIN IMMEDIATE", NULL, NULL, NULL) != SQLITE_OK) {
         return complain_sql(s->db, s->path);
     }
-    rv = rv == DUST_OK ? undo_write(&s->undo, s->db, s->mark, &s->outcome, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = undo_write(&s->undo, s->db, s->mark, &s->outcome, &e);
+    }
     if (rv == DUST_OK && s->outcome.new_rowids != 0) {
         rv = check_not_undone(s, &e); /* by another command, meanwhile */
     }
@@ -380,8 +382,12 @@ static int undo_in_one_database(void *blank_session)
     struct session s = *(const struct session *)blank_session;
     int rv = versions_begin(s.request, s.request->urls[0], &s.versions);
 
-    rv = rv == EXIT_OK ? undo_choose(&s) : rv;
-    rv = rv == EXIT_OK ? undo_chosen(&s) : rv;
+    if (rv == EXIT_OK) {
+        rv = undo_choose(&s);
+    }
+    if (rv == EXIT_OK) {
+        rv = undo_chosen(&s);
+    }
     undo_free(&s.undo);
     undo_choice_free(&s);
     versions_end();
@@ -414,7 +420,9 @@ int run_undo(struct request *r)
     int rv = archive_settings_read(r, &flags);
 
     /* The mark has to be recorded, also on a member that records no SQL. The values are bound, and stay out of it. */
-    rv = rv == EXIT_OK ? member_options_set(r, option_named("statements"), "text") : rv;
+    if (rv == EXIT_OK) {
+        rv = member_options_set(r, option_named("statements"), "text");
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -46,7 +46,9 @@ int versions_begin(const struct request *r, const char *url, struct versions *v)
 {
     int rv = archive_settings_read(r, &v->settings);
 
-    rv = rv == EXIT_OK ? archive_library_load(&url, 1, &v->module) : rv;
+    if (rv == EXIT_OK) {
+        rv = archive_library_load(&url, 1, &v->module);
+    }
     if (rv == EXIT_OK) {
         const struct archive_settings *s = v->settings;
 
@@ -165,8 +167,12 @@ int versions_restore(struct versions *v, enum wanted first, uint64_t first_value
 {
     int rv = versions_make_directory(v);
 
-    rv = rv == EXIT_OK ? restore_one(v, 0, first, first_value, &v->before) : rv;
-    rv = rv == EXIT_OK ? restore_one(v, 1, WANTED_INDEX, last, &v->after) : rv;
+    if (rv == EXIT_OK) {
+        rv = restore_one(v, 0, first, first_value, &v->before);
+    }
+    if (rv == EXIT_OK) {
+        rv = restore_one(v, 1, WANTED_INDEX, last, &v->after);
+    }
     if (rv == EXIT_OK && v->after == NULL) {
         return complain(EXIT_FAILED, "the database does not exist at index %" PRIu64, last);
     }
@@ -186,7 +192,9 @@ int versions_check_tables(const struct versions *v, struct err *e)
     struct db_objects before = {.at = NULL}, after = {.at = NULL};
     int rv = objects_read(v->before, &before, e);
 
-    rv = rv == DUST_OK ? objects_read(v->after, &after, e) : rv;
+    if (rv == DUST_OK) {
+        rv = objects_read(v->after, &after, e);
+    }
     for (unsigned i = 0; rv == DUST_OK && i < tables->n; i++) {
         if (!has_table(&before, tables->items[i]) && !has_table(&after, tables->items[i])) {
             rv = err_set(e, DUST_NOTFOUND,

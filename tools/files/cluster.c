@@ -44,7 +44,9 @@ static int connect_to(const char *path, int flags, sqlite3 **db)
     int rc = dust_register();
 
     *db = NULL;
-    rc = rc == SQLITE_OK ? sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | flags, "dust") : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | flags, "dust");
+    }
     if (rc != SQLITE_OK) {
         return rc;
     }
@@ -92,8 +94,12 @@ static int run(sqlite3 *db, const char *sql, const char *a, const char *b, int64
     sqlite3_stmt *stmt = NULL;
     int rc = sqlite3_prepare_v2(db, sql, -1, &stmt, NULL);
 
-    rc = rc == SQLITE_OK && a != NULL ? sqlite3_bind_text(stmt, 1, a, -1, SQLITE_STATIC) : rc;
-    rc = rc == SQLITE_OK && b != NULL ? sqlite3_bind_text(stmt, 2, b, -1, SQLITE_STATIC) : rc;
+    if (rc == SQLITE_OK && a != NULL) {
+        rc = sqlite3_bind_text(stmt, 1, a, -1, SQLITE_STATIC);
+    }
+    if (rc == SQLITE_OK && b != NULL) {
+        rc = sqlite3_bind_text(stmt, 2, b, -1, SQLITE_STATIC);
+    }
     if (rc == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW && number != NULL) {
         *number = sqlite3_column_int64(stmt, 0);
     }
@@ -125,8 +131,12 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
         return 0; /* the file begins a cluster */
     }
     rc = connect_to(first, 0, &db);
-    rc = rc == SQLITE_OK ? run(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL) : rc;
-    rc = rc == SQLITE_OK ? await_majority(db) : rc;
+    if (rc == SQLITE_OK) {
+        rc = run(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = await_majority(db);
+    }
     if (rc == SQLITE_OK && token != 0) {
         snprintf(text, sizeof text, "%llu", (unsigned long long)token);
         rc = run(db, "SELECT count(*) FROM temp.dust_locks WHERE token = CAST(? AS INTEGER)", text, NULL, &n_held);
@@ -224,11 +234,15 @@ static int call(const struct file_rules *rules, const char *first, const char *s
         return error;
     }
     rc = connect_to(first, 0, &db);
-    rc = rc == SQLITE_OK ? sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    }
     if (rc == SQLITE_OK && member_api->file_of(file) != NULL) {
         member_api->set_token(member_api->file_of(file), cluster_token(rules, first));
     }
-    rc = rc == SQLITE_OK ? run(db, sql, name, other != NULL ? other_name : NULL, result) : rc;
+    if (rc == SQLITE_OK) {
+        rc = run(db, sql, name, other != NULL ? other_name : NULL, result);
+    }
     member_file_close(&m);
     return finish(db, rc, action, path);
 }

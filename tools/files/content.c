@@ -179,7 +179,9 @@ int content_export(struct content *c, const char *to)
     }
     ownership_copy(c->path, fd);
     error = content_copy(c, fd);
-    error = error == 0 && fsync(fd) != 0 ? system_error("flush", to) : error;
+    if (error == 0 && fsync(fd) != 0) {
+        error = system_error("flush", to);
+    }
     close(fd);
     if (error != 0) {
         unlink(to);
@@ -275,8 +277,12 @@ static bool passes_check(const char *file, char why[CONTENT_FINDING_SIZE])
     sqlite3_str_appendall(s, "?immutable=1");
     uri = sqlite3_str_finish(s);
     rc = uri != NULL ? sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, "unix") : SQLITE_NOMEM;
-    rc = rc == SQLITE_OK ? sqlite3_exec(db, "PRAGMA cell_size_check = ON", NULL, NULL, NULL) : rc;
-    rc = rc == SQLITE_OK ? soundness_check(db, &check) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_exec(db, "PRAGMA cell_size_check = ON", NULL, NULL, NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = soundness_check(db, &check);
+    }
     finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(db);
     snprintf(why, CONTENT_FINDING_SIZE, "%s", finding != NULL ? finding : "out of memory");
     sqlite3_finalize(check);

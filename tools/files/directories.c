@@ -296,7 +296,9 @@ static void name_copy(struct move *m, const struct copied *c)
     if (m->error == 0 && rename(copy, moved(m, c->path, name)) == 0) {
         return;
     }
-    m->error = m->error != 0 ? m->error : errno;
+    if (m->error == 0) {
+        m->error = errno;
+    }
     if (!names_is_member(c->path)) {
         rename(copy, c->path);
     } else if (c->is_dropped) {
@@ -432,8 +434,12 @@ int files_rename_directory(const struct file_rules *rules, const char *from, con
         return move_entries(&m);
     }
     tree_walk(from, ANY_DEPTH, count_database, &m);
-    m.error = m.error == 0 ? cluster_confirm(rules, m.first[0] != '\0' ? m.first : to) : m.error;
-    m.error = m.error == 0 ? make_room(&m) : m.error;
+    if (m.error == 0) {
+        m.error = cluster_confirm(rules, m.first[0] != '\0' ? m.first : to);
+    }
+    if (m.error == 0) {
+        m.error = make_room(&m);
+    }
     if (m.error == 0 && (m.n_staying != 0 || m.n_leaving != 0)) {
         move_with_databases(&m);
     } else if (m.error == 0 && rename(from, to) != 0) {

@@ -75,7 +75,9 @@ static int take_snapshot(const struct file_rules *rules, const char *path, struc
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     error = copy_newest(rules, path, fd, &answer->version);
     answer->fd = error == 0 ? open(link, O_RDONLY | O_CLOEXEC) : -1;
-    error = error == 0 && answer->fd < 0 ? errno : error;
+    if (error == 0 && answer->fd < 0) {
+        error = errno;
+    }
     close(fd);
     return error;
 }

@@ -217,7 +217,9 @@ int opened_for_reading(int fd, const char *path, int flags)
     } else if (!is_up_to_date(path)) {
         error = helper_ask(HELPER_CHECKPOINT, path, NULL, 0).error;
     }
-    error = error == 0 || is_up_to_date(path) ? give_real_file(fd, path) : error;
+    if (error == 0 || is_up_to_date(path)) {
+        error = give_real_file(fd, path);
+    }
     publish(e, REAL);
     if (error != 0) {
         release(e);
@@ -449,7 +451,9 @@ static int settle(int witness, const char *file, bool is_asked)
         error = settle_by_helper(file, is_asked);
     } else if (names_is_member(file)) { /* the tick may be in the middle of its import */
         error = program_settle(PENDING_POLL, file);
-        error = error == 0 && has_lost_marker(file) ? refuse_late_write(file) : error;
+        if (error == 0 && has_lost_marker(file)) {
+            error = refuse_late_write(file);
+        }
     } else if (first != NULL && unlink(pending_name(first, file, "", note)) == 0) {
         rmdir(names_directory_of(note, note));
     }

@@ -157,7 +157,9 @@ int files_truncate(const struct file_rules *rules, const char *path, int64_t siz
 {
     int error = settle_before(rules, PENDING_POLL, path);
 
-    error = error == 0 && (!names_is_member(path) || placeholder_exists(path)) ? FILES_PASS : error;
+    if (error == 0 && (!names_is_member(path) || placeholder_exists(path))) {
+        error = FILES_PASS;
+    }
     if (error != 0 || names_is_deleted(path)) {
         return error != 0 ? error : ENOENT;
     }
@@ -292,7 +294,9 @@ static int rename_by_copy(const struct file_rules *rules, const char *from, cons
     if (error == 0 && is_replicated(rules, to)) {
         error = bring_in(rules, spare, to, had_target);
         unlink(spare);
-        error = error == 0 ? give_up(&source, NULL) : error;
+        if (error == 0) {
+            error = give_up(&source, NULL);
+        }
     } else if (error == 0) {
         error = take_out(&source, spare, to);
     }
@@ -344,7 +348,9 @@ static int check_rename(const struct file_rules *rules, const char *from, const 
     bool has_target = lstat(to, &target) == 0 && !is_gone(rules, to);
     int error = lstat(from, &source) != 0 || is_gone(rules, from) ? ENOENT : check_directory(from);
 
-    error = error == 0 ? check_directory(to) : error;
+    if (error == 0) {
+        error = check_directory(to);
+    }
     if (error != 0 || (flags & ~(unsigned)RENAME_NOREPLACE) != 0 || !has_target) {
         return error != 0 ? error : (flags & ~(unsigned)RENAME_NOREPLACE) != 0 ? EINVAL : 0;
     }

@@ -82,9 +82,15 @@ static int parse(struct pair *p, char *key_pem)
         return rv;
     }
     rv = gnutls_certificate_set_x509_key_mem(credentials, &cert, &key, GNUTLS_X509_FMT_PEM);
-    rv = rv >= 0 ? take_chain(p, credentials) : rv;
-    rv = rv >= 0 ? gnutls_privkey_init(&p->key) : rv;
-    rv = rv >= 0 ? gnutls_privkey_import_x509_raw(p->key, &key, GNUTLS_X509_FMT_PEM, NULL, 0) : rv;
+    if (rv >= 0) {
+        rv = take_chain(p, credentials);
+    }
+    if (rv >= 0) {
+        rv = gnutls_privkey_init(&p->key);
+    }
+    if (rv >= 0) {
+        rv = gnutls_privkey_import_x509_raw(p->key, &key, GNUTLS_X509_FMT_PEM, NULL, 0);
+    }
     gnutls_certificate_free_credentials(credentials);
     return rv;
 }

@@ -169,7 +169,9 @@ static void ask_to_stop(struct watch *w)
 
 static void kill_by(struct watch *w, uint64_t ms)
 {
-    w->kill_ms = w->kill_ms == 0 || ms < w->kill_ms ? ms : w->kill_ms;
+    if (w->kill_ms == 0 || ms < w->kill_ms) {
+        w->kill_ms = ms;
+    }
 }
 
 static void keep_deadline(struct watch *w)

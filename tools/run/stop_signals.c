@@ -31,8 +31,12 @@ bool stop_signals_ask(struct stop_signals *s, int number, uint64_t now)
     if (one == NULL) {
         return false;
     }
-    one->first_asked_ms = one->first_asked_ms != 0 ? one->first_asked_ms : now;
-    one->due_ms = one->due_ms != 0 ? one->due_ms : now + PASS_ON_AFTER_MS;
+    if (one->first_asked_ms == 0) {
+        one->first_asked_ms = now;
+    }
+    if (one->due_ms == 0) {
+        one->due_ms = now + PASS_ON_AFTER_MS;
+    }
     return true;
 }
 

@@ -317,7 +317,9 @@ static void locking(int fd)
 /* Every command has at most one argument, which fits into a pointer. */
 static int lock_and_watch(fcntl_fn real, const char *name, int fd, int command, va_list args)
 {
-    real = real != NULL ? real : (fcntl_fn)dlsym(RTLD_NEXT, name);
+    if (real == NULL) {
+        real = (fcntl_fn)dlsym(RTLD_NEXT, name);
+    }
     if (command == F_SETLK) {
         locking(fd);
     }

@@ -140,7 +140,9 @@ static const char *await_lock(struct rehearsal *h, struct visit *v)
             return "the application was paused meanwhile";
         }
         if (lock_is_moving(&row)) { /* the former copy has its own time to stop */
-            v->stopped_ms = v->stopped_ms != 0 ? v->stopped_ms : clock_ms();
+            if (v->stopped_ms == 0) {
+                v->stopped_ms = clock_ms();
+            }
             until_ms = clock_ms() + timeout_ms_of(h->request);
         } else if (row.member != 0 && row.next != v->machine.id) {
             (void)claim_offer(&h->lock.claim, v->machine.id, false, &e); /* a failure is tried again */

@@ -238,7 +238,9 @@ static void take_message(struct sync *s, struct requests *all, struct capture *c
     }
     *slot->message = r;
     slot->state = REQUEST_NEW;
-    all->since_ms = all->since_ms != 0 ? all->since_ms : clock_ms();
+    if (all->since_ms == 0) {
+        all->since_ms = clock_ms();
+    }
 }
 
 void requests_receive(struct sync *s, struct requests *all, struct capture *c)

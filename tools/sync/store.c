@@ -94,7 +94,9 @@ bool sync_store_set_part_aside(const char *path, char to[PATH_MAX])
     char unnamed[PATH_MAX];
     unsigned n = 0;
 
-    to = to != NULL ? to : unnamed;
+    if (to == NULL) {
+        to = unnamed;
+    }
     do {
         snprintf(to, PATH_MAX, "%s" DROPPED_SUFFIX "0.%u", path, ++n);
     } while (access(to, F_OK) == 0);

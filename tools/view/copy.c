@@ -82,7 +82,9 @@ static int transfer(struct copy *c, uint64_t first, uint64_t end)
     uint64_t from = first * BLOCK_BYTES, to = end * BLOCK_BYTES < c->size ? end * BLOCK_BYTES : c->size;
     int error = from < to ? read_source(c, bytes, to - from, from) : 0;
 
-    error = error == 0 && from < to ? write_whole(c->fd, bytes, to - from, from) : error;
+    if (error == 0 && from < to) {
+        error = write_whole(c->fd, bytes, to - from, from);
+    }
     if (error == 0) {
         block_set_remove(&c->missing, first, end);
     }
@@ -258,8 +260,12 @@ int copy_write(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset)
     if (error == 0 && (n % BLOCK_BYTES != 0 || offset % BLOCK_BYTES != 0)) {
         error = fill(c, first, end);
     }
-    error = error == 0 ? mark(c, offset, n, false) : error;
-    error = error == 0 ? write_whole(c->fd, bytes, n, offset) : error;
+    if (error == 0) {
+        error = mark(c, offset, n, false);
+    }
+    if (error == 0) {
+        error = write_whole(c->fd, bytes, n, offset);
+    }
     if (error == 0) {
         block_set_remove(&c->missing, first, end);
     }
@@ -273,10 +279,14 @@ int copy_truncate(struct copy *c, uint64_t size)
     pthread_mutex_lock(&c->mutex);
     if (size < c->size) {
         error = size % BLOCK_BYTES != 0 ? fill(c, size / BLOCK_BYTES, block_after(size)) : 0;
-        error = error == 0 ? mark(c, size, c->size - size, false) : error;
+        if (error == 0) {
+            error = mark(c, size, c->size - size, false);
+        }
     } else {
         error = check_growth(c, size);
-        error = error == 0 ? mark(c, c->size, size - c->size, true) : error;
+        if (error == 0) {
+            error = mark(c, c->size, size - c->size, true);
+        }
     }
     return unlock(c, error == 0 ? set_size(c, size) : error);
 }
@@ -307,7 +317,9 @@ int copy_update(struct copy *c)
             block_set_remove(&c->changed, at, stop);
         }
     }
-    error = error == 0 ? set_size(c, c->size) : error;
+    if (error == 0) {
+        error = set_size(c, c->size);
+    }
     if (error == 0) {
         block_set_remove(&c->changed, end, UINT64_MAX);
     }

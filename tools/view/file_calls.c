@@ -190,7 +190,9 @@ static int64_t on_read(struct view_table *list, const struct caller *c, struct t
     }
     n = n < sizeof bytes ? n : sizeof bytes;
     answer = -view_read_bytes(t.shown->view, bytes, &n, offset);
-    answer = answer == 0 ? reply(list, c, c->args[1], bytes, n) : answer;
+    if (answer == 0) {
+        answer = reply(list, c, c->args[1], bytes, n);
+    }
     return answer == 0 ? (int64_t)n : answer;
 }
 

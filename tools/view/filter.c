@@ -53,7 +53,9 @@ static void trap(struct compiler *c, long call, unsigned argument, uint32_t mask
 {
     struct scmp_arg_cmp test = {.arg = argument, .op = SCMP_CMP_MASKED_EQ, .datum_a = mask, .datum_b = value};
 
-    c->error = c->error != 0 ? c->error : -c->lib->rule_add_array(c->ctx, SCMP_ACT_NOTIFY, (int)call, mask != 0, &test);
+    if (c->error == 0) {
+        c->error = -c->lib->rule_add_array(c->ctx, SCMP_ACT_NOTIFY, (int)call, mask != 0, &test);
+    }
 }
 
 /* Traps the call if its argument is a descriptor in this range, and the test holds, unless that is NULL. */
@@ -192,7 +194,9 @@ static void trap_32_bit_opens(struct compiler *c)
 
     other.ctx = c->error == 0 ? c->lib->init(SCMP_ACT_ALLOW) : NULL;
     if (other.ctx == NULL) {
-        c->error = c->error != 0 ? c->error : ENOMEM;
+        if (c->error == 0) {
+            c->error = ENOMEM;
+        }
         return;
     }
     if (c->lib->attr_set(other.ctx, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ALLOW) != 0 ||
@@ -277,7 +281,9 @@ static int compile(struct compiler *c, const struct filter *f, struct sock_fprog
         trap_edits(c);
     }
     trap_32_bit_opens(c);
-    c->error = c->error != 0 ? c->error : export_program(c, out);
+    if (c->error == 0) {
+        c->error = export_program(c, out);
+    }
     c->lib->release(c->ctx);
     return c->error;
 }

@@ -55,7 +55,9 @@ int rollback_mode_enter(struct view *v, const uint8_t *header)
 {
     int error = v->state < VIEW_ACQUIRING && view_is_locked_exclusively(v) ? copy_update(&v->copy) : EIO;
 
-    error = error == 0 ? copy_mark(&v->copy, 0, HEADER_BYTES, false) : error;
+    if (error == 0) {
+        error = copy_mark(&v->copy, 0, HEADER_BYTES, false);
+    }
     if (error != 0) {
         return error;
     }
@@ -106,7 +108,9 @@ static bool update_copy(struct view *v, int error)
 {
     struct err e;
 
-    error = error == 0 ? copy_update(&v->copy) : error;
+    if (error == 0) {
+        error = copy_update(&v->copy);
+    }
     if (error != 0) {
         err_sys(&e, error, "cannot bring the program's copy of the database up to date");
         view_complain(v, 0, e.text);
@@ -489,7 +493,9 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
         return view_refuse_unlocked_write(v);
     }
     error = check_write(v, c, bytes, n, offset);
-    error = error == 0 ? copy_write(&v->copy, bytes, n, offset) : error;
+    if (error == 0) {
+        error = copy_write(&v->copy, bytes, n, offset);
+    }
     if (error == 0 && member_api->write(v->writer, bytes, n, offset, &e) != DUST_OK) {
         error = view_fail(v, &e);
     }

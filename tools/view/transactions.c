@@ -175,7 +175,9 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
         uint64_t asked_ms = clock_ms();
         int rv = queue_for_lock(v, f, slice_ms, is_retry, e);
 
-        rv = rv == DUST_OK ? member_api->begin(f, SLICE_MS, e) : rv;
+        if (rv == DUST_OK) {
+            rv = member_api->begin(f, SLICE_MS, e);
+        }
         elsewhere_ms = member_api->holds_lease(f) ? elsewhere_ms : clock_ms();
         if (rv != DUST_BUSY || clock_ms() - began_ms >= patience_ms(v, c, is_retry) ||
             (c != NULL && (clock_ms() - elsewhere_ms >= SHARED_WAIT_MS || !caller_is_waiting(c)))) {
@@ -359,7 +361,9 @@ int view_commit(struct view *v, uint32_t n_pages)
     member_api->set_shown(v->shown, false); /* a schema change would wait for this very view */
     view_unlock(v);
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
-    rv = rv == DUST_OK ? member_api->commit_through(v->writer, v->shown, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = member_api->commit_through(v->writer, v->shown, &e);
+    }
     pthread_mutex_lock(&v->mutex);
     pthread_mutex_lock(&v->copy.mutex); /* this may use the file, as the copy does */
     member_api->set_shown(v->shown, true);

@@ -161,7 +161,9 @@ static int open_member(struct view *v, uint64_t token, struct err *e)
     if (rv == DUST_OK && member_api->confirms_reads(v->watcher.f)) {
         rv = open_confirmed(v, e);
     }
-    rv = rv == DUST_OK ? member_api->pin(v->pins[0].f, e) : rv;
+    if (rv == DUST_OK) {
+        rv = member_api->pin(v->pins[0].f, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
@@ -206,7 +208,9 @@ static int open_files(struct view *v)
     v->is_mode_noted = rollback_mode_was_chosen(v->path);
     v->form.is_wal = v->facts.size != 0 && !v->is_mode_noted;
     error = copy_open(&v->copy, DATA_DIR(v->path), v->shown, v->facts.size, v->form.is_wal);
-    error = error == 0 ? wal_index_open(&v->index) : error;
+    if (error == 0) {
+        error = wal_index_open(&v->index);
+    }
     v->fds[VIEW_DATABASE] = v->copy.fd;
     v->fds[VIEW_INDEX] = v->index.fd;
     if (error == 0 && ((v->fds[VIEW_WAL] = open_unnamed(DATA_DIR(v->path))) < 0 ||
@@ -245,7 +249,9 @@ int view_open(struct view **out, const char *path, uint64_t token, const struct 
     pthread_mutex_init(&v->mutex, NULL);
     pthread_mutex_init(&v->spares_mutex, NULL);
     rv = open_member(v, token, e);
-    rv = rv == DUST_OK ? start(v, e) : rv;
+    if (rv == DUST_OK) {
+        rv = start(v, e);
+    }
     if (rv != DUST_OK) {
         view_close(v);
     }

@@ -235,7 +235,9 @@ int direct_commit_locks(struct dfile *f, const uint8_t *table, size_t len, struc
     uint8_t *page = malloc(f->db->page_size);
     int rv = page != NULL ? direct_read(f, page, f->db->page_size, 0, e) : err_set(e, DUST_NOMEM, "out of memory");
 
-    rv = rv == DUST_OK ? direct_write(f, page, f->db->page_size, 0, e) : rv;
+    if (rv == DUST_OK) {
+        rv = direct_write(f, page, f->db->page_size, 0, e);
+    }
     free(page);
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, f->snap.n_pages);

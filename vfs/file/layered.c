@@ -137,7 +137,9 @@ int layered_unlock(struct dfile *f, int level)
     }
     if (is_due) {
         rc = file_commit(f);
-        rc = rc == SQLITE_OK && !write_is_committed(f->write_state) ? refuse(f) : rc;
+        if (rc == SQLITE_OK && !write_is_committed(f->write_state)) {
+            rc = refuse(f);
+        }
     } else {
         rc =
             f->write_state == WRITE_OPEN && f->txn.n != 0 && has_layer(f) && file_has_commit(f) ? refuse(f) : SQLITE_OK;

@@ -30,7 +30,9 @@ void upgrade_record(struct dfile *f)
 {
     struct upgrade *u = &f->upgrade;
 
-    u->pages = u->pages != NULL ? u->pages : malloc(PAGES_MAX * sizeof *u->pages);
+    if (u->pages == NULL) {
+        u->pages = malloc(PAGES_MAX * sizeof *u->pages);
+    }
     u->n_pages = 0;
     u->is_recording = u->pages != NULL;
     empty_cache(f);

@@ -26,7 +26,9 @@ static int connect_to_host(struct database *db, uint64_t until_ms, struct link *
             return rv;
         }
         rv = link_connect(&l->fd, db->dir, e);
-        rv = rv == DUST_OK ? attachment_hello(l, owner, 0, false, &w, until_ms, e) : rv;
+        if (rv == DUST_OK) {
+            rv = attachment_hello(l, owner, 0, false, &w, until_ms, e);
+        }
         if (rv == DUST_OK) {
             return DUST_OK;
         }

@@ -47,7 +47,9 @@ void authorities_set(CURL *curl, const char *named)
 {
     const char *file = chosen_by_user(named);
 
-    file = file == NULL && lacks_own_file(curl) ? system_file() : file;
+    if (file == NULL && lacks_own_file(curl)) {
+        file = system_file();
+    }
     if (file != NULL) {
         curl_easy_setopt(curl, CURLOPT_CAINFO, file);
     }

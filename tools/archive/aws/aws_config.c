@@ -232,9 +232,13 @@ int aws_config_read(struct aws_config *c, const struct aws_choice *choice, struc
         return out_of_memory(e);
     }
     c->profile = choice->profile[0] != '\0' ? c->choice.profile : aws_variable(c, "AWS_PROFILE");
-    c->profile = c->profile != NULL ? c->profile : aws_variable(c, "AWS_DEFAULT_PROFILE");
+    if (c->profile == NULL) {
+        c->profile = aws_variable(c, "AWS_DEFAULT_PROFILE");
+    }
     c->profile_is_named = c->profile != NULL && strcmp(c->profile, "default") != 0;
-    c->profile = c->profile != NULL ? c->profile : "default";
+    if (c->profile == NULL) {
+        c->profile = "default";
+    }
     return DUST_OK;
 }
 

@@ -150,15 +150,20 @@ static int read_service(
     int rv = s->url == NULL ? find_url(c, variable, key, s, e) : DUST_OK;
 
     s->region = c->choice.region[0] != '\0' ? c->choice.region : aws_variable(c, "AWS_REGION");
-    s->region = s->region != NULL ? s->region : aws_setting(c, "AWS_DEFAULT_REGION", "region");
-    s->region = s->region != NULL ? s->region : "us-east-1";
+    if (s->region == NULL) {
+        s->region = aws_setting(c, "AWS_DEFAULT_REGION", "region");
+    }
+    if (s->region == NULL) {
+        s->region = "us-east-1";
+    }
     if (rv == DUST_OK && (!consists_of(s->region, NAME_CHARACTERS) || strlen(s->region) >= sizeof c->choice.region)) {
         return err_set(e, DUST_MISUSE, "\"%.100s\" is not the name of a region, such as us-east-1", s->region);
     }
     if (rv == DUST_OK && s->url == NULL) {
         rv = aws_flag(c, "AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint", &s->is_fips, e);
-        rv = rv == DUST_OK ? aws_flag(c, "AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint", &s->is_dualstack, e)
-                           : rv;
+        if (rv == DUST_OK) {
+            rv = aws_flag(c, "AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint", &s->is_dualstack, e);
+        }
     }
     return rv;
 }
@@ -176,7 +181,9 @@ static int amazon_s3(
     int rv = aws_flag(c, NULL, "s3.use_accelerate_endpoint", is_accelerated, e);
     const char *dualstack;
 
-    rv = rv == DUST_OK ? aws_flag(c, NULL, "s3.use_dualstack_endpoint", &s->is_dualstack, e) : rv;
+    if (rv == DUST_OK) {
+        rv = aws_flag(c, NULL, "s3.use_dualstack_endpoint", &s->is_dualstack, e);
+    }
     dualstack = s->is_dualstack ? ".dualstack" : "";
     if (*is_accelerated) {
         snprintf(url, ENDPOINT_URL_MAX, "https://s3-accelerate%s.%s", dualstack, domain_of(s->region));

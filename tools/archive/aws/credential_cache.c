@@ -129,7 +129,9 @@ static void begin_pause(struct credential_cache *c, uint64_t now)
 {
     uint64_t pause;
 
-    c->trouble_ms = c->trouble_ms != 0 ? c->trouble_ms : now;
+    if (c->trouble_ms == 0) {
+        c->trouble_ms = now;
+    }
     pause = (now - c->trouble_ms) / 2;
     c->pause_end_ms = now + (pause < PAUSE_MIN_MS ? PAUSE_MIN_MS : pause > PAUSE_MAX_MS ? PAUSE_MAX_MS : pause);
 }

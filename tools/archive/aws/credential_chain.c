@@ -53,7 +53,9 @@ static int from_process(struct search *s, const char *profile, struct err *e)
     s->was_costly = true;
     snprintf(s->out->origin, sizeof s->out->origin, "the credential_process of the AWS profile \"%.100s\"", profile);
     rv = credential_process_run(value(s, profile, "credential_process"), s->out->origin, s->cancelled, &output, e);
-    rv = rv == DUST_OK ? credentials_from_json(s->out, &output, e) : rv;
+    if (rv == DUST_OK) {
+        rv = credentials_from_json(s->out, &output, e);
+    }
     if (output.data != NULL) {
         sodium_memzero(output.data, output.len);
     }

@@ -71,8 +71,12 @@ static int start_shell(const char *script, const int descriptors[3], pid_t group
         error = descriptors[fd] >= 0 ? posix_spawn_file_actions_adddup2(&actions, descriptors[fd], fd)
                                      : posix_spawn_file_actions_addopen(&actions, fd, "/dev/null", O_RDWR, 0);
     }
-    error = error == 0 ? posix_spawn_file_actions_addclosefrom_np(&actions, 3) : error;
-    error = error == 0 ? posix_spawn(pid, "/bin/sh", &actions, &attributes, arguments, environ) : error;
+    if (error == 0) {
+        error = posix_spawn_file_actions_addclosefrom_np(&actions, 3);
+    }
+    if (error == 0) {
+        error = posix_spawn(pid, "/bin/sh", &actions, &attributes, arguments, environ);
+    }
     posix_spawn_file_actions_destroy(&actions);
     posix_spawnattr_destroy(&attributes);
     return error;
@@ -214,7 +218,9 @@ int credential_process_run(
         rv = err_set(e, DUST_AGAIN, "cannot start /bin/sh for %s: %s", what, strerror(error));
     } else {
         rv = wait_for_exit(&c, what, cancelled, e);
-        rv = rv == DUST_OK ? check_status(&c, what, e) : rv;
+        if (rv == DUST_OK) {
+            rv = check_status(&c, what, e);
+        }
     }
     finish(&c);
     return rv;

@@ -20,7 +20,9 @@ bool is_one_line(const char *text)
 static int copy_part(
     const char *origin, const char *part, const char *text, bool is_needed, char *out, size_t size, struct err *e)
 {
-    text = text != NULL ? text : "";
+    if (text == NULL) {
+        text = "";
+    }
     if (is_needed && text[0] == '\0') {
         return err_set(e, DUST_MISUSE, "the credentials from %s have no %s. Add it there", origin, part);
     }
@@ -41,7 +43,9 @@ int credentials_from_texts(struct credentials *out, const char *access_key, cons
     if (rv == DUST_OK) {
         rv = copy_part(out->origin, "secret access key", secret_key, true, out->secret_key, sizeof out->secret_key, e);
     }
-    rv = rv == DUST_OK ? copy_part(out->origin, "session token", token, false, out->token, sizeof out->token, e) : rv;
+    if (rv == DUST_OK) {
+        rv = copy_part(out->origin, "session token", token, false, out->token, sizeof out->token, e);
+    }
     out->expires_us = 0;
     if (rv == DUST_OK && expiration != NULL && expiration[0] != '\0' &&
         !parse_time(expiration, wall_clock_us(), &out->expires_us)) {

@@ -111,7 +111,9 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
         .remedy = "Check that STS can be reached there, or name it in AWS_ENDPOINT_URL_STS"};
     int rv = aws_endpoint_of_sts(c, &sts, e);
 
-    rv = rv == DUST_OK && has_token ? read_token(c, role->token_file, &token, e) : rv;
+    if (rv == DUST_OK && has_token) {
+        rv = read_token(c, role->token_file, &token, e);
+    }
     if (rv == DUST_OK && !make_form(role, has_token ? text_of(&token) : NULL, &form)) {
         rv = out_of_memory(e);
     }
@@ -123,7 +125,9 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
         rv = sts_failure(&w, &x, role->arn, has_token ? text_of(&token) : out->token, e);
     }
     snprintf(out->origin, sizeof out->origin, "STS for the role %.150s", role->arn);
-    rv = rv == DUST_OK ? credentials_from_xml(out, &w.reply, e) : rv;
+    if (rv == DUST_OK) {
+        rv = credentials_from_xml(out, &w.reply, e);
+    }
     web_client_close(&w);
     buffer_free(&token);
     buffer_free(&form);
@@ -204,8 +208,12 @@ int credentials_of_container(
             rv = err_set(e, DUST_MISUSE, "AWS_CONTAINER_AUTHORIZATION_TOKEN must be one line");
         }
     }
-    rv = rv == DUST_OK ? ask(&w, &x, out->origin, e) : rv;
-    rv = rv == DUST_OK ? credentials_from_json(out, &w.reply, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask(&w, &x, out->origin, e);
+    }
+    if (rv == DUST_OK) {
+        rv = credentials_from_json(out, &w.reply, e);
+    }
     web_client_close(&w);
     buffer_free(&token);
     return rv;
@@ -268,12 +276,20 @@ int credentials_of_instance(
 
     snprintf(out->origin, sizeof out->origin, "the instance metadata service");
     exchange_add_header(&session, "x-aws-ec2-metadata-token-ttl-seconds", "300");
-    rv = rv == DUST_OK ? ask_for_line(&w, &session, out->origin, &token, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask_for_line(&w, &session, out->origin, &token, e);
+    }
     exchange_add_header(&x, "x-aws-ec2-metadata-token", text_of(&token));
-    rv = rv == DUST_OK ? ask_for_line(&w, &x, out->origin, &path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask_for_line(&w, &x, out->origin, &path, e);
+    }
     x.path = text_of(&path);
-    rv = rv == DUST_OK ? ask(&w, &x, out->origin, e) : rv;
-    rv = rv == DUST_OK ? credentials_from_json(out, &w.reply, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask(&w, &x, out->origin, e);
+    }
+    if (rv == DUST_OK) {
+        rv = credentials_from_json(out, &w.reply, e);
+    }
     web_client_close(&w);
     buffer_free(&token);
     buffer_free(&path);

@@ -215,8 +215,12 @@ bool web_client_open(struct web_client *c)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
     pthread_once(&once, start_libcurl);
-    c->multi = c->multi != NULL ? c->multi : curl_multi_init();
-    c->curl = c->curl != NULL ? c->curl : curl_easy_init();
+    if (c->multi == NULL) {
+        c->multi = curl_multi_init();
+    }
+    if (c->curl == NULL) {
+        c->curl = curl_easy_init();
+    }
     return c->multi != NULL && c->curl != NULL;
 }
 

@@ -43,7 +43,9 @@ int archive_get(struct archive *a, struct name name, struct header *h, struct bu
 {
     int rv = target_get(a->target, name.text, OBJECT_SIZE_MAX + 1, &a->stored, e);
 
-    rv = rv == DUST_OK ? object_decode(&a->codec, name.text, &a->stored, h, body != NULL ? body : &a->unused, e) : rv;
+    if (rv == DUST_OK) {
+        rv = object_decode(&a->codec, name.text, &a->stored, h, body != NULL ? body : &a->unused, e);
+    }
     return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
 }
 
@@ -51,7 +53,9 @@ int archive_get_header(struct archive *a, struct name name, struct header *h, st
 {
     int rv = target_get(a->target, name.text, OBJECT_HEADER_SIZE, &a->stored, e);
 
-    rv = rv == DUST_OK ? object_decode_header(&a->codec, name.text, &a->stored, h, e) : rv;
+    if (rv == DUST_OK) {
+        rv = object_decode_header(&a->codec, name.text, &a->stored, h, e);
+    }
     return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
 }
 

@@ -40,9 +40,15 @@ int catalog_read(struct archive *a, struct catalog *c, struct err *e)
 
     *c = (struct catalog){.has_expired = false};
     rv = get_marker(a, "latest", &c->latest, &c->latest_error, e);
-    rv = rv == DUST_OK ? archive_list_log(a, 0, UINT64_MAX, SIZE_MAX, &c->log, e) : rv;
-    rv = rv == DUST_OK ? archive_list_snapshots(a, &c->snapshots, e) : rv;
-    rv = rv == DUST_OK ? get_marker(a, "oldest", &oldest, &c->oldest_error, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_log(a, 0, UINT64_MAX, SIZE_MAX, &c->log, e);
+    }
+    if (rv == DUST_OK) {
+        rv = archive_list_snapshots(a, &c->snapshots, e);
+    }
+    if (rv == DUST_OK) {
+        rv = get_marker(a, "oldest", &oldest, &c->oldest_error, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

@@ -7,7 +7,9 @@ int generations_list(struct archive *a, struct numbers *out, struct err *e)
     int rv = archive_list_generations(a, out, e);
 
     a->generation.number = out->n != 0 ? (unsigned)out->at[out->n - 1] + 1 : 1;
-    rv = rv == DUST_OK ? archive_list_log(a, 0, UINT64_MAX, 1, &log, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_log(a, 0, UINT64_MAX, 1, &log, e);
+    }
     if (rv == DUST_OK && log.n != 0 && !numbers_add(out, a->generation.number)) {
         rv = out_of_memory(e);
     }

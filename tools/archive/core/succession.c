@@ -53,8 +53,12 @@ static int read_life(struct archive *a, unsigned number, struct life *out, struc
 
     *out = (struct life){.generation = a->generation};
     a->generation = current;
-    rv = rv == DUST_OK || is_damage(rv) ? generation_tail(a, number, &out->tail, e) : rv;
-    rv = rv == DUST_OK ? retention_get(a, number, &retention, e) : rv;
+    if (rv == DUST_OK || is_damage(rv)) {
+        rv = generation_tail(a, number, &out->tail, e);
+    }
+    if (rv == DUST_OK) {
+        rv = retention_get(a, number, &retention, e);
+    }
     out->recorded_us = retention.written_us;
     out->has_stopped = retention.is_stopping && retention.written_us >= out->tail.header.to.head_time_us;
     return is_damage(rv) ? DUST_OK : rv;
@@ -72,7 +76,9 @@ static int check_is_used(struct archive *a, unsigned number, bool *is_used, stru
 
     a->generation = (struct generation){.number = number};
     rv = archive_list_log(a, 1, UINT64_MAX, 1, &log, e);
-    rv = rv == DUST_OK && log.n == 0 ? archive_list_snapshots(a, &snapshots, e) : rv;
+    if (rv == DUST_OK && log.n == 0) {
+        rv = archive_list_snapshots(a, &snapshots, e);
+    }
     a->generation = current;
     *is_used = log.n != 0 || snapshots.n != 0;
     numbers_free(&log);
@@ -167,7 +173,9 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
     next = current.generation;
     for (unsigned i = 0; rv == DUST_OK && i < ANCESTORS_MAX && numbers_contain(all, next.earlier); i++) {
         rv = read_life(a, next.earlier, &old, e);
-        rv = rv == DUST_OK ? find_resumption(a, &next, &old, e) : rv;
+        if (rv == DUST_OK) {
+            rv = find_resumption(a, &next, &old, e);
+        }
         if (rv == DUST_OK && prevails(&old, &next, &current, out)) {
             current = old;
         }
@@ -206,7 +214,9 @@ static int find_own(struct archive *a, const struct numbers *all, const struct v
     for (size_t i = all->n; i-- > 0;) {
         int rv = generation_enter(a, (unsigned)all->at[i], e);
 
-        rv = rv == DUST_NOTFOUND ? reclaim(a, cluster, member, e) : rv;
+        if (rv == DUST_NOTFOUND) {
+            rv = reclaim(a, cluster, member, e);
+        }
         if (rv != DUST_OK || vid_equal(&a->generation.cluster, cluster)) {
             return rv;
         }
@@ -227,7 +237,9 @@ static int find_predecessor(
     struct succession s;
     int rv = succession_resolve(a, all, &s, e);
 
-    rv = rv == DUST_OK ? read_life(a, s.current, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = read_life(a, s.current, out, e);
+    }
     return rv == DUST_OK && s.is_disputed && !lineage_continues(cluster, &out->generation.cluster)
                ? read_life(a, s.rival, out, e)
                : rv;
@@ -260,8 +272,12 @@ static int try_to_attach(struct archive *a, const struct vid *cluster, uint64_t 
     struct numbers all = {.at = NULL};
     int rv = generations_list(a, &all, e);
 
-    rv = rv == DUST_OK ? find_own(a, &all, cluster, member, is_foreign, e) : rv;
-    rv = rv == DUST_VOID ? create_next(a, &all, cluster, member, e) : rv;
+    if (rv == DUST_OK) {
+        rv = find_own(a, &all, cluster, member, is_foreign, e);
+    }
+    if (rv == DUST_VOID) {
+        rv = create_next(a, &all, cluster, member, e);
+    }
     numbers_free(&all);
     return rv;
 }

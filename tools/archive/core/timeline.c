@@ -171,7 +171,9 @@ static int scan_range(struct scan *s, size_t first, size_t end, struct err *e)
         s->has_last = false;
         rv = scan_object(s, place, e);
     }
-    rv = rv == DUST_OK ? get_header(s->archive, s->catalog, end - 1, &last, e) : rv;
+    if (rv == DUST_OK) {
+        rv = get_header(s->archive, s->catalog, end - 1, &last, e);
+    }
     s->last_us = rv == DUST_OK ? last.to.newest_time_us : s->last_us;
     return rv;
 }

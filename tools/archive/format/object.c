@@ -112,7 +112,9 @@ static int put_body(struct codec *c, const struct buffer *body, uint8_t *p, size
 {
     uint8_t *stored = p + OBJECT_HEADER_SIZE;
 
-    c->compressor = c->compressor != NULL ? c->compressor : ZSTD_createCCtx();
+    if (c->compressor == NULL) {
+        c->compressor = ZSTD_createCCtx();
+    }
     if (c->compressor == NULL) {
         return out_of_memory(e);
     }
@@ -290,7 +292,9 @@ static int get_body(struct codec *c, const char *name, uint8_t *p, unsigned key,
         }
         len -= TAG_SIZE;
     }
-    c->decompressor = c->decompressor != NULL ? c->decompressor : ZSTD_createDCtx();
+    if (c->decompressor == NULL) {
+        c->decompressor = ZSTD_createDCtx();
+    }
     if (c->decompressor == NULL || !buffer_reserve(body, body_len)) {
         return out_of_memory(e);
     }

@@ -502,7 +502,9 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         struct timeline t;
 
         rv = timeline_load(&h->archive, &c, &t, e);
-        rv = rv == DUST_OK ? timeline_first_after(&h->archive, &c, &t, h->request->since_us - 1, &first, e) : rv;
+        if (rv == DUST_OK) {
+            rv = timeline_first_after(&h->archive, &c, &t, h->request->since_us - 1, &first, e);
+        }
         timeline_free(&t);
     }
     if (rv == DUST_OK && h->request->after_index != NULL) {
@@ -587,8 +589,12 @@ int history_run(const struct history_request *r, struct err *e)
     for (; rv == DUST_OK && r->texts != NULL && h.n_matches < r->texts->n; h.n_matches++) {
         rv = match_init(&h.matches[h.n_matches], r->texts->items[h.n_matches], e);
     }
-    rv = rv == DUST_OK ? find_range(&h, e) : rv;
-    rv = rv == DUST_OK ? generations_require(&h.archive, &all, e) : rv;
+    if (rv == DUST_OK) {
+        rv = find_range(&h, e);
+    }
+    if (rv == DUST_OK) {
+        rv = generations_require(&h.archive, &all, e);
+    }
     h.has_generations = all.n > 1;
     for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
         unsigned number = (unsigned)all.at[r->is_found != NULL ? all.n - 1 - i : i];
@@ -608,7 +614,9 @@ int history_run(const struct history_request *r, struct err *e)
     if (rv == DUST_OK && h.damaged != 0) {
         rv = err_set(e, DUST_CORRUPT, "the archive is damaged, so the list may be incomplete. Run `dust verify` on it");
     }
-    rv = rv == DUST_OK ? check_names(&h, e) : rv;
+    if (rv == DUST_OK) {
+        rv = check_names(&h, e);
+    }
     for (unsigned i = 0; i < h.n_matches; i++) {
         match_free(&h.matches[i]);
     }

@@ -115,7 +115,9 @@ int image_finish(struct image *image, struct err *e)
     for (uint32_t slot = 0; slot < image->n_slots && rv == DUST_OK; slot++) {
         rv = evict(image, slot, e);
     }
-    rv = rv == DUST_OK ? read_bytes(image, header, sizeof header, 0, e) : rv;
+    if (rv == DUST_OK) {
+        rv = read_bytes(image, header, sizeof header, 0, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

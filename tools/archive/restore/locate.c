@@ -248,7 +248,9 @@ static int doubt_earlier_generations(struct search *s, struct err *e)
         struct log_tail tail;
 
         rv = generation_enter(a, next.earlier, e);
-        rv = rv == DUST_OK ? generation_tail(a, next.earlier, &tail, e) : rv;
+        if (rv == DUST_OK) {
+            rv = generation_tail(a, next.earlier, &tail, e);
+        }
         if (rv == DUST_OK && tail.exists &&
             (tail.header.last_jump != 0 || tail.header.to.newest_time_us > next.created_us + CLOCK_TOLERANCE_US)) {
             snprintf(s->out->doubt, sizeof s->out->doubt, "they go back in or after generation %u", next.earlier);
@@ -298,7 +300,9 @@ static int find_time(struct search *s, struct fetched *object, struct err *e)
     struct timeline t;
     int rv = timeline_load(s->archive, s->catalog, &t, e);
 
-    rv = rv == DUST_OK ? note_doubt(s, &t, e) : rv;
+    if (rv == DUST_OK) {
+        rv = note_doubt(s, &t, e);
+    }
     if (rv == DUST_OK) {
         rv = t.jumps.n != 0 ? find_across_jumps(s, &t, object, e) : find_in_order(s, &t, object, e);
     }
@@ -388,7 +392,9 @@ static int search_object(struct search *s, const struct fetched *object, const s
         rv = missing_log_after(s->archive, h->to.at.index, later->at.index, e);
     }
     s->incomplete_texts = s->missing_texts = 0;
-    rv = rv == DUST_OK ? walk_object(&walk, object, e) : rv;
+    if (rv == DUST_OK) {
+        rv = walk_object(&walk, object, e);
+    }
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
         err_add(e, ". The statement may be in it. Find the point with `dust history`, and give it with --index");
         return DUST_CORRUPT;
@@ -444,7 +450,9 @@ static int find_statement(struct search *s, struct err *e)
     struct fetcher *fetcher;
     int rv = match_init(&s->match, s->request->text, e);
 
-    rv = rv == DUST_OK ? fetcher_start(s->archive, s->catalog->log.n, name_from_end, s, LOG_WORKERS, &fetcher, e) : rv;
+    if (rv == DUST_OK) {
+        rv = fetcher_start(s->archive, s->catalog->log.n, name_from_end, s, LOG_WORKERS, &fetcher, e);
+    }
     if (rv == DUST_OK) {
         rv = search_backwards(s, fetcher, e);
         fetcher_stop(fetcher);

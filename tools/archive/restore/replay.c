@@ -68,7 +68,9 @@ static bool is_wanted(const struct replay *p, const struct account *a)
 /* NULL: out of memory. */
 static struct backlog *backlog_of(struct account *a)
 {
-    a->data = a->data != NULL ? a->data : calloc(1, sizeof(struct backlog));
+    if (a->data == NULL) {
+        a->data = calloc(1, sizeof(struct backlog));
+    }
     return a->data;
 }
 
@@ -96,7 +98,9 @@ int replay_begin(struct replay *p, struct err *e)
         return err_sys(e, errno, "cannot create %s", p->request->work);
     }
     snprintf(p->spool_path, sizeof p->spool_path, "%s/spool", p->request->work);
-    rv = rv == DUST_OK ? new_file_open(&p->spool, p->spool_path, 0600, e) : rv;
+    if (rv == DUST_OK) {
+        rv = new_file_open(&p->spool, p->spool_path, 0600, e);
+    }
     p->spool.path = rv == DUST_OK ? p->spool.path : NULL;
     return rv;
 }
@@ -276,8 +280,12 @@ static int catch_up(struct replay *p, struct account *a, bool is_last, struct er
     }
     b->has_file = true;
     rv = is_new ? write_copy(p, a, &file, e) : DUST_OK;
-    rv = rv == DUST_OK ? apply_backlog(p, b, &file, e) : rv;
-    rv = rv == DUST_OK && is_last ? image_make_plain(&file, e) : rv;
+    if (rv == DUST_OK) {
+        rv = apply_backlog(p, b, &file, e);
+    }
+    if (rv == DUST_OK && is_last) {
+        rv = image_make_plain(&file, e);
+    }
     if (rv == DUST_OK && is_last && fsync(file.fd) != 0) {
         rv = err_sys(e, errno, "cannot write %s", path);
     }

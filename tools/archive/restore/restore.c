@@ -163,7 +163,9 @@ static int choose_point(struct restore *s, struct err *e)
     if (rv == DUST_OK && number != 0 && !numbers_contain(&all, number)) {
         rv = err_set(e, DUST_REFUSED, "the archive has no generation %u. `dust verify` lists its generations", number);
     }
-    rv = rv == DUST_OK && number == 0 ? find_current(s, &all, &number, e) : rv;
+    if (rv == DUST_OK && number == 0) {
+        rv = find_current(s, &all, &number, e);
+    }
     if (rv == DUST_OK) {
         do {
             rv = locate_in(s, number, may_go_back && number != all.at[0], e);
@@ -302,7 +304,9 @@ static int apply_log(struct restore *s, struct err *e)
     size_t first = numbers_up_to(log, w.point.at.index), end = numbers_up_to(log, goal->head_index);
     int rv = check_snapshot_is_in_log(s, &w, first, e);
 
-    rv = rv == DUST_OK && !w.is_done ? walk_log(&w, log, first, end, e) : rv;
+    if (rv == DUST_OK && !w.is_done) {
+        rv = walk_log(&w, log, first, end, e);
+    }
     if (rv == DUST_OK && w.point.at.index < goal->head_index) {
         rv = missing_log_after(&s->archive, w.point.at.index, goal->head_index, e);
     } else if (rv == DUST_OK && (w.point.at.chunk != 0 || !point_agrees(&w.point, goal))) {
@@ -343,12 +347,22 @@ static int build_file(struct restore *s, bool *is_snapshot_damaged, struct err *
     const struct copy *copy = s->snapshot.copies;
     int rv = ftruncate(s->file.fd, 0) == 0 ? DUST_OK : err_sys(e, errno, "cannot write %s", s->file.path);
 
-    rv = rv == DUST_OK ? pieces_read(&s->archive, copy, write_piece, s, e) : rv;
+    if (rv == DUST_OK) {
+        rv = pieces_read(&s->archive, copy, write_piece, s, e);
+    }
     *is_snapshot_damaged = is_damage(rv);
-    rv = rv == DUST_OK ? image_init(&s->image, &s->file, copy->page_size, copy->n_pages, e) : rv;
-    rv = rv == DUST_OK ? apply_log(s, e) : rv;
-    rv = rv == DUST_OK ? image_finish(&s->image, e) : rv;
-    rv = rv == DUST_OK ? image_make_plain(&s->file, e) : rv;
+    if (rv == DUST_OK) {
+        rv = image_init(&s->image, &s->file, copy->page_size, copy->n_pages, e);
+    }
+    if (rv == DUST_OK) {
+        rv = apply_log(s, e);
+    }
+    if (rv == DUST_OK) {
+        rv = image_finish(&s->image, e);
+    }
+    if (rv == DUST_OK) {
+        rv = image_make_plain(&s->file, e);
+    }
     return rv == DUST_OK ? publish(s, e) : rv;
 }
 
@@ -391,8 +405,12 @@ static int build_files(struct restore *s, bool *is_snapshot_damaged, struct err 
         replay_free(&s->replay, false);
         rv = replay_log(s, &renamed, e);
     }
-    rv = rv == DUST_OK ? check_match(s, e) : rv;
-    rv = rv == DUST_OK ? replay_finish(&s->replay, s->result, e) : rv;
+    if (rv == DUST_OK) {
+        rv = check_match(s, e);
+    }
+    if (rv == DUST_OK) {
+        rv = replay_finish(&s->replay, s->result, e);
+    }
     *is_snapshot_damaged = s->replay.is_snapshot_damaged;
     replay_free(&s->replay, rv == DUST_OK);
     return rv;
@@ -509,7 +527,9 @@ int restore_find(const struct restore_request *r, bool is_exact, struct found_tr
         return rv;
     }
     rv = choose_point(&s, e);
-    rv = rv == DUST_OK ? transaction_find(&s.archive, &s.catalog, r, &s.located, is_exact, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = transaction_find(&s.archive, &s.catalog, r, &s.located, is_exact, out, e);
+    }
     if (rv == DUST_OK && out->transaction.index >= s.located.index) {
         warn_of_hidden_matches(&s);
     }

@@ -22,7 +22,9 @@ static int find_end(struct archive *a, const struct numbers *all, struct summary
     struct log_tail tail;
     int rv = succession_resolve(a, all, &s, e);
 
-    rv = rv == DUST_OK ? generation_tail(a, s.current, &tail, e) : rv; /* the restore will report any damage */
+    if (rv == DUST_OK) {
+        rv = generation_tail(a, s.current, &tail, e); /* the restore will report any damage */
+    }
     if (rv == DUST_OK && tail.exists) {
         out->cluster = tail.header.cluster;
         out->index = tail.header.to.head_index;
@@ -44,10 +46,14 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
     rv = generations_list(&a, &all, e);
     if (rv == DUST_MOVED || (rv == DUST_OK && all.n == 0)) {
         rv = target_check_absence(a.target, e);
-        rv = rv == DUST_OK ? err_set(e, DUST_NOTFOUND, "there is no archive") : rv;
+        if (rv == DUST_OK) {
+            rv = err_set(e, DUST_NOTFOUND, "there is no archive");
+        }
     } else if (rv == DUST_OK) {
         rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
-        rv = rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
+        if (rv == DUST_NOTFOUND) {
+            rv = DUST_CORRUPT;
+        }
     }
     numbers_free(&all);
     archive_close(&a);
@@ -78,8 +84,12 @@ int summary_find_end(const struct reader *r, const struct vid *cluster, struct a
         return rv;
     }
     rv = generations_require(&a, &all, e);
-    rv = rv == DUST_OK ? enter_generation_of(&a, &all, cluster, e) : rv;
-    rv = rv == DUST_OK ? generation_tail(&a, a.generation.number, &tail, e) : rv;
+    if (rv == DUST_OK) {
+        rv = enter_generation_of(&a, &all, cluster, e);
+    }
+    if (rv == DUST_OK) {
+        rv = generation_tail(&a, a.generation.number, &tail, e);
+    }
     if (rv == DUST_OK) {
         *out = (struct archive_end){.generation = a.generation.number};
     }

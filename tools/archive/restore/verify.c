@@ -278,8 +278,12 @@ static int check_objects(struct verification *v, struct err *e)
         check_beginning(v);
         rv = c->has_expired ? check_reference(v, &(struct header){.snapshot = c->oldest + 1}, e) : DUST_OK;
     }
-    rv = rv == DUST_OK ? walk_log(&w, &c->log, 0, c->log.n, e) : rv;
-    rv = rv == DUST_OK ? check_ending(v, &w, e) : rv;
+    if (rv == DUST_OK) {
+        rv = walk_log(&w, &c->log, 0, c->log.n, e);
+    }
+    if (rv == DUST_OK) {
+        rv = check_ending(v, &w, e);
+    }
     if (rv == DUST_OK && v->sound.header.kind == OBJECT_MANIFEST) {
         list_databases(v);
     }
@@ -319,7 +323,9 @@ static int check_generation(struct verification *v, unsigned number, bool is_las
         print_line("generation %u is empty", number);
     } else if (rv == DUST_OK) {
         rv = check_objects(v, e);
-        rv = rv == DUST_OK ? check_retention(v, e) : rv;
+        if (rv == DUST_OK) {
+            rv = check_retention(v, e);
+        }
     }
     catalog_free(&v->catalog);
     return rv;

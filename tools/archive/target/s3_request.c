@@ -135,7 +135,9 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct err *e)
     }
     for (unsigned i = 0; rv == DUST_OK && is_renewed && i <= RENEWALS_MAX; i++) {
         rv = send_once(c, r, e);
-        rv = rv == DUST_OK && i < RENEWALS_MAX ? renew_if_refused(c, r, &is_renewed, e) : rv;
+        if (rv == DUST_OK && i < RENEWALS_MAX) {
+            rv = renew_if_refused(c, r, &is_renewed, e);
+        }
     }
     return rv;
 }

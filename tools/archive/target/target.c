@@ -97,7 +97,9 @@ static bool tries_again(const struct target *t, int rv, struct attempts *a, cons
 {
     uint64_t now = clock_ms(), end;
 
-    a->first_ms = a->first_ms != 0 ? a->first_ms : now;
+    if (a->first_ms == 0) {
+        a->first_ms = now;
+    }
     end = a->first_ms + t->retries.for_ms;
     if (rv != DUST_AGAIN || now >= end) {
         return false;

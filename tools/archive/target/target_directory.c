@@ -235,17 +235,25 @@ static int put(struct target *t, const char *name, const struct buffer *data, en
     struct new_file file;
     int rv = check_is_same((struct directory *)t, e);
 
-    rv = rv == DUST_OK ? new_file_open(&file, path_of(t, name, path), 0600, e) : rv;
+    if (rv == DUST_OK) {
+        rv = new_file_open(&file, path_of(t, name, path), 0600, e);
+    }
     if (rv == DUST_NOTFOUND) {
         rv = check_root(t, e);
-        rv = rv == DUST_OK ? make_parents(path, strlen(root_of(t)), e) : rv;
-        rv = rv == DUST_OK ? new_file_open(&file, path, 0600, e) : rv;
+        if (rv == DUST_OK) {
+            rv = make_parents(path, strlen(root_of(t)), e);
+        }
+        if (rv == DUST_OK) {
+            rv = new_file_open(&file, path, 0600, e);
+        }
     }
     if (rv != DUST_OK) {
         return rv == DUST_NOTFOUND ? DUST_MOVED : rv;
     }
     rv = new_file_write(&file, data->data, data->len, 0, e);
-    rv = rv == DUST_OK ? new_file_publish(&file, mode == PUT_REPLACE, e) : rv;
+    if (rv == DUST_OK) {
+        rv = new_file_publish(&file, mode == PUT_REPLACE, e);
+    }
     new_file_close(&file);
     return rv;
 }

@@ -61,7 +61,9 @@ static int put(struct target *t, const char *name, const struct buffer *data, en
     if (mode != PUT_NEW || c->lacks_conditions) {
         r.only_if_new = false;
         rv = mode == PUT_NEW ? check_is_new(t, name, e) : DUST_OK;
-        rv = rv == DUST_OK ? s3_send(c, &r, e) : rv;
+        if (rv == DUST_OK) {
+            rv = s3_send(c, &r, e);
+        }
     }
     if (rv != DUST_OK || r.status / 100 == 2) {
         return rv;
@@ -190,8 +192,12 @@ static int list(struct target *t, const char *folder, const char *after, listed_
     memcpy(p.last, p.first, sizeof p.last);
     while (rv == DUST_OK && !p.is_done) {
         rv = ask_for_page(c, &p, e);
-        rv = rv == DUST_OK ? read_keys(&p, s3_reply_of(&c->web.reply), listed, ctx, e) : rv;
-        rv = rv == DUST_OK && !p.is_done ? find_next_page(&p, s3_reply_of(&c->web.reply), e) : rv;
+        if (rv == DUST_OK) {
+            rv = read_keys(&p, s3_reply_of(&c->web.reply), listed, ctx, e);
+        }
+        if (rv == DUST_OK && !p.is_done) {
+            rv = find_next_page(&p, s3_reply_of(&c->web.reply), e);
+        }
     }
     return rv;
 }

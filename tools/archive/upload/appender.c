@@ -185,7 +185,9 @@ int appender_put_records(
         rv = log_tail_search(p->archive, p->tail, NULL, e);
         return rv == DUST_OK ? err_set(e, DUST_EXISTS, "the log has gone on") : rv;
     }
-    rv = rv == DUST_OK ? put_object(p, &h, &body, e) : rv;
+    if (rv == DUST_OK) {
+        rv = put_object(p, &h, &body, e);
+    }
     p->leads = rv == DUST_OK && !is_bridge;
     *is_whole = body.len == records->len;
     return rv;

@@ -171,9 +171,15 @@ int archiver_start(const struct archiver_options *options, struct archiver **out
             .restorable_ms = now};
     }
     rv = source_open(options, &a->db, e);
-    rv = rv == DUST_OK ? take_sample(a, e) : rv;
-    rv = rv == DUST_OK ? report_all(a, false, e) : rv; /* from here on the member keeps its log */
-    rv = rv == DUST_OK ? start_threads(a, e) : rv;
+    if (rv == DUST_OK) {
+        rv = take_sample(a, e);
+    }
+    if (rv == DUST_OK) {
+        rv = report_all(a, false, e); /* from here on the member keeps its log */
+    }
+    if (rv == DUST_OK) {
+        rv = start_threads(a, e);
+    }
     if (rv != DUST_OK) {
         archiver_stop(a);
         return rv;

@@ -140,7 +140,9 @@ static int check_snapshot(struct checker *k, uint64_t *first_point, struct err *
 
     if (rv == DUST_OK) {
         *first_point = manifest_first_point(&m.header);
-        m.header.tally = m.header.tally != 0 ? m.header.tally : k->tally;
+        if (m.header.tally == 0) {
+            m.header.tally = k->tally;
+        }
         rv = inventory_load(k->archive, &pieces, e);
     }
     if (rv == DUST_OK) {

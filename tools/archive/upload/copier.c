@@ -60,9 +60,12 @@ int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned
 
         pages.len = (size_t)count * h.page_size;
         rv = check_is_running(c, e);
-        rv =
-            rv == DUST_OK ? c->d->archiver->options->api->read_pages(db, (uint32_t)done + 1, count, pages.data, e) : rv;
-        rv = rv == DUST_OK ? archive_put(c->archive, piece, &h, &pages, PUT_REPLACE, e) : rv;
+        if (rv == DUST_OK) {
+            rv = c->d->archiver->options->api->read_pages(db, (uint32_t)done + 1, count, pages.data, e);
+        }
+        if (rv == DUST_OK) {
+            rv = archive_put(c->archive, piece, &h, &pages, PUT_REPLACE, e);
+        }
         if (rv == DUST_OK) {
             tally += (uint32_t)c->archive->stored.len;
             note_progress(c);
@@ -194,9 +197,15 @@ int copier_add_all(struct copier *c, const struct node_version *start, const str
     int rv = source_open(r.options, &r.member, e);
 
     raise_first_point(c, start->index);
-    rv = rv == DUST_OK ? note_present(&r, e) : rv;
-    rv = rv == DUST_OK && previous != NULL ? read_previous(&r, previous, e) : rv;
-    rv = rv == DUST_OK ? check_are_readable(&r, e) : rv;
+    if (rv == DUST_OK) {
+        rv = note_present(&r, e);
+    }
+    if (rv == DUST_OK && previous != NULL) {
+        rv = read_previous(&r, previous, e);
+    }
+    if (rv == DUST_OK) {
+        rv = check_are_readable(&r, e);
+    }
     for (size_t i = 0; rv == DUST_OK && i < list->n; i++) {
         struct copy copy;
 

@@ -98,7 +98,9 @@ static int remove_before(struct removal *r, uint64_t index, size_t spared, struc
     for (size_t i = 0; rv == DUST_OK && i < r->pieces.n && r->pieces.at[i].index < index; i++) {
         rv = r->pieces.at[i].is_needed ? DUST_OK : remove_one(r, r->pieces.at[i].name, e);
     }
-    rv = rv == DUST_OK ? archive_list_log(r->archive, 0, index, SIZE_MAX, &log, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_log(r->archive, 0, index, SIZE_MAX, &log, e);
+    }
     for (size_t i = 0; rv == DUST_OK && i + spared < log.n; i++) {
         rv = remove_one(r, name_of_log(number, log.at[i]), e);
     }
@@ -139,7 +141,9 @@ static int claim_for_later_snapshots(struct removal *r, const struct snapshot_id
 
         if (id->index >= base->index && !snapshot_id_equal(id, base)) {
             rv = get_whole_snapshot(r->archive, id, &r->pieces, &unused, e);
-            rv = rv == DUST_CORRUPT ? DUST_OK : rv;
+            if (rv == DUST_CORRUPT) {
+                rv = DUST_OK;
+            }
         }
     }
     return rv;
@@ -168,7 +172,9 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     struct header h;
     int rv = list_snapshots(&r, e);
 
-    rv = rv == DUST_OK ? archive_list_log(a, 0, base->index, 2, &log, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_log(a, 0, base->index, 2, &log, e);
+    }
     snprintf(r.what, sizeof r.what,
         "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
         base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
@@ -178,8 +184,12 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
         int marked = mark_oldest(a, &h, e);
 
         rv = marked == DUST_FULL ? DUST_OK : marked;
-        rv = rv == DUST_OK ? remove_before(&r, base->index, 1, e) : rv;
-        rv = rv == DUST_OK && marked == DUST_FULL ? mark_oldest(a, &h, e) : rv;
+        if (rv == DUST_OK) {
+            rv = remove_before(&r, base->index, 1, e);
+        }
+        if (rv == DUST_OK && marked == DUST_FULL) {
+            rv = mark_oldest(a, &h, e);
+        }
     }
     numbers_free(&log);
     removal_free(&r);
@@ -194,7 +204,9 @@ static int remove_generation(struct removal *r, struct err *e)
     unsigned number = r->archive->generation.number;
     int rv = remove_one(r, name_of_cluster(number), e); /* first, so that readers do not see it */
 
-    rv = rv == DUST_OK ? remove_before(r, UINT64_MAX, 0, e) : rv;
+    if (rv == DUST_OK) {
+        rv = remove_before(r, UINT64_MAX, 0, e);
+    }
     for (size_t i = 0; rv == DUST_OK && i < sizeof markers / sizeof markers[0]; i++) {
         rv = remove_one(r, name_in_generation(number, markers[i]), e);
     }
@@ -218,7 +230,9 @@ static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
     size_t n = numbers_up_to(&all, out->own.number - 1);
 
     out->times.at = calloc(n + snapshots->n, sizeof *out->times.at);
-    rv = rv == DUST_OK && out->times.at == NULL ? out_of_memory(e) : rv;
+    if (rv == DUST_OK && out->times.at == NULL) {
+        rv = out_of_memory(e);
+    }
     for (size_t i = 0; rv == DUST_OK && i < n; i++) {
         rv = generation_enter(a, (unsigned)all.at[i], e);
         if (rv == DUST_OK) {
@@ -366,7 +380,9 @@ static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
     if (rv == DUST_OK && (rv = archive_get(a, name_of_cluster(a->generation.number), &h, NULL, e)) == DUST_NOTFOUND) {
         snprintf(r.what, sizeof r.what, "deleting the rest of generation %u", a->generation.number);
         rv = list_snapshots(&r, e);
-        rv = rv == DUST_OK ? remove_generation(&r, e) : rv;
+        if (rv == DUST_OK) {
+            rv = remove_generation(&r, e);
+        }
     }
     removal_free(&r);
     return is_damage(rv) ? DUST_OK : rv;
@@ -403,9 +419,15 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
     struct header h;
     int rv = inventory_load(a, &pieces, e);
 
-    rv = rv == DUST_OK ? get_whole_snapshot(a, newest, &pieces, &h, e) : rv;
-    rv = rv == DUST_OK ? read_ancestry(a, &y, e) : rv;
-    rv = rv == DUST_OK ? expire_ancestors(x, a, &y, e) : rv;
+    if (rv == DUST_OK) {
+        rv = get_whole_snapshot(a, newest, &pieces, &h, e);
+    }
+    if (rv == DUST_OK) {
+        rv = read_ancestry(a, &y, e);
+    }
+    if (rv == DUST_OK) {
+        rv = expire_ancestors(x, a, &y, e);
+    }
     a->generation = y.own;
     if (rv == DUST_OK) {
         x->generations_after_ms =

@@ -99,7 +99,9 @@ static int review_retention(
     struct err why;
     int rv = retention_get(u->archive, u->archive->generation.number, &recorded, e);
 
-    rv = rv == DUST_OK ? choose_keep(u, snapshots, recorded.keep_ms, &u->keep_ms, e) : rv;
+    if (rv == DUST_OK) {
+        rv = choose_keep(u, snapshots, recorded.keep_ms, &u->keep_ms, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
@@ -147,8 +149,12 @@ int maintenance_review(struct maintenance *u, const struct snapshot_list *snapsh
     if (rv == DUST_OK && !numbers_contain(&all, own)) {
         rv = err_set(e, DUST_NOTFOUND, "%s is missing", name_of_cluster(own).text);
     }
-    rv = rv == DUST_OK ? review_retention(u, snapshots, all.at[all.n - 1] > own, e) : rv;
-    rv = rv == DUST_OK ? succession_resolve(u->archive, &all, &u->succession, e) : rv;
+    if (rv == DUST_OK) {
+        rv = review_retention(u, snapshots, all.at[all.n - 1] > own, e);
+    }
+    if (rv == DUST_OK) {
+        rv = succession_resolve(u->archive, &all, &u->succession, e);
+    }
     if (rv == DUST_OK) {
         report_succession(u);
     }

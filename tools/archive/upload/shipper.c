@@ -186,7 +186,9 @@ static int attach(struct shipper *s, struct err *e)
     int rv = vid_none(&before.cluster) ? create_target(s, e) : DUST_OK;
     bool is_foreign = false;
 
-    rv = rv == DUST_OK ? succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e) : rv;
+    if (rv == DUST_OK) {
+        rv = succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e);
+    }
     destination_lock(s->d);
     s->d->is_foreign = is_foreign;
     destination_unlock(s->d);
@@ -197,14 +199,18 @@ static int attach(struct shipper *s, struct err *e)
     s->tail = (struct log_tail){.exists = false};
     s->confirmed_ms = s->tail_seen_ms = clock_ms();
     rv = log_tail_refresh(&s->archive, &s->tail, e);
-    rv = rv == DUST_OK && s->was_deleted ? forget_tail_without_log(s, e) : rv;
+    if (rv == DUST_OK && s->was_deleted) {
+        rv = forget_tail_without_log(s, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
     if (s->has_diverged && s->tail.exists && s->tail.header.to.at.index >= s->diverged.at.index) {
         return refuse_history(s, e); /* the proof may have been compacted since */
     }
-    s->failed_at = s->failed_at == UINT64_MAX && s->tail.exists ? s->tail.header.to.at.index : s->failed_at;
+    if (s->failed_at == UINT64_MAX && s->tail.exists) {
+        s->failed_at = s->tail.header.to.at.index;
+    }
     appender_step_back(&s->appender);
     rv = appender_settle(&s->appender, e);
     if (rv != DUST_OK) {
@@ -382,8 +388,12 @@ static int begin_from_snapshot(struct shipper *s, struct err *e)
 
     set_looking(s, true);
     rv = source_open_pinned(s->options, &db, &pinned, e);
-    rv = rv == DUST_AGAIN ? DUST_BUSY : rv;
-    rv = rv == DUST_OK ? record_new_beginning(s, &pinned.version, e) : rv;
+    if (rv == DUST_AGAIN) {
+        rv = DUST_BUSY;
+    }
+    if (rv == DUST_OK) {
+        rv = record_new_beginning(s, &pinned.version, e);
+    }
     if (rv == DUST_OK) {
         hand_over_snapshot(s, db, &pinned);
     } else {
@@ -402,7 +412,9 @@ static int go_on_after_gap(struct shipper *s, struct err *e)
     bool has_moved;
     int rv;
 
-    s->entries_lost_ms = s->entries_lost_ms != 0 ? s->entries_lost_ms : clock_ms();
+    if (s->entries_lost_ms == 0) {
+        s->entries_lost_ms = clock_ms();
+    }
     if (s->tail.header.member != s->now.head.member && clock_ms() - s->entries_lost_ms < GAP_WAIT_MS) {
         return DUST_OK;
     }

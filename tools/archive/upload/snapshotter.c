@@ -123,7 +123,9 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     } else if (m->header.kind == OBJECT_MANIFEST && !manifest_encode(m, &body)) {
         rv = out_of_memory(e);
     }
-    rv = rv == DUST_OK ? inventory_load(&s->archive, &pieces, e) : rv;
+    if (rv == DUST_OK) {
+        rv = inventory_load(&s->archive, &pieces, e);
+    }
     if (rv == DUST_OK) {
         rv = inventory_check(&s->archive, &pieces, m, e);
     }
@@ -171,7 +173,9 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     if (rv == DUST_FULL && c.pieces > 1) {
         remove_unfinished(s, &c.id, c.pieces); /* the log needs the room */
     }
-    rv = rv == DUST_OK ? complete_snapshot(s, &c, e) : rv;
+    if (rv == DUST_OK) {
+        rv = complete_snapshot(s, &c, e);
+    }
     if (rv == DUST_OK) {
         s->is_upload_failing = false;
         ages_note_newest(&s->maintenance.ages, &c.id, true);
@@ -189,7 +193,9 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
     sqlite3 *db;
     int rv = copy_start_take(s->options, &db, &pinned, &list, e);
 
-    rv = rv == DUST_AGAIN ? DUST_BUSY : rv;
+    if (rv == DUST_AGAIN) {
+        rv = DUST_BUSY;
+    }
     if (rv == DUST_OK && await_log(s, &pinned.version)) {
         rv = upload(s, db, &pinned, &list, previous, e);
     } else {
@@ -260,7 +266,9 @@ static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_com
     bool is_ours = s->progress.is_uploader || s->is_last_round || clock_ms() - s->due_since_ms >= STALLED_MS;
     int rv = archive_list_pieces(&s->archive, 0, &pieces, e);
 
-    rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_snapshots(&s->archive, &complete, e);
+    }
     if (rv == DUST_OK && !another_is_uploading(s, &complete, &pieces) && is_ours && complete.n <= n_complete) {
         remove_abandoned(s, &complete, &pieces);
         rv = take_snapshot(s, complete.n != 0 ? &complete.at[complete.n - 1].id : NULL, e);
@@ -305,8 +313,12 @@ static int survey(struct snapshotter *s, struct err *e)
     struct err check_error;
     int checked, rv = check_generation(s, e);
 
-    rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
-    rv = rv == DUST_OK ? maintenance_review(&s->maintenance, &complete, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_snapshots(&s->archive, &complete, e);
+    }
+    if (rv == DUST_OK) {
+        rv = maintenance_review(&s->maintenance, &complete, e);
+    }
     if (rv != DUST_OK) {
         snapshot_list_free(&complete);
         return rv;
@@ -324,11 +336,15 @@ static int survey(struct snapshotter *s, struct err *e)
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
         int taken;
 
-        s->due_since_ms = s->due_since_ms != 0 ? s->due_since_ms : clock_ms();
+        if (s->due_since_ms == 0) {
+            s->due_since_ms = clock_ms();
+        }
         s->next_survey_ms = clock_ms() + SURVEY_SOON_MS + (clock_ms() - s->due_since_ms) / 20;
         s->idle_until_ms = 0;
         taken = take_snapshot_unless_another_does(s, complete.n, rv == DUST_OK ? e : NULL);
-        rv = rv == DUST_OK ? taken : rv;
+        if (rv == DUST_OK) {
+            rv = taken;
+        }
     } else if (rv == DUST_OK && checked != DUST_OK) {
         rv = err_set(e, checked, "%s", check_error.text);
     } else if (rv == DUST_OK) {

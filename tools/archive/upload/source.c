@@ -73,7 +73,9 @@ int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pi
     if (rv == DUST_OK && pinned->version.is_shared) {
         *pinned = (struct pinned){.n_pages = 0};
         rv = o->api->shared_start(*db, &pinned->version, e);
-        rv = rv == DUST_AGAIN ? err_set(e, rv, "the member has not caught up with its log yet") : rv;
+        if (rv == DUST_AGAIN) {
+            rv = err_set(e, rv, "the member has not caught up with its log yet");
+        }
         pinned->version.time_us = wall_clock_us();
         sqlite3_close(*db);
         *db = NULL;
@@ -102,8 +104,12 @@ static int list_first(const struct archiver_options *o, sqlite3 *member, struct 
     struct node_version head;
     int rv = o->api->database_head(member, &head, e);
 
-    rv = rv == DUST_OK ? o->api->load_root(o->path, &out->root, e) : rv;
-    rv = rv == DUST_OK ? database_name_check_path(name, strlen(name), e) : rv;
+    if (rv == DUST_OK) {
+        rv = o->api->load_root(o->path, &out->root, e);
+    }
+    if (rv == DUST_OK) {
+        rv = database_name_check_path(name, strlen(name), e);
+    }
     if (rv == DUST_OK) {
         *first = (struct source_database){.index = head.index, .head = head.id};
         memcpy(first->name, name, strlen(name) + 1);

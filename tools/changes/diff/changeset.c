@@ -114,7 +114,9 @@ static int name_fts_columns(sqlite3 *db, struct changed_table *t, struct err *e)
     sqlite3_stmt *names = NULL;
     int rc = sqlite3_prepare_v2(db, sql, -1, &names, NULL), rv = DUST_OK;
 
-    rc = rc == SQLITE_OK ? sqlite3_bind_text(names, 1, t->name, -1, SQLITE_STATIC) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_bind_text(names, 1, t->name, -1, SQLITE_STATIC);
+    }
     for (unsigned i = 0; rv == DUST_OK && i < t->definition->n_columns; i++) {
         if (rc != SQLITE_OK || sqlite3_step(names) != SQLITE_ROW) {
             rv = err_set(e, DUST_REFUSED,
@@ -310,8 +312,12 @@ static int put_row(struct changeset *c, const struct row *row, struct err *e)
         bool has_bytes = v->type == SQLITE_TEXT || v->type == SQLITE_BLOB;
 
         rv = has_bytes ? sql_value_read(v, count_bytes, &head.size, e) : DUST_OK;
-        rv = rv == DUST_OK ? put(c, (const uint8_t *)&head, sizeof head, e) : rv;
-        rv = rv == DUST_OK && has_bytes ? sql_value_read(v, put, c, e) : rv;
+        if (rv == DUST_OK) {
+            rv = put(c, (const uint8_t *)&head, sizeof head, e);
+        }
+        if (rv == DUST_OK && has_bytes) {
+            rv = sql_value_read(v, put, c, e);
+        }
     }
     return rv;
 }
@@ -330,7 +336,9 @@ static int on_row(void *user, const struct row_change *decoded, struct err *e)
     }
     row_counts_add(&c->tables[c->n_tables - 1].rows, change);
     rv = put(c, &which, 1, e);
-    rv = rv == DUST_OK && change->before != NULL ? put_row(c, change->before, e) : rv;
+    if (rv == DUST_OK && change->before != NULL) {
+        rv = put_row(c, change->before, e);
+    }
     return rv == DUST_OK && change->after != NULL ? put_row(c, change->after, e) : rv;
 }
 
@@ -377,8 +385,12 @@ static int get_change(
     memset(values, 0, total * sizeof *values);
     out->before = (which & HAS_BEFORE) != 0 ? &rows[0] : NULL;
     out->after = (which & HAS_AFTER) != 0 ? &rows[1] : NULL;
-    rv = rv == DUST_OK && out->before != NULL ? get_row(c, &rows[0], values, e) : rv;
-    rv = rv == DUST_OK && out->after != NULL ? get_row(c, &rows[1], values + n, e) : rv;
+    if (rv == DUST_OK && out->before != NULL) {
+        rv = get_row(c, &rows[0], values, e);
+    }
+    if (rv == DUST_OK && out->after != NULL) {
+        rv = get_row(c, &rows[1], values + n, e);
+    }
     for (size_t i = 0, offset = 0; rv == DUST_OK && i < total; offset += values[i++].size) {
         values[i].bytes = c->row.data + offset;
     }
@@ -394,10 +406,14 @@ int changeset_read(struct changeset *c, const struct changed_table *t, take_chan
     struct row_change change = {.table = t->name};
     int rv = values != NULL ? DUST_OK : out_of_memory(e);
 
-    rv = rv == DUST_OK && fseeko(c->file, (off_t)t->start, SEEK_SET) != 0 ? file_failure(c, e) : rv;
+    if (rv == DUST_OK && fseeko(c->file, (off_t)t->start, SEEK_SET) != 0) {
+        rv = file_failure(c, e);
+    }
     for (uint64_t place = 0; rv == DUST_OK && place < t->rows.inserts + t->rows.updates + t->rows.deletes; place++) {
         rv = get_change(c, rows, values, &change, e);
-        rv = rv == DUST_OK ? take(user, &change, place, e) : rv;
+        if (rv == DUST_OK) {
+            rv = take(user, &change, place, e);
+        }
     }
     free(values);
     return rv;
@@ -438,9 +454,15 @@ static int load_objects(struct changeset *c, struct err *e)
 {
     int rv = version_open(c->from_path, &c->from_db, e);
 
-    rv = rv == DUST_OK ? version_open(c->to_path, &c->to_db, e) : rv;
-    rv = rv == DUST_OK ? objects_load(c->from_db, &c->from, e) : rv;
-    rv = rv == DUST_OK ? objects_load(c->to_db, &c->to, e) : rv;
+    if (rv == DUST_OK) {
+        rv = version_open(c->to_path, &c->to_db, e);
+    }
+    if (rv == DUST_OK) {
+        rv = objects_load(c->from_db, &c->from, e);
+    }
+    if (rv == DUST_OK) {
+        rv = objects_load(c->to_db, &c->to, e);
+    }
     c->is_index_changed = calloc(c->to.n + 1, sizeof(bool));
     c->is_refilled = calloc(c->to.n + 1, sizeof(bool));
     if (rv != DUST_OK || c->is_index_changed == NULL || c->is_refilled == NULL) {
@@ -494,10 +516,18 @@ int changeset_load(struct changeset *c, struct err *e)
 {
     int rv = load_objects(c, e);
 
-    rv = rv == DUST_OK ? open_file(c, e) : rv;
-    rv = rv == DUST_OK ? run_pass(c, PASS_CHANGES, e) : rv;
-    rv = rv == DUST_OK && needs_refill(c) ? run_pass(c, PASS_REFILL, e) : rv;
-    rv = rv == DUST_OK ? add_altered_tables(c, e) : rv;
+    if (rv == DUST_OK) {
+        rv = open_file(c, e);
+    }
+    if (rv == DUST_OK) {
+        rv = run_pass(c, PASS_CHANGES, e);
+    }
+    if (rv == DUST_OK && needs_refill(c)) {
+        rv = run_pass(c, PASS_REFILL, e);
+    }
+    if (rv == DUST_OK) {
+        rv = add_altered_tables(c, e);
+    }
     return rv == DUST_OK && fflush(c->file) != 0 ? file_failure(c, e) : rv;
 }
 

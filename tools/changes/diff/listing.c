@@ -205,7 +205,9 @@ static int append_row(sqlite3_str *out, const struct row *row, const struct row 
             rv = append_brief(out, was, e);
             sqlite3_str_appendall(out, " -> ");
         }
-        rv = rv == DUST_OK ? append_brief(out, &row->values[i], e) : rv;
+        if (rv == DUST_OK) {
+            rv = append_brief(out, &row->values[i], e);
+        }
     }
     return rv;
 }
@@ -217,7 +219,9 @@ static int print_row(const struct listing *l, const struct row_change *change, s
                                    : append_row(text, change->before, NULL, e);
     char *line = sqlite3_str_finish(text);
 
-    rv = rv == DUST_OK && line == NULL ? out_of_memory(e) : rv;
+    if (rv == DUST_OK && line == NULL) {
+        rv = out_of_memory(e);
+    }
     if (rv == DUST_OK) {
         print_line("%s %s %s", row_change_op(change), l->shown_name, line);
     }
@@ -265,7 +269,9 @@ int listing_print(const struct listing_request *r, struct err *e)
     struct listing l = {.request = r, .json = {.flush = flush_json}};
     int rv = objects_read(r->before, &l.before, e);
 
-    rv = rv == DUST_OK ? objects_read(r->after, &l.after, e) : rv;
+    if (rv == DUST_OK) {
+        rv = objects_read(r->after, &l.after, e);
+    }
     if (rv == DUST_OK) {
         rv = r->form == LISTING_JSON ? print_json(&l, e) : print_text(&l, e);
     }

@@ -24,7 +24,9 @@ int version_open(const char *path, sqlite3 **out, struct err *e)
     int rc = sqlite3_open_v2(path != NULL ? path : ":memory:", out, SQLITE_OPEN_READONLY, "unix");
 
     /* Definitions that only a newer SQLite can parse are then no error. */
-    rc = rc == SQLITE_OK ? sqlite3_db_config(*out, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_db_config(*out, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    }
     return rc == SQLITE_OK ? DUST_OK : sql_failure(*out, e);
 }
 
@@ -153,7 +155,9 @@ static int add_rows(sqlite3 *db, const char *sql, int (*add)(struct db_objects *
     while (rv == DUST_OK && rows != NULL && (rc = sqlite3_step(rows)) == SQLITE_ROW) {
         rv = add(all, rows, e);
     }
-    rv = rv == DUST_OK && rc != SQLITE_DONE ? sql_failure(db, e) : rv;
+    if (rv == DUST_OK && rc != SQLITE_DONE) {
+        rv = sql_failure(db, e);
+    }
     sqlite3_finalize(rows);
     return rv;
 }
@@ -201,7 +205,9 @@ int objects_read(const char *path, struct db_objects *out, struct err *e)
     sqlite3 *db;
     int rv = version_open(path, &db, e);
 
-    rv = rv == DUST_OK ? objects_load(db, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = objects_load(db, out, e);
+    }
     sqlite3_close(db);
     return rv;
 }

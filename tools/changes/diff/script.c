@@ -195,7 +195,9 @@ static int find_unique_columns(struct script *s, struct err *e)
     sqlite3_stmt *rows = NULL;
     int rc = sqlite3_prepare_v2(s->set->from_db, unique_columns_sql, -1, &rows, NULL);
 
-    rc = rc == SQLITE_OK ? sqlite3_bind_text(rows, 1, t->stored->name, -1, SQLITE_STATIC) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_bind_text(rows, 1, t->stored->name, -1, SQLITE_STATIC);
+    }
     while (rc == SQLITE_OK && sqlite3_step(rows) == SQLITE_ROW) {
         const char *name = (const char *)sqlite3_column_text(rows, 0);
 
@@ -222,9 +224,15 @@ static int print_table(struct script *s, const struct changed_table *t, struct e
         statement(s, "DELETE FROM \"%w\"", t->name);
     }
     rv = t->rows.updates != 0 ? find_unique_columns(s, e) : DUST_OK;
-    rv = rv == DUST_OK && t->rows.deletes + t->rows.updates != 0 ? changeset_read(s->set, t, print_delete, s, e) : rv;
-    rv = rv == DUST_OK && t->rows.updates != 0 ? changeset_read(s->set, t, print_update, s, e) : rv;
-    rv = rv == DUST_OK && t->rows.inserts + t->rows.updates != 0 ? changeset_read(s->set, t, print_insert, s, e) : rv;
+    if (rv == DUST_OK && t->rows.deletes + t->rows.updates != 0) {
+        rv = changeset_read(s->set, t, print_delete, s, e);
+    }
+    if (rv == DUST_OK && t->rows.updates != 0) {
+        rv = changeset_read(s->set, t, print_update, s, e);
+    }
+    if (rv == DUST_OK && t->rows.inserts + t->rows.updates != 0) {
+        rv = changeset_read(s->set, t, print_insert, s, e);
+    }
     free(s->is_unique);
     return rv;
 }
@@ -370,7 +378,9 @@ static int print_all(struct script *s, struct err *e)
     for (size_t i = 0; rv == DUST_OK && i < c->n_tables; i++) {
         rv = !table_is_default_config(&c->tables[i]) ? print_table(s, &c->tables[i], e) : DUST_OK;
     }
-    rv = rv == DUST_OK ? print_creates(s, KIND_INDEX, KIND_TRIGGER, e) : rv;
+    if (rv == DUST_OK) {
+        rv = print_creates(s, KIND_INDEX, KIND_TRIGGER, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }

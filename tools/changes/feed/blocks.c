@@ -51,7 +51,9 @@ int blocks_get(struct blocks *b, uint64_t key, enum block_use use, uint8_t **dat
     *data = b->data[place];
     if (!c->is_valid || c->key != key) {
         rv = c->is_dirty ? write_back(b, place, e) : DUST_OK;
-        rv = rv == DUST_OK && use != BLOCK_REPLACE ? load(b, key, *data, e) : rv;
+        if (rv == DUST_OK && use != BLOCK_REPLACE) {
+            rv = load(b, key, *data, e);
+        }
         *c = (struct cached_block){key, rv == DUST_OK, false};
     }
     if (use == BLOCK_REPLACE) {

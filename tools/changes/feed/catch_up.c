@@ -61,12 +61,17 @@ static int copy_pages(struct round *r, struct shadow *s, sqlite3 *db, const stru
         uint32_t count = p->n_pages - done < per_read ? (uint32_t)(p->n_pages - done) : per_read;
 
         rv = check_is_running(r, e);
-        rv = rv == DUST_OK ? r->options->api->read_pages(db, (uint32_t)done + 1, count, f->records.data, e) : rv;
-        rv =
-            rv == DUST_OK ? shadow_write(s, done * p->page_size, f->records.data, (size_t)count * p->page_size, e) : rv;
+        if (rv == DUST_OK) {
+            rv = r->options->api->read_pages(db, (uint32_t)done + 1, count, f->records.data, e);
+        }
+        if (rv == DUST_OK) {
+            rv = shadow_write(s, done * p->page_size, f->records.data, (size_t)count * p->page_size, e);
+        }
         if (rv == DUST_OK && !follower_has_started(f) && done / per_read % COMMIT_EVERY == COMMIT_EVERY - 1) {
             rv = follower_commit(f, e);
-            rv = rv == DUST_OK ? follower_begin(f, e) : rv;
+            if (rv == DUST_OK) {
+                rv = follower_begin(f, e);
+            }
         }
     }
     return rv;
@@ -79,7 +84,9 @@ static int copy_pinned(struct round *r, sqlite3 *db, const struct pinned *p, str
     struct shadow *s;
     int rv = open_account(r, p->version.database, &a, &s, e);
 
-    rv = rv == DUST_OK ? copy_pages(r, s, db, p, e) : rv;
+    if (rv == DUST_OK) {
+        rv = copy_pages(r, s, db, p, e);
+    }
     if (rv == DUST_OK) {
         keep_account(r, a, &p->version.id, p->version.index);
     }
@@ -119,7 +126,9 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
         rv = source_open_listed(r->options, r->f->member, &r->list, wanted, &db, &pinned, e);
     } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r, NULL) == DUST_OK &&
              !source_is_dropped(r->f->member, wanted->id) && poll(NULL, 0, LOOK_MS) <= 0);
-    rv = rv == DUST_OK ? copy_pinned(r, db, &pinned, e) : rv;
+    if (rv == DUST_OK) {
+        rv = copy_pinned(r, db, &pinned, e);
+    }
     if (rv != DUST_OK && !r->f->store.has_failed && source_is_dropped(r->f->member, wanted->id)) {
         return note_present(r, e);
     }
@@ -138,7 +147,9 @@ static int replay(struct round *r, struct err *e)
         size_t len = 0;
 
         rv = check_is_running(r, e);
-        rv = rv == DUST_OK ? follower_read(r->f, r->end, &len, e) : rv;
+        if (rv == DUST_OK) {
+            rv = follower_read(r->f, r->end, &len, e);
+        }
         if (len != 0) {
             until = clock_ms() + WAIT_MS;
         } else if (rv == DUST_OK && (clock_ms() > until || poll(NULL, 0, LOOK_MS) > 0)) {
@@ -177,7 +188,9 @@ static int copy(struct round *r, struct err *e)
         a->stream = (struct stream){.next_chunk = 0};
         rv = shadow_drop_chunks(a->data, e);
     }
-    rv = rv == DUST_OK ? copy_start_take(r->options, &db, &pinned, &r->list, e) : rv;
+    if (rv == DUST_OK) {
+        rv = copy_start_take(r->options, &db, &pinned, &r->list, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
@@ -198,7 +211,9 @@ static int start(struct follower *f, struct err *e)
             rv = follower_report_drop(f, a, e);
         } else if ((rv = shadow_settle(a->data, e)) == DUST_OK) {
             rv = shadow_scan(a->data, f->decoder, e);
-            rv = rv == DUST_CORRUPT && !f->store.has_failed ? DUST_OK : rv;
+            if (rv == DUST_CORRUPT && !f->store.has_failed) {
+                rv = DUST_OK;
+            }
             tracked_db_release(&((struct shadow *)a->data)->tracked);
         }
     }
@@ -248,7 +263,9 @@ int catch_up(struct follower *f, struct err *e)
     int rv = follower_begin(f, e);
 
     f->is_catching_up = true;
-    rv = rv == DUST_OK ? copy(&r, e) : rv;
+    if (rv == DUST_OK) {
+        rv = copy(&r, e);
+    }
     f->is_catching_up = false;
     f->progress.index = r.end;
     if (rv == DUST_OK && follower_has_started(f) && r.end <= since) {

@@ -201,13 +201,17 @@ static bool attempt(struct feed *feed, struct err *logged, struct err *e)
     bool is_emptied = false;
     int rv = follower_open(&feed->options, &f, e);
 
-    rv = rv == DUST_OK ? member_file_open(&file, feed->options.member.path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = member_file_open(&file, feed->options.member.path, e);
+    }
     if (rv == DUST_OK && !follower_has_started(f)) {
         atomic_store(&feed->needs_after, 0);
         rv = catch_up(f, e);
         feed_state_signal(feed->state);
     }
-    rv = rv == DUST_OK ? follow(feed, f, &file, logged, e) : rv;
+    if (rv == DUST_OK) {
+        rv = follow(feed, f, &file, logged, e);
+    }
     if (f != NULL && f->store.db != NULL && (rv == DUST_STALE || (rv == DUST_CORRUPT && f->store.has_failed))) {
         say(feed,
             "warning: ", "the change feed starts again, and its consumers cannot go on from their cursors: ", e->text);
@@ -391,7 +395,9 @@ int feed_start(const struct feed_options *options, struct feed **out, struct err
     pthread_cond_init(&f->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     rv = feed_state_create(options->path, &f->state, e);
-    rv = rv == DUST_OK ? start_threads(f, e) : rv;
+    if (rv == DUST_OK) {
+        rv = start_threads(f, e);
+    }
     if (rv != DUST_OK) {
         free_feed(f);
         return rv;

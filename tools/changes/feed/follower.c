@@ -104,9 +104,15 @@ int follower_open(const struct follower_options *options, struct follower **out,
     f->decoder = decoder_new(data_dir(f->dir, sizeof f->dir, m->path));
     rv = f->decoder != NULL && buffer_reserve(&f->records, LOG_RECORDS_MAX) ? source_open(m, &f->member, e)
                                                                             : out_of_memory(e);
-    rv = rv == DUST_OK ? m->api->head(f->member, &head, e) : rv;
-    rv = rv == DUST_OK ? m->api->load_root(m->path, &f->root, e) : rv;
-    rv = rv == DUST_OK ? feed_store_create(&f->store, m->path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = m->api->head(f->member, &head, e);
+    }
+    if (rv == DUST_OK) {
+        rv = m->api->load_root(m->path, &f->root, e);
+    }
+    if (rv == DUST_OK) {
+        rv = feed_store_create(&f->store, m->path, e);
+    }
     return rv == DUST_OK ? load(f, &head.cluster, e) : rv;
 }
 
@@ -140,15 +146,21 @@ int follower_commit(struct follower *f, struct err *e)
 {
     int rv = follower_begin(f, e);
 
-    rv = rv == DUST_OK ? blocks_flush(&f->blocks, e) : rv;
+    if (rv == DUST_OK) {
+        rv = blocks_flush(&f->blocks, e);
+    }
     for (const struct account *a = f->ledger.at; rv == DUST_OK && a < f->ledger.at + f->ledger.n; a++) {
         rv = a->data != NULL && ((const struct shadow *)a->data)->is_changed ? save_account(f, a, e) : DUST_OK;
     }
     if (rv == DUST_OK && follower_has_started(f)) {
         rv = events_trim(&f->events, wall_clock_us() > KEEP_US ? wall_clock_us() - KEEP_US : 0, e);
-        rv = rv == DUST_OK ? feed_progress_save(&f->store, &f->progress, e) : rv;
+        if (rv == DUST_OK) {
+            rv = feed_progress_save(&f->store, &f->progress, e);
+        }
     }
-    rv = rv == DUST_OK ? feed_store_run(&f->store, SQL_COMMIT, 0, 0, e) : rv;
+    if (rv == DUST_OK) {
+        rv = feed_store_run(&f->store, SQL_COMMIT, 0, 0, e);
+    }
     f->is_writing = false;
     if (rv == DUST_OK && follower_has_started(f)) {
         atomic_store(f->options->needs_after, f->progress.index);
@@ -216,7 +228,9 @@ int follower_report_changes(struct follower *f, struct account *a, struct err *e
     const struct change_sink sink = events_sink(&f->events);
     int rv = choose_database(f, a, e);
 
-    rv = rv == DUST_OK ? shadow_compare(a->data, f->decoder, &sink, e) : rv;
+    if (rv == DUST_OK) {
+        rv = shadow_compare(a->data, f->decoder, &sink, e);
+    }
     if (rv == DUST_CORRUPT && !f->store.has_failed) {
         const struct err why = *e;
 
@@ -235,9 +249,13 @@ int follower_report_drop(struct follower *f, struct account *a, struct err *e)
 
     if (s != NULL && s->old_size != 0 && follower_has_started(f)) {
         rv = choose_database(f, a, e);
-        rv = rv == DUST_OK ? sink.schema(sink.user, &drop, e) : rv;
+        if (rv == DUST_OK) {
+            rv = sink.schema(sink.user, &drop, e);
+        }
     }
-    rv = rv == DUST_OK && s != NULL ? shadow_drop(s, e) : rv;
+    if (rv == DUST_OK && s != NULL) {
+        rv = shadow_drop(s, e);
+    }
     shadow_free(s);
     a->data = NULL;
     return rv;
@@ -288,11 +306,17 @@ static int commit_transaction(struct follower *f, struct account *a, const struc
         struct entry chunk;
 
         rv = check_is_running(f, e);
-        rv = rv == DUST_OK ? shadow_take_chunk(a->data, part, &f->chunk, &chunk, e) : rv;
+        if (rv == DUST_OK) {
+            rv = shadow_take_chunk(a->data, part, &f->chunk, &chunk, e);
+        }
         head.time_us = rv == DUST_OK && part == 0 ? chunk.time_us : head.time_us;
-        rv = rv == DUST_OK ? shadow_apply(a->data, &chunk, e) : rv;
+        if (rv == DUST_OK) {
+            rv = shadow_apply(a->data, &chunk, e);
+        }
     }
-    rv = rv == DUST_OK ? shadow_apply(a->data, &step->entry, e) : rv;
+    if (rv == DUST_OK) {
+        rv = shadow_apply(a->data, &step->entry, e);
+    }
     if (rv != DUST_OK || f->is_catching_up) {
         return rv;
     }
@@ -307,7 +331,9 @@ static int drop_database(struct follower *f, struct account *a, const struct ste
 
     events_begin(&f->events, &(struct event_head){.index = step->record.index, .time_us = step->entry.time_us});
     rv = follower_report_drop(f, a, e);
-    rv = rv == DUST_OK && !events_are_empty(&f->events) ? events_end(&f->events, e) : rv;
+    if (rv == DUST_OK && !events_are_empty(&f->events)) {
+        rv = events_end(&f->events, e);
+    }
     follower_forget_dropped(f);
     return rv;
 }
@@ -376,8 +402,12 @@ int follower_read(struct follower *f, uint64_t until, size_t *len, struct err *e
         if (rv == DUST_OK && !point_advance(&point, &step)) {
             rv = err_set(e, DUST_STALE, "the member's log does not go on where the feed has stopped");
         }
-        rv = rv == DUST_OK ? follower_begin(f, e) : rv;
-        rv = rv == DUST_OK ? follow(f, &step, e) : rv;
+        if (rv == DUST_OK) {
+            rv = follower_begin(f, e);
+        }
+        if (rv == DUST_OK) {
+            rv = follow(f, &step, e);
+        }
         f->progress.log = point.at;
         f->progress.index = point.at.index > f->progress.index ? point.at.index : f->progress.index;
     }

@@ -250,13 +250,19 @@ static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
     r->n = r->next = 0;
     r->text.len = 0;
     r->has_more = false;
-    rv = rv == DUST_OK ? feed_progress_load(&r->store, &p, e) : rv;
+    if (rv == DUST_OK) {
+        rv = feed_progress_load(&r->store, &p, e);
+    }
     if (rv == DUST_OK ? vid_none(&p.cluster) : rv == DUST_CORRUPT || rv == DUST_BUSY) {
         rv = starting(e);
     }
-    rv = rv == DUST_OK ? locate(r, &p, e) : rv;
+    if (rv == DUST_OK) {
+        rv = locate(r, &p, e);
+    }
     r->given = is_opening ? r->read : r->given;
-    rv = rv == DUST_OK && r->next_key != 0 && !only_checks ? take_pieces(r, max_size, e) : rv;
+    if (rv == DUST_OK && r->next_key != 0 && !only_checks) {
+        rv = take_pieces(r, max_size, e);
+    }
     r->index = rv == DUST_OK && !r->has_more && !only_checks ? p.index : r->index;
     if (!sqlite3_get_autocommit(r->store.db)) {
         feed_store_run(&r->store, SQL_COMMIT, 0, 0, NULL);
@@ -271,8 +277,12 @@ int feed_reader_open(const struct feed_query *q, struct feed_reader **out, struc
     int rv = r != NULL ? renderer_init(&r->renderer, q, e) : out_of_memory(e);
 
     *out = NULL;
-    rv = rv == DUST_OK ? feed_state_open(q->path, &r->state, e) : rv;
-    rv = rv == DUST_OK && !feed_state_is_running(r->state) ? err_set(e, DUST_NOTFOUND, NO_FEED) : rv;
+    if (rv == DUST_OK) {
+        rv = feed_state_open(q->path, &r->state, e);
+    }
+    if (rv == DUST_OK && !feed_state_is_running(r->state)) {
+        rv = err_set(e, DUST_NOTFOUND, NO_FEED);
+    }
     if (rv == DUST_OK) {
         r->has_cursor = q->after != NULL;
         r->read = q->after != NULL ? *q->after : r->read;

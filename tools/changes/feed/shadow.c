@@ -67,7 +67,9 @@ int shadow_drop(struct shadow *s, struct err *e)
 {
     int rv = blocks_drop(s->blocks, key_of(s, AREA_CURRENT, 0), key_of(s, AREAS, 0), e);
 
-    rv = rv == DUST_OK ? shadow_drop_chunks(s, e) : rv;
+    if (rv == DUST_OK) {
+        rv = shadow_drop_chunks(s, e);
+    }
     return rv == DUST_OK ? feed_store_run(s->blocks->store, SQL_DATABASE_DROP, s->slot, 0, e) : rv;
 }
 
@@ -156,7 +158,9 @@ static int write_block(struct shadow *s, uint64_t offset, const uint8_t *bytes, 
         return rv;
     }
     rv = number < blocks_in(s->old_size) && !is_set_aside(s, number) ? set_aside(s, number, data, e) : DUST_OK;
-    rv = rv == DUST_OK ? blocks_get(s->blocks, key, BLOCK_CHANGE, &data, e) : rv;
+    if (rv == DUST_OK) {
+        rv = blocks_get(s->blocks, key, BLOCK_CHANGE, &data, e);
+    }
     if (rv == DUST_OK) {
         memcpy(data + offset % BLOCK, bytes, len);
     }
@@ -199,7 +203,9 @@ int shadow_apply(struct shadow *s, const struct entry *chunk, struct err *e)
         if (rv == DUST_OK && entry_record_apply(&r, chunk->page_size, page) != DUST_OK) {
             rv = err_set(e, DUST_IO, "an entry of the member's log is damaged");
         }
-        rv = rv == DUST_OK ? shadow_write(s, offset, page, chunk->page_size, e) : rv;
+        if (rv == DUST_OK) {
+            rv = shadow_write(s, offset, page, chunk->page_size, e);
+        }
     }
     return rv;
 }
@@ -221,9 +227,9 @@ int shadow_settle(struct shadow *s, struct err *e)
     s->old_size = 0;
     if (rv == DUST_OK && s->used > s->size) {
         rv = shadow_write(s, s->size, NULL, (size_t)(blocks_in(s->size) * BLOCK - s->size), e);
-        rv = rv == DUST_OK ? blocks_drop(s->blocks, key_of(s, AREA_CURRENT, blocks_in(s->size)),
-                                 key_of(s, AREA_CURRENT + 1, 0), e)
-                           : rv;
+        if (rv == DUST_OK) {
+            rv = blocks_drop(s->blocks, key_of(s, AREA_CURRENT, blocks_in(s->size)), key_of(s, AREA_CURRENT + 1, 0), e);
+        }
     }
     s->old_size = s->used = s->size;
     return rv;

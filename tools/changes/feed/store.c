@@ -171,7 +171,9 @@ int feed_store_create(struct feed_store *s, const char *first_path, struct err *
         sqlite3_exec(s->db, settings, NULL, NULL, NULL) != SQLITE_OK) {
         rv = failed(s, e);
     }
-    rv = rv == DUST_CORRUPT || (rv == DUST_OK && !is_ours) ? feed_store_empty(s, e) : rv;
+    if (rv == DUST_CORRUPT || (rv == DUST_OK && !is_ours)) {
+        rv = feed_store_empty(s, e);
+    }
     sqlite3_wal_hook(s->db, after_commit, s);
     ownership_follow(first_path);
     return rv;

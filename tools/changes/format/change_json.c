@@ -128,7 +128,9 @@ static int take_blob(void *user, const uint8_t *bytes, size_t len, struct err *e
 static void put_quoted(struct out *o, const struct sql_value *v, take_bytes_fn take)
 {
     put(o, "\"");
-    o->rv = o->rv == DUST_OK ? sql_value_read(v, take, o, o->e) : o->rv;
+    if (o->rv == DUST_OK) {
+        o->rv = sql_value_read(v, take, o, o->e);
+    }
     put(o, "\"");
 }
 

@@ -203,7 +203,9 @@ static int read_overflow(struct payload *p, uint32_t offset, uint8_t *out, uint3
         rv = db_file_read(f, page, 4 + skip, out, n, e);
         out += n;
         len -= n;
-        rv = rv == DUST_OK && len != 0 ? overflow_next(f, page, &page, e) : rv;
+        if (rv == DUST_OK && len != 0) {
+            rv = overflow_next(f, page, &page, e);
+        }
     }
     return rv;
 }

@@ -65,11 +65,17 @@ static int scan_table(struct tree_walk *w, uint32_t root, struct err *e)
 
     w->has_rowids = (type & 1) != 0;
     w->tops = &tops;
-    rv = rv == DUST_OK ? w->parents->set(w->parents->user, root, 0, e) : rv;
-    rv = rv == DUST_OK ? tree_walk_begin(w, e) : rv;
+    if (rv == DUST_OK) {
+        rv = w->parents->set(w->parents->user, root, 0, e);
+    }
+    if (rv == DUST_OK) {
+        rv = tree_walk_begin(w, e);
+    }
     while (rv == DUST_OK && w->has_cell) {
         rv = tree_walk_adopt_overflow(w, false, e);
-        rv = rv == DUST_OK ? tree_walk_next(w, e) : rv;
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(w, e);
+        }
     }
     w->tops = NULL;
     return rv;
@@ -81,7 +87,9 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
     int rv = db_file_open(&file, latest, e);
 
     tracked_db_release(db);
-    rv = rv == DUST_OK ? db_schema_load(&file, &d->walk, &db->parents, &db->schema, e) : rv;
+    if (rv == DUST_OK) {
+        rv = db_schema_load(&file, &d->walk, &db->parents, &db->schema, e);
+    }
     for (size_t i = 0; rv == DUST_OK && i < db->schema->n; i++) {
         rv = is_tracked(db, &db->schema->objects[i]) ? scan_table(&d->walk, db->schema->objects[i].root, e) : DUST_OK;
     }
@@ -115,7 +123,9 @@ static int compare_table(
     pair.before.root = old != NULL ? old->root : 0;
     pair.after.root = new != NULL ? new->root : 0;
     rv = old != NULL ? schema_object_table(old, c->before.encoding, &pair.before.table, e) : DUST_OK;
-    rv = rv == DUST_OK && new != NULL ? schema_object_table(new, c->after.encoding, &pair.after.table, e) : rv;
+    if (rv == DUST_OK && new != NULL) {
+        rv = schema_object_table(new, c->after.encoding, &pair.after.table, e);
+    }
     return rv == DUST_OK ? table_diff_run(&c->decoder->tables, &pair, e) : rv;
 }
 
@@ -177,9 +187,15 @@ static int compare_in_new_schema(const struct comparison *c, struct err *e)
         return rv;
     }
     rv = db_schema_match(old, new, &c->after, &c->decoder->marks, e);
-    rv = rv == DUST_OK ? db_schema_report(old, new, c->db->shows_internal, c->sink, e) : rv;
-    rv = rv == DUST_OK ? report_pragmas(c, e) : rv;
-    rv = rv == DUST_OK ? compare_tables(c, old, new, e) : rv;
+    if (rv == DUST_OK) {
+        rv = db_schema_report(old, new, c->db->shows_internal, c->sink, e);
+    }
+    if (rv == DUST_OK) {
+        rv = report_pragmas(c, e);
+    }
+    if (rv == DUST_OK) {
+        rv = compare_tables(c, old, new, e);
+    }
     db_schema_free(old);
     c->db->schema = new;
     return rv;
@@ -191,10 +207,18 @@ int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_ve
     struct comparison c = {.decoder = d, .db = db, .sink = sink};
     int rv = db->has_parents ? DUST_OK : decoder_scan(d, db, before, e);
 
-    rv = rv == DUST_OK ? db_file_open(&c.before, before, e) : rv;
-    rv = rv == DUST_OK ? db_file_open(&c.after, after, e) : rv;
-    rv = rv == DUST_OK && db->schema == NULL ? db_schema_load(&c.before, &d->walk, NULL, &db->schema, e) : rv;
-    rv = rv == DUST_OK ? marks_set(&d->marks, &c.before, &c.after, written, &db->parents, e) : rv;
+    if (rv == DUST_OK) {
+        rv = db_file_open(&c.before, before, e);
+    }
+    if (rv == DUST_OK) {
+        rv = db_file_open(&c.after, after, e);
+    }
+    if (rv == DUST_OK && db->schema == NULL) {
+        rv = db_schema_load(&c.before, &d->walk, NULL, &db->schema, e);
+    }
+    if (rv == DUST_OK) {
+        rv = marks_set(&d->marks, &c.before, &c.after, written, &db->parents, e);
+    }
     if (rv == DUST_OK) {
         rv = is_dirty(&d->marks, 1) ? compare_in_new_schema(&c, e) : compare_in_same_schema(&c, e);
     }

@@ -56,8 +56,12 @@ int compare_files(const char *before, const char *after, unsigned flags, const c
     struct decoder *decoder = decoder_new(temp_dir);
     int rv = decoder != NULL ? open_file(&old, e) : out_of_memory(e);
 
-    rv = rv == DUST_OK ? open_file(&new, e) : rv;
-    rv = rv == DUST_OK ? decoder_compare(decoder, &db, &old.version, &new.version, NULL, sink, e) : rv;
+    if (rv == DUST_OK) {
+        rv = open_file(&new, e);
+    }
+    if (rv == DUST_OK) {
+        rv = decoder_compare(decoder, &db, &old.version, &new.version, NULL, sink, e);
+    }
     close_file(&old);
     close_file(&new);
     tracked_db_release(&db);

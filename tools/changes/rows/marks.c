@@ -49,7 +49,9 @@ static int has_changed(const struct marking *k, uint32_t page, bool *yes, struct
         uint32_t skip = page == 1 && at == 0 ? DB_FILE_HEADER_SIZE : 0;
 
         rv = db_file_read(k->before, page, at, old, step, e);
-        rv = rv == DUST_OK ? db_file_read(k->after, page, at, new, step, e) : rv;
+        if (rv == DUST_OK) {
+            rv = db_file_read(k->after, page, at, new, step, e);
+        }
         *yes = rv == DUST_OK && memcmp(old + skip, new + skip, step - skip) != 0;
     }
     return rv;
@@ -82,7 +84,9 @@ static int mark_range(const struct marking *k, uint64_t first, uint64_t last, st
 
         if ((k->marks->of[page] & PAGE_CHANGED) == 0) {
             rv = is_changed ? DUST_OK : has_changed(k, (uint32_t)page, &is_changed, e);
-            rv = rv == DUST_OK && is_changed ? mark_changed(k, (uint32_t)page, e) : rv;
+            if (rv == DUST_OK && is_changed) {
+                rv = mark_changed(k, (uint32_t)page, e);
+            }
         }
     }
     return rv;
@@ -118,7 +122,9 @@ int marks_set(struct marks *m, const struct db_file *before, const struct db_fil
         return DUST_OK;
     }
     rv = make_room(m, before->n_pages, e);
-    rv = rv == DUST_OK ? mark_range(&k, written == NULL ? 1 : (uint64_t)after->n_pages + 1, before->n_pages, e) : rv;
+    if (rv == DUST_OK) {
+        rv = mark_range(&k, written == NULL ? 1 : (uint64_t)after->n_pages + 1, before->n_pages, e);
+    }
     for (size_t i = 0; rv == DUST_OK && written != NULL && i < written->n; i++) {
         uint64_t offset = written->at[i] * VERSION_BLOCK_SIZE;
 

@@ -125,7 +125,9 @@ int record_decode(struct record *r, const struct db_table *table, const struct b
     r->payload = (struct payload){.cell = *cell};
     r->row = (struct row){table, cell->rowid, values};
     rv = cell->overflow != 0 ? load_start(&f, e) : DUST_OK;
-    rv = rv == DUST_OK ? read_fields(&f, fields, &n_fields, e) : rv;
+    if (rv == DUST_OK) {
+        rv = read_fields(&f, fields, &n_fields, e);
+    }
     for (unsigned i = 0; rv == DUST_OK && i < table->n_columns; i++) {
         const struct db_column *column = &table->columns[i];
 

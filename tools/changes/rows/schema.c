@@ -46,7 +46,9 @@ static int copy_text(const struct sql_value *v, char **out, struct err *e)
     struct buffer text = {.data = NULL};
     int rv = sql_value_read(v, take_text, &text, e);
 
-    rv = rv == DUST_OK ? take_text(&text, (const uint8_t *)"", 1, e) : rv;
+    if (rv == DUST_OK) {
+        rv = take_text(&text, (const uint8_t *)"", 1, e);
+    }
     *out = (char *)text.data;
     return rv;
 }
@@ -69,9 +71,15 @@ static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS]
     o += s->n++;
     *o = (struct schema_object){.root = 0};
     rv = copy_text(&fields[FIELD_TYPE], &o->type, e);
-    rv = rv == DUST_OK ? copy_text(&fields[FIELD_NAME], &o->name, e) : rv;
-    rv = rv == DUST_OK ? copy_text(&fields[FIELD_TABLE], &o->table_name, e) : rv;
-    rv = rv == DUST_OK ? copy_text(&fields[FIELD_SQL], &o->sql, e) : rv;
+    if (rv == DUST_OK) {
+        rv = copy_text(&fields[FIELD_NAME], &o->name, e);
+    }
+    if (rv == DUST_OK) {
+        rv = copy_text(&fields[FIELD_TABLE], &o->table_name, e);
+    }
+    if (rv == DUST_OK) {
+        rv = copy_text(&fields[FIELD_SQL], &o->sql, e);
+    }
     if (rv == DUST_OK && is_table(o) && root != 0) {
         o->root = (uint32_t)root;
         return root > 1 && root <= n_pages && sqlite3_strnicmp(o->sql, "CREATE TABLE", 12) == 0 ? DUST_OK
@@ -92,11 +100,15 @@ static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err 
     }
     while (rv == DUST_OK && walk->has_cell) {
         rv = tree_walk_adopt_overflow(walk, false, e);
-        rv = rv == DUST_OK ? record_decode(&record, &table, &walk->cell, e) : rv;
-        rv = rv == DUST_OK && record.row.values[FIELD_SQL].size != 0
-                 ? add_object(s, record.row.values, walk->file->n_pages, e)
-                 : rv;
-        rv = rv == DUST_OK ? tree_walk_next(walk, e) : rv;
+        if (rv == DUST_OK) {
+            rv = record_decode(&record, &table, &walk->cell, e);
+        }
+        if (rv == DUST_OK && record.row.values[FIELD_SQL].size != 0) {
+            rv = add_object(s, record.row.values, walk->file->n_pages, e);
+        }
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(walk, e);
+        }
     }
     record_free(&record);
     return rv;
@@ -174,7 +186,9 @@ int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct
     walk->parents = parents;
     rv = read_objects(s, walk, e);
     walk->tops = NULL;
-    rv = rv == DUST_OK ? index_objects(s, e) : rv;
+    if (rv == DUST_OK) {
+        rv = index_objects(s, e);
+    }
     if (rv != DUST_OK) {
         db_schema_free(s);
         return rv;

@@ -55,7 +55,9 @@ static int descend(struct search *k, uint32_t page, unsigned depth, struct err *
         uint32_t child;
 
         rv = btree_page_child(&k->s->pages[depth], i, &child, e);
-        rv = rv == DUST_OK && is_dirty(k->marks, child) ? descend(k, child, depth + 1, e) : rv;
+        if (rv == DUST_OK && is_dirty(k->marks, child)) {
+            rv = descend(k, child, depth + 1, e);
+        }
     }
     return rv == DUST_OK && n == 0 ? add_tops(k->s, page, page, e) : rv;
 }
@@ -76,7 +78,9 @@ static int mark_clean(struct search *k, enum page_mark side, uint32_t page, unsi
         uint32_t child;
 
         rv = btree_page_child(&k->s->pages[depth], i, &child, e);
-        rv = rv == DUST_OK ? mark_clean(k, side, child, depth + 1, e) : rv;
+        if (rv == DUST_OK) {
+            rv = mark_clean(k, side, child, depth + 1, e);
+        }
     }
     return rv;
 }
@@ -97,7 +101,9 @@ static int mark_below(struct search *k, uint32_t page, unsigned depth, struct er
         uint32_t child;
 
         rv = btree_page_child(&k->s->pages[depth], i, &child, e);
-        rv = rv == DUST_OK ? mark_below(k, child, depth + 1, e) : rv;
+        if (rv == DUST_OK) {
+            rv = mark_below(k, child, depth + 1, e);
+        }
     }
     return rv;
 }

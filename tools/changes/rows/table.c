@@ -68,8 +68,12 @@ static int open_with_root(struct definer *d, int root)
 
     sqlite3_close(d->db);
     rc = sqlite3_open_v2(":memory:", &d->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, "unix");
-    rc = rc == SQLITE_OK ? sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL) : rc;
-    rc = rc == SQLITE_OK ? sqlite3_collation_needed(d->db, NULL, add_collation) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_collation_needed(d->db, NULL, add_collation);
+    }
     rc = rc != SQLITE_OK ? rc : sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
     sqlite3_free(sql);
     return rc;
@@ -178,7 +182,9 @@ static int find_key(struct definer *d)
         t->declared_key[t->n_declared_key++] = (uint32_t)d->in_key.at[i];
     }
     rc = for_each_row(d, sqlite3_mprintf("PRAGMA index_xinfo(%Q)", t->name), take_field);
-    rc = rc == SQLITE_OK ? for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index) : rc;
+    if (rc == SQLITE_OK) {
+        rc = for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index);
+    }
     if (rc == SQLITE_OK && t->has_rowid && t->n_declared_key == 1 && d->key_index == NULL) {
         t->key[t->n_key++] = t->declared_key[0];
     }
@@ -241,9 +247,15 @@ int db_table_define_encoded(const char *name, const char *sql, int encoding, str
     d.table->name = strdup(name);
     d.table->has_rowid = true;
     rc = d.table->name != NULL ? open_with_root(&d, ROOT_WITH_ROWID) : SQLITE_NOMEM;
-    rc = rc == SQLITE_OK ? for_each_row(&d, sqlite3_mprintf("PRAGMA table_xinfo(%Q)", name), take_column) : rc;
-    rc = rc == SQLITE_OK ? find_key(&d) : rc;
-    rc = rc == SQLITE_OK && d.with_default.n != 0 ? find_defaults(&d) : rc;
+    if (rc == SQLITE_OK) {
+        rc = for_each_row(&d, sqlite3_mprintf("PRAGMA table_xinfo(%Q)", name), take_column);
+    }
+    if (rc == SQLITE_OK) {
+        rc = find_key(&d);
+    }
+    if (rc == SQLITE_OK && d.with_default.n != 0) {
+        rc = find_defaults(&d);
+    }
     if (rc != SQLITE_OK) {
         rv = rc == SQLITE_NOMEM ? out_of_memory(e)
                                 : err_set(e, DUST_CORRUPT, "SQLite %s cannot read the definition of the table %s: %s",

@@ -41,10 +41,12 @@ static int report(struct table_diff *d, const struct btree_cell *old, const stru
     bool is_equal = false;
     int rv = old != NULL ? record_decode(&d->old_record, p->before.table, old, e) : DUST_OK;
 
-    rv = rv == DUST_OK && new != NULL ? record_decode(&d->new_record, p->after.table, new, e) : rv;
-    rv = rv == DUST_OK && old != NULL && new != NULL
-             ? column_map_compare(&d->columns, change.before, change.after, &is_equal, e)
-             : rv;
+    if (rv == DUST_OK && new != NULL) {
+        rv = record_decode(&d->new_record, p->after.table, new, e);
+    }
+    if (rv == DUST_OK && old != NULL && new != NULL) {
+        rv = column_map_compare(&d->columns, change.before, change.after, &is_equal, e);
+    }
     return rv == DUST_OK && !is_equal ? p->sink->row(p->sink->user, &change, e) : rv;
 }
 
@@ -107,8 +109,12 @@ static int report_deleted_rowids(struct table_diff *d, struct err *e)
         bool is_kept;
 
         rv = seek(d, &d->new, &d->old, &is_kept, e);
-        rv = rv == DUST_OK && !is_kept ? report(d, &d->old.cell, NULL, e) : rv;
-        rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
+        if (rv == DUST_OK && !is_kept) {
+            rv = report(d, &d->old.cell, NULL, e);
+        }
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(&d->old, e);
+        }
     }
     return rv;
 }
@@ -122,9 +128,15 @@ static int report_other_rowids(struct table_diff *d, struct err *e)
 
         rv = seek(d, &d->old, &d->new, &existed, e);
         is_alike = existed && is_stored_alike(d, &d->old.cell, &d->new.cell);
-        rv = rv == DUST_OK ? tree_walk_adopt_overflow(&d->new, is_alike, e) : rv;
-        rv = rv == DUST_OK && !is_alike ? report(d, existed ? &d->old.cell : NULL, &d->new.cell, e) : rv;
-        rv = rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
+        if (rv == DUST_OK) {
+            rv = tree_walk_adopt_overflow(&d->new, is_alike, e);
+        }
+        if (rv == DUST_OK && !is_alike) {
+            rv = report(d, existed ? &d->old.cell : NULL, &d->new.cell, e);
+        }
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(&d->new, e);
+        }
     }
     return rv;
 }
@@ -164,8 +176,12 @@ static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number,
     crypto_generichash_init(&hash, NULL, 0, 2 * sizeof *item.words);
     rv = hash_key(&d->old_record.row, &hash, e);
     crypto_generichash_final(&hash, (uint8_t *)&item.words[KEY_HASH], 2 * sizeof *item.words);
-    rv = rv == DUST_OK ? sorter_add(&d->by_key, &item, e) : rv;
-    rv = rv == DUST_OK ? tree_walk_adopt_overflow(w, false, e) : rv;
+    if (rv == DUST_OK) {
+        rv = sorter_add(&d->by_key, &item, e);
+    }
+    if (rv == DUST_OK) {
+        rv = tree_walk_adopt_overflow(w, false, e);
+    }
     return rv == DUST_OK ? tree_walk_next(w, e) : rv;
 }
 
@@ -189,7 +205,9 @@ static int skip_both(struct table_diff *d, struct err *e)
 {
     int rv = tree_walk_adopt_overflow(&d->new, true, e);
 
-    rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
+    if (rv == DUST_OK) {
+        rv = tree_walk_next(&d->old, e);
+    }
     return rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
 }
 
@@ -209,7 +227,9 @@ static int collect_keys(struct table_diff *d, struct err *e)
             takes_new = !takes_old || !comes_soon(d, &d->old, &d->new);
         }
         rv = takes_old ? set_aside(d, &d->old, number, e) : DUST_OK;
-        rv = rv == DUST_OK && takes_new ? set_aside(d, &d->new, number, e) : rv;
+        if (rv == DUST_OK && takes_new) {
+            rv = set_aside(d, &d->new, number, e);
+        }
     }
     return rv == DUST_OK ? sorter_sort(&d->by_key, e) : rv;
 }
@@ -236,7 +256,9 @@ static int pair_keys(struct table_diff *d, struct err *e)
         bool is_pair = has_old && is_new && memcmp(old.words, item.words, 2 * sizeof *item.words) == 0;
 
         rv = has_old && !is_pair ? add_in_order(d, &old, NULL, e) : DUST_OK;
-        rv = rv == DUST_OK && is_new ? add_in_order(d, is_pair ? &old : NULL, &item, e) : rv;
+        if (rv == DUST_OK && is_new) {
+            rv = add_in_order(d, is_pair ? &old : NULL, &item, e);
+        }
         has_old = !is_new;
         old = item;
     }
@@ -262,7 +284,9 @@ static int report_item(struct table_diff *d, const struct sort_item *item, struc
     struct btree_cell old, new;
     int rv = old_place != 0 ? load_cell(&d->old_page, &d->old, old_place, &old, e) : DUST_OK;
 
-    rv = rv == DUST_OK && new_place != 0 ? load_cell(&d->new_page, &d->new, new_place, &new, e) : rv;
+    if (rv == DUST_OK && new_place != 0) {
+        rv = load_cell(&d->new_page, &d->new, new_place, &new, e);
+    }
     return rv == DUST_OK ? report(d, old_place != 0 ? &old : NULL, new_place != 0 ? &new : NULL, e) : rv;
 }
 
@@ -271,7 +295,9 @@ static int report_keys(struct table_diff *d, struct err *e)
     struct sort_item item;
     int rv = collect_keys(d, e), found = DUST_OK;
 
-    rv = rv == DUST_OK ? pair_keys(d, e) : rv;
+    if (rv == DUST_OK) {
+        rv = pair_keys(d, e);
+    }
     d->old_page.number = d->new_page.number = 0;
     while (rv == DUST_OK && (found = sorter_next(&d->in_order, &item, e)) == DUST_OK) {
         rv = report_item(d, &item, e);

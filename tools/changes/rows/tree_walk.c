@@ -25,7 +25,9 @@ static int enter_child(struct tree_walk *w, const struct btree_page *page, unsig
     uint32_t child;
     int rv = btree_page_child(page, i, &child, e);
 
-    rv = rv == DUST_OK && w->parents != NULL ? w->parents->set(w->parents->user, child, page->number, e) : rv;
+    if (rv == DUST_OK && w->parents != NULL) {
+        rv = w->parents->set(w->parents->user, child, page->number, e);
+    }
     return rv == DUST_OK ? enter(w, child, e) : rv;
 }
 
@@ -104,7 +106,9 @@ int tree_walk_adopt_overflow(const struct tree_walk *w, bool is_unchanged, struc
         uint32_t parent = page;
 
         rv = overflow_next(w->file, parent, &page, e);
-        rv = rv == DUST_OK ? w->parents->set(w->parents->user, page, parent, e) : rv;
+        if (rv == DUST_OK) {
+            rv = w->parents->set(w->parents->user, page, parent, e);
+        }
     }
     return rv;
 }

@@ -129,7 +129,9 @@ static int compare_by_hash(const struct sql_value *const both[2], bool *is_equal
         crypto_generichash_state hash;
 
         crypto_generichash_init(&hash, NULL, 0, sizeof digest[i]);
-        rv = rv == DUST_OK ? sql_value_hash(both[i], &hash, e) : rv;
+        if (rv == DUST_OK) {
+            rv = sql_value_hash(both[i], &hash, e);
+        }
         crypto_generichash_final(&hash, digest[i], sizeof digest[i]);
     }
     *is_equal = memcmp(digest[0], digest[1], sizeof digest[0]) == 0;
@@ -150,7 +152,9 @@ int sql_value_compare(const struct sql_value *a, const struct sql_value *b, bool
         const uint8_t *left, *right = NULL;
 
         rv = stored_bytes(a, at, len, spare[0], &left, e);
-        rv = rv == DUST_OK ? stored_bytes(b, at, len, spare[1], &right, e) : rv;
+        if (rv == DUST_OK) {
+            rv = stored_bytes(b, at, len, spare[1], &right, e);
+        }
         *is_equal = rv == DUST_OK && memcmp(left, right, len) == 0;
     }
     return rv;

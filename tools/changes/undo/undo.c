@@ -74,7 +74,9 @@ int undo_plan(struct undo *u, struct err *e)
     u->set.is_undo = true;
     rv = changeset_load(&u->set, e);
     keep_to_table(&u->set);
-    rv = rv == DUST_OK ? check_reversible(&u->set, e) : rv;
+    if (rv == DUST_OK) {
+        rv = check_reversible(&u->set, e);
+    }
     return rv == DUST_OK ? violations_of_old_version(&u->set, &u->old_violations, e) : rv;
 }
 

@@ -34,7 +34,9 @@ static int put_database(struct batch *b, const char *name, struct err *e)
     struct buffer text = {.data = NULL};
     int rv = json_append_string(&text, name) ? put(b, ",\"database\":", e) : out_of_memory(e);
 
-    rv = rv == DUST_OK ? body_append(&b->body, (const char *)text.data, text.len, e) : rv;
+    if (rv == DUST_OK) {
+        rv = body_append(&b->body, (const char *)text.data, text.len, e);
+    }
     buffer_free(&text);
     return rv;
 }
@@ -54,7 +56,9 @@ static int begin_message(struct filling *f, const struct feed_piece *p, struct e
         snprintf(text + n, sizeof text - (size_t)n, ",\"commit_timestamp\":%" PRIu64, p->time_us / 1000);
     }
     rv = put(f->b, text, e);
-    rv = rv == DUST_OK && p->database[0] != '\0' ? put_database(f->b, p->database, e) : rv;
+    if (rv == DUST_OK && p->database[0] != '\0') {
+        rv = put_database(f->b, p->database, e);
+    }
     return rv == DUST_OK ? put(f->b, ",\"events\":[", e) : rv;
 }
 
@@ -65,8 +69,12 @@ static int add_piece(struct filling *f, const struct feed_piece *p, struct err *
 
     b->events_at = f->is_open || b->n != 0 ? b->events_at : b->body.size;
     f->is_open = true;
-    rv = rv == DUST_OK ? body_append(&b->body, p->text, p->len, e) : rv;
-    rv = rv == DUST_OK && p->is_last ? put(b, "]}", e) : rv;
+    if (rv == DUST_OK) {
+        rv = body_append(&b->body, p->text, p->len, e);
+    }
+    if (rv == DUST_OK && p->is_last) {
+        rv = put(b, "]}", e);
+    }
     if (rv == DUST_OK && p->is_last) {
         f->is_open = false;
         f->before_last.size = f->complete;
@@ -75,7 +83,9 @@ static int add_piece(struct filling *f, const struct feed_piece *p, struct err *
         f->complete = b->body.size;
         b->first = b->n++ == 0 ? p->cursor.index : b->first;
         b->index = p->cursor.index;
-        b->time_us = b->time_us != 0 ? b->time_us : p->time_us;
+        if (b->time_us == 0) {
+            b->time_us = p->time_us;
+        }
         b->gap_end = p->is_merged ? b->index : b->gap_end;
     }
     return rv;
@@ -188,7 +198,9 @@ int batch_fill(struct batch *b, const struct batch_request *r, unsigned wait_ms,
     body_truncate(&b->body, 0);
     *b = (struct batch){.body = b->body, .index = r->after.index, .reader = b->reader};
     rv = b->reader == NULL ? open_reader(&f, e) : DUST_OK;
-    rv = rv == DUST_OK ? read_feed(&f, wait_ms, e) : rv;
+    if (rv == DUST_OK) {
+        rv = read_feed(&f, wait_ms, e);
+    }
     if (rv != DUST_OK) {
         close_reader(b);
         body_truncate(&b->body, f.complete);

@@ -34,7 +34,9 @@ static uint32_t measure_lag_s(struct watch *w, const struct election *el)
         w->waiting_ms = 0;
         return 0;
     }
-    w->waiting_ms = w->waiting_ms != 0 ? w->waiting_ms : clock_ms();
+    if (w->waiting_ms == 0) {
+        w->waiting_ms = clock_ms();
+    }
     if (time_us == 0) {
         return (uint32_t)((clock_ms() - w->waiting_ms) / 1000);
     }
@@ -70,7 +72,9 @@ void watch_finish(const struct election *el)
 
 void watch_note_failure(struct watch *w, const struct election *el, uint32_t cause, const struct err *e)
 {
-    w->failing_ms = w->failing_ms != 0 ? w->failing_ms : clock_ms();
+    if (w->failing_ms == 0) {
+        w->failing_ms = clock_ms();
+    }
     w->failed_at = el->delivered;
     w->cause = cause;
     snprintf(w->problem, sizeof w->problem, "%.*s", (int)sizeof w->problem - 1, e->text);

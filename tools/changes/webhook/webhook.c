@@ -348,7 +348,9 @@ static bool back_off(struct webhook *w, const struct err *e)
 
     notice_failure(&w->notices, election_position(&w->election), e);
     watch_note_failure(&w->watch, &w->election, w->cause, e);
-    w->failing_ms = w->failing_ms != 0 ? w->failing_ms : clock_ms();
+    if (w->failing_ms == 0) {
+        w->failing_ms = clock_ms();
+    }
     w->backoff_ms = within(2 * w->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
     if (w->batch.n > 1) { /* it may be too large or too slow for the receiver */
         w->batch_size = within(w->batch.body.size, 2, w->batch_size + 1) / 2;
@@ -529,7 +531,9 @@ static int open_and_compete(struct webhook *w, struct err *e)
     }
     rv = election_open(
         &w->election, w->options.path, w->start.cluster == oldest.cluster ? w->start : oldest, w->is_restored, e);
-    rv = rv == DUST_OK ? compete(w, e) : rv;
+    if (rv == DUST_OK) {
+        rv = compete(w, e);
+    }
     election_close(&w->election);
     return rv;
 }

@@ -322,7 +322,9 @@ static const char *run_command(char *line)
         return "expected a command and its arguments";
     }
     if (strcmp(name, "sql") == 0) {
-        db = db != NULL ? db : open_connection(database, "");
+        if (db == NULL) {
+            db = open_connection(database, "");
+        }
         return sqlite3_exec(db, line, print_row, NULL, NULL) == SQLITE_OK ? NULL : sqlite3_errmsg(db);
     }
     if (strcmp(name, "on") == 0) {

@@ -42,7 +42,9 @@ static bool open_vacuumed(struct http_request *r, enum level level, bool wal, st
         reply_error(r, 500, "cannot create a temporary file for the backup: %s", strerror(copy.error));
     } else if ((s = session_take(r, SESSION_OWN, level)) != NULL) {
         rc = vacuum_into(s, copy.fd);
-        rc = rc == SQLITE_OK ? backup_file_of_copy(r->server, &copy, wal, out) : rc;
+        if (rc == SQLITE_OK) {
+            rc = backup_file_of_copy(r->server, &copy, wal, out);
+        }
         if (rc != SQLITE_OK) {
             reply_failure(r, s, rc);
         }

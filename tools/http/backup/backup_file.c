@@ -104,8 +104,12 @@ int backup_file_of_member(struct server *server, struct session *s, bool wal, st
     sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL); /* pages can be copied whatever the schema is */
     session_discard(s);
     rc = sqlite3_exec(db, "PRAGMA page_count", take_number, &n_pages, NULL);
-    rc = rc == SQLITE_OK ? sqlite3_exec(db, "PRAGMA page_size", take_number, &page_size, NULL) : rc;
-    rc = rc == SQLITE_OK ? sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_exec(db, "PRAGMA page_size", take_number, &page_size, NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    }
     if (rc != SQLITE_OK || n_pages == 0) {
         return rc != SQLITE_OK ? rc : SQLITE_EMPTY;
     }

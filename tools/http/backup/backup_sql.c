@@ -97,7 +97,9 @@ static int begin_rows(struct dump *d, const char *table, bool with_rowid)
     sqlite3_stmt *info = NULL;
     int rc = prepare_with(d, columns_sql, table, &info);
 
-    rc = rc == SQLITE_OK ? sqlite3_step(info) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(info);
+    }
     if (rc == SQLITE_ROW) {
         const char *columns = (const char *)sqlite3_column_text(info, 0);
         const char *rowid = with_rowid ? (const char *)sqlite3_column_text(info, 1) : NULL;
@@ -164,7 +166,9 @@ static int produce(struct dump *d)
     d->sent = 0;
     while (rc == SQLITE_OK && !d->ended && sqlite3_str_length(d->text) < BATCH_BYTES) {
         rc = d->rows != NULL ? next_row(d) : next_step(d);
-        rc = rc == SQLITE_OK ? sqlite3_str_errcode(d->text) : rc;
+        if (rc == SQLITE_OK) {
+            rc = sqlite3_str_errcode(d->text);
+        }
     }
     return rc;
 }
@@ -218,8 +222,12 @@ int backup_sql(struct server *server, struct session *s, const char *tables, str
     *d = (struct dump){.server = server, .session = s, .db = session_db(s), .text = sqlite3_str_new(NULL)};
     d->tables = strdup(tables != NULL ? tables : "");
     rc = d->tables != NULL ? prepare_with(d, LITERAL_PARSER_SQL, NULL, &d->parser) : SQLITE_NOMEM;
-    rc = rc == SQLITE_OK ? prepare_with(d, steps_sql, d->tables, &d->steps) : rc;
-    rc = rc == SQLITE_OK ? produce(d) : rc;
+    if (rc == SQLITE_OK) {
+        rc = prepare_with(d, steps_sql, d->tables, &d->steps);
+    }
+    if (rc == SQLITE_OK) {
+        rc = produce(d);
+    }
     if (rc != SQLITE_OK) {
         dump_free(d);
         return rc;

@@ -64,9 +64,15 @@ static bool check_source(struct http_request *r, struct session *s, sqlite3 *sou
     sqlite3_progress_handler(source, PROGRESS_OPS, is_interrupted, s);
     rc = sqlite3_exec(source, "PRAGMA cell_size_check = ON; PRAGMA ignore_check_constraints = ON", NULL, NULL, NULL);
     /* The schema is read first, as strictly as the programs that have all of dust's functions will read it. */
-    rc = rc == SQLITE_OK ? sqlite3_exec(source, "SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL) : rc;
-    rc = rc == SQLITE_OK ? functions_remove_refused(source, false) : rc;
-    rc = rc == SQLITE_OK ? soundness_check(source, &check) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_exec(source, "SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = functions_remove_refused(source, false);
+    }
+    if (rc == SQLITE_OK) {
+        rc = soundness_check(source, &check);
+    }
     finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(source);
     sound = rc == SQLITE_ROW && finding != NULL && strcmp(finding, "ok") == 0;
     if (rc == SQLITE_INTERRUPT || rc == SQLITE_NOMEM || rc == SQLITE_IOERR || finding == NULL) {
@@ -104,8 +110,12 @@ static bool check_encoding(struct http_request *r, struct session *s, const uint
         "WHERE schema_version <> 0 AND encoding <> ?",
         -1, &differs, NULL);
 
-    rc = rc == SQLITE_OK ? sqlite3_bind_text(differs, 1, wanted, -1, SQLITE_STATIC) : rc;
-    rc = rc == SQLITE_OK ? sqlite3_step(differs) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_bind_text(differs, 1, wanted, -1, SQLITE_STATIC);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(differs);
+    }
     if (rc == SQLITE_ROW) {
         reply_error(r, 400, "the file's text is in %s and the database's in %s; load a SQL dump of the file instead",
             wanted, sqlite3_column_text(differs, 0));

@@ -122,7 +122,9 @@ static bool new_row_is_sound(struct load *l)
         "    AND (changes() <> 1 OR rootpage IS NOT 0 OR (sql LIKE 'CREATE VIRTUAL TABLE %') IS NOT 1)",
         -1, &fault, NULL);
 
-    rc = rc == SQLITE_OK ? sqlite3_step(fault) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(fault);
+    }
     if (rc == SQLITE_ROW) {
         fail(l, (const char *)sqlite3_column_text(fault, 0));
     } else if (rc != SQLITE_DONE) {

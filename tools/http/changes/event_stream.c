@@ -184,7 +184,9 @@ static void finish(struct event_stream *s, unsigned status, const char *why)
         put_string(s, why);
         put(s, "}\n\n");
     }
-    s->end = s->end == 0 ? STREAM_END : s->end;
+    if (s->end == 0) {
+        s->end = STREAM_END;
+    }
 }
 
 static bool is_permitted(const struct event_stream *s)

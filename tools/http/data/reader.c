@@ -110,7 +110,9 @@ static int prepare_last(struct reader *rd)
             return SQLITE_ROW;
         } else {
             rc = note_error(rd, sqlite3_step(stmt));
-            rc = rc == SQLITE_ROW ? SQLITE_DONE : rc;
+            if (rc == SQLITE_ROW) {
+                rc = SQLITE_DONE;
+            }
         }
         sqlite3_finalize(stmt);
     }

@@ -173,8 +173,12 @@ static void drop(struct http_request *r, uint64_t id)
         return;
     }
     rc = sqlite3_prepare_v2(session_db(s), "SELECT dust_drop(?)", -1, &stmt, NULL);
-    rc = rc == SQLITE_OK ? sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC) : rc;
-    rc = rc == SQLITE_OK ? sqlite3_step(stmt) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(stmt);
+    }
     if (rc == SQLITE_ROW) {
         reply_empty(r, 200);
     } else {

@@ -30,8 +30,12 @@ bool lookup_here(struct http_request *r, struct found *out)
         return false;
     }
     rc = sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL);
-    rc = rc == SQLITE_OK ? sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC) : rc;
-    rc = rc == SQLITE_OK ? sqlite3_step(stmt) : rc;
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(stmt);
+    }
     out->exists = rc == SQLITE_ROW;
     if (out->exists) {
         out->id = (uint64_t)sqlite3_column_int64(stmt, 0);

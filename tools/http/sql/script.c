@@ -68,7 +68,9 @@ static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_
         const struct value *v = has_names ? named_value(s->item, sqlite3_bind_parameter_name(stmt, i)) : NULL;
         int rc;
 
-        v = v != NULL ? v : positional_value(s);
+        if (v == NULL) {
+            v = positional_value(s);
+        }
         rc = v != NULL ? bind_value(stmt, i, v) : SQLITE_OK;
         if (rc != SQLITE_OK) {
             snprintf(error, HTTP_ERROR_MAX, "%s", sqlite3_errstr(rc));

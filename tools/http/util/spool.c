@@ -33,7 +33,9 @@ void spool_free(struct spool *s)
 
 static bool fail(struct spool *s, int error)
 {
-    s->error = s->error != 0 ? s->error : error;
+    if (s->error == 0) {
+        s->error = error;
+    }
     return false;
 }
 
