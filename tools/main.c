@@ -20,7 +20,7 @@
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/temporary.h"
-#include "tools/files/helper.h"
+#include "tools/database_file/helper.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/run.h"
 #include "tools/setup/subcommands.h"

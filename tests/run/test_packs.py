@@ -1,4 +1,4 @@
-"""The packs of a store of files (tools/sync/packs.h), scaled down to a few chunks each."""
+"""The packs of a store of files (tools/file_replication/packs.h), scaled down to a few chunks each."""
 import os
 import random
 import shutil

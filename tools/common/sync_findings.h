@@ -1,7 +1,7 @@
 /* sync_findings - the findings about the files of `dust run --files`. Any thread.
  *
  * This machine's come from sync_status.h, because a member that fails may be unable to write to the store. The other members' come
- * from the store (tools/sync/README.md). `path` is the member as the user has named it. */
+ * from the store (tools/file_replication/README.md). `path` is the member as the user has named it. */
 #ifndef DUST_TOOLS_COMMON_SYNC_FINDINGS_H
 #define DUST_TOOLS_COMMON_SYNC_FINDINGS_H
 

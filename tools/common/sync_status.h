@@ -14,7 +14,7 @@
 #define SYNC_STATUS_PATH_SIZE 1024
 #define SYNC_STATUS_LIST_SIZE 8192
 
-/* Why a member does not take the lock (tools/sync/agreement.h). The holder has only the first two. */
+/* Why a member does not take the lock (tools/file_replication/agreement.h). The holder has only the first two. */
 enum sync_wait {
     SYNC_WAIT_NONE,
     SYNC_WAIT_FAILURE,
@@ -24,7 +24,7 @@ enum sync_wait {
     SYNC_WAIT_SEEDER,   /* another member is to store its files first */
 };
 
-/* Why the store's table `skipped` names a path (tools/sync/skipped.h). The numbers are stored. */
+/* Why the store's table `skipped` names a path (tools/file_replication/skipped.h). The numbers are stored. */
 enum skip_kind {
     SKIP_UNREADABLE = 0,
     SKIP_UNWRITTEN = 1,         /* the stored entry is not in its place on that machine */

@@ -21,11 +21,11 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/database_file/cluster.h"
+#include "tools/database_file/content.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "tools/files/cluster.h"
-#include "tools/files/content.h"
 
 #define ASIDE_SIZE (REAL_PATH_SIZE + 32)
 

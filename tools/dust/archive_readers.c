@@ -20,7 +20,7 @@
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/table_history.h"
-#include "tools/sync/export.h"
+#include "tools/file_replication/export.h"
 #include "vfs/util/sync_names.h"
 
 static const struct archive_module *restoring; /* for abandon() */

@@ -14,6 +14,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/database_file/names.h"
 #include "tools/dust/backup_packs.h"
 #include "tools/dust/backup_point.h"
 #include "tools/dust/behind_log.h"
@@ -24,7 +25,6 @@
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/dust/subcommands.h"
-#include "tools/files/names.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 

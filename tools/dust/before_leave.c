@@ -3,7 +3,7 @@
 #include "ext/member/opener.h"
 #include "tools/common/complain.h"
 #include "tools/dust/query.h"
-#include "tools/sync/last_write_out.h"
+#include "tools/file_replication/last_write_out.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 

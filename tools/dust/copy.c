@@ -21,7 +21,7 @@
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/dust/subcommands.h"
-#include "tools/files/names.h"
+#include "tools/database_file/names.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/pack_files.h"

@@ -20,7 +20,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
-#include "tools/sync/excluded_path.h"
+#include "tools/file_replication/excluded_path.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"

@@ -1,4 +1,4 @@
-/* dust files. It changes a row of the store, on which each `dust run --files` then acts (tools/sync/README.md). */
+/* dust files. It changes a row of the store, on which each `dust run --files` then acts (tools/file_replication/README.md). */
 #include <string.h>
 
 #include "tools/common/complain.h"
@@ -6,7 +6,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "tools/sync/skipped.h"
+#include "tools/file_replication/skipped.h"
 #include "vfs/util/sync_names.h"
 
 struct action {

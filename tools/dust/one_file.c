@@ -15,8 +15,8 @@
 #include "tools/dust/flags.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/versions.h"
-#include "tools/sync/export.h"
-#include "tools/sync/saved_path.h"
+#include "tools/file_replication/export.h"
+#include "tools/file_replication/saved_path.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 

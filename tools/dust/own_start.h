@@ -25,7 +25,7 @@
 /* What only `dust run` has. All may be NULL. */
 struct run_description {
     const char *name;               /* as in dust_programs */
-    const char *files, *exclusions; /* as in tools/sync/settings.h */
+    const char *files, *exclusions; /* as in tools/file_replication/settings.h */
 };
 
 /* Call it while the variables are still as they were given. */

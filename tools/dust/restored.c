@@ -36,7 +36,7 @@
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/saved_owners.h"
-#include "tools/sync/export.h"
+#include "tools/file_replication/export.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 

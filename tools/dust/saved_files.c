@@ -8,16 +8,16 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
-#include "tools/files/names.h"
-#include "tools/sync/export.h"
-#include "tools/sync/superseded.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/export.h"
+#include "tools/file_replication/superseded.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
-/* --files leaves such a name out (tools/sync/paths.c). */
+/* --files leaves such a name out (tools/file_replication/paths.c). */
 #define COMPANION_SUFFIX DATA_SUFFIX ".files"
 
 struct store_search {

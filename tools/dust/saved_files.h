@@ -1,6 +1,6 @@
 /* saved_files - where a backup, a restore and a recovery put the files of `dust run --files`.
  *
- * A directory of databases has the saved stores (tools/sync/export.h) and their files where the member had them. A single database
+ * A directory of databases has the saved stores (tools/file_replication/export.h) and their files where the member had them. A single database
  * has both in its *companion*, a directory beside it. A new cluster begins with the stores, from either place. */
 #ifndef DUST_TOOLS_DUST_SAVED_FILES_H
 #define DUST_TOOLS_DUST_SAVED_FILES_H

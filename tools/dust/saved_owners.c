@@ -6,9 +6,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/database_file/names.h"
 #include "tools/dust/saved_files.h"
-#include "tools/files/names.h"
-#include "tools/sync/export.h"
+#include "tools/file_replication/export.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/placeholder.h"

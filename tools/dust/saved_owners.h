@@ -1,6 +1,6 @@
 /* saved_owners - gives the databases of a backup or a restore to their application's user, as their files are.
  *
- * A backup takes the owners from the originals. An archive has none, so they come from a saved store (tools/sync/export.h), or
+ * A backup takes the owners from the originals. An archive has none, so they come from a saved store (tools/file_replication/export.h), or
  * else from the database's directory.
  *
  * Invariant: no link is followed, and no file with a second name is changed, because that user may write to the directories.

@@ -6,12 +6,12 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_file.h"
+#include "tools/database_file/late_arrivals.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/stop.h"
-#include "tools/files/late_arrivals.h"
 #include "tools/run/hosting.h"
 #include "vfs/util/clock.h"
 

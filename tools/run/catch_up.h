@@ -1,6 +1,6 @@
 /* catch_up - a program starts only when its directory has the cluster's names, because stat() and listings wait for nothing.
  *
- * Failure cases. In each, the program runs, and tools/files/late_arrivals.h protects the databases that it cannot see yet.
+ * Failure cases. In each, the program runs, and tools/database_file/late_arrivals.h protects the databases that it cannot see yet.
  *   - No leader is known for 5 s, or for three election timeouts if that is longer.
  *   - There is a leader, but the member makes no progress for 30 s.
  *   - The member cannot be started, or has not joined.

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "tools/files/program.h"
+#include "tools/database_file/program.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"

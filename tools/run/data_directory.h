@@ -5,7 +5,7 @@
 
 #include "tools/common/member_path.h"
 #include "tools/dust/command.h"
-#include "tools/sync/settings.h"
+#include "tools/file_replication/settings.h"
 
 /* Sets what --data implies, unless a flag overrides it. Call it before the member's options are read. */
 int data_directory_apply(struct request *r);

@@ -9,8 +9,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/files/interpose.h"
-#include "tools/files/program.h"
+#include "tools/database_file/interpose.h"
+#include "tools/database_file/program.h"
 #include "tools/run/child_environment.h"
 
 typedef int (*exec_fn)(const char *file, char *const argv[], char *const envp[]);
@@ -63,7 +63,7 @@ __attribute__((noinline)) static int execute_at(
     return -1;
 }
 
-/* Called by tools/files/system_calls.c. A ring would delete and rename files unseen. Without one, libuv calls the C library. */
+/* Called by tools/database_file/system_calls.c. A ring would delete and rename files unseen. Without one, libuv calls the C library. */
 static long inner_syscall(long number, void *a, void *b, void *c, void *d, void *e, void *f)
 {
     if (number == SYS_io_uring_setup && program.command != NULL) {

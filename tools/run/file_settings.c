@@ -8,8 +8,8 @@
 #include "tools/common/first_database.h"
 #include "tools/common/local_files.h"
 #include "tools/common/shell_word.h"
+#include "tools/database_file/names.h"
 #include "tools/dust/flags.h"
-#include "tools/files/names.h"
 #include "vfs/util/data_scope.h"
 
 #define LOCAL_ARCHIVE "file://"

@@ -1,4 +1,4 @@
-/* file_settings - turns --files and its flags into the settings of tools/sync/. */
+/* file_settings - turns --files and its flags into the settings of tools/file_replication/. */
 #ifndef DUST_TOOLS_RUN_FILE_SETTINGS_H
 #define DUST_TOOLS_RUN_FILE_SETTINGS_H
 

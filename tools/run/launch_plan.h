@@ -11,8 +11,8 @@
 
 #include "tools/common/member_path.h"
 #include "tools/dust/plan.h"
+#include "tools/file_replication/settings.h"
 #include "tools/run/program.h"
-#include "tools/sync/settings.h"
 
 struct launch_plan {
     struct plan host; /* its `patterns` are set if the member holds several files */

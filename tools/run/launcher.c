@@ -16,7 +16,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
-#include "tools/files/helper.h"
+#include "tools/database_file/helper.h"
 #include "tools/run/stop_signals.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/clock.h"

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/files/program.h"
+#include "tools/database_file/program.h"
 #include "tools/run/monitor.h"
 #include "vfs/util/clock.h"
 

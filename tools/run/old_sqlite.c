@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "tools/files/names.h"
-#include "tools/files/program.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/program.h"
 
 #define OLDEST_SUPPORTED 3031000
 

@@ -21,8 +21,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/files/interpose.h"
-#include "tools/files/program.h"
+#include "tools/database_file/interpose.h"
+#include "tools/database_file/program.h"
 #include "tools/run/old_sqlite.h"
 #include "tools/run/watch.h"
 #include "vfs/file/fencing.h"

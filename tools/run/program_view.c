@@ -5,9 +5,9 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/dust/ready.h"
+#include "tools/file_replication/sync.h"
 #include "tools/run/hosting.h"
 #include "tools/run/signals.h"
-#include "tools/sync/sync.h"
 #include "vfs/util/placeholder.h"
 
 static void stop_program(void *ctx)

@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_RUN_PROGRAM_VIEW_H
 #define DUST_TOOLS_RUN_PROGRAM_VIEW_H
 
-#include "tools/files/rules.h"
+#include "tools/database_file/rules.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/launcher.h"
 #include "tools/view/server.h"

@@ -4,7 +4,7 @@
  * each part of the program keeps the one that it was built for. A call is passed on to the function that its caller would have
  * reached. If that is in a libsqlite3, dust is registered there first.
  *
- * The opens of libdust and of that SQLite are then marked, and pass the filter (tools/files/marked_opens.h). The view serves all other
+ * The opens of libdust and of that SQLite are then marked, and pass the filter (tools/database_file/marked_opens.h). The view serves all other
  * opens of the process, so a second SQLite in it is replicated too.
  *
  * Invariant: an open is marked only once dust is about to be that SQLite's default VFS.
@@ -24,9 +24,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "tools/files/interpose.h"
-#include "tools/files/marked_opens.h"
-#include "tools/files/program.h"
+#include "tools/database_file/interpose.h"
+#include "tools/database_file/marked_opens.h"
+#include "tools/database_file/program.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"

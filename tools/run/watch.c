@@ -32,7 +32,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/files/interpose.h"
+#include "tools/database_file/interpose.h"
 #include "tools/run/monitor.h"
 #include "tools/run/writes.h"
 #include "vfs/util/data_dir.h"
@@ -278,7 +278,7 @@ static int open_and_watch(open_fn real, const char *path, int flags, int mode, v
     return fd;
 }
 
-/* Called by tools/files/open_calls.c. */
+/* Called by tools/database_file/open_calls.c. */
 int inner_open(const char *path, int flags, int mode, void *caller);
 int inner_open64(const char *path, int flags, int mode, void *caller);
 INTERPOSE_INNER(open)
@@ -326,7 +326,7 @@ static int lock_and_watch(fcntl_fn real, const char *name, int fd, int command, 
     return real(fd, command, va_arg(args, void *));
 }
 
-/* Called by tools/files/read_calls.c. */
+/* Called by tools/database_file/read_calls.c. */
 int inner_fcntl(int fd, int command, ...);
 int inner_fcntl64(int fd, int command, ...);
 INTERPOSE_INNER(fcntl)

@@ -1,5 +1,5 @@
 /* write_calls - interposes the C library's functions that create or replace a file, and tells writes.h of each call. watch.c
- * has open(), and tools/files calls all of them (interpose.h). Part of libdust-run. It takes no lock and allocates nothing. */
+ * has open(), and tools/database_file calls all of them (interpose.h). Part of libdust-run. It takes no lock and allocates nothing. */
 #undef _FORTIFY_SOURCE
 #undef _FILE_OFFSET_BITS
 #include <dlfcn.h>
@@ -8,7 +8,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#include "tools/files/interpose.h"
+#include "tools/database_file/interpose.h"
 #include "tools/run/writes.h"
 
 #define STREAM writes_opened_stream(path, mode, result)

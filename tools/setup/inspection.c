@@ -12,9 +12,9 @@
 #include "tools/common/open_files.h"
 #include "tools/common/processes.h"
 #include "tools/common/text.h"
-#include "tools/files/names.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/settings.h"
 #include "tools/setup/dialog.h"
-#include "tools/sync/settings.h"
 #include "vfs/util/tree.h"
 
 #define DEPTH_MAX 100U

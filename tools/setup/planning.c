@@ -10,12 +10,12 @@
 #include "tools/common/text.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/flags.h"
+#include "tools/file_replication/settings.h"
 #include "tools/run/health_check.h"
 #include "tools/setup/addresses.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/inspection.h"
 #include "tools/setup/invitation.h"
-#include "tools/sync/settings.h"
 
 #define HEADING "# The flags of `dust run`, one on each line. They apply from the next start."
 #define STOP_TIMEOUT_MAX_MS 86400000U

@@ -10,7 +10,7 @@
  *   - Nothing is stopped or written before the checks have passed, and the operator has agreed.
  *   - While it is preparing, the former service runs, and the member has nothing but copies of its files. So a second run deletes
  *     that member, and begins again.
- *   - From then until the program first starts under dust, the directory outranks those copies (tools/sync/kept_edits.h).
+ *   - From then until the program first starts under dust, the directory outranks those copies (tools/file_replication/kept_edits.h).
  *
  * Failure cases
  *   - The application does not come up on the first machine: the member leaves, and the former service starts (going_back.h).
@@ -28,6 +28,8 @@
 #include "tools/dust/directory.h"
 #include "tools/dust/promotion.h"
 #include "tools/dust/ready.h"
+#include "tools/file_replication/kept_edits.h"
+#include "tools/file_replication/settings.h"
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/going_back.h"
@@ -36,8 +38,6 @@
 #include "tools/setup/planning.h"
 #include "tools/setup/starting.h"
 #include "tools/setup/subcommands.h"
-#include "tools/sync/kept_edits.h"
-#include "tools/sync/settings.h"
 #include "vfs/util/data_dir.h"
 
 #define DATA_MODE 0750

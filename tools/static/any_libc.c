@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/syscall.h>
 
-#include "tools/files/interpose.h"
+#include "tools/database_file/interpose.h"
 #include "tools/view/shortcut.h"
 
 #define NAME_SIZE 32

@@ -10,7 +10,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "tools/files/marked_opens.h"
+#include "tools/database_file/marked_opens.h"
 #include "tools/view/filter.h"
 #include "tools/view/identity.h"
 

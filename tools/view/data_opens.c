@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/files/names.h"
+#include "tools/database_file/names.h"
 #include "tools/view/rights.h"
 #include "tools/view/uri_parameters.h"
 #include "vfs/util/data_scope.h"

@@ -3,7 +3,7 @@
 #ifndef DUST_TOOLS_VIEW_DATA_OPENS_H
 #define DUST_TOOLS_VIEW_DATA_OPENS_H
 
-#include "tools/files/sqlite_opens.h"
+#include "tools/database_file/sqlite_opens.h"
 #include "tools/view/view_table.h"
 
 /* `address` is that of the caller's path. `path` is the resolved one, and no member's. */

@@ -7,7 +7,7 @@
 
 #include "tools/common/local_files.h"
 #include "tools/common/sync_status.h"
-#include "tools/files/flush_request.h"
+#include "tools/database_file/flush_request.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/identity.h"
 #include "tools/view/links.h"

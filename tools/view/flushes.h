@@ -1,4 +1,4 @@
-/* flushes - makes the flushes of a program in the view wait for `dust run --files` (tools/files/flush_request.h).
+/* flushes - makes the flushes of a program in the view wait for `dust run --files` (tools/database_file/flush_request.h).
  *
  * A trapped flush waits, and is then left to the kernel. A write that is left to the kernel cannot be followed by a wait. So an open
  * with O_SYNC or O_DSYNC gets a descriptor whose writes are trapped, and this process makes them.

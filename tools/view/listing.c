@@ -8,7 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/files/names.h"
+#include "tools/database_file/names.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "raft/identity/database_name.h"
-#include "tools/files/names.h"
-#include "tools/files/operations.h"
-#include "tools/files/pending.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/operations.h"
+#include "tools/database_file/pending.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/rights.h"
 #include "vfs/util/data_dir.h"

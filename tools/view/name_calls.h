@@ -1,4 +1,4 @@
-/* name_calls - the program's calls that remove or change the name of a file. Those about a database go to tools/files, after a
+/* name_calls - the program's calls that remove or change the name of a file. Those about a database go to tools/database_file, after a
  * check that the caller's own user could make them. Results are answers (caller.h). Any thread. */
 #ifndef DUST_TOOLS_VIEW_NAME_CALLS_H
 #define DUST_TOOLS_VIEW_NAME_CALLS_H

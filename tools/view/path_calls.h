@@ -3,8 +3,8 @@
  * Invariant: a process that dust may inspect opens a database only after a decision here, or in the preloaded library. No decision
  * depends on that library.
  *
- * SQLite's opens (tools/files/sqlite_opens.h) get the view's private files. One that gives the file a new content goes to
- * tools/files/overwrite.h. Any other open of a member's file gets a descriptor for reading only (readers.h), as does a process
+ * SQLite's opens (tools/database_file/sqlite_opens.h) get the view's private files. One that gives the file a new content goes to
+ * tools/database_file/overwrite.h. Any other open of a member's file gets a descriptor for reading only (readers.h), as does a process
  * that may not write to it. SQLite's opens in a process that has loaded dust itself are left to the kernel.
  *
  * While the member's file is a placeholder (vfs/util/placeholder.h), its path is the program's own until SQLite opens it.

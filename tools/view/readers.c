@@ -8,9 +8,9 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/unnamed_file.h"
-#include "tools/files/content.h"
-#include "tools/files/names.h"
-#include "tools/files/sqlite_opens.h"
+#include "tools/database_file/content.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/sqlite_opens.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"

@@ -16,10 +16,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/files/interpose.h"
+#include "tools/database_file/interpose.h"
 #include "tools/view/shortcut.h"
 
-/* For tools/files/program.c. */
+/* For tools/database_file/program.c. */
 extern const bool program_has_view;
 const bool program_has_view = true;
 

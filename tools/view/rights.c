@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "tools/files/handover.h"
+#include "tools/database_file/handover.h"
 #include "tools/view/identity.h"
 #include "vfs/util/thread.h"
 

@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <fnmatch.h>
 
-#include "tools/files/sqlite_opens.h"
+#include "tools/database_file/sqlite_opens.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
 

@@ -20,7 +20,7 @@
 #include <stdatomic.h>
 #include <sys/stat.h>
 
-#include "tools/files/rules.h"
+#include "tools/database_file/rules.h"
 #include "tools/view/filter.h"
 #include "tools/view/view.h"
 

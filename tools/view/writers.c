@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "tools/files/names.h"
-#include "tools/files/pending.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/pending.h"
 #include "tools/view/descriptors.h"
 
 static bool is_staging_file(const char *path)

@@ -1,7 +1,7 @@
 /* writers - serves a process that writes over a database without dust's library, such as rclone.
  *
  * stat() is not trapped, and such a program may check the size as soon as it has closed the file. So it gets the staging file
- * (tools/files/staging.h) under a number whose close is trapped. The descriptor is all the state that there is.
+ * (tools/database_file/staging.h) under a number whose close is trapped. The descriptor is all the state that there is.
  *
  * Invariant: if the file is a sound database and that close succeeds, it has been put back.
  *

@@ -1,4 +1,4 @@
-/* sync_names - the names of what `dust run --files` keeps on disk (tools/sync/README.md). */
+/* sync_names - the names of what `dust run --files` keeps on disk (tools/file_replication/README.md). */
 #ifndef DUST_VFS_UTIL_SYNC_NAMES_H
 #define DUST_VFS_UTIL_SYNC_NAMES_H
 
@@ -23,7 +23,7 @@
 #define DATA_SETTINGS SYNC_FILE_PREFIX "data.settings"  /* tools/run/data_record.h */
 #define FLUSH_SOCKET SYNC_FILE_PREFIX "flush-%u.socket" /* the first is there from the first start with --files on */
 
-/* A pack (tools/sync/packs.h) is named like its store, with this sign and its id in hex after the lock's name. No lock's name has
+/* A pack (tools/file_replication/packs.h) is named like its store, with this sign and its id in hex after the lock's name. No lock's name has
  * the sign. */
 #define FILE_PACK_SIGN "+"
 #define FILE_PACK_ID_DIGITS 16

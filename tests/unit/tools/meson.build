@@ -18,8 +18,8 @@ tools_unit = {
   },
 }
 sync_unit = declare_dependency(
-  link_with: static_library('sync_unit', 'sync_machine.c', sync_decision_sources, files('../../../tools/files/names.c',
-      '../../../tools/files/mappings.c', '../../../tools/files/flush_request.c', '../../../raft/identity/database_name.c'),
+  link_with: static_library('sync_unit', 'sync_machine.c', sync_decision_sources, files('../../../tools/database_file/names.c',
+      '../../../tools/database_file/mappings.c', '../../../tools/database_file/flush_request.c', '../../../raft/identity/database_name.c'),
     include_directories: root,
     dependencies: [cmocka, sqlite3, libsodium, xxhash, threads],
   ),

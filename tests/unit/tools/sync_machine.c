@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #include "tools/common/member_file.h"
-#include "tools/files/operations.h"
-#include "tools/sync/follow.h"
-#include "tools/sync/manifest.h"
-#include "tools/sync/store.h"
+#include "tools/database_file/operations.h"
+#include "tools/file_replication/follow.h"
+#include "tools/file_replication/manifest.h"
+#include "tools/file_replication/store.h"
 
 #define SCRIPT_SIZE 4096
 #define DEFAULT_MAX_BYTES (64 << 20)

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/sync/skipped.h"
+#include "tools/file_replication/skipped.h"
 
 #define HOLDER (&machines[0])
 #define STANDBY (&machines[1])

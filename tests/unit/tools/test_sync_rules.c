@@ -1,8 +1,8 @@
-/* The pure decisions of tools/sync: what an exclusion matches, and how much of a file is read. */
+/* The pure decisions of tools/file_replication: what an exclusion matches, and how much of a file is read. */
 #include <string.h>
 
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/sync/reading.h"
+#include "tools/file_replication/reading.h"
 #include "vfs/util/exclusions.h"
 
 #define LARGE (8 << 20)

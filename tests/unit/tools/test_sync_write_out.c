@@ -1,6 +1,6 @@
 /* What a standby deletes, replaces, changes in place, sets aside and leaves. */
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/sync/skipped.h"
+#include "tools/file_replication/skipped.h"
 
 #define HOLDER (&machines[0])
 #define STANDBY (&machines[1])

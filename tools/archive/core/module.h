@@ -166,7 +166,7 @@ struct table_change {
     char other[SQL_SHOWN_MAX]; /* a change that is not one of rows, such as "drop table t", or "" */
 };
 
-/* A store of files (tools/sync/store.h) at one point, without its packs. */
+/* A store of files (tools/file_replication/store.h) at one point, without its packs. */
 struct store_version {
     const char *name, *file; /* the file is a plain database. It is missing while the store is empty */
     unsigned generation;

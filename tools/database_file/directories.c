@@ -1,0 +1,452 @@
+/* A directory moves in up to three ways, which depend on its databases before and after:
+ *
+ *   they stay replicated   One entry in the log renames them on all members. Then the other files follow on this machine.
+ *   they cease to be       Each is copied and dropped. Then the copies and the other files follow on this machine.
+ *   files become ones      They are imported after the directory has moved.
+ *
+ * The first two together are refused with EXDEV, after which `mv` copies and deletes. The directory of the member itself stays where
+ * it is, so its entries move one by one. A database that a writer creates under an old name meanwhile stays there. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/database_file/cluster.h"
+#include "tools/database_file/content.h"
+#include "tools/database_file/late_arrivals.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/operations.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/tree.h"
+
+#define ANY_DEPTH 512
+#define NAMES_MAX 1000000U
+
+/* ---- removing ---- */
+
+/* Puts a dropped database's file beside the member's first database. */
+static enum tree_step move_set_aside(void *first, const char *path, enum tree_kind kind)
+{
+    const char *suffix = kind == TREE_FILE ? names_set_aside_suffix(patterns_file_name(path)) : NULL;
+    char name[REAL_PATH_SIZE + NAME_MAX + 16];
+
+    if (kind == TREE_DIRECTORY) { /* a crash can leave an empty data directory, which the program does not see */
+        rmdir(path);
+    }
+    for (unsigned i = 1; suffix != NULL && i < NAMES_MAX; i++) {
+        snprintf(name, sizeof name, i == 1 ? "%s%s" : "%s%s.%u", (const char *)first, suffix, i);
+        if (access(name, F_OK) != 0) {
+            rename(path, name);
+            break;
+        }
+    }
+    return TREE_NEXT;
+}
+
+static bool holds(const char *dir, const char *path)
+{
+    return strncmp(path, dir, strlen(dir)) == 0 && path[strlen(dir)] == '/';
+}
+
+/* The directory that has the member itself has to stay. It is hidden from the program until that creates it again. */
+int files_rmdir(const struct file_rules *rules, const char *dir)
+{
+    char first[REAL_PATH_SIZE];
+    int fd;
+
+    if (names_is_internal(dir)) {
+        return 0;
+    }
+    if (!names_looks_empty(rules->patterns, dir)) {
+        return FILES_PASS;
+    }
+    if (rules->member != NULL && is_member(rules->member)) {
+        first_database(rules->member, first);
+    } else if (!member_responsible_for(dir, first)) {
+        return FILES_PASS;
+    }
+    if (!holds(dir, first)) {
+        tree_walk(dir, 1, move_set_aside, first);
+        return FILES_PASS;
+    }
+    fd = ownership_open(DATA_FILE(first, DATA_FOLDER_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC);
+    return fd >= 0 && close(fd) == 0 ? 0 : errno;
+}
+
+/* ---- renaming ---- */
+
+struct directory {
+    struct directory *next;
+    struct stat st;
+    bool has_database; /* in it or below it. Any other directory moves as a whole */
+    char path[];       /* the new one */
+};
+
+/* A database that is to become a plain file. */
+struct copied {
+    struct copied *next;
+    uint32_t counter;
+    bool is_dropped;
+    char path[];
+};
+
+struct move {
+    const struct file_rules *rules;
+    const char *from, *to;
+    char first[REAL_PATH_SIZE];
+    unsigned n_staying, n_leaving;
+    struct directory *directories, **last;
+    struct copied *copies;
+    int error;
+};
+
+static const char *moved(const struct move *m, const char *path, char out[REAL_PATH_SIZE])
+{
+    snprintf(out, REAL_PATH_SIZE, "%s%s", m->to, path + strlen(m->from));
+    return out;
+}
+
+static enum tree_step step(const struct move *m, const char *path, enum tree_kind kind)
+{
+    return m->error != 0 ? TREE_STOP : kind == TREE_DIRECTORY && !names_is_internal(path) ? TREE_ENTER : TREE_NEXT;
+}
+
+static enum tree_step count_database(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_DIRECTORY && names_is_internal(path) && access(DATA_IN(path, DATA_LABEL), F_OK) != 0) {
+        log_notice(
+            "cannot rename %s, because it holds the member's own data, %s. Rename the databases in it one by one",
+            m->from, path);
+        m->error = EBUSY;
+    } else if (kind == TREE_FILE && names_is_member(path)) {
+        bool stays = m->rules->patterns != NULL ? names_keeps_database(m->rules->patterns, moved(m, path, name))
+                                                : directory_member_above(m->to, name);
+
+        first_database(path, m->first);
+        ++*(stays ? &m->n_staying : &m->n_leaving);
+    }
+    return step(m, path, kind);
+}
+
+/* The data directory of a new database comes before its file, and is empty at first. */
+static bool is_of_new_database(const struct move *m, const char *path)
+{
+    size_t n = strlen(path) - strlen(DATA_SUFFIX);
+    char stem[PATH_SIZE];
+
+    if (names_is_member(path) || names_is_journal(path) || names_is_internal(path)) {
+        return true;
+    }
+    snprintf(stem, sizeof stem, "%.*s", (int)n, path);
+    return strlen(path) > strlen(DATA_SUFFIX) && strcmp(path + n, DATA_SUFFIX) == 0 &&
+           names_keeps_database(m->rules->patterns, stem) && names_looks_empty(NULL, path);
+}
+
+/* Moves what the member has left in the old directory. A directory that it has made already is entered. */
+static enum tree_step move_rest(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+    struct stat st;
+
+    if (is_of_new_database(m, path)) {
+        return TREE_NEXT;
+    }
+    if (kind == TREE_DIRECTORY && lstat(moved(m, path, name), &st) == 0) {
+        if (!tree_walk(path, 1, move_rest, m)) {
+            (void)!rmdir(path);
+        }
+    } else if (kind == TREE_UNREADABLE || (rename(path, moved(m, path, name)) != 0 && errno != ENOENT)) {
+        m->error = errno;
+    }
+    return m->error != 0 ? TREE_STOP : TREE_NEXT;
+}
+
+static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+    struct directory *d;
+
+    if (kind != TREE_DIRECTORY || names_is_internal(path)) {
+        return TREE_NEXT;
+    }
+    d = calloc(1, sizeof *d + strlen(moved(m, path, name)) + 1);
+    if (d == NULL || lstat(path, &d->st) != 0) {
+        m->error = errno;
+        free(d);
+        return TREE_STOP;
+    }
+    memcpy(d->path, name, strlen(name) + 1);
+    d->has_database = names_rename_matters(NULL, path, d->path);
+    *m->last = d;
+    m->last = &d->next;
+    return TREE_ENTER;
+}
+
+/* The member has made some of the new directories itself, and has removed the old ones that were empty. */
+static void restore_directory(const struct directory *d)
+{
+    int fd;
+
+    (void)mkdir(d->path, 0700);
+    fd = open(d->path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!fchown(fd, d->st.st_uid, d->st.st_gid);
+        (void)fchmod(fd, d->st.st_mode & 07777);
+        close(fd);
+    }
+}
+
+static const char *copy_name(const char *path, char out[REAL_PATH_SIZE])
+{
+    snprintf(out, REAL_PATH_SIZE, "%s" FILES_SPARE_SUFFIX, path);
+    return out;
+}
+
+static int write_copy(struct content *source)
+{
+    char copy[REAL_PATH_SIZE];
+
+    unlink(copy_name(source->path, copy));
+    return content_export(source, copy);
+}
+
+/* All are copied before the first is dropped, so that a full disk changes nothing. */
+static enum tree_step copy_database(void *ctx, const char *path, enum tree_kind kind)
+{
+    struct content source;
+    struct move *m = ctx;
+    struct copied *c;
+
+    if (kind != TREE_FILE || !names_is_member(path)) {
+        return step(m, path, kind);
+    }
+    c = calloc(1, sizeof *c + strlen(path) + 1);
+    if (c == NULL) {
+        m->error = ENOMEM;
+        return TREE_STOP;
+    }
+    memcpy(c->path, path, strlen(path) + 1);
+    c->next = m->copies;
+    m->copies = c;
+    m->error = content_open(&source, m->rules, path);
+    if (m->error == 0) {
+        m->error = write_copy(&source);
+    }
+    c->counter = source.counter;
+    content_close(&source);
+    return step(m, path, kind);
+}
+
+static int drop_database(const struct move *m, struct copied *c)
+{
+    char copy[REAL_PATH_SIZE];
+    struct content source;
+    int error = content_open(&source, m->rules, c->path);
+
+    if (error == 0) {
+        content_lock(&source, CONTENT_LOCK_WAIT_MS);
+        error = source.counter != c->counter ? write_copy(&source) : 0;
+    }
+    if (error == 0) {
+        error = files_drop_copied(&source, copy_name(c->path, copy));
+    }
+    content_close(&source);
+    c->is_dropped = error == 0;
+    return error;
+}
+
+static enum tree_step clear_set_aside(void *ctx, const char *path, enum tree_kind kind)
+{
+    struct move *m = ctx;
+
+    move_set_aside(m->first, path, kind);
+    return step(m, path, kind);
+}
+
+static void drop_databases(struct move *m)
+{
+    tree_walk(m->from, DATABASE_DEPTH_MAX, copy_database, m);
+    for (struct copied *c = m->copies; c != NULL && m->error == 0; c = c->next) {
+        m->error = drop_database(m, c);
+    }
+    if (m->error == 0) {
+        tree_walk(m->from, DATABASE_DEPTH_MAX, clear_set_aside, m);
+    }
+}
+
+/* After a failure, a copy whose database is still there is not needed. */
+static void name_copy(struct move *m, const struct copied *c)
+{
+    char copy[REAL_PATH_SIZE], name[REAL_PATH_SIZE];
+
+    copy_name(c->path, copy);
+    if (m->error == 0 && rename(copy, moved(m, c->path, name)) == 0) {
+        return;
+    }
+    if (m->error == 0) {
+        m->error = errno;
+    }
+    if (!names_is_member(c->path)) {
+        rename(copy, c->path);
+    } else if (c->is_dropped) {
+        log_notice("the earlier content of %s is left as %s", c->path, copy);
+    } else {
+        unlink(copy);
+    }
+}
+
+static void move_files(struct move *m)
+{
+    for (const struct directory *d = m->directories; d != NULL && m->error == 0; d = d->next) {
+        if (d->has_database) {
+            (void)mkdir(d->path, 0700);
+        }
+    }
+    for (const struct copied *c = m->copies; c != NULL; c = c->next) {
+        name_copy(m, c);
+    }
+    if (m->error != 0 || tree_walk(m->from, 1, move_rest, m)) {
+        return;
+    }
+    if (rmdir(m->from) != 0 && errno != ENOENT && errno != ENOTEMPTY) {
+        m->error = errno;
+    }
+    for (const struct directory *d = m->directories; d != NULL; d = d->next) {
+        restore_directory(d);
+    }
+}
+
+static void move_with_databases(struct move *m)
+{
+    m->last = &m->directories;
+    if (note_directory(m, m->from, TREE_DIRECTORY) != TREE_STOP) {
+        tree_walk(m->from, DATABASE_DEPTH_MAX, note_directory, m);
+    }
+    if (m->error == 0 && m->n_staying != 0) {
+        m->error = cluster_rename(m->rules, m->first, m->from, m->to);
+    } else if (m->error == 0) {
+        drop_databases(m);
+    }
+    move_files(m);
+    for (struct directory *d = m->directories, *next; d != NULL; d = next) {
+        next = d->next;
+        free(d);
+    }
+    for (struct copied *c = m->copies, *next; c != NULL; c = next) {
+        next = c->next;
+        free(c);
+    }
+}
+
+static enum tree_step import_file(void *ctx, const char *path, enum tree_kind kind)
+{
+    char why[CONTENT_FINDING_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_FILE && names_is_wanted(m->rules->patterns, path) && names_is_plain_database(path) &&
+        content_is_sound(path, why)) {
+        m->error = cluster_import(m->rules, path);
+    } else if (kind == TREE_FILE) {
+        late_arrivals_note_use(m->rules->member, m->rules->run, path);
+    }
+    return step(m, path, kind);
+}
+
+static int make_room(const struct move *m)
+{
+    if (holds(m->from, m->to)) {
+        return EINVAL;
+    }
+    if (!names_share_device(m->from, m->to) || (m->n_staying != 0 && m->n_leaving != 0)) {
+        return EXDEV;
+    }
+    if (access(m->to, F_OK) != 0) {
+        return 0;
+    }
+    if (m->rules->member != NULL && holds(m->to, m->rules->member)) {
+        return EXDEV;
+    }
+    return files_rmdir(m->rules, m->to) != FILES_PASS || rmdir(m->to) == 0 ? 0 : errno;
+}
+
+static bool is_members_folder(const struct file_rules *rules, const char *dir)
+{
+    char folder[PATH_SIZE];
+
+    return rules->member != NULL && strcmp(names_directory_of(rules->member, folder), dir) == 0;
+}
+
+static enum tree_step move_entry(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_UNREADABLE) {
+        m->error = errno;
+    } else if (!names_is_hidden(m->rules->patterns, path) && lstat(path, &(struct stat){0}) == 0) {
+        m->error = files_rename(m->rules, path, moved(m, path, name), 0);
+        m->error = m->error != FILES_PASS ? m->error : rename(path, name) == 0 ? 0 : errno;
+    }
+    return m->error != 0 ? TREE_STOP : TREE_NEXT;
+}
+
+static int move_entries(struct move *m)
+{
+    struct stat st;
+    int error = holds(m->from, m->to) ? EINVAL : cluster_confirm(m->rules, m->rules->member);
+
+    if (error != 0 || !names_share_device(m->from, m->to)) {
+        return error != 0 ? error : EXDEV;
+    }
+    if (lstat(m->from, &st) != 0 || (mkdir(m->to, st.st_mode & 07777) != 0 && errno != EEXIST)) {
+        return errno;
+    }
+    if (!names_looks_empty(m->rules->patterns, m->to)) {
+        return ENOTEMPTY;
+    }
+    ownership_give(m->from, m->to);
+    unlink(DATA_FILE(m->rules->member, DATA_FOLDER_DELETED));
+    if (tree_walk(m->from, 1, move_entry, m)) {
+        return m->error;
+    }
+    error = files_rmdir(m->rules, m->from);
+    return error != FILES_PASS ? error : rmdir(m->from) == 0 ? 0 : errno;
+}
+
+int files_rename_directory(const struct file_rules *rules, const char *from, const char *to)
+{
+    struct move m = {.rules = rules, .from = from, .to = to};
+
+    if (is_members_folder(rules, from) || is_members_folder(rules, to)) {
+        return move_entries(&m);
+    }
+    tree_walk(from, ANY_DEPTH, count_database, &m);
+    if (m.error == 0) {
+        m.error = cluster_confirm(rules, m.first[0] != '\0' ? m.first : to);
+    }
+    if (m.error == 0) {
+        m.error = make_room(&m);
+    }
+    if (m.error == 0 && (m.n_staying != 0 || m.n_leaving != 0)) {
+        move_with_databases(&m);
+    } else if (m.error == 0 && rename(from, to) != 0) {
+        m.error = errno;
+    }
+    if (m.error == 0) {
+        tree_walk(to, DATABASE_DEPTH_MAX, import_file, &m);
+    }
+    return m.error;
+}

@@ -1,0 +1,294 @@
+#undef _FORTIFY_SOURCE
+#undef _FILE_OFFSET_BITS
+#include "tools/database_file/flush_calls.h"
+
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "tools/common/local_files.h"
+#include "tools/database_file/flush_request.h"
+#include "tools/database_file/interpose.h"
+#include "tools/database_file/mappings.h"
+#include "tools/database_file/program.h"
+
+#define DESCRIPTORS_MAX (1U << 20)
+#define WORD_BITS 64U
+#define SYNCHRONOUS_WRITE 0x6 /* RWF_DSYNC and RWF_SYNC */
+
+/* A bit for each descriptor that is known not to be synchronous. */
+static _Atomic uint64_t ordinary[DESCRIPTORS_MAX / WORD_BITS];
+
+/* ---- requests ---- */
+
+static bool is_watching_flushes(void)
+{
+    return program.has_files && !program.has_view;
+}
+
+/* The program that has the lock must not be told that a file is safe when its `dust run` has gone. Returns 0 or an errno value. */
+static int send_request(const struct flush_request *r, void *unused)
+{
+    int answer = flush_request_send(&(struct flush_sender){.first = program.member}, r);
+
+    (void)unused;
+    if (answer != FLUSH_NOT_REPLICATED) {
+        return answer;
+    }
+    return program.token != 0 && local_files_is_covered(program.covered, r->path) ? EIO : 0;
+}
+
+static bool describe(int dirfd, const char *path, int flags, struct stat *out)
+{
+    return syscall(SYS_newfstatat, (long)dirfd, path, out, (long)flags) == 0;
+}
+
+/* Returns 0 or an errno value. */
+static int await_descriptor(int fd, enum flush_kind kind, const struct stat *st)
+{
+    char link[sizeof "/proc/self/fd/-2147483648"];
+    struct flush_request r;
+    ssize_t n;
+
+    flush_request_init(&r, kind, st);
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    n = readlink(link, r.path, sizeof r.path - 1);
+    r.path[n > 0 ? n : 0] = '\0';
+    return send_request(&r, NULL);
+}
+
+/* `saved` is errno as the real call has left it. */
+static long conclude(long result, int error, int saved)
+{
+    errno = error != 0 ? error : saved;
+    return error != 0 ? -1 : result;
+}
+
+/* ---- notices ---- */
+
+static void send_notice(enum flush_kind kind, const struct stat *st)
+{
+    struct flush_request r;
+
+    flush_request_init(&r, kind, st);
+    (void)send_request(&r, NULL);
+}
+
+void flush_calls_before_open(int dirfd, const char *path, int flags)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (!is_watching_flushes() || (flags & O_ACCMODE) == O_RDONLY || (flags & (O_EXCL | O_PATH)) != 0) {
+        return;
+    }
+    if (describe(dirfd, path, 0, &st) && S_ISREG(st.st_mode) && st.st_size >= LARGE_FILE_BYTES) {
+        send_notice(flush_kind_of_open(flags), &st);
+    }
+    errno = saved;
+}
+
+void flush_calls_before_edit(int fd)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (!is_watching_flushes()) {
+        return;
+    }
+    if (describe(fd, "", AT_EMPTY_PATH, &st) && S_ISREG(st.st_mode) && st.st_size >= LARGE_FILE_BYTES) {
+        send_notice(FLUSH_OPEN_READ_WRITE, &st);
+    }
+    errno = saved;
+}
+
+void flush_calls_before_new_flags(int fd, int flags)
+{
+    int saved = errno;
+
+    if (is_watching_flushes() && (flags & O_APPEND) == 0 &&
+        (syscall(SYS_fcntl, (long)fd, (long)F_GETFL) & O_APPEND) != 0) {
+        flush_calls_before_edit(fd);
+    }
+    errno = saved;
+}
+
+static int allocate(int (*next)(int, int, off_t, off_t), int fd, int mode, off_t offset, off_t n)
+{
+    if (flush_fallocate_overwrites(mode)) {
+        flush_calls_before_edit(fd);
+    }
+    return next(fd, mode, offset, n);
+}
+
+INTERPOSE(int, fallocate, (int fd, int mode, off_t offset, off_t n))
+{
+    return allocate(next_fallocate(), fd, mode, offset, n);
+}
+
+INTERPOSE(int, fallocate64, (int fd, int mode, off_t offset, off_t n))
+{
+    return allocate(next_fallocate64(), fd, mode, offset, n);
+}
+
+/* ---- synchronous writes ---- */
+
+static uint64_t bit_of(int fd)
+{
+    return UINT64_C(1) << ((unsigned)fd % WORD_BITS);
+}
+
+int flush_calls_after_duplication(int fd)
+{
+    if (program.has_files && (unsigned)fd < DESCRIPTORS_MAX) {
+        atomic_fetch_and(&ordinary[(unsigned)fd / WORD_BITS], ~bit_of(fd));
+    }
+    return fd;
+}
+
+int flush_calls_after_open(int fd, int flags)
+{
+    return (flags & O_DSYNC) != 0 ? flush_calls_after_duplication(fd) : fd;
+}
+
+static bool may_be_synchronous(int fd)
+{
+    return (unsigned)fd < DESCRIPTORS_MAX &&
+           (atomic_load_explicit(&ordinary[(unsigned)fd / WORD_BITS], memory_order_relaxed) & bit_of(fd)) == 0;
+}
+
+static bool is_synchronous(int fd)
+{
+    long flags = syscall(SYS_fcntl, (long)fd, (long)F_GETFL);
+
+    if (flags >= 0 && (flags & O_DSYNC) == 0) {
+        atomic_fetch_or(&ordinary[(unsigned)fd / WORD_BITS], bit_of(fd));
+    }
+    return flags >= 0 && (flags & O_DSYNC) != 0;
+}
+
+static ssize_t await_write(ssize_t result, int fd, bool is_asked_for, void *caller)
+{
+    int saved = errno, error = 0;
+    struct stat st;
+
+    if (!is_asked_for && !is_synchronous(fd)) {
+        return conclude(result, 0, saved);
+    }
+    if (describe(fd, "", AT_EMPTY_PATH, &st) && S_ISREG(st.st_mode) && !program_is_dust(caller)) {
+        error = await_descriptor(fd, FLUSH_WRITES, &st);
+    }
+    return conclude(result, error, saved);
+}
+
+/* `flags` are those of pwritev2(). This is on the path of every write. */
+static inline ssize_t after_write(ssize_t result, int fd, int flags, void *caller)
+{
+    bool is_asked_for = (flags & SYNCHRONOUS_WRITE) != 0;
+
+    if (!program.has_files || result <= 0 || !(is_asked_for || may_be_synchronous(fd))) {
+        return result;
+    }
+    return await_write(result, fd, is_asked_for, caller);
+}
+
+ssize_t flush_calls_after_copy(ssize_t result, int fd, void *caller)
+{
+    return after_write(result, fd, 0, caller);
+}
+
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
+#define WRITE(name, parameters, arguments, flags)                                                                      \
+    INTERPOSE(ssize_t, name, parameters)                                                                               \
+    {                                                                                                                  \
+        return after_write(next_##name() arguments, fd, flags, CALLER);                                                \
+    }
+/* NOLINTEND(bugprone-macro-parentheses) */
+/* clang-format off */
+WRITE(write, (int fd, const void *bytes, size_t n), (fd, bytes, n), 0)
+WRITE(pwrite, (int fd, const void *bytes, size_t n, off_t at), (fd, bytes, n, at), 0)
+WRITE(pwrite64, (int fd, const void *bytes, size_t n, off_t at), (fd, bytes, n, at), 0)
+WRITE(writev, (int fd, const struct iovec *parts, int n), (fd, parts, n), 0)
+WRITE(pwritev, (int fd, const struct iovec *parts, int n, off_t at), (fd, parts, n, at), 0)
+WRITE(pwritev64, (int fd, const struct iovec *parts, int n, off_t at), (fd, parts, n, at), 0)
+WRITE(pwritev2, (int fd, const struct iovec *parts, int n, off_t at, int how), (fd, parts, n, at, how), how)
+WRITE(pwritev64v2, (int fd, const struct iovec *parts, int n, off_t at, int how), (fd, parts, n, at, how), how)
+
+/* The C library's own writes do not come through this library. */
+INTERPOSE(int, fflush, (FILE * stream))
+/* clang-format on */
+{
+    int result = next_fflush()(stream), saved = errno, fd;
+
+    if (!program.has_files || result != 0 || stream == NULL) {
+        return result;
+    }
+    fd = fileno(stream);
+    errno = saved;
+    return after_write(1, fd, 0, CALLER) < 0 ? EOF : 0;
+}
+
+/* ---- flushes ---- */
+
+int flush_calls_after_flush(int result, int fd, void *caller)
+{
+    int saved = errno, error = 0;
+    struct stat st;
+
+    if (result != 0 || !is_watching_flushes() || program_is_dust(caller)) {
+        return (int)conclude(result, 0, saved);
+    }
+    if (describe(fd, "", AT_EMPTY_PATH, &st)) {
+        int flags = (int)syscall(SYS_fcntl, (long)fd, (long)F_GETFL);
+
+        error = await_descriptor(fd, flush_kind_of_descriptor(0, flags, &st), &st);
+    }
+    return (int)conclude(result, error, saved);
+}
+
+INTERPOSE(int, fsync, (int fd))
+{
+    return flush_calls_after_flush(next_fsync()(fd), fd, CALLER);
+}
+
+INTERPOSE(int, fdatasync, (int fd))
+{
+    return flush_calls_after_flush(next_fdatasync()(fd), fd, CALLER);
+}
+
+INTERPOSE(int, msync, (void *address, size_t n, int flags))
+{
+    int result = next_msync()(address, n, flags), saved = errno, error = 0;
+
+    if (result == 0 && (flags & MS_SYNC) != 0 && is_watching_flushes() && !program_is_dust(CALLER)) {
+        error = flush_request_for_mappings(mappings_open(0), (uintptr_t)address, n, send_request, NULL);
+    }
+    return (int)conclude(result, error, saved);
+}
+
+static int after_flush_of_all(int result, void *caller)
+{
+    int saved = errno, error = 0;
+    struct flush_request r;
+
+    if (result == 0 && is_watching_flushes() && !program_is_dust(caller)) {
+        flush_request_init(&r, FLUSH_ALL, &(struct stat){.st_mode = 0});
+        error = send_request(&r, NULL);
+    }
+    return (int)conclude(result, error, saved);
+}
+
+INTERPOSE(int, syncfs, (int fd))
+{
+    return after_flush_of_all(next_syncfs()(fd), CALLER);
+}
+
+INTERPOSE(void, sync, (void))
+{
+    next_sync()();
+    (void)after_flush_of_all(0, CALLER);
+}

@@ -1,0 +1,103 @@
+#include "tools/database_file/marked_opens.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "tools/database_file/program.h"
+#include "tools/database_file/sqlite_opens.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/untrapped.h"
+
+/* A direct system call would bypass a library that comes between this one and the C library, such as fakechroot. */
+static bool is_next_to_libc;
+
+static void *library_with(const char *name)
+{
+    Dl_info info;
+
+    return dladdr(dlsym(RTLD_NEXT, name), &info) != 0 ? info.dli_fbase : NULL;
+}
+
+__attribute__((constructor)) static void look_for_wrappers(void)
+{
+    void *libc = program.has_view ? library_with("getdtablesize") : NULL;
+    void *opener = libc != NULL ? library_with("open") : NULL;
+
+    if (libc != NULL) { /* before glibc 2.34, libpthread has open() too */
+        is_next_to_libc = (opener == libc || opener == library_with("pthread_barrierattr_init")) &&
+                          library_with("openat") == libc && library_with("fopen") == libc &&
+                          library_with("opendir") == libc;
+        dlerror();
+    }
+}
+
+/* The view also serves members outside the patterns, and has to see a super-journal. */
+static bool may_be_sqlites(const char *path, int flags)
+{
+    int saved = errno;
+    bool is_member;
+
+    if ((flags & (O_NOFOLLOW | NOT_SQLITE_FLAGS)) != O_NOFOLLOW || path[0] != '/') {
+        return false;
+    }
+    if ((flags & O_CLOEXEC) != 0) {
+        return true;
+    }
+    is_member = access(DATA_DIR(path), F_OK) == 0;
+    errno = saved;
+    return is_member;
+}
+
+bool marked_open(int dirfd, const char *path, int flags, int *fd)
+{
+    bool only_reads = (flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_PATH)) == O_RDONLY;
+    int type;
+
+    if (!program.has_view || !only_reads || path == NULL) {
+        return false;
+    }
+    if (!program_is_inside() && (!is_next_to_libc || may_be_sqlites(path, flags) || strstr(path, "-mj") != NULL)) {
+        return false;
+    }
+    /* NOLINTNEXTLINE(cert-pos47-c): as in the C library, a thread that waits for a pipe here can be cancelled */
+    pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, &type);
+    *fd = (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, 0L);
+    pthread_setcanceltype(type, NULL);
+    return true;
+}
+
+/* Behind a library that comes before this one, every open seems to be that library's. */
+static bool is_first_to_open(void)
+{
+    Dl_info first, own;
+
+    return dladdr(dlsym(RTLD_DEFAULT, "open"), &first) != 0 && dladdr(&is_next_to_libc, &own) != 0 &&
+           first.dli_fbase == own.dli_fbase;
+}
+
+bool marked_opens_announce(void)
+{
+    static bool is_announced;
+    int fd;
+
+    if (is_announced || !is_next_to_libc || !is_first_to_open()) {
+        return is_announced;
+    }
+    fd = (int)syscall(SYS_memfd_create, MARKS_OPENS_NAME, (long)MFD_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    is_announced = mmap(NULL, 1, PROT_NONE, MAP_SHARED, fd, 0) != MAP_FAILED;
+    syscall(SYS_close, (long)fd);
+    return is_announced;
+}
+
+int marked_open_for_extension(int dirfd, const char *path, int flags, int mode)
+{
+    return (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, (long)mode);
+}

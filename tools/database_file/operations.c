@@ -1,0 +1,393 @@
+#include "tools/database_file/operations.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "raft/identity/database_name.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/database_file/cluster.h"
+#include "tools/database_file/content.h"
+#include "tools/database_file/late_arrivals.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/settle.h"
+#include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
+#include "vfs/util/sync_names.h"
+
+#define SET_ASIDE_MAX 1000000U
+
+static bool exists(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) == 0;
+}
+
+static bool is_first(const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return strcmp(first_database(path, first), path) == 0;
+}
+
+/* The member may have rights that the caller lacks. */
+static int check_directory(const char *path)
+{
+    char dir[PATH_SIZE];
+
+    return faccessat(AT_FDCWD, names_directory_of(path, dir), W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
+}
+
+/* ---- deleting ---- */
+
+/* Takes the write lock, and writes a copy. `source` is to be closed after a failure too. */
+static int lock_and_copy(struct content *source, const struct file_rules *rules, const char *path, const char *copy)
+{
+    int error = content_open(source, rules, path);
+
+    if (error == 0) {
+        error = cluster_confirm(rules, path);
+    }
+    if (error != 0) {
+        return error;
+    }
+    content_lock(source, CONTENT_LOCK_WAIT_MS);
+    return content_export(source, copy);
+}
+
+/* Fails if a transaction has committed since the database was copied. */
+static int empty_first(struct content *source)
+{
+    uint32_t copied = source->counter;
+    int error = content_commit(source, -1, NULL, &copied);
+    int fd = error == 0 ? ownership_open(DATA_FILE(source->path, DATA_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC) : -1;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return error;
+}
+
+/* Its content is set aside on this machine. Only the archive can bring it back on the others. */
+static int delete_first(const struct file_rules *rules, const char *path)
+{
+    char aside[DATA_PATH_SIZE];
+    struct content source;
+    int error;
+
+    snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0", path);
+    for (unsigned i = 2; exists(aside) && i < SET_ASIDE_MAX; i++) {
+        snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0.%u", path, i);
+    }
+    error = lock_and_copy(&source, rules, path, aside);
+    if (error == 0) {
+        error = empty_first(&source);
+    }
+    content_close(&source);
+    return error;
+}
+
+/* Removing the header marker advances the change counter. */
+static bool has_version(const char *aside, uint32_t counter)
+{
+    int fd = open(aside, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    uint8_t header[HEADER_SIZE];
+    bool is_read = fd >= 0 && read(fd, header, sizeof header) == sizeof header;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_read && header_change_counter(header) == counter + (mark_read(header, NULL) == MARK_NONE);
+}
+
+/* The file that the member sets aside has every commit before the drop, also if the write lock was lost. */
+int files_drop_copied(struct content *source, const char *copy)
+{
+    char aside[DATA_PATH_SIZE];
+    int64_t id = 0;
+    int error = cluster_drop(source->rules, source->path, &id);
+
+    if (error != 0) {
+        return error;
+    }
+    snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "%lld", source->path, (long long)id);
+    if (has_version(aside, source->counter) || (copy != NULL && rename(aside, copy) == 0)) {
+        return 0;
+    }
+    log_notice(
+        "%s was renamed, but the new file may lack its last commits. Copy %s over the new file", source->path, aside);
+    return EIO;
+}
+
+/* dust's own files stay, and a program that clears a folder is not told so. */
+int files_unlink(const struct file_rules *rules, const char *path)
+{
+    int error;
+
+    if (names_is_internal(path) || is_file_store(path) || (is_directory_member(path) && names_is_hidden(NULL, path))) {
+        return 0;
+    }
+    if (names_is_journal(path)) {
+        return path[names_without_journal(path) + 1] == 'j' ? ENOENT : FILES_PASS;
+    }
+    error = settle_before(rules, PENDING_RELEASE, path);
+    if (error != 0 || !names_is_member(path) || placeholder_exists(path)) {
+        return error != 0 ? error : FILES_PASS;
+    }
+    if (!exists(path) || names_is_deleted(path)) {
+        return ENOENT;
+    }
+    if (late_arrivals_has(rules->member, rules->run, path)) { /* tar, install and `cp -f` delete what is in their way */
+        cluster_refuse_unknown(path);
+        return EPERM;
+    }
+    error = check_directory(path);
+    return error != 0 ? error : is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path, NULL);
+}
+
+int files_truncate(const struct file_rules *rules, const char *path, int64_t size)
+{
+    int error = settle_before(rules, PENDING_POLL, path);
+
+    if (error == 0 && (!names_is_member(path) || placeholder_exists(path))) {
+        error = FILES_PASS;
+    }
+    if (error != 0 || names_is_deleted(path)) {
+        return error != 0 ? error : ENOENT;
+    }
+    if (late_arrivals_has(rules->member, rules->run, path)) {
+        return cluster_refuse_unknown(path);
+    }
+    if (is_file_store(path)) {
+        log_notice(STORE_IS_DUSTS, path);
+        return EPERM;
+    }
+    if (size != 0) {
+        log_notice(
+            "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path, (long long)size);
+        return EPERM;
+    }
+    return faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0 ? content_replace(rules, path, NULL, NULL) : errno;
+}
+
+/* A file system without hard links gives the same error, so programs have another way. */
+int files_link(const struct file_rules *rules, const char *from, const char *to)
+{
+    if (!names_rename_matters(rules->patterns, from, to)) {
+        return FILES_PASS;
+    }
+    if (exists(to) && !names_is_deleted(to)) {
+        return EEXIST;
+    }
+    log_notice(
+        "cannot link %s to %s, because a replicated database has only one name. Copy or rename the file", to, from);
+    return EPERM;
+}
+
+/* ---- renaming ---- */
+
+static int move(const char *from, const char *to)
+{
+    return rename(from, to) == 0 ? 0 : errno;
+}
+
+/* After its content has gone elsewhere. `copy` is as for files_drop_copied. */
+static int give_up(struct content *source, const char *copy)
+{
+    return is_first(source->path) ? empty_first(source) : files_drop_copied(source, copy);
+}
+
+/* A name beside `to` that no pattern makes a database of. */
+static const char *spare_name(const char *to, char out[DATA_PATH_SIZE])
+{
+    snprintf(out, DATA_PATH_SIZE, "%s" FILES_SPARE_SUFFIX, to);
+    unlink(out);
+    return out;
+}
+
+/* A plain file at the name of a placeholder would be in the way of the member's file. And a program that has found no file
+ * there does not mean to replace what another member has committed meanwhile. */
+static int put_back(const struct file_rules *rules, const char *file, const char *to)
+{
+    char spare[DATA_PATH_SIZE];
+    bool is_new = placeholder_exists(to), has_moved = is_new && move(to, spare_name(to, spare)) == 0;
+    int error = content_replace(rules, to, file, is_new ? &(uint32_t){0} : NULL);
+
+    if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
+        unlink(spare);
+    }
+    return error;
+}
+
+/* Without `had_target`, the call was to create `to`, and must not replace a database that arrives there meanwhile. */
+static int bring_in(const struct file_rules *rules, const char *file, const char *to, bool had_target)
+{
+    bool replaces_database = had_target && names_is_member(to);
+    char why[CONTENT_FINDING_SIZE];
+    int error;
+
+    if (!names_is_member(to) && !content_is_sound(file, why)) {
+        return move(file, to);
+    }
+    if (names_has_lost_file(to)) {
+        error = cluster_create_again(to);
+        replaces_database = true;
+    } else {
+        error = replaces_database ? 0 : cluster_confirm_free(rules, to);
+    }
+    if (error != 0) {
+        return error;
+    }
+    if (replaces_database || (names_is_member(to) && is_first(to))) {
+        error = put_back(rules, file, to);
+        return error == 0 && unlink(file) != 0 ? errno : error;
+    }
+    error = move(file, to);
+    if (error == 0 && (error = cluster_import(rules, to)) != 0 && !is_member(to)) {
+        move(to, file);
+    }
+    return error;
+}
+
+static bool is_replicated(const struct file_rules *rules, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return names_is_member(path) || names_keeps_database(rules->patterns, path) ||
+           (rules->patterns == NULL && directory_member_above(path, first));
+}
+
+/* The copy gets its name first, so that a crash leaves both names rather than none. It keeps that name if the deletion may still
+ * take effect. */
+static int take_out(struct content *source, const char *copy, const char *to)
+{
+    bool is_exchanged = renameat2(AT_FDCWD, copy, AT_FDCWD, to, RENAME_EXCHANGE) == 0;
+    int error = is_exchanged ? 0 : move(copy, to);
+
+    if (error == 0) {
+        (void)folder_flush_parent(to, NULL);
+        error = give_up(source, to);
+        if (error != 0 && error != CLUSTER_UNAVAILABLE &&
+            renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {
+            log_notice("a copy of %s is left as %s", source->path, copy);
+            return error;
+        }
+    }
+    unlink(copy);
+    return error;
+}
+
+static int rename_by_copy(const struct file_rules *rules, const char *from, const char *to, bool had_target)
+{
+    char spare[DATA_PATH_SIZE];
+    struct content source;
+    int error = lock_and_copy(&source, rules, from, spare_name(to, spare));
+
+    if (error == 0 && is_replicated(rules, to)) {
+        error = bring_in(rules, spare, to, had_target);
+        unlink(spare);
+        if (error == 0) {
+            error = give_up(&source, NULL);
+        }
+    } else if (error == 0) {
+        error = take_out(&source, spare, to);
+    }
+    content_close(&source);
+    return error;
+}
+
+static int rename_in_cluster(const struct file_rules *rules, const char *from, const char *to)
+{
+    char first[REAL_PATH_SIZE], spare[DATA_PATH_SIZE];
+    bool has_moved;
+    int error;
+
+    if (!names_share_device(from, to)) {
+        return EXDEV;
+    }
+    has_moved = move(to, spare_name(to, spare)) == 0;
+    error = cluster_rename(rules, first_database(from, first), from, to);
+    if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
+        unlink(spare);
+    }
+    if (error == 0) {
+        late_arrivals_note_use(rules->member, rules->run, to);
+    }
+    return error;
+}
+
+static int rename_file(const struct file_rules *rules, const char *from, const char *to, bool had_target)
+{
+    if (!names_is_member(from) || placeholder_exists(from)) {
+        return names_is_member(to) || (names_is_wanted(rules->patterns, to) && names_is_plain_database(from))
+                   ? bring_in(rules, from, to, had_target)
+                   : FILES_PASS;
+    }
+    return !is_first(from) && !names_is_member(to) && is_replicated(rules, to)
+               ? rename_in_cluster(rules, from, to)
+               : rename_by_copy(rules, from, to, had_target);
+}
+
+static bool is_gone(const struct file_rules *rules, const char *path)
+{
+    return names_is_deleted(path) || names_is_deleted_folder(rules->patterns, rules->member, path);
+}
+
+/* What the kernel would refuse. */
+static int check_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
+{
+    struct stat source, target;
+    bool has_target = lstat(to, &target) == 0 && !is_gone(rules, to);
+    int error = lstat(from, &source) != 0 || is_gone(rules, from) ? ENOENT : check_directory(from);
+
+    if (error == 0) {
+        error = check_directory(to);
+    }
+    if (error != 0 || (flags & ~(unsigned)RENAME_NOREPLACE) != 0 || !has_target) {
+        return error != 0 ? error : (flags & ~(unsigned)RENAME_NOREPLACE) != 0 ? EINVAL : 0;
+    }
+    if (flags != 0) {
+        return EEXIST;
+    }
+    return S_ISDIR(source.st_mode) == S_ISDIR(target.st_mode) ? 0 : S_ISDIR(source.st_mode) ? ENOTDIR : EISDIR;
+}
+
+int files_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
+{
+    struct stat st;
+    bool had_target = exists(to) && !names_is_deleted(to);
+    int error = settle_before(rules, PENDING_RELEASE, from);
+
+    if (error == 0 && lstat(to, &st) == 0 && !S_ISDIR(st.st_mode)) {
+        error = settle_before(rules, PENDING_RELEASE, to);
+    }
+    if (error != 0 || !names_rename_matters(rules->patterns, from, to)) {
+        return error != 0 ? error : FILES_PASS;
+    }
+    if (names_is_journal(from)) {
+        return ENOENT;
+    }
+    if (names_is_journal(to)) {
+        log_notice(NO_JOURNAL_BESIDE, to);
+        return EPERM;
+    }
+    if (names_is_internal(from) || names_is_internal(to) || is_directory_member(from) || is_directory_member(to) ||
+        is_file_store(from) || is_file_store(to)) {
+        log_notice("cannot rename %s to %s, because dust is using that. Stop the member first", from, to);
+        return EBUSY;
+    }
+    error = check_rename(rules, from, to, flags);
+    if (error != 0 || strcmp(from, to) == 0) {
+        return error;
+    }
+    return lstat(from, &st) == 0 && S_ISDIR(st.st_mode) ? files_rename_directory(rules, from, to)
+                                                        : rename_file(rules, from, to, had_target);
+}

@@ -1,0 +1,328 @@
+#include "tools/file_replication/agreement.h"
+
+#include <sodium.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/file_replication/manifest.h"
+#include "tools/file_replication/store.h"
+#include "vfs/util/clock.h"
+
+#define IDLE_MEMBER_MS 5000U
+#define IDLE_MEMBER_EMPTY_MS 20000U /* if no other has files; it may be importing its databases */
+
+/* The parameters are this member's names and exclusions, and the epoch. */
+#define MEMBERS "member JOIN temp.dust_members USING (id)"
+#define SAME "names = ?1 AND exclusions = ?2"
+#define OFFERS MEMBERS " WHERE " SAME " AND epoch = ?3"
+#define SETTINGS(s) (s)->settings->names, (s)->settings->exclusions
+#define USE "`dust files use %s`"
+
+/* ---- the offer ---- */
+
+struct survey {
+    int64_t n_entries, n_files, n_known, bytes;
+    bool has_news, prevails;
+    uint8_t digest[HASH_BYTES]; /* it does not depend on the order of a listing */
+};
+
+static bool count_file(struct sync *s, struct location *at, void *ctx)
+{
+    struct survey *survey = ctx;
+
+    if (paths_is_dusts(s, at->key)) {
+        return false;
+    }
+    survey->n_files += !S_ISDIR(at->st.st_mode);
+    survey->bytes += S_ISREG(at->st.st_mode) ? at->st.st_size : 0;
+    if (++survey->n_entries > SYNC_ENTRIES_MAX) {
+        err_set(sync_error(s), DUST_TOOBIG, TOO_MANY_FILES, SYNC_ENTRIES_MAX);
+    }
+    return true;
+}
+
+static bool digest_file(struct sync *s, struct location *at, void *ctx)
+{
+    struct survey *survey = ctx;
+    uint8_t name[HASH_BYTES], hash[HASH_BYTES];
+    struct file_entry e = {.mode = 0};
+    struct file_record known;
+
+    if (paths_is_dusts(s, at->key)) {
+        return false;
+    }
+    known = manifest_get(s, at->key);
+    survey->n_known += known.entry.mode != 0 && strcmp(at->name, ".") != 0;
+    if (!S_ISDIR(at->st.st_mode)) {
+        if (at->st.st_size <= SYNC_FILE_MAX) {
+            e = file_entry_read(s, at, NULL);
+        }
+        survey->has_news = survey->has_news || e.mode == 0 || !file_entry_has_same_content(&e, &known.entry);
+        chunk_hash(name, at->key, strlen(at->key));
+        crypto_generichash(hash, sizeof hash, e.content, e.content_bytes, name, sizeof name);
+        sodium_add(survey->digest, hash, sizeof hash);
+    }
+    file_entry_clear(&e);
+    file_entry_clear(&known.entry);
+    return true;
+}
+
+static bool is_to_seed(const struct sync_directory *d)
+{
+    return d->is_given && !d->is_seeded;
+}
+
+static bool removes_exclusion(const struct sync *s)
+{
+    char pattern[PATH_MAX];
+
+    for (const char *rest = s->stored.exclusions; list_next(&rest, pattern);) {
+        if (!list_has(s->settings->exclusions, pattern)) {
+            return s->settings->names[0] != '\0';
+        }
+    }
+    return false;
+}
+
+bool agreement_adds_files(const struct sync *s)
+{
+    for (unsigned i = 0; i < s->n_directories; i++) {
+        if (is_to_seed(&s->directories[i])) {
+            return true;
+        }
+    }
+    return removes_exclusion(s);
+}
+
+/* Does the store have files below the directory, perhaps from a time when that was replicated? */
+static bool has_entries(struct sync *s, const struct sync_directory *d)
+{
+    return sql_run(&s->store, "SELECT 1 FROM entry WHERE " BELOW_KEY " AND mode != 0", "k", d->key);
+}
+
+/* Has the program run here last, on the directories that this machine has now? */
+static bool has_programs_files(struct sync *s)
+{
+    int64_t n_unknown = sql_run(&s->store, "SELECT count(*) FROM seeded", "");
+
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (is_to_seed(d) && !d->is_known && has_entries(s, d)) {
+            return false;
+        }
+        n_unknown -= d->is_seeded && d->is_known;
+    }
+    return s->stored.holder == s->member && n_unknown == 0;
+}
+
+static void digest_directories(struct sync *s, struct survey *survey)
+{
+    int64_t n_records = 0;
+
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (d->is_offered) {
+            paths_walk_root(s, d, digest_file, survey);
+            n_records += manifest_count_below(s, d->key);
+        }
+    }
+    survey->has_news = survey->has_news || survey->n_known != n_records;
+}
+
+static struct survey survey_directories(struct sync *s)
+{
+    struct survey survey = {.n_files = 0};
+
+    for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        int64_t before = survey.n_files;
+
+        if (is_to_seed(d)) {
+            paths_walk_root(s, d, count_file, &survey);
+        }
+        d->is_offered = survey.n_files != before;
+    }
+    s->offered_bytes = survey.bytes;
+    survey.prevails = (survey.n_files != 0 || removes_exclusion(s)) && has_programs_files(s);
+    if (survey.prevails) {
+        survey.has_news = true;
+        randombytes_buf(survey.digest, sizeof survey.digest);
+    } else {
+        byte_progress_begin(&s->reading, "reading the files", survey.bytes);
+        digest_directories(s, &survey);
+        byte_progress_end(&s->reading);
+    }
+    return survey;
+}
+
+/* A holder that was started before there was a store cannot say so itself. */
+static void note_first_holder(struct sync *s)
+{
+    int64_t holder;
+
+    if (s->stored.holder != 0 || sql_run(&s->store, "SELECT 1 FROM seeded", "")) {
+        return;
+    }
+    holder = sql_run(&s->store, "SELECT member FROM temp.dust_locks WHERE name = ?", "t", s->settings->lock);
+    if (holder != 0) {
+        sql_run(&s->store, "UPDATE state SET holder = ? WHERE holder = 0", "i", holder);
+        sync_store_read_state(s);
+    }
+}
+
+static void reseed_if_empty(struct sync *s)
+{
+    struct survey survey = {.n_files = 0};
+
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (d->is_seeded && !d->is_known && s->stored.n_files == 0 && agreement_is_in_force(s)) {
+            paths_walk_root(s, d, count_file, &survey);
+        }
+    }
+    if (survey.n_files == 0) {
+        return;
+    }
+    sql_begin_write(&s->store);
+    if (sql_run(
+            &s->store, "SELECT files = 0 AND pruned_seq = 0 AND 0 NOT IN (SELECT mode FROM entry) FROM state", "")) {
+        sql_script(&s->store, "DELETE FROM seeded; UPDATE state SET epoch = epoch + 1, token = 0");
+    }
+    sql_end(&s->store);
+    sync_store_read_state(s);
+}
+
+void agreement_register(struct sync *s, struct agreement *a)
+{
+    struct survey survey;
+
+    note_first_holder(s);
+    if (a->epoch == s->stored.epoch) {
+        return;
+    }
+    if (a->epoch == 0) { /* the offer of an earlier start must not count while the files are read */
+        sql_run(&s->store, "UPDATE member SET epoch = 0 WHERE id = ?", "i", s->member);
+        sync_store_read_state(s);
+        reseed_if_empty(s);
+    }
+    survey = survey_directories(s);
+    sql_run(&s->store,
+        "INSERT INTO member(names, exclusions, epoch, digest, files, id) VALUES(?1, ?2, ?3, nullif(?4, x''), ?5, ?6) "
+        "ON CONFLICT(id) DO UPDATE SET (names, exclusions, epoch, digest, files) = (?1, ?2, ?3, nullif(?4, x''), ?5)",
+        "ttibii", SETTINGS(s), s->stored.epoch, survey.digest, survey.has_news ? sizeof survey.digest : 0,
+        survey.n_files, s->member);
+    if (sync_ok(s)) {
+        *a = (struct agreement){.epoch = s->stored.epoch,
+            .has_digest = survey.has_news,
+            .prevails = survey.prevails,
+            .heard_ms = clock_ms()};
+    }
+}
+
+/* ---- the decision ---- */
+
+bool agreement_is_in_force(const struct sync *s)
+{
+    return strcmp(s->stored.names, s->settings->names) == 0 &&
+           strcmp(s->stored.exclusions, s->settings->exclusions) == 0;
+}
+
+/* A machine that has never had one of the directories would run the program without its files. */
+static bool has_majority(struct sync *s)
+{
+    int64_t n_all = sql_run(&s->store, "SELECT count(*) FROM " MEMBERS, "");
+    int64_t n_same = sql_run(&s->store, "SELECT count(*) FROM " MEMBERS " WHERE " SAME, "tt", SETTINGS(s));
+    int64_t n_lacking = sql_run(&s->store, "SELECT count(*) FROM seeded", "");
+
+    for (unsigned i = 0; i < s->n_directories; i++) {
+        n_lacking -= s->directories[i].is_seeded;
+    }
+    return n_lacking == 0 && 2 * n_same > n_all;
+}
+
+static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_ms)
+{
+    sqlite3_stmt *row = sql_query(&s->store,
+        "SELECT address, state != 'up' OR id IN (SELECT member FROM temp.dust_programs) FROM temp.dust_members "
+        "WHERE (role = 'voter' OR state != 'down') AND id NOT IN (SELECT id FROM " OFFERS ") ORDER BY 2 DESC",
+        "tti", SETTINGS(s), s->stored.epoch);
+
+    if (row == NULL) {
+        return false;
+    }
+    if (sqlite3_column_int(row, 1)) {
+        a->heard_ms = clock_ms();
+    }
+    snprintf(a->reason, sizeof a->reason,
+        "the member at %.100s has not said yet which files it has. %s. To go on without it, run " USE
+        " on the machine that has the files",
+        sql_text(row, 0),
+        sqlite3_column_int(row, 1) ? "Start it with the same flags" : "If it runs no program, this wait ends by itself",
+        s->settings->shown);
+    sqlite3_reset(row);
+    return clock_ms() - a->heard_ms < patience_ms;
+}
+
+static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
+{
+    int64_t n_digests =
+        sql_run(&s->store, "SELECT count(DISTINCT digest) FROM " OFFERS, "tti", SETTINGS(s), s->stored.epoch);
+
+    if (lacks_offer(s, a, n_digests != 0 ? IDLE_MEMBER_MS : IDLE_MEMBER_EMPTY_MS)) {
+        return SYNC_WAIT_OFFER;
+    }
+    if (n_digests > 1 && a->prevails && s->stored.holder == s->member) {
+        sql_run(&s->store, "UPDATE member SET is_chosen = 1 WHERE id = ?", "i", s->member);
+        return SYNC_WAIT_SEEDER;
+    }
+    if (n_digests > 1) {
+        snprintf(a->reason, sizeof a->reason,
+            "the machines have different files. Run " USE " on the one whose files the program is to get. The others "
+            "then set theirs aside",
+            s->settings->shown);
+        return SYNC_WAIT_CHOICE;
+    }
+    return n_digests == 0 || a->has_digest ? SYNC_WAIT_NONE : SYNC_WAIT_SEEDER;
+}
+
+static enum sync_wait judge(struct sync *s, struct agreement *a)
+{
+    bool seeds = agreement_adds_files(s);
+    int64_t chosen;
+
+    if (!seeds && agreement_is_in_force(s)) {
+        return SYNC_WAIT_NONE;
+    }
+    chosen = sql_run(&s->store, "SELECT id FROM " MEMBERS " WHERE is_chosen", "");
+    if (a->epoch != s->stored.epoch || chosen != 0) {
+        return a->epoch == s->stored.epoch && chosen == s->member ? SYNC_WAIT_NONE : SYNC_WAIT_SEEDER;
+    }
+    if (s->stored.names[0] != '\0' && !agreement_is_in_force(s) && !has_majority(s)) {
+        snprintf(a->reason, sizeof a->reason,
+            "the cluster has other --files, --files-exclude or --data than this member. Start all members with the "
+            "same. To "
+            "put this member's in force without the others, run " USE,
+            s->settings->shown);
+        return SYNC_WAIT_SETTINGS;
+    }
+    return seeds ? judge_offers(s, a) : SYNC_WAIT_NONE;
+}
+
+enum sync_wait agreement_judge(struct sync *s, struct agreement *a)
+{
+    enum sync_wait wait = judge(s, a);
+
+    if (wait == SYNC_WAIT_SEEDER) {
+        snprintf(a->reason, sizeof a->reason, "another member has the files, and stores them first");
+    }
+    return sync_ok(s) ? wait : SYNC_WAIT_FAILURE;
+}
+
+void agreement_enact(struct sync *s)
+{
+    bool has_changed = !agreement_is_in_force(s);
+
+    sql_script(&s->store, "DELETE FROM seeded; UPDATE member SET is_chosen = 0");
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        has_changed = has_changed || is_to_seed(d);
+        sql_run(&s->store, "INSERT INTO seeded VALUES(?)", "t", d->name);
+    }
+    sql_run(&s->store, "UPDATE state SET names = ?, exclusions = ?, epoch = epoch + ?, holder = ?", "ttii", SETTINGS(s),
+        (int64_t)has_changed, s->member);
+}

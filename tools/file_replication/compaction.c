@@ -1,0 +1,215 @@
+#include "tools/file_replication/compaction.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "tools/common/complain.h"
+#include "tools/file_replication/packs.h"
+#include "tools/file_replication/store.h"
+#include "vfs/util/clock.h"
+
+#define STEP_BYTES (1 << 20)
+#define STEP_CHUNKS 500
+#define INDEX_CHUNKS_MAX 4000 /* more are moved, however small they are */
+#define GARBAGE_PERCENT 15    /* of the live bytes, that all packs together may have */
+#define RETRY_MS 10000U
+#define MEGABYTE 1000000
+
+/* ---- choosing ---- */
+
+static int64_t index_bytes(struct sync *s)
+{
+    int64_t n_pages = sql_run(&s->store, "PRAGMA page_count", "");
+
+    return n_pages * sql_run(&s->store, "PRAGMA page_size", "");
+}
+
+static int64_t unused_index_bytes(struct sync *s)
+{
+    int64_t n_pages = sql_run(&s->store, "PRAGMA freelist_count", "");
+
+    return n_pages * sql_run(&s->store, "PRAGMA page_size", "");
+}
+
+/* It also sets the count by which store.c limits them. */
+static bool index_has_many_chunks(struct sync *s)
+{
+    sqlite3_stmt *row =
+        sql_query(&s->store, "SELECT sum(size), count(*) FROM (SELECT size FROM chunk WHERE pack = 0 LIMIT ?)", "i",
+            (int64_t)INDEX_CHUNKS_MAX);
+    bool has_many;
+
+    if (row == NULL) {
+        return false;
+    }
+    s->packs.unpacked_bytes = sqlite3_column_int64(row, 0);
+    has_many = sqlite3_column_int64(row, 1) == INDEX_CHUNKS_MAX;
+    sqlite3_reset(row);
+    return has_many || s->packs.unpacked_bytes > packs_smallest_bytes() / 4;
+}
+
+/* The index does not shrink before its last chunk has gone. */
+static bool has_room_to_empty_index(struct sync *s)
+{
+    const char *path = sqlite3_db_filename(s->store.db, "main");
+    int64_t needed = (index_bytes(s) - unused_index_bytes(s)) / 4 * 5;
+    struct statvfs disk;
+
+    if (statvfs(path, &disk) == 0 && (int64_t)(disk.f_bavail * disk.f_frsize) < needed) {
+        err_set(sync_error(s), DUST_FULL, "moving the files from %s into packs needs %lld MB of free space for a while",
+            path, (long long)(needed / MEGABYTE));
+    }
+    return sync_ok(s);
+}
+
+/* Returns 0 if the packs have little garbage. The allowance of half a pack keeps a small store from being rewritten all the time. */
+static int64_t find_worst_pack(struct sync *s)
+{
+    if (!sql_run(&s->store, "SELECT sum(bytes - live_bytes) > sum(live_bytes) * ? / 100 + ? FROM pack", "ii",
+            (int64_t)GARBAGE_PERCENT, packs_smallest_bytes() / 2)) {
+        return 0;
+    }
+    return sql_run(&s->store, "SELECT id FROM pack WHERE bytes > 0 ORDER BY 1.0 * live_bytes / bytes LIMIT 1", "");
+}
+
+static bool choose_source(struct sync *s, struct compaction *c)
+{
+    if (index_has_many_chunks(s)) {
+        c->source = 0;
+        return has_room_to_empty_index(s);
+    }
+    c->source = find_worst_pack(s);
+    if (c->source == 0) {
+        return false;
+    }
+    packs_seal(s, c->source);
+    return sql_end(&s->store);
+}
+
+/* ---- the steps ---- */
+
+/* Returns the chunk's size, or 0 if the source has none left. */
+static size_t move_chunk(struct sync *s, int64_t source)
+{
+    sqlite3_stmt *row =
+        sql_query(&s->store, "SELECT hash, size, data FROM chunk WHERE pack = ? ORDER BY data LIMIT 1", "i", source);
+    uint8_t hash[HASH_BYTES];
+    int64_t former_row, new_row;
+    size_t n;
+
+    if (row == NULL) {
+        return 0;
+    }
+    n = (size_t)sqlite3_column_int64(row, 1);
+    former_row = sqlite3_column_int64(row, 2);
+    if (sqlite3_column_bytes(row, 0) == HASH_BYTES && n <= BLOCK_BYTES) {
+        memcpy(hash, sqlite3_column_blob(row, 0), HASH_BYTES);
+    } else {
+        err_set(sync_error(s), DUST_CORRUPT, "the store's list of chunks is corrupt");
+    }
+    sqlite3_reset(row);
+    if (sync_ok(s) && !packs_prepare(s)) {
+        err_set(sync_error(s), DUST_AGAIN, "no pack can be created");
+    }
+    if (!sync_ok(s) || !sync_store_read_chunk(s, hash, n)) {
+        return 0;
+    }
+    new_row = packs_append(s, s->block, n);
+    sql_run(&s->store, "UPDATE chunk SET pack = ?, data = ? WHERE hash = ?", "iib", s->packs.writer.id, new_row, hash,
+        (size_t)HASH_BYTES);
+    if (source == 0) {
+        sql_run(&s->store, "DELETE FROM chunk_data WHERE id = ?", "i", former_row);
+    } else {
+        sql_run(&s->store, "UPDATE pack SET live_bytes = live_bytes - ? WHERE id = ?", "ii", (int64_t)n, source);
+    }
+    return n;
+}
+
+/* Returns whether the source may have more. */
+static bool move_some(struct sync *s, int64_t source)
+{
+    size_t moved_bytes = 0, n = 1;
+
+    for (unsigned i = 0; i < STEP_CHUNKS && moved_bytes < STEP_BYTES && n != 0; i++) {
+        n = move_chunk(s, source);
+        moved_bytes += n;
+    }
+    return sql_end(&s->store) && n != 0;
+}
+
+/* Returns whether there was one. */
+static bool drop_empty_pack(struct sync *s)
+{
+    int64_t id = sql_run(&s->store,
+        "SELECT id FROM pack WHERE is_sealed AND NOT EXISTS (SELECT 1 FROM chunk WHERE chunk.pack = pack.id)", "");
+    char path[PATH_MAX], name[PATH_MAX] = "";
+    sqlite3_stmt *row;
+
+    if (id == 0) {
+        return false;
+    }
+    packs_close_readers(s);
+    row = sql_query(&s->store, "SELECT name FROM temp.dust_all_databases WHERE path = ?", "t", packs_path(s, id, path));
+    if (row != NULL) {
+        snprintf(name, sizeof name, "%s", sql_text(row, 0));
+        sqlite3_reset(row);
+        sync_store_set_token(s, 0); /* or the drop would wait for this thread to store the program's files */
+        sql_run(&s->store, "SELECT dust_drop(?)", "t", name);
+        sync_store_set_token(s, (uint64_t)s->local.token);
+    }
+    sql_run(&s->store, "DELETE FROM pack WHERE id = ?", "i", id);
+    return true;
+}
+
+static void shrink_index(struct sync *s)
+{
+    int64_t unused = unused_index_bytes(s);
+
+    if (unused > packs_smallest_bytes() && unused > index_bytes(s) / 2) {
+        sql_script(&s->store, "VACUUM");
+    }
+}
+
+static bool take_step(struct sync *s, struct compaction *c)
+{
+    if (s->stored.format < PACKS_FORMAT) {
+        packs_upgrade(s);
+        return s->stored.format >= PACKS_FORMAT;
+    }
+    if (c->is_moving) {
+        c->is_moving = move_some(s, c->source);
+        return true;
+    }
+    if (drop_empty_pack(s)) {
+        return true;
+    }
+    c->is_moving = choose_source(s, c);
+    if (!c->is_moving) {
+        shrink_index(s);
+    }
+    return c->is_moving;
+}
+
+bool compaction_step(struct sync *s, struct compaction *c)
+{
+    bool has_more;
+
+    if (!sync_ok(s) || clock_ms() < c->next_try_ms) {
+        return false;
+    }
+    has_more = take_step(s, c);
+    if (sql_end(&s->store)) {
+        return has_more;
+    }
+
+    /* An election fails a step too, so only a second failure in a row is worth a line. */
+    if (!c->has_warned && c->next_try_ms != 0 && clock_ms() < c->next_try_ms + RETRY_MS) {
+        c->has_warned = true;
+        log_warning("the store of the files cannot give space back, or keep snapshots small: %s", s->error.text);
+    }
+    s->error.code = DUST_OK;
+    c->is_moving = false;
+    c->next_try_ms = clock_ms() + RETRY_MS;
+    return false;
+}

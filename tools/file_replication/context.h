@@ -1,0 +1,137 @@
+/* context - what the files of this folder share: the directories, the two databases, and the first failure.
+ *
+ * A function that fails sets `error`, and the others then change nothing until it is cleared. Its code is DUST_AGAIN if the cluster
+ * may answer later, and PATH_FAILURE if it concerns only one path (skipped.h). One thread. */
+#ifndef DUST_TOOLS_FILE_REPLICATION_CONTEXT_H
+#define DUST_TOOLS_FILE_REPLICATION_CONTEXT_H
+
+#include <sys/stat.h>
+
+#include "tools/common/progress_line.h"
+#include "tools/file_replication/settings.h"
+#include "tools/file_replication/sql.h"
+
+#define SYNC_ENTRIES_MAX 1000000
+#define TOO_MANY_FILES "--files takes at most %d files and directories. Leave some out with --files-exclude"
+#define BLOCK_BYTES (256 << 10)
+#define HASH_BYTES 32U
+#define NS_PER_S INT64_C(1000000000)
+#define PATH_FAILURE DUST_EXISTS
+
+/* The condition for the keys below ?1. */
+#define BELOW_KEY "path > CAST(?1 || '/' AS BLOB) AND path < CAST(?1 || '0' AS BLOB)"
+
+/* A file, a directory or a symbolic link. All zeros: there is none. */
+struct file_entry {
+    int64_t mode, uid, gid, mtime_ns, size;
+    uint8_t *content; /* the hashes of a file's chunks, or a link's target. It is allocated */
+    size_t content_bytes;
+};
+
+struct sync_directory {
+    char name[PATH_MAX], path[PATH_MAX], key[ROOT_KEY_LENGTH + 1];
+    int fd;
+    struct stat st;
+    bool is_given;    /* by --files. Otherwise it was, at an earlier start */
+    bool is_seeded;   /* the store has its content */
+    bool is_known;    /* the manifest describes it */
+    bool is_doubtful; /* it does, but all files in it were replaced (same_disk.h) */
+    bool is_offered;  /* it had files when this member made its offer */
+};
+
+/* The store's table `state` (store.c). */
+struct store_state {
+    int64_t id, seq, pruned_seq, epoch, holder, token, n_entries, n_files, bytes, format;
+    char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];
+};
+
+/* The manifest's (manifest.c). */
+struct manifest_state {
+    int64_t store_id;
+    int64_t seq;         /* the directories have had this version of the store */
+    int64_t token;       /* under which this machine has last watched them */
+    int64_t is_complete; /* that has ended with a last cut */
+    int64_t trusted_ns;  /* while they are watched: a file that was last changed before this time has been read since */
+    int64_t flushed_ns;  /* such a file is on the disk */
+};
+
+/* How far the reading of a file has come. */
+struct sync_progress {
+    const char *key; /* NULL: none is being read */
+    int64_t done_bytes, size_bytes;
+};
+
+struct pack {
+    int64_t id; /* 0: it is closed */
+    struct sql sql;
+};
+
+#define PACK_READERS 4
+
+/* See packs.h. */
+struct packs {
+    struct pack writer, readers[PACK_READERS];
+    unsigned n_opened; /* readers, of which the oldest is replaced */
+    struct err read_error;
+    int64_t full_bytes;     /* of the writer */
+    int64_t unpacked_bytes; /* of the chunks in the index; it may be too high */
+    int64_t recent_bytes;   /* of the chunks since the last version */
+    uint64_t next_try_ms;   /* after a pack could not be created */
+};
+
+struct sync {
+    const struct sync_settings *settings;
+    struct sync_directory directories[2 * SYNC_DIRECTORIES_MAX];
+    unsigned n_directories;
+    struct sql store, manifest;
+    struct packs packs;
+    struct store_state stored;
+    struct manifest_state local;
+    int64_t member;
+    uint64_t unopened_ms, unready_ms; /* since when there is no store, and when another member was last starting */
+    size_t uncommitted_bytes;         /* of chunks */
+    uint64_t n_commits;               /* of chunks that have gone ahead */
+    struct err error;
+    bool has_skipped, skipped_may_differ; /* skipped.h; the latter: from the store's copy */
+    struct block_hashes *block_hashes;
+    uint8_t zeros_hash[HASH_BYTES]; /* see block_hashes.h; all zeros until it is needed */
+    uint64_t reread_bytes;          /* that block_hashes.h has recognised */
+    uint64_t next_times_ms;         /* see database_status_store_times */
+    struct sync_progress progress;
+    struct byte_progress reading, writing; /* of files, during work that may be long */
+    int64_t offered_bytes;                 /* in the directories that are offered */
+
+    void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */
+    uint8_t block[BLOCK_BYTES];
+};
+
+static inline bool sync_ok(const struct sync *s)
+{
+    return s->error.code == DUST_OK;
+}
+
+static inline bool sync_is_path_failure(const struct sync *s)
+{
+    return s->error.code == PATH_FAILURE;
+}
+
+/* For a failure. NULL if there has been one already. */
+static inline struct err *sync_error(struct sync *s)
+{
+    return sync_ok(s) ? &s->error : NULL;
+}
+
+static inline bool sync_tend(struct sync *s)
+{
+    if (s->tend != NULL) {
+        s->tend(s);
+    }
+    return sync_ok(s);
+}
+
+static inline int64_t nanoseconds_of(struct timespec time)
+{
+    return (int64_t)((uint64_t)time.tv_sec * NS_PER_S + (uint64_t)time.tv_nsec);
+}
+
+#endif

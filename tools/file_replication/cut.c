@@ -1,0 +1,350 @@
+#include "tools/file_replication/cut.h"
+
+#include <assert.h>
+#include <time.h>
+
+#include "tools/database_file/names.h"
+#include "tools/file_replication/manifest.h"
+#include "tools/file_replication/overwrites.h"
+#include "tools/file_replication/skipped.h"
+#include "tools/file_replication/store.h"
+#include "vfs/file/sqltext.h"
+#include "vfs/util/bug.h"
+#include "vfs/util/clock.h"
+
+#define STRICT_ROUNDS 3U /* they end only with an empty queue, because a write is visible a moment before its event */
+#define BUSY_ROUNDS 8U
+#define BUSY_AFTER_MS 100U
+#define BUSY_FOR_MS 2000U
+#define COSTLY_BYTES (16U << 20) /* a file that is read again for so many is busy at once, if it goes on changing */
+#define RESTLESS_AFTER_MS 1000U
+#define GIVE_UP_ROUNDS 30U
+#define GIVE_UP_MS 5000U
+#define TIME_STEP_NS (2 * NS_PER_S) /* the coarsest of a file system */
+#define REMOVALS (IN_DELETE | IN_MOVED_FROM)
+#define WRITES_IN_PLACE (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB)
+
+/* ---- busy paths ---- */
+
+static bool is_busy(const struct cut *c, const struct change *change)
+{
+    uint64_t hash = names_hash(change->key), now_ms = clock_ms();
+
+    for (size_t i = 0; i < BUSY_PATHS_MAX; i++) {
+        if (c->busy[i].hash == hash) {
+            return now_ms < c->busy[i].until_ms;
+        }
+    }
+    return false;
+}
+
+static void note_if_busy(struct cut *c, const struct change *change)
+{
+    bool has_lasted = change->streak >= BUSY_ROUNDS && clock_ms() - c->began_ms >= BUSY_AFTER_MS;
+    bool has_become_busy = has_lasted || (change->is_costly && change->streak > 1);
+    uint64_t hash = names_hash(change->key);
+    size_t slot = 0;
+
+    if ((change->mask & CHANGE_BELOW) != 0 || change->round != c->round || !(has_become_busy || is_busy(c, change))) {
+        return;
+    }
+    for (size_t i = 0; i < BUSY_PATHS_MAX && c->busy[slot].hash != hash; i++) {
+        if (c->busy[i].hash == hash || c->busy[i].until_ms < c->busy[slot].until_ms) {
+            slot = i;
+        }
+    }
+    c->busy[slot].hash = hash;
+    c->busy[slot].until_ms = clock_ms() + BUSY_FOR_MS;
+}
+
+/* ---- rounds ---- */
+
+/* What a round has listed. The changes in a directory before it is watched have no events, so any other may be older. A
+ * file with hard links counts too, because any event may be about it. */
+enum listing { LISTED_NOTHING, LISTED_NEW, LISTED_OLD };
+
+static void enter_round(struct change *change, unsigned round)
+{
+    bool is_first_read = change->round == 0;
+    bool was_in_previous_round = change->round == round - 1;
+
+    if (is_first_read) {
+        change->is_new = round > 1 && (change->taken_mask & IN_CREATE) != 0;
+    }
+    if ((change->taken_mask & IN_MOVED_TO) != 0) {
+        change->is_new = false;
+    }
+    if (was_in_previous_round) {
+        change->streak++;
+    } else {
+        change->streak = 1;
+    }
+    change->round = round;
+}
+
+/* Returns whether the path was found. */
+static bool read_path(struct sync *s, struct capture *capture, const char *key, uint32_t mask)
+{
+    bool may_go_on;
+
+    capture->has_listed = false;
+    capture->has_read_link = false;
+    may_go_on = sync_tend(s);
+    if (!may_go_on) {
+        return false;
+    }
+    return capture_path(s, capture, key, mask);
+}
+
+static void mark_for_retry(struct sync *s, struct capture *capture, const char *key, uint32_t mask)
+{
+    if (capture->has_listed) {
+        mask |= CHANGE_BELOW;
+    }
+    watcher_mark(s, &capture->watcher, key, mask);
+}
+
+static bool counts_as_listing(const struct cut *c, const struct change *change)
+{
+    if (c->capture.has_listed) {
+        return true;
+    }
+    return c->capture.has_read_link && !is_busy(c, change);
+}
+
+static enum listing read_round(struct sync *s, struct cut *c)
+{
+    enum listing listing = LISTED_NOTHING;
+
+    c->round++;
+    requests_receive(s, &c->requests, &c->capture); /* the notice of an open comes before the events of its writes */
+    for (struct change *change = watcher_take(&c->capture.watcher); change != NULL; change = change->next_taken) {
+        uint64_t reread_bytes = s->reread_bytes;
+        uint32_t mask = change->taken_mask;
+
+        enter_round(change, c->round);
+        change->was_found = read_path(s, &c->capture, change->key, mask);
+        change->is_costly = s->reread_bytes - reread_bytes >= COSTLY_BYTES;
+        if (counts_as_listing(c, change) && listing != LISTED_OLD) {
+            listing = change->is_new ? LISTED_NEW : LISTED_OLD;
+        }
+        if (!sync_ok(s)) {
+            mark_for_retry(s, &c->capture, change->key, mask);
+        }
+    }
+    return listing;
+}
+
+static bool is_not_waited_for(const struct cut *c, const struct change *change)
+{
+    const struct large_file *f = large_files_find(&c->capture.large, change->key);
+
+    if (f == NULL || f->kind != LARGE_UNSTORED || (c->capture.omits_nothing && large_file_can_be_stored(f))) {
+        return false;
+    }
+    return (change->mask & ~(uint32_t)WRITES_IN_PLACE) == 0;
+}
+
+/* Do its events say that the round may have read a later state? A directory that has moved takes other paths with it. */
+static bool conflicts(const struct cut *c, const struct change *change)
+{
+    uint32_t harmless = IN_CLOSE_WRITE | (change->was_found ? REMOVALS : 0);
+    bool is_mkdir_or_rmdir = (change->mask & IN_ISDIR) != 0 && (change->mask & IN_MOVE) == 0;
+
+    if ((change->mask & CHANGE_BY_LINK) != 0 || ((change->mask & CHANGE_BELOW) != 0 && !is_mkdir_or_rmdir)) {
+        return true;
+    }
+    return change->round == c->round && (change->mask & ~harmless) != 0;
+}
+
+struct verdict {
+    uint64_t first_other, last_conflict; /* the numbers of events; the first is of a path that is not busy */
+    bool has_new_conflict;               /* of a new path */
+    const struct change *obstacle;       /* a conflict that is never accepted beside other changes */
+};
+
+static bool is_busy_under_either_name(const struct cut *c, const struct change *change)
+{
+    if (is_busy(c, change)) {
+        return true;
+    }
+    return change->renamed_to != NULL && is_busy(c, change->renamed_to);
+}
+
+static void judge_change(const struct cut *c, const struct change *change, enum listing listing, struct verdict *v)
+{
+    bool is_busy_path = is_busy_under_either_name(c, change);
+    bool is_conflict = listing == LISTED_OLD || conflicts(c, change);
+    bool may_have_been_read = is_conflict || listing == LISTED_NEW;
+    bool is_new_path = change->is_new && (change->mask & IN_MOVED_TO) == 0;
+    bool is_written_in_place = (change->mask & ~(uint32_t)WRITES_IN_PLACE) == 0;
+
+    if (!is_busy_path && change->first_event < v->first_other) {
+        v->first_other = change->first_event;
+    }
+    if (may_have_been_read && change->last_event > v->last_conflict) {
+        v->last_conflict = change->last_event;
+    }
+    if (!is_conflict) {
+        return;
+    }
+    if (is_new_path && listing != LISTED_OLD) {
+        v->has_new_conflict = true;
+    } else if (!is_busy_path || !is_written_in_place) {
+        v->obstacle = change;
+    }
+}
+
+static struct verdict judge_round(struct cut *c, enum listing listing)
+{
+    struct verdict v = {.first_other = UINT64_MAX, .has_new_conflict = listing == LISTED_NEW};
+
+    for (const struct change *change = c->capture.watcher.pending; change != NULL; change = change->next) {
+        if (is_not_waited_for(c, change)) {
+            continue;
+        }
+        note_if_busy(c, change);
+        judge_change(c, change, listing, &v);
+    }
+    return v;
+}
+
+static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
+{
+    struct verdict v = judge_round(c, listing);
+    uint64_t now_ms = clock_ms();
+    bool is_restless = now_ms - c->began_ms >= RESTLESS_AFTER_MS || now_ms < c->restless_until_ms;
+    bool is_urgent = c->is_awaited && c->round >= BUSY_ROUNDS;
+    char path[FULL_PATH_SIZE];
+
+    if (v.first_other == UINT64_MAX || (c->round >= STRICT_ROUNDS && v.last_conflict < v.first_other)) {
+        return true;
+    }
+    if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || is_restless)) {
+        c->restless_until_ms = v.has_new_conflict ? now_ms + BUSY_FOR_MS : c->restless_until_ms;
+        return true;
+    }
+    if (c->is_awaited && v.obstacle != NULL && c->round >= GIVE_UP_ROUNDS && now_ms - c->awaited_ms >= GIVE_UP_MS) {
+        err_set(sync_error(s), DUST_BUSY,
+            "files such as %s change faster than they can be read. Leave them out with --files-exclude",
+            paths_full(s, v.obstacle->key, path));
+    }
+    return false;
+}
+
+static void read_rounds(struct sync *s, struct cut *c)
+{
+    struct watcher *w = &c->capture.watcher;
+    bool is_done = w->pending == NULL;
+
+    while (!is_done && sync_ok(s)) {
+        enum listing listing = read_round(s, c);
+
+        if (s->settings->is_ahead || BUG(DRAIN)) {
+            break;
+        }
+        watcher_drain(s, w);
+        is_done = is_last_round(s, c, listing);
+    }
+}
+
+static void mark_unstored(struct sync *s, struct capture *capture)
+{
+    for (const struct large_file *f = capture->large.first; f != NULL; f = f->next) {
+        if (large_file_can_be_stored(f)) {
+            watcher_mark(s, &capture->watcher, f->key, CHANGE_DUE);
+        }
+    }
+}
+
+static bool has_unstored(const struct capture *capture)
+{
+    const struct large_file *f = capture->large.first;
+
+    while (f != NULL && !large_file_can_be_stored(f)) {
+        f = f->next;
+    }
+    return f != NULL;
+}
+
+bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
+{
+    struct watcher *w = &c->capture.watcher;
+
+    c->round = 0;
+    c->began_ms = clock_ms();
+    clock_gettime(CLOCK_REALTIME, &c->began);
+    c->capture.omits_nothing = omits_nothing;
+    watcher_drain(s, w);
+    read_rounds(s, c);
+    if (has_unstored(&c->capture) && !BUG(OMIT) && overwrites_stored_content(s)) {
+        c->capture.omits_nothing = true;
+        mark_unstored(s, &c->capture);
+        read_rounds(s, c);
+    }
+    watcher_reset(s, w);
+    return c->round == 0 ? sync_ok(s) : paths_are_in_place(s);
+}
+
+/* ---- publishing ---- */
+
+/* The clock may have been set back. */
+static void advance_trust(struct sync *s, const struct cut *c)
+{
+    int64_t trusted_ns = nanoseconds_of(c->began) - TIME_STEP_NS;
+
+    if (trusted_ns > s->local.trusted_ns || nanoseconds_of(c->began) < s->local.trusted_ns) {
+        s->local.trusted_ns = trusted_ns;
+    }
+}
+
+bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
+{
+    sqlite3_stmt *row =
+        sql_query(&s->manifest, "SELECT " ENTRY_COLUMNS ", is_gone, path FROM record WHERE is_dirty", "");
+
+    assert(!sync_is_path_failure(s));
+    if (row == NULL && !is_forced && !c->capture.large.has_news && !skipped_has_news(s, s->local.token)) {
+        if (sync_ok(s) && c->round != 0) {
+            advance_trust(s, c);
+        }
+        return sql_end(&s->store);
+    }
+    sync_store_begin_version(s);
+    if (!is_forced &&
+        sync_ok(s)) { /* for tools/archive/restore/awaited.h, which must not pass a holder's first version */
+        const char *mark = c->precedes_commit ? AWAITED_FILES_MARK : FILES_MARK;
+
+        sqlite3_file_control(s->store.db, "main", SQLTEXT_FCNTL_ADD, (void *)mark);
+    }
+    for (; row != NULL; row = sql_next(&s->manifest, row)) {
+        struct file_entry e = file_entry_from_row(s, sqlite3_column_int(row, ENTRY_N_COLUMNS) ? NULL : row);
+
+        sync_store_put(s, sql_text(row, ENTRY_N_COLUMNS + 1), &e);
+        file_entry_clear(&e);
+        sync_tend(s);
+    }
+    large_files_publish(s, &c->capture.large);
+    skipped_publish(s, s->local.token);
+    if (!sync_store_commit_version(s)) {
+        return false;
+    }
+    c->capture.large.has_news = false;
+    sql_run(&s->manifest, "DELETE FROM record WHERE is_dirty AND is_gone", "");
+    sql_run(&s->manifest, "UPDATE record SET is_dirty = 0 WHERE is_dirty", "");
+    s->local.seq = s->stored.seq;
+    advance_trust(s, c);
+    return sync_ok(s);
+}
+
+/* The chunks of a dirty record may have been rolled back. */
+void cut_recover(struct sync *s, struct cut *c)
+{
+    sqlite3_stmt *row = sql_query(&s->manifest, "SELECT path FROM record WHERE is_dirty AND NOT is_gone", "");
+
+    for (; row != NULL; row = sql_next(&s->manifest, row)) {
+        watcher_mark(s, &c->capture.watcher, sql_text(row, 0), CHANGE_DUE);
+    }
+    sql_run(&s->manifest, "UPDATE record SET fingerprint = 0, inode = 0 WHERE is_dirty", "");
+    large_files_restart(&c->capture.large);
+}

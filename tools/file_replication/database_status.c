@@ -1,0 +1,182 @@
+#include "tools/file_replication/database_status.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/entry.h"
+#include "tools/file_replication/skipped.h"
+#include "vfs/store/head_facts.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/file_time.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/sync_names.h"
+
+#define OLD_S 60
+#define TIMES_MS 60000U
+
+static bool has_table(struct sync *s)
+{
+    return sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "");
+}
+
+/* `path` gets the file's path. */
+static bool is_programs_database(struct sync *s, const struct location *at, char path[FULL_PATH_SIZE])
+{
+    paths_full(s, at->key, path);
+    if (!S_ISREG(at->st.st_mode) || at->st.st_nlink != 1 || is_directory_member(path) || is_file_store(path)) {
+        return false;
+    }
+    return names_is_member(path);
+}
+
+static bool is_stored(struct sync *s, const struct location *at)
+{
+    return has_table(s) &&
+           sql_run(&s->store, "SELECT (mode, uid, gid) = (?, ?, ?) FROM database_status WHERE path = ?", "iiik",
+               (int64_t)at->st.st_mode, (int64_t)at->st.st_uid, (int64_t)at->st.st_gid, at->key);
+}
+
+static bool is_old(const struct stat *st)
+{
+    return st->st_mtime < time(NULL) - OLD_S;
+}
+
+void database_status_store(struct sync *s, const struct location *at)
+{
+    char path[FULL_PATH_SIZE];
+
+    if (!list_has(s->settings->exclusions, DATA_MODE_LINE)) {
+        return;
+    }
+    if (at->st.st_mode == 0) {
+        if (has_table(s) && sql_run(&s->store, "SELECT 1 FROM database_status WHERE path = ?", "k", at->key)) {
+            sql_begin_write(&s->store);
+            sql_run(&s->store, "DELETE FROM database_status WHERE path = ?", "k", at->key);
+        }
+        return;
+    }
+    if (!is_programs_database(s, at, path)) {
+        return;
+    }
+    if (is_old(&at->st)) {
+        s->next_times_ms = 0;
+    }
+    if (!is_stored(s, at)) {
+        sql_begin_write(&s->store);
+        sql_script(&s->store,
+            "CREATE TABLE IF NOT EXISTS database_status(path BLOB PRIMARY KEY, mode, uid, gid, head, mtime)");
+        sql_run(&s->store, "REPLACE INTO database_status(path, mode, uid, gid) VALUES(?, ?, ?, ?)", "kiii", at->key,
+            (int64_t)at->st.st_mode, (int64_t)at->st.st_uid, (int64_t)at->st.st_gid);
+    }
+}
+
+/* The time is read after the version, so it is never that of an earlier one. */
+static void store_time(struct sync *s, const char *path, const char *head)
+{
+    char key[KEY_SIZE];
+    struct stat st;
+
+    if (!paths_key_of(s, path, key) || lstat(path, &st) != 0) {
+        return;
+    }
+    head_facts_adjust(AT_FDCWD, path, &st);
+    if (is_old(&st) && sql_run(&s->store, "SELECT (head, mtime) IS NOT (?, ?) FROM database_status WHERE path = ?",
+                           "tik", head, nanoseconds_of(st.st_mtim), key)) {
+        sql_begin_write(&s->store);
+        sql_run(&s->store, "UPDATE database_status SET head = ?, mtime = ? WHERE path = ?", "tik", head,
+            nanoseconds_of(st.st_mtim), key);
+    }
+}
+
+void database_status_store_times(struct sync *s)
+{
+    sqlite3_stmt *row;
+
+    if (clock_ms() < s->next_times_ms) {
+        return;
+    }
+    s->next_times_ms = clock_ms() + TIMES_MS;
+    if (!has_table(s)) {
+        return;
+    }
+    row = sql_query(&s->store, "SELECT path, head FROM temp.dust_databases WHERE state IN ('awake', 'asleep')", "");
+    for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
+        store_time(s, sql_text(row, 0), sql_text(row, 1));
+    }
+    sql_end(&s->store);
+}
+
+/* The next checkpoint sets the time of such a file, and until then another one would make it seem overwritten (vfs/db/overwritten.h). */
+static bool lacks_commits(const char *path)
+{
+    struct head_facts facts;
+
+    return head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file;
+}
+
+/* The program's user may exchange the file meanwhile, so the one that was examined is changed through its descriptor. One with
+ * O_PATH releases no locks when it is closed. `wanted` has no time if that is not known for this version. */
+static void apply(struct sync *s, struct location *at, const struct file_entry *wanted)
+{
+    bool changes_owner = geteuid() == 0 && (at->st.st_uid != wanted->uid || at->st.st_gid != wanted->gid);
+    bool changes_time = wanted->mtime_ns > 0 && wanted->mtime_ns != nanoseconds_of(at->st.st_mtim);
+    char path[FULL_PATH_SIZE], link[sizeof "/proc/self/fd/-2147483648"];
+    mode_t mode = (mode_t)wanted->mode & ACCESSPERMS;
+    int fd;
+
+    if (!changes_owner && !changes_time && (at->st.st_mode & ACCESSPERMS) == mode) {
+        return;
+    }
+    fd = openat(at->parent, at->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0) {
+        return;
+    }
+    if (fstat(fd, &at->st) == 0 && is_programs_database(s, at, path)) {
+        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+        (void)chmod(link, mode);
+        if (changes_owner) {
+            (void)!chown(link, (uid_t)wanted->uid, (gid_t)wanted->gid);
+        }
+        if (changes_time && !lacks_commits(path)) {
+            file_time_set(link, (struct timespec){wanted->mtime_ns / NS_PER_S, wanted->mtime_ns % NS_PER_S});
+        }
+        ownership_follow(path);
+    }
+    close(fd);
+}
+
+static void apply_to(struct sync *s, const char *key, const char *head)
+{
+    sqlite3_stmt *row = sql_query(&s->store,
+        "SELECT mode, uid, gid, CASE head WHEN ? THEN mtime END, 0, NULL FROM database_status WHERE path = ?", "tk",
+        head, key);
+    struct file_entry wanted = file_entry_from_row(s, row);
+    struct location at;
+
+    sqlite3_reset(row);
+    if (wanted.mode != 0 && paths_locate(s, key, &at)) {
+        apply(s, &at, &wanted);
+        close(at.parent);
+    }
+    skipped_catch(s, key, SKIP_LEFT);
+    file_entry_clear(&wanted);
+}
+
+void database_status_apply(struct sync *s)
+{
+    sqlite3_stmt *row = NULL;
+    char key[KEY_SIZE];
+
+    if (list_has(s->stored.exclusions, DATA_MODE_LINE) && has_table(s)) {
+        row = sql_query(&s->store, "SELECT path, head FROM temp.dust_databases", "");
+    }
+    for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
+        if (paths_key_of(s, sql_text(row, 0), key)) {
+            apply_to(s, key, sql_text(row, 1));
+        }
+    }
+}

@@ -1,0 +1,47 @@
+/* entry - describes a file, and cuts its content into chunks.
+ *
+ * A file is cut into blocks of BLOCK_BYTES, and the rest into smaller chunks, so that a line which is appended to a log replaces
+ * only a few kilobytes. The size alone determines the cuts. */
+#ifndef DUST_TOOLS_FILE_REPLICATION_ENTRY_H
+#define DUST_TOOLS_FILE_REPLICATION_ENTRY_H
+
+#include "tools/file_replication/block_hashes.h"
+#include "tools/file_replication/paths.h"
+
+/* The columns of an entry in both databases, and their parameters for sql.h. */
+#define ENTRY_COLUMNS "mode, uid, gid, mtime, size, content"
+#define ENTRY_TYPES "iiiiib"
+#define ENTRY_VALUES(e) (e)->mode, (e)->uid, (e)->gid, (e)->mtime_ns, (e)->size, (e)->content, (e)->content_bytes
+#define ENTRY_N_COLUMNS 6
+
+/* Takes a chunk that has been read. */
+typedef void (*chunk_fn)(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n);
+
+void file_entry_clear(struct file_entry *e);
+
+/* From the first columns of a row, which may be NULL. */
+struct file_entry file_entry_from_row(struct sync *s, sqlite3_stmt *row);
+
+/* Sets all but the size and the content. */
+void file_entry_set_status(struct file_entry *e, const struct stat *st);
+
+bool file_entry_has_same_content(const struct file_entry *a, const struct file_entry *b);
+bool file_entry_is_equal(const struct file_entry *a, const struct file_entry *b);
+
+/* Has the second regular file all whole blocks of the first, in the same places? */
+bool file_entry_keeps_blocks(const struct file_entry *before, const struct file_entry *now);
+
+size_t file_entry_n_chunks(const struct file_entry *e);
+size_t chunk_length(int64_t remaining_bytes);
+
+/* Opens a regular file for reading, and renews at->st. -1: it has gone, or there is a failure. */
+int file_entry_open(struct sync *s, struct location *at);
+
+/* Continues an entry that ends with a whole block, up to `limit` or the end of the file. `take` may be NULL. */
+void file_entry_read_on(
+    struct sync *s, const struct location *at, int fd, int64_t limit, chunk_fn take, struct file_entry *e);
+
+/* Reads whatever is there. */
+struct file_entry file_entry_read(struct sync *s, struct location *at, chunk_fn take);
+
+#endif

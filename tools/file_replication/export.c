@@ -1,0 +1,289 @@
+#include "tools/file_replication/export.h"
+
+#include <errno.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/follow.h"
+#include "tools/file_replication/manifest.h"
+#include "tools/file_replication/skipped.h"
+#include "tools/file_replication/store.h"
+#include "vfs/util/tree.h"
+
+/* With another id, no machine's manifest is taken to describe it. False without a failure: it has no tables yet. */
+static bool open_and_reset(struct sql *store, const char *path, struct err *e)
+{
+    if (!sql_open(store, path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, "unix", e) ||
+        sql_run(store, "SELECT count(*) FROM sqlite_master", "") == 0) {
+        return false;
+    }
+    return sql_script(store,
+        "BEGIN; DELETE FROM member; UPDATE unstored SET token = -1;" SKIPPED_STORE_TABLE
+        "DELETE FROM skipped WHERE token = 0 OR kind != 0; UPDATE OR REPLACE skipped SET token = -1;"
+        "UPDATE state SET id = random(), holder = 0, token = 0; COMMIT");
+}
+
+int export_reset_store(const char *path, struct err *e)
+{
+    struct sql store;
+
+    e->code = DUST_OK;
+    open_and_reset(&store, path, e);
+    sql_close(&store);
+    return e->code;
+}
+
+static bool choose_path(struct sync *s, const char *name, const char *top, char path[PATH_MAX])
+{
+    char inside[PATH_MAX];
+    sqlite3_stmt *row;
+
+    sync_directory_path(s->settings, name, path);
+    if (path_below(top, path) != NULL) {
+        return true;
+    }
+    row = sql_query(&s->manifest, "SELECT replace('./' || ?, '/..', '/parent')", "t", name);
+    if (row == NULL) {
+        return false;
+    }
+    snprintf(inside, sizeof inside, "%s", sql_text(row, 0));
+    sqlite3_reset(row);
+    sync_directory_path(s->settings, inside, path);
+    if (path_below(top, path) == NULL) {
+        err_set(&s->error, DUST_REFUSED, "the directory %s leads outside %s. Choose a new destination", name, top);
+    }
+    return sync_ok(s);
+}
+
+static void open_directory(struct sync *s, const char *name, const char *top)
+{
+    const struct sync_directory *d;
+    char path[PATH_MAX];
+
+    if (!choose_path(s, name, top, path)) {
+        return;
+    }
+    d = paths_open_directory(s, name, path);
+    if (d != NULL && strcmp(path, top) == 0) { /* the destination keeps its own owner and mode */
+        struct file_entry root = sync_store_get(s, d->key);
+
+        manifest_put(s, &(struct location){.key = d->key, .st = d->st}, &root, fingerprint_of(&d->st), false);
+        file_entry_clear(&root);
+    }
+}
+
+struct void_search {
+    struct sync *sync;
+    bool (*is_database)(const char *path);
+};
+
+static void delete_parts(struct sync *s, const char *database)
+{
+    char key[KEY_SIZE];
+
+    sync_store_begin_version(s);
+    for (size_t i = 0; i < DATABASE_PARTS; i++) {
+        sync_store_put(s, database_part_key(database, i, key), &(struct file_entry){.mode = 0});
+    }
+    sync_store_commit_version(s);
+}
+
+static enum tree_step delete_if_void(void *search, const char *path, enum tree_kind kind)
+{
+    const struct void_search *v = search;
+    char key[KEY_SIZE];
+    bool is_stored = kind == TREE_FILE && paths_key_of(v->sync, path, key) &&
+                     sql_run(&v->sync->store, "SELECT mode != 0 FROM entry WHERE path = ?", "k", key);
+
+    if (is_stored && v->is_database(path)) {
+        delete_parts(v->sync, key);
+    }
+    return kind == TREE_DIRECTORY ? TREE_ENTER : TREE_NEXT;
+}
+
+/* All are opened before the first symbolic link is written. */
+static void write_directories(struct sync *s, const char *top, bool (*is_database)(const char *path))
+{
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT name FROM seeded", "");
+
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        open_directory(s, sql_text(row, 0), top);
+    }
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        tree_walk(d->path, DATABASE_DEPTH_MAX, delete_if_void, &(struct void_search){s, is_database});
+        follow_all(s, d, &(struct follow){.out.keeps_local = true});
+        if (sync_ok(s) && syncfs(d->fd) != 0) {
+            err_sys(&s->error, errno, "cannot flush %s", d->path);
+        }
+        if (sync_ok(s)) {
+            print_line("%s has the files of %s (relative to the member's directory).", d->path, d->name);
+        }
+    }
+}
+
+/* Returns whether the query has found a key. */
+static bool name_files(struct sync *s, struct sql *db, const char *query, const char *problem)
+{
+    char path[FULL_PATH_SIZE];
+    bool has_any = false;
+
+    for (sqlite3_stmt *row = sql_query(db, query, ""); row != NULL; row = sql_next(db, row)) {
+        log_warning("%s %s", paths_full(s, sql_text(row, 0), path), problem);
+        has_any = true;
+    }
+    return has_any;
+}
+
+int export_files(const char *store, const char *top, bool (*is_database)(const char *path))
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct sync *s = sodium_init() >= 0 ? calloc(1, sizeof *s) : NULL;
+    int rv = EXIT_OK;
+
+    if (s == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    s->settings = &settings;
+    names_directory_of(store, settings.base);
+    if (open_and_reset(&s->store, store, &s->error) && manifest_open_temporary(s) && sync_store_read_state(s)) {
+        write_directories(s, top, is_database);
+        name_files(s, &s->store, "SELECT path FROM unstored",
+            "is missing or out of date: it is larger than --files-max, and was not stored yet");
+        name_files(s, &s->store, "SELECT DISTINCT path FROM skipped",
+            "is missing or out of date: the member that ran the program could not read it");
+        if (name_files(
+                s, &s->manifest, "SELECT path FROM temp.skipped", "could not be written. Choose a new destination")) {
+            rv = EXIT_INCOMPLETE;
+        }
+        if (name_files(s, &s->manifest, "SELECT path FROM record WHERE fingerprint = 0",
+                "already exists with other content, and was not overwritten. `dust run --files` sets it aside")) {
+            rv = EXIT_INCOMPLETE;
+        }
+    }
+    if (!sync_ok(s)) {
+        rv = complain(EXIT_FAILED, "the databases are complete, but not the files: %s", s->error.text);
+    }
+    manifest_close(s);
+    sync_store_close(s);
+    free(s);
+    return rv;
+}
+
+static void write_below_key(struct sync *s, const char *key)
+{
+    const struct file_entry parent = {.mode = S_IFDIR | S_IRWXU, .uid = geteuid(), .gid = getegid()};
+    struct write_out w = {.keeps_local = true};
+    char above[KEY_SIZE];
+    sqlite3_stmt *row;
+
+    for (const char *slash = strchr(key, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        snprintf(above, sizeof above, "%.*s", (int)(slash - key), key);
+        write_out_entry(s, &w, above, &parent);
+    }
+    row = sql_query(&s->store,
+        "SELECT " ENTRY_COLUMNS ", path FROM entry WHERE path >= ?1 AND path < CAST(?1 || '0' AS BLOB) AND mode != 0 "
+        "AND (path = ?1 OR " BELOW_KEY ") ORDER BY path",
+        "k", key);
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        struct file_entry entry = file_entry_from_row(s, row);
+
+        write_out_entry(s, &w, sql_text(row, ENTRY_N_COLUMNS), &entry);
+        manifest_delete(s, sql_text(row, ENTRY_N_COLUMNS)); /* it is in memory, and would grow with each file */
+        file_entry_clear(&entry);
+    }
+    row = sql_query(&s->manifest, "SELECT reason FROM temp.skipped", "");
+    if (row != NULL) {
+        err_set(sync_error(s), DUST_IO, "%s. Choose another destination", sql_text(row, 0));
+    }
+}
+
+int export_key(const char *store, const char *name, const char *key, const char *top, struct err *e)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct sync *s = sodium_init() >= 0 ? calloc(1, sizeof *s) : NULL;
+
+    if (s == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    s->settings = &settings;
+    names_directory_of(store, settings.base);
+    if (open_and_reset(&s->store, store, &s->error) && manifest_open_temporary(s) && sync_store_read_state(s) &&
+        paths_open_directory(s, name, top) != NULL) {
+        write_below_key(s, key);
+        if (sync_ok(s) && syncfs(s->directories[0].fd) != 0) {
+            err_sys(&s->error, errno, "cannot flush %s", top);
+        }
+    }
+    *e = s->error;
+    manifest_close(s);
+    sync_store_close(s);
+    free(s);
+    return e->code;
+}
+
+bool export_has_file(const char *store, const char *path)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct err e = {.code = DUST_OK};
+    bool has_file = false;
+    char key[KEY_SIZE];
+    struct sql saved;
+    sqlite3_stmt *row;
+
+    names_directory_of(store, settings.base);
+    sql_open(&saved, store, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix", &e);
+    row = sql_query(&saved, "SELECT names FROM state", "");
+    if (row != NULL && sync_key_of(&settings, sql_text(row, 0), path, key)) {
+        has_file = sql_run(&saved, "SELECT mode != 0 FROM entry WHERE path = ?", "k", key);
+    }
+    sql_close(&saved);
+    return has_file || e.code != DUST_OK;
+}
+
+/* Only a store of --data has the owners of databases (database_status.h). */
+static sqlite3_stmt *find_owner(struct sql *saved, char *key)
+{
+    static const char of_directory[] = "SELECT uid, gid FROM entry WHERE path = ? AND mode != 0";
+    char *slash = strrchr(key, '/');
+    sqlite3_stmt *row = NULL;
+
+    if (sql_run(saved, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "")) {
+        row = sql_query(saved, "SELECT uid, gid FROM database_status WHERE path = ?", "k", key);
+    }
+    if (row == NULL) {
+        row = sql_query(saved, of_directory, "k", key);
+    }
+    if (row == NULL && slash != NULL) {
+        *slash = '\0';
+        row = sql_query(saved, of_directory, "k", key);
+    }
+    return row;
+}
+
+bool export_find_owner(const char *store, const char *path, uid_t *uid, gid_t *gid)
+{
+    struct sync_settings settings = {.lock = NULL};
+    struct err e = {.code = DUST_OK};
+    sqlite3_stmt *state, *row = NULL;
+    char key[KEY_SIZE];
+    struct sql saved;
+
+    names_directory_of(store, settings.base);
+    sql_open(&saved, store, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix", &e);
+    state = sql_query(&saved, "SELECT names FROM state", "");
+    if (state != NULL && sync_key_of(&settings, sql_text(state, 0), path, key)) {
+        row = find_owner(&saved, key);
+    }
+    if (row != NULL) {
+        *uid = (uid_t)sqlite3_column_int64(row, 0);
+        *gid = (gid_t)sqlite3_column_int64(row, 1);
+    }
+    sql_close(&saved);
+    return row != NULL;
+}

@@ -1,0 +1,232 @@
+#include "tools/file_replication/file_uses.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "tools/common/processes.h"
+#include "vfs/util/clock.h"
+
+#define LOOK_AGAIN_MS 1000U
+#define LOOK_SHARE 5U /* the rest after a look is so many times as long as the look */
+#define PROC_NAME_SIZE (NAME_MAX + 32)
+#define FLAGS_FIELD "flags:"
+#define OCTAL 8
+#define UPLOAD_GROWTHS 8U
+
+struct file_use *file_uses_find(struct file_uses *all, uint64_t device, uint64_t inode)
+{
+    for (struct file_use *f = all->files; f < all->files + FILE_USES_MAX; f++) {
+        if (f->inode == inode && f->device == device) {
+            f->used_ms = clock_ms();
+            return f;
+        }
+    }
+    return NULL;
+}
+
+/* A new one replaces the one that was used least recently. */
+static struct file_use *find_or_add(struct file_uses *all, uint64_t device, uint64_t inode)
+{
+    struct file_use *found = file_uses_find(all, device, inode), *oldest = all->files;
+
+    if (found != NULL) {
+        return found;
+    }
+    for (struct file_use *f = all->files; f < all->files + FILE_USES_MAX; f++) {
+        oldest = f->used_ms < oldest->used_ms ? f : oldest;
+    }
+    *oldest = (struct file_use){.device = device, .inode = inode, .used_ms = clock_ms()};
+    return oldest;
+}
+
+void file_uses_note(struct file_uses *all, const struct flush_request *r)
+{
+    struct file_use *f = find_or_add(all, r->device, r->inode);
+
+    if (r->kind < FLUSH_OPEN_APPEND) {
+        f->was_flushed = true;
+        f->flushed_size = r->size;
+    } else if (r->kind == FLUSH_OPEN_APPEND) {
+        f->next_look_ms = f->has_appender ? f->next_look_ms : 0;
+        f->has_appender = true;
+    } else {
+        f->is_only_appended_to = false;
+        f->was_finished = true;
+        f->was_opened_write_only = r->kind == FLUSH_OPEN_WRITE_ONLY;
+        f->opened_ms = clock_ms();
+    }
+}
+
+void file_uses_after_reading(struct file_uses *all, const struct stat *st, bool has_only_grown)
+{
+    struct file_use *f = find_or_add(all, st->st_dev, st->st_ino);
+
+    f->n_growths++;
+    f->was_finished = f->was_finished || !has_only_grown;
+}
+
+bool file_use_is_upload(const struct file_use *f)
+{
+    return f->n_growths >= UPLOAD_GROWTHS && !f->was_finished && !f->was_flushed;
+}
+
+/* With the same size, it may be the flushed file itself, which has got a new name. */
+void file_uses_forget_flush(struct file_uses *all, const struct stat *st)
+{
+    struct file_use *f = file_uses_find(all, st->st_dev, st->st_ino);
+
+    if (f != NULL && f->flushed_size != (uint64_t)st->st_size && st->st_nlink == 1) {
+        f->was_flushed = false;
+    }
+}
+
+void file_uses_forget_writers(struct file_uses *all, const struct stat *st)
+{
+    struct file_use *f = file_uses_find(all, st->st_dev, st->st_ino);
+
+    if (f != NULL) {
+        f->has_appender = f->is_only_appended_to = f->was_finished = false;
+        f->n_growths = 0;
+    }
+}
+
+void file_uses_forget_all_writers(struct file_uses *all)
+{
+    for (struct file_use *f = all->files; f < all->files + FILE_USES_MAX; f++) {
+        f->is_only_appended_to = f->was_opened_write_only = false;
+        f->n_growths = 0;
+    }
+}
+
+/* ---- looking into /proc ---- */
+
+static void visit_processes(void (*visit)(pid_t process, void *ctx), void *ctx)
+{
+    DIR *stream = opendir("/proc");
+
+    if (stream == NULL) {
+        return;
+    }
+    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
+        pid_t process = (pid_t)strtol(d->d_name, NULL, 10);
+
+        if (process > 0 && process != getpid()) {
+            visit(process, ctx);
+        }
+    }
+    closedir(stream);
+}
+
+struct writer_count {
+    const struct file_use *file;
+    unsigned n_appenders, n_others;
+};
+
+/* It does not wait for the server of a network file system. */
+static bool leads_to(int directory, const char *name, const struct file_use *file)
+{
+    struct statx st;
+
+    if (statx(directory, name, AT_STATX_DONT_SYNC, STATX_INO, &st) != 0) {
+        return false;
+    }
+    return st.stx_ino == file->inode && makedev(st.stx_dev_major, st.stx_dev_minor) == file->device;
+}
+
+/* A descriptor that has been closed meanwhile counts as one for reading. */
+static long flags_of_descriptor(pid_t process, const char *number)
+{
+    char path[PROC_NAME_SIZE], text[PROC_NAME_SIZE] = "";
+    const char *field;
+    int fd;
+
+    snprintf(path, sizeof path, "/proc/%d/fdinfo/%s", (int)process, number);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return O_RDONLY;
+    }
+    (void)!read(fd, text, sizeof text - 1);
+    close(fd);
+    field = strstr(text, FLAGS_FIELD);
+    return field != NULL ? strtol(field + strlen(FLAGS_FIELD), NULL, OCTAL) : O_RDONLY;
+}
+
+static void count_writers(pid_t process, void *ctx)
+{
+    struct writer_count *count = ctx;
+    char path[PROC_NAME_SIZE];
+    DIR *stream;
+
+    snprintf(path, sizeof path, "/proc/%d/fd", (int)process);
+    stream = opendir(path);
+    if (stream == NULL) {
+        return;
+    }
+    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
+        long flags =
+            leads_to(dirfd(stream), d->d_name, count->file) ? flags_of_descriptor(process, d->d_name) : O_RDONLY;
+
+        if ((flags & O_ACCMODE) != O_RDONLY) {
+            count->n_appenders += (flags & O_APPEND) != 0;
+            count->n_others += (flags & O_APPEND) == 0;
+        }
+    }
+    closedir(stream);
+}
+
+void file_uses_before_reading(struct file_uses *all, const struct stat *st, bool has_grown)
+{
+    uint64_t began_ms = clock_ms();
+    struct writer_count count;
+    struct file_use *f;
+
+    if (!has_grown || began_ms < all->next_look_ms) {
+        return;
+    }
+    f = find_or_add(all, st->st_dev, st->st_ino);
+    /* An open comes after its notice, so a look just after that could miss it. */
+    if (f->is_only_appended_to || began_ms < f->next_look_ms || began_ms < f->opened_ms + LOOK_AGAIN_MS) {
+        return;
+    }
+    count = (struct writer_count){.file = f};
+    visit_processes(count_writers, &count);
+    f->has_appender = f->has_appender || count.n_appenders != 0;
+    f->is_only_appended_to = f->has_appender && count.n_others == 0;
+    f->next_look_ms = clock_ms() + LOOK_AGAIN_MS;
+    all->next_look_ms = clock_ms() + LOOK_SHARE * (clock_ms() - began_ms);
+}
+
+struct mapping_search {
+    bool only_programs;
+    void (*visit)(const struct mapping *m, void *ctx);
+    void *ctx;
+};
+
+static bool visit_if_writable(const struct mapping *m, void *ctx)
+{
+    const struct mapping_search *search = ctx;
+
+    if (m->is_writable) {
+        search->visit(m, search->ctx);
+    }
+    return true;
+}
+
+static void search_process(pid_t process, void *ctx)
+{
+    const struct mapping_search *search = ctx;
+
+    if (!search->only_programs || process_descends_from(process, getpid())) {
+        mappings_visit(mappings_open(process), visit_if_writable, ctx);
+    }
+}
+
+void file_uses_visit_mappings(bool only_programs, void (*visit)(const struct mapping *m, void *ctx), void *ctx)
+{
+    visit_processes(search_process, &(struct mapping_search){only_programs, visit, ctx});
+}

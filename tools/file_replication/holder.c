@@ -1,0 +1,413 @@
+#include "tools/file_replication/holder.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <poll.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/file_replication/database_status.h"
+#include "tools/file_replication/follow.h"
+#include "tools/file_replication/kept_edits.h"
+#include "tools/file_replication/manifest.h"
+#include "tools/file_replication/packs.h"
+#include "tools/file_replication/skipped.h"
+#include "tools/file_replication/store.h"
+#include "vfs/util/clock.h"
+
+#define GATHER_MS 100U /* a change that no commit waits for */
+#define RETRY_MS 200U
+#define CHECK_MS 1000U
+#define DRAIN_MS 5 /* between two reads of the queue, so that a writer's events are merged */
+#define IDLE_MS 250
+#define REST_MAX_MS 30000U
+#define LONG_WAIT_MS 5000U
+#define LOG_AGAIN_MS 30000U
+#define MEGABYTE 1000000
+#define HASTY_US 500U
+#define HASTY_STEPS 2U
+#define TEND_US 2000U
+
+/* ---- settling ---- */
+
+static bool take_store(struct sync *s, struct agreement *a, uint64_t token)
+{
+    sync_store_set_token(s, token);
+    sql_begin_write(&s->store);
+    sql_run(&s->store, "UPDATE state SET token = ?", "i", (int64_t)token);
+    if (sql_end(&s->store) && sync_store_read_state(s) && agreement_judge(s, a) != SYNC_WAIT_NONE) {
+        err_set(sync_error(s), DUST_AGAIN, "%s", a->reason);
+    }
+    return paths_are_in_place(s);
+}
+
+static void settle_directory(struct sync *s, struct holder *h, struct sync_directory *d, bool offers, bool compares_all)
+{
+    bool was_last = s->stored.holder == s->member && s->local.seq == s->stored.seq;
+    bool keeps_edits = kept_edits_apply(s);
+    struct follow f = {.out.keeps_local = !d->is_seeded || keeps_edits || (was_last && s->local.is_complete),
+        .keeps_unstored = s->stored.holder == s->member,
+        .keeps_deletions = d->is_seeded ? keeps_edits && d->is_known : offers && d->is_offered,
+        .watch = d->is_given ? watcher_add : NULL,
+        .ctx = &h->cut.capture.watcher};
+
+    if (!d->is_seeded && d->is_offered) {
+        log_notice("storing the files in %s before the program starts", d->path);
+    }
+    if (d->is_doubtful && f.out.keeps_local) {
+        follow_save_stored(s, d, &f);
+    }
+    if (compares_all || !d->is_seeded || !d->is_known) {
+        follow_all(s, d, &f);
+    } else {
+        follow_changes(s, d, &f);
+    }
+    follow_scan(s, d, &f);
+    manifest_add_directory(s, d);
+    if (d->is_given && (f.has_differences || keeps_edits || !agreement_is_in_force(s))) {
+        watcher_mark(s, f.ctx, d->key, CHANGE_BELOW);
+    }
+}
+
+/* What could not be removed is the program's from now on. */
+static void forget_left(struct sync *s, const char *key, void *unused)
+{
+    (void)unused;
+    skipped_forget(s, key);
+}
+
+/* The directories that are given come first. The others are no longer replicated from here on. */
+static void settle_directories(struct sync *s, struct holder *h, bool offers, bool compares_all)
+{
+    sql_begin_read(&s->store);
+    for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (d->is_given || d->is_seeded) {
+            settle_directory(s, h, d, offers, compares_all);
+            skipped_visit(s, d->key, SKIP_LEFT, forget_left, NULL);
+        }
+    }
+    sql_end(&s->store);
+    while (sync_ok(s) && s->n_directories > 0 && !s->directories[s->n_directories - 1].is_given) {
+        const struct sync_directory *d = &s->directories[--s->n_directories];
+
+        if (d->is_seeded) {
+            log_warning("the files in %s are no longer replicated, because --files does not name it", d->path);
+        }
+        close(d->fd);
+    }
+}
+
+/* Their records are gone, so the cut has to be told. */
+static void drop_excluded(struct sync *s)
+{
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM entry WHERE mode != 0", "");
+
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        const char *key = sql_text(row, 0);
+
+        if (paths_directory_of(s, key) != NULL && paths_is_excluded(s, key)) {
+            sql_run(&s->manifest, "REPLACE INTO record(path, is_dirty, is_gone) VALUES(?, 1, 1)", "k", key);
+        }
+    }
+}
+
+/* Removes outdated rows from the table of skipped paths. This member's rows go, because it checks its paths again. An
+ * earlier holder's row stays only for an unreadable path, because the store may lack that file. */
+static void withdraw_skipped(struct sync *s)
+{
+    sqlite3_stmt *row;
+
+    sql_run(&s->store, "DELETE FROM skipped WHERE member = ? OR (token != 0 AND kind != ?)", "ii", s->member,
+        (int64_t)SKIP_UNREADABLE);
+    for (row = sql_query(&s->store, "SELECT path FROM skipped", ""); row != NULL; row = sql_next(&s->store, row)) {
+        if (paths_directory_of(s, sql_text(row, 0)) == NULL || paths_is_excluded(s, sql_text(row, 0))) {
+            sql_run(&s->store, "DELETE FROM skipped WHERE path = ?", "k", sql_text(row, 0));
+        }
+    }
+    s->skipped_may_differ = true;
+}
+
+static void store_first_version(struct sync *s, struct holder *h, bool has_new_files)
+{
+    if (strcmp(s->stored.exclusions, s->settings->exclusions) != 0) {
+        memcpy(s->stored.exclusions, s->settings->exclusions, sizeof s->stored.exclusions);
+        drop_excluded(s);
+    }
+    byte_progress_begin(&s->reading, "storing the files", has_new_files ? s->offered_bytes : 0);
+    cut_read(s, &h->cut, has_new_files);
+    byte_progress_end(&s->reading);
+    sql_begin_write(&s->store);
+    sync_store_read_state(s);
+    agreement_enact(s);
+    withdraw_skipped(s);
+    cut_publish(s, &h->cut, true);
+}
+
+static void name_lost_files(struct sync *s)
+{
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT path, member FROM unstored WHERE token != ?", "i", s->local.token);
+    char path[FULL_PATH_SIZE];
+
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        log_warning(
+            "%s is missing or incomplete: it is larger than --files-max, and member %s had not finished storing it. "
+            "Copy "
+            "it from that machine, which sets it aside when it returns",
+            paths_full(s, sql_text(row, 0), path), sql_text(row, 1));
+    }
+    row = sql_query(
+        &s->store, "SELECT reason, member FROM skipped WHERE token NOT IN (0, ?) LIMIT 10", "i", s->local.token);
+    for (; row != NULL; row = sql_next(&s->store, row)) {
+        log_warning("a path may be missing or out of date, because member %s had to skip it: %s", sql_text(row, 1),
+            sql_text(row, 0));
+    }
+}
+
+/* Other programs on this machine wait from now on, because what they write may be stored. */
+static void open_sockets(struct sync *s, struct holder *h)
+{
+    if (s->settings->names[0] != '\0' && waiters_open(s, &h->waiters, h->cut.capture.watcher.fd)) {
+        requests_open(s, &h->cut.requests);
+    }
+}
+
+bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64_t token, bool compares_all)
+{
+    int64_t epoch = s->stored.epoch;
+    struct timespec began;
+    bool has_new_files;
+
+    *h = (struct holder){.waiters = {.listener = -1, .busy = {-1, -1}, .is_busy = true},
+        .cut.requests.listener = -1,
+        .blind_spots.mounts = -1};
+    clock_gettime(CLOCK_REALTIME_COARSE, &began);
+    if (!watcher_open(s, &h->cut.capture.watcher) || !take_store(s, a, token)) {
+        return false;
+    }
+    waiters_remove_socket(s, s->local.token);
+    s->local.token = (int64_t)token;
+    databases_withdraw_imports(s); /* a drop would wait for the sockets' answer */
+    packs_upgrade(s);
+    open_sockets(s, h);
+    blind_spots_open(s, &h->blind_spots);
+    has_new_files = agreement_adds_files(s);
+    settle_directories(s, h, a->has_digest,
+        compares_all || epoch != s->stored.epoch || s->local.seq < s->stored.pruned_seq ||
+            s->local.seq > s->stored.seq);
+    databases_void_entries(s);
+    databases_unblock(s);
+    if (s->stored.holder != s->member) {
+        database_status_apply(s);
+    }
+    s->local.trusted_ns = nanoseconds_of(began);
+    s->local.is_complete = false;
+    store_first_version(s, h, has_new_files);
+    manifest_save(s);
+    if (sync_ok(s) && s->n_directories != 0) {
+        name_lost_files(s);
+    }
+    return sync_ok(s);
+}
+
+/* ---- watching ---- */
+
+/* A flush that waits alone for a large file needs no cut yet. */
+static void accept_waiters(struct sync *s, struct holder *h)
+{
+    const struct requests *flushes = &h->cut.requests;
+
+    waiters_accept(&h->waiters);
+    requests_receive(s, &h->cut.requests, &h->cut.capture);
+    if (!h->cut.is_awaited) {
+        h->cut.awaited_ms = clock_ms();
+    }
+    h->cut.precedes_commit = h->waiters.n != 0;
+    h->cut.is_awaited =
+        h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0 || requests_count(flushes, REQUEST_IN_CUT) != 0;
+}
+
+uint64_t holder_awaited_ms(const struct holder *h)
+{
+    if (h->cut.is_awaited) {
+        return h->cut.awaited_ms;
+    }
+    return requests_count(&h->cut.requests, REQUEST_ALONE) != 0 ? h->cut.requests.since_ms : 0;
+}
+
+static void log_long_wait(struct sync *s, struct holder *h)
+{
+    uint64_t since_ms = holder_awaited_ms(h), now_ms = clock_ms();
+    const char *who = h->waiters.n != 0 ? "commit" : "flush";
+    char path[FULL_PATH_SIZE];
+
+    if (since_ms == 0 || now_ms - since_ms < LONG_WAIT_MS || now_ms < h->next_log_ms || s->progress.key == NULL) {
+        return;
+    }
+    h->next_log_ms = now_ms + LOG_AGAIN_MS;
+    log_notice("a %s has been waiting for %llu s while files are stored. dust is at %s, with %lld of %lld MB read", who,
+        (unsigned long long)(now_ms - since_ms) / 1000, paths_full(s, s->progress.key, path),
+        (long long)(s->progress.done_bytes / MEGABYTE), (long long)(s->progress.size_bytes / MEGABYTE));
+}
+
+void holder_tend(struct sync *s, struct holder *h)
+{
+    if (h->waiters.listener < 0) {
+        return;
+    }
+    log_long_wait(s, h);
+    if (clock_us() - h->tended_us < TEND_US) {
+        return;
+    }
+    if (h->waiters.is_busy) {
+        watcher_drain(s, &h->cut.capture.watcher);
+    }
+    accept_waiters(s, h);
+    if (h->failure.code == DUST_OK || s->n_commits != h->n_commits_told) { /* a cut that fails again is no progress */
+        h->n_commits_told = s->n_commits;
+        waiters_tell_progress(&h->waiters);
+    }
+    h->tended_us = clock_us();
+}
+
+/* DUST_BUSY only says that there was no instant to store, and a later cut may find one. */
+static void fail_waiters(struct holder *h)
+{
+    waiters_answer(&h->waiters, h->waiters.n, &h->failure);
+    if (h->failure.code != DUST_BUSY || h->is_broken) {
+        requests_fail(&h->cut.requests, h->failure.code == DUST_FULL ? ENOSPC : EIO);
+    }
+}
+
+static void recover(struct sync *s, struct holder *h)
+{
+    waiters_set_busy(&h->waiters, true);
+    assert(!sync_is_path_failure(s));
+    sql_end(&s->store);
+    h->failure = s->error;
+    s->error.code = DUST_OK;
+    cut_recover(s, &h->cut);
+    h->is_broken = !sync_ok(s) || s->manifest.has_failed || sync_store_was_dropped(s) ||
+                   h->failure.code == DUST_MOVED || h->failure.code == DUST_NOMEM;
+    if (h->failure.code != DUST_AGAIN) {
+        fail_waiters(h);
+    }
+    h->next_cut_ms = clock_ms() + RETRY_MS;
+    h->cut.is_awaited = h->has_work = false;
+}
+
+static void make_cut(struct sync *s, struct holder *h)
+{
+    unsigned n_waiters = h->waiters.n;
+    uint64_t reread_bytes = s->reread_bytes, rest_ms;
+
+    requests_mark(s, &h->cut.requests, &h->cut.capture);
+    if (!cut_read(s, &h->cut, false) || !cut_publish(s, &h->cut, false)) {
+        return;
+    }
+    h->failure.code = DUST_OK;
+    h->pending_ms = 0;
+    rest_ms = (s->reread_bytes - reread_bytes) / REREAD_BYTES_PER_MS;
+    if (h->cut.round != 0) {
+        h->rest_ms = rest_ms < REST_MAX_MS ? rest_ms : REST_MAX_MS;
+    }
+    waiters_set_busy(&h->waiters, h->cut.capture.watcher.pending != NULL);
+    waiters_answer(&h->waiters, n_waiters, &h->failure);
+    requests_answer(s, &h->cut.requests, &h->cut.capture);
+    h->cut.is_awaited = false;
+}
+
+/* Saving the manifest only spares a returning holder from setting aside what the store had. */
+static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
+{
+    struct capture *c = &h->cut.capture;
+
+    if (clock_ms() - h->checked_ms >= CHECK_MS) {
+        h->checked_ms = clock_ms();
+        h->has_garbage = true;
+        packs_close_readers(s);
+        manifest_save(s);
+        if (paths_are_in_place(s) && sync_store_read_state(s) && s->stored.token != s->local.token) {
+            sync_store_begin_version(s); /* it fails, with the reason */
+        }
+    }
+    if (h->has_garbage && !hurries) {
+        h->has_garbage = sync_store_collect_garbage(s, large_files_have_chunks(&c->large));
+        h->has_garbage = h->has_garbage || compaction_step(s, &h->compaction);
+    }
+    database_status_store_times(s);
+    blind_spots_look(s, &h->blind_spots, c, hurries);
+    h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
+}
+
+/* A checkpoint of a database in the same directory has an event for each page. */
+static void await_work(struct holder *h, int wake, bool hurries)
+{
+    enum { WAKE, COMMITS, FLUSHES, UNREAD, EVENTS, ALL };
+    const struct requests *flushes = &h->cut.requests;
+    bool gathers = h->waiters.is_busy || h->n_hasty_steps >= HASTY_STEPS || requests_count(flushes, REQUEST_UNREAD) > 1;
+    bool has_waiters = h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0;
+    struct pollfd fds[ALL] = {[WAKE] = {wake, POLLIN, 0},
+        [COMMITS] = {h->waiters.listener, POLLIN, 0},
+        [FLUSHES] = {flushes->listener, POLLIN, 0},
+        [UNREAD] = {requests_first_unread(flushes), POLLIN, 0},
+        [EVENTS] = {h->waiters.events, POLLIN, 0}};
+
+    if (h->failure.code != DUST_OK) {
+        poll(fds, COMMITS, DRAIN_MS);
+    } else if (!hurries && !h->has_work && !h->has_garbage && !has_waiters) {
+        poll(fds, gathers ? EVENTS : ALL, gathers ? DRAIN_MS : IDLE_MS);
+    }
+    h->n_hasty_steps = fds[EVENTS].revents != 0 && clock_us() - h->tended_us < HASTY_US ? h->n_hasty_steps + 1 : 0;
+}
+
+bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
+{
+    struct watcher *w = &h->cut.capture.watcher;
+    bool has_failed = h->failure.code != DUST_OK, is_due;
+
+    await_work(h, wake, hurries);
+    h->tended_us = clock_us();
+    if (h->is_broken) {
+        s->error.code = DUST_OK; /* the flushes of other files are still answered */
+    }
+    accept_waiters(s, h);
+    if (h->is_broken) {
+        fail_waiters(h);
+        return false;
+    }
+    waiters_set_busy(&h->waiters, true);
+    watcher_drain(s, w);
+    databases_thaw(s, &h->cut.capture.imports, w);
+    if (h->pending_ms == 0 && w->pending != NULL) {
+        h->pending_ms = clock_ms();
+    }
+    is_due = hurries || holder_awaited_ms(h) != 0 || w->pending == NULL ||
+             clock_ms() - h->pending_ms >= GATHER_MS + h->rest_ms;
+    if (has_failed ? clock_ms() >= h->next_cut_ms : is_due) {
+        make_cut(s, h);
+    }
+    if (sync_ok(s) && h->failure.code == DUST_OK) {
+        work_between_cuts(s, h, hurries);
+    }
+    if (!sync_ok(s)) {
+        recover(s, h);
+    } else if (w->pending != NULL) {
+        waiters_set_busy(&h->waiters, true);
+    }
+    return !h->waiters.is_busy && !h->has_work;
+}
+
+void holder_end(struct sync *s, struct holder *h, bool is_complete)
+{
+    waiters_close(&h->waiters);
+    requests_close(&h->cut.requests);
+    blind_spots_close(&h->blind_spots);
+    watcher_close(&h->cut.capture.watcher);
+    large_files_forget(&h->cut.capture.large, NULL);
+    databases_forget_imports(&h->cut.capture.imports);
+    sql_end(&s->store);
+    s->local.is_complete = is_complete;
+    manifest_save(s);
+}

@@ -1,0 +1,253 @@
+#include "tools/file_replication/large_files.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/file_replication/manifest.h"
+#include "tools/file_replication/skipped.h"
+#include "tools/file_replication/store.h"
+#include "vfs/util/clock.h"
+
+#define SLICE_BYTES (1 << 20)
+#define QUIET_MS 1000U
+#define OVERDUE_MS 30000U
+#define VERIFY_BYTES_PER_MS 10000 /* so that verifying takes about a hundredth of the time */
+
+struct large_file *large_files_find(const struct large_files *all, const char *key)
+{
+    struct large_file *f = all->first;
+
+    while (f != NULL && strcmp(f->key, key) != 0) {
+        f = f->next;
+    }
+    return f;
+}
+
+static struct large_file *add(struct sync *s, struct large_files *all, const struct location *at, enum large_kind kind)
+{
+    struct large_file *f = calloc(1, sizeof *f + strlen(at->key) + 1);
+
+    if (f == NULL) {
+        err_set(sync_error(s), DUST_NOMEM, "out of memory");
+        return NULL;
+    }
+    memcpy(f->key, at->key, strlen(at->key) + 1);
+    f->kind = kind;
+    f->since_ms = clock_ms();
+    if (kind == LARGE_UNSTORED) {
+        f->has_chunks = true; /* it may have had another name until now */
+        all->has_news = true;
+    } else {
+        f->next_pass_ms = f->since_ms + QUIET_MS + (uint64_t)(at->st.st_size / VERIFY_BYTES_PER_MS);
+    }
+    f->next = all->first;
+    all->first = f;
+    return f;
+}
+
+void large_files_note(struct sync *s, struct large_files *all, const struct location *at, enum large_kind kind)
+{
+    struct large_file *f = large_files_find(all, at->key);
+
+    if (f == NULL || f->kind != kind) {
+        large_files_forget(all, at->key);
+        f = add(s, all, at, kind);
+    }
+    if (f == NULL) {
+        return;
+    }
+    f->noted = at->st;
+    f->has_changed = true;
+    f->changed_ms = clock_ms();
+    if (at->st.st_size > SYNC_FILE_MAX) {
+        file_entry_clear(&f->entry);
+        f->is_ready = f->has_chunks = false;
+    }
+}
+
+bool large_file_can_be_stored(const struct large_file *f)
+{
+    return f->kind == LARGE_UNSTORED && f->noted.st_size <= SYNC_FILE_MAX;
+}
+
+void large_files_forget(struct large_files *all, const char *key)
+{
+    for (struct large_file **at = &all->first, *f; (f = *at) != NULL;) {
+        if (key != NULL && strcmp(key, f->key) != 0) {
+            at = &f->next;
+            continue;
+        }
+        all->has_news = all->has_news || f->kind == LARGE_UNSTORED;
+        *at = f->next;
+        file_entry_clear(&f->entry);
+        free(f);
+    }
+}
+
+static void end_pass(struct large_file *f)
+{
+    f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / REREAD_BYTES_PER_MS);
+    f->is_ready = false;
+    file_entry_clear(&f->entry);
+}
+
+void large_files_restart(struct large_files *all)
+{
+    for (struct large_file *f = all->first; f != NULL; f = f->next) {
+        end_pass(f);
+    }
+}
+
+/* ---- passes ---- */
+
+/* Returns whether the pass has reached the end of the file. */
+static bool read_slice(struct sync *s, struct large_file *f, const struct location *at, int fd)
+{
+    int64_t limit;
+
+    if (f->entry.mode == 0 || f->st.st_ino != at->st.st_ino) {
+        file_entry_clear(&f->entry);
+        file_entry_set_status(&f->entry, &at->st);
+        f->st = at->st;
+        f->has_changed = false;
+        f->has_chunks = f->kind == LARGE_UNSTORED;
+    }
+    limit = f->entry.size + SLICE_BYTES;
+    file_entry_read_on(s, at, fd, limit, f->kind == LARGE_UNSTORED ? sync_store_put_chunk : NULL, &f->entry);
+    s->uncommitted_bytes = 0;
+    return sql_end(&s->store) && f->entry.size != limit;
+}
+
+/* If the file has changed, the cut reads it again, but finds most of its chunks in the store. */
+static void end_unstored_pass(struct large_file *f, bool hurries)
+{
+    f->is_ready = !f->has_changed || f->is_flushed || hurries || clock_ms() - f->since_ms >= OVERDUE_MS;
+    if (!f->is_ready) {
+        end_pass(f);
+    }
+}
+
+/* Lines may have been appended during the pass, so then only the whole blocks that both have are compared. */
+static bool differs_from_record(const struct large_file *f, const struct file_entry *recorded, bool is_at_rest)
+{
+    if (is_at_rest) {
+        return !file_entry_has_same_content(recorded, &f->entry);
+    }
+    return !file_entry_keeps_blocks(recorded, &f->entry) && !file_entry_keeps_blocks(&f->entry, recorded);
+}
+
+/* It may free `f`. */
+static void end_unverified_pass(struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w,
+    const struct location *at, bool hurries)
+{
+    struct file_record known = manifest_get(s, f->key);
+    bool is_at_rest =
+        !f->has_changed && fingerprint_of(&f->st) == fingerprint_of(&at->st) && known.entry.size == at->st.st_size;
+
+    if (differs_from_record(f, &known.entry, is_at_rest)) {
+        watcher_mark(s, w, f->key, CHANGE_DUE | CHANGE_UNSEEN);
+        f->is_ready = true;
+    } else if (is_at_rest && file_entry_is_equal(&known.entry, &f->entry)) {
+        manifest_put(s, at, &known.entry, fingerprint_of(&at->st), false);
+        large_files_forget(all, at->key);
+    } else if (is_at_rest || hurries) {
+        f->is_ready = true; /* its time has changed, or another pass would not end either */
+    } else {
+        f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / VERIFY_BYTES_PER_MS);
+        file_entry_clear(&f->entry);
+    }
+    file_entry_clear(&known.entry);
+}
+
+/* It may free `f`. */
+static void continue_pass(
+    struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w, bool hurries)
+{
+    char key[KEY_SIZE];
+    struct location at;
+    bool is_at_end;
+    int fd = -1;
+
+    snprintf(key, sizeof key, "%s", f->key);
+    if (paths_locate(s, key, &at)) {
+        fd = S_ISREG(at.st.st_mode) && at.st.st_size <= SYNC_FILE_MAX ? file_entry_open(s, &at) : -1;
+        close(at.parent);
+    }
+    is_at_end = fd >= 0 && read_slice(s, f, &at, fd);
+    if (fd >= 0) {
+        close(fd);
+    }
+    if (skipped_catch(s, key, SKIP_UNREADABLE)) {
+        large_files_forget(all, key);
+    } else if (fd < 0) {
+        file_entry_clear(&f->entry);
+        f->is_ready = true; /* the cut finds out what has become of it */
+    } else if (is_at_end && f->kind == LARGE_UNVERIFIED) {
+        end_unverified_pass(s, all, f, w, &at, hurries);
+    } else if (is_at_end) {
+        end_unstored_pass(f, hurries);
+    }
+}
+
+static bool is_due(const struct large_file *f, bool hurries)
+{
+    uint64_t now_ms = clock_ms();
+
+    if (f->kind == LARGE_UNSTORED && !large_file_can_be_stored(f)) {
+        return false;
+    }
+    if (hurries || f->is_flushed || f->entry.mode != 0 || now_ms >= f->next_pass_ms) {
+        return true;
+    }
+    return f->kind == LARGE_UNSTORED && now_ms - f->changed_ms >= QUIET_MS;
+}
+
+bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool hurries)
+{
+    struct large_file *chosen = NULL;
+    bool has_marked = false;
+
+    for (struct large_file *f = all->first; f != NULL; f = f->next) {
+        if (f->is_ready) {
+            assert(f->noted.st_size <= SYNC_FILE_MAX);
+            watcher_mark(s, w, f->key, CHANGE_DUE);
+            has_marked = true;
+        } else if (is_due(f, hurries) && (chosen == NULL || (f->is_flushed && !chosen->is_flushed))) {
+            chosen = f;
+        }
+    }
+    if (chosen == NULL) {
+        return has_marked && hurries;
+    }
+    continue_pass(s, all, chosen, w, hurries);
+    return true;
+}
+
+bool large_files_have_chunks(const struct large_files *all)
+{
+    const struct large_file *f = all->first;
+
+    while (f != NULL && !f->has_chunks) {
+        f = f->next;
+    }
+    return f != NULL;
+}
+
+void large_files_publish(struct sync *s, const struct large_files *all)
+{
+    char path[FULL_PATH_SIZE];
+
+    if (!all->has_news) {
+        return;
+    }
+    sql_run(&s->store, "DELETE FROM unstored WHERE token = ?", "i", s->local.token);
+    for (const struct large_file *f = all->first; f != NULL; f = f->next) {
+        if (f->kind == LARGE_UNSTORED) {
+            sql_run(&s->store, "REPLACE INTO unstored VALUES(?, ?, ?, ?)", "ktii", f->key, paths_full(s, f->key, path),
+                s->member, s->local.token);
+        }
+    }
+}

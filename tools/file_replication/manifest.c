@@ -1,0 +1,286 @@
+#include "tools/file_replication/manifest.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "tools/file_replication/same_disk.h"
+#include "tools/file_replication/skipped.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/sync_names.h"
+
+#define MIXER UINT64_C(0x9e3779b97f4a7c15)
+
+/* The record of a file that is gone keeps its content while it is dirty, in case the file was only renamed. */
+static const char schema[] =
+    "PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;"
+    "PRAGMA secure_delete = OFF; PRAGMA cache_size = -8192; PRAGMA temp_store = MEMORY; BEGIN IMMEDIATE;"
+    "CREATE TABLE IF NOT EXISTS state(store_id, seq, token, is_complete, trusted, flushed, boot);"
+    "INSERT OR IGNORE INTO state(rowid) VALUES(1);"
+    "CREATE TABLE IF NOT EXISTS directory(name PRIMARY KEY, inode);"
+    "CREATE TABLE IF NOT EXISTS record(path BLOB PRIMARY KEY, fingerprint, inode, ctime, is_dirty, "
+    "is_gone," ENTRY_COLUMNS ");"
+    "CREATE TABLE IF NOT EXISTS birth(name PRIMARY KEY, time);"
+    "CREATE INDEX IF NOT EXISTS by_inode ON record(inode);"
+    "CREATE INDEX IF NOT EXISTS dirty ON record(is_dirty) WHERE is_dirty;" SKIPPED_TABLE;
+
+/* It says which directories dust writes to, so another user's is not believed. */
+static bool open_file(struct sync *s, const char *path)
+{
+    struct stat st;
+
+    if (lstat(path, &st) == 0 && (st.st_uid != geteuid() || !S_ISREG(st.st_mode))) {
+        unlink(path);
+    }
+    (void)mknod(path, S_IFREG | S_IRUSR | S_IWUSR, 0);
+    return sql_open(&s->manifest, path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOFOLLOW, "unix",
+               &s->error) &&
+           sql_script(&s->manifest, schema);
+}
+
+static void read_state(struct sync *s)
+{
+    struct manifest_state *to = &s->local;
+    int64_t *const numbers[] = {
+        &to->store_id, &to->seq, &to->token, &to->is_complete, &to->trusted_ns, &to->flushed_ns};
+    sqlite3_stmt *row = sql_query(&s->manifest, "SELECT * FROM state", "");
+
+    for (int i = 0; row != NULL && i < (int)(sizeof numbers / sizeof numbers[0]); i++) {
+        *numbers[i] = sqlite3_column_int64(row, i);
+    }
+    sqlite3_reset(row);
+    if (to->store_id != s->stored.id) {
+        *to = (struct manifest_state){.store_id = s->stored.id};
+        sql_script(&s->manifest, "DELETE FROM record; DELETE FROM directory");
+    }
+}
+
+static bool forget_fingerprints(struct sync *s, int64_t since_ns)
+{
+    sql_run(&s->manifest, "UPDATE record SET fingerprint = 0 WHERE ctime >= ?", "i", since_ns);
+    return sqlite3_changes(s->manifest.db) != 0;
+}
+
+void manifest_read_boot_id(char out[BOOT_ID_SIZE])
+{
+    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+
+    memset(out, 0, BOOT_ID_SIZE);
+    if (fd >= 0) {
+        (void)!read(fd, out, BOOT_ID_SIZE - 1);
+        close(fd);
+    }
+}
+
+static void notice_reboot(struct sync *s)
+{
+    char boot[BOOT_ID_SIZE];
+
+    manifest_read_boot_id(boot);
+    if (boot[0] != '\0' && sql_run(&s->manifest, "SELECT boot = ? FROM state", "t", boot)) {
+        return;
+    }
+    if (forget_fingerprints(s, s->local.flushed_ns)) {
+        s->local.is_complete = false;
+    }
+    sql_run(&s->manifest, "UPDATE state SET boot = ?", "t", boot);
+}
+
+static void end_watch(struct sync *s)
+{
+    sql_run(&s->manifest, "DELETE FROM record WHERE is_dirty", ""); /* the store may lack their content */
+    if (s->local.trusted_ns != 0) {
+        forget_fingerprints(s, s->local.trusted_ns);
+    }
+    s->local.trusted_ns = 0;
+}
+
+static void open_directory(struct sync *s, const char *name, bool is_given)
+{
+    int64_t inode = sql_run(&s->manifest, "SELECT inode FROM directory WHERE name = ?", "t", name);
+    char path[PATH_MAX], unresolved[FULL_PATH_SIZE], key[ROOT_KEY_LENGTH + 1];
+    enum disk disk = DISK_NEW;
+    struct sync_directory *d;
+    struct stat st;
+    bool is_known;
+
+    sync_directory_key(name, key);
+    sync_directory_path(s->settings, name, path);
+    if (paths_directory_of(s, key) != NULL) {
+        return;
+    }
+    if (stat(path, &st) == 0 && (int64_t)st.st_ino == inode) {
+        disk = same_disk_check(s, name, path);
+    }
+    is_known = disk != DISK_NEW;
+    if (!is_given && !is_known) {
+        return;
+    }
+    snprintf(unresolved, sizeof unresolved, "%s/%s", s->settings->base, name);
+    if (sync_check_links(unresolved, sync_error(s)) != DUST_OK) {
+        return;
+    }
+    d = paths_open_directory(s, name, path);
+    if (d != NULL && (stat(unresolved, &st) != 0 || st.st_dev != d->st.st_dev || st.st_ino != d->st.st_ino)) {
+        err_set(sync_error(s), DUST_MOVED, "%s has changed while it was opened", path);
+    }
+    if (d != NULL) {
+        d->is_given = is_given;
+        d->is_known = is_known;
+        d->is_doubtful = disk == DISK_DOUBTFUL;
+    }
+    if (!is_known) {
+        sql_run(&s->manifest, "DELETE FROM record WHERE path = ?1 OR " BELOW_KEY, "k", key);
+        sql_run(&s->manifest, "DELETE FROM directory WHERE name = ?", "t", name);
+    }
+    if (!is_known && sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", name)) {
+        s->local.is_complete = false;
+    }
+    same_disk_remember(s, name, path);
+}
+
+bool manifest_open(struct sync *s)
+{
+    static const char query[] = "SELECT name FROM directory";
+    char path[DATA_PATH_SIZE], name[PATH_MAX];
+
+    data_file(path, sizeof path, s->settings->first, SYNC_FILE_PREFIX "%s" SYNC_MANIFEST_SUFFIX, s->settings->lock);
+    if (!open_file(s, path)) {
+        if (s->manifest.db != NULL && sqlite3_errcode(s->manifest.db) == SQLITE_BUSY) {
+            err_set(&s->error, DUST_AGAIN, "another `dust run` with the lock %s is using them on this member",
+                s->settings->lock);
+        }
+        return false;
+    }
+    s->skipped_may_differ = true; /* the store may have the paths of an earlier start */
+    read_state(s);
+    notice_reboot(s);
+    end_watch(s);
+    for (const char *rest = s->settings->names; list_next(&rest, name);) {
+        open_directory(s, name, true);
+    }
+    for (sqlite3_stmt *row = sql_query(&s->manifest, query, ""); row != NULL; row = sql_next(&s->manifest, row)) {
+        open_directory(s, sql_text(row, 0), false);
+    }
+    if (sync_ok(s)) {
+        manifest_save(s);
+    }
+    return sync_ok(s);
+}
+
+void manifest_close(struct sync *s)
+{
+    if (s->manifest.db != NULL && s->manifest.is_corrupt) {
+        unlink(sqlite3_db_filename(s->manifest.db, "main"));
+    }
+    sql_close(&s->manifest);
+    s->has_skipped = false;
+    block_hashes_free(s);
+    paths_close_directories(s);
+}
+
+bool manifest_open_temporary(struct sync *s)
+{
+    return sql_open(&s->manifest, ":memory:", SQLITE_OPEN_READWRITE, "unix", &s->error) &&
+           sql_script(&s->manifest, schema);
+}
+
+void manifest_save(struct sync *s)
+{
+    const struct manifest_state *now = &s->local;
+    struct err before = s->error;
+
+    if (s->manifest.has_failed) {
+        return;
+    }
+    s->error.code = DUST_OK;
+    sql_run(&s->manifest, "UPDATE state SET (store_id, seq, token, is_complete, trusted, flushed) = (?, ?, ?, ?, ?, ?)",
+        "iiiiii", now->store_id, now->seq, now->token, now->is_complete, now->trusted_ns, now->flushed_ns);
+    sql_end(&s->manifest);
+    sql_begin_write(&s->manifest);
+    if (before.code != DUST_OK) {
+        s->error = before;
+    }
+}
+
+void manifest_add_directory(struct sync *s, struct sync_directory *d)
+{
+    if (!d->is_known) {
+        sql_run(&s->manifest, "REPLACE INTO directory VALUES(?, ?)", "ti", d->name, (int64_t)d->st.st_ino);
+        d->is_known = sync_ok(s);
+    }
+}
+
+/* A directory's size and times change with its names, which have records of their own. */
+int64_t fingerprint_of(const struct stat *st)
+{
+    const int64_t fields[] = {(int64_t)st->st_ino, st->st_mode, st->st_uid, st->st_gid, st->st_size,
+        nanoseconds_of(st->st_mtim), nanoseconds_of(st->st_ctim)};
+    size_t n = S_ISDIR(st->st_mode) ? 4 : sizeof fields / sizeof fields[0];
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        hash = (hash ^ (uint64_t)fields[i]) * MIXER;
+        hash ^= hash >> 32;
+    }
+    return (int64_t)(hash | 1);
+}
+
+struct file_record manifest_get(struct sync *s, const char *key)
+{
+    sqlite3_stmt *row = sql_query(&s->manifest,
+        "SELECT " ENTRY_COLUMNS ", fingerprint, inode FROM record WHERE path = ? AND NOT is_gone", "k", key);
+    struct file_record record = {.entry = file_entry_from_row(s, row)};
+
+    if (row != NULL) {
+        record.fingerprint = sqlite3_column_int64(row, ENTRY_N_COLUMNS);
+        record.inode = sqlite3_column_int64(row, ENTRY_N_COLUMNS + 1);
+    }
+    sqlite3_reset(row);
+    return record;
+}
+
+bool manifest_has_fingerprint(struct sync *s, const struct location *at)
+{
+    return sql_run(&s->manifest, "SELECT fingerprint FROM record WHERE path = ? AND NOT is_gone", "k", at->key) ==
+           fingerprint_of(&at->st);
+}
+
+void manifest_put(
+    struct sync *s, const struct location *at, const struct file_entry *e, int64_t fingerprint, bool is_dirty)
+{
+    sql_run(&s->manifest,
+        "REPLACE INTO record VALUES(?1, ?2, ?3, ?4, ?5 OR EXISTS(SELECT 1 FROM record WHERE path = ?1 AND is_dirty), 0,"
+        " ?6, ?7, ?8, ?9, ?10, ?11)",
+        "kiiii" ENTRY_TYPES, at->key, fingerprint, (int64_t)at->st.st_ino, nanoseconds_of(at->st.st_ctim),
+        (int64_t)is_dirty, ENTRY_VALUES(e));
+}
+
+void manifest_delete(struct sync *s, const char *key)
+{
+    sql_run(&s->manifest, "DELETE FROM record WHERE path = ?", "k", key);
+}
+
+int64_t manifest_count_below(struct sync *s, const char *key)
+{
+    return sql_run(&s->manifest, "SELECT count(*) FROM record WHERE " BELOW_KEY, "k", key);
+}
+
+void manifest_visit_below(
+    struct sync *s, const char *key, void (*visit)(struct sync *s, const char *key, void *ctx), void *ctx)
+{
+    char last[KEY_SIZE + 1];
+
+    snprintf(last, sizeof last, "%s/", key);
+    while (sync_tend(s)) {
+        sqlite3_stmt *row = sql_query(&s->manifest, "SELECT path FROM record WHERE path > ? ORDER BY path", "k", last);
+
+        snprintf(last, sizeof last, "%s", row != NULL ? sql_text(row, 0) : "");
+        sqlite3_reset(row);
+        if (path_below(key, last) == NULL) {
+            return;
+        }
+        visit(s, last, ctx);
+    }
+}

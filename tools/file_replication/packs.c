@@ -1,0 +1,310 @@
+#include "tools/file_replication/packs.h"
+
+#include <poll.h>
+#include <sodium.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/store.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/sync_names.h"
+
+#define SMALLEST_BYTES (8 << 20)
+#define LARGEST_FACTOR 32 /* of the smallest size */
+#define PACKS_IN_A_STORE 128
+#define SIZE_VARIABLE "LIBDUST_PACK_BYTES"
+#define ARRIVAL_MS 2000U
+#define LOOK_MS 20
+#define RETRY_MS 10000U
+
+/* README.md explains the tables. */
+static const char upgrade[] = "ALTER TABLE chunk ADD COLUMN pack NOT NULL DEFAULT 0;"
+                              "CREATE INDEX chunk_by_pack ON chunk(pack, data);"
+                              "CREATE TABLE pack(id INTEGER PRIMARY KEY, is_sealed, bytes, live_bytes);"
+                              "UPDATE state SET format = 2;";
+
+int64_t packs_smallest_bytes(void)
+{
+    const char *text = getenv(SIZE_VARIABLE);
+    int64_t bytes = text != NULL ? strtoll(text, NULL, 10) : 0;
+
+    return bytes > 0 && bytes < SMALLEST_BYTES ? bytes : SMALLEST_BYTES;
+}
+
+const char *packs_path(struct sync *s, int64_t id, char out[PATH_MAX])
+{
+    return file_pack_path(sqlite3_db_filename(s->store.db, "main"), id, out);
+}
+
+static bool is_saved(const struct sync *s)
+{
+    return s->settings->first[0] == '\0';
+}
+
+static void close_pack(struct pack *pack)
+{
+    sql_close(&pack->sql);
+    pack->id = 0;
+}
+
+/* `pack` is closed after a failure. */
+static bool open_pack(struct sync *s, int64_t id, int flags, struct err *e, struct pack *pack)
+{
+    char path[PATH_MAX];
+
+    packs_path(s, id, path);
+    if (is_saved(s)) {
+        sql_open(&pack->sql, path, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix", e);
+    } else {
+        sync_store_open_part(s, path, flags, &pack->sql, e);
+    }
+    pack->id = id;
+    if (e->code != DUST_OK) {
+        close_pack(pack);
+    }
+    return e->code == DUST_OK;
+}
+
+/* ---- reading ---- */
+
+/* A reader's failures go to `read_error`, because the read is repeated. */
+static struct pack *find_reader(struct sync *s, int64_t id)
+{
+    struct packs *p = &s->packs;
+    struct pack *reader;
+
+    for (reader = p->readers; reader < p->readers + PACK_READERS; reader++) {
+        if (reader->id == id) {
+            return reader;
+        }
+    }
+    reader = &p->readers[p->n_opened++ % PACK_READERS];
+    close_pack(reader);
+    return open_pack(s, id, SQLITE_OPEN_READWRITE, &p->read_error, reader) ? reader : NULL;
+}
+
+static bool read_row(struct sync *s, struct sql *pack, int64_t id, size_t n)
+{
+    sqlite3_stmt *row = sql_query(pack, "SELECT bytes FROM chunk_data WHERE id = ?", "i", id);
+
+    return sync_store_copy_chunk(s, row, n);
+}
+
+static bool try_read(struct sync *s, int64_t id, int64_t row, size_t n)
+{
+    struct pack *reader;
+
+    s->packs.read_error = (struct err){.code = DUST_OK};
+    if (id == s->packs.writer.id) { /* only this connection sees the rows of its transaction */
+        return read_row(s, &s->packs.writer.sql, row, n);
+    }
+    reader = find_reader(s, id);
+    if (reader == NULL) {
+        return false;
+    }
+    if (read_row(s, &reader->sql, row, n)) {
+        return true;
+    }
+    close_pack(reader);
+    return false;
+}
+
+bool packs_read(struct sync *s, int64_t id, int64_t row, size_t n)
+{
+    uint64_t until_ms = clock_ms() + (is_saved(s) ? 0 : ARRIVAL_MS);
+    const struct err *cause = &s->packs.read_error;
+    char path[PATH_MAX];
+
+    while (!try_read(s, id, row, n) && sync_tend(s)) {
+        if (clock_ms() >= until_ms) {
+            err_set(&s->error, is_saved(s) ? DUST_CORRUPT : DUST_AGAIN,
+                "a part of a file cannot be read from %s (%s). %s", packs_path(s, id, path),
+                cause->code != DUST_OK ? cause->text : "it is not there",
+                is_saved(s) ? "Keep all files named " FILE_STORE_PREFIX "*" FILE_STORE_SUFFIX " together"
+                            : "If it does not arrive, see `dust doctor` on each member");
+            break;
+        }
+        poll(NULL, 0, LOOK_MS);
+    }
+    return sync_ok(s);
+}
+
+void packs_close_readers(struct sync *s)
+{
+    for (size_t i = 0; i < PACK_READERS; i++) {
+        close_pack(&s->packs.readers[i]);
+    }
+}
+
+void packs_close(struct sync *s)
+{
+    packs_close_readers(s);
+    close_pack(&s->packs.writer);
+    s->store.ahead = NULL;
+}
+
+/* ---- saved packs ---- */
+
+static void import_if_plain(struct sync *s, int64_t id)
+{
+    struct err ignored = {.code = DUST_OK}; /* a read of the pack reports it */
+    struct pack pack = {.id = 0};
+    char path[PATH_MAX];
+
+    packs_path(s, id, path);
+    if (names_is_member(path) || !names_is_plain_database(path)) {
+        return;
+    }
+    if (sql_run(&s->store, "SELECT 1 FROM temp.dust_all_databases WHERE path = ? AND state = 'blocked'", "t", path)) {
+        sync_store_set_part_aside(path, NULL);
+    }
+    open_pack(s, id, SQLITE_OPEN_READWRITE, &ignored, &pack);
+    close_pack(&pack);
+}
+
+void packs_import_saved(struct sync *s)
+{
+    int64_t id = 0;
+
+    /* No statement stays open during an import, which may be long. */
+    while (s->stored.format >= PACKS_FORMAT && sync_tend(s) &&
+           (id = sql_run(&s->store, "SELECT min(id) FROM pack WHERE id > ?", "i", id)) != 0) {
+        import_if_plain(s, id);
+    }
+}
+
+/* ---- writing ---- */
+
+void packs_upgrade(struct sync *s)
+{
+    if (s->stored.format >= PACKS_FORMAT ||
+        !sql_run(&s->store, "SELECT min(ifnull(version, '0.1.0') NOT GLOB '0.[1-5].*') FROM temp.dust_members", "")) {
+        return;
+    }
+    sql_begin_write(&s->store);
+    if (sync_store_read_state(s) && s->stored.format < PACKS_FORMAT) {
+        sql_script(&s->store, upgrade);
+    }
+    if (sql_end(&s->store)) {
+        s->stored.format = PACKS_FORMAT;
+    }
+}
+
+/* A snapshot repeats the open pack, so that is a small share of the store. A member has a limit on its databases, so the packs grow
+ * with the store. */
+static int64_t choose_full_bytes(struct sync *s)
+{
+    int64_t share = sql_run(&s->store, "SELECT sum(live_bytes) FROM pack", "") / PACKS_IN_A_STORE;
+    int64_t smallest = packs_smallest_bytes(), largest = smallest * LARGEST_FACTOR;
+
+    if (share < smallest) {
+        return smallest;
+    }
+    return share < largest ? share : largest;
+}
+
+static bool open_writer(struct sync *s, int64_t id, int flags, struct err *e)
+{
+    struct packs *p = &s->packs;
+
+    if (!open_pack(s, id, flags, e, &p->writer)) {
+        return false;
+    }
+    sync_store_fence_part(&p->writer.sql, (uint64_t)s->local.token);
+    if ((flags & SQLITE_OPEN_CREATE) != 0 &&
+        !sql_script(&p->writer.sql, "CREATE TABLE chunk_data(id INTEGER PRIMARY KEY, bytes BLOB)")) {
+        close_pack(&p->writer);
+        return false;
+    }
+    p->writer.sql.error = &s->error;
+    s->store.ahead = &p->writer.sql;
+    p->full_bytes = choose_full_bytes(s);
+    return sync_ok(s);
+}
+
+/* One without chunks is not used again, because a backup leaves it out. */
+static bool reopen(struct sync *s)
+{
+    int64_t id = sql_run(&s->store, "SELECT id FROM pack WHERE NOT is_sealed AND live_bytes > 0", "");
+
+    return id != 0 && open_writer(s, id, SQLITE_OPEN_READWRITE, &(struct err){.code = DUST_OK});
+}
+
+static bool create(struct sync *s)
+{
+    struct err e = {.code = DUST_OK};
+    uint64_t random;
+    int64_t id;
+
+    randombytes_buf(&random, sizeof random);
+    id = (int64_t)(random >> 1 | 1);
+    sql_begin_write(&s->store);
+    sql_run(&s->store, "UPDATE pack SET is_sealed = 1 WHERE NOT is_sealed", "");
+    sql_run(&s->store, "INSERT INTO pack VALUES(?, 0, 0, 0)", "i", id);
+    if (!sql_end(&s->store)) {
+        return false;
+    }
+    if (open_writer(s, id, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, &e)) {
+        s->packs.next_try_ms = 0;
+        return true;
+    }
+    if (e.code != DUST_OK && s->packs.next_try_ms == 0) {
+        log_warning("a pack for the files cannot be created, so snapshots repeat what is stored meanwhile: %s", e.text);
+    }
+    s->packs.next_try_ms = clock_ms() + RETRY_MS;
+    return false;
+}
+
+static bool is_full(struct packs *p)
+{
+    int64_t n_pages = sql_run(&p->writer.sql, "PRAGMA page_count", "");
+
+    return n_pages * sql_run(&p->writer.sql, "PRAGMA page_size", "") >= p->full_bytes;
+}
+
+bool packs_prepare(struct sync *s)
+{
+    struct packs *p = &s->packs;
+
+    if (s->stored.format < PACKS_FORMAT || clock_ms() < p->next_try_ms) {
+        return false;
+    }
+    if ((p->writer.id != 0 || reopen(s)) && !is_full(p)) {
+        return sync_ok(s);
+    }
+    if (!sql_end(&s->store)) {
+        return false;
+    }
+    close_pack(&p->writer);
+    return create(s);
+}
+
+int64_t packs_append(struct sync *s, const uint8_t *bytes, size_t n)
+{
+    struct pack *writer = &s->packs.writer;
+
+    sql_begin_write(&s->store);
+    sql_begin_write(&writer->sql);
+    sql_run(&writer->sql, "INSERT INTO chunk_data(bytes) VALUES(?)", "b", bytes, n);
+    sql_run(&s->store,
+        "UPDATE pack SET bytes = bytes + ?1, live_bytes = live_bytes + ?1 WHERE id = ?2 AND NOT is_sealed", "ii",
+        (int64_t)n, writer->id);
+    if (sync_ok(s) && sqlite3_changes(s->store.db) != 1) { /* a commit that seemed to fail has sealed it */
+        err_set(&s->error, DUST_AGAIN, "a part of a file has to be stored again");
+        close_pack(writer);
+        return 0;
+    }
+    return sqlite3_last_insert_rowid(writer->sql.db);
+}
+
+void packs_seal(struct sync *s, int64_t id)
+{
+    if (id == s->packs.writer.id) {
+        sql_end(&s->packs.writer.sql);
+        close_pack(&s->packs.writer);
+    }
+    sql_begin_write(&s->store);
+    sql_run(&s->store, "UPDATE pack SET is_sealed = 1 WHERE id = ?", "i", id);
+}

@@ -1,0 +1,491 @@
+#include "tools/file_replication/paths.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "raft/databases/folder_claims.h"
+#include "raft/identity/database_name.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/skipped.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/exclusions.h"
+#include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
+
+#define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+#define DEPTH_MAX 100U
+#define LOST_AND_FOUND "lost+found"
+#define CLAIM_BYTE 0x66696c65
+
+/* ---- the directories ---- */
+
+static void create_directories(char *path)
+{
+    for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        mkdir(path, ACCESSPERMS);
+        *slash = '/';
+    }
+    mkdir(path, ACCESSPERMS);
+}
+
+/* A directory can have only read locks. The program's flock() does not meet this one. */
+static bool is_claimed_by_another(int fd)
+{
+    struct flock own = {.l_type = F_RDLCK, .l_start = CLAIM_BYTE, .l_len = 1}, other = own;
+
+    other.l_type = F_WRLCK;
+    return fcntl(fd, F_OFD_SETLK, &own) == 0 && fcntl(fd, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;
+}
+
+struct sync_directory *paths_open_directory(struct sync *s, const char *name, const char *path)
+{
+    struct sync_directory *d = &s->directories[s->n_directories];
+
+    if (s->n_directories == sizeof s->directories / sizeof *d) {
+        err_set(sync_error(s), DUST_TOOBIG, "there are too many directories of files. Give fewer to --files");
+        return NULL;
+    }
+    *d = (struct sync_directory){.is_given = false};
+    snprintf(d->name, sizeof d->name, "%s", name);
+    snprintf(d->path, sizeof d->path, "%s", path);
+    sync_directory_key(name, d->key);
+    create_directories(d->path);
+    d->fd = open(path, DIRECTORY_FLAGS);
+    if (d->fd < 0 || fstat(d->fd, &d->st) != 0) {
+        err_sys(sync_error(s), errno, "cannot open or create the directory %s", path);
+        return NULL;
+    }
+    s->n_directories++;
+    if (is_claimed_by_another(d->fd)) {
+        err_set(sync_error(s), DUST_MISUSE,
+            "another `dust run` replicates the files in %s already. Leave out --files "
+            "and DUST_FILES here, or give this member a directory of its own",
+            path);
+    }
+    return d;
+}
+
+void paths_close_directories(struct sync *s)
+{
+    while (s->n_directories > 0) {
+        close(s->directories[--s->n_directories].fd);
+    }
+}
+
+bool paths_are_in_place(struct sync *s)
+{
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        struct stat st;
+
+        if (stat(d->path, &st) != 0 || st.st_dev != d->st.st_dev || st.st_ino != d->st.st_ino) {
+            err_set(sync_error(s), DUST_MOVED, "%s was moved, deleted or unmounted. Its files are written there again",
+                d->path);
+        }
+    }
+    return sync_ok(s);
+}
+
+/* ---- keys ---- */
+
+static bool is_well_formed(const char *below)
+{
+    while (*below == '/') {
+        size_t n = strcspn(++below, "/");
+
+        if (n > NAME_MAX || (n <= 2 && strspn(below, ".") == n)) {
+            return false;
+        }
+        below += n;
+    }
+    return true;
+}
+
+struct sync_directory *paths_directory_of(struct sync *s, const char *key)
+{
+    for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        const char *below = path_below(d->key, key);
+
+        if (below != NULL && strlen(key) < KEY_SIZE && is_well_formed(below)) {
+            return d;
+        }
+    }
+    return NULL;
+}
+
+const char *paths_full(struct sync *s, const char *key, char out[FULL_PATH_SIZE])
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+
+    snprintf(out, FULL_PATH_SIZE, "%s%s", d != NULL ? d->path : "", key + strcspn(key, "/"));
+    return out;
+}
+
+bool paths_key_of(const struct sync *s, const char *path, char out[KEY_SIZE])
+{
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        const char *below = path_below(d->path, path);
+
+        if (below != NULL && is_well_formed(below)) {
+            return snprintf(out, KEY_SIZE, "%s%s", d->key, below) < KEY_SIZE;
+        }
+    }
+    return false;
+}
+
+bool paths_have_device(const struct sync *s, dev_t device)
+{
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        if (d->st.st_dev == device) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool concerns_machine(struct sync *s, int error, const char *key)
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+    struct statvfs fs;
+
+    if (d == NULL || strchr(key, '/') == NULL) {
+        return true;
+    }
+    switch (error) {
+    case ENOSPC:
+    case EDQUOT:
+    case EIO:
+    case EUCLEAN:
+    case EBADMSG:
+    case ENOMEM:
+    case EMFILE:
+    case ENFILE:
+        return true;
+    case EROFS: /* a mount may be read-only by itself */
+        return fstatvfs(d->fd, &fs) != 0 || (fs.f_flag & ST_RDONLY) != 0;
+    default:
+        return false;
+    }
+}
+
+bool paths_fail(struct sync *s, const char *action, const char *key)
+{
+    struct err *e = sync_error(s);
+    char path[FULL_PATH_SIZE];
+    int error = errno;
+    int code = err_sys(e, error, "cannot %s %s", action, paths_full(s, key, path));
+
+    if (e != NULL && !concerns_machine(s, error, key)) {
+        e->code = PATH_FAILURE;
+    } else if (code == DUST_FULL) {
+        err_add(e, ". Free some space");
+    } else {
+        err_add(e, ". Correct that, or leave it out with --files-exclude");
+    }
+    return false;
+}
+
+/* ---- what is left out ---- */
+
+static bool matches_any(const char *list, const char *key)
+{
+    char pattern[PATH_MAX];
+
+    while (list_next(&list, pattern)) {
+        if (exclusion_matches(pattern, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_part(const char *key, const char *part)
+{
+    for (const char *slash = strchr(key, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        if (path_below(part, slash + 1) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_at_top(const char *key, const char *name)
+{
+    return strlen(key) > ROOT_KEY_LENGTH && path_below(name, key + ROOT_KEY_LENGTH + 1) != NULL;
+}
+
+/* They are at the top of a directory, or beside the databases (set_aside.h). */
+static bool is_set_aside(const struct sync *s, const char *key)
+{
+    char path[FULL_PATH_SIZE], own[KEY_SIZE];
+
+    if (!has_part(key, SET_ASIDE_NAME)) {
+        return false;
+    }
+    snprintf(path, sizeof path, "%s/" SET_ASIDE_NAME, s->settings->base);
+    return is_at_top(key, SET_ASIDE_NAME) || (paths_key_of(s, path, own) && path_below(own, key) != NULL);
+}
+
+bool paths_is_excluded(const struct sync *s, const char *key)
+{
+    const char *own = s->settings->exclusions, *holders = s->stored.exclusions;
+
+    if (is_set_aside(s, key) || has_part(key, FOLDER_CLAIM) || is_at_top(key, LOST_AND_FOUND)) {
+        return true;
+    }
+    return matches_any(own, key) || (strcmp(own, holders) != 0 && matches_any(holders, key));
+}
+
+static bool is_wanted(const char *patterns, const char *path)
+{
+    return patterns != NULL && patterns_match_name(patterns, patterns_file_name(path)) &&
+           names_is_wanted(patterns, path);
+}
+
+const char *const database_parts[DATABASE_PARTS] = {"", "-journal", "-wal", "-shm"};
+
+const char *database_part_key(const char *database, size_t part, char out[KEY_SIZE])
+{
+    snprintf(out, KEY_SIZE, "%s%s", database, database_parts[part]);
+    return out;
+}
+
+bool paths_is_recorded(struct sync *s, const char *key)
+{
+    return sql_run(&s->manifest, "SELECT NOT is_gone FROM record WHERE path = ?", "k", key);
+}
+
+/* A file that was stored before --db matched it stays a file until it is imported (databases.h). */
+static bool is_stored_file(struct sync *s, const char *path)
+{
+    char key[KEY_SIZE];
+
+    return paths_key_of(s, path, key) && paths_is_recorded(s, key);
+}
+
+/* A file that matches --db need not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
+static bool is_database(struct sync *s, const char *path, bool may_be_missing)
+{
+    const struct sync_settings *settings = s->settings;
+    bool has_own_name = is_directory_member(path) || is_file_store(path);
+    char directory[PATH_SIZE];
+    struct stat st;
+
+    if (names_is_member(path) || names_is_dropped_in_data(path) ||
+        (has_own_name && path_below(names_directory_of(path, directory), settings->base) != NULL)) {
+        return true;
+    }
+    if (!is_wanted(settings->patterns, path) || is_stored_file(s, path)) {
+        return false;
+    }
+    if (lstat(path, &st) == 0 ? S_ISREG(st.st_mode) && st.st_size == 0 : may_be_missing) {
+        return !patterns_match_name(settings->patterns, patterns_file_name(DATA_DIR(path)));
+    }
+    return names_is_plain_database(path);
+}
+
+/* What SQLite puts beside a database. dust's own files can be there without it. */
+static const char *const sqlite_suffixes[] = {"-journal", "-wal", "-shm", "-mj?????????", NULL};
+static const char *const dust_suffixes[] = {DATA_SUFFIX, (DATA_SUFFIX ".*"), "-replaced*", "-restoring*",
+    (DROPPED_SUFFIX "[0-9]*"), (RESTORED_SUFFIX "*"), NULL};
+
+static bool is_one_of(const char *suffix, const char *const *forms)
+{
+    while (*forms != NULL && ((*forms)[1] != suffix[1] || fnmatch(*forms, suffix, FNM_LEADING_DIR) != 0)) {
+        forms++;
+    }
+    return *forms != NULL;
+}
+
+bool paths_is_dusts(struct sync *s, const char *key)
+{
+    char path[FULL_PATH_SIZE];
+    char *below = path + strlen(paths_full(s, key, path)) - strlen(key + strcspn(key, "/"));
+
+    for (unsigned i = 0; i < s->settings->n_local_paths; i++) {
+        if (path_below(s->settings->local_paths[i], path) != NULL) {
+            return true;
+        }
+    }
+    for (char *dash = strchr(below, '-'); dash != NULL; dash = strchr(dash + 1, '-')) {
+        bool is_sqlites = is_one_of(dash, sqlite_suffixes);
+
+        if (is_sqlites || is_one_of(dash, dust_suffixes)) {
+            *dash = '\0';
+            if (is_database(s, path, !is_sqlites)) {
+                return true;
+            }
+            *dash = '-';
+        }
+    }
+    return has_part(key, PARTIAL_NAME) || has_part(key, SET_ASIDE_NAME) || is_database(s, path, false);
+}
+
+bool paths_has_reserved_name(const struct location *at)
+{
+    const char *name = patterns_file_name(at->key);
+
+    if (strcmp(name, PARTIAL_NAME) == 0 || strcmp(name, SET_ASIDE_NAME) == 0) {
+        return true;
+    }
+    return !S_ISDIR(at->st.st_mode) && fnmatch("*" DATA_SUFFIX, name, 0) == 0;
+}
+
+static enum tree_step find_dusts(void *s, const char *path, enum tree_kind kind)
+{
+    char key[KEY_SIZE];
+
+    (void)kind;
+    return !paths_key_of(s, path, key) || paths_is_dusts(s, key) ? TREE_STOP : TREE_ENTER;
+}
+
+bool paths_holds_dusts(struct sync *s, const char *key)
+{
+    char path[FULL_PATH_SIZE];
+
+    if (paths_is_dusts(s, key) || has_part(key, FOLDER_CLAIM)) {
+        return true;
+    }
+    return tree_walk(paths_full(s, key, path), DEPTH_MAX, find_dusts, s);
+}
+
+/* ---- finding files ---- */
+
+static bool means_missing(int error)
+{
+    return error == ENOENT || error == ENOTDIR || error == ELOOP;
+}
+
+bool paths_look(struct sync *s, struct location *at)
+{
+    if (fstatat(at->parent, at->name, &at->st, AT_SYMLINK_NOFOLLOW) != 0) {
+        at->st = (struct stat){.st_mode = 0};
+        return errno == ENOENT ? sync_ok(s) : paths_fail(s, "examine", at->key);
+    }
+    return sync_ok(s);
+}
+
+bool paths_locate(struct sync *s, const char *key, struct location *out)
+{
+    const struct sync_directory *d = paths_directory_of(s, key);
+    char part[NAME_MAX + 1];
+    const char *name;
+    int parent;
+
+    if (d == NULL || !sync_ok(s)) {
+        return false;
+    }
+    name = key[ROOT_KEY_LENGTH] != '\0' ? key + ROOT_KEY_LENGTH + 1 : ".";
+    parent = openat(d->fd, ".", DIRECTORY_FLAGS);
+    for (; parent >= 0 && strchr(name, '/') != NULL; name = strchr(name, '/') + 1) {
+        int above = parent;
+
+        snprintf(part, sizeof part, "%.*s", (int)strcspn(name, "/"), name);
+        parent = openat(above, part, DIRECTORY_FLAGS);
+        close(above);
+    }
+    if (parent < 0) {
+        return !means_missing(errno) && paths_fail(s, "reach", key);
+    }
+    *out = (struct location){.key = key, .name = name, .parent = parent};
+    if (!paths_look(s, out)) {
+        close(parent);
+    }
+    return sync_ok(s);
+}
+
+/* On another file system inode numbers repeat, and a missing mount would look like a deletion. */
+bool paths_may_enter(struct sync *s, const char *key, const struct stat *st)
+{
+    char path[FULL_PATH_SIZE];
+    unsigned depth = 0;
+
+    for (const char *c = key; *c != '\0'; c++) {
+        depth += *c == '/';
+    }
+    if (st->st_dev != paths_directory_of(s, key)->st.st_dev) {
+        err_set(sync_error(s), PATH_FAILURE, "%s is on another file system than its directory of --files",
+            paths_full(s, key, path));
+    } else if (depth >= DEPTH_MAX || strlen(key) + NAME_MAX + 1 >= KEY_SIZE) {
+        err_set(sync_error(s), PATH_FAILURE, "%s is too deep below its directory of --files", paths_full(s, key, path));
+    }
+    return sync_ok(s);
+}
+
+static DIR *open_to_list(struct sync *s, const struct location *at)
+{
+    DIR *stream;
+    int fd;
+
+    if (!paths_may_enter(s, at->key, &at->st)) {
+        return NULL;
+    }
+    fd = openat(at->parent, at->name, DIRECTORY_FLAGS);
+    stream = fd >= 0 ? fdopendir(fd) : NULL;
+    if (stream == NULL && !means_missing(errno)) {
+        paths_fail(s, "list", at->key);
+    }
+    if (stream == NULL && fd >= 0) {
+        close(fd);
+    }
+    return stream;
+}
+
+static const char *next_name(struct sync *s, DIR *stream, const char *key)
+{
+    const struct dirent *d;
+
+    do {
+        errno = 0;
+        d = readdir(stream);
+    } while (d != NULL && (strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0));
+    if (d == NULL && errno != 0) {
+        paths_fail(s, "list", key);
+    }
+    return d != NULL ? d->d_name : NULL;
+}
+
+static void walk_child(struct sync *s, struct location *at, location_fn visit, void *ctx)
+{
+    if (!paths_look(s, at) || !is_replicated_type(at->st.st_mode)) {
+        return;
+    }
+    if (visit(s, at, ctx) && S_ISDIR(at->st.st_mode)) {
+        paths_walk(s, at, visit, ctx);
+    }
+}
+
+void paths_walk(struct sync *s, const struct location *directory, location_fn visit, void *ctx)
+{
+    DIR *stream = open_to_list(s, directory);
+    char key[KEY_SIZE];
+    struct location at = {.key = key};
+
+    if (stream == NULL) {
+        return;
+    }
+    at.parent = dirfd(stream);
+    while (at.parent >= 0 && sync_tend(s) && (at.name = next_name(s, stream, directory->key)) != NULL) {
+        snprintf(key, sizeof key, "%s/%s", directory->key, at.name);
+        if (!paths_is_excluded(s, key)) {
+            walk_child(s, &at, visit, ctx);
+            skipped_catch(s, key, SKIP_UNREADABLE);
+        }
+    }
+    closedir(stream);
+}
+
+void paths_walk_root(struct sync *s, const struct sync_directory *d, location_fn visit, void *ctx)
+{
+    struct location at = {.key = d->key, .name = ".", .parent = d->fd};
+
+    if (paths_look(s, &at) && visit(s, &at, ctx)) {
+        paths_walk(s, &at, visit, ctx);
+    }
+}

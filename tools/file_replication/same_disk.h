@@ -1,0 +1,22 @@
+/* same_disk - tells whether a directory is the one that the manifest describes.
+ *
+ * Its inode number does not prove that, because the top of every ext4 has the same. If a new disk passed for the old one, the defaults
+ * that an installer has put there would count as edits, and replace the stored files. */
+#ifndef DUST_TOOLS_FILE_REPLICATION_SAME_DISK_H
+#define DUST_TOOLS_FILE_REPLICATION_SAME_DISK_H
+
+#include "tools/file_replication/context.h"
+
+enum disk {
+    DISK_NEW,
+    DISK_DOUBTFUL, /* every file was replaced, by an editor or by an installer. Both versions are to be kept */
+    DISK_SAME,
+};
+
+/* The manifest has the inode number of the directory `name`, which is at `path`. */
+enum disk same_disk_check(struct sync *s, const char *name, const char *path);
+
+/* Remembers when the directory was created, if its file system knows. */
+void same_disk_remember(struct sync *s, const char *name, const char *path);
+
+#endif
