@@ -18,6 +18,8 @@ struct applicant *applicant_of(struct replica *r, raft_id id)
         if (a->id == id) {
             return a;
         }
+
+        /* The record of an id that is not in the configuration is empty, or a former member's. */
         if (unused == NULL && !node_knows(r->node, a->id)) {
             unused = a;
         }
@@ -49,8 +51,9 @@ bool applicant_is_quick(const struct node *n, const struct applicant *a)
     return slower_flush_ms(n, a->id) == 0 && !health_table_has(n, a->id, HEALTH_SLOW);
 }
 
-/* Each turn of a member keeps the others waiting for a flush or two of its disk. So while they write, a member with a
- * slower disk rests between its turns, and one that calls itself slow gets none. */
+/* Decides whether this member's request for the lease counts now. Each turn of a member keeps the others waiting for a
+ * flush or two of its disk. So while they write, a member with a slower disk rests between its turns, and one that
+ * calls itself slow gets none. */
 static bool is_asking(const struct replica *r, const struct applicant *a)
 {
     const struct node *n = r->node;

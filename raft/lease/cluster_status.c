@@ -61,7 +61,7 @@ static struct member_clock *find_clock(const struct node *n, raft_id id)
     return NULL;
 }
 
-/* NULL: the table is full. */
+/* Returns the member's record, which is new if it had none. NULL: the table is full. */
 static struct member_clock *add_clock(struct node *n, raft_id id)
 {
     struct member_clock *c = find_clock(n, id);
@@ -90,6 +90,7 @@ uint64_t cluster_status_majority_age_ms(const struct node *n)
     uint64_t now = clock_boot_ms(), when[MAX_MEMBERS]; /* latest first; 0: not known */
     unsigned voters = 0;
 
+    /* Sort the voters' echoes by insertion. A majority has echoed the middle one, or a later time. */
     for (unsigned i = 0; i < conf->n && voters < MAX_MEMBERS; i++) {
         if (conf->servers[i].role == RAFT_VOTER) {
             uint64_t echo = conf->servers[i].id == n->self.id ? now : echo_of(n, conf->servers[i].id);
@@ -151,6 +152,8 @@ void cluster_status_fill_state(
     state->early_index = early_commit_bound(n) > n->raft.commit_index ? early_commit_bound(n) : 0;
     state->member_clock_ms = c != NULL ? c->clock_ms : 0;
     confirmed = divergence_confirmed(n);
+
+    /* Only a status heartbeat has a roster, and only that carries the table of releases. */
     if (state->roster_len != 0) {
         state->releases = releases;
         state->releases_len = features_table(n, releases);
@@ -201,7 +204,7 @@ struct lease_request cluster_status_request(
     return request;
 }
 
-/* The part of a lease state that is about the health of the members. False: this member is an old backup, and has
+/* Acts on the roster and the confirmed history in a lease state. False: this member is an old backup, and has
  * failed. */
 static bool check_members(struct node *n, const struct lease_state *state)
 {
@@ -213,6 +216,8 @@ static bool check_members(struct node *n, const struct lease_state *state)
             clone_check_roster(n, roster);
             change_roster(n, roster);
         }
+
+        /* Remember how much each member has stored. Only committed entries count, because others may be truncated. */
         for (unsigned i = 0; i < roster->n; i++) {
             const struct roster_line *l = &roster->line[i];
 
@@ -224,6 +229,8 @@ static bool check_members(struct node *n, const struct lease_state *state)
     if (state->disputed) {
         replicas_strayed(n); /* reads have to ask the leader, which answers when the dispute is over */
     }
+
+    /* A member that started with less of the log than it once had was restored from a backup. */
     self = roster_find(roster, n->self.id);
     if (state->roster_len != 0 && self != NULL && !node_is_leader(n) && self->had > n->loaded_index) {
         change_forgotten(n, self->had);
@@ -236,6 +243,8 @@ bool cluster_status_read_state(struct node *n, const struct lease_state *state)
 {
     n->leader_ready = state->leader_ready;
     n->cluster_status->leader_clock_ms = state->leader_clock_ms;
+
+    /* The leader has heard this member at the echoed time, and a majority at most majority_age_ms before that. */
     if (state->member_clock_ms > n->cluster_status->in_touch_ms + state->majority_age_ms &&
         state->member_clock_ms <= clock_boot_ms()) {
         n->cluster_status->in_touch_ms = state->member_clock_ms - state->majority_age_ms;

@@ -68,6 +68,7 @@ struct lease_leader *lease_leader_new(void)
     return calloc(1, sizeof(struct lease_leader));
 }
 
+/* Sends one member the state of the lease. `roster` is NULL unless this is a status heartbeat. */
 static void send_state(struct replica *r, raft_id id, const char *address, const uint8_t *roster, size_t roster_len)
 {
     struct node *n = r->node;
@@ -83,6 +84,7 @@ static void send_state(struct replica *r, raft_id id, const char *address, const
     };
     uint8_t releases[FEATURES_TABLE_SIZE];
 
+    /* The status of the members travels only with the lease of the first database. */
     if (r->id == 0) {
         cluster_status_fill_state(n, id, &state, releases);
     } else {
@@ -124,6 +126,8 @@ static bool is_sole_writer(const struct replica *r, raft_id id)
 {
     struct lease_leader *l = r->lease_leader;
 
+    /* The first writer of a term keeps the lease at once. An added database's lease has to return to the leader, so
+     * that the database can sleep. */
     if (l->last_writer == 0 && r->id == 0) {
         l->repeats = SOLE_WRITER_GRANTS;
     } else if (l->last_writer != id) {
@@ -135,7 +139,8 @@ static bool is_sole_writer(const struct replica *r, raft_id id)
     return l->repeats == SOLE_WRITER_GRANTS;
 }
 
-/* The leader has the lease without asking, so only its transactions show that it is a writer. */
+/* Ends the present grant, and notes who has had a turn. The leader has the lease without asking, so only its
+ * transactions show that it is a writer. */
 static void take_back(struct replica *r)
 {
     struct node *n = r->node;
@@ -151,8 +156,9 @@ static void take_back(struct replica *r)
     r->lease_holder = 0;
 }
 
-/* Between distant members, a holder's writers are away for a round trip in each commit. Another member can use that
- * time, if it can begin as soon as it has stored their transactions. `is_expected`: one is about to ask. */
+/* Decides whether the holder should release the lease without waiting for its commits. Between distant members, a
+ * holder's writers are away for a round trip in each commit. Another member can use that time, if it can begin as soon
+ * as it has stored their transactions. `is_expected`: one is about to ask. */
 static bool is_awaited(struct replica *r, bool is_expected)
 {
     struct node *n = r->node;
@@ -161,10 +167,13 @@ static bool is_awaited(struct replica *r, bool is_expected)
            early_commit_is_used(n, r->lease_holder != n->self.id ? r->lease_holder : applicants_next(r));
 }
 
+/* Gives the free lease to this member under a new grant number, and tells the member. */
 static void grant_to(struct replica *r, raft_id id)
 {
     struct lease_leader *l = r->lease_leader;
     struct applicant *a = applicant_of(r, id);
+
+    /* The leader's many writers are waiting for their commits, and will want the lease again after that. */
     bool leader_returns = l->awaited && l->last_writer == r->node->self.id && submit_count(r) >= GROUP_FULL_MIN;
 
     assert(node_is_leader(r->node) && proposer_ready(r->node) && id != 0);
@@ -175,6 +184,8 @@ static void grant_to(struct replica *r, raft_id id)
     l->granted_ms = node_now(r->node);
     l->granted_tail = *proposer_tail(r);
     l->revoked = l->taken = l->released = false;
+
+    /* A follower may keep an idle lease only if it is the only writer. The leader keeps it until somebody asks. */
     l->shared = (id != r->node->self.id && !is_sole_writer(r, id)) || applicants_contend(r);
     if (a != NULL) {
         a->held = 0;
@@ -217,6 +228,8 @@ static bool recovered(struct replica *r)
         if (s->id == n->self.id || s->role == RAFT_SPARE || (a != NULL && a->reported)) {
             continue;
         }
+
+        /* A member that libraft does not hear either is probably down, so it gets only a short wait. */
         if (now - since < RECOVERY_MIN_MS || libraft_heard_recently(&n->raft, i)) {
             return false;
         }
@@ -224,8 +237,9 @@ static bool recovered(struct replica *r)
     return true;
 }
 
-/* Moving the lease empties the pipeline for about two commits. A few writers are better off with a short wait, and many
- * with fewer moves. An idle holder never gets the longer slice. */
+/* Returns how long the holder may keep the lease while others wait. Moving the lease empties the pipeline for about two
+ * commits. A few writers are better off with a short wait, and many with fewer moves. An idle holder never gets the
+ * longer slice. */
 static uint64_t slice_ms(const struct replica *r)
 {
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
@@ -238,8 +252,9 @@ static uint64_t slice_ms(const struct replica *r)
     return node_now(r->node) - proposer_taken_ms(r) < IDLE_MS ? SLICE_CONTENDED_MS : SLICE_MS;
 }
 
-/* The slice begins when the holder takes up the lease. Until then it waits for its predecessor's last transaction,
- * which can take longer than a slice; that wait is timed only once the transaction is committed on the leader. */
+/* Decides whether the holder has had its time. The slice begins when the holder takes up the lease. Until then it waits
+ * for its predecessor's last transaction, which can take longer than a slice; that wait is timed only once the
+ * transaction is committed on the leader. */
 static bool slice_is_over(struct replica *r)
 {
     struct node *n = r->node;
@@ -255,7 +270,9 @@ static bool slice_is_over(struct replica *r)
     return node_now(n) - l->granted_ms >= (l->taken ? slice_ms(r) : n->raft.election_timeout);
 }
 
-/* One with a slow disk may hold the write lock for as long as it waits for that disk. */
+/* Decides whether to take the lease back without a release. That is done if the holder is silent, or if it has a slow
+ * disk and keeps others waiting after a revocation: it may hold the write lock for as long as it waits for that
+ * disk. */
 static bool holder_is_gone(struct replica *r)
 {
     struct node *n = r->node;
@@ -296,7 +313,8 @@ static void tell_holder(struct replica *r)
     }
 }
 
-/* An added database can sleep only when its lease is back at the leader. */
+/* Is an unused lease at a follower all that keeps this database awake? An added database can sleep only when its lease
+ * is back at the leader. */
 static bool keeps_awake(const struct replica *r)
 {
     uint64_t now = node_now(r->node);
@@ -305,7 +323,8 @@ static bool keeps_awake(const struct replica *r)
            now - r->lease_leader->granted_ms >= UNUSED_MS;
 }
 
-/* The lease passes through the leader on its way between two followers, so a turn there costs no round trip. */
+/* Decides whether the leader should take a turn out of order. The lease passes through the leader on its way between
+ * two followers, so a turn there costs no round trip. */
 static bool leader_has_many_writers(struct replica *r)
 {
     const struct applicant *own = applicant_of(r, r->node->self.id);
@@ -325,6 +344,7 @@ static bool advance(struct replica *r)
     uint64_t now = node_now(r->node);
     bool is_passing = l->awaited && r->lease_holder != r->node->self.id;
 
+    /* After a release, wait until the holder's last transaction is proposed: the next holder has to start from it. */
     if (r->lease_holder != 0) {
         bool drained = l->released && (vid_equal(&l->released_head, proposer_tail(r)) ||
                                           now - last_progress_ms(r) > progress_limit_ms(r));
@@ -339,13 +359,16 @@ static bool advance(struct replica *r)
         l->recovery_until_ms = 0;
         grant_to(r, next);
     } else if (!l->revoked && slice_is_over(r) && applicants_waiting(r)) {
+        /* Stop even a busy holder. */
         l->revoked = true;
         l->revoked_ms = now;
         tell_holder(r);
     } else if (!l->revoked && !l->released && !l->awaited && is_awaited(r, false)) {
+        /* Have the holder release the lease without waiting for its commits. */
         l->shared = l->awaited = true;
         tell_holder(r);
     } else if (!l->revoked && !l->shared && (applicants_contend(r) || keeps_awake(r))) {
+        /* Have the holder release the lease as soon as it is idle. */
         l->shared = true;
         tell_holder(r);
     } else {
@@ -354,8 +377,8 @@ static bool advance(struct replica *r)
     return r->lease_holder == 0 || l->released;
 }
 
-/* The holder needs its start version, a member in the queue will, and one with transactions in flight waits for them.
- */
+/* Lets the followers that wait for a commit make it early. The holder needs its start version, a member in the queue
+ * will need it, and one with transactions in flight waits for them. */
 static void offer_early_commits(struct replica *r)
 {
     struct node *n = r->node;
@@ -384,7 +407,8 @@ void lease_leader_poll(struct replica *r)
     offer_early_commits(r);
 }
 
-/* A member goes to the end of the queue when it begins to want the lease. */
+/* Records what a request says about the member's writers. A member goes to the end of the queue when it begins to want
+ * the lease. */
 static void note_writers(struct replica *r, struct applicant *a, const struct lease_request *request)
 {
     struct lease_leader *l = r->lease_leader;
@@ -403,6 +427,7 @@ static void note_writers(struct replica *r, struct applicant *a, const struct le
     a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
 }
 
+/* Records that the holder has released the lease, and that `head` is the last transaction that it staged. */
 static void note_release(struct replica *r, struct applicant *holder, const struct vid *head)
 {
     struct node *n = r->node;
@@ -414,9 +439,13 @@ static void note_release(struct replica *r, struct applicant *holder, const stru
     }
     l->released = true;
     l->released_head = *head;
+
+    /* The holder's transactions may still be arriving, so advance() decides when the lease is free. */
     if (l->taken) {
         return;
     }
+
+    /* The member could not take the grant up in time, so the others come first for a while. */
     if (l->revoked) {
         holder->penalty_ms = node_now(n) + (uint64_t)PENALTY_TIMEOUTS * n->raft.election_timeout;
     }
@@ -443,6 +472,8 @@ void lease_leader_update(struct replica *r, raft_id from, const struct lease_req
     a->in_flight = (unsigned)request->in_flight;
     a->held = request->held_grant;
     a->last_held = request->last_held_grant;
+
+    /* The holder may have released the grant already, so the last one that it held also shows that it took it up. */
     is_holder = from == r->lease_holder;
     has_held_grant = a->held == l->grant || a->last_held == l->grant;
     if (is_holder && has_held_grant && !l->taken) {
@@ -470,6 +501,7 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
     struct catalog_row *row = catalog_find(n, note->database);
     struct replica *r = note->database == 0 ? n->replicas : row != NULL ? row->replica : NULL;
 
+    /* A member that hears nothing would repeat its requests, and so keep an added database's lease for ever. */
     if (!node_is_leader(n) || request.term != n->raft.current_term || (note->database != 0 && is_deaf(n, from->from))) {
         return;
     }
@@ -497,10 +529,14 @@ void lease_leader_ready(struct replica *r)
     l->last_writer = 0;
     l->recovery_until_ms = n->ready_ms + RECOVERY_MS; /* long over, as a rule, for a database that wakes up */
     memset(l->applicants, 0, sizeof l->applicants);
+
+    /* The term is the upper half of a grant's number, so no earlier leader has used these numbers. */
     if (n->last_grant < ((uint64_t)n->raft.current_term << 32)) {
         n->last_grant = (uint64_t)n->raft.current_term << 32;
     }
     l->grant = n->last_grant;
+
+    /* Each member answers with what it has in flight, which recovery waits for. */
     send_heartbeat(r);
     lease_member_report(r);
     lease_leader_poll(r);
@@ -535,6 +571,7 @@ static void forgive_silence(struct replica *r)
     }
 }
 
+/* Updates this database's share of the cluster's waiting writers, which the throttle reads. */
 static void count_waiting_writers(struct replica *r)
 {
     struct node *n = r->node;
@@ -548,6 +585,7 @@ static void count_waiting_writers(struct replica *r)
     n->waiting_writers += l->waiting_writers;
 }
 
+/* Does this follower hold or want the lease, or have transactions in flight? */
 static bool is_involved(const struct replica *r, const struct applicant *a)
 {
     return a->id != 0 && a->id != r->node->self.id &&
@@ -555,7 +593,7 @@ static bool is_involved(const struct replica *r, const struct applicant *a)
                (applicant_alive(r->node, a) && (a->wants || a->in_flight != 0 || a->held != 0)));
 }
 
-/* An added database has no heartbeat. Its state is repeated only to the members that have a part in it. */
+/* Repeats an added database's lease state, which has no heartbeat, to the members that are involved in it. */
 static void remind(struct replica *r)
 {
     struct lease_leader *l = r->lease_leader;

@@ -108,7 +108,7 @@ raft_id lease_member_holder(const struct replica *r)
     return named != r->node->self.id || lease_member_holds(r) ? named : 0;
 }
 
-/* `released`: the grant to release with this request, or 0. */
+/* Sends the leader this member's whole state. `released` is the grant to release with this request, or 0. */
 static void send_request(struct replica *r, uint64_t released)
 {
     struct node *n = r->node;
@@ -129,7 +129,11 @@ static void send_request(struct replica *r, uint64_t released)
     store_head(r->db->store, &head);
     request = r->id == 0 ? cluster_status_request(n, divergence_own(n), releases)
                          : (struct lease_request){.term = n->raft.current_term};
+
+    /* A database that is being verified cannot take the lease up, so it does not ask for it. */
     request.waiting_writers = atomic_load(&r->db->verifying) ? 0 : waiting;
+
+    /* The holder of the write lock may be about to submit one more transaction. */
     request.in_flight = submit_count(r) + locked;
     request.held_grant = m->held;
     request.released_grant = released;
@@ -149,7 +153,7 @@ void lease_member_report(struct replica *r)
     send_request(r, 0);
 }
 
-/* None while one has the write lock. */
+/* Counts the connections that wait for the write lock, but returns 0 while one holds it. */
 static unsigned waiting_writers(struct replica *r)
 {
     unsigned waiting;
@@ -159,6 +163,7 @@ static unsigned waiting_writers(struct replica *r)
     return locked ? 0 : waiting;
 }
 
+/* Takes up an offered grant and lets the writers in, if this member has the version that they must start from. */
 static void try_take(struct replica *r)
 {
     struct lease_member *m = r->lease_member;
@@ -167,9 +172,13 @@ static void try_take(struct replica *r)
     if (m->offered == 0 || m->revoked || atomic_load(&r->db->verifying)) {
         return;
     }
+
+    /* The leader need not wait for the previous holder's commits: it can stage them from its log. */
     if (m->is_awaited && node_is_leader(r->node) && waiting_writers(r) >= LEASE_MANY_WRITERS) {
         uncommitted_stage(r);
     }
+
+    /* A transaction on any version other than the last one proposed would be refused. */
     store_agreed(r->db->store, &head);
     store_head(r->db->store, &speculative_head);
     if (vid_equal(&head.id, &m->start_version) || vid_equal(&speculative_head.id, &m->start_version)) {
@@ -208,16 +217,21 @@ static bool stop_if_idle(struct replica *r)
     uint64_t now_us = clock_us(), linger_us;
     bool busy, unused;
 
+    /* A busy holder's writers come back after their commits, so it is not idle while any is in flight. */
     t->crowded = t->crowded || use.waiting + in_flight >= GROUP_FULL_MIN;
     busy = !m->is_awaited && (use.busy || t->crowded);
     if (!use.idle || (busy && in_flight != 0)) {
         t->idle_since_us = 0;
         return false;
     }
+
+    /* The idle time begins again if a writer has had the write lock since the last check. */
     if (t->idle_since_us == 0 || t->grants != use.grants) {
         t->idle_since_us = now_us;
         t->grants = use.grants;
     }
+
+    /* Wait a moment for writers that are expected back, or that have to retry. */
     unused = is_unused(r, &use);
     linger_us = (busy ? BUSY_LINGER_US : 0) + (unused ? RETRY_LINGER_US << m->unused % RETRY_DOUBLINGS : 0);
     if (now_us - t->idle_since_us < linger_us || !turn_shut_if_idle(&r->db->turn)) {
@@ -228,6 +242,7 @@ static bool stop_if_idle(struct replica *r)
     return true;
 }
 
+/* Releases a revoked or shared grant, once this member's writers are done with it. */
 static void try_release(struct replica *r)
 {
     struct lease_member *m = r->lease_member;
@@ -258,6 +273,7 @@ static void try_release(struct replica *r)
     }
 }
 
+/* Gives up the grant without telling the leader, and lets no more writers in. */
 static void lose(struct replica *r)
 {
     struct lease_member *m = r->lease_member;
@@ -267,7 +283,7 @@ static void lose(struct replica *r)
     m->revoked = m->shared = m->is_awaited = false;
 }
 
-/* The leader names this member as the holder. */
+/* Records the grant in a lease state that names this member as the holder. */
 static void accept_grant(struct replica *r, const struct lease_state *state)
 {
     struct lease_member *m = r->lease_member;
@@ -281,6 +297,8 @@ static void accept_grant(struct replica *r, const struct lease_state *state)
     }
     m->shared = m->shared || state->shared;
     m->is_awaited = m->is_awaited || state->awaited;
+
+    /* A state that names a released grant has crossed the release. Treating it as revoked repeats the release. */
     if (state->revoked || state->grant == m->released) {
         m->revoked = true;
         turn_shut(&r->db->turn);
@@ -309,6 +327,8 @@ void lease_member_update(struct replica *r, const struct lease_state *state)
     } else if (m->held != 0 || m->offered != 0) {
         lose(r);
     }
+
+    /* A new leader accepts transactions from now on, and may lack those that are in flight. */
     if (n->leader_ready && !was_ready) {
         FOR_EACH_REPLICA (each, n) {
             submit_again(each);
@@ -318,6 +338,7 @@ void lease_member_update(struct replica *r, const struct lease_state *state)
     try_release(r);
 }
 
+/* Answers a lease state for a database that is not open here: nothing is in flight, and any grant is released. */
 static void answer_asleep(
     struct node *n, const struct wire_head *from, uint64_t database, const struct lease_state *state)
 {
@@ -351,6 +372,8 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
         features_heartbeat(n, from, &state);
         read_index_note_leader(n, from->from, features_member_has(n, from->from, FEATURE_OVERLAPPING_READS));
     }
+
+    /* Every state is answered. That shows the leader that this member is alive, and replaces a lost request. */
     send_request(r, 0);
 }
 
@@ -396,6 +419,8 @@ void lease_member_tick(struct replica *r)
 
     lock_info_set_cut_off(r->db->store, cluster_status_is_cut_off(r->node));
     slow_writer_tick(r->db, m->revoked);
+
+    /* An added database has no heartbeat to answer, so its request is repeated from here. */
     if (r->id != 0 && r->node->leader_ready && node_now(r->node) - m->sent_ms >= REPEAT_MS) {
         turn_state(&r->db->turn, &waiting, &locked);
         if (waiting != 0 || m->held != 0 || m->offered != 0 || submit_count(r) != 0) {

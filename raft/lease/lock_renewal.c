@@ -43,6 +43,7 @@ static struct token *find(const struct node *n, uint64_t token)
     return NULL;
 }
 
+/* Returns the token's record. A new token takes a free record, or else the least recently used one. */
 static struct token *find_or_add(struct node *n, uint64_t token, uint64_t now)
 {
     struct token *t = find(n, token), *oldest = n->lock_renewal->tokens;
@@ -53,6 +54,8 @@ static struct token *find_or_add(struct node *n, uint64_t token, uint64_t now)
             oldest = t->used_ms < oldest->used_ms ? t : oldest;
         }
         t = oldest;
+
+        /* Nothing is known of earlier renewals, so the silence counts from now. */
         *t = (struct token){.token = token, .heard_ms = now};
     }
     t->used_ms = now;
@@ -72,13 +75,15 @@ uint64_t lock_renewal_progress(struct node *n, uint64_t token, uint64_t progress
 
 /* ---- messages ---- */
 
-/* On both connections, so that neither a large transaction nor the failure of one of them costs the lock. */
+/* Sends a round on both connections, so that neither a large transaction nor the failure of one connection costs the
+ * lock. */
 static void send_round(struct node *n, const char *address, raft_id to, const struct lock_round *round)
 {
     rpc_send_ahead(n, address, to, lock_round_encode(round));
     rpc_send(n, address, to, lock_round_encode(round));
 }
 
+/* Notes a renewal, and turns a renewal or a probe into its answer. */
 static struct lock_round answer_to(struct node *n, struct lock_round round)
 {
     uint64_t now = clock_boot_ms();
@@ -91,17 +96,21 @@ static struct lock_round answer_to(struct node *n, struct lock_round round)
     return round;
 }
 
+/* Records a member's answer: the renewal that it confirms, or the period in which it has heard none. */
 static void take_answer(struct node *n, raft_id from, struct lock_round round)
 {
     struct token *t = find(n, round.token);
     struct reply *a = NULL;
     uint64_t now = clock_boot_ms();
 
+    /* Use the member's own record if it has one, and otherwise the first that belongs to no member. */
     for (unsigned i = 0; t != NULL && i < MAX_MEMBERS; i++) {
         if (t->answers[i].id == from || (a == NULL && !node_knows(n, t->answers[i].id))) {
             a = &t->answers[i];
         }
     }
+
+    /* An answer to an earlier incarnation has times that this process cannot rely on. */
     if (a == NULL || round.sent_ms > now || round.incarnation != n->boot || round.silence_ms > INT64_MAX) {
         return;
     }
@@ -110,6 +119,7 @@ static void take_answer(struct node *n, raft_id from, struct lock_round round)
     if (!round.is_probe) {
         a->renewed_ms = round.sent_ms > a->renewed_ms ? round.sent_ms : a->renewed_ms;
     } else if ((int64_t)round.sent_ms > a->silent_to) {
+        /* The member answered at some time between the probe and now. This period is silent whenever that was. */
         a->silent_from = (int64_t)now - (int64_t)round.silence_ms;
         a->silent_to = (int64_t)round.sent_ms;
     }
@@ -202,6 +212,8 @@ uint64_t lock_renewal_silence_ms(const struct node *n, uint64_t token)
     unsigned majority, count = voters_answers(n, token, a, &majority);
     int64_t longest = 0, recently = (int64_t)clock_boot_ms() - ANSWER_LIFETIME_MS;
 
+    /* The longest period that a majority shares begins where one answer's begins, and ends where one's ends. So try all
+     * pairs. */
     for (unsigned i = 0; i < count; i++) {
         for (unsigned k = 0; k < count; k++) {
             int64_t from = a[i]->silent_from, to = a[k]->silent_to;

@@ -107,8 +107,9 @@ static bool is_holder(const struct record *h, uint64_t now)
     return now < h->holds_until_ms && !h->has_ended;
 }
 
-/* After a long silence, a missing connection does not show that the member has ended: the watchdog may have closed it,
- * or the member may have moved to another address. */
+/* Decides whether the member's process has ended or the member was removed, so that commits need not wait for it. After
+ * a long silence, a missing connection does not show that the member has ended: the watchdog may have closed it, or the
+ * member may have moved to another address. */
 static bool has_ended(struct node *n, const struct record *h)
 {
     const struct raft_server *member = inside_server(&n->raft, h->id);
@@ -121,6 +122,7 @@ static bool has_ended(struct node *n, const struct record *h)
     return silent_ms >= SILENT_MS && silent_ms < PEER_WATCHDOG_MS;
 }
 
+/* Returns the leader's state, which begins afresh in each term. */
 static struct read_lease_leader *state_in_this_term(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -132,6 +134,8 @@ static struct read_lease_leader *state_in_this_term(struct node *n)
     }
     memset(l, 0, sizeof *l);
     l->term = n->raft.current_term;
+
+    /* Any member may still hold a lease from the previous leader, so all count as holders at first. */
     for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS && !BUG(SUCCESSOR); i++) {
         struct record *h = &l->records[l->n_records++];
 
@@ -142,7 +146,8 @@ static struct read_lease_leader *state_in_this_term(struct node *n)
     return l;
 }
 
-/* NULL: this member does not lead, or that one is none. */
+/* Returns the member's record, which is new if it had none. NULL: this member does not lead, or the id is no
+ * member's. */
 static struct record *record_of(struct node *n, raft_id id)
 {
     struct read_lease_leader *l;
@@ -169,6 +174,7 @@ static struct record *record_of(struct node *n, raft_id id)
     return unused;
 }
 
+/* Returns the least index that the holders other than `id` show, or UINT64_MAX if there are none. */
 static raft_index shown_by_others(struct read_lease_leader *l, raft_id id, uint64_t now)
 {
     raft_index least = UINT64_MAX;
@@ -193,7 +199,8 @@ static uint64_t at_most(uint64_t value, uint64_t limit)
     return value < limit ? value : limit;
 }
 
-/* The member has just shown the sampled entry. Samples follow each other, so together they cover the writers' time. */
+/* Updates whether the member counts as slow. The member has just shown the sampled entry. Samples follow each other, so
+ * together they cover the writers' time. */
 static void judge_sample(struct node *n, struct record *h, uint64_t now_us)
 {
     const struct sample *s = &h->sample;
@@ -203,6 +210,8 @@ static void judge_sample(struct node *n, struct record *h, uint64_t now_us)
     uint64_t tolerated_us = (pause_us + commit_us + wait_us) / TOLERATED_SHARE;
 
     h->judged_us = now_us;
+
+    /* The excess is a leaky bucket: long waits fill it, and the tolerated share of the writers' time drains it. */
     if (wait_us > PROMPT_COMMITS * commit_us + PROMPT_US) {
         h->excess_us += wait_us;
         h->long_wait_ms = now_us / 1000;
@@ -219,6 +228,7 @@ static void judge_sample(struct node *n, struct record *h, uint64_t now_us)
     }
 }
 
+/* Follows one entry at a time from its proposal, through its commit, until the member shows it. */
 static void time_entries(struct node *n, struct record *h, uint64_t now_us)
 {
     struct sample *s = &h->sample;
@@ -236,6 +246,8 @@ static void time_entries(struct node *n, struct record *h, uint64_t now_us)
     }
 }
 
+/* Bars a holder that has fallen behind. The first time is free, and the bar doubles with each time that follows
+ * soon. */
 static void note_stall(struct node *n, struct record *h, uint64_t now)
 {
     uint64_t bar_ms = now - h->barred_until_ms < FORGIVE_MS ? h->next_bar_ms : 0;
@@ -253,6 +265,8 @@ void read_lease_leader_tick(struct node *n)
     if (l == NULL) {
         return;
     }
+
+    /* The ring holds the commit index of the last LATE_TICKS ticks, and this slot is the oldest. */
     l->overdue = l->commit_at_tick[n->ticks % LATE_TICKS];
     l->commit_at_tick[n->ticks % LATE_TICKS] = n->raft.commit_index;
     FOR_EACH_RECORD (h, l) {
@@ -263,6 +277,8 @@ void read_lease_leader_tick(struct node *n)
         if (h->is_late && !was_late) {
             note_stall(n, h, now);
         }
+
+        /* The excess drains only while there are commits, so it is also forgiven with time. */
         if (now - h->long_wait_ms >= FORGIVE_MS) {
             h->excess_us = 0;
             h->is_slow = false;
@@ -284,6 +300,7 @@ static void answer(struct node *n, raft_id id, uint64_t request, enum read_lease
     }
 }
 
+/* Returns READ_LEASE_HELD if the member may have a lease, and otherwise the reason for the refusal. */
 static enum read_lease_state judge_request(const struct node *n, const struct record *h, uint64_t now)
 {
     if (features_known_to_lack(n, FEATURE_READ_LEASE)) { /* a writer of an older release would not wait */
@@ -295,6 +312,7 @@ static enum read_lease_state judge_request(const struct node *n, const struct re
     return h->shown < n->read_lease_leader->overdue ? READ_LEASE_BEHIND : READ_LEASE_HELD;
 }
 
+/* Refuses a request for a lease, or accepts it and starts the ReadIndex round that will grant it. */
 static void handle_request(struct node *n, struct record *h, uint64_t request, uint64_t now)
 {
     enum read_lease_state state = judge_request(n, h, now);
@@ -303,6 +321,8 @@ static void handle_request(struct node *n, struct record *h, uint64_t request, u
         answer(n, h->id, request, state, early_commit_bound(n));
         return;
     }
+
+    /* The member counts as a holder from now on, so that commits during the round wait for it too. */
     h->accepted = request;
     h->holds_until_ms = now + READ_LEASE_OVER_MS;
     n->read_lease_leader->granted_until_ms = h->holds_until_ms;
@@ -332,9 +352,13 @@ void read_lease_leader_reported(
     if (h == NULL) {
         return;
     }
+
+    /* The member has restarted, and its lease has ended with its process. */
     if (h->incarnation != incarnation && h->incarnation != 0) {
         *h = (struct record){.id = id};
     }
+
+    /* Writers have not waited for this member, so its next grant has to include all that they were told. */
     if (!is_holder(h, now)) {
         h->least_grant = n->read_lease_leader->highest_told;
         h->shown = 0;
@@ -344,12 +368,16 @@ void read_lease_leader_reported(
     h->shown = report->shown > h->shown ? report->shown : h->shown;
     h->released = report->released > h->released ? report->released : h->released;
     h->wants_until_ms = report->wants ? now + READ_LEASE_OVER_MS : 0;
+
+    /* A late release must not end a lease that was requested after it. */
     if (!report->is_held && report->released >= h->accepted) {
         h->holds_until_ms = 0;
     }
     if (report->request > h->released && report->request > h->accepted) {
         handle_request(n, h, report->request, now);
     }
+
+    /* The member's writers are still waiting, so the last notice may be lost. Send it again. */
     if (report->has_writers && id != n->self.id) {
         h->expects_writer = true;
         h->told = 0;
@@ -367,6 +395,7 @@ void read_lease_leader_expect_writer(struct node *n, raft_id id)
     }
 }
 
+/* Tells a member with waiting writers how much of the log the other holders show, if that is news. */
 static void tell_writers(struct node *n, struct record *h, uint64_t now)
 {
     struct read_lease_leader *l = n->read_lease_leader;
@@ -381,6 +410,8 @@ static void tell_writers(struct node *n, struct record *h, uint64_t now)
     if (h->told > l->highest_told) {
         l->highest_told = h->told;
     }
+
+    /* Without other holders the writers wait only for the commit index, so the notice can travel with that. */
     if (visible == UINT64_MAX) {
         rpc_send_soon(n, node_address(n, member), h->id, read_lease_answer_encode(&notice));
     } else {
@@ -388,6 +419,7 @@ static void tell_writers(struct node *n, struct record *h, uint64_t now)
     }
 }
 
+/* Sends a holder the entries, and the means to commit them, without delay, because every commit waits for it. */
 static void hurry_entries(struct node *n, raft_id id)
 {
     replicate_wanted(n, id, inside_last_index(&n->raft) + 1);
@@ -406,6 +438,7 @@ void read_lease_leader_poll(struct node *n)
     }
     now_us = clock_us();
     FOR_EACH_RECORD (h, l) {
+        /* While the proposer holds a batch, the writer's entry may not be in the log yet. So look again next time. */
         if (h->expects_writer) {
             h->awaited = inside_last_index(&n->raft);
             h->expects_writer = proposer_has_batch(n);

@@ -114,6 +114,7 @@ static void enter(struct read_lease_member *m, enum read_lease_state state, uint
     m->is_asking = false;
 }
 
+/* Releases all requests so far, so that their answers are ignored, and has the leader told. */
 static void forget_requests(struct read_lease_member *m)
 {
     m->released = m->request;
@@ -132,6 +133,7 @@ static void begin_asking(struct read_lease_member *m, uint64_t now)
     m->asking_since_ms = m->renew_ms = now;
 }
 
+/* Shows the lease's state to the readers of each database. One that lags behind the log has no lease. */
 static void publish(struct node *n)
 {
     uint64_t word = read_lease_word(n->read_lease_member->state, n->read_lease_member->until_ms);
@@ -180,6 +182,8 @@ static bool is_wasted(const struct node *n, uint64_t now)
     if (m->state != READ_LEASE_HELD || m->is_asking || is_recent || m->unread_commits < UNREAD_COMMITS_MAX) {
         return false;
     }
+
+    /* Not every read through a view is seen here, so the lease may be in use after all. */
     FOR_EACH_REPLICA (r, n) {
         if (mirrors_are_following(r->db->store)) {
             return false;
@@ -210,7 +214,8 @@ static void follow_readers(struct node *n, uint64_t now)
     }
 }
 
-/* A holder that has stood still may have lost sight of its leader only for that reason. */
+/* Decides whether readers should go on waiting for the leader's answer. A holder that has stood still may have lost
+ * sight of its leader only for that reason. */
 static bool may_get_answer(struct node *n)
 {
     const char *address;
@@ -221,11 +226,14 @@ static bool may_get_answer(struct node *n)
     return node_leader(n, &address) != 0 && peers_connected(n->peers, address);
 }
 
+/* Makes the changes of state that time causes: the lease expires, or the readers stop waiting for one. */
 static void follow_clock(struct node *n, uint64_t now)
 {
     struct read_lease_member *m = n->read_lease_member;
     bool has_expired = now >= m->until_ms;
 
+    /* The process has just been stalled, which says nothing about the leader. Ask before readers go on without a
+     * lease. */
     if (!m->is_asking && has_expired && now - m->resumed_ms < READ_LEASE_MS) {
         begin_asking(m, now);
     }
@@ -234,12 +242,15 @@ static void follow_clock(struct node *n, uint64_t now)
             enter(m, READ_LEASE_UNANSWERED, now + READ_LEASE_MS);
         }
     } else if (m->state == READ_LEASE_HELD && has_expired) {
+        /* If a grant is waiting for its index to be shown, the leader has answered and this member is behind. */
         enter(m, m->answer.request != 0 ? READ_LEASE_BEHIND : READ_LEASE_UNANSWERED, now + READ_LEASE_MS);
     } else if (m->state != READ_LEASE_HELD && now >= m->renew_ms) {
+        /* Readers go on without a lease for as long as this loop keeps running. */
         m->until_ms = now + READ_LEASE_MS;
     }
 }
 
+/* Advances the index that this member shows: what it has applied, as far as its views have followed. */
 static void update_shown(struct node *n)
 {
     struct read_lease_member *m = n->read_lease_member;
@@ -251,6 +262,7 @@ static void update_shown(struct node *n)
         return;
     }
     FOR_EACH_REPLICA (r, n) {
+        /* One view that cannot move must not cost the other readers their lease. */
         if (has_stuck_view) {
             mirrors_give_up_on_laggards(r->db->store);
         }
@@ -267,16 +279,20 @@ static void update_shown(struct node *n)
 
 /* ---- the leader's answers ---- */
 
+/* A grant counts from when it was requested, and that time is part of the request's number. */
 static uint64_t expiry_of(const struct read_lease_answer *grant)
 {
     return (grant->request >> REQUEST_TIME_SHIFT) + READ_LEASE_MS;
 }
 
+/* Begins or extends the lease once this member shows the index of the pending grant. */
 static void use_grant(struct read_lease_member *m, uint64_t now)
 {
     uint64_t until_ms = BUG(EXPIRY) ? now + READ_LEASE_MS : expiry_of(&m->answer);
 
     assert(m->answer.request > m->released && m->answer.term == m->term);
+
+    /* Drop a grant that has expired, or that would not extend the lease. */
     if (now >= until_ms || (m->state == READ_LEASE_HELD && until_ms <= m->until_ms)) {
         m->answer.request = 0;
     } else if (m->shown >= m->answer.index || BUG(UNSHOWN)) {
@@ -289,7 +305,8 @@ static void use_grant(struct read_lease_member *m, uint64_t now)
     }
 }
 
-/* Readers that are waiting still get what the leader had. A member that was only behind may have its lease then. */
+/* Acts on a pending refusal. Readers that are waiting still get what the leader had. A member that was only behind may
+ * have its lease then. */
 static void use_refusal(struct read_lease_member *m, uint64_t now)
 {
     if (m->is_asking && m->shown < m->answer.index) {
@@ -313,6 +330,9 @@ void read_lease_member_told(struct node *n, const struct read_lease_answer *answ
     if (answer->term != n->raft.current_term) {
         return;
     }
+
+    /* Request 0 marks a notice of what the other holders show. Of several grants the oldest is kept, or a member that
+     * is always a little behind would never reach the index of one. */
     if (answer->request == 0 && (answer->term != m->visible_term || answer->index > m->visible)) {
         m->visible = answer->index;
         m->visible_term = answer->term;
@@ -339,6 +359,7 @@ static uint64_t next_request(struct read_lease_member *m, uint64_t now)
     return m->request;
 }
 
+/* Tells the leader what this member shows, and asks for a lease if that is due. Sends nothing if there is no news. */
 static void report_to_leader(struct node *n, uint64_t now, bool is_tick)
 {
     struct read_lease_member *m = n->read_lease_member;
@@ -352,6 +373,8 @@ static void report_to_leader(struct node *n, uint64_t now, bool is_tick)
     if (report.wants && now >= m->renew_ms) {
         report.request = next_request(m, now);
     }
+
+    /* A writer that has waited since the last tick may have missed the leader's notice. */
     if (is_tick) {
         report.has_writers = m->awaited_at_tick > shown_by_others(n) && node_now(n) - m->awaited_ms < READ_LEASE_MS;
         m->awaited_at_tick = m->awaited;
@@ -373,6 +396,7 @@ static void report_to_leader(struct node *n, uint64_t now, bool is_tick)
     m->reported = m->shown;
 }
 
+/* Takes the lease through the steps that are due, and publishes the result to the readers. */
 static void keep_lease(struct node *n, uint64_t now)
 {
     struct read_lease_member *m = n->read_lease_member;
@@ -381,6 +405,8 @@ static void keep_lease(struct node *n, uint64_t now)
     if (m->state == READ_LEASE_OFF) {
         enter(m, READ_LEASE_IDLE, now);
     }
+
+    /* While a lease is wanted, it is enough to look for reads at each renewal and after each commit. */
     if (!wants_lease(m) || now >= m->renew_ms || has_applied) {
         follow_readers(n, now);
     }
@@ -402,11 +428,14 @@ void read_lease_member_poll(struct node *n)
     bool is_tick = m->seen_ticks != n->ticks;
     uint64_t now = clock_boot_ms();
 
+    /* Ticks come far more often than this, so the process has been stalled. */
     if (now - m->polled_ms > RENEW_MS) {
         m->resumed_ms = now;
     }
     m->polled_ms = now;
     m->seen_ticks = n->ticks;
+
+    /* The former leader will not answer, and the new one needs a report. */
     if (m->term != n->raft.current_term) {
         m->term = n->raft.current_term;
         forget_requests(m);
@@ -445,11 +474,14 @@ raft_index read_lease_visible(struct replica *r, raft_index awaited)
         m->awaited = awaited;
     }
     if (visible < awaited) {
+        /* Such a leader grants no leases, and sends no notice to wait for. */
         if (has_older_leader(n)) {
             return awaited;
         }
         m->awaited_ms = node_now(n);
     }
+
+    /* This member's own lease also covers its views, so the writer waits for them too. */
     if (m->state == READ_LEASE_HELD || m->answer.request != 0) {
         raft_index by_views = mirrors_shown_index(r->db->store); /* it can go back after a checkpoint */
 
@@ -458,7 +490,7 @@ raft_index read_lease_visible(struct replica *r, raft_index awaited)
     return visible;
 }
 
-/* The arguments are the database and the index. */
+/* The job of read_lease_await_holders. The arguments are the database and the index. */
 static void await_holders(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
