@@ -1,13 +1,13 @@
 /* What a committed entry does to the page store of its database.
  *
- * The one rule (docs/architecture.md, "The parent check"): an entry takes effect if its parent is the head, and is void
- * otherwise, on every member alike. Here `head` is the newest committed version. What takes effect is
+ * The parent check (docs/architecture.md): an entry is applied if its parent is the head, and is rejected
+ * otherwise, on every member alike. Here `head` is the newest committed version. An applied transaction is
  *   - published, if it is the oldest speculative version: this member's own transaction, whose pages are here; or
- *   - built from the entry's records on top of the head, after every speculative version has been voided.
+ *   - built from the entry's records on top of the head, after every speculative version has been aborted.
  *
  * A large transaction comes in chunks. Chunk 0 with the right parent starts an assembly; each chunk is decoded into
- * private frames as it comes; the last one makes it take effect. Anything out of order drops the assembly: its
- * transaction is void. The id of what was assembled is recomputed and compared, so that equal heads mean equal pages. */
+ * private frames as it comes; the last one makes it the head. Anything out of order drops the assembly: its
+ * transaction is aborted. The id of what was assembled is recomputed and compared, so that equal heads mean equal pages. */
 #include "raft/replication/applier.h"
 
 #include <stdlib.h>
@@ -28,7 +28,7 @@ static void drop_assembly(struct replica *r)
     assembly_drop(&r->applier->parts);
 }
 
-/* The entry made a new version of the pages assembled. */
+/* Makes the assembled pages the new head, and aborts the speculative versions that this displaces. */
 static int effect_foreign(struct replica *r, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
@@ -55,12 +55,14 @@ static int effect_foreign(struct replica *r, raft_index index, struct err *e)
     return DUST_OK;
 }
 
+/* Makes the transaction the head, now that its last chunk is applied. */
 static int take_effect(struct replica *r, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
     int rv = DUST_OK;
 
     if (a->own) {
+        /* The pages were staged here already, and only have to become visible. */
         store_publish(r->db->store, store_oldest_speculative(r->db->store), index);
         heads_note(&a->heads, index, &a->id);
     } else {
@@ -76,6 +78,7 @@ static int take_effect(struct replica *r, raft_index index, struct err *e)
     return rv;
 }
 
+/* Starts on the first chunk of a transaction whose parent is the head. */
 static int begin_assembly(struct replica *r, const struct entry *entry, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
@@ -89,10 +92,14 @@ static int begin_assembly(struct replica *r, const struct entry *entry, raft_ind
     a->parent = entry->parent;
     a->next_part = 0;
     last_change_expect(r->db->store, entry->time_us);
+
+    /* A transaction that was staged here has its pages in the store, so its chunks need no decoding. */
     a->own = v != NULL && vid_equal(&v->id, &entry->id);
     if (a->own) {
         return DUST_OK;
     }
+
+    /* A chunk may hold only the differences from the parent's pages, so the parent has to stay readable. */
     store_pin(r->db->store, a->slot, &snap);
     rv = assembly_begin(&a->parts, r->db, &snap, entry, e);
     if (rv != DUST_OK) {
@@ -101,14 +108,14 @@ static int begin_assembly(struct replica *r, const struct entry *entry, raft_ind
     return rv;
 }
 
-/* An entry without effect. */
+/* Counts an entry that is rejected. */
 static int pass_over(struct replica *r)
 {
     metrics_add(&r->db->metrics, METRIC_APPLIED_VOID, 1);
     return DUST_OK;
 }
 
-/* One part of a transaction, agreed at `index`. */
+/* Applies or rejects one chunk of a transaction, which is committed at `index`. */
 static int apply_part(struct replica *r, const struct entry *entry, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
@@ -117,6 +124,7 @@ static int apply_part(struct replica *r, const struct entry *entry, raft_index i
 
     store_agreed(r->db->store, &head);
     if (entry->part == 0) {
+        /* A first chunk ends any unfinished transaction, whether or not it passes the parent check itself. */
         drop_assembly(r);
         if (!vid_equal(&entry->parent, &head.id) && !BUG(PARENT)) {
             return pass_over(r);
@@ -159,6 +167,8 @@ int applier_apply(struct replica *r, raft_index index, const struct envelope *ch
     if (rv == DUST_OK) {
         rv = apply_part(r, entry, index, e);
     }
+
+    /* The transaction will have to be applied again from its first chunk. */
     if (rv != DUST_OK || a->paused) {
         a->missed_from = from;
     }
@@ -209,6 +219,7 @@ struct file_note applier_note(struct replica *r, const struct vid *id, raft_inde
     struct file_note note = replica_note(r);
     struct head_info base;
 
+    /* Keep the index of the version that the file has now, because a crash may leave the file there. */
     store_base(r->db->store, &base);
     if (vid_equal(&base.id, &note.version)) {
         note.prior_version = note.version;
@@ -222,7 +233,7 @@ struct file_note applier_note(struct replica *r, const struct vid *id, raft_inde
     return note;
 }
 
-/* Half a transaction is not in it. Entries that were skipped, since app.db was ahead of the log, are. */
+/* A half-applied transaction does not count. Entries that were skipped because app.db was ahead of the log do. */
 raft_index applier_covered(const struct replica *r)
 {
     const struct applier *a = r->applier;
@@ -349,6 +360,8 @@ void applier_restart(struct replica *r)
         return;
     }
     r->applier->paused = r->applier->is_lost = false; /* log_start_find decides again */
+
+    /* Note the head's index in memory, so that log_start_find knows which entries to skip. */
     store_agreed(r->db->store, &head);
     note = applier_note(r, &head.id, covered);
     replica_set_note(r, &note);

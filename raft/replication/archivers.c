@@ -162,7 +162,7 @@ unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX
     return count;
 }
 
-/* Those whose entries are gone already are left out. */
+/* Lists from where on each active archiver needs the log. Those whose entries are gone already are left out. */
 static struct needs needs_of(struct node *n)
 {
     struct archivers *a = n->archivers;
@@ -182,6 +182,7 @@ static struct needs needs_of(struct node *n)
     return needs;
 }
 
+/* Adds the entry that precedes those that are counted in *size. */
 static void add_older_entry(struct size *size, const struct raft_entry *entry)
 {
     struct envelope v;
@@ -189,12 +190,16 @@ static void add_older_entry(struct size *size, const struct raft_entry *entry)
 
     size->bytes += entry->buf.len + ENTRY_HEAP_BYTES;
     size->heap += ENTRY_HEAP_BYTES;
+
+    /* Only small entries are kept on the heap. */
     if (entry->buf.len < SPILL_ENTRY_BYTES) {
         size->heap += entry->buf.len;
         return;
     }
     size->transaction += entry->buf.len;
     size->largest = size->transaction > size->largest ? size->transaction : size->largest;
+
+    /* The log is walked backwards, so a first chunk completes its transaction. */
     if (envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && entry_peek(v.body, v.len, &chunk) &&
         chunk.part == 0) {
         size->transaction = 0;
@@ -220,11 +225,15 @@ uint64_t archivers_first_kept(struct node *n, uint64_t disk_bytes)
         if (!needs.list[i].is_moving && disk_bytes > STALLED_DISK_BYTES) {
             continue;
         }
+
+        /* Walk back from the end for as long as the limits allow. */
         while (index > needs.list[i].after && fits(&size, needs.list[i].is_moving) &&
                (entry = inside_entry(&n->raft, index)) != NULL) {
             add_older_entry(&size, entry);
             index--;
         }
+
+        /* A part of what the archiver needs is of no use to it, so keep all of that or nothing. */
         if (index == needs.list[i].after && (first == 0 || index < first)) {
             first = index + 1;
         }

@@ -14,7 +14,7 @@
 enum archiver_state {
     ARCHIVER_STARTING,
     ARCHIVER_UPLOADING,
-    ARCHIVER_STANDBY, /* another member uploads */
+    ARCHIVER_STANDBY, /* idle: another member uploads */
     ARCHIVER_FAILING,
     ARCHIVER_REFUSED, /* the archive is another cluster's, or needs another key */
     ARCHIVER_STOPPED, /* it has not reported for some seconds */

@@ -93,7 +93,7 @@ struct catalog_row *catalog_at(const struct node *n, unsigned i)
     return n->catalog->rows[i];
 }
 
-/* Of the first row whose id is not lower. */
+/* Returns the position of the first row whose id is not lower than this one. */
 static unsigned place_of(const struct catalog *c, uint64_t id)
 {
     unsigned low = 0, high = c->n;
@@ -154,6 +154,7 @@ uint64_t catalog_bytes_below(const struct node *n, uint64_t id)
     return bytes;
 }
 
+/* Combines two ids by XOR, so mixing the same id in again takes it out. */
 static void mix(struct vid *into, const struct vid *other)
 {
     for (size_t i = 0; i < sizeof into->b; i++) {
@@ -281,6 +282,7 @@ static void assert_consistent(const struct node *n)
 #define assert_consistent(n) ((void)0)
 #endif
 
+/* Stops a Raft snapshot from waiting for this row, and wakes the thread in catalog_await_saved. */
 static void settle_debt(struct node *n, struct catalog_row *row)
 {
     if (row->owed_until != 0) {
@@ -338,6 +340,9 @@ bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
             listing_write(&row->listing, bytes + d->listings_len);
             d->listings_len += listing_size(&row->listing);
         }
+
+        /* A dropped row is owed until it is removed: the snapshot does not list it, so a restart would leave its files
+         * behind. */
         row->owed_until = row->dropped_at != 0 ? UINT64_MAX : row_is_dirty(row) ? row->last_entry : 0;
         n_owed += row->owed_until != 0;
     }
@@ -358,6 +363,7 @@ bool catalog_await_saved(struct node *n)
     for (unsigned before = c->n_owed; c->n_owed != 0 && !c->gives_up; before = c->n_owed) {
         int rv = pthread_cond_timedwait(&n->cond, &n->mutex, &until);
 
+        /* The time limit is on a lack of progress, so that any number of databases can be saved. */
         if (c->n_owed != before) {
             until = deadline_in_ms(OWED_PATIENCE_MS);
         } else if (rv != 0) {
@@ -377,6 +383,8 @@ void catalog_end_snapshot(struct node *n)
     if (c->n_owed == 0) { /* only this thread changes it */
         return;
     }
+
+    /* Rows are still owed, so the snapshot is given up. Pause before the next, which would probably fail too. */
     pthread_mutex_lock(&n->mutex);
     c->gives_up = true;
     c->n_owed = 0;
@@ -420,6 +428,7 @@ void catalog_remove(struct node *n, struct catalog_row *row)
     free(row);
 }
 
+/* Marks the catalog as in use, and allocates the history of its digests. False: out of memory. */
 static bool begin_use(struct catalog *c)
 {
     if (c->digests == NULL && (c->digests = calloc(1, sizeof *c->digests)) != NULL) {
@@ -429,7 +438,7 @@ static bool begin_use(struct catalog *c)
     return c->is_in_use;
 }
 
-/* A new row has no file, which is right for its seed. NULL: out of memory. */
+/* Inserts a row in the order of the ids. A new row has no file, which is right for its seed. NULL: out of memory. */
 static struct catalog_row *add_row(struct node *n, const struct listing *listing)
 {
     struct catalog *c = n->catalog;
@@ -482,6 +491,7 @@ static struct listing new_listing(const struct node *n, raft_index index, const 
     return l;
 }
 
+/* Applies an entry that creates a database. False: out of memory. */
 static bool create(struct node *n, raft_index index, const struct envelope *v)
 {
     struct catalog *c = n->catalog;
@@ -490,6 +500,8 @@ static bool create(struct node *n, raft_index index, const struct envelope *v)
     if (!begin_use(c)) {
         return false;
     }
+
+    /* The first create of a name wins. A later one, or one too many, has no effect and is no error. */
     if (catalog_named(n, l.name) != NULL || catalog_count(n) == DATABASES_MAX) {
         return true;
     }
@@ -501,6 +513,7 @@ static bool create(struct node *n, raft_index index, const struct envelope *v)
     return true;
 }
 
+/* Repeats the parent check on one chunk, and moves the row's head if the chunk completes a transaction. */
 static void follow_chunk(struct node *n, struct catalog_row *row, raft_index index, const struct envelope *v)
 {
     struct catalog *c = n->catalog;
@@ -523,6 +536,8 @@ static void follow_chunk(struct node *n, struct catalog_row *row, raft_index ind
         }
         l->index = index;
         l->n_pages = chunk.n_pages_after;
+
+        /* Take the old head out of the digest, and put the new one in. */
         mix(&c->digest, &before);
         mix(&c->digest, &l->head);
         heads_note(c->digests, index, &c->digest);
@@ -536,6 +551,7 @@ static bool take_entry(struct node *n, raft_index index, const struct envelope *
     struct catalog *c = n->catalog;
     struct catalog_row *row = v->kind != ENVELOPE_CREATE ? catalog_find(n, v->database) : NULL;
 
+    /* The catalog can be ahead of libraft, after a start or a snapshot. */
     if (index <= c->index) {
         return true;
     }
@@ -554,6 +570,7 @@ static bool take_entry(struct node *n, raft_index index, const struct envelope *
     } else if (v->kind == ENVELOPE_CANCEL) {
         set_stream(c, row, (struct stream){.next_chunk = 0});
     } else if (v->kind == ENVELOPE_DROP || !row_has_content(row)) {
+        /* A drop always counts, and a withdrawal only while the database has no content. */
         drop_row(n, row, index);
         mix(&c->digest, &row->listing.head);
         heads_note(c->digests, index, &c->digest);
@@ -571,6 +588,8 @@ int catalog_apply(struct node *n, raft_index index, const struct envelope *v, st
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     catalog_publish(n);
+
+    /* The rest is about this member's file, and is also done for an entry that the catalog had seen already. */
     row = is_transaction ? catalog_find(n, v->database) : NULL;
     if (row == NULL || (row->dropped_at != 0 && index > row->dropped_at)) {
         return DUST_OK;
@@ -583,6 +602,7 @@ int catalog_apply(struct node *n, raft_index index, const struct envelope *v, st
     if (!row_has_content(row) && vid_none(&row->stream.id) && index >= n->catalog->index) {
         catalog_note_saved(n, row, &row->saved, index); /* nothing has come of its chunks */
     } else if (row->state == ROW_ASLEEP && row_is_dirty(row)) {
+        /* Wake the database, because the log cannot be compacted until its file has the entry. */
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     *out = row;
@@ -591,7 +611,8 @@ int catalog_apply(struct node *n, raft_index index, const struct envelope *v, st
 
 /* ---- Raft snapshots ---- */
 
-/* An id is the index of the entry that created the database, so rows beyond the catalog's index are a snapshot's. */
+/* Undoes add_missing_rows. An id is the index of the entry that created the database, so rows beyond the catalog's
+ * index are a snapshot's. */
 static void remove_added_rows(struct node *n)
 {
     struct catalog *c = n->catalog;
@@ -670,6 +691,7 @@ static void adopt_listings(struct node *n, raft_index index, const struct descri
     }
 }
 
+/* Replaces the catalog with what a Raft snapshot at this index lists, unless the catalog is further. */
 static int adopt(struct node *n, raft_index index, const struct descriptor *d)
 {
     struct catalog *c = n->catalog;
@@ -678,6 +700,8 @@ static int adopt(struct node *n, raft_index index, const struct descriptor *d)
     if (index <= c->index) {
         return DUST_OK;
     }
+
+    /* Allocate first, so that a failure leaves no listing half changed. */
     rv = prepare_adoption(n, index, d);
     if (rv != DUST_OK) {
         return rv;
@@ -690,9 +714,9 @@ static int adopt(struct node *n, raft_index index, const struct descriptor *d)
     return DUST_OK;
 }
 
-/* After a power loss, the member may have files of databases whose creation it does not know to be committed. Those
- * that the snapshot does not list get a dropped row. It touches only a file that has this id in its label. Those
- * that it lists under another name move. */
+/* Deals with the creates in this member's log that a snapshot skips. After a power loss, the member may have files of
+ * databases whose creation it does not know to be committed. Those that the snapshot does not list get a dropped row.
+ * It touches only a file that has this id in its label. Those that it lists under another name move. */
 static void drop_forgotten(struct node *n, raft_index after, raft_index index)
 {
     raft_index offset = inside_offset(&n->raft), last = inside_last_index(&n->raft);
@@ -765,6 +789,8 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
         }
         catalog_installed(n, snapshot->index, &d);
     }
+
+    /* libraft applies nothing without a leader, so take in the entries that are known to be committed now. */
     for (size_t i = 0; i < n_entries && start + i <= committed; i++) {
         if (entries[i].type != RAFT_COMMAND) {
             continue;

@@ -5,7 +5,7 @@
 #include "raft/replication/catalog.h"
 #include "vfs/util/clock.h"
 
-/* arg[0]: the index. */
+/* Answers once the catalog has reached the index in arg[0], or at the deadline. */
 static void wait_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

@@ -51,7 +51,7 @@ struct checkpointer *checkpointer_new(void)
     return calloc(1, sizeof(struct checkpointer));
 }
 
-/* In the thread pool. */
+/* Runs the checkpoint, in the thread pool. */
 static void checkpoint_run(struct work *work)
 {
     struct replica *r = work->data;
@@ -59,6 +59,9 @@ static void checkpoint_run(struct work *work)
 
     r->checkpointer->code = database_checkpoint(r->db, NULL, &e);
     r->checkpointer->failed = r->checkpointer->code != DUST_OK;
+
+    /* A busy file is tried again, and an added database whose path is taken gets a stand-in. Neither is reported
+     * here. */
     if (r->checkpointer->failed && e.code != DUST_BUSY && (e.code != DUST_EXISTS || r->id == 0)) {
         report_err(&r->db->report, &e);
     }
@@ -76,11 +79,14 @@ static void checkpoint_done(struct work *work)
     if (!c->failed) {
         c->complete_ms = c->begun_ms;
     }
+
+    /* The database cache opens a misplaced database again. */
     if ((c->code == DUST_MOVED || c->code == DUST_EXISTS) && r->misplaced_ms == 0) {
         r->misplaced_ms = node_now(r->node);
     }
 }
 
+/* Decides whether the file is behind a head that has not moved for IDLE_MS. */
 static bool writes_have_stopped(struct replica *r)
 {
     struct node *n = r->node;
@@ -95,6 +101,8 @@ static bool writes_have_stopped(struct replica *r)
         c->seen_seq = st.agreed_seq;
         c->idle_since_ms = node_now(n);
     }
+
+    /* A majority can commit entries before this member has stored them, and the file must not get ahead of the log. */
     return node_now(n) - c->idle_since_ms >= IDLE_MS && n->raft.last_stored >= n->raft.last_applied;
 }
 
@@ -104,8 +112,8 @@ static bool many_pages_are_dirty(const struct replica *r)
            (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
-/* A checkpoint has to end within the age limit, so it starts earlier by twice the time that the last one took: by at
- * least a fifth of the limit, and by at most half of it. */
+/* Decides whether `checkpoint_age` calls for a checkpoint. A checkpoint has to end within the age limit, so it starts
+ * earlier by twice the time that the last one took: by at least a fifth of the limit, and by at most half of it. */
 static bool app_db_is_old(struct replica *r)
 {
     struct node *n = r->node;
@@ -118,6 +126,8 @@ static bool app_db_is_old(struct replica *r)
     }
     store_agreed(r->db->store, &head);
     store_base(r->db->store, &base);
+
+    /* The age counts from the last time at which the file was seen to be up to date. */
     if (head.seq == base.seq || c->complete_ms == 0) {
         c->complete_ms = node_now(n);
         return false;
@@ -133,8 +143,9 @@ static bool marker_is_outdated(const struct replica *r)
            (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
-/* An added database has no file yet, or the log cannot be compacted without this checkpoint. One without tables, which
- * nobody here has asked for, is written together with its first table, or when the writes stop. */
+/* Decides whether somebody waits for a checkpoint of an added database: it has no file yet, or the log cannot be
+ * compacted without it. A database without tables, which nobody here has asked for, is written together with its first
+ * table, or when the writes stop. */
 static bool is_awaited(const struct replica *r)
 {
     struct head_info head, base;
@@ -160,7 +171,8 @@ static void start(struct replica *r)
     work_queue(&r->node->loop, &c->work, checkpoint_run, checkpoint_done);
 }
 
-/* Some workers stay free to wake databases. */
+/* May a checkpoint begin now? Those of added databases are limited, so that some workers stay free to wake
+ * databases. */
 static bool may_start(const struct replica *r)
 {
     return !r->checkpointer->running && !r->node->stopping && (r->id == 0 || r->node->n_checkpoints < RUNNING_MAX);
@@ -229,5 +241,7 @@ void checkpointer_note_saved(struct replica *r)
     }
     store_base(r->db->store, &base);
     store_agreed(r->db->store, &head);
+
+    /* If the file has the head, it also holds the later entries that did not change this database. */
     catalog_note_saved(r->node, r->row, &base.id, head.seq == base.seq ? applier_covered(r) : base.index);
 }

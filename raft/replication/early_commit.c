@@ -95,6 +95,7 @@ void early_commit_round_trip(struct node *n, raft_id id, uint64_t took_ms)
     }
 }
 
+/* Are the leader and this other server a majority of the voters, in a configuration that is committed? */
 static bool is_majority_with(const struct node *n, const struct raft_server *other)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -109,7 +110,7 @@ static bool is_majority_with(const struct node *n, const struct raft_server *oth
            other->role == RAFT_VOTER && guard_settled(&n->guard) && n->raft.configuration_uncommitted_index == 0;
 }
 
-/* NULL: a notice would not let it commit. */
+/* Returns the member's record, or NULL if a notice would not let it commit. */
 static struct recipient *voter(struct node *n, raft_id id)
 {
     bool may_commit = node_is_leader(n) && !n->disputed && is_majority_with(n, inside_server(&n->raft, id));
@@ -184,6 +185,7 @@ void early_commit_poll(struct node *n)
     raft_index offered = index_in_this_term(n, c->notice);
     raft_index index = offered < r->last_stored ? offered : r->last_stored;
 
+    /* Only an entry of the present term can be committed by counting its copies (Raft, section 5.4.2). */
     if (index > r->commit_index && n->running && !n->stopping && !n->self.refused && r->state == RAFT_FOLLOWER &&
         c->leader == node_leader(n, NULL) && inside_term(r, index) == r->current_term) {
         struct raft_message m = {

@@ -21,6 +21,7 @@ bool feed_is_on(struct feed *f, const struct raft *r, raft_id id)
     return f->term != 0;
 }
 
+/* Turns the feed on if the follower has not acknowledged a window's worth of the entries before this message. */
 static void start_if_window_is_full(
     struct feed *f, const struct raft *r, raft_id id, const struct raft_append_entries *a)
 {
@@ -32,6 +33,8 @@ static void start_if_window_is_full(
         return;
     }
     match = inside_match(r, (unsigned)(server - r->configuration.servers));
+
+    /* The entries to add up must still be in the log, and few enough to walk through. */
     if (match < inside_offset(r) || match + FEED_WINDOW_ENTRIES < a->prev_log_index) {
         return;
     }
@@ -45,6 +48,7 @@ static void start_if_window_is_full(
 
 bool feed_takes(struct feed *f, const struct raft *r, raft_id id, const struct raft_append_entries *a)
 {
+    /* These entries come after some that the feed has yet to send, so they have to wait their turn. */
     if (feed_is_on(f, r, id) && a->prev_log_index > f->sent) {
         return true;
     }

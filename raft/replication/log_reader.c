@@ -7,7 +7,8 @@
 #include "raft/replication/fsm.h"
 #include "vfs/format/entry.h"
 
-/* After a start the head can be ahead of libraft. The log may be read that far if it is known to be committed. */
+/* Returns the last index that may be read. After a start the head can be ahead of libraft. The log may be read that far
+ * if it is known to be committed. */
 static raft_index readable_until(const struct replica *r)
 {
     const struct node *n = r->node;
@@ -16,7 +17,7 @@ static raft_index readable_until(const struct replica *r)
     return in_head > n->raft.last_applied ? in_head : n->raft.last_applied;
 }
 
-/* False: the entry is not part of a transaction of this database. */
+/* Reads the header of the chunk at this index. False: the entry is not part of a transaction of this database. */
 static bool chunk_at(const struct replica *r, raft_index index, struct envelope *v, struct entry *chunk)
 {
     const struct raft_entry *entry = inside_entry(&r->node->raft, index);
@@ -61,6 +62,8 @@ static bool next_record(const struct replica *r, struct log_cursor *at, struct l
         if (!chunk_at(r, index, &v, &chunk) || chunk.part != at->chunk || !vid_equal(&chunk.parent, &at->head)) {
             continue;
         }
+
+        /* A transaction is handed out only if its last chunk is committed too. */
         last = chunk.part == 0 ? find_last_chunk(r, index, &chunk) : at->pending;
         if (last != 0) {
             *record = (struct log_record){index, last, v.body, (uint32_t)v.len};
@@ -72,6 +75,7 @@ static bool next_record(const struct replica *r, struct log_cursor *at, struct l
     return false;
 }
 
+/* Do the entries after the cursor end at this version? */
 static bool leads_to(const struct replica *r, struct log_cursor at, const struct vid *head)
 {
     struct log_record record;
@@ -115,5 +119,7 @@ int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, siz
         log_record_put(&record, out + *len);
         *len += LOG_RECORD_HEADER + record.len;
     }
+
+    /* The cursor is not at the head, and no entry follows from it. So it belongs to another history. */
     return *len == 0 && head_matches_log(r) ? DUST_STALE : DUST_OK;
 }

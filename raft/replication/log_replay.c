@@ -17,7 +17,7 @@
 #include "raft/replication/applier_impl.h"
 #include "raft/replication/fsm.h"
 
-/* False: it is one of Raft's own, or cannot be read. */
+/* Reads the envelope of the entry at this index. False: the entry is one of Raft's own, or cannot be read. */
 static bool envelope_at(const struct node *n, raft_index index, struct envelope *v)
 {
     const struct raft_entry *entry = inside_entry(&n->raft, index);
@@ -45,13 +45,14 @@ static raft_index first_after_head(const struct replica *r)
     return (covered > offset ? covered : offset) + 1;
 }
 
-/* Returns false if the replay has to end before this entry. */
+/* Applies the entry if it is for this database. Returns false if the replay has to end before it. */
 static bool replay_entry(struct replica *r, raft_index index)
 {
     struct envelope v;
     struct entry entry;
     struct err e;
 
+    /* Raft's own entries are passed over, but a command that cannot be read ends the replay. */
     if (!envelope_at(r->node, index, &v)) {
         return !is_command(r->node, index);
     }
@@ -84,6 +85,8 @@ void log_replay_committed(struct replica *r)
     if (applier_covered(r) == a->skip_until && !a->assembling && a->missed_from == 0) {
         return; /* none was for this database */
     }
+
+    /* Drop a half-applied transaction, and have the entries that were applied skipped when libraft hands them over. */
     applier_restart(r);
     a->skip_until = applier_covered(r);
     a->replay_from = replay_from;

@@ -77,6 +77,8 @@ static int find_version(struct replica *r, const struct loaded_log *log, struct 
         if (entry->type != RAFT_COMMAND) {
             continue;
         }
+
+        /* The loop runs to the end of the log even after a match, because it also measures the log. */
         retention_count(r->node, entry->buf.len);
         rv = decode_command(&entry->buf, &v, &chunk, &why);
         if (rv != DUST_OK) {
@@ -86,6 +88,9 @@ static int find_version(struct replica *r, const struct loaded_log *log, struct 
         if (v.kind != ENVELOPE_CHUNK || v.database != r->id) {
             continue;
         }
+
+        /* The parent may have been in a gap of the log, so after one the wanted version is recognised by its id
+         * alone. */
         is_reached = step_towards(want, &head, &stream, &chunk, is_past_gap && *found == 0);
         if (is_reached) {
             *found = index;
@@ -108,7 +113,8 @@ static bool was_elsewhere(const struct replica *r, const struct vid *file)
     return !n->accepted && !vid_none(&n->opt.checkpointed) && !vid_equal(&n->opt.checkpointed, file);
 }
 
-/* … and to a later one? Then a backup was copied over it. Replaying the log would silently undo that. */
+/* Does the log lead from the file's version to that of the last checkpoint? Then a backup was copied over the file, and
+ * replaying the log would silently undo that. */
 static bool is_rolled_back(struct replica *r, const struct vid *file, const struct loaded_log *log)
 {
     raft_index found = 0;
@@ -120,7 +126,8 @@ static bool is_rolled_back(struct replica *r, const struct vid *file, const stru
     return found != 0;
 }
 
-/* Commit times go on from the newest one in the log, and are recorded if the last transaction has one. */
+/* Restores the state of the commit times from the log. They go on from the newest one there, and are recorded if the
+ * last transaction has one. */
 static void find_newest_time(struct replica *r, const struct raft_entry *entries, size_t n_entries)
 {
     bool is_last = true;
@@ -143,7 +150,7 @@ static void find_newest_time(struct replica *r, const struct raft_entry *entries
     }
 }
 
-/* The log and the named locks go on from the snapshot. */
+/* Checks that the Raft snapshot is this cluster's, and has the log and the named locks go on from it. */
 static int begin_at_snapshot(
     struct replica *r, const struct raft_snapshot *snapshot, struct loaded_log *log, struct err *e)
 {
@@ -201,6 +208,8 @@ static int skip_to_file(struct replica *r, const struct loaded_log *log, const s
     if (is_older_copy) {
         return err_set(e, DUST_REPLACED, "it is an older copy");
     }
+
+    /* The note saves a search, and is the only source for a version that came with a snapshot transfer. */
     a->skip_until = noted_index(replica_note(r), &file->id);
     if (a->skip_until == 0 || a->skip_until < log->after) {
         int rv = find_version(r, log, log->head, &file->id, &a->skip_until, e);
@@ -213,6 +222,8 @@ static int skip_to_file(struct replica *r, const struct loaded_log *log, const s
         heads_begin(&a->heads, a->skip_until, &file->id);
         return DUST_OK;
     }
+
+    /* No entry has made the version, so it has to be the one at which the log begins. */
     if (vid_equal(&file->id, &log->head)) {
         heads_begin(&a->heads, log->after, &file->id);
         return DUST_OK;
@@ -251,6 +262,8 @@ int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft
     if (n->opt.mode == NODE_JOIN) {
         return DUST_OK; /* a snapshot will be installed first */
     }
+
+    /* Find the version at which the log begins. A new member has no entries to skip. */
     is_new = n->opt.mode == NODE_BOOTSTRAP || (file.n_pages == 0 && n_entries == 0);
     if (snapshot != NULL) {
         int rv = begin_at_snapshot(r, snapshot, &log, e);
@@ -274,6 +287,7 @@ int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft
     return skip_to_file(r, &log, &file, e);
 }
 
+/* Repeats the parent check from the row's saved version on. Returns the index of the entry that makes `file`, or 0. */
 static raft_index search_log(const struct node *n, const struct catalog_row *row, const struct vid *file)
 {
     raft_index offset = inside_offset(&n->raft), last = inside_last_index(&n->raft);
@@ -301,6 +315,7 @@ raft_index log_start_locate(
     raft_index noted = noted_index(note, file);
     raft_index known = vid_equal(file, &l->head) ? l->index : vid_equal(file, &l->born) ? l->born_index : 0;
 
+    /* Try the versions whose indexes are on record before searching the log. */
     known = noted > known ? noted : known;
     if (known > row->saved_until) {
         return known;

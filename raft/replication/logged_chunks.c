@@ -5,7 +5,7 @@
 #include "raft/storage/spill.h"
 #include "raft/storage/storage.h"
 
-/* The entry's data in the log's file. NULL: not yet. */
+/* Returns the entry's data in a mapping of the log's file, or NULL if that cannot be had yet. */
 static const uint8_t *map_entry(
     struct log *log, raft_index index, raft_term term, struct sealed *sealed, struct logged_chunks *state)
 {
@@ -15,6 +15,8 @@ static const uint8_t *map_entry(
     if (!log_locate(log, index, term, &place)) {
         return NULL;
     }
+
+    /* Successive chunks are mostly in one file. The transaction owns the mapping, so that it outlasts a compaction. */
     if (state->base == NULL || state->file != place.file) {
         state->base = log_map(log, &place, &mapping);
         state->file = place.file;
@@ -54,6 +56,8 @@ void logged_chunks_release(struct replica *r, struct sealed *sealed, uint64_t af
             continue;
         }
         data = map_entry(storage_spill(n->storage)->log, state->searched + 1, entry->term, sealed, state);
+
+        /* Leave `searched` where it is, so that the next call tries this entry again. */
         if (data == NULL) {
             return;
         }

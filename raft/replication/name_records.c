@@ -122,6 +122,7 @@ void name_records_deinit(struct node *n)
     clear(&n->name_records->directories);
 }
 
+/* Replaces the lists with the records in the file's bytes, in their order. False: out of memory. */
 static bool take_records(struct name_records *s, const uint8_t *bytes, size_t len)
 {
     struct name_record **ends[] = {&s->directories, &s->unclaimed};
@@ -130,6 +131,7 @@ static bool take_records(struct name_records *s, const uint8_t *bytes, size_t le
     clear(&s->directories);
     clear(&s->unclaimed);
     for (size_t at = NAMES_FILE_HEAD_SIZE; stored_name_read(bytes, len, &at, &r);) {
+        /* A directory has the id 0. A database's records stay unclaimed until the catalog gets its row. */
         struct name_record **end = ends[r.id != 0];
 
         *end = new_record(r.id, r.name, r.to);
@@ -154,6 +156,7 @@ int name_records_load(struct node *n, struct err *e)
     }
     rv = names_file_load(n->db->dir, &index, &bytes, &len, e);
     if (rv != DUST_OK) {
+        /* Without a usable file, the log gives all names since the last snapshot again. */
         return rv == DUST_NOTFOUND || rv == DUST_CORRUPT ? DUST_OK : rv;
     }
     s->index = index;
@@ -181,6 +184,8 @@ void name_records_row_added(struct node *n, struct catalog_row *row)
     while (*at != NULL && (*at)->id < row->listing.id) {
         at = &(*at)->next;
     }
+
+    /* The row claims the records that were loaded for its id. */
     while (*at != NULL && (*at)->id == row->listing.id) {
         struct name_record *t = *at;
 
@@ -307,6 +312,7 @@ void name_records_prune(struct node *n)
 {
     struct name_records *s = n->name_records;
 
+    /* Until a snapshot covers the last rename, a replay of the log can bring the former names back. */
     if (s->pruned_index == s->index || inside_snapshot_index(&n->raft) < s->index) {
         return;
     }
@@ -329,7 +335,7 @@ static size_t encode_list(const struct name_record *t, uint8_t *out, size_t len)
     return len;
 }
 
-/* Returns the size. `out` may be NULL. */
+/* Writes all records after the file's header, and returns the file's size. With `out` NULL it only measures. */
 static size_t encode(const struct node *n, uint8_t *out)
 {
     const struct name_record *unclaimed = n->name_records->unclaimed;

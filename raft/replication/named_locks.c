@@ -26,6 +26,7 @@ struct named_locks *named_locks_new(void)
     return calloc(1, sizeof(struct named_locks));
 }
 
+/* Does the table belong to the first database's head? Copies that head to *head. */
 static bool is_current(struct node *n, struct head_info *head)
 {
     store_agreed(n->db->store, head);

@@ -44,7 +44,8 @@ struct proposer *proposer_new(void)
 
 /* ---- sequences ---- */
 
-/* If entries were skipped, nothing fits until they have been replayed. */
+/* Sets the tail to the database's head. If the first database has skipped entries, the tail is all zeros, so that
+ * nothing fits until they have been replayed. */
 static void begin_sequence(struct node *n, struct sequence *q)
 {
     const struct catalog_row *row = catalog_find(n, q->database);
@@ -58,7 +59,8 @@ static void begin_sequence(struct node *n, struct sequence *q)
     q->n_proposed = 0;
 }
 
-/* A database needs no replica for its transactions to be proposed. NULL: there is no such database, or no memory. */
+/* Returns the database's sequence, and creates it if need be: a database needs no replica for its transactions to be
+ * proposed. NULL: there is no such database, or no memory. */
 static struct sequence *sequence_of(struct node *n, uint64_t database)
 {
     struct catalog_row *row = catalog_find(n, database);
@@ -96,7 +98,7 @@ void proposer_let_go(struct sequence *q)
     }
 }
 
-/* Frees those that say no more than the catalog does. */
+/* Frees the sequences that no replica holds, and that say no more than the catalog does. */
 static void free_idle_sequences(struct node *n)
 {
     for (struct sequence **at = &n->proposer->sequences; *at != NULL;) {
@@ -125,7 +127,7 @@ void proposer_replayed(struct replica *r)
 
 /* ---- proposing ---- */
 
-/* All but the first `kept`, which are libraft's. */
+/* Empties the batch, and frees its entries except the first `kept`, which belong to libraft. */
 static void drop_batch(struct node *n, size_t kept)
 {
     for (size_t i = kept; i < n->proposer->n_batch; i++) {
@@ -149,6 +151,7 @@ static bool was_proposed(const struct sequence *s, const struct vid *id)
     return false;
 }
 
+/* Encodes the envelope as a log entry, and appends that to the next proposal. */
 static int add_to_batch(struct node *n, const struct envelope *v)
 {
     struct proposer *s = n->proposer;
@@ -165,6 +168,8 @@ static int add_to_batch(struct node *n, const struct envelope *v)
         s->batch = b;
         s->room = more;
     }
+
+    /* libraft frees the entry once it is proposed, so it has to come from libraft's allocator. */
     copy = raft_malloc(len);
     if (copy == NULL) {
         return DUST_NOMEM;
@@ -199,6 +204,8 @@ static void propose(struct node *n, unsigned count, size_t bytes)
         return;
     }
     free(req);
+
+    /* The entries that libraft appended before it failed are its own now. */
     kept = (size_t)(inside_last_index(&n->raft) - last);
     drop_batch(n, kept);
     s->ready = false; /* the tail is wrong now: begin again behind a barrier */
@@ -210,7 +217,8 @@ static void propose(struct node *n, unsigned count, size_t bytes)
     proposer_leader_changed(n);
 }
 
-/* The followers can commit a large transaction without the leader's disk. Its chunks would pile up in memory here. */
+/* Decides whether to pause a large transaction until the leader has stored more of it. The followers can commit it
+ * without the leader's disk, and its chunks would pile up in memory here. */
 static bool waits_for_own_disk(const struct node *n)
 {
     FOR_EACH_SEQUENCE (q, n) {
@@ -268,11 +276,13 @@ void proposer_poll(struct node *n)
     }
 }
 
+/* Decides whether to refuse the chunk because its transaction may have lost its named lock. */
 static bool is_fenced_off(struct node *n, struct sequence *q, const struct entry *entry)
 {
     uint64_t token = entry->part == 0 ? entry->token : q->stream_token;
     enum token_state state = token != 0 && !BUG(FENCE) ? named_locks_judge(n, token) : TOKEN_HELD;
 
+    /* Only a loss that is committed is final. While it is in doubt, the origin sends the transaction again. */
     if (state == TOKEN_LOST) {
         q->fenced = entry->id;
     }
@@ -292,6 +302,7 @@ static bool make_room(struct node *n, size_t len)
     return n->proposer->ready;
 }
 
+/* Records that the chunk was accepted. The last chunk makes its transaction the tail. */
 static void advance_sequence(struct node *n, struct sequence *q, const struct entry *entry)
 {
     q->taken_ms = node_now(n);
@@ -343,7 +354,8 @@ static bool begins_at_tail(const struct sequence *q, const struct entry *entry)
     return vid_equal(&entry->parent, &q->tail) || BUG(PARENT);
 }
 
-/* Returns true if the chunk is accepted, or was before. */
+/* Takes the chunk if it continues the unfinished transaction, or begins one at the tail. Returns true if it is
+ * accepted, or was before. */
 static bool offer(struct node *n, struct sequence *q, const struct envelope *chunk, const struct entry *entry)
 {
     bool has_unfinished = q->stream_next != 0;
@@ -446,6 +458,8 @@ void proposer_received(struct node *n, const struct wire_head *from, const struc
     if (node_is_leader(n) && proposer_offer(n, note->database, note->data, note->data_len)) {
         return;
     }
+
+    /* Refuse it, and say what would fit, so that the origin can tell what to send again. */
     q = sequence_of(n, note->database);
     if (q != NULL) {
         no.id = entry.id;
@@ -456,6 +470,7 @@ void proposer_received(struct node *n, const struct wire_head *from, const struc
     }
 }
 
+/* Makes the leader ready, now that its barrier and so all entries of earlier terms are applied. */
 static void on_barrier(struct raft_barrier *req, int status)
 {
     struct node *n = req->data;
@@ -489,9 +504,14 @@ void proposer_leader_changed(struct node *n)
         return;
     }
     s->ready = false;
+
+    /* The barrier is also repeated after a failed proposal, when the log no longer ends where it did at the
+     * election. */
     if (inside_term(&n->raft, last) != n->raft.current_term) {
         s->elected_after = (struct log_position){.index = last, .term = inside_term(&n->raft, last)};
     }
+
+    /* The heads are known only when all earlier entries are applied, which the barrier reports. */
     req = calloc(1, sizeof *req);
     if (req == NULL) {
         return; /* tried again at the next tick */
@@ -504,11 +524,12 @@ void proposer_leader_changed(struct node *n)
     }
 }
 
-/* A transaction of this database is half applied, on top of `head`. */
+/* Proposes to cancel the transaction that is half applied on top of `head`, if its chunks have stopped coming. */
 static void cancel_if_stalled(struct node *n, uint64_t database, const struct vid *head)
 {
     struct sequence *q = sequence_of(n, database);
 
+    /* If the tail has moved on, a whole transaction is in the log already and will end this one. */
     if (q == NULL || !vid_equal(&q->tail, head) ||
         (q->stream_next != 0 && node_now(n) - q->taken_ms < (uint64_t)STALLED_TIMEOUTS * n->raft.election_timeout)) {
         return;

@@ -71,7 +71,7 @@ void read_index_deinit(struct node *n)
 
 /* ---- readers ---- */
 
-/* False: out of memory. */
+/* Appends a copy of the reader. False: out of memory. */
 static bool add(struct readers *list, const struct reader *reader)
 {
     if (list->n == list->capacity) {
@@ -88,7 +88,8 @@ static bool add(struct readers *list, const struct reader *reader)
     return true;
 }
 
-/* The answer to a member's new request also serves its earlier ones, so it replaces one that is waiting. */
+/* Queues another member's request, or returns false without memory. The answer to a member's new request also serves
+ * its earlier ones, so it replaces one that is waiting. */
 static bool add_member(struct read_index *r, const struct reader *reader)
 {
     for (unsigned i = 0; i < r->in_round.n; i++) {
@@ -138,7 +139,7 @@ static void turn_members_away(struct node *n, struct readers *list)
     list->n = kept;
 }
 
-/* A reader for which there is no memory is told so. */
+/* Moves all readers to the other list. A reader for which there is no memory is told so. */
 static void move_all(struct node *n, struct readers *from, struct readers *to)
 {
     for (unsigned i = 0; i < from->n; i++) {
@@ -162,8 +163,10 @@ static bool serves(const struct read_index *r, uint64_t round, const struct read
     return round - reader->round <= r->round - reader->round;
 }
 
+/* Has this voter shown, since the reader arrived, that it is still in the leader's term? */
 static bool has_confirmed(const struct read_index *r, raft_id id, const struct reader *reader)
 {
+    /* A request that names the term is its sender's confirmation. */
     if (reader->who.call == NULL && reader->who.from == id && reader->term == r->term) {
         return true;
     }
@@ -189,6 +192,7 @@ static bool has_majority(const struct node *n, const struct reader *reader)
     return confirmed > voters / 2;
 }
 
+/* On the leader: answers the readers whose round a majority has confirmed, and whose index is committed. */
 static void finish_confirmed(struct node *n)
 {
     struct readers *list = &n->read_index->in_round;
@@ -201,6 +205,7 @@ static void finish_confirmed(struct node *n)
         const struct reader *reader = &list->items[i];
 
         if (n->raft.commit_index >= reader->index && has_majority(n, reader)) {
+            /* That member will wait for the index, so its entries must not be held back. */
             if (reader->who.call == NULL && !reader->is_lease) {
                 replicate_wanted(n, reader->who.from, reader->index);
             }
@@ -212,6 +217,8 @@ static void finish_confirmed(struct node *n)
     list->n = kept;
 }
 
+/* Sends the newest round's question: a follower asks the leader for the index, and the leader asks the other voters to
+ * confirm its term. */
 static void send_round(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -248,11 +255,13 @@ void read_index_note_leader(struct node *n, raft_id leader, bool overlaps)
     n->read_index->prompt_leader = overlaps ? leader : 0;
 }
 
+/* Does this reader get a round of its own, without waiting for the running one to end? */
 static bool is_urgent(struct node *n, const struct reader *reader)
 {
     return reader->who.call != NULL ? reader->grant != 0 && is_leader_prompt(n) : reader->term != 0;
 }
 
+/* Decides whether to start a round: a reader is waiting, and it is urgent or no other reader's round is running. */
 static bool is_round_due(struct node *n)
 {
     const struct read_index *r = n->read_index;
@@ -269,7 +278,7 @@ static bool is_round_due(struct node *n)
     return false;
 }
 
-/* For the readers of the round that has just begun. */
+/* Passes on the write locks that the readers of the round that has just begun are holding (unchanged.c). */
 static void pass_write_locks(struct node *n)
 {
     const struct readers *list = &n->read_index->in_round;
@@ -288,6 +297,7 @@ static void pass_write_locks(struct node *n)
     }
 }
 
+/* Moves the waiting readers into a new round. The leader notes the index that they will get. */
 static void start_round(struct node *n, bool leads)
 {
     struct read_index *r = n->read_index;
@@ -295,6 +305,8 @@ static void start_round(struct node *n, bool leads)
     bool has_to_ask = !leads;
 
     r->round++;
+
+    /* Rounds that overlap share their term and their confirmations. */
     if (r->in_round.n == 0) {
         r->n_confirmed = 0;
         r->term = leads ? n->raft.current_term : 0;
@@ -308,6 +320,8 @@ static void start_round(struct node *n, bool leads)
     if (has_to_ask) {
         send_round(n);
     }
+
+    /* The leader notes the index before it sees any later transaction, so the next writer may begin. */
     if (is_leader_prompt(n)) {
         pass_write_locks(n);
     }
@@ -318,6 +332,7 @@ void read_index_poll(struct node *n)
     struct read_index *r = n->read_index;
     bool leads = node_is_leader(n);
 
+    /* A round is worthless once this member's role, or the term that it leads, has changed. */
     if (r->in_round.n != 0 && (leads != leads_round(r) || (leads && r->term != n->raft.current_term))) {
         turn_members_away(n, &r->in_round);
         move_all(n, &r->in_round, &r->waiting); /* this member's readers wait for the next round */
@@ -325,6 +340,9 @@ void read_index_poll(struct node *n)
     if (!leads) {
         turn_members_away(n, &r->waiting);
     }
+
+    /* A leader can vouch for its commit index only after it has committed in its term, and with a history that the
+     * majority shares. */
     if (is_round_due(n) &&
         (leads ? guard_settled(&n->guard) && !n->disputed && !n->unconfirmed : node_leader(n, NULL) != 0)) {
         start_round(n, leads);
@@ -362,11 +380,13 @@ static void on_request(struct node *n, struct requester who, struct read_index_r
     }
 }
 
+/* On a follower: answers the readers of the round that the leader has replied to, and of earlier rounds. */
 static void on_reply(struct node *n, struct read_index_reply reply)
 {
     struct read_index *r = n->read_index;
     unsigned kept = 0;
 
+    /* After a refusal the readers stay, and read_index_tick asks again. */
     if (leads_round(r) || reply.code != DUST_OK) {
         return;
     }
@@ -387,7 +407,7 @@ static void on_confirm(struct node *n, const struct wire_head *from, struct conf
     }
 }
 
-/* Each voter's latest round is kept. The oldest reader is first in the list. */
+/* Records a voter's confirmation. Each voter's latest round is kept. The oldest reader is first in the list. */
 static void on_confirmed(struct node *n, raft_id from, struct confirmation yes)
 {
     struct read_index *r = n->read_index;
@@ -399,6 +419,8 @@ static void on_confirmed(struct node *n, raft_id from, struct confirmation yes)
     while (i < r->n_confirmed && r->confirmed[i].id != from) {
         i++;
     }
+
+    /* Ignore it unless it is newer than the voter's last. Ages are compared, because the numbers may wrap around. */
     if (i == MAX_MEMBERS || (i < r->n_confirmed && r->round - r->confirmed[i].round <= r->round - yes.round)) {
         return;
     }
@@ -433,6 +455,7 @@ void read_index_received(struct node *n, const struct wire_head *from, const str
 
 /* ---- deadlines and failure ---- */
 
+/* Fails a call that has reached its deadline, with the most likely reason. */
 static void answer_late(struct node *n, struct call *call)
 {
     struct err e;
@@ -528,9 +551,13 @@ void read_index_applied(struct node *n)
     if (r->reported_ms == 0 || !has_applied(n, r->reported_commit)) {
         return;
     }
-    FOR_EACH_REPLICA (replica, n) { /* before the new time is seen */
+
+    /* A reader that sees the new time must also see which databases lag behind it, so these come first. */
+    FOR_EACH_REPLICA (replica, n) {
         atomic_store(&replica->is_stale, applier_lags(replica) || atomic_load(&replica->db->verifying));
     }
+
+    /* Only a report from after this member's start shows that it has what was committed while it was down. */
     n->is_caught_up = n->is_caught_up || r->reported_ms >= n->started_ms;
     if (r->reported_ms > atomic_load(&r->fresh_ms)) {
         atomic_store(&r->fresh_ms, r->reported_ms);
@@ -565,6 +592,8 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
             "this member has not caught up with the cluster within %u ms. Try again, or use another member",
             timeout_ms);
     }
+
+    /* Pages without trusted checksums are not read until they have been compared with another member's. */
     while (atomic_load(&r->db->verifying)) {
         if (clock_ms() >= until) {
             return err_set(e, DUST_BUSY,
@@ -609,5 +638,7 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
     begun_us = clock_us();
     rv = read_index_catch_up(r, timeout_ms, e);
     times_add(&r->db->metrics.times[TIMING_CONFIRM], clock_us() - begun_us);
+
+    /* A local read needs no leader if the member has caught up meanwhile in another way. */
     return rv != DUST_OK && consistency == CONSISTENCY_LOCAL && atomic_load(&r->db->caught_up) ? DUST_OK : rv;
 }

@@ -37,6 +37,7 @@ bool name_is_below(const char *name, const char *directory)
 
 /* ---- entries ---- */
 
+/* Adds an applied rename to the ring, and notes the index of the one that it overwrites. */
 static void remember(struct renames *s, raft_index index, const struct envelope *v, unsigned count)
 {
     struct applied_rename *slot = &s->ring[s->n_applied++ % REMEMBERED];
@@ -79,12 +80,14 @@ bool renames_apply(struct node *n, raft_index index, const struct envelope *v)
 
 /* ---- Raft snapshots ---- */
 
-/* A snapshot does not say how a name has changed. If only its directories have, that counts as their rename. */
+/* Records the rename of a directory that a change of name implies. A snapshot does not say how a name has changed, so a
+ * change of only its directories counts as their rename. False: out of memory. */
 static bool note_directory(struct node *n, const char *from, const char *to, raft_index index)
 {
     size_t i = strlen(from), k = strlen(to);
     struct renaming r = {.from = ""};
 
+    /* Strip the trailing components that the two names have in common. */
     while (i > 1 && k > 1 && from[i - 1] == to[k - 1]) {
         i--;
         k--;
@@ -115,6 +118,8 @@ bool renames_adopt(struct node *n, raft_index index, const struct descriptor *d)
     if (has_any) {
         name_records_note_index(n, index);
     }
+
+    /* The snapshot hides which renames led to it, so a repeated request from before it cannot be recognised. */
     if (d->has_renames) {
         n->renames->is_in_use = true;
         n->renames->forgotten_until = index;

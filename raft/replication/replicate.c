@@ -70,7 +70,8 @@ void replicate_reset(struct node *n)
 
 /* ---- send requests ---- */
 
-/* libraft has to be told about every request, and that takes memory to remember it. So this never fails. */
+/* Allocates a send request, from the reserve if memory has run out. It retries until it succeeds, because libraft has
+ * to be told about every request. */
 static struct send_req *send_req_new(struct node *n)
 {
     struct send_req *reserve = n->replicate->reserve, *s;
@@ -210,9 +211,9 @@ static uint64_t lease_holders(const struct node *n)
     return holders;
 }
 
-/* A commit needs only the fastest majority. The other followers get their entries coalesced, which saves messages,
- * wake-ups and flushes on both sides. They are at most SPAN_WAIT_MS behind, so one of them can take over at once when a
- * member of the fast quorum slows down. */
+/* Chooses the followers that get entries at once. A commit needs only the fastest majority. The other followers get
+ * their entries coalesced, which saves messages, wake-ups and flushes on both sides. They are at most SPAN_WAIT_MS
+ * behind, so one of them can take over at once when a member of the fast quorum slows down. */
 static void choose_fast_quorum(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -229,6 +230,8 @@ static void choose_fast_quorum(struct node *n)
     for (unsigned i = 0; i < conf->n; i++) {
         voters += conf->servers[i].role == RAFT_VOTER;
     }
+
+    /* Only voters that have stored the newest commit qualify. If those are too few, nothing is held back. */
     for (size_t c = 0; c < sizeof candidates / sizeof *candidates; c++) {
         for (unsigned i = 0; i < conf->n && found < voters / 2 + 1; i++) {
             uint64_t bit = bit_of(conf->servers[i].id);
@@ -262,7 +265,7 @@ static bool is_repeated_ack(struct node *n, const struct raft_message *m)
     return same;
 }
 
-/* NULL: out of memory. */
+/* Encodes a Raft message into a buffer for the network. NULL: out of memory. */
 static void *encode(struct node *n, const struct raft_message *m, size_t *size)
 {
     struct wire_head h;
@@ -277,6 +280,7 @@ static void *encode(struct node *n, const struct raft_message *m, size_t *size)
     return msg;
 }
 
+/* Sends a copy of the message past the queued data, if the connection to its receiver is congested. */
 static void transmit_ahead(struct node *n, const struct raft_message *m)
 {
     size_t size = 0;
@@ -303,6 +307,8 @@ static bool transmit(struct node *n, struct send_req *s, const struct raft_messa
     is_repeated = is_repeated_ack(n, m);
     peers_send(n->peers, m->server_address, msg, size, is_repeated ? PEER_PATIENT : PEER_NORMAL,
         s != NULL ? on_message_sent : NULL, s);
+
+    /* The answer to a heartbeat must not wait behind large messages, or the leader takes this member for dead. */
     if (is_repeated && node_now(n) - n->replicate->follower.ahead_ms >= n->raft.heartbeat_timeout / 2) {
         n->replicate->follower.ahead_ms = node_now(n);
         transmit_ahead(n, m);
@@ -346,7 +352,8 @@ static void on_span_timer(uv_timer_t *timer)
     }
 }
 
-/* The lease holder gets entries at once, because its next transaction is based on them. */
+/* Decides whether these entries may wait to be coalesced: there is a burst, and nobody needs them on that follower now.
+ * The lease holder does, because its next transaction is based on them. */
 static bool may_hold_back(const struct node *n, const struct raft_message *m)
 {
     const struct leader_side *l = &n->replicate->leader;
@@ -357,7 +364,7 @@ static bool may_hold_back(const struct node *n, const struct raft_message *m)
            !inside_probing(&n->raft, m->server_id);
 }
 
-/* False: the message has to be sent now. */
+/* Adds the entries to those that are coalesced for their follower. False: the message has to be sent now. */
 static bool hold_back(struct node *n, const struct raft_message *m)
 {
     struct follower *f = may_hold_back(n, m) ? get_follower(n, m->server_id) : NULL;
@@ -396,6 +403,8 @@ static void send_feed(struct node *n, struct follower *f)
 
         m.server_address = node_address(n, server);
         m.append_entries = feed_next(&f->feed, &n->raft, match, entries, MESSAGE_ENTRIES_MAX);
+
+        /* Cut the message down to its first piece. The next pass of the loop takes the rest from the log again. */
         guard_split_init(&split, &n->guard, &m, MESSAGE_ENTRIES_MAX, MESSAGE_BYTES_MAX);
         guard_split_next(&split, &m.append_entries);
         if (m.append_entries.n_entries == 0 && node_now(n) - f->fed_ms < n->raft.heartbeat_timeout) {
@@ -436,7 +445,8 @@ void replicate_ack(struct node *n)
     }
 }
 
-/* Several appends can finish together. The acknowledgement of the last one covers them all. */
+/* Keeps an acknowledgement until the end of the loop iteration. Several appends can finish together. The
+ * acknowledgement of the last one covers them all. */
 static void queue_ack(struct node *n, const struct raft_message *m)
 {
     struct follower_side *f = &n->replicate->follower;
@@ -445,6 +455,8 @@ static void queue_ack(struct node *n, const struct raft_message *m)
     if (f->acked_early) {
         return;
     }
+
+    /* The pending one has to be sent first if this one does not cover it. */
     if (f->ack_due &&
         (f->ack.server_id != m->server_id || due->term != next->term || due->last_log_index > next->last_log_index)) {
         replicate_ack(n);
@@ -485,7 +497,8 @@ void replicate_ack_early(struct node *n)
 
 /* ---- libraft's messages ---- */
 
-/* libraft repeats a probe at each heartbeat. It needs one entry to get out of probing, and no more. */
+/* Takes entries out of a probe while the connection is congested. libraft repeats a probe at each heartbeat. It needs
+ * one entry to get out of probing, and no more. */
 static void shorten_probe(struct node *n, struct follower *f, struct raft_message *m)
 {
     struct raft_append_entries *a = &m->append_entries;
@@ -499,6 +512,8 @@ static void shorten_probe(struct node *n, struct follower *f, struct raft_messag
     }
 }
 
+/* Sends an AppendEntries of libraft's: shortened if it is a probe, through the feed if the follower is far behind, and
+ * otherwise in pieces. */
 static void send_entries(struct node *n, struct send_req *s, struct raft_message *m)
 {
     bool probe = inside_probing(&n->raft, m->server_id);
@@ -506,6 +521,7 @@ static void send_entries(struct node *n, struct send_req *s, struct raft_message
     struct raft_append_entries piece;
     struct follower *f = get_follower(n, m->server_id);
 
+    /* The queue for a member that is down would fill with copies of the same entries. */
     if (probe && !peers_connected(n->peers, m->server_address)) {
         m->append_entries.n_entries = 0;
     }
@@ -519,6 +535,9 @@ static void send_entries(struct node *n, struct send_req *s, struct raft_message
     guard_split_init(&split, &n->guard, m, MESSAGE_ENTRIES_MAX, MESSAGE_BYTES_MAX);
     while (guard_split_next(&split, &piece)) {
         m->append_entries = piece;
+
+        /* A probe's request does not wait for the message to leave, because it holds all entries that the member
+         * lacks. */
         if (!send_or_hold_back(n, probe ? NULL : s, m)) {
             s->status = RAFT_NOMEM;
             break;
@@ -544,6 +563,7 @@ void replicate_send(struct node *n, struct raft_io_send *req, const struct raft_
     struct send_req *s = send_req_new(n);
     const struct raft_server *to = inside_server(&n->raft, m.server_id);
 
+    /* The configuration may still have the old address of a member that has moved. */
     if (to != NULL && m.server_address != NULL) {
         m.server_address = node_address(n, to);
     }
@@ -553,6 +573,8 @@ void replicate_send(struct node *n, struct raft_io_send *req, const struct raft_
     if (guard_send(&n->guard, &m) && m.server_address != NULL && n->peers != NULL && !n->stopping && !n->self.refused) {
         send_message(n, s, &m);
     }
+
+    /* The last reference is dropped later, because libraft must not be called back from inside this call. */
     s->job.run = on_deferred;
     jobs_defer(n, &s->job);
 }
@@ -585,8 +607,8 @@ static void send_heartbeats_ahead(struct node *n)
     }
 }
 
-/* For each probe, libraft walks twice through all the entries that the member lacks, and no commit advances meanwhile.
- */
+/* Keeps libraft from probing members that are far behind and not connected. For each probe, libraft walks twice through
+ * all the entries that the member lacks, and no commit advances meanwhile. */
 static void postpone_probes(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -635,9 +657,9 @@ static bool awaits_start_version(const struct node *n, raft_id id)
     return false;
 }
 
-/* Outside a burst, every follower hears the commit index at once. During a burst only these do: the member whose
- * transaction was just committed, the one that waits to take up the write lease, and those with a waiting reader. The
- * others get it with the next entries, or from the timer. */
+/* Sends the commit index to the followers that need it. Outside a burst, every follower hears the commit index at once.
+ * During a burst only these do: the member whose transaction was just committed, the one that waits to take up the
+ * write lease, and those with a waiting reader. The others get it with the next entries, or from the timer. */
 static void announce_commit(struct node *n, bool to_everybody)
 {
     struct replicate *r = n->replicate;
@@ -661,6 +683,8 @@ static void announce_commit(struct node *n, bool to_everybody)
     for (unsigned i = 0; i < raft->configuration.n; i++) {
         const struct raft_server *server = &raft->configuration.servers[i];
         raft_index match = inside_match(raft, i);
+
+        /* A follower can commit only what it is known to have stored. */
         raft_index commit = raft->commit_index < match ? raft->commit_index : match;
 
         if (server->id == n->self.id || commit <= was_told(n, server->id)) {

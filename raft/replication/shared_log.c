@@ -32,7 +32,7 @@ uint64_t shared_log_end(const struct node *n)
     return catalog_position(n) > committed ? catalog_position(n) : committed;
 }
 
-/* NULL: it is one of Raft's own. */
+/* Returns the data of the entry at this index, or NULL if the entry is one of Raft's own. */
 static const struct raft_buffer *command_at(const struct node *n, raft_index index)
 {
     const struct raft_entry *entry = inside_entry(&n->raft, index);
@@ -70,6 +70,7 @@ static size_t find_renames(const struct node *n, raft_index index, raft_index la
     return count;
 }
 
+/* Lists the renames that name_at needs for the entries after this index. The caller frees `at`. */
 static struct renames renames_after(const struct node *n, raft_index index)
 {
     raft_index position = catalog_position(n), from = index < position ? index : position;
@@ -82,8 +83,9 @@ static struct renames renames_after(const struct node *n, raft_index index)
     return all;
 }
 
-/* If a directory was merged into one that had databases, undoing that moves those too. Then the history shows a wrong name
- * for what they wrote just before. A restore takes no name of an added database from here. */
+/* Applies the rename at this index to a database's name, or undoes it. If a directory was merged into one that had
+ * databases, undoing that moves those too. Then the history shows a wrong name for what they wrote just before. A
+ * restore takes no name of an added database from here. */
 static void follow_rename(const struct node *n, raft_index index, bool undoes, uint64_t database, char *name)
 {
     struct renaming r, back;
@@ -98,7 +100,8 @@ static void follow_rename(const struct node *n, raft_index index, bool undoes, u
     renaming_apply(undoes ? &back : &r, name, name);
 }
 
-/* The name just before the entry, however long ago that was. It may be in `room`. */
+/* Returns the name that the entry's database had just before the entry, however long ago that was. It may be in
+ * `room`. */
 static const char *name_at(const struct node *n, raft_index index, const char *first, const struct renames *renames,
     char room[DATABASE_NAME_MAX + 1])
 {
@@ -113,6 +116,8 @@ static const char *name_at(const struct node *n, raft_index index, const char *f
     if (row == NULL || (renames->n != 0 && renames->at == NULL)) {
         return "";
     }
+
+    /* Start from the catalog's name. Undo the renames that it has had since the entry, or apply those that it lacks. */
     snprintf(room, DATABASE_NAME_MAX + 1, "%s", row->listing.name);
     for (size_t i = renames->n; i-- > 0 && renames->at[i] >= index;) {
         if (renames->at[i] <= position) {
@@ -127,6 +132,7 @@ static const char *name_at(const struct node *n, raft_index index, const char *f
     return room;
 }
 
+/* Writes the committed entries after this index as shared records, for as long as they fit into LOG_RECORDS_MAX. */
 static void copy_after(const struct node *n, raft_index index, const char *first, uint8_t *out, size_t *len)
 {
     raft_index last = last_committed(n);
@@ -147,6 +153,7 @@ static void copy_after(const struct node *n, raft_index index, const char *first
     free(renames.at);
 }
 
+/* Does the last command up to the cursor differ from the one that the archiver has? False if that cannot be told. */
 static bool contradicts(const struct node *n, const struct log_cursor *at)
 {
     for (raft_index index = at->index; !vid_none(&at->head) && index > inside_offset(&n->raft); index--) {
@@ -163,7 +170,7 @@ static bool contradicts(const struct node *n, const struct log_cursor *at)
 
 /* ---- the change ---- */
 
-/* 0: there is none. */
+/* Returns the index of the first committed entry after this one that creates a database, or 0. */
 static raft_index find_create_after(const struct node *n, raft_index index)
 {
     struct envelope v;
@@ -188,6 +195,8 @@ static size_t length_before(const uint8_t *records, size_t len, raft_index index
     return kept;
 }
 
+/* Reads for an archiver that still gets the first database's records, although the cluster has added a database. It
+ * gets those up to the first create, and shared records after that. */
 static int read_up_to_change(struct node *n, struct log_cursor from, const char *first, uint8_t *out, size_t *len)
 {
     raft_index offset = inside_offset(&n->raft), after = from.index > offset ? from.index : offset;
@@ -204,6 +213,9 @@ static int read_up_to_change(struct node *n, struct log_cursor from, const char 
     if (rv != DUST_OK || create == 0) {
         return rv;
     }
+
+    /* Change to shared records only when no earlier transaction is left, and the cursor is known to be in this
+     * history. */
     store_agreed(n->db->store, &head);
     is_in_history = *len != 0 || vid_equal(&from.head, &head.id);
     *len = length_before(out, *len, create);
@@ -262,6 +274,8 @@ bool shared_log_start(const struct node *n, uint64_t *index)
     if (catalog_position(n) != n->raft.last_applied || applier_lags(n->replicas) || fsm_stuck(n) != NULL) {
         return false;
     }
+
+    /* Go back to before the first chunk of every transaction that is still arriving. */
     if (applier_is_assembling(n->replicas)) {
         lower_to(&next, find_first_chunk(n, 0));
     }

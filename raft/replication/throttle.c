@@ -117,6 +117,7 @@ static struct laggard *get(struct node *n, raft_id id)
     return m;
 }
 
+/* Marks the member as catching up, and starts its measurements afresh. */
 static void begin(struct node *n, struct laggard *m)
 {
     *m = (struct laggard){.id = m->id,
@@ -146,6 +147,8 @@ void throttle_transfer(struct node *n, raft_id id, uint64_t done, uint64_t total
     if (m == NULL || (done == m->fetched && total == m->to_fetch)) {
         return; /* a repeated request is no progress */
     }
+
+    /* Another total, or less progress than before, means that a new transfer has begun. */
     if (!m->catching_up || m->to_fetch != total || done < m->fetched) {
         begin(n, m);
         m->to_fetch = total;
@@ -169,6 +172,7 @@ static uint64_t log_bytes(const struct node *n, raft_index from, raft_index to)
     return bytes;
 }
 
+/* Has the member fetched all pages, so that it is writing them to its file now? */
 static bool is_writing(const struct laggard *m)
 {
     return m->needs_snapshot && m->to_fetch != 0 && m->fetched == m->to_fetch;
@@ -179,12 +183,15 @@ static bool is_silent(const struct node *n, const struct laggard *m, unsigned ti
     return addresses_silence_ms(n, m->id) >= (uint64_t)timeouts * n->raft.election_timeout;
 }
 
+/* Updates how much of the log the member lacks, and how fast it advances. */
 static void measure(struct node *n, struct laggard *m, raft_index match, uint64_t elapsed_ms)
 {
     raft_index last = inside_last_index(&n->raft), from;
 
     m->needs_snapshot = match == 0 || match < inside_offset(&n->raft);
     from = m->needs_snapshot ? inside_snapshot_index(&n->raft) : match;
+
+    /* Adjust the backlog by the changes at both ends. Count it afresh if the last measurement no longer connects. */
     if (m->to == 0 || from < m->from || from > m->to || m->from < inside_offset(&n->raft)) {
         m->backlog = log_bytes(n, from, last);
     } else {
@@ -199,15 +206,20 @@ static void measure(struct node *n, struct laggard *m, raft_index match, uint64_
     m->from = from;
     m->to = last;
     m->disk_before = least(m->disk_before, storage_disk_bytes(n->storage));
+
+    /* The member reports no progress while it writes its file, so that time does not lower its speed. */
     if (!is_writing(m) && m->moved_ms != 0) {
         m->work_ms += elapsed_ms;
     }
+
+    /* Halving both keeps the speed, and lets old measurements fade. */
     if (m->work_ms > AVERAGE_MS) {
         m->work /= 2;
         m->work_ms /= 2;
     }
 }
 
+/* Decides whether the member is close enough to the end of the log to count as current again. */
 static bool has_caught_up(const struct node *n, struct laggard *m)
 {
     bool close = m->backlog < CLOSE_BYTES;
@@ -215,6 +227,8 @@ static bool has_caught_up(const struct node *n, struct laggard *m)
     if (m->needs_snapshot || m->promoting || m->moved_ms == 0) {
         return !m->needs_snapshot && !m->promoting && m->backlog == 0;
     }
+
+    /* The member has reached what was the end of the log at mark_ms, so the time since then is its lag. */
     if (m->from >= m->mark) {
         close = close || node_now(n) - m->mark_ms <= n->raft.election_timeout / 4;
         m->mark = m->to;
@@ -228,6 +242,7 @@ static uint64_t disk_growth(const struct node *n, const struct laggard *m)
     return most(storage_disk_bytes(n->storage), m->disk_before) - m->disk_before;
 }
 
+/* Is the log kept for this member? It has to be making progress, and to need no more than the limits allow. */
 static bool is_kept_for(const struct node *n, const struct laggard *m)
 {
     return m->catching_up && m->moved_ms != 0 && m->backlog < KEPT_BYTES && disk_growth(n, m) < KEPT_DISK_BYTES &&
@@ -261,6 +276,7 @@ static bool is_moving(const struct node *n, const struct laggard *m)
     return m->moved_ms != 0 && node_now(n) - m->moved_ms < patience_ms && !is_silent(n, m, STALL_TIMEOUTS);
 }
 
+/* Returns the bytes per second that writers may propose for this member to catch up, or UNLIMITED. */
 static uint64_t rate_for(const struct node *n, const struct laggard *m)
 {
     uint64_t speed = m->work * 1000 / most(m->work_ms, 1) + 1;
@@ -283,11 +299,13 @@ static uint64_t delay_limit_ms(const struct node *n)
     return least(DELAY_MS, n->db->options.timeout_ms / 4 + 1);
 }
 
+/* Adds the credit that the rate has earned since the last tick, as in a token bucket. */
 static void refill(struct node *n, uint64_t rate, uint64_t elapsed_ms)
 {
     struct throttle *t = n->throttle;
     int64_t limit;
 
+    /* Throttling begins with FREE_BYTES of credit, so that a short catch-up slows nobody. */
     if (rate == UNLIMITED || !t->active) {
         t->active = rate != UNLIMITED;
         t->credit = FREE_BYTES;
@@ -295,6 +313,8 @@ static void refill(struct node *n, uint64_t rate, uint64_t elapsed_ms)
         t->holding = false;
         return;
     }
+
+    /* The waiting writers have to get through before their deadlines, even if that exceeds the budget. */
     rate = most(rate, t->demand * 1000 / delay_limit_ms(n));
     limit = (int64_t)(rate * most(BURST_MS, elapsed_ms) / 1000) + 1;
     if (t->credit < limit) {
@@ -323,6 +343,8 @@ void throttle_tick(struct node *n)
         if (m == NULL) {
             continue;
         }
+
+        /* A member that has restarted, was silent or has acknowledged nothing yet may be far behind. */
         if (m->incarnation != starts_known(&n->starts, m->id) ||
             (!m->catching_up && (is_silent(n, m, STALL_TIMEOUTS) || inside_match(&n->raft, i) == 0))) {
             begin(n, m);
@@ -354,9 +376,13 @@ unsigned throttle_admit(struct node *n, const struct raft_buffer *entries, unsig
     /* Writers that wait for the write lock are expected to write as much as the others. */
     bytes += n->waiting_writers * (bytes / count + BATCH_BLOCK) + BATCH_BLOCK;
     t->demand = t->holding ? most(t->demand, bytes) : bytes;
+
+    /* Let one entry through after a long gap, or its origin would send it again. */
     if (t->credit <= 0 && node_now(n) - t->proposed_ms >= least(GAP_MS, delay_limit_ms(n))) {
         t->credit = 1;
     }
+
+    /* A large transaction that has been delayed for too long passes without credit. */
     while (admitted < count && (t->credit > 0 || transaction_ms >= delay_limit_ms(n))) {
         t->credit -= (int64_t)(entries[admitted++].len + ENTRY_COST);
     }

@@ -29,8 +29,8 @@
 
 _Static_assert(sizeof(struct vid) == 2 * sizeof(uint64_t), "an id travels as two arguments of a call");
 
-/* The arguments are an index that is applied, a version's id, and the database's. The answer is 1 if nothing up to that
- * index is newer. */
+/* Answers 1 if the history has no version up to an applied index that is newer than a given version. The arguments are
+ * that index, the version's id in two halves, and the database's id. */
 static void compare_with_history(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -70,6 +70,8 @@ int unchanged_confirm(void *ctx, uint64_t seq, uint64_t grant, uint32_t timeout_
     if (rv != DUST_OK || store_newest_foreign(r->db->store) <= seq) {
         return rv;
     }
+
+    /* Another member has written since the snapshot. That matters only if its entry is not after the answer. */
     memcpy(&arg[1], &head.id, sizeof head.id);
     rv = jobs_call_args(r->node, compare_with_history, arg, timeout_ms, &is_newest, e);
     return rv != DUST_OK || is_newest.num != 0 ? rv : err_set(e, DUST_STALE, "another member has committed meanwhile");

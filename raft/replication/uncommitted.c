@@ -20,7 +20,8 @@
 #include "raft/replication/submit.h"
 #include "vfs/db/assembly.h"
 
-/* `slot` is for reading the parent. */
+/* Decodes a transaction of one chunk on top of the speculative head, and stages it as *v. `slot` is for reading the
+ * parent. */
 static int stage_pages(struct database *db, uint32_t slot, const struct entry *entry, struct version *v)
 {
     struct assembly a = {.begun = false};
@@ -46,6 +47,8 @@ static int stage_pages(struct database *db, uint32_t slot, const struct entry *e
     return rv;
 }
 
+/* Stages another member's transaction, and adds it to this member's transactions in flight. False: that is not
+ * possible. */
 static bool take_in(struct replica *r, uint32_t slot, const struct envelope *chunk)
 {
     struct sealed *sealed = calloc(1, sizeof *sealed + sizeof *sealed->parts);
@@ -58,6 +61,7 @@ static bool take_in(struct replica *r, uint32_t slot, const struct envelope *chu
               entry.page_size == r->db->page_size;
 
     if (ok) {
+        /* Keep a copy of the chunk, because this member has to send it again if the leader changes. */
         *sealed = (struct sealed){.id = entry.id, .parent = entry.parent, .parts = (struct entry_part *)(sealed + 1)};
         ok = sealed_add_copy(sealed, r->db->dir, chunk->body, chunk->len, &e) == DUST_OK &&
              stage_pages(r->db, slot, &entry, &v) == DUST_OK;
@@ -92,6 +96,8 @@ void uncommitted_stage(struct replica *r)
             !entry_peek(chunk.body, chunk.len, &entry) || !vid_equal(&entry.parent, &head.id)) {
             continue;
         }
+
+        /* The later transactions are based on this one, so none of them can be staged without it. */
         if (!entry.last || !take_in(r, slot, &chunk)) {
             break;
         }
