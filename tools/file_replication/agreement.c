@@ -41,6 +41,7 @@ static bool count_file(struct sync *s, struct location *at, void *ctx)
     return true;
 }
 
+/* Adds one path to the survey's digest, and notes whether its content differs from the manifest's. */
 static bool digest_file(struct sync *s, struct location *at, void *ctx)
 {
     struct survey *survey = ctx;
@@ -53,11 +54,15 @@ static bool digest_file(struct sync *s, struct location *at, void *ctx)
     }
     known = manifest_get(s, at->key);
     survey->n_known += known.entry.mode != 0 && strcmp(at->name, ".") != 0;
+
+    /* Directories, owners and times are left out, so that machines with the same content get the same digest. */
     if (!S_ISDIR(at->st.st_mode)) {
         if (at->st.st_size <= SYNC_FILE_MAX) {
             e = file_entry_read(s, at, NULL);
         }
         survey->has_news = survey->has_news || e.mode == 0 || !file_entry_has_same_content(&e, &known.entry);
+
+        /* The hash is keyed with the path, and the hashes are summed, so the order of the listing does not matter. */
         chunk_hash(name, at->key, strlen(at->key));
         crypto_generichash(hash, sizeof hash, e.content, e.content_bytes, name, sizeof name);
         sodium_add(survey->digest, hash, sizeof hash);
@@ -72,6 +77,7 @@ static bool is_to_seed(const struct sync_directory *d)
     return d->is_given && !d->is_seeded;
 }
 
+/* Returns whether this member replicates paths that the settings in force exclude. */
 static bool removes_exclusion(const struct sync *s)
 {
     char pattern[PATH_MAX];
@@ -114,6 +120,7 @@ static bool has_programs_files(struct sync *s)
     return s->stored.holder == s->member && n_unknown == 0;
 }
 
+/* Computes the digest of the directories that this member offers. */
 static void digest_directories(struct sync *s, struct survey *survey)
 {
     int64_t n_records = 0;
@@ -124,13 +131,17 @@ static void digest_directories(struct sync *s, struct survey *survey)
             n_records += manifest_count_below(s, d->key);
         }
     }
+
+    /* A recorded path that the walk did not find was deleted here, which is a difference too. */
     survey->has_news = survey->has_news || survey->n_known != n_records;
 }
 
+/* Works out this member's offer for the directories that the store does not have yet. */
 static struct survey survey_directories(struct sync *s)
 {
     struct survey survey = {.n_files = 0};
 
+    /* Count first: a directory without files is not offered, and the total size is needed to show progress. */
     for (struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
         int64_t before = survey.n_files;
 
@@ -140,6 +151,8 @@ static struct survey survey_directories(struct sync *s)
         d->is_offered = survey.n_files != before;
     }
     s->offered_bytes = survey.bytes;
+
+    /* The last holder's files win anyway, so they need not be read. A random digest equals no other member's. */
     survey.prevails = (survey.n_files != 0 || removes_exclusion(s)) && has_programs_files(s);
     if (survey.prevails) {
         survey.has_news = true;
@@ -152,7 +165,8 @@ static struct survey survey_directories(struct sync *s)
     return survey;
 }
 
-/* A holder that was started before there was a store cannot say so itself. */
+/* Records the lock's current holder in a new store. A holder that was started before there was a store cannot do so
+ * itself. */
 static void note_first_holder(struct sync *s)
 {
     int64_t holder;
@@ -167,6 +181,7 @@ static void note_first_holder(struct sync *s)
     }
 }
 
+/* Has the directories seeded again if this member brings files to a cluster that has never stored any. */
 static void reseed_if_empty(struct sync *s)
 {
     struct survey survey = {.n_files = 0};
@@ -179,6 +194,9 @@ static void reseed_if_empty(struct sync *s)
     if (survey.n_files == 0) {
         return;
     }
+
+    /* Check again under the write lock. A tombstone, or a pruned one, means that the store is empty because the program
+     * deleted its files. Clearing the token makes the current holder give way. */
     sql_begin_write(&s->store);
     if (sql_run(
             &s->store, "SELECT files = 0 AND pruned_seq = 0 AND 0 NOT IN (SELECT mode FROM entry) FROM state", "")) {
@@ -223,7 +241,8 @@ bool agreement_is_in_force(const struct sync *s)
            strcmp(s->stored.exclusions, s->settings->exclusions) == 0;
 }
 
-/* A machine that has never had one of the directories would run the program without its files. */
+/* Returns whether most members have this member's settings, and this machine has every seeded directory. Without one of
+ * those, it would run the program without its files. */
 static bool has_majority(struct sync *s)
 {
     int64_t n_all = sql_run(&s->store, "SELECT count(*) FROM " MEMBERS, "");
@@ -236,6 +255,7 @@ static bool has_majority(struct sync *s)
     return n_lacking == 0 && 2 * n_same > n_all;
 }
 
+/* Returns whether to go on waiting for another member's offer, and writes the reason into `a`. */
 static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_ms)
 {
     sqlite3_stmt *row = sql_query(&s->store,
@@ -246,6 +266,9 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
     if (row == NULL) {
         return false;
     }
+
+    /* A member that runs a program, or is not up, is waited for without limit. The timeout applies only to members that
+     * are up and run no program. */
     if (sqlite3_column_int(row, 1)) {
         a->heard_ms = clock_ms();
     }
@@ -259,6 +282,7 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
     return clock_ms() - a->heard_ms < patience_ms;
 }
 
+/* Compares the members' offers, and decides whether this member may seed the new directories. */
 static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
 {
     int64_t n_digests =
@@ -267,6 +291,8 @@ static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
     if (lacks_offer(s, a, n_digests != 0 ? IDLE_MEMBER_MS : IDLE_MEMBER_EMPTY_MS)) {
         return SYNC_WAIT_OFFER;
     }
+
+    /* The last holder settles a disagreement by choosing itself. The next call of `judge` sees that choice. */
     if (n_digests > 1 && a->prevails && s->stored.holder == s->member) {
         sql_run(&s->store, "UPDATE member SET is_chosen = 1 WHERE id = ?", "i", s->member);
         return SYNC_WAIT_SEEDER;
@@ -278,9 +304,12 @@ static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
             s->settings->shown);
         return SYNC_WAIT_CHOICE;
     }
+
+    /* The offers agree. Any member that has the files may seed; if none has any, every member may. */
     return n_digests == 0 || a->has_digest ? SYNC_WAIT_NONE : SYNC_WAIT_SEEDER;
 }
 
+/* Decides what this member has to wait for before it may take the lock. */
 static enum sync_wait judge(struct sync *s, struct agreement *a)
 {
     bool seeds = agreement_adds_files(s);
@@ -289,10 +318,15 @@ static enum sync_wait judge(struct sync *s, struct agreement *a)
     if (!seeds && agreement_is_in_force(s)) {
         return SYNC_WAIT_NONE;
     }
+
+    /* A choice of one member overrides the offers and the majority. But no member proceeds before it has made its offer
+     * for the current epoch. */
     chosen = sql_run(&s->store, "SELECT id FROM " MEMBERS " WHERE is_chosen", "");
     if (a->epoch != s->stored.epoch || chosen != 0) {
         return a->epoch == s->stored.epoch && chosen == s->member ? SYNC_WAIT_NONE : SYNC_WAIT_SEEDER;
     }
+
+    /* Changing the settings in force takes a majority, so that one forgotten flag does not end the replication. */
     if (s->stored.names[0] != '\0' && !agreement_is_in_force(s) && !has_majority(s)) {
         snprintf(a->reason, sizeof a->reason,
             "the cluster has other --files, --files-exclude or --data than this member. Start all members with the "

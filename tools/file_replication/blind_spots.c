@@ -26,8 +26,9 @@ static void list_everything(struct sync *s, struct capture *c)
     }
 }
 
-/* Most names that come and go are temporary files, so the more entries there are, the rarer this is. A listing would restart the
- * pass over an unstored file. */
+/* Has all directories listed again if a write may have gone through a hard link that no longer exists. Most names that
+ * come and go are temporary files, so the more entries there are, the rarer this is. A listing would restart the pass
+ * over an unstored file. */
 static void look_for_missed_writes(struct sync *s, struct blind_spots *b, struct capture *c, bool is_last)
 {
     if (!c->may_have_missed || large_files_have_chunks(&c->large) || (!is_last && clock_ms() < b->next_listing_ms)) {
@@ -40,6 +41,7 @@ static void look_for_missed_writes(struct sync *s, struct blind_spots *b, struct
 
 /* ---- mounts ---- */
 
+/* Returns a hash of the mount points in the replicated directories, which does not depend on their order. */
 static uint64_t hash_of_mounts(struct sync *s)
 {
     FILE *list = setmntent(MOUNTS, "re");
@@ -59,11 +61,14 @@ static uint64_t hash_of_mounts(struct sync *s)
     return hash;
 }
 
+/* Has all directories listed again if a mount in them has come or gone. */
 static void look_at_mounts(struct sync *s, struct blind_spots *b, struct capture *c)
 {
     uint64_t hash;
 
     b->next_mounts_ms = clock_ms() + MOUNTS_MS;
+
+    /* The kernel signals any change of the mount table with POLLPRI, also one that is elsewhere. */
     if (poll(&(struct pollfd){.fd = b->mounts, .events = POLLPRI}, 1, 0) <= 0) {
         return;
     }
@@ -87,7 +92,8 @@ static bool is_table_of_locks(const char *path)
     return fnmatch("*-shm", path, 0) == 0 || fnmatch("*-lock", path, 0) == 0 || fnmatch("*/lock.mdb", path, 0) == 0;
 }
 
-/* A program that flushes its mapping says itself when the file is to be stored. */
+/* Schedules a mapped file to be compared with the manifest, because stores into a mapping cause no event. A program
+ * that flushes its mapping says itself when the file is to be stored. */
 static void verify_if_unflushed(const struct mapping *m, void *ctx)
 {
     const struct mapping_look *look = ctx;

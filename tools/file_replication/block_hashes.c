@@ -71,6 +71,8 @@ bool block_hashes_get(struct sync *s, uint64_t inode, uint8_t hash[HASH_BYTES])
     } else {
         chunk_hash(block.hash, s->block, BLOCK_BYTES);
     }
+
+    /* Move the block to the front of its set. A new one pushes out the last, which was used least recently. */
     memmove(set + 1, set, way * sizeof *set);
     set[0] = block;
     memcpy(hash, block.hash, HASH_BYTES);

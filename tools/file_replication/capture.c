@@ -16,7 +16,8 @@
 #define SHORT_LIFE (IN_CREATE | IN_MODIFY | IN_DELETE)
 #define COMMIT_COST (1U << 20) /* as the bytes that could be read in that time */
 
-/* A newcomer replaces the cheapest. */
+/* Counts one more change of a file in the table of the most costly ones. A file that is not there yet replaces the
+ * cheapest. */
 static void add_cost(struct capture *c, const char *key, int64_t bytes)
 {
     struct costly_file *slot = c->costly;
@@ -42,7 +43,8 @@ static bool is_flushed(struct capture *c, const struct stat *st)
     return use != NULL && use->was_flushed;
 }
 
-/* It frees the entry. */
+/* Puts what has been read into the manifest, as a dirty record if it differs from `known`. It frees `e`, whose mode is
+ * 0 if the path is gone. */
 static void record(struct sync *s, struct capture *c, const struct location *at, const struct file_record *known,
     struct file_entry e, int64_t fingerprint)
 {
@@ -52,6 +54,8 @@ static void record(struct sync *s, struct capture *c, const struct location *at,
         file_entry_clear(&e);
         return;
     }
+
+    /* When a directory is gone, so is everything that was below it. */
     if (S_ISDIR(known->entry.mode) && !S_ISDIR(e.mode)) {
         sql_run(&s->manifest, "UPDATE record SET is_dirty = 1, is_gone = 1 WHERE " BELOW_KEY, "k", at->key);
     }
@@ -63,6 +67,8 @@ static void record(struct sync *s, struct capture *c, const struct location *at,
     if (has_changed && S_ISREG(known->entry.mode) && S_ISREG(e.mode) && !is_flushed(c, &at->st)) {
         add_cost(c, at->key, e.size);
     }
+
+    /* A file that was not read whole is verified between cuts. One that was needs no further pass. */
     if (fingerprint == FINGERPRINT_UNVERIFIED) {
         large_files_note(s, &c->large, at, LARGE_UNVERIFIED);
     } else if (fingerprint != FINGERPRINT_NONE) {
@@ -73,7 +79,8 @@ static void record(struct sync *s, struct capture *c, const struct location *at,
 
 /* ---- regular files ---- */
 
-/* A file's times have coarse steps, so a recent fingerprint may hide a second change. */
+/* Returns whether a file is old enough for its fingerprint to prove that it is unchanged. File times have coarse steps,
+ * so a recent fingerprint may hide a second change. */
 static bool is_trusted(const struct sync *s, const struct stat *st)
 {
     return S_ISDIR(st->st_mode) || nanoseconds_of(st->st_ctim) < s->local.trusted_ns;
@@ -96,6 +103,7 @@ static struct file_record find_content(struct sync *s, const struct location *at
     return source;
 }
 
+/* Collects what reading_choose needs to know about a file. `source` is the record that find_content has returned. */
 static struct reading_facts gather_facts(
     const struct sync *s, struct capture *c, const struct location *at, const struct file_record *source, uint32_t mask)
 {
@@ -113,12 +121,14 @@ static struct reading_facts gather_facts(
         .was_opened_write_only = use != NULL && use->was_opened_write_only,
         .is_upload_over_max = is_over_max && use != NULL && file_use_is_upload(use)};
 
+    /* The notice of a write-only open explains only one close. A later close may be another writer's. */
     if (use != NULL && (mask & IN_CLOSE_WRITE) != 0) {
         use->was_opened_write_only = false;
     }
     return facts;
 }
 
+/* Returns whether block `i` of the open file still has the hash that the entry gives it. */
 static bool has_block(struct sync *s, int fd, const struct file_entry *e, int64_t i)
 {
     uint8_t hash[HASH_BYTES];
@@ -139,6 +149,8 @@ static bool read_end(struct sync *s, struct location *at, struct file_entry *e)
     bool has_grown_only = is_same_file && has_block(s, fd, e, 0) && has_block(s, fd, e, n_blocks - 1);
 
     assert(n_blocks > 0);
+
+    /* The old tail was cut into smaller chunks, so reading resumes after the last whole block. */
     if (has_grown_only) {
         e->size = n_blocks * BLOCK_BYTES;
         e->content_bytes = (size_t)n_blocks * HASH_BYTES;
@@ -160,13 +172,18 @@ static bool may_wait(struct sync *s, struct capture *c, const struct location *a
     if ((uint64_t)at->st.st_size <= max_bytes || c->omits_nothing || (f != NULL && f->is_ready)) {
         return false;
     }
+
+    /* The program has flushed the file at this size, so it relies on it being stored. */
     if (use != NULL && use->was_flushed && use->flushed_size > max_bytes) {
         return false;
     }
+
+    /* A file whose content is stored already has to stay in step with the database. */
     return !sql_run(&s->store, "SELECT size > 0 FROM entry WHERE path = ?", "k", at->key);
 }
 
-/* The store keeps the regular file that it has. An earlier round of this cut may have recorded the first part of the new one. */
+/* Leaves a large file out of this cut, and lists it as unstored. The store keeps the regular file that it has. An
+ * earlier round of this cut may have recorded the first part of the new one. */
 static void leave_unstored(
     struct sync *s, struct capture *c, const struct location *at, const struct file_record *known)
 {
@@ -198,6 +215,8 @@ static struct file_entry take_finished_pass(struct capture *c, const struct loca
     return e;
 }
 
+/* Tells file_uses.h whether a large file that was read whole has only grown, and may still be open, as an upload
+ * would. */
 static void note_growth(struct capture *c, const struct location *at, const struct file_entry *before,
     const struct file_entry *now, uint32_t mask)
 {
@@ -209,6 +228,7 @@ static void note_growth(struct capture *c, const struct location *at, const stru
     }
 }
 
+/* Records a regular file by reading all of it, unless a pass between cuts has done that, or may do it later. */
 static void capture_whole(struct sync *s, struct capture *c, struct location *at, const struct file_record *known,
     const struct reading_facts *facts)
 {
@@ -217,9 +237,12 @@ static void capture_whole(struct sync *s, struct capture *c, struct location *at
     bool was_large = facts->is_known_by_this_name && facts->known_size >= LARGE_FILE_BYTES;
     char path[FULL_PATH_SIZE];
 
+    /* A new file may reuse the inode of a deleted one, whose flush says nothing about it. */
     if ((facts->mask & IN_CREATE) != 0) {
         file_uses_forget_flush(&c->uses, &at->st);
     }
+
+    /* A file that is stored under another name is never put off, or a rename would take it out of the store. */
     if (e.mode == 0 && !has_other_name && may_wait(s, c, at)) {
         leave_unstored(s, c, at, known);
         return;
@@ -236,6 +259,9 @@ static void capture_whole(struct sync *s, struct capture *c, struct location *at
     if (was_large) {
         note_growth(c, at, &known->entry, &e, facts->mask);
     }
+
+    /* The content has changed without any event. Note that for `dust doctor`, because no commit waits for such
+     * changes. */
     if ((facts->mask & CHANGE_UNSEEN) != 0 && (facts->mask & WRITES) == 0 &&
         !file_entry_has_same_content(&known->entry, &e)) {
         skipped_note(s, at->key, SKIP_UNSEEN, paths_full(s, at->key, path));
@@ -243,6 +269,7 @@ static void capture_whole(struct sync *s, struct capture *c, struct location *at
     record(s, c, at, known, e, fingerprint_of(&at->st));
 }
 
+/* Records a regular file, and reads no more of it than its events require. */
 static void capture_regular(
     struct sync *s, struct capture *c, struct location *at, const struct file_record *known, uint32_t mask)
 {
@@ -259,11 +286,16 @@ static void capture_regular(
     facts = gather_facts(s, c, at, &source, mask);
     facts.is_known_by_this_name = has_this_name && facts.is_known;
     reading = reading_choose(&facts);
+
+    /* Reading only the end fails if the file turns out to have changed elsewhere too. */
     if (reading == READ_WHOLE || (reading == READ_END && !read_end(s, at, &source.entry))) {
         file_entry_clear(&source.entry);
         capture_whole(s, c, at, known, &facts);
         return;
     }
+
+    /* Some or all of the content is taken from the manifest. Unless that is certain to be right, a pass between cuts
+     * verifies it. */
     file_entry_set_status(&source.entry, &at->st);
     if (reading == READ_NOTHING && source.fingerprint != FINGERPRINT_UNVERIFIED) {
         record(s, c, at, known, source.entry, fingerprint_of(&at->st));
@@ -272,7 +304,8 @@ static void capture_regular(
     }
 }
 
-/* Hard links become copies, and the kernel reports only the name that was used. */
+/* Marks the other recorded names of an inode as changed. Hard links become copies, and the kernel reports only the name
+ * that was used. */
 static void mark_other_names(struct sync *s, struct capture *c, const char *key, int64_t inode, uint32_t mask)
 {
     sqlite3_stmt *row = sql_query(
@@ -303,7 +336,7 @@ void capture_mark_file(struct sync *s, struct capture *c, const char *path, dev_
 
 /* ---- any path ---- */
 
-/* It then counts as missing. */
+/* Makes a database, or one of dust's own files, count as missing. Only a database's owner and mode are stored. */
 static void leave_out_if_dusts(struct sync *s, struct location *at)
 {
     char path[FULL_PATH_SIZE];
@@ -320,7 +353,8 @@ static void leave_out_if_dusts(struct sync *s, struct location *at)
     }
 }
 
-/* Returns whether it is a directory that the manifest did not have. */
+/* Records one path of any type, without what is below it. Returns whether it is a directory that the manifest did not
+ * have. */
 static bool capture_at(struct sync *s, struct capture *c, struct location *at, uint32_t mask)
 {
     struct file_record known = manifest_get(s, at->key);
@@ -328,6 +362,8 @@ static bool capture_at(struct sync *s, struct capture *c, struct location *at, u
     bool is_changed_itself = (mask & (WRITES | IN_ATTRIB | IN_MOVED_TO | CHANGE_LISTED)) != 0;
     uint32_t for_other_names = mask == IN_ATTRIB ? CHANGE_BY_LINK : CHANGE_BY_LINK | CHANGE_DUE;
 
+    /* The stored entry could not be written out here. What is in its place must not replace it until the program
+     * changes that. */
     if (skipped_is_frozen(s, at->key, fingerprint_of(&at->st))) {
         file_entry_clear(&known.entry);
         return false;
@@ -338,10 +374,15 @@ static bool capture_at(struct sync *s, struct capture *c, struct location *at, u
         at->st.st_mode = 0; /* a data directory is not to be listed */
         return false;
     }
+
+    /* The name may have been a hard link through which another file was written. blind_spots.h looks for that. */
     if ((mask & SHORT_LIFE) == SHORT_LIFE) {
         c->may_have_missed = true;
     }
     leave_out_if_dusts(s, at);
+
+    /* The events may concern the inode that had this name before, or the one that has it now. Either may have other
+     * names. */
     if (is_changed_itself && S_ISREG(known.entry.mode) && !is_same) {
         mark_other_names(s, c, at->key, known.inode, for_other_names);
     }
@@ -357,6 +398,7 @@ static bool capture_at(struct sync *s, struct capture *c, struct location *at, u
     return S_ISDIR(at->st.st_mode) && !is_same;
 }
 
+/* Records a path that a listing has found, unless its fingerprint is unchanged. Returns whether to enter it. */
 static bool capture_listed(struct sync *s, struct location *at, void *ctx)
 {
     struct capture *c = ctx;
@@ -369,6 +411,7 @@ static bool capture_listed(struct sync *s, struct location *at, void *ctx)
     return S_ISDIR(at->st.st_mode) && watcher_add(s, at, &c->watcher);
 }
 
+/* Records the deletion of a path that the manifest has, if it is gone or excluded now. */
 static void capture_if_missing(struct sync *s, const char *key, void *c)
 {
     struct location at = {.key = key};
@@ -385,28 +428,36 @@ static void capture_if_missing(struct sync *s, const char *key, void *c)
     skipped_catch(s, key, SKIP_UNREADABLE);
 }
 
+/* Compares everything below a directory with the manifest, and watches it from now on. */
 static void capture_below(struct sync *s, struct capture *c, struct location *at)
 {
     int64_t n_known = manifest_count_below(s, at->key);
 
     c->has_listed = true;
     c->n_unchanged = 0;
+
+    /* Watch before listing, so that a change in between has an event. */
     if (watcher_add(s, at, &c->watcher)) {
         paths_walk(s, at, capture_listed, c);
     }
+
+    /* A listing does not show deletions. There are none if it has found every recorded path unchanged. */
     if (c->n_unchanged != n_known) {
         manifest_visit_below(s, at->key, capture_if_missing, c);
     }
 }
 
-/* The kernel queues the event of a rename or a deletion just after the change is visible, but before it unlocks the directory. */
+/* Waits until the events of all visible changes in a directory are queued, by a read that needs the directory's lock.
+ * The kernel queues the event of a rename or a deletion just after the change is visible, but before it unlocks the
+ * directory. */
 static void await_events_in(int directory)
 {
     lseek(directory, 0, SEEK_END);
     syscall(SYS_getdents64, directory, &(char){0}, 1L);
 }
 
-/* A flush can name a file in a directory that is not replicated. */
+/* Fails, and returns false, if the path's parent is on another file system or too deep. A flush can name a file in a
+ * directory that is not replicated. */
 static bool is_in_replicated_directory(struct sync *s, const struct location *at)
 {
     const char *slash = strrchr(at->key, '/');
@@ -420,11 +471,13 @@ static bool is_in_replicated_directory(struct sync *s, const struct location *at
     return paths_may_enter(s, parent, &st);
 }
 
+/* Does the work of capture_path, which deals with unreadable paths. */
 static bool capture_key(struct sync *s, struct capture *c, const char *key, uint32_t mask)
 {
     struct location at = {.key = key};
     bool is_new_directory;
 
+    /* If a directory on the way is missing, the path is recorded as deleted. */
     if (!paths_locate(s, key, &at)) {
         capture_at(s, c, &(struct location){.key = key}, mask);
         return false;
@@ -439,6 +492,8 @@ static bool capture_key(struct sync *s, struct capture *c, const char *key, uint
     }
     paths_look(s, &at); /* an open file can lose its name, or get another, and then be written */
     c->has_read_link = S_ISREG(at.st.st_mode) && at.st.st_nlink > 1;
+
+    /* The cut judges this read by the events that it drains next, so those must be in the queue by then. */
     await_events_in(at.parent);
     close(at.parent);
     return at.st.st_mode != 0 && paths_is_recorded(s, key);
@@ -448,6 +503,7 @@ bool capture_path(struct sync *s, struct capture *c, const char *key, uint32_t m
 {
     bool was_found;
 
+    /* The path, or something below it, could not be read before, so the events do not tell all that has changed. */
     if (skipped_forget_unreadable(s, key)) {
         mask |= CHANGE_BELOW | CHANGE_DUE;
     }

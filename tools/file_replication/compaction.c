@@ -32,7 +32,8 @@ static int64_t unused_index_bytes(struct sync *s)
     return n_pages * sql_run(&s->store, "PRAGMA page_size", "");
 }
 
-/* It also sets the count by which store.c limits them. */
+/* Returns whether enough chunks have gathered in the index to move them into a pack. It also sets the count by which
+ * store.c limits them. */
 static bool index_has_many_chunks(struct sync *s)
 {
     sqlite3_stmt *row =
@@ -49,7 +50,8 @@ static bool index_has_many_chunks(struct sync *s)
     return has_many || s->packs.unpacked_bytes > packs_smallest_bytes() / 4;
 }
 
-/* The index does not shrink before its last chunk has gone. */
+/* Fails unless the disk has room for a second copy of the index's data. The index does not shrink before its last chunk
+ * has gone. */
 static bool has_room_to_empty_index(struct sync *s)
 {
     const char *path = sqlite3_db_filename(s->store.db, "main");
@@ -73,6 +75,7 @@ static int64_t find_worst_pack(struct sync *s)
     return sql_run(&s->store, "SELECT id FROM pack WHERE bytes > 0 ORDER BY 1.0 * live_bytes / bytes LIMIT 1", "");
 }
 
+/* Chooses the index or a pack to be emptied next. Returns false if none needs that. */
 static bool choose_source(struct sync *s, struct compaction *c)
 {
     if (index_has_many_chunks(s)) {
@@ -83,13 +86,15 @@ static bool choose_source(struct sync *s, struct compaction *c)
     if (c->source == 0) {
         return false;
     }
+
+    /* The source may be the open pack. Sealing it sends its chunks to a new one. */
     packs_seal(s, c->source);
     return sql_end(&s->store);
 }
 
 /* ---- the steps ---- */
 
-/* Returns the chunk's size, or 0 if the source has none left. */
+/* Moves one chunk from the source to the open pack. Returns its size, or 0 if the source has none left. */
 static size_t move_chunk(struct sync *s, int64_t source)
 {
     sqlite3_stmt *row =
@@ -118,6 +123,8 @@ static size_t move_chunk(struct sync *s, int64_t source)
     new_row = packs_append(s, s->block, n);
     sql_run(&s->store, "UPDATE chunk SET pack = ?, data = ? WHERE hash = ?", "iib", s->packs.writer.id, new_row, hash,
         (size_t)HASH_BYTES);
+
+    /* Rows are never deleted from a pack. Its bytes only stop counting as live, until it is dropped. */
     if (source == 0) {
         sql_run(&s->store, "DELETE FROM chunk_data WHERE id = ?", "i", former_row);
     } else {
@@ -126,7 +133,7 @@ static size_t move_chunk(struct sync *s, int64_t source)
     return n;
 }
 
-/* Returns whether the source may have more. */
+/* Moves a limited number of chunks, and commits. Returns whether the source may have more. */
 static bool move_some(struct sync *s, int64_t source)
 {
     size_t moved_bytes = 0, n = 1;
@@ -138,7 +145,7 @@ static bool move_some(struct sync *s, int64_t source)
     return sql_end(&s->store) && n != 0;
 }
 
-/* Returns whether there was one. */
+/* Drops one sealed pack that has no chunk left. Returns whether there was one. */
 static bool drop_empty_pack(struct sync *s)
 {
     int64_t id = sql_run(&s->store,
@@ -158,6 +165,8 @@ static bool drop_empty_pack(struct sync *s)
         sql_run(&s->store, "SELECT dust_drop(?)", "t", name);
         sync_store_set_token(s, (uint64_t)s->local.token);
     }
+
+    /* The row goes last, so that the next holder finishes an interrupted drop. */
     sql_run(&s->store, "DELETE FROM pack WHERE id = ?", "i", id);
     return true;
 }
@@ -171,6 +180,8 @@ static void shrink_index(struct sync *s)
     }
 }
 
+/* Does the most pressing piece of work: the upgrade, a move that is under way, a drop, or the choice of the next move.
+ * Returns whether there may be more. */
 static bool take_step(struct sync *s, struct compaction *c)
 {
     if (s->stored.format < PACKS_FORMAT) {

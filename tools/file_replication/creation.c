@@ -49,6 +49,8 @@ static bool needs_holder(struct sql *store, const struct creation *c, const char
         "SELECT 1 FROM entry WHERE path = ?1 AND mode != 0 UNION ALL SELECT 1 FROM unstored WHERE path = ?1", "k", key);
 }
 
+/* Refuses the creation unless this member was the last holder, and no other has the lock now. It also supplies the
+ * lock's token. */
 static void check_holder(struct sql *store, const struct creation *c, const char *lock)
 {
     bool was_last = sql_run(store, "SELECT holder = dust_id() FROM state", "");
@@ -65,6 +67,7 @@ static void check_holder(struct sql *store, const struct creation *c, const char
     }
 }
 
+/* Checks the creation against the store of one lock, and leaves a refusal in c->e. */
 static void check_with_store(const struct creation *c, const char *lock)
 {
     struct sync_settings settings = {.lock = lock};
@@ -77,6 +80,8 @@ static void check_with_store(const struct creation *c, const char *lock)
     if (!names_is_member(sync_store_path(&settings, path))) {
         return; /* it was dropped */
     }
+
+    /* A stale read could name this member as the holder after the lock has moved. */
     if (sync_open_in_member(&settings, path, SQLITE_OPEN_READWRITE, &store, c->e)) {
         sqlite3_busy_timeout(store.db, BUSY_MS);
         sql_script(&store, "PRAGMA dust_consistency = linearizable");
@@ -91,7 +96,8 @@ static void check_with_store(const struct creation *c, const char *lock)
     sql_close(&store);
 }
 
-/* A machine has a manifest for each lock whose files it has followed. */
+/* Checks the creation against a lock's store, if this file is that lock's manifest. A machine has a manifest for each
+ * lock whose files it has followed. */
 static enum tree_step check_if_manifest(void *creation, const char *path, enum tree_kind kind)
 {
     const struct creation *c = creation;

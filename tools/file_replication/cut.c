@@ -38,6 +38,7 @@ static bool is_busy(const struct cut *c, const struct change *change)
     return false;
 }
 
+/* Makes a path busy, or keeps it so, if it has changed again after this round read it. */
 static void note_if_busy(struct cut *c, const struct change *change)
 {
     bool has_lasted = change->streak >= BUSY_ROUNDS && clock_ms() - c->began_ms >= BUSY_AFTER_MS;
@@ -48,6 +49,8 @@ static void note_if_busy(struct cut *c, const struct change *change)
     if ((change->mask & CHANGE_BELOW) != 0 || change->round != c->round || !(has_become_busy || is_busy(c, change))) {
         return;
     }
+
+    /* Use the path's own slot if it has one, and otherwise the one that expires first. */
     for (size_t i = 0; i < BUSY_PATHS_MAX && c->busy[slot].hash != hash; i++) {
         if (c->busy[i].hash == hash || c->busy[i].until_ms < c->busy[slot].until_ms) {
             slot = i;
@@ -63,14 +66,19 @@ static void note_if_busy(struct cut *c, const struct change *change)
  * file with hard links counts too, because any event may be about it. */
 enum listing { LISTED_NOTHING, LISTED_NEW, LISTED_OLD };
 
+/* Notes that this round reads the path, and updates whether it is new and for how many rounds it has been changing. */
 static void enter_round(struct change *change, unsigned round)
 {
     bool is_first_read = change->round == 0;
     bool was_in_previous_round = change->round == round - 1;
 
+    /* The first round has the events from before the cut, so only a later creation makes a path new. */
     if (is_first_read) {
         change->is_new = round > 1 && (change->taken_mask & IN_CREATE) != 0;
     }
+
+    /* A file that is renamed into place may refer to other files, as a git ref does. It must never be ahead of them, so
+     * it gets none of the allowances for new paths. */
     if ((change->taken_mask & IN_MOVED_TO) != 0) {
         change->is_new = false;
     }
@@ -82,7 +90,7 @@ static void enter_round(struct change *change, unsigned round)
     change->round = round;
 }
 
-/* Returns whether the path was found. */
+/* Reads one changed path into the manifest. Returns whether the path was found. */
 static bool read_path(struct sync *s, struct capture *capture, const char *key, uint32_t mask)
 {
     bool may_go_on;
@@ -112,6 +120,7 @@ static bool counts_as_listing(const struct cut *c, const struct change *change)
     return c->capture.has_read_link && !is_busy(c, change);
 }
 
+/* Reads every pending path once, and returns the most serious kind of listing that this took. */
 static enum listing read_round(struct sync *s, struct cut *c)
 {
     enum listing listing = LISTED_NOTHING;
@@ -128,6 +137,8 @@ static enum listing read_round(struct sync *s, struct cut *c)
         if (counts_as_listing(c, change) && listing != LISTED_OLD) {
             listing = change->is_new ? LISTED_NEW : LISTED_OLD;
         }
+
+        /* Taking the change has cleared its events. Put them back, so that the next cut reads the path. */
         if (!sync_ok(s)) {
             mark_for_retry(s, &c->capture, change->key, mask);
         }
@@ -135,6 +146,8 @@ static enum listing read_round(struct sync *s, struct cut *c)
     return listing;
 }
 
+/* Returns whether the change is only a write to a large file that this cut leaves out, and so cannot spoil the
+ * round. */
 static bool is_not_waited_for(const struct cut *c, const struct change *change)
 {
     const struct large_file *f = large_files_find(&c->capture.large, change->key);
@@ -148,6 +161,8 @@ static bool is_not_waited_for(const struct cut *c, const struct change *change)
 /* Do its events say that the round may have read a later state? A directory that has moved takes other paths with it. */
 static bool conflicts(const struct cut *c, const struct change *change)
 {
+    /* A close changes no content. If the path was still there after it was read, its removal came later than the
+     * read. */
     uint32_t harmless = IN_CLOSE_WRITE | (change->was_found ? REMOVALS : 0);
     bool is_mkdir_or_rmdir = (change->mask & IN_ISDIR) != 0 && (change->mask & IN_MOVE) == 0;
 
@@ -171,9 +186,11 @@ static bool is_busy_under_either_name(const struct cut *c, const struct change *
     return change->renamed_to != NULL && is_busy(c, change->renamed_to);
 }
 
+/* Adds one path that has changed since the round began to the round's verdict. */
 static void judge_change(const struct cut *c, const struct change *change, enum listing listing, struct verdict *v)
 {
     bool is_busy_path = is_busy_under_either_name(c, change);
+    /* A listing reads paths that had no event, so after one of an old directory any change may have been read. */
     bool is_conflict = listing == LISTED_OLD || conflicts(c, change);
     bool may_have_been_read = is_conflict || listing == LISTED_NEW;
     bool is_new_path = change->is_new && (change->mask & IN_MOVED_TO) == 0;
@@ -188,6 +205,9 @@ static void judge_change(const struct cut *c, const struct change *change, enum 
     if (!is_conflict) {
         return;
     }
+
+    /* Two kinds of conflict can be accepted when a commit waits: on a new path, and a write in place to a busy file.
+     * Any other is an obstacle. */
     if (is_new_path && listing != LISTED_OLD) {
         v->has_new_conflict = true;
     } else if (!is_busy_path || !is_written_in_place) {
@@ -195,6 +215,7 @@ static void judge_change(const struct cut *c, const struct change *change, enum 
     }
 }
 
+/* Sums up the changes that have arrived since the round began, and notes which paths are busy. */
 static struct verdict judge_round(struct cut *c, enum listing listing)
 {
     struct verdict v = {.first_other = UINT64_MAX, .has_new_conflict = listing == LISTED_NEW};
@@ -209,6 +230,9 @@ static struct verdict judge_round(struct cut *c, enum listing listing)
     return v;
 }
 
+/* Decides whether the manifest may be published as this round has left it, or another round is needed. This is what
+ * keeps a stored file from being ahead of the files that were written before it. It fails the cut if no such round is
+ * in sight. */
 static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
 {
     struct verdict v = judge_round(c, listing);
@@ -217,13 +241,22 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
     bool is_urgent = c->is_awaited && c->round >= BUSY_ROUNDS;
     char path[FULL_PATH_SIZE];
 
+    /* The round shows one instant if nothing has changed since it began, except for busy paths. It also does if every
+     * conflict came before the first change of any other path: what was read too late then depends on nothing that is
+     * missing. The first rounds do not rely on that, because a write is visible a moment before its event. */
     if (v.first_other == UINT64_MAX || (c->round >= STRICT_ROUNDS && v.last_conflict < v.first_other)) {
         return true;
     }
+
+    /* A commit or a flush has waited for many rounds, so accept that busy files are newer than the rest. New files are
+     * accepted too, but only once they have held up this cut, or a recent one, for long. That is remembered, so that
+     * the next cuts do not wait as long again. */
     if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || is_restless)) {
         c->restless_until_ms = v.has_new_conflict ? now_ms + BUSY_FOR_MS : c->restless_until_ms;
         return true;
     }
+
+    /* An obstacle is never accepted. Fail the waiting commits rather than hold them for ever. */
     if (c->is_awaited && v.obstacle != NULL && c->round >= GIVE_UP_ROUNDS && now_ms - c->awaited_ms >= GIVE_UP_MS) {
         err_set(sync_error(s), DUST_BUSY,
             "files such as %s change faster than they can be read. Leave them out with --files-exclude",
@@ -232,6 +265,7 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
     return false;
 }
 
+/* Reads rounds until one may be published, or there is a failure. */
 static void read_rounds(struct sync *s, struct cut *c)
 {
     struct watcher *w = &c->capture.watcher;
@@ -240,6 +274,7 @@ static void read_rounds(struct sync *s, struct cut *c)
     while (!is_done && sync_ok(s)) {
         enum listing listing = read_round(s, c);
 
+        /* While `dust setup` stores files ahead, the former service still changes them, so one round has to do. */
         if (s->settings->is_ahead || BUG(DRAIN)) {
             break;
         }
@@ -277,6 +312,9 @@ bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
     c->capture.omits_nothing = omits_nothing;
     watcher_drain(s, w);
     read_rounds(s, c);
+
+    /* If the cut takes stored content away, that content may now be in a large file, as after git has packed its
+     * objects. So the large files have to be in this cut too. */
     if (has_unstored(&c->capture) && !BUG(OMIT) && overwrites_stored_content(s)) {
         c->capture.omits_nothing = true;
         mark_unstored(s, &c->capture);
@@ -288,7 +326,8 @@ bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
 
 /* ---- publishing ---- */
 
-/* The clock may have been set back. */
+/* Moves the time before which fingerprints are trusted to just before this cut's start. It moves back only if the clock
+ * was set back. */
 static void advance_trust(struct sync *s, const struct cut *c)
 {
     int64_t trusted_ns = nanoseconds_of(c->began) - TIME_STEP_NS;
@@ -304,6 +343,9 @@ bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
         sql_query(&s->manifest, "SELECT " ENTRY_COLUMNS ", is_gone, path FROM record WHERE is_dirty", "");
 
     assert(!sync_is_path_failure(s));
+
+    /* No entry has changed, so there is no new version. Chunks or a database's status may still have to be
+     * committed. */
     if (row == NULL && !is_forced && !c->capture.large.has_news && !skipped_has_news(s, s->local.token)) {
         if (sync_ok(s) && c->round != 0) {
             advance_trust(s, c);
@@ -329,6 +371,8 @@ bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
     if (!sync_store_commit_version(s)) {
         return false;
     }
+
+    /* The records become clean only after the commit, so that cut_recover finds them after a failure. */
     c->capture.large.has_news = false;
     sql_run(&s->manifest, "DELETE FROM record WHERE is_dirty AND is_gone", "");
     sql_run(&s->manifest, "UPDATE record SET is_dirty = 0 WHERE is_dirty", "");

@@ -23,7 +23,8 @@ static bool has_table(struct sync *s)
     return sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "");
 }
 
-/* `path` gets the file's path. */
+/* Returns whether this is one of the program's databases, in a regular file with one name. `path` gets the file's
+ * path. */
 static bool is_programs_database(struct sync *s, const struct location *at, char path[FULL_PATH_SIZE])
 {
     paths_full(s, at->key, path);
@@ -62,6 +63,8 @@ void database_status_store(struct sync *s, const struct location *at)
     if (!is_programs_database(s, at, path)) {
         return;
     }
+
+    /* The program may have set the time back, so have the times looked at without the usual delay. */
     if (is_old(&at->st)) {
         s->next_times_ms = 0;
     }
@@ -74,7 +77,8 @@ void database_status_store(struct sync *s, const struct location *at)
     }
 }
 
-/* The time is read after the version, so it is never that of an earlier one. */
+/* Stores a database's modification time with its version `head`, if that time is old enough. The time is read after the
+ * version, so it is never that of an earlier one. */
 static void store_time(struct sync *s, const char *path, const char *head)
 {
     char key[KEY_SIZE];
@@ -110,7 +114,8 @@ void database_status_store_times(struct sync *s)
     sql_end(&s->store);
 }
 
-/* The next checkpoint sets the time of such a file, and until then another one would make it seem overwritten (vfs/db/overwritten.h). */
+/* Returns whether the database has commits that are not in its file yet. The next checkpoint sets the time of such a
+ * file, and until then another one would make it seem overwritten (vfs/db/overwritten.h). */
 static bool lacks_commits(const char *path)
 {
     struct head_facts facts;
@@ -118,8 +123,9 @@ static bool lacks_commits(const char *path)
     return head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file;
 }
 
-/* The program's user may exchange the file meanwhile, so the one that was examined is changed through its descriptor. One with
- * O_PATH releases no locks when it is closed. `wanted` has no time if that is not known for this version. */
+/* Gives a database the stored mode, owner and time. The program's user may exchange the file meanwhile, so the one that
+ * was examined is changed through its descriptor. One with O_PATH releases no locks when it is closed. `wanted` has no
+ * time if that is not known for this version. */
 static void apply(struct sync *s, struct location *at, const struct file_entry *wanted)
 {
     bool changes_owner = geteuid() == 0 && (at->st.st_uid != wanted->uid || at->st.st_gid != wanted->gid);
@@ -135,6 +141,8 @@ static void apply(struct sync *s, struct location *at, const struct file_entry *
     if (fd < 0) {
         return;
     }
+
+    /* fchmod and fchown refuse a descriptor with O_PATH, so the calls go through its link in /proc. */
     if (fstat(fd, &at->st) == 0 && is_programs_database(s, at, path)) {
         snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
         (void)chmod(link, mode);
@@ -149,6 +157,8 @@ static void apply(struct sync *s, struct location *at, const struct file_entry *
     close(fd);
 }
 
+/* Applies the stored status to the database with this key. The time counts only if it was stored for the version
+ * `head`. */
 static void apply_to(struct sync *s, const char *key, const char *head)
 {
     sqlite3_stmt *row = sql_query(&s->store,

@@ -21,7 +21,7 @@ void database_status_store(struct sync *s, const struct location *at);
 /* On the holder, between cuts. It looks at the databases every minute, and after a change of one's status. */
 void database_status_store_times(struct sync *s);
 
-/* On a standby, and on a new holder. */
+/* Gives the databases their stored status. It runs on a waiting member, and on a new holder. */
 void database_status_apply(struct sync *s);
 
 #endif

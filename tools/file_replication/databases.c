@@ -33,6 +33,7 @@ static void find_database(const char *key, char out[KEY_SIZE])
     snprintf(out, KEY_SIZE, "%.*s", has_suffix ? (int)(dash - key) : KEY_SIZE - 1, key);
 }
 
+/* Returns whether the database or one of its companions is still known as a replicated file. */
 static bool has_recorded_part(struct sync *s, const char *database)
 {
     char key[KEY_SIZE];
@@ -57,7 +58,8 @@ static bool has_label(const char *path)
     return access(DATA_FILE(path, DATA_LABEL), F_OK) == 0;
 }
 
-/* After a withdrawal the label stays until the file is a plain one again. */
+/* Returns whether the file is between being a plain file and being a database. After a withdrawal the label stays until
+ * the file is a plain one again. */
 static bool is_being_imported(struct sync *s, const char *path)
 {
     enum listed listed = look_in_catalog(s, path);
@@ -76,6 +78,7 @@ static void mark_parts(struct sync *s, struct watcher *w, const char *database)
     }
 }
 
+/* Adds a database to the imports under way, unless it is listed already. */
 static void remember(struct sync *s, struct imports *imports, const char *database)
 {
     size_t size = strlen(database) + 1;
@@ -118,6 +121,8 @@ bool databases_freeze(struct sync *s, struct imports *imports, struct watcher *w
         remember(s, imports, database);
         return true;
     }
+
+    /* The import has ended before it was noticed, so the former files have to get their tombstones now. */
     if (is_data_directory && has_label(path)) {
         mark_parts(s, w, database);
     }
@@ -156,7 +161,8 @@ static bool is_stored(struct sync *s, const char *key)
     return sql_run(&s->store, "SELECT mode & 61440 = 32768 FROM entry WHERE path = ?", "k", key);
 }
 
-/* Returns whether there is one. */
+/* Finds an unfinished import of a file that the store has, and copies the database's name. Returns whether there is
+ * one. */
 static bool find_import_of_stored_file(struct sync *s, char name[PATH_MAX])
 {
     sqlite3_stmt *row =
@@ -183,6 +189,8 @@ void databases_withdraw_imports(struct sync *s)
     }
 }
 
+/* Sets aside the local copy of a file that has become a database, or was its companion, and has the next cut delete its
+ * entry. */
 static void void_entry(struct sync *s, struct set_aside *pass, const char *key)
 {
     struct location at;

@@ -9,7 +9,7 @@
  * Invariants
  *   - Only the holder's machine imports a stored file (creation.h), and only once that file is stored as it is.
  *   - While it is imported, the stored entries of the file and its companions do not change.
- *   - Once the database has content, those entries are void. A standby deletes its copies only for a tombstone, and a new holder
+ *   - Once the database has content, those entries are void. A waiting member deletes its copies only for a tombstone, and a new holder
  *     sets them aside. So a database that was created by mistake destroys no file.
  *   - A file is written out or deleted only under the lock that a member holds while it places a database (placement_lock.h).
  *
@@ -18,7 +18,7 @@
  *     committed just before that drop, it equals the file, because nothing else could be committed since.
  *   - It dies before the tombstones: the next one stores them before its program starts.
  *   - It returns: its file is not the cluster's database, so it is set aside like any other.
- *   - A file follows a drop, and a standby still has the database: the entry is written out later (write_out.h).
+ *   - A file follows a drop, and a waiting member still has the database: the entry is written out later (write_out.h).
  *
  * Void entries in a saved store are export.h's matter. */
 #ifndef DUST_TOOLS_FILE_REPLICATION_DATABASES_H

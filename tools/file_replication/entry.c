@@ -17,7 +17,7 @@ void file_entry_clear(struct file_entry *e)
     *e = (struct file_entry){.mode = 0};
 }
 
-/* A NUL follows the content, for a link's target. */
+/* Adds bytes to the entry's content. A NUL follows the content, for a link's target. */
 static void append(struct sync *s, struct file_entry *e, const void *bytes, size_t n)
 {
     uint8_t *longer = realloc(e->content, e->content_bytes + n + 1);
@@ -100,6 +100,7 @@ size_t chunk_length(int64_t remaining_bytes)
 
 int file_entry_open(struct sync *s, struct location *at)
 {
+    /* The name may have been replaced since it was examined: by a link, a socket, or a FIFO whose open would block. */
     int fd = openat(at->parent, at->name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
 
     if (fd < 0 && errno != ENOENT && errno != ELOOP && errno != ENXIO) {
@@ -126,7 +127,7 @@ static size_t read_block(struct sync *s, const char *key, int fd, int64_t offset
     return done;
 }
 
-/* The chunk is a part of s->block. */
+/* Hashes a part of s->block. The whole blocks of a large file go through the cache of block_hashes.h. */
 static void hash_chunk(struct sync *s, const struct stat *st, size_t start, size_t length, uint8_t out[HASH_BYTES])
 {
     if (length != BLOCK_BYTES || st->st_size < LARGE_FILE_BYTES) {
@@ -167,6 +168,8 @@ static void append_zeros(struct sync *s, int64_t end, chunk_fn take, struct file
     }
     hash = block_hashes_of_zeros(s);
     memset(s->block, 0, BLOCK_BYTES);
+
+    /* All these blocks are the same chunk, so it is handed over only once. */
     if (take != NULL) {
         take(s, hash, s->block, BLOCK_BYTES);
     }
@@ -182,6 +185,9 @@ void file_entry_read_on(
     size_t n = BLOCK_BYTES;
 
     assert(e->size % BLOCK_BYTES == 0);
+
+    /* A short block ends the entry, even if the file grows meanwhile, because the size alone must determine the
+     * chunks. */
     while (n == BLOCK_BYTES && e->size < limit && report_progress(s, at, e->size)) {
         int64_t hole_end = end_of_hole(&at->st, fd, e->size);
 

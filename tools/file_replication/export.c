@@ -16,7 +16,8 @@
 #include "tools/file_replication/store.h"
 #include "vfs/util/tree.h"
 
-/* With another id, no machine's manifest is taken to describe it. False without a failure: it has no tables yet. */
+/* Opens a saved store, and clears what refers to its former cluster. With another id, no machine's manifest is taken to
+ * describe it. Returns false without a failure if it has no tables yet. */
 static bool open_and_reset(struct sql *store, const char *path, struct err *e)
 {
     if (!sql_open(store, path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, "unix", e) ||
@@ -39,6 +40,7 @@ int export_reset_store(const char *path, struct err *e)
     return e->code;
 }
 
+/* Finds where the stored directory `name` is to be written, which has to be below `top`. */
 static bool choose_path(struct sync *s, const char *name, const char *top, char path[PATH_MAX])
 {
     char inside[PATH_MAX];
@@ -48,6 +50,8 @@ static bool choose_path(struct sync *s, const char *name, const char *top, char 
     if (path_below(top, path) != NULL) {
         return true;
     }
+
+    /* Its usual place is outside the destination, so `parent` takes the place of each `..`. */
     row = sql_query(&s->manifest, "SELECT replace('./' || ?, '/..', '/parent')", "t", name);
     if (row == NULL) {
         return false;
@@ -61,6 +65,7 @@ static bool choose_path(struct sync *s, const char *name, const char *top, char 
     return sync_ok(s);
 }
 
+/* Adds the stored directory `name` to those that are written out. */
 static void open_directory(struct sync *s, const char *name, const char *top)
 {
     const struct sync_directory *d;
@@ -94,6 +99,7 @@ static void delete_parts(struct sync *s, const char *database)
     sync_store_commit_version(s);
 }
 
+/* Deletes the stored file at this path, with its companions, if one of the saved databases is there. */
 static enum tree_step delete_if_void(void *search, const char *path, enum tree_kind kind)
 {
     const struct void_search *v = search;
@@ -107,7 +113,7 @@ static enum tree_step delete_if_void(void *search, const char *path, enum tree_k
     return kind == TREE_DIRECTORY ? TREE_ENTER : TREE_NEXT;
 }
 
-/* All are opened before the first symbolic link is written. */
+/* Writes out every seeded directory, and flushes it. All are opened before the first symbolic link is written. */
 static void write_directories(struct sync *s, const char *top, bool (*is_database)(const char *path))
 {
     sqlite3_stmt *row = sql_query(&s->store, "SELECT name FROM seeded", "");
@@ -127,7 +133,7 @@ static void write_directories(struct sync *s, const char *top, bool (*is_databas
     }
 }
 
-/* Returns whether the query has found a key. */
+/* Logs a warning for each key that the query finds. Returns whether there was any. */
 static bool name_files(struct sync *s, struct sql *db, const char *query, const char *problem)
 {
     char path[FULL_PATH_SIZE];
@@ -175,6 +181,7 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
     return rv;
 }
 
+/* Writes out one entry and everything below it, and fails if any path had to be skipped. */
 static void write_below_key(struct sync *s, const char *key)
 {
     const struct file_entry parent = {.mode = S_IFDIR | S_IRWXU, .uid = geteuid(), .gid = getegid()};
@@ -182,10 +189,13 @@ static void write_below_key(struct sync *s, const char *key)
     char above[KEY_SIZE];
     sqlite3_stmt *row;
 
+    /* The directories above the entry only lead to it, so they are made private to the caller. */
     for (const char *slash = strchr(key, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         snprintf(above, sizeof above, "%.*s", (int)(slash - key), key);
         write_out_entry(s, &w, above, &parent);
     }
+
+    /* The order of the paths puts each directory before its content. */
     row = sql_query(&s->store,
         "SELECT " ENTRY_COLUMNS ", path FROM entry WHERE path >= ?1 AND path < CAST(?1 || '0' AS BLOB) AND mode != 0 "
         "AND (path = ?1 OR " BELOW_KEY ") ORDER BY path",
@@ -246,7 +256,8 @@ bool export_has_file(const char *store, const char *path)
     return has_file || e.code != DUST_OK;
 }
 
-/* Only a store of --data has the owners of databases (database_status.h). */
+/* Returns a row with the owner of the key, or else of its parent, to which it then shortens `key`. Only a store of
+ * --data has the owners of databases (database_status.h). */
 static sqlite3_stmt *find_owner(struct sql *saved, char *key)
 {
     static const char of_directory[] = "SELECT uid, gid FROM entry WHERE path = ? AND mode != 0";

@@ -29,7 +29,8 @@ struct file_use *file_uses_find(struct file_uses *all, uint64_t device, uint64_t
     return NULL;
 }
 
-/* A new one replaces the one that was used least recently. */
+/* Returns the record of a file, and adds one if there is none. A new one replaces the one that was used least
+ * recently. */
 static struct file_use *find_or_add(struct file_uses *all, uint64_t device, uint64_t inode)
 {
     struct file_use *found = file_uses_find(all, device, inode), *oldest = all->files;
@@ -48,10 +49,12 @@ void file_uses_note(struct file_uses *all, const struct flush_request *r)
 {
     struct file_use *f = find_or_add(all, r->device, r->inode);
 
+    /* The kinds before FLUSH_OPEN_APPEND are flushes, and the rest are notices of opens. */
     if (r->kind < FLUSH_OPEN_APPEND) {
         f->was_flushed = true;
         f->flushed_size = r->size;
     } else if (r->kind == FLUSH_OPEN_APPEND) {
+        /* The first appender is a reason to look at the writers again without delay. */
         f->next_look_ms = f->has_appender ? f->next_look_ms : 0;
         f->has_appender = true;
     } else {
@@ -138,7 +141,8 @@ static bool leads_to(int directory, const char *name, const struct file_use *fil
     return st.stx_ino == file->inode && makedev(st.stx_dev_major, st.stx_dev_minor) == file->device;
 }
 
-/* A descriptor that has been closed meanwhile counts as one for reading. */
+/* Returns the flags with which another process has opened a descriptor. A descriptor that has been closed meanwhile
+ * counts as one for reading. */
 static long flags_of_descriptor(pid_t process, const char *number)
 {
     char path[PROC_NAME_SIZE], text[PROC_NAME_SIZE] = "";
@@ -156,6 +160,7 @@ static long flags_of_descriptor(pid_t process, const char *number)
     return field != NULL ? strtol(field + strlen(FLAGS_FIELD), NULL, OCTAL) : O_RDONLY;
 }
 
+/* Counts one process's descriptors that can write to the file, by whether they append. */
 static void count_writers(pid_t process, void *ctx)
 {
     struct writer_count *count = ctx;
@@ -197,6 +202,8 @@ void file_uses_before_reading(struct file_uses *all, const struct stat *st, bool
     visit_processes(count_writers, &count);
     f->has_appender = f->has_appender || count.n_appenders != 0;
     f->is_only_appended_to = f->has_appender && count.n_others == 0;
+
+    /* A look at all processes is slow, so it is limited both for this file and as a share of the time. */
     f->next_look_ms = clock_ms() + LOOK_AGAIN_MS;
     all->next_look_ms = clock_ms() + LOOK_SHARE * (clock_ms() - began_ms);
 }

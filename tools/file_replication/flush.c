@@ -18,6 +18,7 @@ static struct {
     uint64_t began_ms;
 } flush;
 
+/* Flushes the file systems, and notes the time before which all changes are on the disk. */
 static void *run(void *unused)
 {
     struct timespec began;
@@ -28,6 +29,8 @@ static void *run(void *unused)
         is_flushed = syncfs(flush.fds[i]) == 0 && is_flushed;
         close(flush.fds[i]);
     }
+
+    /* The time is rounded down by a second, because file times may be coarse. */
     flush.flushed_ns = is_flushed ? (began.tv_sec - 1) * NS_PER_S : 0;
     flush.is_running = false;
     return unused;
@@ -43,6 +46,8 @@ void flush_now_and_then(struct sync *s)
     if (flush.flushed_ns != 0) {
         s->local.flushed_ns = flush.flushed_ns;
     }
+
+    /* While nothing has changed, the minute starts again. So it counts from the first change. */
     if (flush.began_ms == 0 || flush.seq == s->local.seq) {
         flush.began_ms = clock_ms();
     }
@@ -51,6 +56,8 @@ void flush_now_and_then(struct sync *s)
     }
     flush.began_ms = clock_ms();
     flush.seq = s->local.seq;
+
+    /* The thread gets descriptors of its own, because the directories may be closed while it runs. */
     for (flush.n = 0; flush.n < s->n_directories; flush.n++) {
         flush.fds[flush.n] = openat(s->directories[flush.n].fd, ".", O_RDONLY | O_CLOEXEC);
     }

@@ -7,7 +7,8 @@
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"
 
-/* A file that was moved to a path which the holder cannot read looks deleted. The version that deletes it also names that path. */
+/* Returns whether a deleted file may still exist on the holder. A file that was moved to a path which the holder cannot
+ * read looks deleted. The version that deletes it also names that path. */
 static bool may_have_been_moved(struct sync *s, const char *key)
 {
     return sql_run(&s->store,
@@ -21,6 +22,7 @@ static void write_entry(struct sync *s, struct follow *f, const char *key, const
     write_out_entry(s, &f->out, key, wanted);
 }
 
+/* Writes out those keys of the query that are in this directory, and whose entries differ from the manifest. */
 static void write_rows(struct sync *s, const struct sync_directory *d, struct follow *f, sqlite3_stmt *row)
 {
     bool writes_all = s->n_directories == 1 && s->local.seq == 0; /* otherwise the amount is not known */
@@ -45,6 +47,7 @@ static void write_rows(struct sync *s, const struct sync_directory *d, struct fo
 
 void follow_changes(struct sync *s, const struct sync_directory *d, struct follow *f)
 {
+    /* Deletions come first, because they may free a path. Then the order puts each directory before its content. */
     write_rows(s, d, f,
         sql_query(&s->store, "SELECT path FROM entry INDEXED BY entry_by_seq WHERE seq > ? ORDER BY mode != 0, path",
             "i", s->local.seq));
@@ -73,7 +76,8 @@ static void correct(struct sync *s, struct follow *f, const char *key)
     file_entry_clear(&wanted);
 }
 
-/* A standby may have the same large file that the holder is still storing, or the same path that it has to skip. */
+/* Returns whether a local file stays although it differs from the store. A waiting member may have the same large file
+ * that the holder is still storing, or the same path that the holder has to skip. */
 static bool is_kept(struct sync *s, const struct follow *f, const char *key)
 {
     return f->out.keeps_local ||
@@ -85,6 +89,8 @@ static bool is_kept(struct sync *s, const struct follow *f, const char *key)
                "iiki", f->keeps_unstored ? s->member : 0, s->stored.token, key, (int64_t)SKIP_UNREADABLE);
 }
 
+/* Compares one local path with the manifest, and restores the stored state if it differs. Returns whether to enter
+ * it. */
 static bool scan_file(struct sync *s, struct location *at, void *ctx)
 {
     struct follow *f = ctx;
@@ -92,6 +98,7 @@ static bool scan_file(struct sync *s, struct location *at, void *ctx)
     if (manifest_has_fingerprint(s, at)) {
         f->n_seen++;
     } else if (paths_is_dusts(s, at->key)) {
+        /* A process that died while it wrote a file out has left this behind. */
         if (strcmp(at->name, PARTIAL_NAME) == 0) {
             unlinkat(at->parent, at->name, 0);
         }
@@ -106,6 +113,7 @@ static bool scan_file(struct sync *s, struct location *at, void *ctx)
     return S_ISDIR(at->st.st_mode) && (f->watch == NULL || f->watch(s, at, f->ctx));
 }
 
+/* Writes a recorded path out again if it has been deleted on this machine. */
 static void restore_if_missing(struct sync *s, const char *key, void *f)
 {
     struct location at = {.st.st_mode = 0};
@@ -129,16 +137,22 @@ static void correct_again(struct sync *s, const char *key, void *f)
 void follow_scan(struct sync *s, const struct sync_directory *d, struct follow *f)
 {
     f->n_seen = 0;
+
+    /* Try the skipped paths again, because their causes may have been corrected. */
     skipped_forget_unreadable(s, d->key);
     skipped_visit(s, d->key, SKIP_UNWRITTEN, correct_again, f);
     skipped_visit(s, d->key, SKIP_LEFT, correct_again, f);
     paths_walk_root(s, d, scan_file, f);
+
+    /* A walk does not show deletions, but the count does. It includes the directory itself. */
     if (f->n_seen != manifest_count_below(s, d->key) + 1) {
         f->has_differences = true;
     }
     if (f->has_differences && !f->keeps_deletions) {
         manifest_visit_below(s, d->key, restore_if_missing, f);
     }
+
+    /* Some entries could not be written while their directory was missing, and have no record now. */
     if (f->out.lacks_parent) {
         f->has_differences = true;
         follow_all(s, d, f);

@@ -32,6 +32,8 @@
 
 /* ---- settling ---- */
 
+/* Writes this holder's token into the store. That fenced commit proves that the store is up to date here, so the
+ * agreement is checked once more after it. */
 static bool take_store(struct sync *s, struct agreement *a, uint64_t token)
 {
     sync_store_set_token(s, token);
@@ -43,10 +45,14 @@ static bool take_store(struct sync *s, struct agreement *a, uint64_t token)
     return paths_are_in_place(s);
 }
 
+/* Brings one directory to the state in which the program is to find it, and begins to watch it. `offers` says that this
+ * member has files to seed, and `compares_all` that the manifest may be behind in any way. */
 static void settle_directory(struct sync *s, struct holder *h, struct sync_directory *d, bool offers, bool compares_all)
 {
     bool was_last = s->stored.holder == s->member && s->local.seq == s->stored.seq;
     bool keeps_edits = kept_edits_apply(s);
+    /* Local changes outrank the store if the directory is being seeded, in the cases of kept_edits.h, and if this
+     * member was the last holder and ended in order. Local deletions do so only in the first two cases. */
     struct follow f = {.out.keeps_local = !d->is_seeded || keeps_edits || (was_last && s->local.is_complete),
         .keeps_unstored = s->stored.holder == s->member,
         .keeps_deletions = d->is_seeded ? keeps_edits && d->is_known : offers && d->is_offered,
@@ -56,6 +62,9 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
     if (!d->is_seeded && d->is_offered) {
         log_notice("storing the files in %s before the program starts", d->path);
     }
+
+    /* Every file was replaced, perhaps by an installer's defaults. Keep a copy of the stored ones before they are
+     * overwritten. */
     if (d->is_doubtful && f.out.keeps_local) {
         follow_save_stored(s, d, &f);
     }
@@ -66,6 +75,8 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
     }
     follow_scan(s, d, &f);
     manifest_add_directory(s, d);
+
+    /* What was kept has no events, so the first cut has to list the directory. */
     if (d->is_given && (f.has_differences || keeps_edits || !agreement_is_in_force(s))) {
         watcher_mark(s, f.ctx, d->key, CHANGE_BELOW);
     }
@@ -78,7 +89,7 @@ static void forget_left(struct sync *s, const char *key, void *unused)
     skipped_forget(s, key);
 }
 
-/* The directories that are given come first. The others are no longer replicated from here on. */
+/* Settles every directory, and then closes those that --files no longer names. */
 static void settle_directories(struct sync *s, struct holder *h, bool offers, bool compares_all)
 {
     sql_begin_read(&s->store);
@@ -89,6 +100,8 @@ static void settle_directories(struct sync *s, struct holder *h, bool offers, bo
         }
     }
     sql_end(&s->store);
+
+    /* The directories that are given come first in the array, so the others can be taken from its end. */
     while (sync_ok(s) && s->n_directories > 0 && !s->directories[s->n_directories - 1].is_given) {
         const struct sync_directory *d = &s->directories[--s->n_directories];
 
@@ -99,7 +112,8 @@ static void settle_directories(struct sync *s, struct holder *h, bool offers, bo
     }
 }
 
-/* Their records are gone, so the cut has to be told. */
+/* Has the next cut delete the stored entries that are excluded now. Their records are gone, so it would not notice them
+ * by itself. */
 static void drop_excluded(struct sync *s)
 {
     sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM entry WHERE mode != 0", "");
@@ -129,6 +143,7 @@ static void withdraw_skipped(struct sync *s)
     s->skipped_may_differ = true;
 }
 
+/* Publishes this holder's first version, which also puts its settings in force. */
 static void store_first_version(struct sync *s, struct holder *h, bool has_new_files)
 {
     if (strcmp(s->stored.exclusions, s->settings->exclusions) != 0) {
@@ -136,8 +151,12 @@ static void store_first_version(struct sync *s, struct holder *h, bool has_new_f
         drop_excluded(s);
     }
     byte_progress_begin(&s->reading, "storing the files", has_new_files ? s->offered_bytes : 0);
+
+    /* A directory that is seeded is stored whole, with its large files, before the program starts. */
     cut_read(s, &h->cut, has_new_files);
     byte_progress_end(&s->reading);
+
+    /* The settings and the entries go into one transaction, so that no directory counts as seeded without its files. */
     sql_begin_write(&s->store);
     sync_store_read_state(s);
     agreement_enact(s);
@@ -145,6 +164,7 @@ static void store_first_version(struct sync *s, struct holder *h, bool has_new_f
     cut_publish(s, &h->cut, true);
 }
 
+/* Warns of the files that earlier holders did not store, which the program will find missing or out of date. */
 static void name_lost_files(struct sync *s)
 {
     sqlite3_stmt *row = sql_query(&s->store, "SELECT path, member FROM unstored WHERE token != ?", "i", s->local.token);
@@ -165,7 +185,8 @@ static void name_lost_files(struct sync *s)
     }
 }
 
-/* Other programs on this machine wait from now on, because what they write may be stored. */
+/* Begins to listen for commits and flushes. Other programs on this machine wait from now on, because what they write
+ * may be stored. */
 static void open_sockets(struct sync *s, struct holder *h)
 {
     if (s->settings->names[0] != '\0' && waiters_open(s, &h->waiters, h->cut.capture.watcher.fd)) {
@@ -193,6 +214,9 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     open_sockets(s, h);
     blind_spots_open(s, &h->blind_spots);
     has_new_files = agreement_adds_files(s);
+
+    /* The list of recent changes is not enough if the settings have changed, if tombstones that this machine has not
+     * seen were pruned, or if the manifest is ahead of the store. */
     settle_directories(s, h, a->has_digest,
         compares_all || epoch != s->stored.epoch || s->local.seq < s->stored.pruned_seq ||
             s->local.seq > s->stored.seq);
@@ -201,6 +225,9 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     if (s->stored.holder != s->member) {
         database_status_apply(s);
     }
+
+    /* The scan has seen every change from before `began`, and later ones have events. The manifest is incomplete until
+     * a last cut. */
     s->local.trusted_ns = nanoseconds_of(began);
     s->local.is_complete = false;
     store_first_version(s, h, has_new_files);
@@ -213,7 +240,8 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
 
 /* ---- watching ---- */
 
-/* A flush that waits alone for a large file needs no cut yet. */
+/* Accepts the commits and flushes that have arrived, and notes whether any of them needs a cut. A flush that waits
+ * alone for a large file needs no cut yet. */
 static void accept_waiters(struct sync *s, struct holder *h)
 {
     const struct requests *flushes = &h->cut.requests;
@@ -236,6 +264,7 @@ uint64_t holder_awaited_ms(const struct holder *h)
     return requests_count(&h->cut.requests, REQUEST_ALONE) != 0 ? h->cut.requests.since_ms : 0;
 }
 
+/* Tells the log now and then which file a commit or a flush has been waiting for. */
 static void log_long_wait(struct sync *s, struct holder *h)
 {
     uint64_t since_ms = holder_awaited_ms(h), now_ms = clock_ms();
@@ -260,6 +289,9 @@ void holder_tend(struct sync *s, struct holder *h)
     if (clock_us() - h->tended_us < TEND_US) {
         return;
     }
+
+    /* Keep the kernel's queue from overflowing. That is safe only while the busy sign is set, because a commit takes an
+     * empty queue to mean that everything is stored. */
     if (h->waiters.is_busy) {
         watcher_drain(s, &h->cut.capture.watcher);
     }
@@ -271,7 +303,8 @@ void holder_tend(struct sync *s, struct holder *h)
     h->tended_us = clock_us();
 }
 
-/* DUST_BUSY only says that there was no instant to store, and a later cut may find one. */
+/* Fails the waiting commits, and the flushes too unless the failure is DUST_BUSY. That only says that there was no
+ * instant to store, and a later cut may find one. */
 static void fail_waiters(struct holder *h)
 {
     waiters_answer(&h->waiters, h->waiters.n, &h->failure);
@@ -280,16 +313,22 @@ static void fail_waiters(struct holder *h)
     }
 }
 
+/* Rolls back after a failure, and prepares for another cut, unless none can succeed any more. */
 static void recover(struct sync *s, struct holder *h)
 {
+    /* Changes may be unpublished, so no commit may pass without asking. */
     waiters_set_busy(&h->waiters, true);
     assert(!sync_is_path_failure(s));
     sql_end(&s->store);
+
+    /* No statement runs while an error is set, so the error is moved aside first. */
     h->failure = s->error;
     s->error.code = DUST_OK;
     cut_recover(s, &h->cut);
     h->is_broken = !sync_ok(s) || s->manifest.has_failed || sync_store_was_dropped(s) ||
                    h->failure.code == DUST_MOVED || h->failure.code == DUST_NOMEM;
+
+    /* If the cluster may answer later, the commits and flushes go on waiting. */
     if (h->failure.code != DUST_AGAIN) {
         fail_waiters(h);
     }
@@ -297,8 +336,10 @@ static void recover(struct sync *s, struct holder *h)
     h->cut.is_awaited = h->has_work = false;
 }
 
+/* Stores the pending changes, and lets through the commits and flushes that were waiting when it began. */
 static void make_cut(struct sync *s, struct holder *h)
 {
+    /* A commit that arrives during the cut may follow changes that the cut misses, so it has to wait for the next. */
     unsigned n_waiters = h->waiters.n;
     uint64_t reread_bytes = s->reread_bytes, rest_ms;
 
@@ -308,17 +349,23 @@ static void make_cut(struct sync *s, struct holder *h)
     }
     h->failure.code = DUST_OK;
     h->pending_ms = 0;
+
+    /* The more unchanged bytes this cut had to read again, the longer the next one is put off, unless somebody waits
+     * for it. */
     rest_ms = (s->reread_bytes - reread_bytes) / REREAD_BYTES_PER_MS;
     if (h->cut.round != 0) {
         h->rest_ms = rest_ms < REST_MAX_MS ? rest_ms : REST_MAX_MS;
     }
+
+    /* Update the busy sign before the answers, which carry it to the committing processes. */
     waiters_set_busy(&h->waiters, h->cut.capture.watcher.pending != NULL);
     waiters_answer(&h->waiters, n_waiters, &h->failure);
     requests_answer(s, &h->cut.requests, &h->cut.capture);
     h->cut.is_awaited = false;
 }
 
-/* Saving the manifest only spares a returning holder from setting aside what the store had. */
+/* Does a short step of each kind of background work: the periodic checks, garbage collection, compaction, and large
+ * files. */
 static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
 {
     struct capture *c = &h->cut.capture;
@@ -327,7 +374,11 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
         h->checked_ms = clock_ms();
         h->has_garbage = true;
         packs_close_readers(s);
+
+        /* Saving the manifest only spares a returning holder from setting aside what the store had. */
         manifest_save(s);
+
+        /* Another member clears the token when it has the directories seeded again (agreement.h). */
         if (paths_are_in_place(s) && sync_store_read_state(s) && s->stored.token != s->local.token) {
             sync_store_begin_version(s); /* it fails, with the reason */
         }
@@ -341,11 +392,14 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
     h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
 }
 
-/* A checkpoint of a database in the same directory has an event for each page. */
+/* Sleeps until the run loop wakes this thread, a commit or a flush arrives, or a file changes. It returns at once if
+ * there is work. */
 static void await_work(struct holder *h, int wake, bool hurries)
 {
     enum { WAKE, COMMITS, FLUSHES, UNREAD, EVENTS, ALL };
     const struct requests *flushes = &h->cut.requests;
+    /* Events can come in bursts: a checkpoint in the same directory has one for each page. During a burst, ignore them
+     * for DRAIN_MS, so that the kernel merges them. */
     bool gathers = h->waiters.is_busy || h->n_hasty_steps >= HASTY_STEPS || requests_count(flushes, REQUEST_UNREAD) > 1;
     bool has_waiters = h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0;
     struct pollfd fds[ALL] = {[WAKE] = {wake, POLLIN, 0},
@@ -355,10 +409,13 @@ static void await_work(struct holder *h, int wake, bool hurries)
         [EVENTS] = {h->waiters.events, POLLIN, 0}};
 
     if (h->failure.code != DUST_OK) {
+        /* The last cut failed. Pause, or waiting commits would make this thread spin until the retry. */
         poll(fds, COMMITS, DRAIN_MS);
     } else if (!hurries && !h->has_work && !h->has_garbage && !has_waiters) {
         poll(fds, gathers ? EVENTS : ALL, gathers ? DRAIN_MS : IDLE_MS);
     }
+
+    /* Detect a burst: count how often in a row an event has ended the sleep almost at once. */
     h->n_hasty_steps = fds[EVENTS].revents != 0 && clock_us() - h->tended_us < HASTY_US ? h->n_hasty_steps + 1 : 0;
 }
 
@@ -377,12 +434,17 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
         fail_waiters(h);
         return false;
     }
+
+    /* Set the busy sign before the queue is emptied. Otherwise a commit could see neither, and overtake the changes. */
     waiters_set_busy(&h->waiters, true);
     watcher_drain(s, w);
     databases_thaw(s, &h->cut.capture.imports, w);
     if (h->pending_ms == 0 && w->pending != NULL) {
         h->pending_ms = clock_ms();
     }
+
+    /* A change that nobody waits for is put off, so that more of them share a cut. With nothing pending, a cut is
+     * cheap, and clears the busy sign. */
     is_due = hurries || holder_awaited_ms(h) != 0 || w->pending == NULL ||
              clock_ms() - h->pending_ms >= GATHER_MS + h->rest_ms;
     if (has_failed ? clock_ms() >= h->next_cut_ms : is_due) {

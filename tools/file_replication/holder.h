@@ -44,7 +44,8 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
  * everything is stored. */
 bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries);
 
-/* During long work. */
+/* Keeps the holder responsive during long work: accepts commits and flushes, and tells the commits that there is
+ * progress. */
 void holder_tend(struct sync *s, struct holder *h);
 
 /* Since when a commit or a flush has been waiting, or 0. */

@@ -58,5 +58,8 @@ bool kept_edits_apply(const struct sync *s)
     size = read(fd, noted, sizeof noted - 1);
     close(fd);
     manifest_read_boot_id(boot);
+
+    /* An empty file is that of `dust setup`, and always counts. That of a pause counts only if no power loss can have
+     * damaged the files. */
     return size == 0 || s->local.is_complete || (boot[0] != '\0' && strcmp(noted, boot) == 0);
 }

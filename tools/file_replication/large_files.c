@@ -26,6 +26,7 @@ struct large_file *large_files_find(const struct large_files *all, const char *k
     return f;
 }
 
+/* Puts a file on the list. The first pass over an unverified one is put off for longer, the larger it is. */
 static struct large_file *add(struct sync *s, struct large_files *all, const struct location *at, enum large_kind kind)
 {
     struct large_file *f = calloc(1, sizeof *f + strlen(at->key) + 1);
@@ -87,6 +88,7 @@ void large_files_forget(struct large_files *all, const char *key)
     }
 }
 
+/* Discards what a pass has read, and sets the time of the next. */
 static void end_pass(struct large_file *f)
 {
     f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / REREAD_BYTES_PER_MS);
@@ -103,11 +105,12 @@ void large_files_restart(struct large_files *all)
 
 /* ---- passes ---- */
 
-/* Returns whether the pass has reached the end of the file. */
+/* Reads the next slice of a pass, and commits its chunks. Returns whether the pass has reached the end of the file. */
 static bool read_slice(struct sync *s, struct large_file *f, const struct location *at, int fd)
 {
     int64_t limit;
 
+    /* Begin a pass if none is under way, or if another file has taken the name. */
     if (f->entry.mode == 0 || f->st.st_ino != at->st.st_ino) {
         file_entry_clear(&f->entry);
         file_entry_set_status(&f->entry, &at->st);
@@ -121,7 +124,8 @@ static bool read_slice(struct sync *s, struct large_file *f, const struct locati
     return sql_end(&s->store) && f->entry.size != limit;
 }
 
-/* If the file has changed, the cut reads it again, but finds most of its chunks in the store. */
+/* Hands the file to the next cut, unless it has changed and can wait for another pass. If the file has changed, the cut
+ * reads it again, but finds most of its chunks in the store. */
 static void end_unstored_pass(struct large_file *f, bool hurries)
 {
     f->is_ready = !f->has_changed || f->is_flushed || hurries || clock_ms() - f->since_ms >= OVERDUE_MS;
@@ -139,7 +143,8 @@ static bool differs_from_record(const struct large_file *f, const struct file_en
     return !file_entry_keeps_blocks(recorded, &f->entry) && !file_entry_keeps_blocks(&f->entry, recorded);
 }
 
-/* It may free `f`. */
+/* Compares a finished pass with the manifest. The file is then verified, left to the next cut, or due for another pass.
+ * It may free `f`. */
 static void end_unverified_pass(struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w,
     const struct location *at, bool hurries)
 {
@@ -156,13 +161,14 @@ static void end_unverified_pass(struct sync *s, struct large_files *all, struct 
     } else if (is_at_rest || hurries) {
         f->is_ready = true; /* its time has changed, or another pass would not end either */
     } else {
+        /* The file has changed during the pass, which therefore proves nothing about its end. */
         f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / VERIFY_BYTES_PER_MS);
         file_entry_clear(&f->entry);
     }
     file_entry_clear(&known.entry);
 }
 
-/* It may free `f`. */
+/* Reads one more slice of a file, and ends the pass if that was the last. It may free `f`. */
 static void continue_pass(
     struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w, bool hurries)
 {
@@ -192,6 +198,7 @@ static void continue_pass(
     }
 }
 
+/* Returns whether a pass over the file is to begin or go on now. */
 static bool is_due(const struct large_file *f, bool hurries)
 {
     uint64_t now_ms = clock_ms();
@@ -210,6 +217,7 @@ bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w
     struct large_file *chosen = NULL;
     bool has_marked = false;
 
+    /* Only one file is read in a step. One that a flush waits for comes first. */
     for (struct large_file *f = all->first; f != NULL; f = f->next) {
         if (f->is_ready) {
             assert(f->noted.st_size <= SYNC_FILE_MAX);
@@ -243,6 +251,8 @@ void large_files_publish(struct sync *s, const struct large_files *all)
     if (!all->has_news) {
         return;
     }
+
+    /* Only this holder's rows are replaced. Those of earlier holders name files that may be lost. */
     sql_run(&s->store, "DELETE FROM unstored WHERE token = ?", "i", s->local.token);
     for (const struct large_file *f = all->first; f != NULL; f = f->next) {
         if (f->kind == LARGE_UNSTORED) {

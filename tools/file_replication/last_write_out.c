@@ -29,6 +29,7 @@ static void fail_if_unwritten(struct sync *s)
     sqlite3_reset(row);
 }
 
+/* Writes out and flushes every seeded directory. It fails if this machine lacks one of them, or any of their files. */
 static void write_directories(struct sync *s)
 {
     int64_t n_written = 0;
@@ -52,7 +53,8 @@ static void write_directories(struct sync *s)
     manifest_save(s);
 }
 
-/* A manifest counts only for its owner, who is the user of `dust run`. The system calls change the user of this thread alone. */
+/* Writes the directories as the owner of the manifest. A manifest counts only for its owner, who is the user of `dust
+ * run`. The system calls change the user of this thread alone. */
 static void write_as_owner(struct sync *s)
 {
     const uid_t user = geteuid();
@@ -81,6 +83,7 @@ static bool has_files_of_another_member(struct sync *s)
     return s->stored.holder != 0 && s->stored.holder != s->member && sql_run(&s->store, "SELECT 1 FROM seeded", "");
 }
 
+/* Opens the store, and writes its files out if another member was their last holder. */
 static int write_store(const char *first, const char *store, struct err *e)
 {
     const char *name = patterns_file_name(store) + strlen(FILE_STORE_PREFIX);

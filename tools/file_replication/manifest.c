@@ -25,7 +25,8 @@ static const char schema[] =
     "CREATE INDEX IF NOT EXISTS by_inode ON record(inode);"
     "CREATE INDEX IF NOT EXISTS dirty ON record(is_dirty) WHERE is_dirty;" SKIPPED_TABLE;
 
-/* It says which directories dust writes to, so another user's is not believed. */
+/* Opens or creates the manifest, and begins its transaction. It says which directories dust writes to, so another
+ * user's is not believed. */
 static bool open_file(struct sync *s, const char *path)
 {
     struct stat st;
@@ -33,12 +34,15 @@ static bool open_file(struct sync *s, const char *path)
     if (lstat(path, &st) == 0 && (st.st_uid != geteuid() || !S_ISREG(st.st_mode))) {
         unlink(path);
     }
+
+    /* Create the file before SQLite does, so that only its owner can read it. */
     (void)mknod(path, S_IFREG | S_IRUSR | S_IWUSR, 0);
     return sql_open(&s->manifest, path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOFOLLOW, "unix",
                &s->error) &&
            sql_script(&s->manifest, schema);
 }
 
+/* Reads s->local, and empties the manifest if it describes another store. */
 static void read_state(struct sync *s)
 {
     struct manifest_state *to = &s->local;
@@ -73,6 +77,7 @@ void manifest_read_boot_id(char out[BOOT_ID_SIZE])
     }
 }
 
+/* After a reboot, forgets the fingerprints of the files that may not have reached the disk. */
 static void notice_reboot(struct sync *s)
 {
     char boot[BOOT_ID_SIZE];
@@ -87,6 +92,8 @@ static void notice_reboot(struct sync *s)
     sql_run(&s->manifest, "UPDATE state SET boot = ?", "t", boot);
 }
 
+/* Cleans up after a former holder on this machine: forgets what it had not published, and its most recent
+ * fingerprints. */
 static void end_watch(struct sync *s)
 {
     sql_run(&s->manifest, "DELETE FROM record WHERE is_dirty", ""); /* the store may lack their content */
@@ -96,6 +103,8 @@ static void end_watch(struct sync *s)
     s->local.trusted_ns = 0;
 }
 
+/* Opens a replicated directory, and decides whether the manifest's records still describe it. `is_given` says that
+ * --files names it. */
 static void open_directory(struct sync *s, const char *name, bool is_given)
 {
     int64_t inode = sql_run(&s->manifest, "SELECT inode FROM directory WHERE name = ?", "t", name);
@@ -107,6 +116,8 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
 
     sync_directory_key(name, key);
     sync_directory_path(s->settings, name, path);
+
+    /* A directory that is both given and recorded comes here twice. */
     if (paths_directory_of(s, key) != NULL) {
         return;
     }
@@ -114,6 +125,8 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
         disk = same_disk_check(s, name, path);
     }
     is_known = disk != DISK_NEW;
+
+    /* A directory of an earlier start is followed only if it is still the same one. It is never created. */
     if (!is_given && !is_known) {
         return;
     }
@@ -122,6 +135,8 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
         return;
     }
     d = paths_open_directory(s, name, path);
+
+    /* A link may have been exchanged between its check and the open. */
     if (d != NULL && (stat(unresolved, &st) != 0 || st.st_dev != d->st.st_dev || st.st_ino != d->st.st_ino)) {
         err_set(sync_error(s), DUST_MOVED, "%s has changed while it was opened", path);
     }
@@ -134,6 +149,8 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
         sql_run(&s->manifest, "DELETE FROM record WHERE path = ?1 OR " BELOW_KEY, "k", key);
         sql_run(&s->manifest, "DELETE FROM directory WHERE name = ?", "t", name);
     }
+
+    /* Files on a new disk are not edits of the stored ones, so they must not outrank the store. */
     if (!is_known && sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", name)) {
         s->local.is_complete = false;
     }
@@ -171,6 +188,7 @@ bool manifest_open(struct sync *s)
 
 void manifest_close(struct sync *s)
 {
+    /* The manifest can be rebuilt by reading the files, so a corrupt one is deleted. */
     if (s->manifest.db != NULL && s->manifest.is_corrupt) {
         unlink(sqlite3_db_filename(s->manifest.db, "main"));
     }
@@ -194,6 +212,8 @@ void manifest_save(struct sync *s)
     if (s->manifest.has_failed) {
         return;
     }
+
+    /* No statement runs while an error is set, so an earlier one is put aside, and restored afterwards. */
     s->error.code = DUST_OK;
     sql_run(&s->manifest, "UPDATE state SET (store_id, seq, token, is_complete, trusted, flushed) = (?, ?, ?, ?, ?, ?)",
         "iiiiii", now->store_id, now->seq, now->token, now->is_complete, now->trusted_ns, now->flushed_ns);
@@ -224,6 +244,8 @@ int64_t fingerprint_of(const struct stat *st)
         hash = (hash ^ (uint64_t)fields[i]) * MIXER;
         hash ^= hash >> 32;
     }
+
+    /* An odd number differs from FINGERPRINT_NONE and FINGERPRINT_UNVERIFIED. */
     return (int64_t)(hash | 1);
 }
 
@@ -273,6 +295,8 @@ void manifest_visit_below(
     char last[KEY_SIZE + 1];
 
     snprintf(last, sizeof last, "%s/", key);
+
+    /* Each key is found by a query of its own, because `visit` may change the table. */
     while (sync_tend(s)) {
         sqlite3_stmt *row = sql_query(&s->manifest, "SELECT path FROM record WHERE path > ? ORDER BY path", "k", last);
 

@@ -24,7 +24,8 @@ static void read_block(struct sync *s, const struct file_entry *e, size_t block,
     }
 }
 
-/* The old end has other chunks than the same bytes in the longer file, so the bytes are compared. */
+/* Returns whether the bytes after the last whole block of `before` are unchanged in `now`. The old end has other chunks
+ * than the same bytes in the longer file, so the bytes are compared. */
 static bool keeps_end(struct sync *s, const struct file_entry *before, const struct file_entry *now)
 {
     size_t block = (size_t)(before->size / BLOCK_BYTES), n = (size_t)(before->size % BLOCK_BYTES);

@@ -49,7 +49,8 @@ static void close_pack(struct pack *pack)
     pack->id = 0;
 }
 
-/* `pack` is closed after a failure. */
+/* Opens a pack: as a plain file if the store is a saved one, and otherwise through the member. `pack` is closed after a
+ * failure. */
 static bool open_pack(struct sync *s, int64_t id, int flags, struct err *e, struct pack *pack)
 {
     char path[PATH_MAX];
@@ -69,7 +70,8 @@ static bool open_pack(struct sync *s, int64_t id, int flags, struct err *e, stru
 
 /* ---- reading ---- */
 
-/* A reader's failures go to `read_error`, because the read is repeated. */
+/* Returns a connection to the pack, or NULL. It replaces the oldest reader if it has to open one. A reader's failures
+ * go to `read_error`, because the read is repeated. */
 static struct pack *find_reader(struct sync *s, int64_t id)
 {
     struct packs *p = &s->packs;
@@ -92,6 +94,7 @@ static bool read_row(struct sync *s, struct sql *pack, int64_t id, size_t n)
     return sync_store_copy_chunk(s, row, n);
 }
 
+/* Makes one attempt to read a row of a pack into s->block. */
 static bool try_read(struct sync *s, int64_t id, int64_t row, size_t n)
 {
     struct pack *reader;
@@ -107,12 +110,15 @@ static bool try_read(struct sync *s, int64_t id, int64_t row, size_t n)
     if (read_row(s, &reader->sql, row, n)) {
         return true;
     }
+
+    /* The next attempt opens the pack afresh. */
     close_pack(reader);
     return false;
 }
 
 bool packs_read(struct sync *s, int64_t id, int64_t row, size_t n)
 {
+    /* A member's pack may be behind its index, and catch up. A saved one never will. */
     uint64_t until_ms = clock_ms() + (is_saved(s) ? 0 : ARRIVAL_MS);
     const struct err *cause = &s->packs.read_error;
     char path[PATH_MAX];
@@ -147,6 +153,7 @@ void packs_close(struct sync *s)
 
 /* ---- saved packs ---- */
 
+/* Imports a pack that is still a plain file, by opening it through the member. */
 static void import_if_plain(struct sync *s, int64_t id)
 {
     struct err ignored = {.code = DUST_OK}; /* a read of the pack reports it */
@@ -157,6 +164,8 @@ static void import_if_plain(struct sync *s, int64_t id)
     if (names_is_member(path) || !names_is_plain_database(path)) {
         return;
     }
+
+    /* The cluster has this pack already, and the plain file is in its way. */
     if (sql_run(&s->store, "SELECT 1 FROM temp.dust_all_databases WHERE path = ? AND state = 'blocked'", "t", path)) {
         sync_store_set_part_aside(path, NULL);
     }
@@ -192,8 +201,8 @@ void packs_upgrade(struct sync *s)
     }
 }
 
-/* A snapshot repeats the open pack, so that is a small share of the store. A member has a limit on its databases, so the packs grow
- * with the store. */
+/* Returns the size at which the open pack is sealed. A snapshot repeats the open pack, so that is a small share of the
+ * store. A member has a limit on its databases, so the packs grow with the store. */
 static int64_t choose_full_bytes(struct sync *s)
 {
     int64_t share = sql_run(&s->store, "SELECT sum(live_bytes) FROM pack", "") / PACKS_IN_A_STORE;
@@ -205,6 +214,7 @@ static int64_t choose_full_bytes(struct sync *s)
     return share < largest ? share : largest;
 }
 
+/* Opens or creates the pack that takes new chunks, fenced by the holder's token. */
 static bool open_writer(struct sync *s, int64_t id, int flags, struct err *e)
 {
     struct packs *p = &s->packs;
@@ -218,13 +228,16 @@ static bool open_writer(struct sync *s, int64_t id, int flags, struct err *e)
         close_pack(&p->writer);
         return false;
     }
+
+    /* From here on the pack shares the index's failures, and commits just before it. */
     p->writer.sql.error = &s->error;
     s->store.ahead = &p->writer.sql;
     p->full_bytes = choose_full_bytes(s);
     return sync_ok(s);
 }
 
-/* One without chunks is not used again, because a backup leaves it out. */
+/* Opens the pack that is not sealed, if there is one. One without chunks is not used again, because a backup leaves it
+ * out. */
 static bool reopen(struct sync *s)
 {
     int64_t id = sql_run(&s->store, "SELECT id FROM pack WHERE NOT is_sealed AND live_bytes > 0", "");
@@ -232,6 +245,7 @@ static bool reopen(struct sync *s)
     return id != 0 && open_writer(s, id, SQLITE_OPEN_READWRITE, &(struct err){.code = DUST_OK});
 }
 
+/* Seals the open pack, and creates a new one. After a failure, the next attempt is put off. */
 static bool create(struct sync *s)
 {
     struct err e = {.code = DUST_OK};
@@ -239,7 +253,11 @@ static bool create(struct sync *s)
     int64_t id;
 
     randombytes_buf(&random, sizeof random);
+
+    /* The id is positive, because 0 stands for the index. */
     id = (int64_t)(random >> 1 | 1);
+
+    /* The index lists the pack before it exists, so that a crash leaves no pack that nobody would drop. */
     sql_begin_write(&s->store);
     sql_run(&s->store, "UPDATE pack SET is_sealed = 1 WHERE NOT is_sealed", "");
     sql_run(&s->store, "INSERT INTO pack VALUES(?, 0, 0, 0)", "i", id);

@@ -35,7 +35,8 @@ static void create_directories(char *path)
     mkdir(path, ACCESSPERMS);
 }
 
-/* A directory can have only read locks. The program's flock() does not meet this one. */
+/* Claims a directory with a lock, and returns whether another `dust run` has done so too. A directory can have only
+ * read locks. The program's flock() does not meet this one. */
 static bool is_claimed_by_another(int fd)
 {
     struct flock own = {.l_type = F_RDLCK, .l_start = CLAIM_BYTE, .l_len = 1}, other = own;
@@ -94,6 +95,7 @@ bool paths_are_in_place(struct sync *s)
 
 /* ---- keys ---- */
 
+/* Returns whether each component is a possible name: not empty, not too long, and neither `.` nor `..`. */
 static bool is_well_formed(const char *below)
 {
     while (*below == '/') {
@@ -149,11 +151,13 @@ bool paths_have_device(const struct sync *s, dev_t device)
     return false;
 }
 
+/* Returns whether an error affects more than this one path, so that skipping the path would not help. */
 static bool concerns_machine(struct sync *s, int error, const char *key)
 {
     const struct sync_directory *d = paths_directory_of(s, key);
     struct statvfs fs;
 
+    /* A key without a slash is a whole directory of --files. */
     if (d == NULL || strchr(key, '/') == NULL) {
         return true;
     }
@@ -220,7 +224,8 @@ static bool is_at_top(const char *key, const char *name)
     return strlen(key) > ROOT_KEY_LENGTH && path_below(name, key + ROOT_KEY_LENGTH + 1) != NULL;
 }
 
-/* They are at the top of a directory, or beside the databases (set_aside.h). */
+/* Returns whether the key is among the files that were set aside. Those are at the top of a directory, or beside the
+ * databases (set_aside.h). */
 static bool is_set_aside(const struct sync *s, const char *key)
 {
     char path[FULL_PATH_SIZE], own[KEY_SIZE];
@@ -269,7 +274,8 @@ static bool is_stored_file(struct sync *s, const char *path)
     return paths_key_of(s, path, key) && paths_is_recorded(s, key);
 }
 
-/* A file that matches --db need not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
+/* Returns whether the path is a member's database, or one that --db is about to import. A file that matches --db need
+ * not be a database, as Thumbs.db is not. If any name would match, even an empty one is not. */
 static bool is_database(struct sync *s, const char *path, bool may_be_missing)
 {
     const struct sync_settings *settings = s->settings;
@@ -284,6 +290,9 @@ static bool is_database(struct sync *s, const char *path, bool may_be_missing)
     if (!is_wanted(settings->patterns, path) || is_stored_file(s, path)) {
         return false;
     }
+
+    /* An empty or missing file has no header to judge by. A pattern that also matches the data directory's name is
+     * taken to match any name. */
     if (lstat(path, &st) == 0 ? S_ISREG(st.st_mode) && st.st_size == 0 : may_be_missing) {
         return !patterns_match_name(settings->patterns, patterns_file_name(DATA_DIR(path)));
     }
@@ -313,6 +322,8 @@ bool paths_is_dusts(struct sync *s, const char *key)
             return true;
         }
     }
+
+    /* Any dash may begin a suffix of SQLite's or dust's. The path is dust's if what precedes that is a database. */
     for (char *dash = strchr(below, '-'); dash != NULL; dash = strchr(dash + 1, '-')) {
         bool is_sqlites = is_one_of(dash, sqlite_suffixes);
 
@@ -383,6 +394,8 @@ bool paths_locate(struct sync *s, const char *key, struct location *out)
     }
     name = key[ROOT_KEY_LENGTH] != '\0' ? key + ROOT_KEY_LENGTH + 1 : ".";
     parent = openat(d->fd, ".", DIRECTORY_FLAGS);
+
+    /* Open one component at a time, because O_NOFOLLOW applies only to the last one of a path. */
     for (; parent >= 0 && strchr(name, '/') != NULL; name = strchr(name, '/') + 1) {
         int above = parent;
 
@@ -418,6 +431,7 @@ bool paths_may_enter(struct sync *s, const char *key, const struct stat *st)
     return sync_ok(s);
 }
 
+/* Opens a directory for listing. Returns NULL after a failure, and without one if the directory has gone. */
 static DIR *open_to_list(struct sync *s, const struct location *at)
 {
     DIR *stream;

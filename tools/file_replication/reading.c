@@ -16,6 +16,8 @@ static bool has_only(const struct reading_facts *f, uint32_t events)
     return (f->mask & ~(events | STATUS_EVENTS)) == 0;
 }
 
+/* Decides for a file whose content is recorded under another name. It is left unread only if it has merely been
+ * moved. */
 static enum reading choose_for_other_name(const struct reading_facts *f)
 {
     bool was_renamed = (f->mask & IN_MOVED_TO) != 0 && has_only(f, RENAME_EVENTS) && f->has_one_name;
@@ -27,6 +29,7 @@ static enum reading choose_for_other_name(const struct reading_facts *f)
     return was_renamed || was_moved_with_directory ? READ_NOTHING : READ_WHOLE;
 }
 
+/* Returns whether a large file can be taken to have changed only at its end. */
 static bool was_appended_to(const struct reading_facts *f)
 {
     bool has_grown = f->size > f->known_size;
@@ -56,6 +59,9 @@ enum reading reading_choose(const struct reading_facts *f)
     if (!f->is_known_by_this_name) {
         return choose_for_other_name(f);
     }
+
+    /* Only the status has changed. But a new time may come from a write through a hard link that is gone, if one may
+     * have been missed. */
     if (has_same_size && has_only(f, 0) && (f->has_same_time || !f->may_have_missed)) {
         return READ_NOTHING;
     }

@@ -28,7 +28,8 @@ static enum tree_step find_file(void *out, const char *path, enum tree_kind kind
     return TREE_ENTER;
 }
 
-/* A failure here is none of the files'. */
+/* Writes this member's problem, and a file that it has set aside, into the store. A failure of that is dropped, because
+ * it is not a failure of the files. */
 static void tell_members(struct sync *s, const struct sync_status *now)
 {
     struct err before = s->error;
@@ -83,12 +84,15 @@ static void find_set_aside(struct sync *s, struct sync_status *status)
     }
 }
 
+/* Publishes the current problem, or that there is none, to the log, the status file and the other members. `may_pass`
+ * says that it may end by itself. */
 static void report(struct sync *s, struct reporting *r, enum sync_wait wait, const char *problem, bool may_pass)
 {
     uint64_t now_ms = clock_ms();
     bool holder_will_retry = r->status.is_holder && may_pass;
     bool is_too_early, is_due;
 
+    /* `problem_ms` stands still while there is a problem, so it tells how long that has lasted. */
     if (wait == SYNC_WAIT_NONE || r->problem_ms == 0) {
         r->problem_ms = now_ms;
     }
@@ -105,6 +109,8 @@ static void report(struct sync *s, struct reporting *r, enum sync_wait wait, con
     }
     r->written_ms = now_ms;
     find_set_aside(s, &r->status);
+
+    /* If the cluster does not answer, a write to the store would only delay the holder's next cut. */
     if (!holder_will_retry) {
         tell_members(s, &r->status);
     }
@@ -135,6 +141,7 @@ void reporting_follower(struct sync *s, struct reporting *r, enum sync_wait wait
     write_status(s, r);
 }
 
+/* Names in the status the file that costs most to store again and again, if there is one. */
 static void find_costliest(struct sync *s, struct reporting *r, struct costly_file all[COSTLY_FILES_MAX])
 {
     unsigned halves = clock_ms() - r->costs_ms >= COSTS_HALVE_MS;
@@ -147,6 +154,8 @@ static void find_costliest(struct sync *s, struct reporting *r, struct costly_fi
             highest = f->cost;
             copy_path(r->status.costliest, paths_full(s, f->key, path));
         }
+
+        /* The counts are halved at intervals, so that a file which has stopped changing drops out. */
         f->times >>= halves;
         f->cost >>= halves;
     }

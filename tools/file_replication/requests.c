@@ -61,7 +61,8 @@ static bool has_listener(int directory, const char *name)
     return !is_free;
 }
 
-/* The socket gets its name by a rename, because a sender stops at the first number that is missing. */
+/* Listens under the first number that no other holder uses, or returns false with errno. The socket gets its name by a
+ * rename, because a sender stops at the first number that is missing. */
 static bool listen_in(const struct sync *s, int listener, int directory)
 {
     static const char new_name[] = SYNC_FILE_PREFIX "flush-new.socket";
@@ -107,7 +108,8 @@ bool requests_open(struct sync *s, struct requests *all)
 
 /* ---- the slots ---- */
 
-/* The last slot takes its place. */
+/* Sends the answer, if there is one, and frees the slot. The last slot takes its place, so loops that call this go
+ * backwards. */
 static void finish(struct requests *all, struct request_slot *slot, int32_t answer)
 {
     assert(all->n > 0);
@@ -174,7 +176,7 @@ static bool may_have_replicated_name(struct sync *s, const struct flush_request 
            sql_run(&s->manifest, "SELECT 1 FROM record WHERE inode = ? AND NOT is_gone", "i", (int64_t)r->inode);
 }
 
-/* Returns UNANSWERED if it has to wait for a cut. */
+/* Returns the answer to a flush that needs no cut, or UNANSWERED if it has to wait for one. */
 static int32_t first_answer(struct sync *s, const struct flush_request *r)
 {
     char key[KEY_SIZE];
@@ -186,6 +188,8 @@ static int32_t first_answer(struct sync *s, const struct flush_request *r)
     if (!has_key) {
         return FLUSH_NOT_REPLICATED;
     }
+
+    /* Databases, special files and excluded paths are never stored as files, so their flushes succeed at once. */
     if (!is_replicated_type(r->mode) || paths_is_dusts(s, key)) {
         return 0;
     }
@@ -206,6 +210,8 @@ static void remember_flush(struct capture *c, const struct flush_request *r)
     }
 }
 
+/* Reads a request's message, if that has come. The request is then either finished, which frees its slot, or waits for
+ * a cut. */
 static void take_message(struct sync *s, struct requests *all, struct capture *c, struct request_slot *slot)
 {
     struct flush_request r;
@@ -215,11 +221,15 @@ static void take_message(struct sync *s, struct requests *all, struct capture *c
     if (n < 0 && errno == EAGAIN) {
         return;
     }
+
+    /* The sender has gone, or the message is malformed. */
     if (n <= (ssize_t)offsetof(struct flush_request, path) || r.kind > FLUSH_OPEN_READ_WRITE) {
         finish(all, slot, UNANSWERED);
         return;
     }
     r.path[(size_t)n - offsetof(struct flush_request, path) - 1] = '\0';
+
+    /* This is only the notice of an open, whose sender expects no answer. */
     if (r.kind >= FLUSH_OPEN_APPEND) {
         file_uses_note(&c->uses, &r);
         finish(all, slot, UNANSWERED);
@@ -265,6 +275,9 @@ void requests_receive(struct sync *s, struct requests *all, struct capture *c)
         all->slots[all->n++] = (struct request_slot){.fd = fd, .state = REQUEST_UNREAD};
         take_message(s, all, c, &all->slots[all->n - 1]);
     }
+
+    /* The queue could not be emptied. It may hold notices of opens, so what is known of the writers may be out of
+     * date. */
     file_uses_forget_all_writers(&c->uses);
 }
 
@@ -298,6 +311,7 @@ static void mark_mapping(const struct mapping *m, void *ctx)
     }
 }
 
+/* Marks the files of a flush whose changes the kernel may not have reported, such as stores into a mapping. */
 static void mark_request(struct sync *s, struct capture *c, const struct flush_request *r)
 {
     if (BUG(MAPPED)) {
@@ -322,7 +336,7 @@ void requests_mark(struct sync *s, struct requests *all, struct capture *c)
     }
 }
 
-/* After a cut. Returns UNANSWERED while the file is being stored between cuts. */
+/* Returns the answer to a flush after a cut, or UNANSWERED while its file is being stored between cuts. */
 static int32_t last_answer(struct sync *s, struct capture *c, const struct flush_request *r)
 {
     int32_t answer = 0;
@@ -335,6 +349,7 @@ static int32_t last_answer(struct sync *s, struct capture *c, const struct flush
             f->is_flushed = true;
             answer = UNANSWERED;
         } else if (f->kind == LARGE_UNSTORED && is_named) {
+            /* The file is over SYNC_FILE_MAX, and will never be stored. */
             return EIO;
         }
     }

@@ -23,7 +23,8 @@ void same_disk_remember(struct sync *s, const char *name, const char *path)
 
 enum fate { FATE_MISSING, FATE_REPLACED, FATE_SAME };
 
-/* A file system hands out the same inode numbers again, so the file also has to be older than its record. */
+/* Finds out whether a recorded file is still the same one. A file system hands out the same inode numbers again, so the
+ * file also has to be older than its record. */
 static enum fate fate_of(const char *path, int64_t inode, int64_t recorded_ctime_ns)
 {
     int64_t birth_ns;
@@ -39,7 +40,8 @@ static enum fate fate_of(const char *path, int64_t inode, int64_t recorded_ctime
     return (int64_t)st.st_ino == inode && birth_ns <= recorded_ctime_ns ? FATE_SAME : FATE_REPLACED;
 }
 
-/* The directory may have been emptied in place. An editor replaces files too, but loses none. */
+/* Judges a directory by its files: one that is still the same proves that the directory is. The directory may have been
+ * emptied in place. An editor replaces files too, but loses none. */
 static enum disk judge_content(struct sync *s, const char *name, const char *directory)
 {
     char key[ROOT_KEY_LENGTH + 1], path[2 * PATH_MAX];

@@ -43,6 +43,8 @@ static const char *place_of(const struct saved_path *p, const char *directory, c
     return follow_path(parent_path(follow_path(ROOT, p->store_name, store), base), directory, out);
 }
 
+/* Looks `wanted` up in one stored directory, which is taken to be at `place`. If it has an entry there, this fills in
+ * `p`. */
 static void try_directory(struct saved_path *p, const char *directory, const char *place, const char *wanted)
 {
     const char *below = path_below(place, wanted);
@@ -62,7 +64,8 @@ static void try_directory(struct saved_path *p, const char *directory, const cha
     }
 }
 
-/* With `is_short`, a directory goes by its name without the leading `..`. */
+/* Looks for `wanted` in each seeded directory, unless it has been found already. With `is_short`, a directory goes by
+ * its name without the leading `..`. */
 static void find_key(struct saved_path *p, const char *wanted, bool is_short)
 {
     char place[REAL_PATH_SIZE];
@@ -130,6 +133,9 @@ sqlite3_stmt *saved_path_packs(struct saved_path *p)
     if (sql_run(&p->store, "SELECT format = 1 FROM state", "")) {
         return NULL;
     }
+
+    /* An entry's content is a string of hashes, which is taken apart here. The temporary table removes duplicate
+     * packs. */
     sql_script(&p->store, "CREATE TEMP TABLE needed(pack INTEGER PRIMARY KEY)");
     row =
         sql_query(&p->store, "SELECT content FROM entry WHERE mode & 61440 = 32768 AND " AT_OR_BELOW_KEY, "k", p->key);

@@ -58,6 +58,7 @@ static int copy_bytes(struct sync *s, int from, int to)
     return n == 0 && fsync(to) == 0 ? 0 : errno;
 }
 
+/* Copies a regular file into the directory, with its times. */
 static int copy_regular(struct sync *s, const struct location *at, int directory)
 {
     int from = openat(at->parent, at->name, O_RDONLY | OPEN_FLAGS), to, error;
@@ -75,7 +76,7 @@ static int copy_regular(struct sync *s, const struct location *at, int directory
     return error;
 }
 
-/* No rename crosses a mount, even one of the same file system. */
+/* Moves a file or a link by copying and deleting it. No rename crosses a mount, even one of the same file system. */
 static int move_by_copy(struct sync *s, const struct location *at, int directory)
 {
     char target[PATH_MAX] = "";
@@ -86,6 +87,8 @@ static int move_by_copy(struct sync *s, const struct location *at, int directory
     } else if (readlinkat(at->parent, at->name, target, sizeof target - 1) > 0) {
         error = symlinkat(target, directory, patterns_file_name(at->key)) == 0 ? 0 : errno;
     }
+
+    /* The copy's name has to be on the disk before the original is deleted. */
     if (error == 0 && (fsync(directory) != 0 || unlinkat(at->parent, at->name, 0) != 0)) {
         error = errno;
     }
@@ -95,7 +98,8 @@ static int move_by_copy(struct sync *s, const struct location *at, int directory
     return error;
 }
 
-/* Returns false with errno, which is EEXIST if this time has such a file already. */
+/* Moves a file into the directory for this time, and writes its new path into `to`. Returns false with errno, which is
+ * EEXIST if this time has such a file already. */
 static bool move_aside(struct sync *s, const struct location *at, time_t time_s, char to[FULL_PATH_SIZE])
 {
     const struct sync_directory *d = paths_directory_of(s, at->key);
@@ -109,6 +113,8 @@ static bool move_aside(struct sync *s, const struct location *at, time_t time_s,
     if (parent < 0) {
         return false;
     }
+
+    /* A rename would replace a file that was set aside earlier, so look first. */
     if (fstatat(parent, name, &(struct stat){0}, AT_SYMLINK_NOFOLLOW) != 0) {
         error = renameat(at->parent, at->name, parent, name) == 0 ? 0 : errno;
     }
@@ -136,6 +142,8 @@ void set_aside(struct sync *s, struct set_aside *pass, struct location *at)
     if (pass->time_s == 0) {
         pass->time_s = time(NULL);
     }
+
+    /* If the name is taken, use the directory of the next second. */
     while (!move_aside(s, at, pass->time_s, to)) {
         if (errno != EEXIST) {
             paths_fail(s, "set aside", at->key);

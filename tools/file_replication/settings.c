@@ -39,6 +39,8 @@ bool list_has(const char *list, const char *item)
     return false;
 }
 
+/* Inserts a line into a sorted list, unless it is there already. The order makes equal settings compare equal as
+ * text. */
 static int list_add(char list[SYNC_LIST_SIZE], const char *item, struct err *e)
 {
     size_t n = strlen(item), at = 0;
@@ -66,7 +68,7 @@ const char *path_below(const char *directory, const char *path)
     return strncmp(directory, path, n) == 0 && (path[n] == '\0' || path[n] == '/') ? path + n : NULL;
 }
 
-/* The component is the first `n` bytes of `name`. */
+/* Appends one component to a path, and resolves `.` and `..`. The component is the first `n` bytes of `name`. */
 static void apply_component(char path[PATH_MAX], const char *name, size_t n)
 {
     size_t length = strlen(path);
@@ -104,7 +106,8 @@ static void follow_links(char path[PATH_MAX])
     }
 }
 
-/* The path need not exist. A link at its end is followed only with `follows`. The root directory becomes an empty text. */
+/* Makes a path absolute, and resolves its links. The path need not exist. A link at its end is followed only with
+ * `follows`. The root directory becomes an empty text. */
 static void resolve(const char *base, const char *path, bool follows, char out[PATH_MAX])
 {
     if (path[0] == '/') {
@@ -174,6 +177,7 @@ bool sync_key_of(const struct sync_settings *settings, const char *names, const 
     return false;
 }
 
+/* Writes the path relative to the member's directory, beginning with a dot. */
 static void name_of(const struct sync_settings *settings, const char *path, char out[PATH_MAX])
 {
     char base[PATH_MAX];
@@ -187,7 +191,8 @@ static void name_of(const struct sync_settings *settings, const char *path, char
     snprintf(out + n, PATH_MAX - n, "%s", path_below(base, path));
 }
 
-/* The kernel reports no change that another machine makes there. */
+/* Returns whether the path is on a network or FUSE file system. The kernel reports no change that another machine makes
+ * there. */
 static bool is_shared(const char *path)
 {
     static const uint32_t types[] = {NFS_SUPER_MAGIC, V9FS_MAGIC, 0x65735546 /* FUSE */, 0xff534d42 /* CIFS */,
@@ -213,6 +218,8 @@ int sync_check_links(const char *path, struct err *e)
         if (lstat(part, &link) != 0 || !S_ISLNK(link.st_mode) || link.st_uid == 0) {
             continue;
         }
+
+        /* A user's link is harmless if it leads to something that the same user owns. */
         if (stat(part, &target) != 0 || target.st_uid != link.st_uid) {
             return err_set(e, DUST_MISUSE,
                 "%s is another user's link to a directory that is not theirs. If that is meant, give --files its "
@@ -223,6 +230,7 @@ int sync_check_links(const char *path, struct err *e)
     return DUST_OK;
 }
 
+/* Checks that a directory can be replicated, and does not overlap with those that are given already. */
 static int check_directory(const struct sync_settings *settings, const char *path, struct err *e)
 {
     char name[PATH_MAX], other[PATH_MAX];
@@ -314,6 +322,9 @@ int sync_settings_add_exclusion(struct sync_settings *settings, const char *give
     while (n > 0 && typed[n - 1] == '/') {
         typed[--n] = '\0';
     }
+
+    /* A bare name is excluded everywhere. A path into one of the directories applies only there, and any other path
+     * applies below each of them. */
     if (strchr(typed, '/') == NULL) {
         exclusion_for_name(typed, pattern);
     } else if (anchor_in_directory(settings, typed, path)) {

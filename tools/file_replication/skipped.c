@@ -118,6 +118,8 @@ void skipped_visit(struct sync *s, const char *top, enum skip_kind kind,
     char last[KEY_SIZE];
 
     snprintf(last, sizeof last, "%s", top);
+
+    /* Each path is found by a query of its own, because `visit` may change the table. */
     while (s->has_skipped && sync_tend(s)) {
         sqlite3_stmt *row = sql_query(&s->manifest,
             "SELECT path FROM temp.skipped WHERE path > ? AND kind = ? ORDER BY path", "ki", last, (int64_t)kind);
@@ -156,6 +158,7 @@ bool skipped_has_news(struct sync *s, int64_t token)
     return s->skipped_may_differ;
 }
 
+/* Deletes this member's rows from the store for the paths that it no longer skips for the same reason. */
 static void withdraw_old_rows(struct sync *s, int64_t token)
 {
     sqlite3_stmt *row = sql_query(

@@ -7,6 +7,7 @@
 #include "tools/common/complain.h"
 #include "vfs/file/other_members.h"
 
+/* Keeps SQLite's result as the error if it is the first failure. Returns whether there has been none. */
 static bool check(struct sql *c, int rc)
 {
     bool has_failed = rc != SQLITE_OK && rc != SQLITE_ROW && rc != SQLITE_DONE;
@@ -51,6 +52,8 @@ bool sql_script(struct sql *c, const char *text)
     return check(c, SQLITE_OK) && check(c, sqlite3_exec(c->db, text, NULL, NULL, NULL));
 }
 
+/* Returns the statement for this text, which is prepared at its first use. The text is a literal, so its address
+ * identifies it. */
 static sqlite3_stmt *prepare(struct sql *c, const char *text)
 {
     size_t i = 0;
@@ -66,6 +69,7 @@ static sqlite3_stmt *prepare(struct sql *c, const char *text)
     return c->prepared[i].stmt;
 }
 
+/* Binds the parameters as sql.h describes, and steps the statement to its first row. Returns NULL if there is none. */
 static sqlite3_stmt *start(struct sql *c, const char *text, const char *types, va_list values)
 {
     sqlite3_stmt *stmt = check(c, SQLITE_OK) ? prepare(c, text) : NULL;
@@ -79,6 +83,7 @@ static sqlite3_stmt *start(struct sql *c, const char *text, const char *types, v
             const char *bytes = va_arg(values, const char *);
             size_t n = types[i] == 'k' ? strlen(bytes) : va_arg(values, size_t);
 
+            /* A null pointer would be bound as NULL, and not as an empty blob. */
             check(c, sqlite3_bind_blob64(stmt, i + 1, n != 0 ? bytes : "", n, SQLITE_TRANSIENT));
         }
     }
@@ -148,6 +153,7 @@ void sql_begin_write(struct sql *c)
     }
 }
 
+/* Resets the open statements, and commits, or rolls back after a failure. */
 static void end_transaction(struct sql *c)
 {
     for (size_t i = 0; i < SQL_STATEMENTS_MAX; i++) {
@@ -158,6 +164,8 @@ static void end_transaction(struct sql *c)
     if (is_in_transaction(c)) {
         sql_run(c, "COMMIT", "");
     }
+
+    /* The commit has failed, or did not run because of an earlier failure. */
     if (is_in_transaction(c)) {
         sqlite3_exec(c->db, "ROLLBACK", NULL, NULL, NULL);
     }

@@ -53,6 +53,8 @@ void sync_store_create_tables(struct sync *s)
 {
     if (!has_schema(s)) {
         sql_begin_write(&s->store);
+
+        /* Look again under the write lock, because another member may have been first. */
         sql_script(&s->store, has_schema(s) ? "" : schema);
     }
     if (!sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'skipped'", "")) { /* 0.5.0 ignores it */
@@ -62,7 +64,8 @@ void sync_store_create_tables(struct sync *s)
     sql_end(&s->store);
 }
 
-/* A member that has a saved store imports it when its `dust run` begins to wait for the lock. An empty one would block that. */
+/* Returns whether an empty store may be created now, and otherwise fails with DUST_AGAIN. A member that has a saved
+ * store imports it when its `dust run` begins to wait for the lock. An empty one would block that. */
 static bool may_create(struct sync *s)
 {
     uint64_t now_ms = clock_ms();
@@ -74,6 +77,8 @@ static bool may_create(struct sync *s)
     }
     if (sql_open(&first, s->settings->first, SQLITE_OPEN_READWRITE, "dust", &s->error)) {
         is_alone = sql_run(&first, "SELECT count(*) = 1 FROM temp.dust_members", "");
+
+        /* While any database is being imported, the store may be next, so the wait starts again. */
         if (sql_run(&first, "SELECT 1 FROM temp.dust_all_databases WHERE state = 'importing'", "")) {
             s->unopened_ms = s->unready_ms = now_ms;
         }
@@ -83,6 +88,8 @@ static bool may_create(struct sync *s)
         }
         sql_close(&first);
     }
+
+    /* Wait until every member has had a program for a moment, but not for ever, because some members never run one. */
     if (!is_alone && now_ms - s->unready_ms < HEAD_START_MS && now_ms - s->unopened_ms < OTHERS_START_MS) {
         err_set(sync_error(s), DUST_AGAIN, "another member is still starting, and may bring them from a backup");
     }
@@ -275,7 +282,8 @@ bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n)
 
 /* ---- writing ---- */
 
-/* A small change stays in the index, where it takes no commit of its own, and leaves the open pack out of the next snapshot. */
+/* Decides whether a new chunk goes into the index instead of a pack. A small change stays in the index, where it takes
+ * no commit of its own, and leaves the open pack out of the next snapshot. */
 static bool belongs_in_index(const struct sync *s, size_t n)
 {
     int64_t unit = packs_smallest_bytes();
@@ -312,6 +320,8 @@ void sync_store_put_chunk(struct sync *s, const uint8_t *hash, const uint8_t *by
     }
     s->packs.recent_bytes += (int64_t)n;
     s->uncommitted_bytes += n;
+
+    /* Chunks are committed ahead of their entries, so that no transaction grows large. */
     if (s->uncommitted_bytes >= TRANSACTION_BYTES) {
         s->uncommitted_bytes = 0;
         s->n_commits += sql_end(&s->store);
@@ -327,7 +337,8 @@ void sync_store_begin_version(struct sync *s)
     s->stored.seq++;
 }
 
-/* Counts the chunks of `e` that `other` does not have in the same place. */
+/* Adds `step` to the references of the chunks of `e` that `other` does not have in the same place, and counts `e`
+ * likewise in the store's totals. */
 static void count_references(struct sync *s, const struct file_entry *e, const struct file_entry *other, int64_t step)
 {
     for (size_t i = 0; i < file_entry_n_chunks(e); i++) {
@@ -337,6 +348,8 @@ static void count_references(struct sync *s, const struct file_entry *e, const s
             continue;
         }
         sql_run(&s->store, "UPDATE chunk SET refs = refs + ? WHERE hash = ?", "ib", step, hash, (size_t)HASH_BYTES);
+
+        /* The chunk has been rolled back or collected since the file was read. */
         if (step > 0 && sqlite3_changes(s->store.db) != 1) {
             err_set(sync_error(s), DUST_AGAIN, "a part of a file has to be stored again");
         }
@@ -355,6 +368,8 @@ void sync_store_put(struct sync *s, const char *key, const struct file_entry *e)
         count_references(s, &before, e, -1);
         sql_run(&s->store, "REPLACE INTO entry VALUES(?, ?, ?, ?, ?, ?, ?, ?)", "ki" ENTRY_TYPES, key, s->stored.seq,
             ENTRY_VALUES(e));
+
+        /* The path has new content, so an earlier holder's failure to store it no longer matters. */
         sql_run(&s->store, "DELETE FROM unstored WHERE path = ? AND token != ?", "ki", key, s->local.token);
         sql_run(&s->store, "DELETE FROM skipped WHERE path = ? AND token NOT IN (0, ?)", "ki", key, s->local.token);
     }
@@ -379,7 +394,7 @@ bool sync_store_commit_version(struct sync *s)
 #define SOME_GARBAGE "FROM chunk WHERE refs = 0 AND size <= ? ORDER BY size, hash LIMIT 64"
 #define SOME_TOMBSTONES "FROM entry INDEXED BY tombstone WHERE mode = 0 AND seq <= ? LIMIT 64"
 
-/* The bytes in a pack stay until that is dropped. */
+/* Frees the bytes of the next batch of chunks without references. The bytes in a pack stay until that is dropped. */
 static void release_bytes(struct sync *s, int64_t largest)
 {
     if (s->stored.format < PACKS_FORMAT) {
@@ -398,6 +413,7 @@ static void release_bytes(struct sync *s, int64_t largest)
 
 bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
 {
+    /* The blocks of a large file that is still being read have no references yet, and must stay. */
     int64_t largest = keeps_blocks ? BLOCK_BYTES - 1 : BLOCK_BYTES, old = s->stored.seq - TOMBSTONE_VERSIONS;
     bool has_chunks = sql_run(&s->store, "SELECT 1 " SOME_GARBAGE, "i", largest);
     bool has_tombstones = sql_run(&s->store, "SELECT 1 " SOME_TOMBSTONES, "i", old);
@@ -413,6 +429,8 @@ bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
         sql_begin_write(&s->store);
         sql_run(&s->store, "DELETE FROM entry WHERE rowid IN (SELECT rowid " SOME_TOMBSTONES ")", "i", old);
         has_more = has_more || sqlite3_changes(s->store.db) == BATCH;
+
+        /* A member that is further behind than this can no longer learn of deletions from the tombstones. */
         sql_run(&s->store, "UPDATE state SET pruned_seq = ?", "i", old);
     }
     return sql_end(&s->store) && has_more;

@@ -36,6 +36,7 @@ static int64_t last_token(struct sql *store)
                                                                     : -1;
 }
 
+/* Makes the earlier store give up each directory that overlaps with one of the later store. */
 static void withdraw_overlaps(struct sql *earlier, struct sql *later)
 {
     const char *path = sqlite3_db_filename(earlier->db, "main");

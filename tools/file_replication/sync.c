@@ -21,7 +21,7 @@
 
 #define FOLLOW_MS 100
 #define RETRY_MS 2000
-#define SCAN_MS 5000U   /* at least, between two looks for changes on a standby */
+#define SCAN_MS 5000U   /* at least, between two looks for changes on a waiting member */
 #define SCAN_SHARE 100U /* and so many times as long as the last one took */
 #define SLOW_MS 500U
 #define RELUCTANCE_MS 3000U
@@ -64,6 +64,7 @@ static bool is_released(const struct worker *w)
     return shared.is_stopping || (w->token != 0 && shared.token != w->token);
 }
 
+/* Runs during long work. It ends that work if the lock was released, and otherwise keeps the holder responsive. */
 static void tend(struct sync *s)
 {
     struct worker *w = (struct worker *)s;
@@ -84,7 +85,7 @@ static void close_all(struct worker *w)
     w->agreement.epoch = w->compared_epoch = 0;
 }
 
-/* A program that has never started cannot correct such a thing. */
+/* Refuses the start after a failure that needs the operator, if the cluster has never stored files. */
 static void note_if_refused(const struct sync *s)
 {
     if (s->error.code == DUST_TOOBIG || s->error.code == DUST_MISUSE || s->error.code == DUST_IO) {
@@ -102,8 +103,9 @@ struct follow_pass {
     uint64_t scan_ms;                /* the scans have taken this long */
 };
 
-/* The member that last held the lock keeps its local files until the next holder is known. A directory that is no longer
- * replicated still gets the changes that were stored before. */
+/* Brings one directory to the store's version, and scans it if that is due. The member that last held the lock keeps
+ * its local files until the next holder is known. A directory that is no longer replicated still gets the changes that
+ * were stored before. */
 static void follow_directory(struct sync *s, struct sync_directory *d, struct follow_pass *pass)
 {
     struct follow f = {.out.keeps_local = !d->is_seeded || pass->is_last_holder};
@@ -130,6 +132,7 @@ static void follow_directory(struct sync *s, struct sync_directory *d, struct fo
     pass->has_postponed = pass->has_postponed || f.out.has_postponed;
 }
 
+/* Brings all directories to the store's version, and now and then undoes local changes. */
 static void follow_directories(struct worker *w)
 {
     struct sync *s = &w->sync;
@@ -138,6 +141,8 @@ static void follow_directories(struct worker *w)
     struct follow_pass pass = {
         .compares_all = is_new_epoch || has_missed_changes, .is_last_holder = s->stored.holder == s->member};
 
+    /* The last holder does not scan, because its files may be newer than the store. On the others, a scan also retries
+     * the postponed entries. */
     if (!pass.is_last_holder) {
         pass.scans = pass.compares_all || clock_ms() >= w->next_scan_ms;
         pass.compares_all = pass.compares_all || (pass.scans && w->lacks_entries);
@@ -145,6 +150,8 @@ static void follow_directories(struct worker *w)
     for (unsigned i = 0; i < s->n_directories; i++) {
         follow_directory(s, &s->directories[i], &pass);
     }
+
+    /* A former holder scans as soon as another member has taken over. Otherwise scans get a fixed share of the time. */
     if (pass.is_last_holder) {
         w->next_scan_ms = 0;
     } else if (pass.scans) {
@@ -153,6 +160,7 @@ static void follow_directories(struct worker *w)
     w->lacks_entries = pass.has_postponed || (w->lacks_entries && !pass.compares_all);
     w->checks_databases = pass.has_removed || pass.scans;
     if (sync_ok(s)) {
+        /* If entries were left out, the next pass has to compare all of them again. */
         w->compared_epoch = pass.has_skipped ? 0 : s->stored.epoch;
         s->local.seq = s->stored.seq;
     }
@@ -168,6 +176,8 @@ static void publish_skipped(struct sync *s)
     }
 }
 
+/* Does one step for a waiting member: makes its offer, writes out the store's changes, and decides whether it may take
+ * the lock. */
 static void follow_once(struct worker *w)
 {
     struct sync *s = &w->sync;
@@ -179,6 +189,8 @@ static void follow_once(struct worker *w)
     }
     if (sync_ok(s) && sync_store_read_state(s)) {
         agreement_register(s, &w->agreement);
+
+        /* One read transaction covers the pass, so that all directories get the same version. */
         sql_begin_read(&s->store);
         if (sync_store_read_state(s) && s->stored.id != s->local.store_id) {
             err_set(&s->error, DUST_AGAIN, "their store was replaced");
@@ -189,6 +201,8 @@ static void follow_once(struct worker *w)
         }
         sql_end(&s->store);
         packs_close_readers(s);
+
+        /* A file that was in a database's way may have gone. This has to be outside the read transaction. */
         if (w->checks_databases) {
             databases_unblock(s);
             database_status_apply(s);
@@ -210,7 +224,7 @@ static void set_phase(const struct worker *w, enum sync_phase phase)
     shared.phase_token = w->token;
 }
 
-/* Returns whether it has ended with a last cut. */
+/* Makes cuts until the lock is released, or the program has ended. Returns whether it has ended with a last cut. */
 static bool watch(struct worker *w)
 {
     struct sync *s = &w->sync;
@@ -227,6 +241,8 @@ static bool watch(struct worker *w)
         shared.awaited_ms = holder_awaited_ms(h);
         reporting_holder(s, &w->reporting, h);
         flush_now_and_then(s);
+
+        /* After the program's end, only a cluster that does not answer is worth another try. */
         if (is_finishing &&
             (is_stored || h->is_broken || (h->failure.code != DUST_OK && h->failure.code != DUST_AGAIN))) {
             return is_stored;
@@ -245,6 +261,7 @@ static void share_waiters(const struct waiters *waiters)
     pthread_mutex_unlock(&shared.mutex);
 }
 
+/* Runs one whole term as the holder: settles, watches, and then waits until the run loop releases the token. */
 static void hold(struct worker *w, uint64_t token)
 {
     struct sync *s = &w->sync;
@@ -268,12 +285,16 @@ static void hold(struct worker *w, uint64_t token)
     if (is_settled && s->n_directories == 0) {
         reporting_end(s, &w->reporting);
     }
+
+    /* Following begins afresh, because opening the manifest discards what this holder has not published. */
     close_all(w);
     set_phase(w, is_settled ? SYNC_DONE : SYNC_FAILED);
     while (!is_released(w)) {
         pause_for(RETRY_MS);
     }
     w->token = 0;
+
+    /* After a failure to settle, leave the lock to the other members for a while. */
     pause_for(is_settled || shared.is_stopping ? 0 : RETRY_MS);
 }
 
@@ -287,6 +308,7 @@ static bool is_in_use(void)
            (shared.settings->names[0] != '\0' || names_is_member(sync_store_path(shared.settings, path)));
 }
 
+/* The thread's main loop: it follows the store, and holds it whenever the run loop has given it a token. */
 static void *work(void *worker)
 {
     struct worker *w = worker;
@@ -300,6 +322,7 @@ static void *work(void *worker)
             reporting_end(s, &w->reporting);
             close_all(w);
         } else if (token == 0 || s->store.db == NULL) {
+            /* With a token, this only serves to open the store. */
             follow_once(w);
             flush_now_and_then(s);
         }
@@ -311,6 +334,8 @@ static void *work(void *worker)
             hold(w, token);
             continue;
         }
+
+        /* If there is a token, the store could not be opened for it. Without one, nobody reads the phase. */
         shared.phase = SYNC_FAILED;
         shared.phase_token = token;
         pause_for(pause_ms);
@@ -321,6 +346,7 @@ static void *work(void *worker)
     return NULL;
 }
 
+/* Starts the thread unless it is running. After a failure, the next call tries again. */
 static void start_thread(void)
 {
     struct worker *w = shared.has_thread ? NULL : calloc(1, sizeof *w);

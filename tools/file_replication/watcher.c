@@ -57,6 +57,7 @@ static struct watch *find_watch(const struct watcher *w, int number)
     return w->n_watches != 0 ? bsearch(&number, w->watches, w->n_watches, sizeof *w->watches, by_number) : NULL;
 }
 
+/* Adds a watch to the array, which stays sorted by number. Returns NULL if there is no memory. */
 static struct watch *insert_watch(struct watcher *w, int number)
 {
     struct watch *longer = reallocarray(w->watches, w->n_watches + 1, sizeof *longer);
@@ -74,7 +75,8 @@ static struct watch *insert_watch(struct watcher *w, int number)
     return &longer[i];
 }
 
-/* A directory that was renamed has the same number as before. */
+/* Sets the key of a watch, and adds the watch if it is new. A directory that was renamed has the same number as
+ * before. */
 static void name_watch(struct sync *s, struct watcher *w, int number, const char *key)
 {
     struct watch *watch = find_watch(w, number);
@@ -98,6 +100,8 @@ bool watcher_add(struct sync *s, struct location *at, void *watcher)
     if (!paths_may_enter(s, at->key, &at->st)) {
         return false;
     }
+
+    /* inotify takes only a path. One through the parent's descriptor follows no link that has been put in the way. */
     snprintf(path, sizeof path, "/proc/self/fd/%d/%s", at->parent, at->name);
     number = inotify_add_watch(w->fd, path, EVENTS | IN_ONLYDIR | IN_DONT_FOLLOW | IN_EXCL_UNLINK);
     if (number >= 0) {
@@ -120,7 +124,8 @@ static void forget_watch(struct watcher *w, struct watch *watch)
     memmove(watch, watch + 1, (size_t)(w->watches + w->n_watches - watch) * sizeof *watch);
 }
 
-/* If the directory has not left the tree, it is watched again when it is listed under its new name. */
+/* Stops watching a directory that was renamed, and those below it. If the directory has not left the tree, it is
+ * watched again when it is listed under its new name. */
 static void unwatch_below(const struct watcher *w, const char *key)
 {
     for (size_t i = 0; i < w->n_watches; i++) {
@@ -137,6 +142,7 @@ static int by_key(const void *a, const void *b)
     return strcmp(((const struct change *)a)->key, ((const struct change *)b)->key);
 }
 
+/* Returns the record of a key's changes, and creates it if there is none. Returns NULL if there is no memory. */
 static struct change *change_of(struct sync *s, struct watcher *w, const char *key)
 {
     struct change *const *found = tfind(&(struct change){.key = key}, &w->changes, by_key);
@@ -156,6 +162,7 @@ static struct change *change_of(struct sync *s, struct watcher *w, const char *k
     return c;
 }
 
+/* Adds an event to a change, and queues the change unless it is pending already. */
 static void mark(struct watcher *w, struct change *c, uint32_t mask)
 {
     c->last_event = ++w->n_events;
@@ -177,7 +184,8 @@ void watcher_mark(struct sync *s, struct watcher *w, const char *key, uint32_t m
     }
 }
 
-/* Each checkpoint writes to a database, and creates a journal. A new owner or mode counts (database_status.h). */
+/* Returns whether the event comes from a checkpoint, and is to be ignored. Each checkpoint writes to a database, and
+ * creates a journal. A new owner or mode counts (database_status.h). */
 static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
 {
     char path[FULL_PATH_SIZE];
@@ -190,7 +198,8 @@ static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
     return c->is_database;
 }
 
-/* A file that arrives under a name has to be read, unless it is known to have been renamed and nothing else. */
+/* Pairs the two events of a rename, and returns the bits to add to the mask. A file that arrives under a name has to be
+ * read, unless it is known to have been renamed and nothing else. */
 static uint32_t follow_rename(struct watcher *w, struct change *c, const struct inotify_event *event)
 {
     bool is_paired = w->renamed != NULL && w->cookie == event->cookie;
@@ -209,6 +218,7 @@ static uint32_t follow_rename(struct watcher *w, struct change *c, const struct 
     return is_paired && w->was_renamed_unchanged ? 0 : CHANGE_DUE;
 }
 
+/* Marks the path in a watched directory that an event names, unless it is excluded or a database. */
 static void take_named_event(struct sync *s, struct watcher *w, const char *key, const struct inotify_event *event)
 {
     struct change *c = paths_is_excluded(s, key) ? NULL : change_of(s, w, key);
@@ -217,6 +227,8 @@ static void take_named_event(struct sync *s, struct watcher *w, const char *key,
     if (c == NULL || is_checkpoints(s, c, event->mask)) {
         return;
     }
+
+    /* A directory that comes or goes has no events for its content, so all of that has to be compared. */
     mark(w, c, event->mask | (names_directory ? CHANGE_BELOW : 0));
     c->mask |= follow_rename(w, c, event);
     if (names_directory && (event->mask & IN_MOVED_FROM) != 0) {
@@ -224,11 +236,13 @@ static void take_named_event(struct sync *s, struct watcher *w, const char *key,
     }
 }
 
+/* Turns one inotify event into pending changes. */
 static void take_event(struct sync *s, struct watcher *w, const struct inotify_event *event)
 {
     struct watch *watch = find_watch(w, event->wd);
     char key[KEY_SIZE];
 
+    /* After an overflow, events are lost, so anything may have changed. */
     for (unsigned i = 0; (event->mask & IN_Q_OVERFLOW) != 0 && i < s->n_directories; i++) {
         watcher_mark(s, w, s->directories[i].key, CHANGE_BELOW);
     }
@@ -241,6 +255,8 @@ static void take_event(struct sync *s, struct watcher *w, const struct inotify_e
     } else if (strchr(watch->key, '/') == NULL) { /* any other directory is reported by its parent */
         watcher_mark(s, w, watch->key, IN_ATTRIB);
     }
+
+    /* The kernel has removed the watch, and this is its last event. */
     if ((event->mask & IN_IGNORED) != 0) {
         forget_watch(w, watch);
     }
@@ -251,6 +267,7 @@ void watcher_drain(struct sync *s, struct watcher *w)
     _Alignas(struct inotify_event) char bytes[QUEUE_READ_BYTES];
     int queued = 0;
 
+    /* Stop after what is queued now, or a busy writer could keep this loop going for ever. */
     ioctl(w->fd, FIONREAD, &queued);
     for (ssize_t n; queued > 0 && (n = read(w->fd, bytes, sizeof bytes)) > 0; queued -= (int)n) {
         for (const char *at = bytes; at < bytes + n;) {

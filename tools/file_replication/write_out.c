@@ -38,7 +38,8 @@ static bool has_status(const struct stat *st, const struct file_entry *e)
     return has_owner && has_mode && (!S_ISREG(e->mode) || nanoseconds_of(st->st_mtim) == e->mtime_ns);
 }
 
-/* Root in a container may be unable to give a file away. */
+/* Gives an open file the entry's mode, time and owner. A failure to set the owner is ignored, because root in a
+ * container may be unable to give a file away. */
 static bool set_status(int fd, const struct file_entry *e)
 {
     int64_t fraction = (e->mtime_ns % NS_PER_S + NS_PER_S) % NS_PER_S;
@@ -52,7 +53,8 @@ static bool set_status(int fd, const struct file_entry *e)
     return is_set;
 }
 
-/* The file has the content `present`. It is closed. */
+/* Changes an open file from the content `present` to `wanted`, sets its status, and closes it. It skips the blocks that
+ * both share. */
 static void write_chunks(
     struct sync *s, const char *key, int fd, const struct file_entry *wanted, const struct file_entry *present)
 {
@@ -72,6 +74,8 @@ static void write_chunks(
         }
         offset += (int64_t)n;
         byte_progress_add(&s->writing, (int64_t)n);
+
+        /* Have the kernel write the data in portions, so that the Raft log's flushes do not queue behind all of it. */
         if (!is_there && offset % UNWRITTEN_BYTES == 0) {
             sync_file_range(fd, 0, offset, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
         }
@@ -82,6 +86,7 @@ static void write_chunks(
     close(fd);
 }
 
+/* Creates the wanted file or link under PARTIAL_NAME, in the directory where it belongs. */
 static void write_partial(struct sync *s, const struct location *at, const struct file_entry *wanted)
 {
     int fd;
@@ -114,7 +119,7 @@ static bool lock_path(struct sync *s, struct write_out *w, const struct location
     return true;
 }
 
-/* Somebody may have changed what is there while a large file was written. */
+/* Writes a file or a link under a temporary name, and renames it into place. */
 static void replace(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted)
 {
     int64_t judged = fingerprint_of(&at->st);
@@ -123,6 +128,8 @@ static void replace(struct sync *s, struct write_out *w, struct location *at, co
 
     unlinkat(at->parent, PARTIAL_NAME, 0);
     write_partial(s, at, wanted);
+
+    /* Somebody may have changed what is there while a large file was written. That change is set aside. */
     is_free = lock_path(s, w, at, &lock);
     if (is_free && paths_look(s, at) && at->st.st_mode != 0 && fingerprint_of(&at->st) != judged) {
         set_aside(s, &w->set_aside, at);
@@ -170,7 +177,8 @@ static int open_own(const struct location *at, int access_mode)
     return fd;
 }
 
-/* So a small write into a large file costs little. Returns false if the file has to be replaced. */
+/* Overwrites only the blocks that differ, so that a small write into a large file costs little. A mounted file is
+ * changed this way too, because no rename can replace it. Returns false if the file has to be replaced. */
 static bool change_in_place(
     struct sync *s, const struct location *at, const struct file_entry *wanted, const struct file_entry *present)
 {
@@ -189,7 +197,8 @@ static bool change_in_place(
     return fd >= 0;
 }
 
-/* For a file that has the right content. Returns false if it has to be replaced. A mounted one cannot be, and keeps its status. */
+/* Sets the status of a file that has the right content. Returns false if it has to be replaced. A mounted one cannot
+ * be, and keeps its status. */
 static bool change_status(const struct location *at, const struct file_entry *wanted)
 {
     int fd;
@@ -207,7 +216,7 @@ static bool change_status(const struct location *at, const struct file_entry *wa
     return is_set;
 }
 
-/* The program may have taken all rights away from it. */
+/* Opens a directory, and first restores the owner's rights if the program has taken them away. */
 static int open_directory(const struct location *at)
 {
     int fd = openat(at->parent, at->name, O_DIRECTORY | OPEN_FLAGS);
@@ -219,12 +228,14 @@ static int open_directory(const struct location *at)
     return openat(at->parent, at->name, O_DIRECTORY | OPEN_FLAGS);
 }
 
-/* A volume's top directory often belongs to another user, and a mount may be read-only. */
+/* Creates a directory if it is missing, and sets its status. */
 static void write_directory(struct sync *s, const struct location *at, const struct file_entry *wanted)
 {
     bool exists = mkdirat(at->parent, at->name, S_IRWXU) == 0 || errno == EEXIST;
     int fd = exists ? open_directory(at) : -1;
 
+    /* Being unable to set the status is no failure: a volume's top directory often belongs to another user, and a mount
+     * may be read-only. */
     if (fd < 0 || (!set_status(fd, wanted) && errno != EPERM && !(errno == EROFS && is_mount(at)))) {
         paths_fail(s, "create", at->key);
     }
@@ -241,7 +252,7 @@ static bool remove_child(struct sync *s, struct location *at, void *w)
     return false;
 }
 
-/* What is left was excluded, or is dust's. Only the former is moved. */
+/* Sets aside the excluded and special files that are left in a deleted directory. dust's own files stay. */
 static void set_aside_excluded(struct sync *s, struct write_out *w, const struct location *directory)
 {
     int fd = openat(directory->parent, directory->name, O_DIRECTORY | OPEN_FLAGS);
@@ -268,8 +279,9 @@ static void set_aside_excluded(struct sync *s, struct write_out *w, const struct
     closedir(stream);
 }
 
-/* The program has deleted the directory, and may take its name for free. The files of dropped databases go where the holder has
- * put its own. */
+/* Removes what was never replicated from a directory, if the store has a tombstone or a file in its place. The program
+ * has deleted the directory, and may take its name for free. The files of dropped databases go where the holder has put
+ * its own. */
 static void clear_deleted_directory(struct sync *s, struct write_out *w, const struct location *at)
 {
     const struct file_rules rules = {.patterns = s->settings->patterns, .member = s->settings->first};
@@ -293,7 +305,8 @@ static int unlink_present(const struct location *at)
     return errno;
 }
 
-/* Returns 0 or an errno value. A data directory is empty for a moment. */
+/* Deletes a file or an empty directory under the placement lock, because a new data directory is empty for a moment.
+ * Returns 0 or an errno value, which is ENOTEMPTY if the path is dust's. */
 static int unlink_unless_dusts(struct sync *s, struct write_out *w, const struct location *at)
 {
     int lock, error = ENOTEMPTY;
@@ -305,6 +318,7 @@ static int unlink_unless_dusts(struct sync *s, struct write_out *w, const struct
     return error;
 }
 
+/* Deletes what is at a path. A directory is emptied first, and stays without a failure if it still has databases. */
 static void remove_present(struct sync *s, struct write_out *w, struct location *at)
 {
     int error = unlink_unless_dusts(s, w, at);
@@ -312,10 +326,14 @@ static void remove_present(struct sync *s, struct write_out *w, struct location 
     if (error == ENOTEMPTY && paths_is_dusts(s, at->key)) {
         return;
     }
+
+    /* Each child is judged by itself, so a file that dust does not know is not deleted with its directory. */
     if (error != 0 && S_ISDIR(at->st.st_mode)) {
         paths_walk(s, at, remove_child, w);
         error = unlink_present(at);
     }
+
+    /* The walk has passed over what is excluded or dust's. */
     if (error == ENOTEMPTY && sync_ok(s)) {
         clear_deleted_directory(s, w, at);
         error = unlink_present(at);
@@ -333,6 +351,7 @@ static struct file_entry recognise(struct sync *s, struct location *at, const st
 {
     struct file_record known = manifest_get(s, at->key);
     struct file_entry present = nothing;
+    /* A file of any other size cannot match, and need not be read. */
     bool may_be_either =
         !S_ISREG(at->st.st_mode) || at->st.st_size == known.entry.size || at->st.st_size == wanted->size;
 
@@ -363,6 +382,8 @@ static void set_aside_unless_dusts(struct sync *s, struct write_out *w, struct l
     placement_unlock(lock);
 }
 
+/* Turns what is at a path into the wanted entry, in the cheapest way that loses nothing. `present` is the result of
+ * `recognise`. */
 static void change(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted,
     const struct file_entry *present)
 {
@@ -370,6 +391,9 @@ static void change(struct sync *s, struct write_out *w, struct location *at, con
     bool may_destroy = present->mode != 0 && !(w->keeps_deleted && wanted->mode == 0);
 
     w->has_removed = w->has_removed || (S_ISREG(at->st.st_mode) && changes_type);
+
+    /* First clear the path. Content that dust does not know may be the only copy, so it is set aside and not
+     * deleted. */
     if (at->st.st_mode != 0 && !may_destroy && !S_ISDIR(at->st.st_mode)) {
         set_aside_unless_dusts(s, w, at);
     } else if (at->st.st_mode != 0 && changes_type) {
@@ -382,6 +406,8 @@ static void change(struct sync *s, struct write_out *w, struct location *at, con
         write_directory(s, at, wanted);
         return;
     }
+
+    /* Try to change only the status, then only some blocks, and last replace the whole file. */
     if (file_entry_has_same_content(present, wanted) && change_status(at, wanted)) {
         return;
     }
@@ -391,7 +417,7 @@ static void change(struct sync *s, struct write_out *w, struct location *at, con
     }
 }
 
-/* The program may have made the parent read-only. */
+/* Calls `change` with the parent directory writable, because the program may have made that read-only. */
 static void change_in_any_parent(struct sync *s, struct write_out *w, struct location *at,
     const struct file_entry *wanted, const struct file_entry *present)
 {
@@ -407,7 +433,8 @@ static void change_in_any_parent(struct sync *s, struct write_out *w, struct loc
     }
 }
 
-/* On a disk where dust can create nothing, the program would start without any of its files. */
+/* Returns whether dust can create nothing in the key's directory of --files, and has nothing there yet. On a disk where
+ * dust can create nothing, the program would start without any of its files. */
 static bool is_disk_unwritable(struct sync *s, const char *key)
 {
     const struct sync_directory *d = paths_directory_of(s, key);
@@ -415,7 +442,8 @@ static bool is_disk_unwritable(struct sync *s, const char *key)
     return faccessat(d->fd, ".", W_OK, AT_EACCESS) != 0 && manifest_count_below(s, d->key) == 0;
 }
 
-/* `lacks_content`: the stored entry is not in place, and not only its mode or its time. */
+/* Turns a failure of one path into a skipped path, so that the pass goes on. `lacks_content`: the stored entry is not
+ * in place, and not only its mode or its time. */
 static void skip_if_path_failed(struct sync *s, const struct location *at, bool lacks_content)
 {
     struct err failure = s->error;
@@ -423,6 +451,8 @@ static void skip_if_path_failed(struct sync *s, const struct location *at, bool 
     if (!sync_is_path_failure(s)) {
         return;
     }
+
+    /* No query runs while an error is set, so it is cleared for the check, and then restored. */
     s->error.code = DUST_OK;
     if (lacks_content && is_disk_unwritable(s, at->key)) {
         err_set(&s->error, DUST_IO, "%s. Give the directory to the user of `dust run`", failure.text);
@@ -436,6 +466,7 @@ static void skip_if_path_failed(struct sync *s, const struct location *at, bool 
     }
 }
 
+/* Makes a located path what the store says, unless a local file is to stay, and updates its record. */
 static void write_out_at(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted)
 {
     struct file_entry present = recognise(s, at, wanted);
@@ -450,6 +481,8 @@ static void write_out_at(struct sync *s, struct write_out *w, struct location *a
     if (has_content) { /* the manifest gets the entry all the same */
         skip_if_path_failed(s, at, false);
     }
+
+    /* A local file that stays gets the stored entry but no fingerprint, so that the next scan or cut reads it. */
     if (wanted->mode != 0) {
         manifest_put(s, at, wanted, stays ? FINGERPRINT_NONE : fingerprint_of(&at->st), false);
     } else {
@@ -463,6 +496,7 @@ void write_out_entry(struct sync *s, struct write_out *w, const char *key, const
     bool removes_root = strchr(key, '/') == NULL && !S_ISDIR(wanted->mode);
     struct location at = {.key = key};
 
+    /* The key comes from a table that the program's user can write, so it may be malformed. */
     if (paths_directory_of(s, key) == NULL || removes_root || !sync_ok(s)) {
         return;
     }
@@ -475,6 +509,8 @@ void write_out_entry(struct sync *s, struct write_out *w, const char *key, const
     } else if (paths_locate(s, key, &at)) {
         write_out_at(s, w, &at, wanted);
         close(at.parent);
+
+        /* A database has taken the path meanwhile, so the entry was not written after all. */
         if (w->has_postponed && paths_is_dusts(s, key)) {
             manifest_delete(s, key);
         }
