@@ -59,6 +59,8 @@ bool addresses_heard(struct node *n, const struct raft_server *server, const cha
         return false;
     }
     s->heard_ms = node_now(n);
+
+    /* An address is remembered only while it differs from the configuration's. */
     if (strcmp(server->address, address) == 0) {
         s->address[0] = '\0';
     } else if (news) {

@@ -100,6 +100,8 @@ void forward_to_leader(struct node *n, struct call *call, struct note request)
         call_answer(call, DUST_NOLEADER, NO_LEADER_TEXT, 0, NULL);
         return;
     }
+
+    /* Counting from the incarnation keeps a late reply to an earlier process from matching this request. */
     call->request = request.req = n->boot + ++f->n_requests;
     call->next = f->waiting;
     f->waiting = call;

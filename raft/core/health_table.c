@@ -26,6 +26,7 @@ static struct health_row *find(const struct node *n, raft_id id)
     return NULL;
 }
 
+/* Returns the age of the line now: what it was on arrival, plus the time since. */
 static uint32_t age_of(const struct node *n, const struct health_row *row)
 {
     uint64_t age_ms = row->line.age_ms + (node_now(n) - row->put_ms);

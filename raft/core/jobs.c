@@ -117,7 +117,8 @@ void jobs_halt_locked(struct node *n)
 
 /* ---- posting ---- */
 
-/* Release the mutex first and wake the event loop afterwards, because it needs the mutex as soon as it is awake. */
+/* Releases the node's mutex, and wakes the event loop if `wake` is set and nobody has yet. The order matters, because
+ * the loop needs the mutex as soon as it is awake. */
 static void unlock(struct node *n, bool wake)
 {
     struct job_queue *q = n->jobs;
@@ -130,6 +131,7 @@ static void unlock(struct node *n, bool wake)
     }
 }
 
+/* Queues the job, or runs it here if the event loop thread has ended. The caller holds the node's mutex. */
 static void post_and_unlock(struct node *n, struct job *job, bool wake)
 {
     struct job_queue *q = n->jobs;
@@ -191,6 +193,8 @@ void jobs_run_queued(struct node *n)
     q->signalled = false;
     group_leave(&q->group);
     pthread_mutex_unlock(&n->mutex);
+
+    /* The jobs run without the mutex. A job may be freed by running it, so its successor is read first. */
     for (; job != NULL; job = next) {
         next = job->next;
         job->run(n, job);
@@ -228,6 +232,7 @@ void jobs_run_parked(struct node *n)
 {
     struct job *job = n->jobs->parked, *next;
 
+    /* Detach the list first, because a job that still has to wait parks itself again. */
     n->jobs->parked = NULL;
     for (; job != NULL; job = next) {
         next = job->next;
@@ -305,7 +310,7 @@ void jobs_group_answered(struct replica *r, unsigned count, unsigned back_to_bac
 
 /* ---- calls ---- */
 
-/* COMMIT_PENDING: there is no answer yet. */
+/* Posts a call, and waits for its answer for timeout_ms plus grace_ms. COMMIT_PENDING: there is no answer yet. */
 static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], const void *bytes, size_t len,
     uint32_t timeout_ms, uint32_t grace_ms, struct call_result *r, struct err *e)
 {
@@ -332,6 +337,8 @@ static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARG
         r->data = commit->gift;
         commit->gift = NULL;
     }
+
+    /* The event loop has its own reference, so it can still answer a call that was given up. */
     commit_unref(commit);
     return rv;
 }
@@ -362,6 +369,7 @@ int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r,
     uint64_t until = clock_ms() + INSPECT_MS, ticked_ms = n->ticked_ms;
     uint64_t stall_ms = n->opt.election_ms > STALL_MIN_MS ? n->opt.election_ms : STALL_MIN_MS;
 
+    /* Fail at once if the event loop has not ticked since an earlier caller found it stalled. */
     while (ticked_ms != n->jobs->stalled_after_ms || ticked_ms == 0) {
         uint64_t now = clock_ms(), stalled_ms = ticked_ms + stall_ms < until ? ticked_ms + stall_ms : until;
         uint64_t wait_ms = stalled_ms > now + MOMENT_MS ? stalled_ms - now : MOMENT_MS;
@@ -370,6 +378,8 @@ int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r,
         if (rv != COMMIT_PENDING) {
             return rv;
         }
+
+        /* A loop that has ticked meanwhile is only busy, and is asked again until the time is up. */
         if (n->ticked_ms == ticked_ms || clock_ms() >= until) {
             n->jobs->stalled_after_ms = ticked_ms;
             break;

@@ -39,6 +39,7 @@ int replica_save_note(struct replica *r, const struct file_note *note, struct er
     struct file_note before = replica_note(r);
     int rv;
 
+    /* The note is a part of the label or of the `member` file, which are written whole from memory. */
     replica_set_note(r, note);
     rv = r->label != NULL ? label_save(r->db->dir, r->label, e) : member_save(r->db->dir, &r->node->self, e);
     if (rv == DUST_OK) {

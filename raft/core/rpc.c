@@ -15,7 +15,7 @@ void rpc_header(const struct node *n, raft_id to, struct wire_head *h)
     snprintf(h->address, sizeof h->address, "%s", n->address);
 }
 
-/* NULL: nothing is to be sent. */
+/* Encodes the message into a buffer for the network. NULL: nothing is to be sent. */
 static void *encode(struct node *n, const char *address, raft_id to, const struct note *note, size_t *size)
 {
     struct wire_head h;
