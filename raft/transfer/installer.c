@@ -55,6 +55,7 @@ void installer_stop(struct node *n)
     }
 }
 
+/* Hands the InstallSnapshot to the receiver, or to libraft if the first database needs no pages. */
 static void pass_on(struct node *n, struct raft_message *m, raft_id from, const char *address)
 {
     m->server_id = from;
@@ -83,6 +84,8 @@ void installer_take(struct node *n, struct raft_message *m, raft_id from, const 
         free_message(m); /* the leader will send it again */
         return;
     }
+
+    /* This snapshot replaces one that is still held. */
     installer_stop(n);
     *i = (struct installer){.holds = true, .held = *m, .descriptor = d, .from = from};
     snprintf(i->address, sizeof i->address, "%s", address);
@@ -101,6 +104,8 @@ static struct catalog_row *next_needed(struct node *n, size_t *at, size_t *befor
         if (row == NULL || row->dropped_at != 0 || row->is_doomed || vid_none(&l.born)) {
             continue;
         }
+
+        /* The row may not know yet of a checkpoint or a transfer that has just ended. */
         if (row->replica != NULL) {
             checkpointer_note_saved(row->replica);
         }
@@ -111,6 +116,7 @@ static struct catalog_row *next_needed(struct node *n, size_t *at, size_t *befor
     return NULL;
 }
 
+/* Wakes the database, and starts its transfer once it is awake. `after` is the offset of the next listing. */
 static void fetch(struct node *n, struct catalog_row *row, size_t after)
 {
     struct installer *i = n->installer;
@@ -124,6 +130,8 @@ static void fetch(struct node *n, struct catalog_row *row, size_t after)
     }
     i->tried = row->listing.id;
     i->tried_ms = node_now(n);
+
+    /* Open the next databases meanwhile, so that their transfers can follow at once. */
     for (unsigned k = 0; k < WOKEN_AHEAD && (next = next_needed(n, &after, &unused)) != NULL; k++) {
         catalog_want(n, next);
     }
@@ -140,6 +148,9 @@ void installer_poll(struct node *n)
     if (i->holds && is_outdated(n, &i->held.install_snapshot)) {
         installer_stop(n);
     }
+
+    /* One database is fetched at a time. The name records have to be on disk first, because the snapshot takes the
+     * renames out of the log. */
     if (!i->holds || (busy_with != NULL && busy_with->id != 0) || !name_records_are_saved(n)) {
         return;
     }

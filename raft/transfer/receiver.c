@@ -146,6 +146,8 @@ static void incoming_path(const struct node *n, char *out, size_t size)
     snprintf(out, size, "%s/" DATA_INCOMING, n->receiver->transfer.replica->db->dir);
 }
 
+/* Ends the transfer, whether or not it has succeeded: frees its buffers and its file, and lets checkpoints run again.
+ * With `drop_message`, it also frees the InstallSnapshot that was held back. */
 static void stop_receiving(struct node *n, bool drop_message)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -172,11 +174,14 @@ static void stop_receiving(struct node *n, bool drop_message)
         database_hold(t->replica->db, false);
     }
     t->state = IDLE;
+
+    /* An added database was paused for the transfer. One that is being repaired stays paused until that succeeds. */
     if (t->replica->id != 0 && !t->repairing) {
         applier_resume(t->replica);
     }
 }
 
+/* Asks for the next range of pages, with the hashes of this member's own, so that equal ones are not sent. */
 static void request_pages(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -188,6 +193,8 @@ static void request_pages(struct node *n)
 
     t->asked_ms = node_now(n);
     store_base(db->store, &base);
+
+    /* The hashes only save traffic. If memory or a read fails, the pages without one are simply sent. */
     for (; hashes != NULL && own < count && t->next_pgno + own <= base.n_pages; own++) {
         int rv = database_read_base(db, t->page, size, (uint64_t)(t->next_pgno + own - 1) * size);
         bool corrupt = damage_in(-rv) != NULL;
@@ -208,6 +215,8 @@ static void request_pages(struct node *n)
     free(hashes);
 }
 
+/* Starts fetching from page 1, and discards what has arrived. The new session number makes the sender pin its head
+ * again. */
 static void begin_session(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -223,6 +232,7 @@ static void begin_session(struct node *n)
     request_pages(n);
 }
 
+/* Prepares the database for a transfer, and sends the first request. False: that is not possible now. */
 static bool begin_receiving(struct replica *r, raft_id from, const char *address, bool repairing)
 {
     struct node *n = r->node;
@@ -234,6 +244,8 @@ static bool begin_receiving(struct replica *r, raft_id from, const char *address
     t->replica = r;
     store_stats(r->db->store, &st);
     store_base(r->db->store, &base);
+
+    /* Hold checkpoints off, because the pages are compared with the file, which must not change meanwhile. */
     if (r->db->page_size == 0 || checkpointer_busy(r) || !database_hold(r->db, true)) {
         return false; /* a checkpoint is running */
     }
@@ -244,6 +256,8 @@ static bool begin_receiving(struct replica *r, raft_id from, const char *address
     }
     t->from = from;
     snprintf(t->address, sizeof t->address, "%s", address);
+
+    /* The pages of an empty database are collected in a file, so that they need not fit into memory. */
     t->empty = base.n_pages == 0 && st.versions == 0;
     t->page = malloc(r->db->page_size);
     t->tries = 0;
@@ -301,6 +315,8 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
     if (m->install_snapshot.term < n->raft.current_term) {
         return false; /* libraft rejects it */
     }
+
+    /* No pages are needed if this member has what the snapshot covers. */
     if (m->install_snapshot.last_index <= n->raft.last_applied ||
         in_app_db(n->replicas, m->install_snapshot.last_index)) {
         return false;
@@ -335,6 +351,7 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
     return true;
 }
 
+/* Keeps one fetched page: in the page store, or in the file `incoming` if the database is empty. */
 static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct err *e)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -350,6 +367,8 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
         }
         return rv;
     }
+
+    /* The file has the pages in their order of arrival, so their numbers are kept beside it. */
     if (t->n == t->capacity) {
         uint32_t more = t->capacity == 0 ? 1024 : t->capacity * 2;
         uint32_t *p = realloc(t->pgnos, more * sizeof *p);
@@ -367,6 +386,7 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
     return DUST_OK;
 }
 
+/* Reads the next page from `incoming`, for struct fold_source. *pgno is 0 after the last. */
 static int next_incoming(void *ctx, uint32_t *pgno, const uint8_t **page, struct err *e)
 {
     struct node *n = ctx;
@@ -396,7 +416,7 @@ static int incoming_in_place(void *ctx, struct err *e)
     return database_in_place(((struct node *)ctx)->receiver->transfer.replica->db, e);
 }
 
-/* In the thread pool. */
+/* Writes the fetched version to the database file, in the thread pool. */
 static void write_run(struct work *work)
 {
     struct node *n = work->data;
@@ -425,11 +445,14 @@ static void write_run(struct work *work)
         }
         pthread_mutex_unlock(&db->fold_mutex);
     } else {
+        /* adopt_version has made the pages the head, so an ordinary checkpoint writes them. */
         database_hold(db, false);
         database_checkpoint(db, NULL, &t->result);
     }
 }
 
+/* Ends the transfer after write_run. If that has succeeded for a snapshot of the first database, libraft now gets the
+ * InstallSnapshot that was held back. */
 static void write_done(struct work *work)
 {
     struct node *n = work->data;
@@ -449,6 +472,8 @@ static void write_done(struct work *work)
         forget_transfer(n->receiver);
         return;
     }
+
+    /* Something else has taken the file's path. An added database is opened again, but the first has no other place. */
     if ((t->result.code == DUST_EXISTS || t->result.code == DUST_MOVED) && t->replica->id != 0) {
         t->replica->misplaced_ms = node_now(n);
     } else if (t->result.code == DUST_EXISTS && t->empty) {
@@ -463,6 +488,8 @@ static void write_done(struct work *work)
         return;
     }
     n->receiver->pages_done += t->head.n_pages;
+
+    /* A repair is also run to verify a file whose checksums were rebuilt. That does not count as repaired damage. */
     compared_only = atomic_exchange(&db->damaged, 0) == 0 && database_unverified(db);
     if (database_unverified(db)) {
         report(&db->report, DUST_OK,
@@ -476,6 +503,8 @@ static void write_done(struct work *work)
         }
     }
     applier_resume(t->replica);
+
+    /* A repair has no message to deliver, and installer.c holds the one for an added database. */
     if (t->repairing || t->replica->id != 0) {
         stop_receiving(n, true);
         return;
@@ -521,6 +550,9 @@ static int adopt_version(struct node *n, struct err *e)
             txn_disown(&t->txn);
             applier_adopt(t->replica, &t->head); /* from here on entries up to its index are skipped */
             submit_settled(t->replica);
+
+            /* The fetched version may or may not include the other transactions in flight, so their outcome is
+             * unknown. */
             if (aborted != NULL) {
                 submit_fail(t->replica, DUST_UNKNOWN, SNAPSHOT_TRANSFER_TEXT);
             }
@@ -535,9 +567,9 @@ static int adopt_version(struct node *n, struct err *e)
     return rv;
 }
 
-/* The fetched version has to include everything that is applied here, and everything in the snapshot. A repair does not
- * insist on a transaction that is half applied: no member has more of it, and if it is this member's own, the rest is
- * not sent until the repair is over. */
+/* Returns the lowest index that the fetched version may have. The fetched version has to include everything that is
+ * applied here, and everything in the snapshot. A repair does not insist on a transaction that is half applied: no
+ * member has more of it, and if it is this member's own, the rest is not sent until the repair is over. */
 static raft_index oldest_wanted(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -549,6 +581,7 @@ static raft_index oldest_wanted(struct node *n)
     return t->held.install_snapshot.last_index < applied ? applied : t->held.install_snapshot.last_index;
 }
 
+/* Starts writing the fetched version to the file, now that its last page has arrived. */
 static void all_fetched(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -562,6 +595,8 @@ static void all_fetched(struct node *n)
         begin_session(n); /* entries were applied meanwhile, so a page that was equal may differ now */
         return;
     }
+
+    /* Save the version's index before the file changes. No log leads to that version, so a restart needs the note. */
     note = applier_note(t->replica, &t->head.id, t->head.index);
     rv = replica_save_note(t->replica, &note, &e);
     if (rv == DUST_OK && !t->empty) {
@@ -577,6 +612,7 @@ static void all_fetched(struct node *n)
     stop_receiving(n, true);
 }
 
+/* Discards the session. The request is backdated, so that receiver_tick begins the next one after START_OVER_MS. */
 static void start_over_soon(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -590,15 +626,19 @@ static bool is_awaited_reply(const struct transfer *t, const struct note *note)
     return t->state == FETCHING && !t->start_over && fetch_reply_answers(note, t->session, t->next_pgno);
 }
 
+/* Acts on a reply that has an error instead of pages. */
 static void handle_refusal(struct node *n, const struct note *note)
 {
     struct transfer *t = &n->receiver->transfer;
 
+    /* The sender has dropped the database. The installer skips it, and the log will bring the drop. */
     if (note->code == DUST_NOTFOUND && t->replica->row != NULL) {
         t->replica->row->is_doomed = true;
         stop_receiving(n, true);
         return;
     }
+
+    /* The sender cannot read the page either, so asking it again would not help. */
     if (note->code == DUST_IO && t->repairing) {
         n->events->repair_refused(t->replica);
         stop_receiving(n, true);
@@ -617,7 +657,8 @@ static bool has_version_changed(const struct transfer *t, const struct fetch_rep
     return !vid_equal(&t->head.id, &r->id) || t->head.n_pages != r->n_pages;
 }
 
-/* These lines bypass report(), where they would displace the recent errors. */
+/* Logs now and then how far a long transfer has come. These lines bypass report(), where they would displace the recent
+ * errors. */
 static void log_progress(struct node *n, uint32_t n_pages)
 {
     struct receiver *r = n->receiver;

@@ -93,6 +93,8 @@ static struct session *get_session(struct replica *r, raft_id to, uint64_t numbe
             if (one->number == number && one->replica == r) {
                 return one;
             }
+
+            /* A member has one session at a time, so its new one replaces the old. */
             end_session(one);
         }
         if (one->to == 0) {
@@ -108,6 +110,8 @@ static struct session *get_session(struct replica *r, raft_id to, uint64_t numbe
     store_pin(r->db->store, s->slot, &s->snap);
     store_agreed(r->db->store, &s->head);
     s->index = applier_covered(r);
+
+    /* The throttle sees the transfers of all databases as one, in which the first database comes last. */
     s->bytes_all = catalog_bytes_below(r->node, UINT64_MAX);
     s->bytes_before = r->id != 0 ? catalog_bytes_below(r->node, r->id) : s->bytes_all;
     store_agreed(r->node->db->store, &first);
@@ -159,6 +163,8 @@ static int collect_pages(struct replica *r, struct session *s, const struct fetc
         if (rv != DUST_OK) {
             break;
         }
+
+        /* The page was read into its place in the reply. If `len` does not grow, the next one overwrites it. */
         if (is_unused_lock_page(pgno, page, size) || receiver_has(request, pgno, page, size)) {
             continue;
         }
@@ -194,6 +200,7 @@ static bool is_empty(const struct node *n, raft_id id)
     return false;
 }
 
+/* Remembers that this member has no pages of the database. The list is for one database and one term. */
 static void note_empty(const struct replica *r, raft_id id)
 {
     struct node *n = r->node;
@@ -233,11 +240,13 @@ bool sender_busy(const struct node *n)
     return false;
 }
 
+/* Pages are sent only between the leader and another member. */
 static bool may_ask(struct node *n, raft_id id)
 {
     return node_is_leader(n) || node_leader(n, NULL) == id;
 }
 
+/* Answers a request for pages of a database that is awake. */
 static void serve(struct replica *r, const struct wire_head *from, const struct note *note)
 {
     struct node *n = r->node;
@@ -258,6 +267,8 @@ static void serve(struct replica *r, const struct wire_head *from, const struct 
         rpc_send(n, from->address, from->from, fetch_refusal_encode(note));
         return;
     }
+
+    /* A first request without hashes comes from a member whose file is empty. */
     if (request.first == 1 && request.n_hashes == 0) {
         note_empty(r, from->from);
     }
@@ -268,6 +279,8 @@ static void serve(struct replica *r, const struct wire_head *from, const struct 
         throttle_transfer(
             n, from->from, s->bytes_before + (uint64_t)(reply.first + reply.n - 1) * reply.page_size, s->bytes_all);
     }
+
+    /* The session is over. Backdate it, so that its version stays pinned only for LAST_REPLY_MS. */
     if (reply.first + reply.n > s->head.n_pages || (rv != DUST_OK && database_unverified(r->db))) {
         s->used_ms = node_now(n) - SESSION_MS + LAST_REPLY_MS;
     }
@@ -300,6 +313,7 @@ static bool is_being_dropped(struct node *n, uint64_t id)
     return false;
 }
 
+/* Refuses a request for a database whose file is lost here, or cannot be opened. */
 static void refuse_without_file(
     struct node *n, const struct wire_head *from, const struct note *note, const struct catalog_row *row)
 {
@@ -316,7 +330,7 @@ static void refuse_without_file(
     refuse(n, from, note, e.code, e.text);
 }
 
-/* False: the database is not awake yet. */
+/* Serves or refuses a request for pages. False: the database is not awake yet. */
 static bool answer(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct catalog_row *row = catalog_find(n, note->database);
@@ -325,6 +339,7 @@ static bool answer(struct node *n, const struct wire_head *from, const struct no
     if (note->database == 0) {
         serve(n->replicas, from, note);
     } else if (is_gone || row == NULL || !row_has_content(row) || !may_ask(n, from->from)) {
+        /* A member that is leaving removes its rows too, so their absence does not show a drop. */
         refuse(n, from, note, is_gone && !n->releases_databases ? DUST_NOTFOUND : DUST_AGAIN, NULL);
     } else {
         catalog_want(n, row);
@@ -348,7 +363,8 @@ static void unpark(struct sender *s, struct parked *p)
     }
 }
 
-/* Without room it is dropped, and its sender repeats it. */
+/* Keeps a copy of the request until its database is awake, in the place of the same member's earlier one. Without room
+ * the request is dropped, and its sender repeats it. */
 static void park(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct sender *s = n->sender;
