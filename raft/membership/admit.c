@@ -84,14 +84,15 @@ static const struct heir *find_heir(const struct admit *j, uint64_t boot)
     return NULL;
 }
 
-/* False: it has none to leave. */
+/* Finds the role that this member leaves to the process that replaces it. False: it has none to leave. */
 static bool role_to_inherit(const struct node *n, const struct raft_server *s, enum member_role *role)
 {
     *role = s->role == RAFT_VOTER ? MEMBER_VOTER : roles_is_spare(n, s) ? MEMBER_SPARE : MEMBER_STANDBY;
     return *role != MEMBER_STANDBY || change_was_demoted(n, s->id);
 }
 
-/* Done before the process is told its id, so that this holds even if its release knows nothing of inheriting. */
+/* Gives the new member the role of the one that was removed for it. That is done before the process is told its id, so
+ * that it holds even if its release knows nothing of inheriting. */
 static void hand_down_role(struct node *n, uint64_t boot, raft_id id)
 {
     const struct heir *heir = find_heir(n->admit, boot);
@@ -119,11 +120,13 @@ static void reply_joined(struct node *n, struct requester *a, uint64_t boot, raf
     rpc_send(n, a->address, a->from, join_reply_encode(&reply));
 }
 
+/* Answers the process when its change of the configuration has ended. */
 static void join_over(struct node *n, struct requester *a, int code, const char *text)
 {
     struct admit *j = n->admit;
 
     if (code == DUST_OK) {
+        /* Remember the join, so that the process gets the same id if the reply is lost. */
         unsigned i = j->n_joined++ % MAX_MEMBERS;
 
         memcpy(j->joined[i].address, j->joiner, sizeof j->joiner);
@@ -136,6 +139,7 @@ static void join_over(struct node *n, struct requester *a, int code, const char 
     }
 }
 
+/* Takes the second step of a join: libraft adds a member as a spare, which gets no log, so it is made a standby. */
 static void on_added(struct raft_change *req, int status)
 {
     struct node *n = req->data;
@@ -160,6 +164,7 @@ static bool is_untold(const struct node *n, const struct raft_server *s, uint64_
     return known == 0 ? s->role == RAFT_SPARE : known == boot && s->role != RAFT_VOTER;
 }
 
+/* Begins to remove a silent member whose address the process `boot` has taken, and keeps its role for that process. */
 static void evict(struct node *n, const struct raft_server *s, uint64_t boot, const char *address)
 {
     struct admit *j = n->admit;
@@ -175,6 +180,8 @@ static void evict(struct node *n, const struct raft_server *s, uint64_t boot, co
     if (has_role) {
         j->heirs[j->n_heirs++ % MAX_MEMBERS] = heir;
     }
+
+    /* Otherwise a spare would be promoted into the free place before the process has joined. */
     if (heir.role == MEMBER_VOTER) {
         roles_reserve_vote(n, RESERVED_MS);
     }
@@ -182,7 +189,8 @@ static void evict(struct node *n, const struct raft_server *s, uint64_t boot, co
         (unsigned long long)id, address);
 }
 
-/* The process has the address of the i-th member, and none of its data. */
+/* Handles a process that has the address of the i-th member, and none of its data. The member is removed once it counts
+ * as dead. The process is always told to ask again. */
 static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned i)
 {
     struct claim *claim = &n->admit->claims[i];
@@ -191,6 +199,7 @@ static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned
     bool dead = id != n->self.id && addresses_silence_ms(n, id) >= dead_ms && now - n->changed_ms >= dead_ms;
     char text[ERR_TEXT_MAX];
 
+    /* The same process has to keep asking for an election timeout, so that one late request removes nobody. */
     if (claim->boot != boot) {
         *claim = (struct claim){.boot = boot, .since_ms = now};
     }
@@ -206,7 +215,8 @@ static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned
     requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
 }
 
-/* As member `id`; there: its line of the list, NULL if it is to get one. */
+/* Adds the process as the standby `id`. `there` is its server in the configuration if an earlier attempt has added
+ * that, and otherwise NULL. */
 static void take_in(struct node *n, struct requester *a, const struct join_request *request, raft_id id,
     const struct raft_server *there)
 {
@@ -248,7 +258,7 @@ static raft_id find_joined(struct node *n, uint64_t boot, const char *address)
     return 0;
 }
 
-/* The process has the address of the i-th member. */
+/* Handles a process at the address of the i-th member: it either is that member, or has to replace it. */
 static void join_at_used_address(struct node *n, struct requester *a, const struct join_request *request, unsigned i)
 {
     const struct raft_server *s = &n->raft.configuration.servers[i];
@@ -274,6 +284,7 @@ static bool is_in_configuration(const struct node *n, const char *address)
     return false;
 }
 
+/* Adds the process as a new member, unless the cluster cannot take one now. */
 static void join_at_free_address(struct node *n, struct requester *a, const struct join_request *request)
 {
     if (is_in_configuration(n, a->address)) {
@@ -290,18 +301,24 @@ static void join_at_free_address(struct node *n, struct requester *a, const stru
             "the cluster's first member has not added all of its restored databases yet. `dust serve` there does that");
         return;
     }
+
+    /* A new member begins by installing a snapshot, so there has to be one. */
     if (inside_snapshot_index(&n->raft) == 0) {
         requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is still starting");
         return;
     }
+
+    /* The id is the index of the entry that adds the member, so no earlier member has had it. */
     take_in(n, a, request, raft_last_index(&n->raft) + 1, NULL);
 }
 
+/* Handles a request to join on the leader. The process repeats it until it has an answer. */
 static void leader_join(struct node *n, struct requester *a, const struct join_request *request)
 {
     uint64_t boot = request->incarnation;
     raft_id id = find_joined(n, boot, a->address);
 
+    /* The process has been added, and the reply was lost. */
     if (id != 0) {
         reply_joined(n, a, boot, id);
         return;
@@ -325,6 +342,7 @@ struct joiner_names {
     const char *file, *patterns, *below_root, *path;
 };
 
+/* Splits the request's list of names, each of which ends with a NUL. A list that lacks the last NUL counts as empty. */
 static struct joiner_names names_of(const struct join_request *request)
 {
     const char *texts[4] = {"", "", "", ""}, *at = (const char *)request->names;
@@ -370,8 +388,9 @@ static const char *tail_with_parent(const char *path, const char *name)
     return at;
 }
 
-/* A leader that was started without patterns has no root that holds the other tenants, so it cannot redirect. Its file is
- * another tenant's if both lie equally deep below directories of the same name, and that is the joiner's root. */
+/* Refuses a file that is another tenant's database than the leader's, and returns whether it has. A leader that was
+ * started without patterns has no root that holds the other tenants, so it cannot redirect. Its file is another
+ * tenant's if both lie equally deep below directories of the same name, and that is the joiner's root. */
 static bool refuse_other_tenant(struct node *n, struct requester *a, const struct joiner_names *names)
 {
     const char *own, *other;
@@ -399,8 +418,9 @@ static bool refuse_other_tenant(struct node *n, struct requester *a, const struc
     return true;
 }
 
-/* Members may give their first database any name. But a file that is another database of the same program must not
- * become a copy of it. The process is told the name to join with instead. */
+/* Returns true if the process has been told to join with another file. Members may give their first database any name.
+ * But a file that is another database of the same program must not become a copy of it. The process is told the name to
+ * join with instead. */
 static bool redirect(struct node *n, struct requester *a, const struct joiner_names *names)
 {
     const char *own = patterns_file_name(n->db->path);
@@ -421,7 +441,8 @@ static bool redirect(struct node *n, struct requester *a, const struct joiner_na
     return true;
 }
 
-/* The same for a process of an older release, which can only be refused (ext/member/environment.h). */
+/* Turns away a file that is another database of the same program, and returns whether it has. A process of an older
+ * release cannot be redirected, and is refused instead (ext/member/environment.h). */
 static bool refuse_other_name(struct node *n, struct requester *a, const struct join_request *request)
 {
     const struct joiner_names names = names_of(request);
@@ -442,7 +463,8 @@ static bool refuse_other_name(struct node *n, struct requester *a, const struct 
     return true;
 }
 
-/* Version 0.1.0 cannot read the messages of a member whose address has a host name. */
+/* Turns away a process with a host name until all members support that, and returns whether it has. Version 0.1.0
+ * cannot read the messages of a member whose address has a host name. */
 static bool refuse_host_name(struct node *n, struct requester *a)
 {
     char text[ERR_TEXT_MAX];
@@ -457,7 +479,8 @@ static bool refuse_host_name(struct node *n, struct requester *a)
 
 /* ---- whoever is asked ---- */
 
-/* A name that does not resolve here yet is not added: the process asks again. */
+/* May a reply be sent to this address? Without a key, a numeric one has to be on loopback. A name that does not resolve
+ * here yet is not added: the process asks again. */
 static bool may_answer(struct node *n, const struct address *address)
 {
     struct address resolved;
@@ -466,6 +489,7 @@ static bool may_answer(struct node *n, const struct address *address)
                             : n->opt.keys.n != 0 || address_is_loopback(address);
 }
 
+/* Tells the process to ask again, and what to do if it is waiting to replace a member. */
 static void answer_without_leader(struct node *n, struct requester *a)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -507,6 +531,9 @@ void admit_received(struct node *n, const struct note *note)
         }
         return;
     }
+
+    /* The leader replies to the process directly. The limit keeps members that disagree on the leader from passing the
+     * request around for ever. */
     if (request.hops < 3 && node_leader(n, &leader) != 0) {
         rpc_send(n, leader, node_leader(n, NULL), join_request_relay(note));
         return;

@@ -63,6 +63,7 @@ struct bootstrap *bootstrap_new(void)
     return calloc(1, sizeof(struct bootstrap));
 }
 
+/* Returns a random nonce or ballot. It is never 0, which stands for none. */
 static uint64_t random_name(void)
 {
     uint64_t value;
@@ -81,7 +82,7 @@ static bool has_restored_data(const struct node *n)
     return n->opt.has_data && origin_is_restored(&n->opt.origin);
 }
 
-/* False: the member has failed. */
+/* Replaces the `bootstrap` file, on disk and then in memory. False: the member has failed. */
 static bool save(struct node *n, const struct bootstrap_file *file)
 {
     struct err e;
@@ -112,6 +113,8 @@ int bootstrap_start(struct node *n, struct err *e)
     if (rv == DUST_NOTFOUND) {
         rv = DUST_OK;
     }
+
+    /* The nonce is kept once it is chosen, because other members' promises name it. */
     if (rv == DUST_OK && n->opt.bootstrap_expect != 0 && b->file.expect != n->opt.bootstrap_expect) {
         if (b->file.nonce == 0) {
             b->file.nonce = random_name();
@@ -126,6 +129,7 @@ int bootstrap_start(struct node *n, struct err *e)
 
 /* ---- counting ---- */
 
+/* Is `a` the better founder? A member with a database is, and otherwise the one with the lower nonce. */
 static bool is_better(const struct probe_reply *a, const struct probe_reply *b)
 {
     return a->has_data != b->has_data ? a->has_data : a->nonce < b->nonce;
@@ -147,12 +151,15 @@ static bool is_duplicate(const struct node *n, const struct contact *k)
     return false;
 }
 
+/* Adds one member's last reply to the census. `listed`: it counts as one of the members in `join`. */
 static void count_member(const struct bootstrap *b, const struct contact *k, bool listed, struct census *s)
 {
     const struct probe_reply *r = &k->reply;
     bool promised = b->ballot != 0 && r->promised == b->ballot;
 
     s->listed += listed && r->state != PROBE_STANDBY;
+
+    /* Of several members whose cluster is forming, prefer the one that has this member's promise. */
     if (r->state == PROBE_BOOTSTRAPPING && (s->forming == NULL || r->nonce == b->file.founder)) {
         s->forming = k;
     }
@@ -164,6 +171,8 @@ static void count_member(const struct bootstrap *b, const struct contact *k, boo
         (s->best == NULL || is_better(r, &s->best->reply))) {
         s->best = k;
     }
+
+    /* Only members with the same N count towards a quorum. */
     if (r->expect != b->file.expect) {
         s->dissenter = k;
         return;
@@ -174,6 +183,7 @@ static void count_member(const struct bootstrap *b, const struct contact *k, boo
     s->promised_listed += promised && listed;
 }
 
+/* Counts the members by their last replies, each once. This member counts as seen, and as promised to itself. */
 static struct census take_census(const struct node *n)
 {
     const struct contacts *c = &n->bootstrap->contacts;
@@ -192,12 +202,15 @@ static struct census take_census(const struct node *n)
             count_member(n->bootstrap, k, contacts_is_listed(n, c, k), &s);
         }
     }
+
+    /* A silent address may be a member, so it raises the majority that a quorum needs. */
     s.listed += s.silent + self_listed;
     s.seen_listed += self_listed;
     s.promised_listed += self_listed;
     return s;
 }
 
+/* Are these members N or more, with a majority of those in `join` among them? `listed` of them are in `join`. */
 static bool is_quorum(const struct bootstrap *b, const struct census *s, unsigned members, unsigned listed)
 {
     return members >= b->file.expect && (2 * listed > s->listed || s->listed == 0);
@@ -205,6 +218,7 @@ static bool is_quorum(const struct bootstrap *b, const struct census *s, unsigne
 
 /* ---- deciding ---- */
 
+/* Returns what this member replies to a probe. */
 static struct probe_reply own_state(const struct node *n)
 {
     const struct bootstrap *b = n->bootstrap;
@@ -222,6 +236,7 @@ static struct probe_reply own_state(const struct node *n)
         .promised = b->file.ballot};
 }
 
+/* Withdraws this member's candidacy, and has it fail within `ms`. An earlier deadline stays. */
 static void refuse_in(struct node *n, uint64_t ms)
 {
     struct bootstrap *b = n->bootstrap;
@@ -233,6 +248,7 @@ static void refuse_in(struct node *n, uint64_t ms)
     b->ballot = 0;
 }
 
+/* Prepares to fail because several members have a database, with an error that lists them. */
 static void refuse_databases(struct node *n)
 {
     struct bootstrap *b = n->bootstrap;
@@ -264,6 +280,7 @@ static void refuse_to_join(struct node *n, const char *member, uint64_t ms)
     refuse_in(n, ms);
 }
 
+/* Promises to support this contact's ballot, and gives up this member's own. NULL ends the promise. */
 static void promise(struct node *n, const struct contact *k)
 {
     struct bootstrap *b = n->bootstrap;
@@ -274,6 +291,8 @@ static void promise(struct node *n, const struct contact *k)
     snprintf(file.address, sizeof file.address, "%s", k != NULL ? k->advertised : "");
     b->able = false;
     b->ballot = 0;
+
+    /* Only a reply to a later probe may end the promise. */
     b->promise_round = b->contacts.round;
     save(n, &file);
 }
@@ -285,6 +304,8 @@ bool bootstrap_is_released(const struct bootstrap *b, const struct contact *k)
     if (b->file.founder == 0 || k->reply_round <= b->promise_round || r->state == PROBE_FORMED) {
         return false;
     }
+
+    /* Another member at the candidate's address means that the candidate has lost its disk. */
     if (r->nonce != b->file.founder) {
         return strcmp(k->advertised, b->file.address) == 0;
     }
@@ -326,6 +347,7 @@ static void support(struct node *n, const struct contact *best)
     }
 }
 
+/* Becomes a candidate while this member sees a quorum, and the founder once a quorum has promised. */
 static void campaign(struct node *n, const struct census *s)
 {
     struct bootstrap *b = n->bootstrap;
@@ -339,7 +361,8 @@ static void campaign(struct node *n, const struct census *s)
     }
 }
 
-/* The members of a cluster that is up may be electing a leader, so this waits even if all have replied. */
+/* May this member found a cluster on its restored data, without a quorum? The members of a cluster that is up may be
+ * electing a leader, so this waits even if all have replied. */
 static bool may_begin_alone(const struct node *n, const struct census *s)
 {
     return has_restored_data(n) && s->mute == NULL && n->ticks * TICK_MS >= GRACE_MS;
@@ -353,6 +376,7 @@ static void begin_alone(struct node *n)
     node_set_up(n);
 }
 
+/* Takes the next step of the state diagram at the top of this file, from the latest replies. */
 static void decide(struct node *n)
 {
     struct bootstrap *b = n->bootstrap;
@@ -363,6 +387,9 @@ static void decide(struct node *n)
     if (s.with_data > 1) {
         refuse_databases(n);
     }
+
+    /* Go on replying for a while, so that the others see the conflict too. If a quorum is up, a short while is
+     * enough. */
     if (b->refuse_ms != 0) {
         refuse_in(n, sees_quorum ? LINGER_MS : CONFLICT_MS);
         return;
@@ -397,6 +424,7 @@ void bootstrap_tick(struct node *n)
     } else if (n->forming && !is_new(n)) {
         bootstrap_wait_tick(n);
     } else if (!is_new(n) && !join_active(n)) {
+        /* The member has joined a cluster that had formed, and needs the file no more. A failed removal is repeated. */
         b->has_file = !due || bootstrap_file_remove(n->db->dir, NULL) != DUST_OK;
     } else if (n->forming && due && b->contacts.round != 0) {
         decide(n);
@@ -405,6 +433,8 @@ void bootstrap_tick(struct node *n)
         b->probed_ms = node_now(n);
     }
     if (due && n->peers != NULL && !b->turned_away && (n->forming || is_new(n))) {
+        /* Also probe the member that has the promise, which need not be in `join`. Only its reply can end the
+         * promise. */
         contacts_add(&b->contacts, b->file.address);
         contacts_probe(n, &b->contacts);
     }
@@ -479,6 +509,8 @@ bool bootstrap_request_received(struct node *n, const struct note *note)
     char text[ADDRESS_TEXT_MAX] = "";
     struct address address;
 
+    /* A request with a tag is a probe. An ordinary one is left to admit.c, unless it comes from outside a cluster that
+     * is forming. */
     if (probe_tag(note) == 0 && (!n->forming || is_new(n) || request.bootstrapping)) {
         return false;
     }
@@ -495,6 +527,8 @@ bool bootstrap_request_received(struct node *n, const struct note *note)
             status_reply_encode(RPC_JOIN_REPLY, request.request, DUST_AGAIN, "the cluster is still forming"));
         return true;
     }
+
+    /* The member that asks may not be in this one's `join`, so probe it in return. */
     if (n->bootstrap->has_file && is_new(n)) {
         contacts_add(&n->bootstrap->contacts, text);
     }
@@ -504,11 +538,12 @@ bool bootstrap_request_received(struct node *n, const struct note *note)
     return true;
 }
 
-/* The leader of an older release has taken a probe for a request to join. */
+/* Undoes a join that was not meant: the leader of an older release has taken a probe for a request to join. */
 static void ask_for_removal(struct node *n, const struct wire_head *leader, const struct join_reply *added)
 {
     struct change_request request = {.request = n->boot, .what = CHANGE_REMOVE, .member_id = added->member_id};
 
+    /* The request has to come from a member, so take on the new identity for this one message. */
     memcpy(n->self.cluster.b, leader->cluster, sizeof n->self.cluster.b);
     n->self.id = added->member_id;
     rpc_send(n, leader->address, leader->from, change_request_encode(&request));
@@ -516,6 +551,7 @@ static void ask_for_removal(struct node *n, const struct wire_head *leader, cons
     n->self.cluster = (struct vid){{0}};
 }
 
+/* Gives up bootstrapping because `member` has a cluster. This member joins that, or refuses if it has a database. */
 static void cluster_found(struct node *n, const char *member, uint64_t linger_ms)
 {
     struct bootstrap *b = n->bootstrap;

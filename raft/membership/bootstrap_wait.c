@@ -38,7 +38,8 @@ static unsigned voters_needed(const struct bootstrap *b)
     return majority > least ? majority : least;
 }
 
-/* The founder counts even if it is down: it has written the configuration. */
+/* On the leader: have enough voters stored the whole log, with a configuration that is committed? The founder counts
+ * even if it is down: it has written the configuration. */
 static bool has_enough_voters(const struct node *n)
 {
     const struct raft *r = &n->raft;
@@ -56,6 +57,7 @@ static bool has_enough_voters(const struct node *n)
     return count >= voters_needed(n->bootstrap);
 }
 
+/* Has anything been written to this cluster, as far as the log or the head shows? */
 static bool has_transaction(const struct node *n)
 {
     struct head_info head;
@@ -85,6 +87,7 @@ static bool is_lost(struct node *n, const struct raft_server *voter)
            !vid_equal(&k->cluster, &n->self.cluster);
 }
 
+/* Have so many voters lost their disks that the rest are no majority? */
 static bool has_lost_majority(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -115,6 +118,7 @@ static const char *why_hopeless(struct node *n)
     return has_lost_majority(n) ? "a member that it depends on has lost its data" : NULL;
 }
 
+/* Marks the cluster as abandoned on disk, and fails the member with DUST_AGAIN, so that it starts over. */
 static void abandon(struct node *n, const char *why)
 {
     struct err e;
@@ -125,6 +129,7 @@ static void abandon(struct node *n, const char *why)
     n->events->fail(n, &e);
 }
 
+/* Ends the forming state, so that the cluster accepts writes and the open can return. */
 static void finish(struct node *n)
 {
     struct err e;
@@ -140,7 +145,8 @@ static void finish(struct node *n)
     }
 }
 
-/* The time limit begins again whenever pages are on their way to or from this member. */
+/* Says what the member is waiting for, and fails it at its time limit. The time limit begins again whenever pages are
+ * on their way to or from this member. */
 static void go_on_waiting(struct node *n)
 {
     struct bootstrap *b = n->bootstrap;

@@ -4,6 +4,7 @@
 #include "raft/core/state.h"
 #include "raft/net/messages.h"
 
+/* Writes the incarnations that this member has seen to its `member` file. */
 static void save_incarnations(struct node *n)
 {
     struct err e;
@@ -18,8 +19,9 @@ static void save_incarnations(struct node *n)
     }
 }
 
-/* When the table is full, starts_judge drops the lowest id, which belongs to the oldest member. So drop a former member
- * first. There always is one, because the table is larger than the number of other members. */
+/* Frees a place in the table of incarnations. When the table is full, starts_judge drops the lowest id, which belongs
+ * to the oldest member. So drop a former member first. There always is one, because the table is larger than the number
+ * of other members. */
 static void make_room(struct node *n)
 {
     struct starts *s = &n->starts;

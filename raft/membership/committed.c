@@ -5,7 +5,7 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/storage.h"
 
-/* Only one change is under way at a time, so the configuration before `index` is committed. */
+/* Reads the last configuration before this index. It is committed, because only one change is under way at a time. */
 static bool read_before(struct node *n, raft_index index, struct raft_configuration *out)
 {
     const struct raft_entry *entry;
@@ -16,6 +16,8 @@ static bool read_before(struct node *n, raft_index index, struct raft_configurat
             return servers_decode(entry->buf.base, entry->buf.len, out) == DUST_OK;
         }
     }
+
+    /* The log has none, so it is the one in the Raft snapshot. */
     snapshot = storage_read_snapshot(n->storage);
     if (snapshot == NULL) {
         return false;

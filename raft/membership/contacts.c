@@ -40,6 +40,7 @@ struct contact *contacts_add(struct contacts *c, const char *address)
     return unused;
 }
 
+/* Adds a contact for each address that join[seed] resolves to. */
 static void expand_seed(struct node *n, struct contacts *c, unsigned seed)
 {
     struct address found[CONTACTS_MAX];
@@ -50,6 +51,8 @@ static void expand_seed(struct node *n, struct contacts *c, unsigned seed)
     if (!contacts_is_own(n, text)) {
         count = peers_expand(n->peers, text, found, CONTACTS_MAX);
     }
+
+    /* Members that cannot be probed are counted, because they still raise the majority that a quorum needs. */
     c->unresolved += count == 0;
     for (unsigned i = 0; i < count; i++) {
         struct contact *k = contacts_add(c, found[i].text);
@@ -97,6 +100,9 @@ void contacts_probe(struct node *n, struct contacts *c)
                 GREET_MS) { /* it may have restarted, and not know this address of its own */
                 peers_greet(n->peers, k->address);
             }
+
+            /* The reply echoes this tag, which names the round and the contact. Its sender may call itself by another
+             * address. */
             rpc_send(n, k->address, 0, probe_encode(&request, c->round * CONTACTS_MAX + i));
         }
     }
@@ -109,6 +115,7 @@ const struct contact *contacts_replied(
     struct contact *k = &c->at[reply.tag % CONTACTS_MAX];
     uint64_t round = reply.tag / CONTACTS_MAX;
 
+    /* A reply from before first_round was meant for an earlier contact in the same place. */
     if (reply.request != contacts_request(n) || k->address[0] == '\0' || round < k->first_round ||
         round <= k->reply_round || !address_is_canonical(from->address, true)) {
         return NULL;
@@ -137,6 +144,7 @@ static bool counts_v6(const struct node *n, const struct contacts *c, uint32_t s
 
     for (const struct contact *k = c->at; k < c->at + CONTACTS_MAX; k++) {
         if ((k->seeds & seed_bit) != 0) {
+            /* One address that replies outweighs any number of silent ones. */
             weight[k->is_v6] += k->is_self || contact_is_up(n, k) ? CONTACTS_MAX + 1 : 1;
         }
     }

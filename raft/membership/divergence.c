@@ -94,6 +94,7 @@ void divergence_check(struct node *n, const struct history_point *confirmed)
     struct err e;
 
     if (ours == NULL || vid_equal(ours, &confirmed->version)) {
+        /* A match at or beyond the end of the log that was loaded vouches for all that came from this member's disk. */
         n->divergence->is_sound = n->divergence->is_sound || (ours != NULL && confirmed->index >= n->loaded_index);
         confirm(n); /* the only voter gets no reports */
         return;
@@ -120,7 +121,7 @@ static struct witness *find_witness(const struct node *n, raft_id id)
     return NULL;
 }
 
-/* NULL: the table is full. */
+/* Returns the member's record, which is new if it had none. NULL: the table is full. */
 static struct witness *add_witness(struct node *n, raft_id id)
 {
     struct witness *w = find_witness(n, id);
@@ -154,6 +155,7 @@ static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMB
     return count;
 }
 
+/* Returns the highest index up to which a majority of the voters shares the leader's history. */
 static raft_index confirmed_index(const struct witness *voters, unsigned count)
 {
     raft_index best = 0;
@@ -179,7 +181,8 @@ struct history_point divergence_confirmed(const struct node *n)
     return own_point(n, confirmed_index(voters, count));
 }
 
-/* The head does not move while the leader is ready and unconfirmed, and equal versions have equal histories. */
+/* Ends the leader's unconfirmed state once a majority has its head. The head does not move while the leader is ready
+ * and unconfirmed, and equal versions have equal histories. */
 static void confirm(struct node *n)
 {
     struct witness voters[MAX_MEMBERS];
@@ -192,6 +195,8 @@ static void confirm(struct node *n)
     count = list_voters(n, voters);
     store_agreed(n->db->store, &head);
     (void)catalog_mix_heads(n, catalog_position(n), &head.id);
+
+    /* A voter that is stuck cannot reach the head. It is not waited for, unless it is known to differ. */
     for (unsigned i = 0; i < count; i++) {
         const struct witness *w = &voters[i];
 
@@ -201,6 +206,7 @@ static void confirm(struct node *n)
     n->unconfirmed = sharing <= count / 2;
 }
 
+/* Keeps the member's last report, and notices if it has stayed at one index for an election timeout. */
 static void note_report(struct node *n, struct witness *w, const struct history_point *theirs)
 {
     if (w->last_since_ms == 0 || theirs->index != w->last.index) {
@@ -221,6 +227,7 @@ static bool has_majority(const struct witness *voters, unsigned count, const str
     return sharing > count / 2;
 }
 
+/* Decides whether the leader's history is disputed, and stops the leader if a majority shares another one. */
 static void judge(struct node *n)
 {
     struct witness voters[MAX_MEMBERS];
@@ -230,6 +237,7 @@ static void judge(struct node *n)
 
     n->disputed = false;
     for (unsigned i = 0; i < count; i++) {
+        /* If a majority shares the leader's history beyond the difference, that voter is the one that stops. */
         if (voters[i].differs_from <= confirmed) {
             continue;
         }
@@ -257,6 +265,7 @@ void divergence_reported(struct node *n, raft_id from, const struct history_poin
     struct witness *w = ours != NULL || (n->unconfirmed && from != n->self.id) ? add_witness(n, from) : NULL;
     bool differs = w != NULL && ours != NULL && !vid_equal(ours, &theirs->version);
 
+    /* An unconfirmed leader also keeps reports that it cannot compare, to notice a voter that is stuck. */
     if (w != NULL && n->unconfirmed) {
         note_report(n, w, theirs);
     }

@@ -61,6 +61,7 @@ bool features_member_supports(const struct node *n, raft_id id, enum feature fea
     return id == n->self.id || (line != NULL && (line->release.features & feature) != 0);
 }
 
+/* Does the configuration have an address that is neither IPv6 nor IPv4? */
 static bool uses_host_names(const struct node *n)
 {
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
@@ -144,6 +145,7 @@ void features_explain(const struct node *n, enum feature feature, const char *wh
         what, list, lacking > LISTED_MAX ? ", and more" : "");
 }
 
+/* Does the database's header still give the page size that the member stores its pages in? */
 static bool has_own_page_size(struct node *n)
 {
     struct database *db = n->db;
@@ -201,8 +203,9 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
     return true;
 }
 
-/* Older releases can read a log with commit times, so they may join at any time, and the times then stop. While a
- * member's release is not known, nothing changes. */
+/* Turns the recording of commit times on or off, by the members' releases. Older releases can read a log with commit
+ * times, so they may join at any time, and the times then stop. While a member's release is not known, nothing
+ * changes. */
 static void update_commit_times(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -297,6 +300,8 @@ void features_heartbeat(struct node *n, const struct wire_head *from, const stru
 
     features_merge(n, state->releases, state->releases_len);
     n->features->leader_knows_less = state->releases_len != 0 && features_table(n, table) > state->releases_len;
+
+    /* A leader without a table runs 0.1.0, so the followers have to ask each other. */
     if (state->releases_len == 0) {
         features_reported(n, from->from, from->boot, (struct release){0});
         if (node_now(n) - n->features->probed_ms >= PROBE_MS) {

@@ -64,6 +64,7 @@ void http_urls_set_own(struct node *n, const char *url)
     pthread_mutex_unlock(&n->mutex);
 }
 
+/* Copies this member's URL, or an empty string if it has expired. */
 static void get_own(struct node *n, char out[HTTP_URL_MAX])
 {
     uint64_t expires_ms = n->http_urls->own_expires_ms;
@@ -81,6 +82,7 @@ static bool is_receiver(const struct node *n, raft_id id)
     return id != n->self.id && features_member_has(n, id, FEATURE_HTTP_URL);
 }
 
+/* Returns a number that changes when a receiver joins, leaves or restarts. */
 static uint64_t receivers_checksum(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -126,6 +128,8 @@ void http_urls_tick(struct node *n)
     send_to_all(n, url);
     u->due_ms = node_now(n) + u->interval_ms;
     u->interval_ms *= 2;
+
+    /* A URL is repeated for as long as it is set. A withdrawal is not, because the others' copies expire anyway. */
     if (u->interval_ms > LAST_INTERVAL_MS) {
         u->interval_ms = url[0] != '\0' ? LAST_INTERVAL_MS : 0;
     }

@@ -68,6 +68,7 @@ bool move_screen(struct node *n, const struct wire_head *from)
     const struct raft_server *s = inside_server(&n->raft, from->from);
     raft_id leader;
 
+    /* Only a new incarnation at a new address is in doubt. */
     if (s == NULL || strcmp(node_address(n, s), from->address) == 0 ||
         STARTS_OF(from->boot) <= STARTS_OF(starts_known(&n->starts, s->id))) {
         return true;
@@ -79,6 +80,8 @@ bool move_screen(struct node *n, const struct wire_head *from)
     if (addresses_silence_ms(n, s->id) >= n->raft.election_timeout) {
         return true;
     }
+
+    /* The old incarnation was heard lately. If it answers this challenge, the new one is a clone. */
     send_locate(n, node_address(n, s), s->id,
         (struct locate){.step = LOCATE_CHALLENGE,
             .rival = from->boot,
@@ -115,6 +118,7 @@ static bool next_address(const struct node *n, struct locate *m, struct address 
            (n->opt.keys.n != 0 || out->is_name || address_is_loopback(out));
 }
 
+/* Replies to LOCATE_ASK with the present addresses of all members. */
 static void answer(struct node *n, const struct wire_head *from)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -129,8 +133,9 @@ static void answer(struct node *n, const struct wire_head *from)
         (struct locate){.step = LOCATE_ANSWER, .addresses = list, .addresses_len = (uint32_t)len});
 }
 
-/* The rival's incarnation has a random part, so this reply was sent after the rival had started. A rival with a lower
- * number is a former incarnation, whose messages were late. */
+/* Tells the rival that it is a clone, because the original has answered the challenge. The rival's incarnation has a
+ * random part, so this reply was sent after the rival had started. A rival with a lower number is a former incarnation,
+ * whose messages were late. */
 static void refuse_rival(struct node *n, const struct wire_head *original, struct locate *m)
 {
     struct clone_notice notice = {.known_incarnation = STARTS_BOOT(STARTS_OF(m->rival), STARTS_NONCE(original->boot))};
@@ -173,6 +178,7 @@ void move_received(struct node *n, const struct wire_head *from, const struct no
 
 /* ---- looking for the cluster ---- */
 
+/* Asks where the members are, if this member has moved or has had no leader for a long time. */
 static void search(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -184,9 +190,13 @@ static void search(struct node *n)
     if (!moved && lost_ms < (uint64_t)LOST_TIMEOUTS * n->raft.election_timeout) {
         return;
     }
+
+    /* The others do not know this member's new address, so it has to call them. */
     for (unsigned i = 0; moved && i < conf->n; i++) {
         send_locate(n, node_address(n, &conf->servers[i]), conf->servers[i].id, ask);
     }
+
+    /* The others may have moved too, and the names in `join` may lead to them. */
     for (unsigned i = 0; i < n->opt.n_join; i++) {
         struct address seeds[MAX_MEMBERS];
         unsigned n_seeds = peers_expand(n->peers, n->opt.join[i].text, seeds, MAX_MEMBERS);
@@ -207,6 +217,7 @@ static void search(struct node *n)
 
 /* ---- committing ---- */
 
+/* May this address go into the configuration? A host name may not until all members support that, which is logged. */
 static bool may_commit(struct node *n, const char *address)
 {
     char why[ERR_TEXT_MAX];
@@ -249,6 +260,7 @@ static bool wanted_addresses(struct node *n, const char *wanted[MAX_MEMBERS])
     return differs;
 }
 
+/* On the leader: proposes a configuration with the members' new addresses, if any has moved. */
 static void commit_addresses(struct node *n)
 {
     const struct raft_server *before = n->raft.configuration.servers;

@@ -36,7 +36,8 @@ static void tell_to_retire(struct node *n, const struct wire_head *from, const s
 
 /* ---- the old cluster ---- */
 
-/* An address in `join` is not enough, because a name there may also stand for a machine with a trial copy. */
+/* Has the sender taken the place of one of this cluster's members, by id or by address? An address in `join` is not
+ * enough, because a name there may also stand for a machine with a trial copy. */
 static bool has_place_of_member(const struct node *n, const struct wire_head *from, raft_id called_as)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -67,9 +68,12 @@ static bool has_later_commits(const struct node *n, const struct vid *origin)
             return origin_lacks_entry(origin, i, entry->term);
         }
     }
+
+    /* The log has no transaction, so the last one may be anywhere up to the snapshot's index. */
     return origin_lacks_entry(origin, inside_snapshot_index(r), inside_snapshot_term(r));
 }
 
+/* Retires this member for good if the notice is meant for it and comes from a recovery. Returns whether it has. */
 static bool notice_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct retire_notice notice = retire_notice_decode(note);

@@ -64,6 +64,7 @@ static bool can_tell(const struct node *n, raft_id leader)
     return node_is_leader(n) || features_member_has(n, leader, FEATURE_SHAPE);
 }
 
+/* Sends the shape to the members that support it: the leader to all, and any other member to the leader. */
 static void send_shape(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -79,9 +80,12 @@ static void send_shape(struct node *n)
         }
     }
     n->roles->due_ms = node_now(n) + PERIOD_MS;
+
+    /* A leader whose release is not known yet has not been told. roles_tick tells it as soon as it can. */
     n->roles->told_leader = can_tell(n, leader) ? leader : 0;
 }
 
+/* Makes this the member's shape, and saves it. The leader also sends it to all. */
 static void keep(struct node *n, const struct shape *shape)
 {
     struct err e;
@@ -119,7 +123,8 @@ void roles_received(struct node *n, const struct note *note)
     }
 }
 
-/* Such a leader changes roles without a word, so what the shape says would soon be wrong. */
+/* Does the leader run a release without shapes? Such a leader changes roles without telling anybody, so the shape would
+ * soon be wrong. */
 static bool is_led_by_older_release(const struct node *n, raft_id leader)
 {
     return leader != 0 && leader != n->self.id && n->leader_ready && features_known_to_lack(n, FEATURE_SHAPE) &&
@@ -146,6 +151,7 @@ void roles_tick(struct node *n)
 
 /* ---- on the leader ---- */
 
+/* Counts the voters and the spares, and those of them that are up, without the member `except`. */
 static struct census take_census(const struct node *n, raft_id except)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -168,7 +174,8 @@ static uint64_t larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-/* Members that are down may be gone for good and have successors already, so they do not raise the number of spares. */
+/* Raises the shape's numbers to those of the configuration. Members that are down may be gone for good and have
+ * successors already, so they do not raise the number of spares. */
 static void count_into(const struct node *n, struct shape *shape)
 {
     struct census c = take_census(n, 0);
@@ -177,6 +184,8 @@ static void count_into(const struct node *n, struct shape *shape)
     if (shape->voters == 0 && c.spares == 0) {
         return;
     }
+
+    /* While a voter is being retired, its successor is one too many and must not count. */
     if (shape->retiring == 0) {
         shape->voters = larger(shape->voters, c.voters);
     }
@@ -191,10 +200,12 @@ void roles_count(struct node *n)
     publish(n, &shape);
 }
 
+/* Sets a member's mark in the shape. SHAPE_UNLISTED frees its place. */
 static void set_mark(const struct node *n, struct shape *shape, raft_id id, enum shape_mark mark)
 {
     unsigned place = SHAPE_MEMBERS_MAX;
 
+    /* Use the member's own place if it has one, and otherwise the first that belongs to no member. */
     for (unsigned i = 0; i < SHAPE_MEMBERS_MAX; i++) {
         if (shape->members[i].id == id) {
             place = i;
@@ -227,7 +238,8 @@ void roles_set_retiring(struct node *n, raft_id id, uint64_t voters)
     publish(n, &shape);
 }
 
-/* An odd number of voters is a smaller cluster. An even number lacks one, as do two whose third was demoted first. */
+/* Updates the number of voters for a removal. An odd number of voters is a smaller cluster. An even number lacks one,
+ * as do two whose third was demoted first. */
 static void follow_removal(struct shape *shape, const struct raft_server *server, struct census rest)
 {
     if (server->role == RAFT_VOTER || (rest.voters == 2 && rest.spares != 0)) {
@@ -250,6 +262,8 @@ void roles_follow(struct node *n, int what, const struct raft_server *server)
         publish(n, &shape);
         return;
     }
+
+    /* A spare that is demoted, or promoted while no voter is missing, is not to be replaced. */
     if (roles_is_spare(n, server) && shape.spares != 0 &&
         (what == CHANGE_DEMOTE || (what == CHANGE_PROMOTE && rest.voters_up >= shape.voters))) {
         shape.spares--;
@@ -257,6 +271,8 @@ void roles_follow(struct node *n, int what, const struct raft_server *server)
     if (what == CHANGE_PROMOTE && (!is_voter || shape.retiring == server->id)) {
         shape.retiring = 0;
     }
+
+    /* The operator has taken a vote away on purpose, so no spare is to fill that place. */
     if (what != CHANGE_PROMOTE && shape.voters > rest.voters && (is_voter || what == CHANGE_SPARE)) {
         shape.voters = rest.voters;
     }
