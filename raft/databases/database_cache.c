@@ -104,7 +104,8 @@ static bool is_alone(const struct node *n)
     return is_running(n) ? n->raft.configuration.n == 1 : member_is_alone(&n->self);
 }
 
-/* Before its first checkpoint, all of a database is in the log. */
+/* Is this replica's file the only copy of its pages? Not before its first checkpoint, when all of a database is in the
+ * log. */
 static bool is_only_copy(const struct replica *r)
 {
     struct head_info base;
@@ -113,6 +114,7 @@ static bool is_only_copy(const struct replica *r)
     return is_alone(r->node) && !r->is_stand_in && !r->is_replaced && base.n_pages != 0;
 }
 
+/* Are the row's files to be made plain, because it is dropped or the member is leaving? */
 static bool is_going(const struct node *n, const struct catalog_row *row)
 {
     return row->dropped_at != 0 || n->releases_databases;
@@ -137,6 +139,7 @@ static void clear_failure(struct catalog_row *row)
     row->failure = NULL;
 }
 
+/* Keeps the reason why a task on this row has failed, and logs it if it is new or has lasted for REPORT_MS. */
 static void note_failure(struct node *n, struct catalog_row *row, const struct err *e)
 {
     bool is_new = row->failure == NULL || strcmp(row->failure->text, e->text) != 0;
@@ -159,6 +162,8 @@ static void note_failure(struct node *n, struct catalog_row *row, const struct e
     row->failed_ms = node_now(n);
 }
 
+/* Allocates a task for the row, with a copy of what it needs: the thread pool must not read the catalog. NULL: out of
+ * memory. */
 static struct task *new_task(struct node *n, struct catalog_row *row)
 {
     size_t n_name_records = 0;
@@ -194,6 +199,7 @@ static unsigned count_rows(const struct node *n, enum row_state state)
 }
 #endif
 
+/* Queues every sleeping database that has work left: a removal, a move, or entries that its file lacks. */
 static void sweep(struct node *n)
 {
     assert(n->database_cache->n_opening == count_rows(n, ROW_OPENING) &&
@@ -216,7 +222,7 @@ static void open_run(struct work *work)
     task_open(work->data);
 }
 
-/* What the member knows is true of each of its databases. */
+/* Copies the member's state to a database that has just woken up. Its reads have yet to catch up. */
 static void inherit(struct replica *r)
 {
     struct node *n = r->node;
@@ -232,6 +238,8 @@ static void inherit(struct replica *r)
     db->caught_up = false;
 }
 
+/* Creates the replica for a database that has been opened, and adds it to the member. Its file holds the log up to
+ * `holds_until`, or 0 if the log does not lead on from it. */
 static int attach(struct task *t, raft_index holds_until)
 {
     struct node *n = t->node;
@@ -261,6 +269,8 @@ static int attach(struct task *t, raft_index holds_until)
         vid_equal(&head.id, &l->head)   ? l->index
         : vid_equal(&head.id, &l->born) ? l->born_index
                                         : head.index);
+
+    /* A lost database has its pages fetched. One whose file has all of its entries needs no replay. */
     if (holds_until == 0) {
         row->saved = catalog_seed(&n->self.cluster, l->id);
         applier_set_lost(r);
@@ -268,6 +278,8 @@ static int attach(struct task *t, raft_index holds_until)
         applier_replay_to(r, 0);
         (void)applier_follow_log(r);
     }
+
+    /* There may be no leader yet, so apply the entries that are known to be committed. */
     if (is_running(n) && !n->is_caught_up) {
         log_replay_committed(r);
     }
@@ -277,6 +289,8 @@ static int attach(struct task *t, raft_index holds_until)
     if (is_running(n)) {
         named_locks_publish(n);
     }
+
+    /* The database was asleep when the leader became ready, so its lease recovery begins now. */
     if (node_is_leader(n) && proposer_ready(n)) {
         lease_leader_ready(r);
     }
@@ -285,23 +299,31 @@ static int attach(struct task *t, raft_index holds_until)
 
 static void open_done(struct work *work);
 
+/* Is this version one that the log has after this index? */
 static bool is_later(const struct task *t, const struct vid *version, raft_index index)
 {
     return !vid_none(version) && log_start_locate(t->node, t->row, t->place.label.note, version) > index;
 }
 
-/* The page checksums follow the file, so a crash can leave them behind it, but never ahead. */
+/* Decides whether the file is not the one that this member has last written, but a backup or a stranger's. */
 static bool is_another_file(const struct task *t, raft_index holds_until)
 {
     if (t->place.is_stand_in || t->content.n_pages == 0) {
         return false;
     }
+
+    /* The file had a later version when the member last stopped. */
     if (!vid_equal(&t->content.id, &t->row->listing.head) && is_later(t, &t->stopped, holds_until)) {
         return true;
     }
+
+    /* The log does not lead on from it. A file that this member has written is kept if others can bring it up to
+     * date. */
     if (holds_until == 0) {
         return !t->is_own || t->place.is_alone;
     }
+
+    /* The page checksums follow the file, so a crash can leave them behind it, but never ahead. */
     return is_later(t, &t->written, holds_until);
 }
 
@@ -312,7 +334,7 @@ static bool open_again(struct task *t)
     return true;
 }
 
-/* Returns true if the task has begun again. */
+/* Checks the opened file against the log, and attaches it or sets t->rv. Returns true if the task has begun again. */
 static bool finish_opening(struct task *t)
 {
     struct node *n = t->node;
@@ -321,9 +343,11 @@ static bool finish_opening(struct task *t)
     if (node_is_ending(n) || (holds_until == 0 && !is_running(n))) {
         t->rv = err_set(&t->e, DUST_AGAIN, "%s cannot be opened while this member is offline", t->place.path);
     } else if (is_another_file(t, holds_until)) {
+        /* Leave that file alone, and open a stand-in. */
         t->place.avoids_own_path = true;
         return open_again(t);
     } else if (!vid_none(&t->written)) {
+        /* The checksums are only behind the file, as after a crash. Open it again, and trust its version. */
         t->trusted = t->content.id;
         return open_again(t);
     } else if (holds_until == 0 && is_alone(n)) {
@@ -337,6 +361,7 @@ static bool finish_opening(struct task *t)
     return false;
 }
 
+/* Ends an open on the event loop: the row is awake, or asleep with the reason for the failure. */
 static void open_done(struct work *work)
 {
     struct task *t = work->data;
@@ -352,6 +377,8 @@ static void open_done(struct work *work)
         n->database_cache->n_awake++;
         catalog_set_state(row, ROW_AWAKE);
         row->has_been_awake = true;
+
+        /* A visit by the scrub alone is no use, so the database can go back to sleep right after it. */
         row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + ASLEEP_AFTER_MS < node_now(n)
                            ? row->used_ms
                            : node_now(n);
@@ -376,6 +403,7 @@ static void open_done(struct work *work)
     free(t);
 }
 
+/* Has the thread pool open a sleeping database. */
 static void begin_opening(struct node *n, struct catalog_row *row)
 {
     struct vid seed = catalog_seed(&n->self.cluster, row->listing.id);
@@ -383,6 +411,8 @@ static void begin_opening(struct node *n, struct catalog_row *row)
 
     assert(!catalog_name_is_taken(n, row));
     if (t != NULL) {
+        /* Create no empty file if its pages could come from nowhere: the database is dropped, or this member had the
+         * only copy. */
         t->place.must_exist = row->dropped_at != 0 || (is_alone(n) && !vid_equal(&row->saved, &seed));
         t->place.is_alone = row->dropped_at == 0 && is_alone(n);
         t->place.has_had_file = row->was_written_here || !vid_equal(&row->saved, &seed);
@@ -399,6 +429,7 @@ static void close_run(struct work *work)
     task_close(work->data);
 }
 
+/* Ends a close on the event loop: notes what the file has, and removes the row or puts it to sleep. */
 static void close_done(struct work *work)
 {
     struct task *t = work->data;
@@ -408,6 +439,8 @@ static void close_done(struct work *work)
 
     n->database_cache->n_closing--;
     catalog_set_state(row, ROW_ASLEEP);
+
+    /* A revoked replica is kept until its connections are closed. */
     if (t->replica != NULL) {
         t->replica->next = n->database_cache->revoked;
         n->database_cache->revoked = t->replica;
@@ -421,11 +454,13 @@ static void close_done(struct work *work)
     } else if (t->rv != DUST_OK && !is_displaced && (t->removes || !t->is_complete)) {
         note_failure(n, row, &t->e);
     } else if (row->last_entry != t->last_entry || is_displaced || row->move != MOVE_IN_PLACE) {
+        /* Entries have arrived meanwhile, or the file is not where it belongs. */
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     free(t);
 }
 
+/* Takes the replica out of the member's list and out of the write lease, so that it gets no more entries. */
 static void take_out(struct replica *r)
 {
     struct node *n = r->node;
@@ -443,6 +478,7 @@ static void take_out(struct replica *r)
     n->database_cache->n_awake--;
 }
 
+/* Has the thread pool close the row's replica, if it has one, and remove its files if they are to go. */
 static void begin_closing(struct task *t)
 {
     struct node *n = t->node;
@@ -450,6 +486,9 @@ static void begin_closing(struct task *t)
 
     t->replica = r;
     t->last_entry = t->row->last_entry;
+
+    /* A member that leaves keeps the data, so the file must have all entries first. Renamed files finish their move
+     * first. */
     t->removes =
         t->row->dropped_at != 0 || (n->releases_databases && (r == NULL || applier_covered(r) >= t->row->last_entry));
     t->removes = t->removes && t->row->move == MOVE_IN_PLACE;
@@ -475,6 +514,7 @@ static bool is_at_work(const struct replica *r)
     return checkpointer_busy(r) || scrub_is_running(r) || receiver_replica(r->node) == r || w->is_checking;
 }
 
+/* Has this member's log stored the head, so that a checkpoint may write it? True also if the file has it already. */
 static bool log_leads_to_head(const struct replica *r)
 {
     struct head_info head, base;
@@ -484,6 +524,7 @@ static bool log_leads_to_head(const struct replica *r)
     return head.seq == base.seq || (is_running(r->node) && r->node->raft.last_stored >= head.index);
 }
 
+/* Does a connection, a transaction, a transfer, another member's writer or a repair keep the database awake? */
 static bool is_needed(const struct replica *r)
 {
     struct node *n = r->node;
@@ -507,6 +548,7 @@ static bool is_replaying(const struct replica *r)
     return applier_replay_from(r) != 0 && is_running(r->node);
 }
 
+/* Begins to put an unused database to sleep, unless that has to wait. */
 static void close_if_possible(struct replica *r)
 {
     struct node *n = r->node;
@@ -520,6 +562,8 @@ static void close_if_possible(struct replica *r)
     if (t == NULL) {
         return;
     }
+
+    /* A connection may have opened it meanwhile. This comes last, because no connection gets it afterwards. */
     is_retired = n->opt.hooks.retire(r->db);
     if (is_retired) {
         begin_closing(t);
@@ -552,6 +596,8 @@ static void revoke_if_possible(struct replica *r)
     if (!is_dropped) {
         turn_refuse(&r->db->turn, DUST_CLOSED);
     }
+
+    /* Commits that are applied must be answered as such before the rest are failed below. */
     submit_answer(r);
     if (submit_awaits_holders(r)) {
         return;
@@ -567,6 +613,8 @@ static void revoke_if_possible(struct replica *r)
     atomic_store(&r->db->left, true);
     store_set_state(r->db->store, STORE_LEFT);
     turn_close(&r->db->turn);
+
+    /* A dropped database that has applied its log will commit nothing more. Otherwise the outcome is unknown. */
     submit_fail(r, is_dropped && !applier_lags(r) ? DUST_CLOSED : DUST_UNKNOWN, database_left_text(r->db));
     store_wake(r->db->store, true);
     sender_forget(r);
@@ -605,6 +653,8 @@ static bool make_room(struct node *n)
             oldest = r;
         }
     }
+
+    /* One that was just asked for gets a moment, or it could be closed before its connection has it. */
     if (oldest != NULL &&
         node_now(n) - oldest->row->used_ms >= (node_now(n) - oldest->row->wanted_ms < GRACE_MS ? GRACE_MS : 0)) {
         close_if_possible(oldest);
@@ -619,6 +669,7 @@ static void move_run(struct work *work)
     task_move(work->data);
 }
 
+/* Ends one step of a move on the event loop, and queues the next. */
 static void move_done(struct work *work)
 {
     struct task *t = work->data;
@@ -632,6 +683,8 @@ static void move_done(struct work *work)
     } else {
         clear_failure(row);
     }
+
+    /* The step counts only if the database was not renamed again meanwhile. */
     if (t->rv == DUST_OK && t->n_moves == row->n_moves && t->is_parked) {
         row->has_stand_in = t->place.is_stand_in;
         name_records_arrived(n, row);
@@ -646,10 +699,13 @@ static void move_done(struct work *work)
     free(t);
 }
 
+/* Has the thread pool take the next step for a renamed database: park its files, or bring them to its name. */
 static void move_if_possible(struct node *n, struct catalog_row *row)
 {
     struct task *t;
 
+    /* Wait after a failure, and after a start for the log to bring back a rename that the files have followed. Parked
+     * files also wait until their new name is on disk and free. */
     if ((row->failure != NULL && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS) ||
         (name_records_are_ahead(n) && clock_boot_ms() - n->started_ms < START_MS) ||
         (row->move == MOVE_PARKED && (!name_records_allow_arrival(n, row) || catalog_name_is_taken(n, row)))) {
@@ -673,11 +729,13 @@ static void move_if_possible(struct node *n, struct catalog_row *row)
 
 /* ---- the queues ---- */
 
+/* Should a dropped database wait, shortly after the start, for the log to be applied up to its drop? */
 static bool awaits_log(const struct node *n, const struct catalog_row *row)
 {
     return row->dropped_at > fsm_applied(n) && clock_boot_ms() - n->started_ms < START_MS;
 }
 
+/* Starts the task that a queued row needs, if it can run now: a move, a removal or an open. */
 static void serve_row(struct node *n, struct catalog_row *row)
 {
     bool has_failed = row->failure != NULL, lacks_entries = row_is_dirty(row) && row_has_content(row);
@@ -691,6 +749,8 @@ static void serve_row(struct node *n, struct catalog_row *row)
         (has_failed && row->dropped_at == 0 && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS)) {
         return; /* the sweep comes back to it */
     }
+
+    /* A file that is to be made plain gets its last entries first, unless it is dropped and that cannot be done. */
     if (is_going(n, row) && (!lacks_entries || (row->dropped_at != 0 && (has_failed || !is_running(n))))) {
         if ((t = new_task(n, row)) != NULL) {
             begin_closing(t);
@@ -700,10 +760,13 @@ static void serve_row(struct node *n, struct catalog_row *row)
     }
 }
 
+/* Serves rows from the queue while tasks may begin and fewer than `limit` databases are open. If none can be closed,
+ * one at a time may exceed the limit. */
 static void serve_queue(struct node *n, enum row_queue queue, unsigned limit, bool has_unused)
 {
     const struct database_cache *w = n->database_cache;
 
+    /* Background work leaves one opening free for a database that somebody waits for. */
     while (catalog_has_queued(n, queue) && w->n_opening < OPENING_MAX - (queue == QUEUE_BACKGROUND) &&
            (queue == QUEUE_WANTED || w->n_closing < CLOSING_MAX) &&
            (w->n_awake + w->n_opening + w->n_closing < limit || (!has_unused && w->n_opening + w->n_closing == 0))) {
@@ -718,6 +781,8 @@ void database_cache_poll(struct node *n)
     if (!catalog_in_use(n) || n->stopping || n->opt.hooks.acquire == NULL) {
         return;
     }
+
+    /* A database that is renamed, going or misplaced is closed even if it has connections. */
     for (struct replica *r = n->replicas->next, *next; r != NULL; r = next) {
         next = r->next;
         if (r->row->move != MOVE_IN_PLACE) {
@@ -730,6 +795,8 @@ void database_cache_poll(struct node *n)
             checkpointer_note_saved(r);
         }
     }
+
+    /* Room is made only while another database wants to wake up. */
     if (n->database_cache->n_awake > OPEN_SPARE &&
         (catalog_has_queued(n, QUEUE_WANTED) || catalog_has_queued(n, QUEUE_BACKGROUND) ||
             n->database_cache->n_opening != 0)) {
@@ -744,6 +811,7 @@ void database_cache_poll(struct node *n)
 
 /* ---- ticks ---- */
 
+/* Frees the revoked replicas whose last connection has been closed. */
 static void release_revoked(struct node *n)
 {
     for (struct replica **at = &n->database_cache->revoked; *at != NULL;) {
@@ -758,6 +826,7 @@ static void release_revoked(struct node *n)
     }
 }
 
+/* Compares the replica's head with the catalog's when both are at the same index, and has it fetched if they differ. */
 static void check_head(struct replica *r)
 {
     struct node *n = r->node;
@@ -782,6 +851,7 @@ static void check_run(struct work *work)
     }
 }
 
+/* Refuses writes to the databases whose files were found to be gone, and has those opened again. */
 static void check_done(struct work *work)
 {
     struct database_cache *w = work->data;
@@ -794,13 +864,15 @@ static void check_done(struct work *work)
             database_cache_reopen(r->node, r->row);
             turn_refuse(&r->db->turn, DUST_MOVED);
         } else if (r->misplaced_ms != 0 && is_only_copy(r) && r->row->move == MOVE_IN_PLACE) {
+            /* The only copy has stayed awake, and its file has been put back. */
             r->misplaced_ms = 0;
             turn_refuse(&r->db->turn, r->node->refusal);
         }
     }
 }
 
-/* Otherwise a member could go on acknowledging writes to a file that no restart would find. */
+/* Has the thread pool check that the files of the awake databases are still in place. Otherwise a member could go on
+ * acknowledging writes to a file that no restart would find. */
 static void check_places(struct node *n)
 {
     struct database_cache *w = n->database_cache;
@@ -808,6 +880,8 @@ static void check_places(struct node *n)
 
     w->n_checked = 0;
     w->checked_until = 0;
+
+    /* At most OPEN_MAX are checked at a time, and the next check goes on after the last of them. */
     for (unsigned i = 0; i < catalog_size(n) && w->checked_until == 0; i++) {
         const struct catalog_row *row = catalog_at(n, i);
 
@@ -834,7 +908,7 @@ static bool is_visit_over(const struct catalog_row *row)
     return applier_lags(row->replica) || scrub_round_is_over(row->replica);
 }
 
-/* The catalog must not be empty. */
+/* Returns the database that the scrub visits next. The catalog must not be empty. */
 static struct catalog_row *next_to_visit(const struct node *n)
 {
     uint64_t last_id = n->database_cache->patrolled;

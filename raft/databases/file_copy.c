@@ -12,7 +12,7 @@
 
 #define PIECE_BYTES 16384
 
-/* Returns 0 or an errno value. */
+/* Copies the whole file, and flushes the copy. Returns 0 or an errno value. */
 static int copy_bytes(int source, int target)
 {
     OFF_STACK(char, piece, PIECE_BYTES);
@@ -27,6 +27,7 @@ static int copy_bytes(int source, int target)
     return n == 0 && fsync(target) == 0 ? 0 : errno;
 }
 
+/* Creates `spare` anew as a copy of `source`, which is open at `from`. Returns 0 or an errno value. */
 static int write_spare(const char *from, int source, const char *spare)
 {
     int target, errnum;
@@ -61,6 +62,7 @@ int file_copy(const char *from, const char *spare, const char *to, struct err *e
     return DUST_OK;
 }
 
+/* Do the two files have the same length and content? False also if a read fails. */
 static bool has_equal_bytes(int a, int b)
 {
     OFF_STACK(char, of_a, PIECE_BYTES);

@@ -59,7 +59,8 @@ void folder_claims_release(struct node *n)
 
 /* ---- one directory ---- */
 
-/* The device would not tell a bind mount from its source. -1: unknown. */
+/* Returns the id of the mount that the directory is on, or -1 if that is not known. The device would not tell a bind
+ * mount from its source. */
 static long mount_of(const char *dir)
 {
     int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC), info;
@@ -81,6 +82,7 @@ static long mount_of(const char *dir)
     return field != NULL ? strtol(field + strlen(MOUNT_FIELD), NULL, 10) : -1;
 }
 
+/* Does this member have a claim on the file at this path already? */
 static bool is_held(const struct folder_claims *claims, const char *path)
 {
     const struct claim *c = claims->first;
@@ -103,7 +105,7 @@ static bool is_locked(int fd, off_t from, off_t to)
     return from < to && fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
-/* Returns false if another member of the cluster has a lock too. */
+/* Locks this member's byte of the file. Returns false if another member of the cluster has a lock too. */
 static bool lock_alone(const struct node *n, int fd)
 {
     off_t start = (off_t)(get32(n->self.cluster.b) >> 2) * CLUSTER_BYTES, own = start + (uint32_t)n->db->origin;
@@ -112,7 +114,8 @@ static bool lock_alone(const struct node *n, int fd)
     return !is_locked(fd, start, own) && !is_locked(fd, own + 1, start + CLUSTER_BYTES);
 }
 
-/* DUST_NOTFOUND: there is no such file, or it cannot be used. DUST_REFUSED, DUST_NOMEM. */
+/* Claims the file at this path, and keeps it open for the lock's sake. DUST_NOTFOUND: there is no such file, or it
+ * cannot be used. DUST_REFUSED: another member has it. DUST_NOMEM. */
 static int take(struct node *n, const char *path, bool may_create)
 {
     struct claim *c;
@@ -152,7 +155,7 @@ static int refuse(const char *dir, struct err *e)
         dir);
 }
 
-/* Each directory of `name` from the root down, which is each part before a slash. */
+/* Claims each directory of `name` from the root down, which is each part before a slash. */
 static int take_each(struct node *n, const char *root, const char *name, struct err *e)
 {
     OFF_STACK(char, dir, CLAIM_PATH_SIZE);
@@ -166,6 +169,9 @@ static int take_each(struct node *n, const char *root, const char *name, struct 
         snprintf(dir, CLAIM_PATH_SIZE, "%s/%.*s", root, (int)(end - name), name);
         snprintf(path, CLAIM_PATH_SIZE + sizeof FOLDER_CLAIM, "%s" FOLDER_CLAIM, dir);
         mount = mount_of(dir);
+
+        /* Create the file only in the topmost directory of another mount. Elsewhere, use one that another member has
+         * created. */
         rv = take(n, path, mount >= 0 && own_mount >= 0 && mount != own_mount && mount != claimed_mount);
         if (rv == DUST_REFUSED) {
             return refuse(dir, e);

@@ -9,7 +9,8 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 
-/* The bytes are the file's label. A dropped database keeps its row until its files are out of the way. */
+/* Answers once the labelled file is no longer a dropped or renamed database's. The call's bytes are the label. A
+ * dropped database keeps its row until its files are out of the way. */
 static void await_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

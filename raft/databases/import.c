@@ -39,7 +39,8 @@
 #define RESEND_DOUBLINGS_MAX 2U
 #define CALL_MS 2000U
 
-/* arg[0]: the id. */
+/* Reserves a database without content for an import, once no task works on its files. arg[0] is its id, and arg[1] the
+ * token of the reservation. */
 static void reserve_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -84,7 +85,8 @@ void import_unreserve(struct node *n, uint64_t id, uint64_t token)
     (void)jobs_call(n, unreserve_run, id, token, CALL_MS, NULL, NULL);
 }
 
-/* arg[0]: the id. The answer's number is 1 if it is still reserved. */
+/* Answers when the reservation of the database arg[0] has ended, or at the deadline. The answer's number is 1 if it is
+ * still reserved. */
 static void await_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -114,6 +116,7 @@ int import_await(struct node *n, uint64_t id, struct err *e)
 
 /* ---- the file ---- */
 
+/* Encodes all pages of the file as one transaction on top of the seed. */
 static int seal_pages(struct database *db, const struct vid *seed, uint32_t n_pages, struct sealed **out, struct err *e)
 {
     struct entry_meta meta = {.parent = *seed, .page_size = db->page_size, .n_pages_after = n_pages, .dir = db->dir};
@@ -143,6 +146,7 @@ static int seal_pages(struct database *db, const struct vid *seed, uint32_t n_pa
     return rv;
 }
 
+/* Encodes the first version of a new database, which is one placeholder page. */
 static int seal_placeholder(const struct placement *p, uint32_t page_size, struct sealed **out, struct err *e)
 {
     struct entry_meta meta = {
@@ -167,6 +171,7 @@ static int seal_placeholder(const struct placement *p, uint32_t page_size, struc
     return rv;
 }
 
+/* Locks the file, encodes it as the database's first version, and gives it that version's header marker. */
 static int seal_and_mark(struct database *db, struct placement *p, struct sealed **out, struct err *e)
 {
     struct vid seed = catalog_seed(&p->cluster, p->listing.id);
@@ -189,6 +194,9 @@ static int seal_and_mark(struct database *db, struct placement *p, struct sealed
     if (*out == NULL) {
         return rv;
     }
+
+    /* The label names the version before the file is marked, so that an import that loses can be recognised and
+     * undone. */
     p->label.imported = (*out)->id;
     rv = label_save(db->dir, &p->label, e);
     if (rv == DUST_OK) {
@@ -197,6 +205,7 @@ static int seal_and_mark(struct database *db, struct placement *p, struct sealed
     return rv == DUST_OK ? database_begin(db, &(*out)->id, content.n_pages, e) : rv;
 }
 
+/* Labels the file at the database's path, and encodes its first version into *out. */
 static int take_file(
     struct node *n, const struct import_hook *hook, const struct listing *listing, struct sealed **out, struct err *e)
 {
@@ -214,6 +223,8 @@ static int take_file(
     if (rv == DUST_OK && placement_is_empty(p)) {
         return seal_placeholder(p, hook->page_size(hook->ctx), out, e);
     }
+
+    /* A file that is marked still is left from an earlier attempt, which has prepared it. */
     if (rv == DUST_OK && unmark_inspect(n->db->base, p->path).kind != FILE_MARKED) {
         rv = hook->prepare(hook->ctx, p->path, e);
     }
@@ -231,7 +242,8 @@ static int take_file(
 
 /* ---- the chunks ---- */
 
-/* arg[0]: the id. The bytes are the chunk. */
+/* Offers one chunk to the leader, and does not wait for the result. arg[0] is the database's id, and the bytes are the
+ * chunk. */
 static void send_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -256,7 +268,7 @@ static bool awaits_content(const struct row_status *status)
     return !status->is_dropped && vid_none(&status->listing.born);
 }
 
-/* Returns 0 if the chunks that are being applied belong to another transaction. */
+/* Returns how many chunks of this transaction are applied; 0 if those that are arriving belong to another. */
 static uint32_t count_applied(const struct sealed *sealed, const struct row_status *status)
 {
     if (!vid_equal(&status->stream.id, &sealed->id)) {
@@ -274,7 +286,8 @@ static void note_progress(struct progress *p, uint32_t applied)
     }
 }
 
-/* The same leader wants the rest of the chunks, and a new one wants all of them. So the two are tried in turn. */
+/* Chooses from which chunk on to resend, after a wait without progress. The same leader wants the rest of the chunks,
+ * and a new one wants all of them. So the two are tried in turn. */
 static void note_stall(struct progress *p, uint32_t applied)
 {
     p->stalls++;
@@ -305,6 +318,7 @@ static int send_and_watch(
     return requests_watch(n, RESEND_MS << doublings, status, e);
 }
 
+/* Sends the transaction until the database has content, from whichever member, or is dropped. */
 static int send_chunks(
     struct node *n, const struct sealed *sealed, uint32_t timeout_ms, struct row_status *status, struct err *e)
 {
@@ -319,6 +333,7 @@ static int send_chunks(
             return rv;
         }
         if (status->stream.next_chunk != before) {
+            /* The time limit is on a lack of progress, so that a file of any size can be imported. */
             note_progress(&progress, count_applied(sealed, status));
             until = clock_ms() + timeout_ms;
         } else if (awaits_content(status)) {
@@ -350,6 +365,8 @@ int import_run(
         rv = send_chunks(n, sealed, timeout_ms, status, e);
     }
     sealed_free(sealed);
+
+    /* Free the name again. The withdrawal has no effect if the database has content by then. */
     if (rv != DUST_OK && is_reserved) {
         (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id},
             &(struct request_terms){0}, RESEND_MS, &ignored);

@@ -21,6 +21,7 @@ struct stop_entry {
     struct vid version;
 };
 
+/* Looks the id up in the record by binary search. Returns all zeros if it has no entry. */
 static struct vid find(int fd, uint64_t id)
 {
     const off_t size = sizeof(struct stop_entry);
@@ -58,6 +59,7 @@ struct vid last_stop_version(const char *first, uint64_t id)
     return version;
 }
 
+/* Answers with an entry for each database. Its version is all zeros unless its own file has the head. */
 static void list_run(struct node *n, struct job *job)
 {
     struct stop_entry *entries = calloc(catalog_size(n) + 1, sizeof *entries);
@@ -73,6 +75,7 @@ static void list_run(struct node *n, struct job *job)
     call_answer((struct call *)job, entries != NULL ? DUST_OK : DUST_NOMEM, NULL, catalog_size(n), entries);
 }
 
+/* Overwrites the record with these entries. Errors are ignored, because a missing record does no harm. */
 static void write_record(const char *first, struct stop_entry *entries, size_t count)
 {
     int fd = ownership_open(DATA_FILE(first, DATA_LAST_STOP), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
@@ -81,6 +84,8 @@ static void write_record(const char *first, struct stop_entry *entries, size_t c
     if (fd < 0) {
         return;
     }
+
+    /* A database whose file is behind keeps its earlier entry, which is still true. */
     for (size_t i = 0; i < count; i++) {
         if (vid_none(&entries[i].version)) {
             entries[i].version = find(fd, get64(entries[i].id));

@@ -74,6 +74,7 @@ static bool has_answered(const struct wait *w, raft_id id)
     return false;
 }
 
+/* Records that a member shows an index: for every wait up to there, and so that it no longer counts as late. */
 static void note_answer(struct node *n, raft_id from, uint64_t database, const struct shown *m)
 {
     struct member_wait *s = n->member_wait;
@@ -100,6 +101,7 @@ static bool is_late(struct node *n, raft_id id)
     return false;
 }
 
+/* Stops waiting for this member for LATE_MS. It takes the record that expires first. */
 static void mark_late(struct node *n, raft_id id, raft_index index)
 {
     struct late_member *oldest = n->member_wait->late;
@@ -112,6 +114,7 @@ static void mark_late(struct node *n, raft_id id, raft_index index)
     *oldest = (struct late_member){id, starts_known(&n->starts, id), node_now(n) + LATE_MS, index};
 }
 
+/* Does the wait still need this member's answer? Only a member that is up, and can give one, is waited for. */
 static bool is_awaited(struct node *n, const struct wait *w, const struct raft_server *member)
 {
     const char *address = node_address(n, member);
@@ -125,6 +128,7 @@ static bool is_awaited(struct node *n, const struct wait *w, const struct raft_s
 
 static void add_question(struct node *n, raft_id asker, uint64_t database, const struct shown *m);
 
+/* Asks a member to say when it shows the wait's index. */
 static void ask(struct node *n, const struct wait *w, const struct raft_server *member)
 {
     struct shown question = {.index = w->index};
@@ -133,13 +137,15 @@ static void ask(struct node *n, const struct wait *w, const struct raft_server *
         add_question(n, member->id, w->database, &question);
         return;
     }
+
+    /* Entries and the commit index must not be held back for that member now. */
     replicate_wanted(n, member->id, w->index);
     if (features_member_has(n, member->id, FEATURE_MEMBER_WAIT)) {
         rpc_send(n, node_address(n, member), member->id, note_about(w->database, shown_encode(&question)));
     }
 }
 
-/* Returns whether the wait goes on. */
+/* Asks the members that have not answered, or marks them as late at the deadline. Returns whether the wait goes on. */
 static bool pursue(struct node *n, struct wait *w)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -178,6 +184,7 @@ static void add_wait(struct node *n, struct requester writer, uint64_t database,
         .until_ms = node_now(n) + (uint64_t)MEMBER_TIMEOUTS * n->raft.election_timeout};
 }
 
+/* Advances every wait, and answers the writers of those that have ended. */
 static void pursue_all(struct node *n)
 {
     struct member_wait *s = n->member_wait;
@@ -197,6 +204,7 @@ static void pursue_all(struct node *n)
 
 /* ---- on any member ---- */
 
+/* Keeps a question until it can be answered. A repetition, or one too many, is dropped. */
 static void add_question(struct node *n, raft_id asker, uint64_t database, const struct shown *m)
 {
     struct member_wait *s = n->member_wait;
@@ -212,7 +220,8 @@ static void add_question(struct node *n, raft_id asker, uint64_t database, const
     }
 }
 
-/* A sleeping database applies the log when it wakes, and a paused one may stay paused, so neither is waited for. */
+/* Does this member show the question's index? A sleeping database applies the log when it wakes, and a paused one may
+ * stay paused, so neither is waited for. */
 static bool is_shown(struct node *n, struct question *q)
 {
     struct replica *r = replica_find(n, q->database);
@@ -224,6 +233,8 @@ static bool is_shown(struct node *n, struct question *q)
     if (store_applied(r->db->store) < q->index) {
         return false;
     }
+
+    /* The views have to reach the head of this moment only, or later commits could make the wait endless. */
     if (q->seq == 0) {
         store_agreed(r->db->store, &head);
         q->seq = head.seq;
@@ -249,7 +260,7 @@ static void answer(struct node *n, const struct question *q)
     }
 }
 
-/* Returns whether one was answered. */
+/* Answers the questions whose index is shown, and drops those that have expired. Returns whether one was answered. */
 static bool answer_all(struct node *n)
 {
     struct member_wait *s = n->member_wait;
@@ -273,6 +284,8 @@ static bool answer_all(struct node *n)
 void member_wait_poll(struct node *n)
 {
     pursue_all(n);
+
+    /* The leader's answer to its own question may have ended a wait. */
     if (answer_all(n)) {
         pursue_all(n);
     }
@@ -306,6 +319,7 @@ void member_wait_fail(struct node *n)
 
 /* ---- the writer ---- */
 
+/* Starts the wait here or at the leader. The call's arguments are the database's id and the index. */
 static void request(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

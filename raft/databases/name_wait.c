@@ -8,6 +8,7 @@
 #include "raft/transfer/receiver.h"
 #include "vfs/util/clock.h"
 
+/* Has this database's file yet to appear at its name, or to leave a former one? */
 static bool is_awaited(const struct node *n, const struct catalog_row *row)
 {
     struct vid seed;
@@ -22,6 +23,8 @@ static bool is_awaited(const struct node *n, const struct catalog_row *row)
         vid_equal(&row->saved, &row->listing.head)) {
         return false;
     }
+
+    /* A file that is only behind is at its name already. One that has never been saved is not. */
     seed = catalog_seed(&n->self.cluster, row->listing.id);
     return vid_equal(&row->saved, &seed);
 }
@@ -36,7 +39,8 @@ static bool awaits_any(const struct node *n)
     return false;
 }
 
-/* New entries are no progress while a file is stuck, or a busy cluster would make the wait endless. */
+/* Returns a number that changes while the member works on the awaited files. New entries are no progress while a file
+ * is stuck, or a busy cluster would make the wait endless. */
 static uint64_t progress_of(struct node *n)
 {
     uint64_t sum = awaits_any(n) ? 0 : catalog_position(n);
@@ -54,7 +58,8 @@ static uint64_t progress_of(struct node *n)
     return sum;
 }
 
-/* The answer's number is twice the progress, plus 1 if the names are current. */
+/* Answers when no file is awaited, or at the deadline. The number is twice the progress, plus 1 if the names are
+ * current. */
 static void wait_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

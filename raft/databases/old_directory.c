@@ -16,7 +16,7 @@ struct walk {
     char from[PATH_SIZE], to[PATH_SIZE]; /* absolute */
 };
 
-/* NAME-dropped-ID, or NAME-dropped-ID.N. */
+/* Is this the name of a dropped database's file: NAME-dropped-ID, or NAME-dropped-ID.N? */
 static bool is_set_aside(const char *name)
 {
     for (const char *at = name; (at = strstr(at, DROPPED_SUFFIX)) != NULL; at++) {
@@ -49,6 +49,7 @@ static bool move_file(const struct walk *w)
            rename(w->from, w->to) == 0;
 }
 
+/* Moves the files that were set aside from w->from and below to w->to, and removes w->from if it is empty then. */
 static void clear(struct walk *w, unsigned depth) // NOLINT(misc-no-recursion): as deep as a database's name
 {
     size_t from_len = strlen(w->from), to_len = strlen(w->to);
@@ -72,6 +73,8 @@ static void clear(struct walk *w, unsigned depth) // NOLINT(misc-no-recursion): 
         }
     }
     closedir(stream);
+
+    /* The loop has extended both paths in place, so cut them back to the directories. */
     w->from[from_len] = w->to[to_len] = '\0';
     if (has_moved) {
         (void)folder_flush(w->to, NULL);

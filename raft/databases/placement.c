@@ -64,7 +64,7 @@ enum owner {
     OWNER_OTHER,   /* a member of its own, or something unknown */
 };
 
-/* The result ends with two NULs. */
+/* Writes the path and the suffix to `out`, and returns that. The result ends with two NULs. */
 static const char *suffixed(const char *path, const char *suffix, char out[LONG_PATH_SIZE])
 {
     int len = snprintf(out, LONG_PATH_SIZE - 1, "%s%s", path, suffix);
@@ -73,6 +73,7 @@ static const char *suffixed(const char *path, const char *suffix, char out[LONG_
     return out;
 }
 
+/* Is there anything at this path with this suffix? If that cannot be told, it counts as there. */
 static bool exists(const char *path, const char *suffix)
 {
     char name[LONG_PATH_SIZE];
@@ -90,6 +91,7 @@ static int flush_parent(const char *path, struct err *e)
     return folder_flush(dir, e);
 }
 
+/* Works out the root, the database's own path and its stand-in's path. */
 static int find_paths(const struct placement *p, struct paths *out, struct err *e)
 {
     int rv = root_load(p->first->path, &out->root, e);
@@ -123,7 +125,8 @@ static bool has_no_links(const struct paths *paths)
     return lstat(paths->own, &st) != 0 || S_ISREG(st.st_mode);
 }
 
-/* It is a member's own data directory then, or a directory of the user's. */
+/* Does the directory hold anything that an added database's data directory would not? It is a member's own data
+ * directory then, or a directory of the user's. */
 static bool has_other_files(const char *dir)
 {
     DIR *stream = opendir(dir);
@@ -142,7 +145,8 @@ static bool has_other_files(const char *dir)
     return has_any;
 }
 
-/* Several members may have their first databases in one directory. */
+/* Does the label belong to another member that still exists? Several members may have their first databases in one
+ * directory. */
 static bool is_neighbours(const struct paths *paths, const struct label *label)
 {
     char first[OWN_PATH_SIZE + DATABASE_NAME_MAX];
@@ -152,6 +156,7 @@ static bool is_neighbours(const struct paths *paths, const struct label *label)
            exists(first, DATA_SUFFIX "/" DATA_MEMBER);
 }
 
+/* Reads the label beside `path` into *label, and tells from it whose that path is. */
 static int find_owner(const struct placement *p, const struct paths *paths, const char *path, struct label *label,
     enum owner *out, struct err *e)
 {
@@ -168,6 +173,9 @@ static int find_owner(const struct placement *p, const struct paths *paths, cons
         *out = has_other_files(dir) ? OWNER_OTHER : OWNER_NONE;
         return DUST_OK;
     }
+
+    /* Ids grow with the log, so a lower one is an earlier database's. After renames, so is any that the catalog has
+     * seen. */
     if (rv == DUST_OK && strcmp(label->name, p->listing.name) == 0 && !is_neighbours(paths, label)) {
         bool is_earlier = !p->is_dropped && (label->id < p->listing.id || label->id <= p->known_until);
 
@@ -216,6 +224,7 @@ static int remove_own_files(const char *dir, size_t count, struct err *e)
     return DUST_OK;
 }
 
+/* Removes the data directory of the database at this path, durably. */
 static int remove_directory(const char *path, struct err *e)
 {
     OFF_STACK(char, dir, LONG_PATH_SIZE);
@@ -247,7 +256,8 @@ static bool has_checksums_of(const char *path, const struct vid *version)
     return sums_stored_version(suffixed(path, DATA_SUFFIX, dir), &summed) && vid_equal(&summed, version);
 }
 
-/* An older backup can equal a stand-in that is catching up, but it does not have the version of the checksums. */
+/* Is the file at the database's own path a finished copy of the stand-in? An older backup can equal a stand-in that is
+ * catching up, but it does not have the version of the checksums. */
 static bool has_been_copied(const struct placement *p, const struct paths *paths)
 {
     struct file_facts file = unmark_inspect(p->first->base, paths->stand_in);
@@ -261,7 +271,7 @@ static int remove_file(const char *path, struct err *e)
     return unlink(path) == 0 ? flush_parent(path, e) : err_sys(e, errno, "cannot remove %s", path);
 }
 
-/* The file goes last, because that is what end_move looks for. */
+/* Removes the stand-in. Its file goes last, because that is what end_move looks for. */
 static int remove_stand_in(const struct paths *paths, struct err *e)
 {
     int rv = remove_directory(paths->stand_in, e);
@@ -301,6 +311,7 @@ static int give_back(const struct placement *p, const char *path, struct err *e)
     return rv == DUST_OK ? remove_directory(path, e) : rv;
 }
 
+/* Was the file marked for an import that did not become the database's first version? */
 static bool has_lost_import(const struct placement *p, const struct label *label)
 {
     return !vid_none(&label->imported) && !vid_equal(&label->imported, &p->listing.born);
@@ -315,7 +326,8 @@ static bool is_unborn(const struct placement *p, const char *path)
                                       : has_lost_import(p, &p->label);
 }
 
-/* Renames the file at `path` to one that begins with `stem`. */
+/* Renames a dropped database's file at `path` to one that begins with `stem`, makes it plain, and removes its data
+ * directory. An empty file is deleted instead. */
 static int set_aside(const struct placement *p, const char *path, const char *stem, uint64_t id, struct err *e)
 {
     OFF_STACK(char, aside, LONG_PATH_SIZE);
@@ -325,6 +337,7 @@ static int set_aside(const struct placement *p, const char *path, const char *st
 
     snprintf(suffix, sizeof suffix, DROPPED_SUFFIX "%llu", (unsigned long long)id);
     if (rv == DUST_OK && (kind == FILE_MARKED || kind == FILE_OTHER)) {
+        /* An earlier file may have this name, so look for a free one. */
         for (unsigned i = 2; exists(stem, suffix) && i < 100; i++) {
             snprintf(suffix, sizeof suffix, DROPPED_SUFFIX "%llu.%u", (unsigned long long)id, i);
         }
@@ -333,6 +346,8 @@ static int set_aside(const struct placement *p, const char *path, const char *st
     } else if (rv == DUST_OK && kind == FILE_EMPTY) {
         unlink(path);
     }
+
+    /* This is done even if nothing was renamed, to finish an attempt that was interrupted after the rename. */
     suffixed(stem, suffix, aside);
     if (rv == DUST_OK && (unmark_inspect(p->first->base, aside).kind == FILE_MARKED || exists(aside, "-journal"))) {
         (void)unmark_former(p->first->base, aside, NULL); /* on a full disk it stays a read-only copy */
@@ -360,6 +375,8 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     if (rv == DUST_OK && owner == OWNER_THIS) {
         rv = end_move(p, paths, e);
     }
+
+    /* A stand-in is set aside next to the first database, where the user can find it. */
     if (rv == DUST_OK && (exists(paths->stand_in, "") || exists(paths->stand_in, DATA_SUFFIX))) {
         rv = owner == OWNER_THIS ? remove_directory(paths->own, e) : DUST_OK; /* the file there is another one */
         return rv == DUST_OK ? set_aside(p, paths->stand_in, p->first->path, p->listing.id, e) : rv;
@@ -367,6 +384,8 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     if (rv != DUST_OK || owner != OWNER_THIS) {
         return rv;
     }
+
+    /* An import may have been interrupted while it marked the file. Play its journal back before reading the header. */
     if (vid_none(&p->listing.born) && exists(paths->own, "") &&
         (rv = checkpoint_recover(p->first->base, paths->own, e)) != DUST_OK) {
         return rv;
@@ -386,7 +405,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 
 /* ---- creating ---- */
 
-/* They get the owner and the mode of the root. */
+/* Creates the missing directories between the root and the file. They get the owner and the mode of the root. */
 static int make_parents(const struct paths *paths, struct err *e)
 {
     const char *name = paths->own + strlen(paths->root.dir) + 1;
@@ -421,6 +440,7 @@ int placement_make_room(const char *root, const char *name, struct err *e)
                      "the cluster's first database belongs at %s, but that path has a symbolic link", paths->own);
 }
 
+/* Creates an empty file at p->path, with the owner of the first database, unless a file is there. */
 static int make_file(const struct placement *p, struct err *e)
 {
     char journal[LONG_PATH_SIZE];
@@ -439,6 +459,7 @@ static int make_file(const struct placement *p, struct err *e)
     return DUST_OK;
 }
 
+/* Creates the data directory, and writes the label: a new one, or p->label with the first database's present name. */
 static int make_label(struct placement *p, const struct paths *paths, bool is_new, struct err *e)
 {
     OFF_STACK(char, dir, LONG_PATH_SIZE);
@@ -453,6 +474,8 @@ static int make_label(struct placement *p, const struct paths *paths, bool is_ne
         snprintf(p->label.name, sizeof p->label.name, "%s", p->listing.name);
     }
     snprintf(p->label.first, sizeof p->label.first, "%.*s", DATABASE_NAME_MAX, paths->root.first);
+
+    /* Another member with the same root may want this path too. The lock makes the check and the write one step. */
     fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     (void)flock(fd, LOCK_EX);
     rv = label_load(dir, &found, NULL) == DUST_OK && is_neighbours(paths, &found)
@@ -504,6 +527,8 @@ static int copy_database(const char *from, const char *to, struct err *e)
             rv = file_copy(suffixed(from, parts[i], source), spare, suffixed(to, parts[i], target), e);
         }
     }
+
+    /* The label has to be durable before the file appears, or a crash could leave a marked file without one. */
     if (rv == DUST_OK) {
         rv = flush_parent(spare, e);
     }
@@ -513,6 +538,8 @@ static int copy_database(const char *from, const char *to, struct err *e)
     if (rv != DUST_OK || !exists(from, "")) {
         return rv;
     }
+
+    /* SQLite would play a former file's journal back into this one. */
     unlink(suffixed(to, "-journal", target));
     rv = file_copy(from, spare, to, e);
     return rv == DUST_OK ? flush_parent(to, e) : rv;
@@ -542,6 +569,8 @@ static int find_own_path(struct placement *p, struct paths *paths, enum owner *o
     memcpy(p->path, paths->own, sizeof p->path);
     memcpy(p->own_path, paths->own, sizeof p->own_path);
     p->is_stand_in = false;
+
+    /* This database has its stand-in, so it need not wait for the path. */
     if (rv == DUST_OK && *owner == OWNER_LATER && exists(paths->stand_in, "")) {
         *owner = OWNER_OTHER;
     }
@@ -562,15 +591,19 @@ static int clear_own_path(const struct placement *p, enum owner *owner, struct e
     return set_aside(p, p->path, p->path, p->label.id, e);
 }
 
+/* Moves the stand-in to the database's own path, which is free. It is copied if that is on another file system. */
 static int move_in(struct placement *p, const struct paths *paths, struct err *e)
 {
     OFF_STACK(char, from, LONG_PATH_SIZE);
     OFF_STACK(char, to, LONG_PATH_SIZE);
     int rv = make_parents(paths, e);
 
+    /* The journal does not move along, so play it back first. */
     if (rv == DUST_OK && exists(paths->stand_in, "")) {
         rv = checkpoint_recover(p->first->base, paths->stand_in, e);
     }
+
+    /* The data directory moves first, so that the file never arrives without its label. */
     if (rv == DUST_OK && exists(paths->stand_in, DATA_SUFFIX)) {
         rv = remove_directory(paths->own, e);
         if (rv == DUST_OK &&
@@ -581,6 +614,8 @@ static int move_in(struct placement *p, const struct paths *paths, struct err *e
             rv = flush_parent(paths->own, e);
         }
     }
+
+    /* SQLite would play a former file's journal back into this one. */
     unlink(suffixed(paths->own, "-journal", to));
     if (rv == DUST_OK && rename(paths->stand_in, paths->own) != 0 && errno != ENOENT) {
         return errno == EXDEV ? copy_in(paths, e)
@@ -600,6 +635,8 @@ static bool is_own_file(const struct placement *p, enum owner owner)
     if (owner == OWNER_THIS) {
         return file.kind == FILE_MARKED || (file.kind != FILE_MISSING && exists(p->path, "-journal"));
     }
+
+    /* Without a label, only a version that this database is known to have had identifies the file. */
     if (owner != OWNER_NONE || file.kind != FILE_MARKED) {
         return false;
     }
@@ -609,7 +646,8 @@ static bool is_own_file(const struct placement *p, enum owner owner)
     return vid_equal(&file.id, &p->saved) || vid_equal(&file.id, &p->listing.head);
 }
 
-/* A power loss can leave the database's own file with an empty first page, in a version that the log does not have. */
+/* Is the file labelled as this database's, and blank? A power loss can leave the database's own file with an empty
+ * first page, in a version that the log does not have. */
 static bool is_own_blank(const struct placement *p, enum owner owner)
 {
     return owner == OWNER_THIS && unmark_inspect(p->first->base, p->path).is_blank && !has_wal(p->path);
@@ -729,6 +767,8 @@ int placement_open(struct placement *p, struct err *e)
         return rv;
     }
     has_stand_in = exists(paths->stand_in, "");
+
+    /* A stand-in is the database, if there is one. Otherwise look at what is at its own path. */
     if (!has_stand_in) {
         if (!p->avoids_own_path && is_own_file(p, owner)) {
             return complete(p, paths, owner == OWNER_THIS, e);
@@ -744,6 +784,8 @@ int placement_open(struct placement *p, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The path may be the stand-in's now, or have its label, so read that again. */
     rv = find_owner(p, paths, p->path, &p->label, &owner, e);
     if (rv != DUST_OK) {
         return rv;
@@ -759,7 +801,8 @@ static bool has_started_over(const struct placement *p)
     return kind != FILE_MARKED && kind != FILE_OTHER && !exists(p->path, "-journal");
 }
 
-/* The file has a label all the time. */
+/* Takes over the data directory of an earlier database of this name. Its label is replaced and never removed, so that
+ * the file has one all the time. */
 static int take_directory(struct placement *p, const struct paths *paths, struct err *e)
 {
     OFF_STACK(char, dir, LONG_PATH_SIZE);
@@ -814,6 +857,8 @@ static int move_part(const char *from, const char *to, const char *suffix, struc
     return rv == DUST_OK ? flush_parent(from, e) : rv;
 }
 
+/* Moves the file or the data directory from the former name to the stand-in's path. DUST_AGAIN: no rename can move
+ * it. */
 static int park_part(const struct paths *former, const struct paths *paths, const char *suffix, struct err *e)
 {
     int rv = move_part(former->own, former->stand_in, suffix, e);
@@ -821,6 +866,8 @@ static int park_part(const struct paths *former, const struct paths *paths, cons
     if (rv != DUST_AGAIN) {
         return rv;
     }
+
+    /* The stand-in's path may be on another file system. Go straight to the new name, if nothing is in the way. */
     if (!has_no_links(paths) || exists(paths->own, suffix) || exists(paths->own, DATA_SUFFIX) ||
         exists(former->stand_in, "") || exists(former->stand_in, DATA_SUFFIX) || make_parents(paths, e) != DUST_OK) {
         return DUST_AGAIN;
@@ -828,7 +875,8 @@ static int park_part(const struct paths *former, const struct paths *paths, cons
     return move_part(former->own, paths->own, suffix, e);
 }
 
-/* What cannot be removed keeps its label, so that it is never imported as a new database. */
+/* Copies files that cannot be renamed to the stand-in's path, and removes the originals. What cannot be removed keeps
+ * its label, so that it is never imported as a new database. */
 static int park_by_copy(struct placement *at, const struct paths *former, struct err *e)
 {
     int rv = copy_database(former->own, former->stand_in, e);
@@ -850,7 +898,8 @@ static bool has_arrived(const struct placement *p, const struct paths *paths)
            unmark_inspect(p->first->base, paths->own).kind == FILE_MARKED;
 }
 
-/* `at` is the database under its former name. The file goes first, while the label still says whose it is. */
+/* Parks the file, if it is this database's. `at` is the database under its former name. The file goes before its data
+ * directory, while the label still says whose it is. */
 static int park_file(
     struct placement *at, const struct paths *former, const struct paths *paths, enum owner owner, struct err *e)
 {
@@ -863,6 +912,8 @@ static int park_file(
     return rv == DUST_OK ? park_part(former, paths, "", e) : rv;
 }
 
+/* Moves the file and then the data directory away from a former name. `p` and `paths` describe the database under its
+ * new name, and `at` and `former` under the former one. */
 static int park(const struct placement *p, struct placement *at, const struct paths *former, const struct paths *paths,
     struct err *e)
 {
@@ -877,6 +928,8 @@ static int park(const struct placement *p, struct placement *at, const struct pa
         return give_back(at, former->own, e);
     }
     rv = park_file(at, former, paths, owner, e);
+
+    /* No rename can move the file, so it is copied, unless an earlier attempt has done that. */
     if (rv == DUST_AGAIN) {
         return has_arrived(p, paths) ? DUST_OK : park_by_copy(at, former, e);
     }

@@ -24,6 +24,7 @@ static const struct catalog_row *find_collision(const struct node *n, const char
     return NULL;
 }
 
+/* Checks that one database has content, and that the name which the rename gives it is valid and free. */
 static int check_row(
     const struct node *n, const struct renaming *r, const struct catalog_row *row, bool may_collide, struct err *e)
 {

@@ -51,6 +51,7 @@ static void save_run(struct work *work)
     }
 }
 
+/* Notes that the name records are on disk, or schedules another attempt. Only the first failure in a row is logged. */
 static void save_done(struct work *work)
 {
     struct node *n = work->data;
@@ -67,6 +68,8 @@ static void save_done(struct work *work)
     }
     w->failed_ms = 0;
     name_records_saved(n, &w->image);
+
+    /* Parked files may have been waiting for their new name to be on disk. */
     for (unsigned i = 0; i < catalog_size(n); i++) {
         if (catalog_at(n, i)->move == MOVE_PARKED) {
             catalog_enqueue(n, catalog_at(n, i), QUEUE_BACKGROUND);
@@ -127,6 +130,7 @@ void rename_cleanup_poll(struct node *n)
     if (name_records_encode(n, &w->image)) {
         begin(n, save_run, save_done);
     } else if (directory != NULL && !name_records_are_ahead(n) && !has_files_on_their_way(n)) {
+        /* A database has a name below the old directory again, so that stays. */
         if (is_in_use(n, directory->name)) {
             name_records_forget_directory(n);
             return;

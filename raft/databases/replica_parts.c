@@ -80,6 +80,8 @@ static void wake(void *replica)
     jobs_wake(((struct replica *)replica)->node);
 }
 
+/* Implements replicator.confirm_read. Besides the levels of consistency, that carries the wait for all members and two
+ * wake-ups. */
 static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
     switch (level) {
@@ -95,7 +97,8 @@ static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t tim
     }
 }
 
-/* An INSERT OR IGNORE that finds its row there has returned too, so a later read must see that row. */
+/* Confirms a commit that has changed nothing, and waits for the holders of read leases as any commit does. An INSERT OR
+ * IGNORE that finds its row there has returned too, so a later read must see that row. */
 static int confirm_unchanged(void *replica, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e)
 {
     struct replica *r = replica;
@@ -108,6 +111,7 @@ static int confirm_unchanged(void *replica, uint64_t seq, uint64_t grant, uint32
     return rv;
 }
 
+/* Finds out whether a transaction has committed, and if so waits until the holders of read leases show it. */
 static int took_effect(
     void *replica, const struct vid *id, const struct vid *parent, uint32_t timeout_ms, enum effect *out, struct err *e)
 {

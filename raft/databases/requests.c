@@ -37,6 +37,7 @@ static struct need need_of(const struct node *n, const struct envelope *v)
     return (struct need){FEATURE_DATABASES, "a second database in one member", proposer_uses_catalog(n)};
 }
 
+/* Checks that every member can read this kind of entry, unless the cluster has had one already. */
 static int check_members(struct node *n, const struct envelope *v, struct err *e)
 {
     struct need need = need_of(n, v);
@@ -48,9 +49,12 @@ static int check_members(struct node *n, const struct envelope *v, struct err *e
         features_explain(n, need.feature, need.what, e->text, sizeof e->text);
         return e->code = features_known_to_lack(n, need.feature) ? DUST_VERSION : DUST_AGAIN;
     }
+
+    /* A member that is being added may run an older release. */
     return change_busy(n) || n->forming ? err_set(e, DUST_AGAIN, "the members are changing; try again") : DUST_OK;
 }
 
+/* Does the catalog show the result of this request already, as it does for one that is repeated? */
 static bool has_taken_effect(const struct node *n, const struct envelope *v)
 {
     const struct catalog_row *row = catalog_find(n, v->database);
@@ -66,8 +70,8 @@ static bool has_taken_effect(const struct node *n, const struct envelope *v)
     return v->kind == ENVELOPE_DROP && (row == NULL || row->dropped_at != 0);
 }
 
-/* The catalog stands for the end of the log if no entry on its way could change the verdict. A first attempt of the same
- * request is such an entry. */
+/* Decides whether an entry that is not applied yet could change the verdict on this request, which is checked against
+ * the catalog. A first attempt of the same request is such an entry. */
 static bool has_to_wait(struct node *n, const struct envelope *v, const struct request_terms *terms)
 {
     if (v->kind == ENVELOPE_RENAME) {
@@ -92,6 +96,7 @@ static int check_token(const struct node *n, uint64_t token, struct err *e)
     return DUST_OK;
 }
 
+/* Refuses a drop that names the database, if that has been renamed since. */
 static int check_drop(const struct node *n, const struct envelope *v, struct err *e)
 {
     const char *name = catalog_find(n, v->database)->listing.name;
@@ -103,6 +108,7 @@ static int check_drop(const struct node *n, const struct envelope *v, struct err
     return DUST_OK;
 }
 
+/* Checks on the leader that the create, drop or rename may go into the log now. */
 static int check_entry(struct node *n, const struct envelope *v, const struct request_terms *terms, struct err *e)
 {
     int rv;
@@ -127,6 +133,7 @@ static int check_entry(struct node *n, const struct envelope *v, const struct re
     return v->kind == ENVELOPE_RENAME ? rename_check(n, v, e) : DUST_OK;
 }
 
+/* On the leader: decodes and checks a request, and takes its entry for the log. */
 static int propose(struct node *n, const struct note *request, struct err *e)
 {
     const struct request_terms terms = {.token = request->num[0], .absent_until = request->num[1]};
@@ -141,6 +148,8 @@ static int propose(struct node *n, const struct note *request, struct err *e)
         return err_set(e, DUST_AGAIN, "the leader is not ready. Check dust_members, then try again");
     }
     rv = check_members(n, &v, e);
+
+    /* A repeated request succeeds before it is checked, because its own result would fail the checks. */
     if (rv != DUST_OK || has_taken_effect(n, &v)) {
         return rv;
     }
@@ -166,7 +175,8 @@ void requests_received(struct node *n, const struct wire_head *from, const struc
     answer(n, &who, note);
 }
 
-/* arg[0] and arg[1]: the terms. The bytes are the entry. */
+/* Handles a request here, or forwards it to the leader. arg[0] and arg[1] are the terms, and the bytes are the
+ * entry. */
 static void propose_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -222,6 +232,9 @@ int requests_propose(
         if (clock_ms() >= until) {
             return e->code = DUST_NOLEADER;
         }
+
+        /* Pause before the next attempt. An entry that is applied, such as a new leader's first, ends the pause
+         * early. */
         store_wait_applied(n->db->store, store_applied(n->db->store) + 1, PAUSE_MS);
     }
 }
@@ -287,7 +300,8 @@ int requests_find(struct node *n, const char *name, uint32_t wait_ms, struct row
     return take_status(rv, &result, out);
 }
 
-/* arg[0]: the id. arg[1]: the chunk that was expected next. */
+/* Answers with the row's status once that has changed, or at the deadline. arg[0] is its id, and arg[1] the chunk that
+ * was expected next. */
 static void watch_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

@@ -29,7 +29,8 @@ static bool is_replaced(const struct catalog_row *row)
            row->failure->code == DUST_REPLACED;
 }
 
-/* arg[0]: the id. arg[1]: the token of the reservation. The bytes are the name. */
+/* Reserves the database if it may still start over. arg[0] is its id, arg[1] the token of the reservation, and the
+ * bytes are its name. */
 static void reserve_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -47,7 +48,7 @@ static void reserve_run(struct node *n, struct job *job)
     call_answer(call, DUST_OK, NULL, 0, NULL);
 }
 
-/* SQLite itself takes the missing end of a last page for zeros. */
+/* Refuses a file that is cut short. SQLite itself takes the missing end of a last page for zeros. */
 static int check_length(const struct node *n, const char *path, struct err *e)
 {
     if (!unmark_inspect(n->db->base, path).is_cut_short) {
@@ -56,7 +57,7 @@ static int check_length(const struct node *n, const char *path, struct err *e)
     return err_set(e, DUST_REFUSED, "%s is cut short, so it was not taken. Put a complete file in its place", path);
 }
 
-/* Removing the marker rewrites the page count. */
+/* Removes the header marker. The length is checked first, because that rewrites the page count. */
 static int unmark_if_whole(const struct node *n, const char *path, struct err *e)
 {
     int rv = check_length(n, path, e);
@@ -64,6 +65,7 @@ static int unmark_if_whole(const struct node *n, const char *path, struct err *e
     return rv == DUST_OK ? unmark_copy(n->db->base, path, e) : rv;
 }
 
+/* Makes the file at this path a plain database that is fit to be imported, if it has any content. */
 static int make_plain(const struct node *n, const struct import_hook *hook, const char *path, struct err *e)
 {
     enum file_kind kind = unmark_inspect(n->db->base, path).kind;
@@ -76,7 +78,7 @@ static int make_plain(const struct node *n, const struct import_hook *hook, cons
     return rv == DUST_OK ? hook->prepare(hook->ctx, path, e) : rv;
 }
 
-/* arg[0]: the id. */
+/* Waits for the drop of the database arg[0], and then keeps its files from being set aside. */
 static void await_drop_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -105,6 +107,7 @@ int start_over_run(struct node *n, const struct import_hook *hook, const char *p
         rv = check_length(n, path, e);
     }
     if (rv == DUST_OK) {
+        /* The drop cannot be undone, so it comes only after the new file has proved to be whole. */
         rv = requests_propose_drop(n, l, hook->token, timeout_ms, e);
     }
     if (rv == DUST_OK) {

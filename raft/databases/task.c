@@ -39,7 +39,7 @@ void task_abandon(struct task *t)
     }
 }
 
-/* DUST_EXISTS: the file is not this database's. */
+/* Opens the file that was placed, and reads its version. DUST_EXISTS: the file is not this database's. */
 static int open_file(struct task *t)
 {
     struct database *db = t->db;
@@ -70,6 +70,7 @@ static int open_file(struct task *t)
     return DUST_OK;
 }
 
+/* Opens the page checksums, unless they are of another version than a file that may be a copy. */
 static int open_sums(struct task *t)
 {
     struct vid summed;
@@ -77,6 +78,8 @@ static int open_sums(struct task *t)
     bool may_be_copy = t->content.n_pages != 0 && !t->place.is_stand_in && !vid_equal(&t->trusted, &t->content.id);
 
     t->is_own = vid_equal(has_sums ? &summed : &t->place.label.imported, &t->content.id);
+
+    /* Leave them untouched as evidence. The event loop asks the log which of the two versions is the later one. */
     if (has_sums && !t->is_own && may_be_copy) {
         t->written = summed;
         return DUST_OK;
@@ -84,8 +87,8 @@ static int open_sums(struct task *t)
     return database_sums_open(t->db, &t->content.id, t->content.n_pages, &t->e);
 }
 
-/* The journal of a checkpoint may be gone without that being durable. It would undo what is reported as saved,
- * and leave the file older than its checksums. */
+/* Flushes the directory of the database's file. The journal of a checkpoint may be gone without that being durable. It
+ * would undo what is reported as saved, and leave the file older than its checksums. */
 static int flush_directory(struct task *t)
 {
     char dir[PATH_SIZE + 32];
@@ -95,7 +98,8 @@ static int flush_directory(struct task *t)
     return folder_flush(dir, &t->e);
 }
 
-/* `dust run --files` may be writing a file out at the same path. */
+/* Runs a step of placement.h under the placement lock. `dust run --files` may be writing a file out at the same
+ * path. */
 static int place_under_lock(struct task *t, int (*place)(struct placement *p, struct err *e))
 {
     int lock = placement_lock(t->place.first->path, LOCK_SH);
@@ -105,6 +109,7 @@ static int place_under_lock(struct task *t, int (*place)(struct placement *p, st
     return rv;
 }
 
+/* Makes one attempt to find or create the database's files, and to open them. After a failure nothing is left open. */
 static int open_once(struct task *t)
 {
     const struct database_hooks *hooks = &t->node->opt.hooks;
@@ -119,6 +124,8 @@ static int open_once(struct task *t)
     if (rv == DUST_OK) {
         rv = open_file(t);
     }
+
+    /* The file's version is about to count as saved, so it has to be durable. */
     if (rv == DUST_OK && t->content.n_pages != 0 && !vid_equal(&t->content.id, &t->place.saved)) {
         rv = flush_directory(t);
     }
@@ -131,6 +138,8 @@ static int open_once(struct task *t)
     return rv;
 }
 
+/* Could the file in the stand-in's way be one that `dust run --files` has written? That has its socket here, and the
+ * file has no label. */
 static bool may_be_stored_file(const struct placement *p)
 {
     char socket[DATA_PATH_SIZE];
@@ -144,11 +153,15 @@ void task_open(struct task *t)
     t->written = (struct vid){{0}};
     t->stopped = last_stop_version(t->place.first->path, t->place.listing.id);
     t->rv = open_once(t);
+
+    /* The file at the database's own path is another one. Try again, without using that file. */
     if (t->rv == DUST_EXISTS && !t->place.is_stand_in) {
         t->place.avoids_own_path = true;
         t->rv = open_once(t);
     }
     t->awaits_hand_over = t->place.is_stand_in && may_be_stored_file(&t->place);
+
+    /* Find out which version the lost file had, so that open_done can tell whether the log is still needed for it. */
     if (t->rv == DUST_REPLACED) {
         (void)sums_stored_version(DATA_DIR(t->place.path), &t->written);
         t->written = vid_equal(&t->stopped, &t->place.listing.head) ? t->stopped : t->written;
@@ -193,6 +206,8 @@ void task_close(struct task *t)
     if (t->removes && folder_claims_take(t->node, t->place.listing.name, NULL) == DUST_REFUSED) {
         t->rv = DUST_OK; /* the files are another member's */
     } else if (t->removes && (t->rv == DUST_OK || !t->keeps_name)) {
+        /* A dropped database is set aside even after a failed checkpoint. One that keeps its name has to be
+         * complete. */
         t->rv = placement_remove(&t->place, t->keeps_name, &t->e);
     }
 }
@@ -212,6 +227,8 @@ void task_move(struct task *t)
     if (t->rv == DUST_OK && t->is_parked) {
         t->rv = place_under_lock(t, placement_arrive);
     }
+
+    /* The files may be at any of the former names, except in a directory that is another member's. */
     for (unsigned i = 0; i < t->n_formers && t->rv == DUST_OK; i++) {
         if (folder_claims_take(t->node, t->formers[i], NULL) != DUST_REFUSED) {
             t->rv = placement_park(&t->place, t->formers[i], &t->e);
