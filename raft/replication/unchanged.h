@@ -6,7 +6,7 @@
 
 #include "vfs/util/err.h"
 
-/* replicator.confirm_unchanged (vfs/db/replicator.h); `ctx` is the node. SQL threads. */
+/* replicator.confirm_unchanged (vfs/db/replicator.h); `ctx` is the replica. SQL threads. */
 int unchanged_confirm(void *ctx, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e);
 
 #endif
