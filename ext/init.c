@@ -58,11 +58,14 @@ static int report_failed_open(struct conn *c, char **error)
     return rc;
 }
 
+/* Gives a connection dust's functions and tables, and switches it to dust if its database is a member's. Returns a
+ * SQLite code. */
 static int set_up_connection(struct conn *c, char **error)
 {
     struct err e;
     int rc;
 
+    /* dust may be loaded into the same connection several times. */
     if (!c->set_up) {
         rc = functions_register(c);
         if (rc == SQLITE_OK) {
@@ -96,13 +99,15 @@ static void init_lib(struct sqlite_lib *lib)
     vfs_replace_unix(lib);
 }
 
-/* A member outlives its connections and goes on calling SQLite, so a plugin that contains SQLite must never be unloaded. */
+/* Keeps the shared object that contains this copy of SQLite in memory. A member outlives its connections and goes on
+ * calling SQLite, so a plugin that contains SQLite must never be unloaded. */
 static void keep_sqlite_loaded(const sqlite3_api_routines *api)
 {
     static const sqlite3_api_routines *_Atomic latest;
     struct link_map *object = NULL;
     Dl_info info;
 
+    /* This runs for every new connection, so skip the copy that was handled last. */
     if (atomic_exchange(&latest, api) == api) {
         return;
     }
@@ -130,6 +135,8 @@ static struct sqlite_lib *register_in_sqlite(const sqlite3_api_routines *api)
     return lib;
 }
 
+/* Sets dust up for one connection, and for its copy of SQLite if that is new. It is both the entry point and the
+ * automatic extension. */
 static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api)
 {
     struct sqlite_lib *lib;

@@ -39,6 +39,9 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     if (api->get_autocommit(c->db) == 0) {
         return err_set(e, DUST_MISUSE, "a transaction is open on this connection: commit or roll back first");
     }
+
+    /* The header marker makes SQLite treat the file as read-only, so this also catches a connection that has read a
+     * member's file without dust. */
     if (api->db_readonly(c->db, "main") != 0) {
         return err_set(e, DUST_MISUSE,
             "this connection has already opened the database as read-only: close it, and load dust before using the "
@@ -61,6 +64,9 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
         return rv;
     }
     c->inside = true; /* otherwise the statement hook would take the write lock for these PRAGMAs */
+
+    /* Undo locking_mode=EXCLUSIVE, and keep SQLite from writing a journal file of its own. The switch of the journal
+     * mode does not succeed while the connection is in use. */
     pragma_normal_locking(c->lib, c->db, "main");
     if (api->prepare_v2(c->db, "PRAGMA main.journal_mode=MEMORY", -1, &stmt, NULL) == SQLITE_OK &&
         api->step(stmt) == SQLITE_ROW) {

@@ -82,6 +82,7 @@ struct reads {
     } refusal;                 /* of the previous transaction */
 };
 
+/* Runs a statement of dust's own on the connection, which the statement hook then ignores. */
 static int run(struct conn *c, const char *sql)
 {
     int rc;
@@ -92,6 +93,8 @@ static int run(struct conn *c, const char *sql)
     return rc;
 }
 
+/* Stops following the transaction's reads, so that it stays on its present snapshot. `suspect` is the query to blame if
+ * a write is refused later, or 0. */
 static void fix(struct conn *c, uint32_t suspect)
 {
     struct reads *r = c->reads;
@@ -112,6 +115,8 @@ static void fix_at_this_step(struct conn *c)
 
 /* ---- the transaction ---- */
 
+/* Remembers a BEGIN or a savepoint statement, to repeat it after each parking. If it cannot be remembered, the
+ * transaction is fixed. */
 static void add_control(struct conn *c, const char *sql)
 {
     struct reads *r = c->reads;
@@ -124,11 +129,14 @@ static void add_control(struct conn *c, const char *sql)
     }
 }
 
+/* Starts following the transaction that `sql` begins, if this mode can handle it. */
 static void begin(struct conn *c, const char *sql)
 {
     const struct dfile *f = c->files;
     sqlite3_file *main_file = NULL;
 
+    /* The mode needs a connection that may write, whose main database is its only one of a member, and which has no
+     * snapshot yet. */
     if (!f->options.automatic || f->options.read_only || f->options.query_only || f->next != NULL || f->forked ||
         f->snap.seq != 0 || c->lib->api->libversion_number() < SQLITE_NEEDED ||
         c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&main_file) != SQLITE_OK ||
@@ -169,11 +177,15 @@ static void forget(struct conn *c)
     r->was_stale = r->was_refused = false;
 }
 
+/* Records how the transaction has ended in the member's statistics, which decide whether its queries take the write
+ * lock first next time. */
 static void learn(struct reads *r, const struct dfile *f)
 {
     struct store *store = f->store;
     bool has_written = f->upgrade.has_asked_to_write;
 
+    /* A write was refused. Only one query is blamed, and the next transaction waits for the version that is the head
+     * now. */
     if (r->was_refused || (has_written && r->was_stale)) {
         store_head(store, &r->refusal.head);
         r->refusal.n_bound = f->n_bound;
@@ -187,6 +199,7 @@ static void learn(struct reads *r, const struct dfile *f)
     }
 }
 
+/* Clears the state of a transaction that has ended, after recording its outcome. */
 static void end(struct conn *c)
 {
     struct dfile *f = c->files;
@@ -217,7 +230,8 @@ static bool step_to_end(const sqlite3_api_routines *api, sqlite3_stmt *stmt)
     return rc == SQLITE_DONE;
 }
 
-/* A control that failed for the program fails here too. */
+/* Repeats the program's BEGIN and savepoint statements. Returns whether the transaction is open again. A control that
+ * failed for the program fails here too. */
 static bool begin_again(struct parking *p)
 {
     const sqlite3_api_routines *api = p->c->lib->api;
@@ -231,14 +245,17 @@ static bool begin_again(struct parking *p)
     return true;
 }
 
-/* A statement that was interrupted may or may not have had its effect, so each try starts with a COMMIT. */
+/* Ends SQLite's transaction and begins it again, for upgrade_park. If that keeps failing, the transaction is lost. */
 static void commit_and_begin(void *ctx)
 {
     struct parking *p = ctx;
     const sqlite3_api_routines *api = p->c->lib->api;
 
     for (int tries = 0; tries < BEGIN_TRIES; tries++) {
+        /* A statement that was interrupted may or may not have had its effect, so each try starts with a COMMIT. */
         step_to_end(api, p->commit);
+
+        /* If the very first COMMIT fails, the program's transaction is still intact, and nothing has to be repeated. */
         if (api->get_autocommit(p->c->db) == 0 ? tries == 0 : begin_again(p)) {
             return;
         }
@@ -248,7 +265,8 @@ static void commit_and_begin(void *ctx)
     p->c->files->upgrade.is_lost = true;
 }
 
-/* COMMIT would end the transactions on the other databases, and would clear defer_foreign_keys. */
+/* Can a COMMIT be run without the program noticing? COMMIT would end the transactions on the other databases, and would
+ * clear defer_foreign_keys. */
 static bool may_commit(struct conn *c)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -262,6 +280,8 @@ static bool may_commit(struct conn *c)
     return !c->reads->may_defer_keys || pragma_int(c->lib, c->db, "PRAGMA defer_foreign_keys") == 0;
 }
 
+/* Ends the current step: restarts SQLite's transaction while the file keeps its snapshot. `ended` is the query that has
+ * just ended. */
 static void park(struct conn *c, sqlite3_stmt *ended)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -271,6 +291,9 @@ static void park(struct conn *c, sqlite3_stmt *ended)
 
     assert(r->phase == PHASE_READING);
     assert(r->n_controls > 0); /* the transaction can be begun again */
+
+    /* Prepare every statement before running any, so that a refusal by the authorizer cannot leave the program without
+     * its transaction. */
     c->inside = true;
     is_ready =
         r->n_parked < STEPS_MAX && may_commit(c) && api->prepare_v2(c->db, "COMMIT", -1, &p.commit, NULL) == SQLITE_OK;
@@ -304,8 +327,7 @@ static bool is_only_one_running(struct conn *c, sqlite3_stmt *stmt)
     return other == NULL;
 }
 
-/* A query that has read only page 1 may have failed because the schema has changed. A virtual table may run queries
- * of its own before SQLite runs that one again. Resetting a statement that stands on an error would erase that error. */
+/* Parks the file after a query, unless that could disturb the program or SQLite. */
 static void park_if_possible(struct conn *c, sqlite3_stmt *ended)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -319,18 +341,23 @@ static void park_if_possible(struct conn *c, sqlite3_stmt *ended)
         r->repeating != NULL) {
         return;
     }
+
+    /* A query that has read only page 1 may have failed because the schema has changed. A virtual table may run queries
+     * of its own before SQLite runs that one again, so parking waits until it has ended once more. */
     if (ended == r->newest && f->upgrade.n_reads == r->newest_from) {
         r->repeating = is_only_one_running(c, ended) ? ended : NULL;
     } else if (!api->stmt_busy(ended) || api->data_count(ended) > 0) {
+        /* The condition leaves out a statement that stands on an error, because resetting it would erase that error. */
         park(c, ended);
     }
 }
 
 /* ---- the program's statements ---- */
 
-/* A write is refused as soon as another transaction has changed its rows, but reads see that change only once it is
- * committed. A retry that began sooner would be refused again, and two refusals in a row make every connection take the
- * write lock before this query. */
+/* Waits until the version that made the previous transaction fail is committed or aborted. A write is refused as soon
+ * as another transaction has changed its rows, but reads see that change only once it is committed. A retry that began
+ * sooner would be refused again, and two refusals in a row make every connection take the write lock before this
+ * query. */
 static void wait_for_cause_of_refusal(struct reads *r, struct dfile *f)
 {
     const struct head_info *cause = &r->refusal.head;
@@ -341,6 +368,7 @@ static void wait_for_cause_of_refusal(struct reads *r, struct dfile *f)
     r->refusal.head.seq = 0;
 }
 
+/* Adds a query to the current step, and decides whether it takes the write lock before it reads. */
 static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     struct reads *r = c->reads;
@@ -358,6 +386,8 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     r->newest_from = f->upgrade.n_reads;
     assert(r->n_parked <= STEPS_MAX);
     step = &r->steps[r->n_parked];
+
+    /* The hash has its top bit set, so 0 can mean that the step has no query yet. */
     if (step->query == 0) {
         step->query = query;
     }
@@ -370,6 +400,8 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         fix_at_this_step(c);
         return;
     }
+
+    /* Rows can vouch only for a step that consists of one query. A second one discards what the first has recorded. */
     rerun_forget(c->lib, &step->rerun);
     r->running = NULL;
     if (step->n_queries++ == 0 && f->lock == SQLITE_LOCK_NONE) {
@@ -379,6 +411,8 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     f->upgrade.locks_early = f->lock == SQLITE_LOCK_NONE && f->store != NULL && conflicts_expected(f->store, query);
 }
 
+/* Follows a statement that neither writes nor returns rows. One on a savepoint is remembered, and any unknown one after
+ * the first read fixes the transaction. */
 static void begin_command(struct conn *c, const char *sql)
 {
     if (is_commit(sql) || is_rollback(sql) || begins_with(sql, "BEGIN")) {
@@ -404,13 +438,19 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     for (struct dfile *f = c->files->next; f != NULL; f = f->next) {
         f->upgrade.is_announced = true;
     }
+
+    /* Note the PRAGMA here, so that may_commit has to query it only on connections that have used it. */
     r->may_defer_keys =
         r->may_defer_keys || (may_begin_with(sql, 'P') && strcasestr(sql, "defer_foreign_keys") != NULL);
+
+    /* First bring the phase in line with SQLite, which may have no transaction open. */
     if (r->phase == PHASE_LOST && is_outside && !begins_with(sql, "BEGIN")) {
         run(c, "BEGIN"); /* so that the program has something to roll back */
     } else if (r->phase != PHASE_NONE && is_outside) {
         end(c); /* SQLite has rolled back, outside any statement */
     }
+
+    /* Then follow the statement. One that writes is left to auto_mode_before_write. */
     if (r->phase == PHASE_NONE && is_outside && reads_only && api->column_count(stmt) == 0 &&
         (begins_with(sql, "BEGIN") || begins_with(sql, "SAVEPOINT"))) {
         begin(c, sql);
@@ -430,7 +470,8 @@ void auto_mode_nested(struct conn *c)
     }
 }
 
-/* Opening a BLOB looks like a statement with one row. The BLOB's page may be in SQLite's cache already. */
+/* Records a row of the running query. A row of any other statement leaves only the step's pages to compare. Opening a
+ * BLOB looks like a statement with one row. The BLOB's page may be in SQLite's cache already. */
 void auto_mode_row(struct conn *c, sqlite3_stmt *stmt)
 {
     struct reads *r = c->reads;
@@ -453,6 +494,8 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
     c->files->upgrade.is_announced = c->files->upgrade.locks_early = false;
     if (c->lib->api->get_autocommit(c->db) != 0) {
         sql = c->lib->api->sql(stmt);
+
+        /* A lost transaction lasts until the program itself ends it. */
         if (r->phase != PHASE_LOST || (sql != NULL && (is_commit(sql) || is_rollback(sql)))) {
             end(c);
         }
@@ -488,6 +531,7 @@ static bool compare_pages(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
     return upgrade_pages_hold(c->files, from, c->files->upgrade.n_pages);
 }
 
+/* Runs the statements in `again` on the head. False: one gives other rows than it did, and is the suspect. */
 static bool compare_rows(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
 {
     struct reads *r = c->reads;
@@ -502,7 +546,8 @@ static bool compare_rows(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
     return holds;
 }
 
-/* Returns whether the transaction is on the head now. */
+/* Tries to move a parked transaction to the head. Returns whether it is on the head now; upgrade.is_refused then says
+ * whether its rows differ there. */
 static bool move(struct conn *c, bool may_compare_rows)
 {
     sqlite3_stmt *again[STEPS_MAX] = {NULL};
@@ -513,6 +558,9 @@ static bool move(struct conn *c, bool may_compare_rows)
     if (!upgrade_try(f)) {
         return false;
     }
+
+    /* Pages are compared first, because that can still be taken back. Queries can run on the head only after the move
+     * is accepted. */
     c->inside = true;
     has_moved = compare_pages(c, may_compare_rows ? again : NULL);
     if (has_moved) {
@@ -526,6 +574,8 @@ static bool move(struct conn *c, bool may_compare_rows)
         c->lib->api->finalize(again[i]);
     }
     c->inside = false;
+
+    /* Empty SQLite's cache, so that every further read reaches the file and is refused. */
     if (f->upgrade.is_refused) {
         c->lib->api->db_release_memory(c->db);
     }
@@ -542,12 +592,15 @@ void auto_mode_locked_early(struct conn *c)
     if (f->has_turn && (!upgrade_is_parked(f) || move(c, false))) {
         fix_at_this_step(c);
     } else {
+        /* The query reads on the snapshot that it has. The write lock is of no use there, and would only hold up other
+         * writers. */
         f->upgrade.locks_early = false;
         c->reads->suspect = 0;
         file_return_turn(f);
     }
 }
 
+/* Does the transaction have a snapshot that is no longer the head? */
 static bool is_stale(struct dfile *f)
 {
     struct head_info head;
@@ -559,7 +612,8 @@ static bool is_stale(struct dfile *f)
     return head.seq != f->snap.seq;
 }
 
-/* Only through one of these can a write to another database reach this one. In doubt, true. */
+/* Does the connection have a temporary trigger? Only through one of these can a write to another database reach this
+ * one. In doubt, true. */
 static bool has_temporary_triggers(struct conn *c)
 {
     sqlite3_file *temp = NULL;
@@ -568,22 +622,28 @@ static bool has_temporary_triggers(struct conn *c)
     if (c->lib->api->file_control(c->db, "temp", SQLITE_FCNTL_FILE_POINTER, (void *)&temp) != SQLITE_OK) {
         return false;
     }
+
+    /* The count has 1 added, because pragma_int returns 0 for a failure. */
     c->inside = true;
     count = pragma_int(c->lib, c->db, "SELECT count(*) + 1 FROM temp.sqlite_master WHERE type = 'trigger'");
     c->inside = false;
     return count != 1;
 }
 
-/* A temporary table or view hides one of the same name, so a query that names it would no longer be the same query. */
+/* Forgets the recorded queries whose meaning `sql` may change. A temporary table or view hides one of the same name, so
+ * a query that names it would no longer be the same query. */
 static void forget_hidden_queries(struct conn *c, const char *sql)
 {
     struct reads *r = c->reads;
     struct target t;
     bool is_named;
 
+    /* An INSERT, UPDATE or DELETE creates nothing. */
     if (target_of(sql, &t)) {
         return;
     }
+
+    /* If the name of the new object cannot be made out for certain, all queries are forgotten. */
     is_named = creates(sql, &t) && strpbrk(t.table, "\"'`") == NULL;
     for (unsigned i = 0; i <= r->n_parked; i++) {
         struct rerun *query = &r->steps[i].rerun;
@@ -602,6 +662,9 @@ void auto_mode_before_write(struct conn *c, const char *sql)
     if (r == NULL || r->phase == PHASE_NONE || f->upgrade.has_asked_to_write) {
         return;
     }
+
+    /* If the statement may write to this file, now is the last chance to move. Otherwise it writes only to another
+     * database. */
     if (c->writer != NULL || f->next != NULL || begins_with(sql, "PRAGMA") ||
         (upgrade_is_parked(f) && has_temporary_triggers(c))) {
         if (upgrade_is_parked(f) && !(r->phase == PHASE_READING && move(c, true))) {

@@ -10,6 +10,7 @@ struct checkpoint_pragma {
     char mode[TARGET_NAME_MAX];
 };
 
+/* Copies the next token. One that is too long becomes the empty string. */
 static void copy_next(const char **sql, char out[TARGET_NAME_MAX])
 {
     struct token t = next_token(sql);
@@ -17,6 +18,7 @@ static void copy_next(const char **sql, char out[TARGET_NAME_MAX])
     token_copy((struct token){t.at, t.n < TARGET_NAME_MAX ? t.n : 0}, out);
 }
 
+/* Reads `PRAGMA [schema.]wal_checkpoint`, with an optional mode after "(" or "=". False: it is another statement. */
 static bool parse(const char *sql, struct checkpoint_pragma *out)
 {
     char name[TARGET_NAME_MAX];

@@ -34,6 +34,7 @@ static const char *vfs_name(struct conn *c)
     return vfs != NULL ? vfs->zName : "";
 }
 
+/* Does the connection's main file have the header marker of a member's database? */
 static bool has_marker(struct conn *c)
 {
     uint8_t header[HEADER_SIZE] = {0};
@@ -46,11 +47,14 @@ static bool has_marker(struct conn *c)
     return mark_read(header, NULL) != MARK_NONE;
 }
 
+/* Checks that the connection's database can become a member, and that the connection can then be switched to dust. It
+ * changes nothing. */
 static int check_connection(struct conn *c, const char *path, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
     const char *vfs = vfs_name(c);
 
+    /* Adopting the connection replaces its file's methods, which would bypass whatever another VFS does to the data. */
     if (strncmp(vfs, "unix", 4) != 0 && strcmp(vfs, "dust") != 0 && strcmp(vfs, c->lib->base->zName) != 0) {
         return err_set(e, DUST_MISUSE, "it was opened with the VFS \"%s\": open it with the default VFS", vfs);
     }
@@ -73,6 +77,7 @@ static int check_connection(struct conn *c, const char *path, struct err *e)
     return private_cache_check(c->lib, c->db, e);
 }
 
+/* Switches the database to a rollback journal, and releases any lock that the connection has kept on it. */
 static int leave_wal_mode(struct conn *c, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -95,8 +100,8 @@ static int leave_wal_mode(struct conn *c, struct err *e)
     return rv;
 }
 
-/* PRAGMA journal_mode=WAL gives a new database a first page, but only an empty file can join. Removes that page if it
- * is the only one, and if it never had a schema, a user_version or an application_id. */
+/* Empties a database whose only page has never had a schema, a user_version or an application_id. PRAGMA
+ * journal_mode=WAL gives a new database such a page, but only an empty file can join. */
 static void drop_blank_page(struct conn *c, sqlite3_file *file)
 {
     static const uint8_t zero[4];
@@ -116,6 +121,8 @@ static void drop_blank_page(struct conn *c, sqlite3_file *file)
     c->lib->api->db_release_memory(c->db);
 }
 
+/* Brings the file into the form that a new member needs: out of WAL mode, and empty for a join or with a first page for
+ * a start. */
 static int prepare_file(struct conn *c, sqlite3_file *file, const struct start_options *o, struct err *e)
 {
     bool joins = o->join != NULL;
@@ -130,6 +137,8 @@ static int prepare_file(struct conn *c, sqlite3_file *file, const struct start_o
     if (joins && o->bootstrap_expect == 0 && pragma_int(c->lib, c->db, "PRAGMA main.page_count") > 1) {
         return DUST_OK; /* the join refuses it, and it keeps its journal mode */
     }
+
+    /* The next steps need an exclusive lock. Wait for it even if the program has set no busy timeout. */
     if (!waits) {
         api->busy_timeout(c->db, BUSY_MS);
     }
@@ -145,7 +154,7 @@ static int prepare_file(struct conn *c, sqlite3_file *file, const struct start_o
     return rv;
 }
 
-/* plain_connection.prepare */
+/* Checks the connection and the options, and then prepares the file. It is plain_connection.prepare. */
 static int prepare(void *ctx, const struct start_options *o, struct err *e)
 {
     struct conn *c = ctx;
@@ -180,6 +189,8 @@ int enroll_open(struct conn *c, const char *path, struct hosted **out, struct er
     int has_moved = 0, rv;
 
     *out = NULL;
+
+    /* These connections never create a member, but they too must not see a database that is half restored. */
     if ((read_only || opened_by_dust() || strcmp(vfs_name(c), "memdb") == 0) && !registry_is_member_path(path)) {
         return restoring_await(path, e);
     }
@@ -193,6 +204,8 @@ int enroll_open(struct conn *c, const char *path, struct hosted **out, struct er
         *out = NULL;
         return rv != DUST_OK ? rv : err_set(e, DUST_MOVED, "the member's file has just become %s: open it again", path);
     }
+
+    /* The member may have put an added database in place of the file that this connection has open. */
     if (*out != NULL && (*out)->first != NULL &&
         c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved) == SQLITE_OK && has_moved) {
         registry_unpin((*out)->db);

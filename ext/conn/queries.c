@@ -13,6 +13,8 @@ static bool may_show_first_page(const char *sql)
     return (strcasestr(sql, "pragma") != NULL && strcmp(sql, fts5) != 0) || strcasestr(sql, "sqlite_") != NULL;
 }
 
+/* Makes a query wait until the speculative data that it could show is committed. If that fails, the query is
+ * interrupted. */
 static void wait_for_commit(struct conn *c, struct dfile *f, const char *sql)
 {
     bool may_wait = f->snap.seq != 0 ? speculation_may_wait(f) : f->has_turn;

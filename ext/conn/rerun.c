@@ -20,6 +20,7 @@ struct value {
     uint32_t n;
 };
 
+/* Encodes one column of the current row as a head, with its type and length, and its bytes. */
 static void read_value(const sqlite3_api_routines *api, sqlite3_stmt *stmt, int column, struct value *v)
 {
     int type = api->column_type(stmt, column);
@@ -33,11 +34,14 @@ static void read_value(const sqlite3_api_routines *api, sqlite3_stmt *stmt, int 
         const void *bytes = api->column_blob(stmt, column);
 
         v->n = (uint32_t)api->column_bytes(stmt, column);
+
+        /* SQLite returns NULL for an empty BLOB, which must not be taken for a lack of memory. */
         v->bytes = v->n == 0 ? v->number : type == SQLITE_TEXT ? api->column_text(stmt, column) : bytes;
     }
     memcpy(v->head + 1, &v->n, sizeof v->n);
 }
 
+/* Adds bytes to the recorded rows. False: they would exceed ROWS_MAX_BYTES, or memory has run out. */
 static bool append(struct rerun *r, const void *bytes, size_t n)
 {
     if (bytes == NULL || n > ROWS_MAX_BYTES - r->n_bytes) {
@@ -66,8 +70,9 @@ void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
     }
 }
 
-/* Between two rows the program may have read something that no hook shows, such as that a BLOB does not exist. Then the
- * connection's last result is no longer the row. */
+/* Discards the record if the program has used the connection since the last row. Between two rows the program may have
+ * read something that no hook shows, such as that a BLOB does not exist. Then the connection's last result is no longer
+ * the row. */
 static void forget_if_disturbed(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
     if (r->n_bytes > 0 && lib->api->errcode(lib->api->db_handle(stmt)) != SQLITE_ROW) {
@@ -92,8 +97,9 @@ void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
     }
 }
 
-/* Lends the parameters to a statement that returns them. That is safe only when the query has just run to its end: a
- * running one could be aborted, and by the time of a reset the program may have freed them. */
+/* Copies the values of the query's parameters. SQLite cannot read them back, so they are lent to a statement that
+ * returns them. That is safe only when the query has just run to its end: a running one could be aborted, and by the
+ * time of a reset the program may have freed them. */
 static void copy_parameters(const sqlite3_api_routines *api, struct rerun *r, sqlite3_stmt *stmt)
 {
     char sql[sizeof "SELECT ?" + 2 * (size_t)PARAMETERS_MAX] = "SELECT ?";
@@ -115,6 +121,8 @@ static void copy_parameters(const sqlite3_api_routines *api, struct rerun *r, sq
                (r->values[r->n_values] = api->value_dup(api->column_value(echo, r->n_values))) != NULL) {
             r->n_values++;
         }
+
+        /* Give the bindings back, because the program may run its statement again without binding them. */
         api->reset(echo);
         api->transfer_bindings(echo, stmt);
     }
@@ -125,6 +133,8 @@ void rerun_end(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
     forget_if_disturbed(lib, r, stmt);
     r->is_whole = !lib->api->stmt_busy(stmt);
+
+    /* Without a quote in the expanded text, no parameter is a TEXT, and the text is enough. */
     if (r->is_whole && r->expanded != NULL && strchr(r->expanded, '\'') != NULL) {
         copy_parameters(lib->api, r, stmt);
     }
@@ -142,6 +152,7 @@ void rerun_forget(struct sqlite_lib *lib, struct rerun *r)
     memset(r, 0, sizeof *r);
 }
 
+/* Moves *at past these bytes if the recorded rows continue with them. */
 static bool skip_equal(const struct rerun *r, size_t *at, const void *bytes, size_t n)
 {
     if (bytes == NULL || n > r->n_bytes - *at || memcmp(r->rows + *at, bytes, n) != 0) {
@@ -168,6 +179,8 @@ bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite
             }
         }
     }
+
+    /* Further rows matter only if the program has seen that there were none. */
     return !r->is_whole || lib->api->step(stmt) == SQLITE_DONE;
 }
 
@@ -229,13 +242,14 @@ static int take_parameter(const sqlite3_api_routines *api, sqlite3_stmt *stmt, c
     return index;
 }
 
-/* The two texts differ only at the parameters, and no literal begins as a parameter does. */
+/* Recovers the parameters from the expanded text, and binds them. False: one of them is not known exactly. */
 static bool bind_parameters(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
 {
     const char *sql = r->sql, *expanded = r->expanded;
     char *again;
     bool is_same;
 
+    /* The two texts differ only at the parameters, and no literal begins as a parameter does. */
     for (int last = 0; expanded != NULL && (*sql != '\0' || *expanded != '\0');) {
         if (*sql == *expanded) {
             sql++;
@@ -247,6 +261,8 @@ static bool bind_parameters(const sqlite3_api_routines *api, sqlite3_stmt *stmt,
             last = index > last ? index : last;
         }
     }
+
+    /* As a check, SQLite's expansion of the new bindings has to give the recorded text. */
     again = expanded != NULL ? api->expanded_sql(stmt) : NULL;
     is_same = again != NULL && strcmp(again, r->expanded) == 0;
     api->free(again);
@@ -270,6 +286,8 @@ static bool begins_with(const char *text, const char *start)
     return strncmp(text, start, strlen(start)) == 0;
 }
 
+/* Is this instruction of an EXPLAIN listing safe to run twice? A call of a function or a use of a virtual table is not,
+ * except for the plain aggregates. */
 static bool is_harmless(const char *opcode, const char *operand)
 {
     static const char *const aggregates[] = {"count(", "min(", "max(", "sum(", "total(", "avg("};
@@ -286,6 +304,7 @@ static bool is_harmless(const char *opcode, const char *operand)
     return !begins_with(opcode, "Agg");
 }
 
+/* Does the query compile to harmless instructions only? */
 static bool has_no_effects(const sqlite3_api_routines *api, sqlite3 *db, const char *sql)
 {
     char *explain = api->mprintf("EXPLAIN %s", sql);

@@ -48,6 +48,8 @@ int savepoint_write_failed(struct dfile *f, int rc)
     sqlite3_stmt *release = c != NULL && api->get_autocommit(c->db) != 0 ? running_release(c) : NULL;
     sqlite3_vfs *vfs = NULL;
 
+    /* Step in only for a RELEASE that the hook has not seen, on a connection whose errors reach dust's
+     * xGetLastError. */
     if (release == NULL || release == c->release ||
         api->file_control(c->db, "main", SQLITE_FCNTL_VFS_POINTER, &vfs) != SQLITE_OK ||
         (vfs != f->lib->registered && f->layered.kind != LAYER_ABOVE)) {
@@ -55,6 +57,8 @@ int savepoint_write_failed(struct dfile *f, int rc)
     }
     failing = c->db;
     c->savepoint_due = true;
+
+    /* SQLite calls xGetLastError only after an I/O error, so the failure has to be one. */
     return (rc & 0xff) == SQLITE_IOERR && rc != SQLITE_IOERR_NOMEM ? rc : SQLITE_IOERR_WRITE;
 }
 

@@ -33,6 +33,8 @@ int start_over(struct conn *c, const struct start_options *o, struct hosted **h,
     if (rv == DUST_OK) {
         rv = registry_leave(*h, e);
     }
+
+    /* Only an empty file can join. start_over_possible has checked that this one holds no data. */
     if (rv == DUST_OK && o->join != NULL && truncate(path, 0) != 0) {
         rv = err_sys(e, errno, "cannot empty %s", path);
     }

@@ -19,6 +19,8 @@ void vacuum_set_page_size(struct conn *c, const char *sql)
     if (f == NULL || f->vacuum_page_size == 0) {
         return;
     }
+
+    /* For a plain VACUUM, a size of 0 takes back any that SQLite was given earlier. */
     if (!is_vacuum_into(sql)) {
         f->vacuum_page_size = 0;
     }

@@ -17,6 +17,8 @@
 
 static _Thread_local struct database_options opening; /* of the file that this thread is opening */
 
+/* Finds, starts or joins the member for a file that SQLite is opening, and pins it. It leaves *db as it is for a plain
+ * database. */
 static int open_database(
     struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e)
 {
@@ -35,6 +37,8 @@ static int open_database(
     }
     *db = h->db;
     *consistency = (int)options.consistency;
+
+    /* The struct dfile does not exist yet. It gets the options in opened(), on this thread. */
     opening = options;
     return DUST_OK;
 }
