@@ -41,7 +41,8 @@ static int open_first(struct opening *op, bool is_probe, struct hosted **out, st
     return rv;
 }
 
-/* Another process may import the file meanwhile, and so lock it or give it the header marker. */
+/* Has the connection prepare its file, and ignores a refusal if the file has become an added database. Another process
+ * may import the file meanwhile, and so lock it or give it the header marker. */
 static int prepare_unless_added(struct opening *op, const struct start_options *o, struct err *e)
 {
     int rv = op->plain->prepare(op->plain->ctx, o, e);
@@ -49,23 +50,29 @@ static int prepare_unless_added(struct opening *op, const struct start_options *
     return rv == DUST_REFUSED && label_exists(op->name) ? DUST_OK : rv;
 }
 
-/* The connection has the file open already, so only it can take the file out of WAL mode. */
+/* Adds a file that a connection has opened without dust. The connection has the file open already, so only it can take
+ * the file out of WAL mode. */
 static int add_through_connection(struct opening *op, struct hosted *first, struct err *e)
 {
     struct start_options o = {.join = ""};
     int rv = prepare_unless_added(op, &o, e);
 
+    /* The file was first prepared as for a join, which leaves a blank one empty. So the cluster's database can take its
+     * place, if there is one. */
     if (rv == DUST_OK) {
         rv = added_registry_open(first, op->name, false, &op->h, e);
     }
     if (rv != DUST_NOTFOUND) {
         return rv;
     }
+
+    /* The cluster lacks the name. Prepare the file as for a start, and import it. */
     o.join = NULL;
     rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? prepare_unless_added(op, &o, e) : DUST_OK;
     return rv == DUST_OK ? added_registry_open(first, op->name, true, &op->h, e) : rv;
 }
 
+/* Decides the outcome of an open whose member does not exist. A file that was added to it earlier can still be read. */
 static int lacks_member(struct opening *op, struct err *e)
 {
     if (op->own_state != PATH_ADDED) {
@@ -81,8 +88,9 @@ static int lacks_member(struct opening *op, struct err *e)
     return access(op->name, F_OK) == 0 ? opening_read_with_warning(op, e) : DUST_REFUSED;
 }
 
-/* Without SQLITE_OPEN_CREATE, a file is imported only if it is there after the member has denied having the name. Until then it
- * may be that of a database that is being dropped. */
+/* Opens the database as one of the member, and creates or imports it if the connection may. Without SQLITE_OPEN_CREATE,
+ * a file is imported only if it is there after the member has denied having the name. Until then it may be that of a
+ * database that is being dropped. */
 static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
 {
     bool may_create = opening_may_write(op) && (op->flags & SQLITE_OPEN_CREATE) != 0;
@@ -93,6 +101,7 @@ static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
                : rv;
 }
 
+/* Opens the file as a database of `first`, and releases the caller's pin on that. */
 static int add_to(struct opening *op, struct hosted *first, struct err *e)
 {
     int rv = op->plain != NULL && op->own_state == PATH_PLAIN && opening_may_write(op)
@@ -104,7 +113,8 @@ static int add_to(struct opening *op, struct hosted *first, struct err *e)
     return rv == DUST_NOTFOUND ? DUST_OK : rv; /* a connection that may create nothing gets what is there */
 }
 
-/* A file that dust has set aside stays plain, although it lies among the member's databases. */
+/* Is this a dropped or replaced database that dust has renamed? A file that dust has set aside stays plain, although it
+ * lies among the member's databases. */
 static bool was_set_aside(const struct opening *op)
 {
     const char *name = patterns_file_name(op->name);
@@ -121,6 +131,9 @@ int add_on_open(struct opening *op, struct err *e)
 
     op->h = added_registry_pin(op->name);
     op->is_pinned = true;
+
+    /* Nothing is left to do if the database is open already. A connection that only reads gets a plain file as it
+     * is. */
     if (op->h != NULL || was_set_aside(op) ||
         (!opening_may_write(op) && !op->imports && op->own_state != PATH_ADDED &&
             !placement_is_free(op->lib->base, op->name))) {
@@ -136,6 +149,8 @@ int add_on_open(struct opening *op, struct err *e)
     return rv != DUST_OK ? rv : first != NULL ? add_to(op, first, e) : lacks_member(op, e);
 }
 
+/* Sets op->first to the path that a first database of this name has: below the root if there is one, and otherwise
+ * beside the file. */
 static void choose_first(struct opening *op, const char *name)
 {
     const char *root = op->o.root != NULL && !is_directory_member(op->name) ? op->o.root : NULL;
@@ -145,10 +160,13 @@ static void choose_first(struct opening *op, const char *name)
     snprintf(op->first, PATH_SIZE, "%.*s/%s", len, root != NULL ? root : op->name, name);
 }
 
+/* Replaces a directory member's own file by a link to the cluster's first database. Returns DUST_MOVED on success,
+ * because the caller has to open the path again. */
 static int link_to_first(struct opening *op, const char *name, struct err *e)
 {
     struct stat st;
 
+    /* The refused join may have left an empty file. */
     if (lstat(op->name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
         unlink(op->name);
     }
@@ -190,11 +208,14 @@ int add_on_open_join_beside(struct opening *op, struct err *e)
     struct stat st;
     int rv;
 
+    /* Ask to join with a new, empty file. The leader either accepts it, or names its first database. */
     choose_first(op, DIRECTORY_MEMBER);
     rv = open_first(op, true, &first, e);
     if (rv == DUST_OK && first != NULL) {
         return add_to(op, first, e);
     }
+
+    /* Remove the empty file that the attempt has left. */
     if (!registry_is_member_path(op->first) && lstat(op->first, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
         unlink(op->first);
     }

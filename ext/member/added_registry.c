@@ -68,6 +68,7 @@ static struct added_database *entry_of(const struct database *db)
 
 /* ---- entries ---- */
 
+/* Allocates an entry for the database with this id, without putting it into the list. */
 static int new_entry(struct hosted *first, const char *path, uint64_t id, struct added_database **out, struct err *e)
 {
     struct added_database *a = calloc(1, sizeof *a);
@@ -87,6 +88,8 @@ static int new_entry(struct hosted *first, const char *path, uint64_t id, struct
     a->h.options = first->options;
     a->h.election_ms = first->election_ms;
     pthread_mutex_init(&a->serving, NULL);
+
+    /* Pin the first database. free_entry releases it. */
     atomic_fetch_add(&first->db->n_files, 1);
     *out = a;
     return DUST_OK;
@@ -120,6 +123,7 @@ static void unlock_and_free(struct added_database *a)
     free_entry(is_unused ? a : NULL);
 }
 
+/* Has the database been dropped, or is its member gone? A client process learns of a drop from the page store. */
 static bool is_over(struct added_database *a)
 {
     bool has_left = atomic_load(&a->h.db->left) || atomic_load(&a->h.first->gone);
@@ -131,7 +135,7 @@ static bool is_over(struct added_database *a)
     return has_left;
 }
 
-/* With the mutex. */
+/* Finds the entry for a path, and withdraws one that it finds to be over. The caller holds the mutex. */
 static struct added_database *find(const char *path, size_t len)
 {
     for (struct added_database *a = entries; a != NULL; a = a->next) {
@@ -151,6 +155,7 @@ static void insert(struct added_database *a)
     entries = a;
 }
 
+/* Pins the entry for this path if connections may use it. Otherwise it returns NULL. */
 static struct added_database *pin(const char *path)
 {
     struct added_database *a;
@@ -172,7 +177,8 @@ void added_registry_unpin(struct database *db)
     unlock_and_free(entry_of(db));
 }
 
-/* For an entry that the caller has pinned. A database stays awake for a while after its last connection. */
+/* Was the file replaced while no process had a connection to it? For an entry that the caller has pinned. A database
+ * stays awake for a while after its last connection. */
 static bool is_replaced_since_close(struct added_database *a)
 {
     struct database *db = a->h.db;
@@ -214,6 +220,7 @@ bool added_registry_is_open(const char *path, int len)
 
 /* ---- serving client processes ---- */
 
+/* Starts serving the database to client processes, unless that is being done already. */
 static int serve(struct added_database *a, struct err *e)
 {
     int rv = DUST_OK;
@@ -238,6 +245,8 @@ static void stop_serving(struct added_database *a, void (*stop)(struct service *
 
 /* ---- the node's hooks ---- */
 
+/* Gives the node the object for a database that it wakes. It is the one that this process has used as a client, if
+ * there is one, so that its connections go on. */
 static int acquire(void *ctx, const char *path, uint64_t id, struct database **out, struct err *e)
 {
     struct added_database *fresh, *a;
@@ -246,8 +255,13 @@ static int acquire(void *ctx, const char *path, uint64_t id, struct database **o
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The new entry was made before taking the mutex, and is freed below if it is not needed. */
     pthread_mutex_lock(&mutex);
     a = find(path, strlen(path));
+
+    /* An entry that the node holds already, or that is for another database or file at this path, cannot be used
+     * again. */
     if (a != NULL && (a->is_held || a->h.db->id != id || database_in_place(a->h.db, NULL) != DUST_OK)) {
         a->is_withdrawn = true;
         a = NULL;
@@ -266,6 +280,7 @@ static int acquire(void *ctx, const char *path, uint64_t id, struct database **o
     return DUST_OK;
 }
 
+/* Lets connections use a database that the node has made usable. */
 static void admit(struct database *db, struct node *n)
 {
     struct added_database *a = entry_of(db);
@@ -290,6 +305,8 @@ static bool is_used(struct database *db)
            (service != NULL && !atomic_load(&db->left) && service_has_guests(service));
 }
 
+/* Withdraws the entry if nobody uses it, and returns whether that is so. The mutex keeps a new pin from coming in
+ * between. */
 static bool retire(struct database *db)
 {
     bool is_unused;
@@ -332,6 +349,7 @@ struct database_hooks added_registry_hooks(struct hosted *first)
 
 /* ---- in the host process ---- */
 
+/* Finds out which page size this copy of SQLite gives to a new database. */
 static uint32_t default_page_size(void *ctx)
 {
     struct sqlite_lib *lib = ctx;
@@ -350,6 +368,7 @@ static int prepare(void *lib, const char *path, struct err *e)
     return begin_prepare_file(lib, path, e);
 }
 
+/* Has the node close and judge again a database that is still awake, if its file has been replaced. */
 static void reopen_if_replaced(struct hosted *first, const char *path)
 {
     struct added_database *a = pin(path);
@@ -414,6 +433,8 @@ static int handle_not_found(
     return DUST_NOTFOUND;
 }
 
+/* Pins a database that the node has just woken. DUST_AGAIN: it is asleep again, or has lost its file and is being
+ * reopened. */
 static int pin_awake(struct hosted *first, const char *path, struct added_database **out, struct err *e)
 {
     struct added_database *a = pin(path);
@@ -430,7 +451,8 @@ static int pin_awake(struct hosted *first, const char *path, struct added_databa
     return DUST_OK;
 }
 
-/* Returns DUST_AGAIN if the database has gone back to sleep already. */
+/* Has the node wake, create or import the database, and pins it. Returns DUST_AGAIN if the database has gone back to
+ * sleep already. */
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
     uint32_t timeout_ms, struct added_database **out, struct err *e)
 {
@@ -458,6 +480,8 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
         e->code = DUST_NOTFOUND; /* a reader gets the file as it is, and a writer asks again */
         return DUST_NOTFOUND;
     }
+
+    /* Callers take these two codes to be about the member itself, so the open gets a plain refusal. */
     if (rv == DUST_EXISTS || rv == DUST_REPLACED) {
         e->code = DUST_REFUSED;
         return DUST_REFUSED;
@@ -491,6 +515,8 @@ int added_registry_serve(struct hosted *first, const char *name, bool may_create
 
 /* ---- in a client process ---- */
 
+/* Asks the member's present host process to wake the database. DUST_NOTFOUND: it is gone, or its name is another
+ * database's now. */
 static int wake_again(void *ctx, struct err *e)
 {
     struct added_database *a = ctx;
@@ -504,6 +530,7 @@ static int wake_again(void *ctx, struct err *e)
     return (rv == DUST_OK && id != a->h.db->id) || rv == DUST_CLOSED ? DUST_NOTFOUND : rv;
 }
 
+/* Wakes the database in this process, which has become the member's host process. */
 static int take_over(void *ctx, struct database *db, struct err *e)
 {
     struct added_database *a = ctx;
@@ -516,6 +543,7 @@ static int take_over(void *ctx, struct database *db, struct err *e)
     return rv;
 }
 
+/* Attaches to the host process's socket for a database that it has woken, and gives a pinned entry. */
 static int attach(
     struct hosted *first, const char *name, const char *path, uint64_t id, struct added_database **out, struct err *e)
 {
@@ -528,10 +556,14 @@ static int attach(
     }
     snprintf(a->name, sizeof a->name, "%s", name);
     place_note(&a->h.db->app_place, path);
+
+    /* The host process has only just started the thread that listens. */
     while ((rv = attachment_open(a->h.db, &(struct takeover){a, take_over, wake_again}, 0, e)) == DUST_NOTFOUND &&
            clock_ms() < until) {
         nanosleep(&(struct timespec){.tv_nsec = LISTEN_NS}, NULL);
     }
+
+    /* Another thread may have attached meanwhile. Its entry is then used, and this one is freed. */
     pthread_mutex_lock(&mutex);
     if (rv == DUST_OK && find(path, strlen(path)) == NULL) {
         atomic_fetch_add(&a->h.db->n_files, 1);
@@ -568,6 +600,8 @@ int added_registry_open(struct hosted *first, const char *path, bool may_create,
     }
     for (rv = rv == DUST_OK ? DUST_AGAIN : rv; rv == DUST_AGAIN && clock_ms() < until;) {
         rv = registry_open_in_host(first, name, may_create, timeout_ms, &id, e);
+
+        /* DUST_EXISTS means that this process is the host itself. */
         rv = rv == DUST_EXISTS ? wake_and_pin(first, name, path, may_create, token, timeout_ms, &a, e)
              : rv == DUST_OK   ? attach(first, name, path, id, &a, e)
                                : rv;
@@ -610,6 +644,7 @@ void added_registry_stop(struct hosted *first)
     }
 }
 
+/* In a forked child: is this descriptor for a file in the data directory of one of the parent's added databases? */
 static bool is_parents(int fd, void *ctx)
 {
     char link[64], target[PATH_SIZE + 64];

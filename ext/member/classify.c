@@ -63,6 +63,8 @@ enum path_state classify(sqlite3_vfs *base, const char *path)
     if (restore == DUST_BUSY) {
         return PATH_BEING_RESTORED;
     }
+
+    /* An interrupted restore no longer counts once a member has been started on the file. */
     if (restore != DUST_OK && state != PATH_ADDED && (!has_member_file(path) || state == PATH_ABANDONED)) {
         return PATH_RESTORE_INTERRUPTED;
     }

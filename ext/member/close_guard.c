@@ -32,6 +32,7 @@ static _Atomic bool is_close_preloaded; /* it may then use syscall(), which must
 static _Atomic pid_t guarded_pid; /* this process, unless it is a child of vfork or clone */
 static _Atomic pid_t member_pid;  /* the last process that has opened a member */
 
+/* Stands in for close(). If the program names one of dust's descriptors, it reports success and leaves that open. */
 static int guard_close(int fd)
 {
     enum fd_owner owner = fd > STDERR_FILENO ? own_fds_owner(fd) : FD_OWNER_PROGRAM;
@@ -46,7 +47,8 @@ static int guard_close(int fd)
     return atomic_load(&real.close)(fd);
 }
 
-/* For the calls that are no cancellation points, as close() is. */
+/* Closes as guard_close does, with cancellation disabled. For the calls that are no cancellation points, as close()
+ * is. */
 static int close_uncancelled(int fd)
 {
     int state, result;
@@ -69,8 +71,11 @@ static unsigned close_shared_part(unsigned first, unsigned last)
     return first;
 }
 
+/* Stands in for close_range(), and spares dust's descriptors. */
 static int guard_close_range(unsigned first, unsigned last, int flags)
 {
+    /* The kernel refuses an invalid range. Setting close-on-exec does no harm, because dust's descriptors all have
+     * it. */
     if (first > last || ((unsigned)flags & CLOSE_RANGE_CLOEXEC) != 0 || getpid() != guarded_pid) {
         return atomic_load(&real.close_range)(first, last, flags);
     }
@@ -90,6 +95,7 @@ static void guard_closefrom(int first)
     (atomic_load(&real.closefrom))(first);
 }
 
+/* May dup2 or dup3 replace the descriptor `onto`? If not, errno is EBUSY. */
 static bool may_replace(int fd, int onto)
 {
     if (onto <= STDERR_FILENO || onto == fd || getpid() != member_pid || own_fds_owner(onto) != FD_OWNER_DUST) {
@@ -109,7 +115,8 @@ static int guard_dup3(int fd, int onto, int flags)
     return may_replace(fd, onto) ? atomic_load(&real.dup3)(fd, onto, flags) : -1;
 }
 
-/* Every argument is passed on as the register that it came in. */
+/* Stands in for syscall(), through which programs also close descriptors. Every argument is passed on as the register
+ * that it came in. */
 static long guard_syscall(long number, long a, long b, long c, long d, long e, long f)
 {
     if (number == SYS_close && !is_close_preloaded) {
@@ -131,6 +138,7 @@ static void note_process(void)
     guarded_pid = getpid();
 }
 
+/* Redirects the functions that close descriptors in all loaded objects, and starts marking dust's own descriptors. */
 static void install(void)
 {
     bool is_library = rebind_object_number(&real) > 0;
@@ -147,6 +155,9 @@ static void install(void)
     if (real.close == NULL || !own_fds_start(real.close)) {
         return;
     }
+
+    /* The handler runs after fork, but not after vfork or clone. That is how the stand-ins tell those children
+     * apart. */
     note_process();
     pthread_atfork(NULL, NULL, note_process);
     rebind_everywhere("close", (void *)guard_close);

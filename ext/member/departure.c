@@ -12,11 +12,14 @@
 static struct departures seen_here;
 static atomic_bool has_requested;
 
+/* Maps the segment in which `dust run` keeps the departures. NULL: there is none. */
 static struct departures *attach_shared(int id, int flags)
 {
     struct departures *all;
     struct shmid_ds info;
 
+    /* The id may be out of date and name another program's segment, so both the size and the magic number are
+     * checked. */
     if (id < 0 || shmctl(id, IPC_STAT, &info) != 0 || info.shm_segsz != sizeof *all) {
         return NULL;
     }
@@ -36,6 +39,7 @@ static bool is_valid(const struct departure *d)
     return atomic_load(&d->is_complete) && d->first[sizeof d->first - 1] == '\0';
 }
 
+/* Records a departure, unless it is there already or the list is full. */
 static void add(struct departures *all, const char *first, bool cluster_goes_on)
 {
     unsigned at;
@@ -45,6 +49,8 @@ static void add(struct departures *all, const char *first, bool cluster_goes_on)
             return;
         }
     }
+
+    /* Processes share the list without a lock. So a place is reserved first, and marked complete last. */
     at = atomic_fetch_add(&all->n_taken, 1);
     if (at < DEPARTURES_MAX) {
         snprintf(all->list[at].first, sizeof all->list[at].first, "%s", first);
@@ -82,6 +88,7 @@ void departure_note_own_request(void)
     atomic_store(&has_requested, true);
 }
 
+/* Do the variables start a separate cluster for each matching file? Port 0 without a join does. */
 static bool is_cluster_for_each_file(void)
 {
     const char *bind = getenv("DUST_BIND");
@@ -90,7 +97,7 @@ static bool is_cluster_for_each_file(void)
     return port != NULL && strtol(port + 1, NULL, 10) == 0 && getenv("DUST_JOIN") == NULL;
 }
 
-/* `patterns` match the path, or are NULL. */
+/* Did the file at `path` belong to the member with this first database? `patterns` match the path, or are NULL. */
 static bool was_member_of(const char *first, const char *path, const char *patterns)
 {
     size_t dir_len = (size_t)(patterns_file_name(first) - first);
@@ -117,6 +124,7 @@ static const struct departure *find(const struct departures *all, const char *pa
     return NULL;
 }
 
+/* Does a departure that `dust run` has recorded forbid this open? */
 static bool is_refused_in_run(const char *path, const char *patterns, bool creates_member)
 {
     struct departures *shared = patterns != NULL ? attach_shared(departures_segment(), SHM_RDONLY) : NULL;

@@ -39,6 +39,7 @@ static void warn_once(struct sqlite_lib *lib, atomic_bool *done, const char *pat
     }
 }
 
+/* Warns, once in a process, of DUST_ variables that are unknown or that only the command reads. */
 static void warn_of_misspelled_variables(struct sqlite_lib *lib)
 {
     static atomic_bool done;
@@ -52,6 +53,8 @@ static void warn_of_misspelled_variables(struct sqlite_lib *lib)
             sqlite_api_logf(lib, SQLITE_WARNING, "%s", e.text);
         }
     }
+
+    /* Under `dust run`, the command provides those services. */
     if (variable("LIBDUST_RUN_COMMAND") != NULL) {
         return;
     }
@@ -93,13 +96,17 @@ static int read_variables(const char *list, struct start_options *o, struct err 
             rv = option_parse(&option_table[i], FORM_VARIABLE, text, o, e);
         }
     }
+
+    /* If the join comes from the variables and several file names match, the leader has to check the name
+     * (environment.h). */
     if (o->join != uri_join && !patterns_have_one_name(list)) {
         o->patterns = list;
     }
     return rv;
 }
 
-/* The variables describe one member. If they can apply to several files, one with an address of its own is another. */
+/* Does the file's URI make it a member apart from the one that the variables describe? If so, it warns. The variables
+ * describe one member. If they can apply to several files, one with an address of its own is another. */
 static bool has_own_address(struct sqlite_lib *lib, const char *list, const char *path, const struct start_options *o)
 {
     static atomic_bool done;
@@ -111,6 +118,8 @@ static bool has_own_address(struct sqlite_lib *lib, const char *list, const char
     return true;
 }
 
+/* Applies the variables to a database that is no member yet, if DUST_DB matches it. Otherwise it warns where they look
+ * like a mistake. */
 static int read_for_new_member(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e)
 {
     static atomic_bool no_pattern, unused, elsewhere, no_bind;
@@ -131,6 +140,8 @@ static int read_for_new_member(struct sqlite_lib *lib, const char *path, struct 
         }
         return DUST_OK;
     }
+
+    /* This is an error and no warning, because a database that was meant to join must not be written as a plain one. */
     if (o->bind == NULL && bind == NULL && join != NULL) {
         return err_set(e, DUST_MISUSE,
             "%s matches DUST_DB and DUST_JOIN is set, but DUST_BIND is not: set it to this member's own address, as "
@@ -163,6 +174,7 @@ int environment_read(struct sqlite_lib *lib, const char *path, struct start_opti
     return rv;
 }
 
+/* Tells a complete member from one that is being created, and from the leftover of an interrupted attempt. */
 static enum completion completion_of(const char *first)
 {
     if (!leftover_is(first)) {
@@ -181,6 +193,7 @@ static bool visit_running(match_fn visit, void *ctx)
     return false;
 }
 
+/* Asks owning_member_of_file, with the settings from the variables and the URI. */
 static int find_member(
     const char *path, const char *uri_member, bool has_uri_bind, char first[FIRST_PATH_SIZE], struct err *e)
 {
@@ -268,8 +281,9 @@ static bool describes_another(const char *list, const char *path, const struct m
     return !patterns_have_one_name(list) && find_other(path, list, other);
 }
 
-/* A variable that was forgotten after a change of keys must not cut the member off. So DUST_KEYFILE replaces the keys
- * only as one round of a rotation, which always leaves one of them in place. */
+/* May the keys in this file replace the member's? A variable that was forgotten after a change of keys must not cut the
+ * member off. So DUST_KEYFILE replaces the keys only as one round of a rotation, which always leaves one of them in
+ * place. */
 static bool continues_keys(const char *keyfile, const char *dir, struct err *why)
 {
     struct keys given, own;
@@ -280,6 +294,8 @@ static bool continues_keys(const char *keyfile, const char *dir, struct err *why
     if (keys_load(dir, &own, NULL) != DUST_OK || own.n == 0) {
         return true;
     }
+
+    /* Compare every given key with every key of the member. */
     for (unsigned i = 0; i < given.n * own.n; i++) {
         if (memcmp(given.key[i / own.n].secret, own.key[i % own.n].secret, KEY_BYTES) == 0) {
             return true;
@@ -301,6 +317,8 @@ int environment_read_for_member(
     int rv;
 
     warn_of_misspelled_variables(lib);
+
+    /* The variables for kept options apply to any member, unless DUST_DB is set and means other files. */
     o->keep_variables = list == NULL || patterns_match(list, path) || patterns_match(list, asked);
     if (list == NULL) {
         warn_unused(lib, &no_pattern, path, "DUST_DB is not set");

@@ -41,7 +41,7 @@ struct call {
     open_fn replacement;
 };
 
-/* Returns the descriptor's final number. */
+/* Moves a new descriptor above the standard three, and marks it as dust's. Returns its final number. */
 static int mark_descriptor(int fd)
 {
     bool is_standard = fd >= 0 && fd <= STDERR_FILENO;
@@ -54,6 +54,7 @@ static int mark_descriptor(int fd)
     return fd;
 }
 
+/* Calls a function of the C library that opens something, and marks the descriptors that it yields. */
 static long open_marked(open_fn real, enum result kind, long a, long b, long c, long d)
 {
     long result;
@@ -104,6 +105,7 @@ static void redirect(const void *address, const struct call *calls)
     }
 }
 
+/* Makes the shared object that contains `address` mark all that it opens, and close without the guard. */
 static void mark_all_of(const void *address, int (*real_close)(int))
 {
     if (rebind_object_number(address) <= 0) { /* it makes its calls through the same slots as the program */

@@ -29,7 +29,8 @@ bool first_use_is_deferred(const char *path)
     return opener() == OPENER_RUN && !is_directory_member(path) && is_missing(path);
 }
 
-/* False: a program under `dust run` has deleted this first database, and the open may not create it. */
+/* Removes the record that the first database was deleted, if this open brings it back. False: a program under `dust
+ * run` has deleted this first database, and the open may not create it. */
 static bool revive_if_deleted(struct dfile *f, int flags)
 {
     const char *note = DATA_IN(f->db->dir, DATA_DELETED);
@@ -51,6 +52,8 @@ int first_use_at_open(struct dfile *f, int flags, struct err *e)
     if (f->placeholder == NULL) {
         return opener() != OPENER_PROGRAM || revive_if_deleted(f, flags) ? DUST_OK : DUST_NOTFOUND;
     }
+
+    /* dust's own opens must not make the file appear before the cluster has data. */
     if (opener() != OPENER_PROGRAM) {
         if (!layout_is_new(f)) {
             (void)placeholder_try_use(path, NULL);
@@ -72,6 +75,7 @@ int first_use_migrate(struct database *db, struct err *e)
         return DUST_OK;
     }
     if (!placeholder_exists(db->path) && !users_of_member(db->path)) {
+        /* Play back a hot journal first, so that the header tells whether the file is blank. */
         rv = checkpoint_recover(db->base, db->path, e);
         if (rv != DUST_OK) {
             return rv;

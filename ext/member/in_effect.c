@@ -17,6 +17,7 @@
 /* `why` completes the sentence. */
 static void warn(struct hosted *h, const char *name, const char *value, const char *why, ...)
     __attribute__((format(printf, 4, 5)));
+/* Warns that an option has no effect. */
 static void warn(struct hosted *h, const char *name, const char *value, const char *why, ...)
 {
     struct err reason;
@@ -66,6 +67,8 @@ void in_effect_publish(const struct hosted *h)
     }
 }
 
+/* In a client process: warns of each given option whose value differs from the one that the host process has
+ * published. */
 static void check_host_options(struct hosted *h, const struct start_options *o)
 {
     char text[TEXT_MAX], start[OPTION_NAME_MAX + 2], value[OPTION_VALUE_MAX];
@@ -84,6 +87,7 @@ static void check_host_options(struct hosted *h, const struct start_options *o)
     }
 }
 
+/* Warns of each option in the URI that differs from what the first connection has set for this process. */
 static void check_process_options(struct hosted *h, const struct start_options *o)
 {
     char value[OPTION_VALUE_MAX], current[OPTION_VALUE_MAX];
@@ -143,7 +147,8 @@ static bool was_demoted(const struct member *self)
     return false;
 }
 
-/* A spare that the cluster has promoted does what role=spare asks for. */
+/* Is this member a spare that the cluster has made a voter? A spare that the cluster has promoted does what role=spare
+ * asks for. */
 static bool stands_in(const struct hosted *h, const struct member *self)
 {
     struct shape shape;
@@ -152,7 +157,8 @@ static bool stands_in(const struct hosted *h, const struct member *self)
     return shape_mark_of(&shape, self->id) == SHAPE_STAND_IN;
 }
 
-/* The advice has a condition wherever following it could leave the cluster with a wrong number of voters. */
+/* Warns that the member has another role than the given one, and names the command that changes it. The advice has a
+ * condition wherever following it could leave the cluster with a wrong number of voters. */
 static void warn_of_role(struct hosted *h, const struct member *self, enum member_role given, const char *cause)
 {
     const char *condition = given == MEMBER_VOTER        ? "If the cluster needs another voter"
@@ -177,7 +183,8 @@ static void check_role(struct hosted *h, const struct start_options *o, const st
     warn_of_role(h, self, given, "the member is already");
 }
 
-/* `running`: the member was running before this open. */
+/* Warns if the given role differs from the member's, or if keys or addresses come too late to be used. `running`: the
+ * member was running before this open. */
 static void check_member_options(struct hosted *h, const struct start_options *o, bool running)
 {
     struct member self;
@@ -203,7 +210,8 @@ static uint64_t hash_text(const char *text, uint64_t seed)
     return text != NULL ? XXH64(text, strlen(text), seed) : seed + 1;
 }
 
-/* A program may open a connection for each request. Returns false if these options were the last to be checked. */
+/* Decides by a hash whether these options still have to be checked. A program may open a connection for each request.
+ * Returns false if these options were the last to be checked. */
 static bool are_new(struct hosted *h, const struct start_options *o)
 {
     uint64_t hash = hash_text(o->bind, hash_text(o->advertise, hash_text(o->keyfile, 0)));
@@ -228,6 +236,8 @@ void in_effect_resumed(struct hosted *h, const struct start_options *o)
     if (kept_update(h->db->dir, o, &e) != DUST_OK) {
         report_warning(&h->db->report, "the options cannot be kept, and apply to this process only: %s", e.text);
     }
+
+    /* Remember these options, so that the next open with the same ones does not warn again. */
     (void)are_new(h, o);
     check_member_options(h, o, attached);
     if (attached) {

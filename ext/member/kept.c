@@ -17,6 +17,7 @@
 #define NEWER "0.3:"
 #define TEXT_MAX (OPTIONS_MAX * (OPTION_NAME_MAX + OPTION_VALUE_MAX))
 
+/* Applies one NAME=VALUE line of the file, unless the name is unknown or *o has that option from another source. */
 static int parse_line(char *line, struct start_options *o, struct err *e)
 {
     char *value = strchr(line, '=');
@@ -65,6 +66,7 @@ int kept_read(const char *dir, struct start_options *o, struct err *e)
                      smallfile_shown(path), why.text);
 }
 
+/* Writes the file's text for the kept options that do not have their default source. Returns its length. */
 static size_t format(const struct start_options *o, char text[TEXT_MAX])
 {
     char value[OPTION_VALUE_MAX];
@@ -93,6 +95,8 @@ int kept_create(const char *path, const struct start_options *o, struct err *e)
     return n != 0 ? smallfile_save(data_dir(dir, PATH_SIZE + 8, path), FILE_NAME, text, n, e) : DUST_OK;
 }
 
+/* Adds the options in *wanted to the file, and writes it only if that changes it. The caller has locked the
+ * directory. */
 static int merge(const char *dir, struct start_options *wanted, struct err *e)
 {
     struct start_options old = {.bind = NULL};
@@ -100,6 +104,7 @@ static int merge(const char *dir, struct start_options *wanted, struct err *e)
     int rv = kept_read(dir, &old, e);
     size_t n;
 
+    /* This fills in only the options that *wanted lacks. */
     if (rv == DUST_OK) {
         rv = kept_read(dir, wanted, e);
     }

@@ -53,10 +53,14 @@ static int restore_database(struct database *db, const struct member *self, stru
         rv = unmark_copy(db->base, db->path, e);
         return rv == DUST_OK ? new_cluster_record_origin(db->base, db->path, &origin, NULL, e) : rv;
     }
+
+    /* A member that joined has only a copy of the cluster's data, so its file is emptied. */
     rv = database_open_file(db, &content, e);
     if (rv == DUST_OK && content.marked) {
         rv = leftover_empty_database(db, e);
     }
+
+    /* Forget what opening the file has set, because the next member uses the same object. */
     database_unhost(db);
     db->page_size = 0;
     db->alone = db->marked_alone = false;

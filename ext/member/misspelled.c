@@ -14,7 +14,8 @@
 
 const char *const service_variables[] = {"DUST_ARCHIVE", "DUST_CHANGES", "DUST_WEBHOOK", "DUST_HTTP", NULL};
 
-/* Kubernetes and Docker's links describe a service named dust, or dust-anything, to each container. */
+/* Is this one of the variables that a container runtime sets? Kubernetes and Docker's links describe a service named
+ * dust, or dust-anything, to each container. */
 static bool describes_a_service(const char *name, const char *value)
 {
     const char *port = strstr(name, "_PORT_");
@@ -44,6 +45,7 @@ static bool has_another_use(const char *name)
     return false;
 }
 
+/* Is `name` within a few edits of `known`, or does one begin with the other? */
 static bool resembles(const char *name, const char *known)
 {
     size_t n = strlen(name) < strlen(known) ? strlen(name) : strlen(known);
@@ -64,6 +66,8 @@ bool misspelled_variable(const char *entry, struct err *e)
     if (has_another_use(name) || describes_a_service(name, value)) {
         return false;
     }
+
+    /* The extra round is for DUST_DB, which is not in the table. */
     for (size_t i = 0; i <= option_count; i++) {
         const char *one = i < option_count ? option_spelling(&option_table[i], FORM_VARIABLE, known) : "DUST_DB";
 

@@ -48,7 +48,7 @@ static bool has_moved_whole(struct move *m, const struct renaming *r)
     return true;
 }
 
-/* The highest directory that has moved, or else the file. */
+/* Works out what was moved: the highest directory that has moved as a whole, or else the file alone. */
 static void choose_renaming(struct move *m, const char *name)
 {
     const char *former = m->label.name;
@@ -56,6 +56,9 @@ static void choose_renaming(struct move *m, const char *name)
 
     snprintf(m->renaming.from, sizeof m->renaming.from, "%s", former);
     snprintf(m->renaming.to, sizeof m->renaming.to, "%s", name);
+
+    /* Walk back along the end that both names share. Each slash there gives a pair of directories that may have been
+     * renamed. */
     for (size_t i = strlen(former), k = strlen(name); i > 1 && k > 1 && former[i - 1] == name[k - 1]; i--, k--) {
         if (former[i - 1] == '/') {
             snprintf(r.from, sizeof r.from, "%.*s", (int)i - 1, former);
@@ -76,7 +79,8 @@ static const char *present_name(const struct move *m)
     return "";
 }
 
-/* DUST_NOTFOUND: another connection has been faster. */
+/* Has the cluster rename the moved database, if the catalog still has it under the label's name. DUST_NOTFOUND: another
+ * connection has been faster. */
 static int follow(struct move *m, struct node *n, const char *name, uint64_t token, uint32_t timeout_ms, struct err *e)
 {
     const struct rename_request request = {
@@ -108,6 +112,8 @@ int moved_database_follow(
         !moved_label_find(path, &m->label, m->scratch) || strcmp(m->scratch, first->db->path) != 0) {
         return DUST_OK;
     }
+
+    /* Another member may have renamed or dropped the database, so the catalog has to be current. */
     rv = node_catch_up(first->node, timeout_ms, e);
     if (rv == DUST_OK) {
         rv = node_databases(first->node, &m->list, &m->n, e);

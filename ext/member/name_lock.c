@@ -27,7 +27,8 @@ static struct flock lock_for(const char *path, enum name_purpose purpose, short 
     return (struct flock){.l_type = type, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
 }
 
-/* A lock through the same descriptor does not count, nor does that on the whole of a data directory (vfs/db/users.c). */
+/* Does somebody else hold the lock on this name? A lock through the same descriptor does not count, nor does that on
+ * the whole of a data directory (vfs/db/users.c). */
 static bool is_locked_at(int directory, const char *path, enum name_purpose purpose)
 {
     struct flock lock = lock_for(path, purpose, F_WRLCK);

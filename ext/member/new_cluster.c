@@ -121,7 +121,8 @@ static int cannot_restore(struct sqlite_lib *lib, sqlite3 *db, const char *path,
         lib->api->errmsg(db));
 }
 
-/* A database without tables also leaves WAL mode, so that a program in the way is noticed before the download. */
+/* Counts the tables of the file, if it exists, and reads its origin. A database without tables also leaves WAL mode, so
+ * that a program in the way is noticed before the download. */
 static int inspect(struct sqlite_lib *lib, const char *path, int *tables, uint8_t origin[ORIGIN_SIZE], struct err *e)
 {
     sqlite3_file *file = NULL;
@@ -142,7 +143,8 @@ static int inspect(struct sqlite_lib *lib, const char *path, int *tables, uint8_
     return rv;
 }
 
-/* SQLite would put the contents of these into the restored file. */
+/* Refuses if the database is missing but has left a journal or a WAL. SQLite would put the contents of these into the
+ * restored file. */
 static int check_no_journal(const char *path, struct err *e)
 {
     static const char *const suffixes[] = {"-journal", "-wal"};
@@ -164,6 +166,7 @@ static int used_meanwhile(const char *path, struct err *e)
         path, path);
 }
 
+/* Copies the restored database into an existing file, in one transaction, unless that has got a table meanwhile. */
 static int copy_into(struct sqlite_lib *lib, const char *from, const char *path, struct err *e)
 {
     static const char keep_lock[] =
@@ -181,6 +184,7 @@ static int copy_into(struct sqlite_lib *lib, const char *from, const char *path,
     } else if (tables != 0) {
         rv = used_meanwhile(path, e);
     } else {
+        /* keep_lock has kept the exclusive lock since the tables were counted, so no program can have added one. */
         int rc;
 
         backup = api->backup_init(db, "main", source, "main");
@@ -192,6 +196,7 @@ static int copy_into(struct sqlite_lib *lib, const char *from, const char *path,
     return rv;
 }
 
+/* Gives the restored file the database's name, or copies it into a file that has that name already. */
 static int put_in_place(struct sqlite_lib *lib, const char *from, const char *path, struct err *e)
 {
     int rv = check_no_journal(path, e);
@@ -199,12 +204,15 @@ static int put_in_place(struct sqlite_lib *lib, const char *from, const char *pa
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Neither call replaces a file. link() is for file systems that lack RENAME_NOREPLACE. */
     if (renameat2(AT_FDCWD, from, AT_FDCWD, path, RENAME_NOREPLACE) == 0 || link(from, path) == 0) {
         return folder_flush_parent(path, e);
     }
     return errno == EEXIST ? copy_into(lib, from, path, e) : err_sys(e, errno, "cannot create %s", path);
 }
 
+/* Restores the archive to the file `restored`, and puts that in place. It is no error if there is no archive yet. */
 static int restore(struct sqlite_lib *lib, const struct new_cluster_hooks *hooks, const char *path,
     const char *restored, bool has_directory, struct err *e)
 {
@@ -216,12 +224,15 @@ static int restore(struct sqlite_lib *lib, const struct new_cluster_hooks *hooks
     if (rv != DUST_OK) {
         return rv == DUST_NOTFOUND ? DUST_OK : rv;
     }
+
+    /* A data directory that this process has not claimed means that a program has begun a cluster meanwhile. */
     rv = !has_directory && registry_is_member_path(path) ? used_meanwhile(path, e)
                                                          : put_in_place(lib, restored, path, e);
     unlink(restored);
     return rv;
 }
 
+/* Checks a database that has data against the archive, or restores one that has none. */
 static int check_or_restore(
     struct sqlite_lib *lib, const struct new_cluster_hooks *hooks, const char *path, bool has_directory, struct err *e)
 {
@@ -232,10 +243,15 @@ static int check_or_restore(
     bool has_data;
 
     snprintf(restored, sizeof restored, "%s-restoring.partial", path);
+
+    /* An interrupted restore may have left this file. */
     unlink(restored);
     rv = inspect(lib, path, &tables, recorded, e);
     origin = origin_decode(recorded);
     has_data = tables != 0 || origin_is_part(recorded);
+
+    /* A file without data that has an origin is kept too, if the archive accepts that origin. If not, it is restored
+     * like an empty one. */
     if (rv == DUST_OK && (has_data || !vid_none(&origin))) {
         cluster = vid_none(&origin) ? cluster : new_cluster_choose_id(&origin);
         rv = hooks->check(&cluster, e);
@@ -264,6 +280,7 @@ int new_cluster_fill(struct sqlite_lib *lib, const char *path, bool has_director
     return rv;
 }
 
+/* Stops the walk at a file whose size is that of a SQLite database. */
 static enum tree_step stop_at_database(void *first, const char *path, enum tree_kind kind)
 {
     const off_t least_page = 512;

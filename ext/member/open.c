@@ -95,6 +95,7 @@ static int read_copy(struct opening *op, struct err *e)
     return opening_read_with_warning(op, e);
 }
 
+/* Removes the header marker from a copy of a single member's database, and has the open start again. */
 static int make_plain(struct opening *op, struct err *e)
 {
     int rv = unmark_copy(op->lib->base, op->name, e);
@@ -102,6 +103,8 @@ static int make_plain(struct opening *op, struct err *e)
     if (rv != DUST_OK && classify(op->lib->base, op->name) != op->state) {
         return DUST_AGAIN; /* another connection was first, and is making it a member */
     }
+
+    /* Without `bind`, the copy is still of use for reading. */
     if (rv != DUST_OK) {
         return op->o.bind == NULL ? opening_read_with_warning(op, e) : rv;
     }
@@ -146,10 +149,12 @@ static int outcome_of_new_member(struct opening *op, int rv)
     return rv;
 }
 
+/* Begins a new cluster on the file. */
 static int start(struct opening *op, struct err *e)
 {
     int rv;
 
+    /* Only the connection that has the file open can take it out of WAL mode. */
     if (is_prepared_by_connection(op)) {
         rv = op->plain->prepare(op->plain->ctx, &op->o, e);
     } else {
@@ -164,13 +169,16 @@ static int start(struct opening *op, struct err *e)
     return outcome_of_new_member(op, rv);
 }
 
-/* Members may give their first database different names, and then only the program knows which file is meant. */
+/* Should a new directory member leave the join to the program's own open? Members may give their first database
+ * different names, and then only the program knows which file is meant. */
 static bool gives_way(const struct opening *op)
 {
     return is_directory_member(op->name) && op->o.patterns != NULL && getenv(GIVES_WAY_VARIABLE) != NULL &&
            !patterns_match_name(op->o.patterns, patterns_file_name(op->first_name));
 }
 
+/* Is this a file with content that patterns have chosen? It cannot join itself, but can be added once the member has
+ * joined with another. */
 static bool may_join_beside(const struct opening *op)
 {
     if (op->name != op->uri || op->o.patterns == NULL || op->o.bootstrap_expect != 0) {
@@ -179,7 +187,8 @@ static bool may_join_beside(const struct opening *op)
     return op->state == PATH_PLAIN && !placement_is_free(op->lib->base, op->name);
 }
 
-/* The cluster has refused the join, and has told the name of its first database. */
+/* Joins again under the name that the leader has given, where that is allowed. The cluster has refused the join, and
+ * has told the name of its first database. */
 static int handle_redirect(struct opening *op, struct err *e)
 {
     if (gives_way(op)) {
@@ -188,6 +197,8 @@ static int handle_redirect(struct opening *op, struct err *e)
             "its file",
             op->first_name);
     }
+
+    /* The caller of a probe wants only the name. */
     if (op->is_probe) {
         return DUST_REFUSED;
     }
@@ -197,7 +208,8 @@ static int handle_redirect(struct opening *op, struct err *e)
     return DUST_REFUSED;
 }
 
-/* A cluster that redirects the join will leave the name of its first database in op->first_name. */
+/* Sets the options for the join itself. A cluster that redirects the join will leave the name of its first database in
+ * op->first_name. */
 static void set_join_options(struct opening *op)
 {
     op->first_name[0] = '\0';
@@ -217,6 +229,7 @@ static int outcome_of_join_beside(struct opening *op, int rv)
     return rv;
 }
 
+/* Joins an existing cluster with the file, or adds the file to a member that joins with another. */
 static int join(struct opening *op, struct err *e)
 {
     int rv = DUST_OK;
@@ -227,6 +240,7 @@ static int join(struct opening *op, struct err *e)
     if (rv == DUST_OK && may_join_beside(op)) {
         int beside = add_on_open_join_beside(op, e);
 
+        /* DUST_NOTFOUND means that the file has to join by itself after all. */
         if (beside != DUST_NOTFOUND) {
             return outcome_of_join_beside(op, beside);
         }
@@ -244,8 +258,9 @@ static int join(struct opening *op, struct err *e)
     return outcome_of_new_member(op, rv);
 }
 
-/* A start writes to the file before it takes the host lock. So it waits while another process has that lock, and may be
- * joining with the file. A join takes the lock first, and waits in join_repeats. */
+/* Begins a new cluster in a leftover data directory. A start writes to the file before it takes the host lock. So it
+ * waits while another process has that lock, and may be joining with the file. A join takes the lock first, and waits
+ * in join_repeats. */
 static int start_on_leftover(struct opening *op, struct err *e)
 {
     uint64_t until = clock_ms() + CREATOR_WAIT_MS;
@@ -266,7 +281,8 @@ static int start_on_leftover(struct opening *op, struct err *e)
 
 /* ---- existing members ---- */
 
-/* It waits for a `member` file that another process is about to write, and says what is wrong with a leftover. */
+/* Starts the existing member in this process, or attaches to its host process. It waits for a `member` file that
+ * another process is about to write, and says what is wrong with a leftover. */
 static int resume(struct opening *op, struct err *e)
 {
     int rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
@@ -280,6 +296,8 @@ static int resume(struct opening *op, struct err *e)
     return rv == DUST_REPLACED || still_selects(op) ? rv : DUST_AGAIN;
 }
 
+/* Releases the member that this process still has under its former path, so that the open can be tried again.
+ * DUST_MOVED: that member is still in use. */
 static int release_old_name(struct opening *op, struct err *e)
 {
     struct hosted *old = registry_find_folder(op->name);
@@ -288,6 +306,7 @@ static int release_old_name(struct opening *op, struct err *e)
         return DUST_AGAIN;
     }
     if (!users_of_member(op->name)) {
+        /* A member without connections whose file has gone is released instead of pinned. */
         if (registry_pin(old, replaced_since_close) != DUST_OK) {
             return DUST_AGAIN;
         }
@@ -338,9 +357,13 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
             op->o.keyfile = old->keyfile;
         }
     }
+
+    /* DUST_EXISTS: the old member's host process may still have the address. */
     while ((rv = op->o.join != NULL ? join(op, e) : start(op, e)) == DUST_EXISTS && clock_ms() < until) {
         poll(NULL, 0, POLL_MS);
     }
+
+    /* The program may yet call dust_start() or dust_join() itself (ext/conn/start_over.h). */
     if (rv == DUST_OK && inherits) {
         atomic_store(&op->h->inherited, was_empty ? INHERITED_EMPTY : INHERITED_CONTENT);
     }
@@ -353,6 +376,8 @@ static int pause_for_other(const struct opening *op, struct err *e)
     if (clock_ms() - op->begun_ms >= JOIN_DEFAULT_MS + CREATOR_WAIT_MS) {
         return err_set(e, DUST_BUSY, "another process is preparing %s for its cluster; try again", op->name);
     }
+
+    /* The pause varies, because two that try a name lock at the same moment may both fail. */
     poll(NULL, 0, 1 + (int)(clock_us() % POLL_MS));
     return DUST_OK;
 }
@@ -368,7 +393,8 @@ static int replace_member(struct opening *op, struct err *e)
     return rv;
 }
 
-/* Between the two members the file looks like a plain database or a copy, so the lock keeps other opens away. */
+/* Replaces a single-member cluster whose file was deleted or replaced by a new one. Between the two members the file
+ * looks like a plain database or a copy, so the lock keeps other opens away. */
 static int start_over(struct opening *op, struct err *e)
 {
     bool has_waited = false;
@@ -389,7 +415,8 @@ static int start_over(struct opening *op, struct err *e)
     return rv;
 }
 
-/* Returns DUST_AGAIN if the state was found in the middle of another connection's start_over. */
+/* Waits while another connection replaces the member. Returns DUST_AGAIN if the state was found in the middle of
+ * another connection's start_over. */
 static int await_successor(const struct opening *op, struct err *e)
 {
     bool has_waited = false;
@@ -480,7 +507,8 @@ static int complete_options(struct opening *op, struct err *e)
     }
 }
 
-/* A member without connections is released instead of pinned if its file has been replaced. */
+/* Pins the member that an action has found. A member without connections is released instead of pinned if its file has
+ * been replaced. */
 static int pin(struct opening *op, struct err *e)
 {
     bool hosted_elsewhere = atomic_load(&op->h->node) == NULL;
@@ -496,6 +524,7 @@ static int pin(struct opening *op, struct err *e)
     return DUST_AGAIN; /* the member is not running any more, and a new start looks at its files */
 }
 
+/* Refuses a writable open of a file whose member has left its cluster while this program was running (departure.h). */
 static int check_departure(const struct opening *op, struct err *e)
 {
     if ((op->state != PATH_PLAIN && op->state != PATH_LEFTOVER) || !opening_may_write(op)) {
@@ -505,6 +534,7 @@ static int check_departure(const struct opening *op, struct err *e)
     return departure_check_open(op->name, op->o.bind != NULL, e);
 }
 
+/* Runs the action that the table selects, and pins the member that it yields. */
 static int act(struct opening *op, struct err *e)
 {
     action *selected = actions[op->state][request_of(op)];
@@ -517,7 +547,8 @@ static int act(struct opening *op, struct err *e)
     return rv == DUST_OK && op->h != NULL && !op->is_pinned ? pin(op, e) : rv;
 }
 
-/* A join has its own way of waiting, which can take much longer. */
+/* Will the action change a file that other connections may be preparing too? It then needs the name lock. A join has
+ * its own way of waiting, which can take much longer. */
 static bool prepares_open_file(const struct opening *op)
 {
     if (op->state == PATH_COPY_OF_SINGLE) {
@@ -571,6 +602,9 @@ static int find_member(struct opening *op, struct err *e)
 
     op->own_state = op->state;
     op->first[0] = '\0';
+
+    /* This is the open of a first database on behalf of an added one, and a first database belongs to no other
+     * member. */
     if (op->name != op->uri) {
         return op->state != PATH_ADDED
                    ? DUST_OK
@@ -590,13 +624,17 @@ static int find_member(struct opening *op, struct err *e)
         poll(NULL, 0, POLL_MS);
     }
     op->state = op->first[0] != '\0' ? PATH_ADDED : op->state;
+
+    /* If several members could be meant, a connection that only reads gets the plain file. */
     return rv == DUST_EXISTS && !opening_may_write(op) ? DUST_OK : rv;
 }
 
+/* Makes one pass: reads the options, classifies the path, and runs the action for that state. */
 static int attempt(struct opening *op, struct err *e)
 {
     int rv;
 
+    /* Nothing is kept from an earlier attempt, because the files may have changed since. */
     start_options_init(&op->o);
     op->h = NULL;
     op->is_pinned = false;
@@ -610,6 +648,8 @@ static int attempt(struct opening *op, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Remember the data directory's identity, so that an action notices if another connection starts over meanwhile. */
     op->directory.known = false;
     if (op->state == PATH_MEMBER) {
         place_note(&op->directory, DATA_DIR(op->name));
@@ -629,6 +669,8 @@ static int attempt(struct opening *op, struct err *e)
     if (rv == DUST_OK) {
         rv = prepares_open_file(op) ? act_in_turn(op, e) : act(op, e);
     }
+
+    /* Only the attempt to resume shows that the file is not the member's. The table has rows for that too. */
     if (rv == DUST_REPLACED) {
         op->state = classify_replaced(op->name);
         rv = act(op, e);
@@ -661,6 +703,7 @@ int opening_run(struct opening *op, struct err *e)
     int rv = DUST_AGAIN;
 
     for (int i = 0; i < ATTEMPTS_MAX && rv == DUST_AGAIN; i++) {
+        /* The repeats of a join are limited by its timeout, and do not count as attempts. */
         for (rv = attempt(op, e); join_repeats(op, rv, e); rv = attempt(op, e)) {
             nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
         }

@@ -105,12 +105,14 @@ uint32_t option_get(const struct member_option *opt, const struct start_options 
 void option_put(const struct member_option *opt, struct start_options *o, uint32_t value)
 {
     memcpy((char *)o + opt->offset, &value, sizeof value);
+
+    /* These fields follow from the role, which may be the option that has just been set. */
     o->db.is_spare = o->role == ROLE_SPARE;
     o->standby = o->role == ROLE_STANDBY || o->db.is_spare;
     o->vote_later = o->role == ROLE_LATER;
 }
 
-/* Returns false if the option has no choice with this number. */
+/* Copies the name of a choice's value. Returns false if the option has no choice with this number. */
 static bool choice_name(const struct member_option *opt, uint32_t number, char out[OPTION_VALUE_MAX])
 {
     const char *at = opt->argument;
@@ -133,10 +135,12 @@ const char *option_text(const struct member_option *opt, const struct start_opti
     return out;
 }
 
+/* Sets the option to the value with this name. */
 static int parse_choice(const struct member_option *opt, const char *text, struct start_options *o, struct err *e)
 {
     char name[OPTION_VALUE_MAX];
 
+    /* The message lists the values. It is built along the way, and counts only if none matches. */
     err_set(e, DUST_MISUSE, "\"%s\" is not one of", text);
     for (uint32_t i = 0; choice_name(opt, i, name); i++) {
         if (typed_is(text, name)) {
@@ -148,6 +152,7 @@ static int parse_choice(const struct member_option *opt, const char *text, struc
     return DUST_MISUSE;
 }
 
+/* Reads a duration, a size or a plain number, as the option's argument says, and checks its range. */
 static int parse_number(const struct member_option *opt, const char *text, struct start_options *o, struct err *e)
 {
     const char *unit = "", *example = "";
@@ -185,7 +190,8 @@ static int parse_switch(const struct member_option *opt, const char *text, struc
     return DUST_OK;
 }
 
-/* The text is stored even if it is invalid. Whoever uses an empty one says what is missing. */
+/* Stores a file name or addresses, and checks the latter. The text is stored even if it is invalid. Whoever uses an
+ * empty one says what is missing. */
 static int parse_text(const struct member_option *opt, const char *text, struct start_options *o, struct err *e)
 {
     OFF_STACK(struct address, list, JOIN_MAX);

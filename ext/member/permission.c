@@ -15,7 +15,8 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
-/* Only a definite refusal counts. Any other failure is left for the open to report. */
+/* Is this process refused this access to the path? Only a definite refusal counts. Any other failure is left for the
+ * open to report. */
 static bool is_denied(const char *path, int mode)
 {
     if (faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0) {
@@ -47,6 +48,7 @@ static bool parent_is_denied(const char *path)
     return is_denied(parent, W_OK);
 }
 
+/* Does any process host the member? */
 static bool is_running(const char *path, const char *dir)
 {
     /* If this process has the host file open, opening and closing it again would release the lock. */

@@ -36,6 +36,7 @@ struct several {
     struct err failure; /* the first */
 };
 
+/* Finds the first database of the member that this file belongs to. DUST_NOTFOUND: there is no such member. */
 static int first_of(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
 {
     int rv = DUST_OK;
@@ -77,6 +78,7 @@ static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
     return rv == DUST_OK && first[0] == '\0' ? err_set(e, DUST_NOTFOUND, "%s has no member's database", dir) : rv;
 }
 
+/* Copies the member's log to the scratch directory, and lists the databases in it. */
 static int read_log(struct several *s, struct err *e)
 {
     const struct database_options options = {.timeout_ms = 1000, .turn_timeout_ms = 1000};
@@ -104,10 +106,13 @@ static int read_log(struct several *s, struct err *e)
         err_add(e, ". With " FORCED_RECOVERY " the readable part of the log is used. "
                    "Without a log, move each file away from its -dust directory and recover it by itself");
     }
+
+    /* Unless it is forced, a recovery is refused while the old cluster still has a majority. */
     return rv == DUST_OK && !log->force ? recovery_check_majority(log, e) : rv;
 }
 
-/* The files of a renamed database may not have moved yet. */
+/* Finds the name under which a database's files are on this machine. The files of a renamed database may not have moved
+ * yet. */
 static const char *name_of_files(const struct several *s, const struct listing *l)
 {
     OFF_STACK(struct label, label, 1);
@@ -124,7 +129,8 @@ static const char *name_of_files(const struct several *s, const struct listing *
     return l->name;
 }
 
-/* A stand-in has the database while another file has its path. */
+/* Chooses the file to recover an added database from, and notes whether it is usable. A stand-in has the database while
+ * another file has its path. */
 static void choose_source(struct several *s, const struct listing *l)
 {
     struct recovery *one = &s->one;
@@ -139,6 +145,8 @@ static void choose_source(struct several *s, const struct listing *l)
     }
     data_dir(dir, PATH_SIZE + 16, one->src);
     file = unmark_inspect(one->lib->base, one->src);
+
+    /* A file that is not this database counts as missing, and the log then has to supply everything. */
     one->is_missing =
         file.kind == FILE_MISSING || file.kind == FILE_PLAIN ||
         (label_load(dir, label, NULL) == DUST_OK &&
@@ -146,7 +154,7 @@ static void choose_source(struct several *s, const struct listing *l)
     one->self.page_size = l->page_size;
 }
 
-/* `l` is NULL for the first database. */
+/* Recovers one database to the new file `dest`. `l` is NULL for the first database. */
 static int recover_one(
     struct several *s, const struct listing *l, const char *dest, const char *part_name, struct err *e)
 {
@@ -167,6 +175,8 @@ static int recover_one(
     } else {
         memcpy(one->src, s->log.src, sizeof one->src);
     }
+
+    /* The copy must not be readable by everybody unless the original is. */
     one->mode = placeholder_stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
     if (rv == DUST_OK) {
         rv = recovery_run_one(one, e);
@@ -174,6 +184,7 @@ static int recover_one(
     return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
 }
 
+/* Recovers one database into the new directory, and counts the result. A failure does not stop the others. */
 static void recover_into(struct several *s, const struct listing *l)
 {
     const char *name = l != NULL ? l->name : s->root.first;
@@ -185,12 +196,16 @@ static void recover_into(struct several *s, const struct listing *l)
     if (rv == DUST_OK) {
         rv = recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why);
     }
+
+    /* dust's own databases are left out of the number that the user is told. */
     s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0 && !is_file_store(name);
     if (rv != DUST_OK && s->n_failed++ == 0) {
         s->failure = why;
     }
 }
 
+/* Creates the destination directory, and recovers every database that has content into it. `said` gets the summary for
+ * the user. */
 static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e)
 {
     const char *dest = s->request->dest;
@@ -221,6 +236,7 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
     return folder_flush_parent(dest, e);
 }
 
+/* Recovers the one added database that the request names. `said` gets the summary for the user. */
 static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err *e)
 {
     const char *name = root_name_of(&s->root, s->request->src);
@@ -241,6 +257,7 @@ static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err 
     return DUST_NOTFOUND; /* it was dropped, so the file is all there is */
 }
 
+/* Runs the recovery while the member cannot be started, and removes the scratch copy of the log afterwards. */
 static int recover_locked(struct several *s, bool is_directory, char said[ERR_TEXT_MAX], struct err *e)
 {
     OFF_STACK(char, dir, PATH_SIZE + 16);
@@ -250,6 +267,9 @@ static int recover_locked(struct several *s, bool is_directory, char said[ERR_TE
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The host lock keeps other processes away. It has no effect within this one, which is what registry_begin_copy is
+     * for. */
     rv = hostlock_take_to_read(&lock, data_dir(dir, PATH_SIZE + 16, s->log.src), e);
     if (rv == DUST_OK) {
         rv = read_log(s, e);

@@ -5,6 +5,7 @@
 #include "ext/member/begin.h"
 #include "raft/util/address_input.h"
 
+/* Reads one of the member's own addresses. Port 0 stands for the port of `old_text`. */
 static int read_new(const char *text, const char *old_text, struct address *out, struct err *e)
 {
     struct address old;

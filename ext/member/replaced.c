@@ -39,6 +39,7 @@
 
 /* ---- noticing ---- */
 
+/* In the host process: is the file at the member's path no longer its database? */
 static bool replaced_under_host(struct database *db)
 {
     bool is_replaced;
@@ -59,7 +60,8 @@ static bool replaced_under_host(struct database *db)
     return is_replaced;
 }
 
-/* The versions can be compared only if no pages are being fetched, which is so in a single-member cluster. */
+/* In a client process: is the file at the member's path no longer its database? The versions can be compared only if no
+ * pages are being fetched, which is so in a single-member cluster. */
 static bool replaced_under_client(struct database *db)
 {
     struct file_facts file;
@@ -82,6 +84,8 @@ bool replaced_since_close(struct hosted *h)
     if (attachment_is_host(db)) {
         return replaced_under_host(db) && !users_of_member(db->path);
     }
+
+    /* Connections are looked for twice, because one may open while the header is being read. */
     return !users_of_member(db->path) && replaced_under_client(db) && !users_of_member(db->path);
 }
 
@@ -121,11 +125,13 @@ static int remove_entry(const char *name, const struct stat *st, int type, struc
     return remove(name);
 }
 
-/* With the data directory locked. */
+/* Renames the data directory to PATH-dust.old, in place of an earlier one, if it is that of an unused single-member
+ * cluster. The caller has locked the directory. */
 static int move_directory(const char *dir, int dir_fd, struct predecessor *old, struct err *e)
 {
     struct file_place locked;
 
+    /* Another process may have renamed the directory while this one waited for the lock. */
     place_note_fd(&locked, dir_fd);
     if (place_lost(&locked, dir)) {
         return err_set(e, DUST_AGAIN, "another process has just set %s aside; try again", dir);
@@ -210,6 +216,7 @@ static int move_replaced(const char *path, const char *ending, struct err *e)
     return folder_flush_parent(path, e);
 }
 
+/* Renames an existing PATH-replaced to PATH.N-replaced, with the first number that is free. */
 static int keep_earlier(const char *path, struct err *e)
 {
     char ending[24], name[NAME_SIZE];
@@ -250,6 +257,8 @@ int replaced_make_room(const char *path, struct err *e)
     for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
         snprintf(from, sizeof from, "%s%s", path, suffixes[i]);
         snprintf(to, sizeof to, "%s-replaced%s", path, suffixes[i]);
+
+        /* A journal or a WAL without its database is deleted, or SQLite would apply it to the new file. */
         if ((exists ? rename(from, to) : unlink(from)) != 0 && errno != ENOENT) {
             return err_sys(e, errno, "cannot move %s aside", from);
         }

@@ -50,6 +50,7 @@ static bool exists(const char *path, const char *suffix)
 
 /* ---- the lock ---- */
 
+/* Returns DUST_BUSY, with a message that says what the holder of the lock is doing. */
 static int under_way(const char *path, struct err *e)
 {
     if (exists(path, DATA_SUFFIX "/bootstrap") && !exists(path, DATA_SUFFIX "/" DATA_MEMBER)) {
@@ -118,6 +119,8 @@ int restoring_check(const char *path, struct err *e)
     if (name_lock_is_held(path, NAME_RESTORED)) {
         return under_way(path, e);
     }
+
+    /* Look for the file again, because the restore may have finished since the first look. */
     return !has_file || !exists(path, "-restoring")
                ? DUST_OK
                : err_set(e, DUST_REFUSED,
