@@ -43,6 +43,7 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
     return rv;
 }
 
+/* Puts a node_question to the host process. `seq` is a version's number in the page store, or 0 for the head. */
 static int ask_version(sqlite3 *db, enum node_question question, uint64_t seq, struct node_version *out, struct err *e)
 {
     uint8_t bytes[9];
@@ -76,6 +77,7 @@ static int shared_start(sqlite3 *db, struct node_version *out, struct err *e)
     return ask_version(db, NODE_SHARED_START, 0, out, e);
 }
 
+/* Fetches the log's records from this cursor on from the host process. */
 static int read_log(sqlite3 *db, const struct log_cursor *from, uint8_t *out, size_t *len, struct err *e)
 {
     uint8_t bytes[64];
@@ -96,6 +98,7 @@ static int read_log(sqlite3 *db, const struct log_cursor *from, uint8_t *out, si
     return rv;
 }
 
+/* Gives the version and the size of the snapshot that the connection's open transaction reads. */
 static int describe_snapshot(sqlite3 *db, struct pinned *out, struct err *e)
 {
     struct dfile *f = file_for(db);
@@ -111,12 +114,15 @@ static int describe_snapshot(sqlite3 *db, struct pinned *out, struct err *e)
     }
     out->page_size = f->db->page_size;
     out->n_pages = f->snap.n_pages;
+
+    /* The commit time is not known. Use the present, but no time before a commit that this member has seen. */
     if (rv == DUST_OK && out->version.time_us == 0) {
         out->version.time_us = now > commit_time_newest(f->store) ? now : commit_time_newest(f->store);
     }
     return rv;
 }
 
+/* Reads `count` whole pages of the connection's snapshot. */
 static int read_pages(sqlite3 *db, uint32_t first, uint32_t count, uint8_t *out, struct err *e)
 {
     struct dfile *f = file_for(db);

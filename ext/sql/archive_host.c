@@ -44,7 +44,7 @@ void archive_pack_cursor(struct pack *k, const struct log_cursor *cursor)
     pack_uint(k, cursor->is_shared, 1);
 }
 
-/* An archiver that knows only of one database sends less. */
+/* Decodes a position in the log. An archiver that knows only of one database sends less. */
 static bool unpack_cursor(struct unpack *k, struct log_cursor *cursor, bool *is_old)
 {
     cursor->index = unpack_uint(k, 8);
@@ -100,6 +100,7 @@ void archive_pack_report(struct pack *k, const struct archiver_report *report)
     pack_text(k, report->problem);
 }
 
+/* Decodes an archiver's report. A state that this version does not know counts as failing. False: it is malformed. */
 static bool unpack_report(struct unpack *k, struct archiver_report *report)
 {
     uint64_t state;
@@ -138,6 +139,7 @@ static int too_old(struct err *e)
         "and restart it");
 }
 
+/* Answers ARCHIVE_CALL_VERSION. */
 static int serve_version(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct unpack request = cell_get_blob(&args[0]);
@@ -153,6 +155,9 @@ static int serve_version(struct hosted *h, const struct cell *args, struct rows 
         return malformed(e);
     }
     rv = node_version(h->node, (enum node_question)question, h->db->id, seq, &version, e);
+
+    /* An archiver that sends no question knows only of one database, and would make an archive that lacks the
+     * others. */
     if (rv == DUST_OK && is_old && version.is_shared) {
         rv = too_old(e);
     }
@@ -163,6 +168,8 @@ static int serve_version(struct hosted *h, const struct cell *args, struct rows 
     return rv;
 }
 
+/* Answers ARCHIVE_CALL_READ_LOG. An archiver that knows only of one database is refused when the log goes on with
+ * several. */
 static int serve_read_log(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct unpack request = cell_get_blob(&args[0]);

@@ -46,6 +46,7 @@ static bool is_name(struct token t, const char *name)
     return t.n == strlen(name) + 2 * quotes && strncasecmp(t.at + quotes, name, strlen(name)) == 0;
 }
 
+/* Decides from its text whether a statement can run SQL that is stored in the schema. */
 static bool may_reach_stored_sql(const char *sql)
 {
     struct token t = first_token(&sql);
@@ -57,6 +58,8 @@ static bool may_reach_stored_sql(const char *sql)
     if (!is_name(t, "SELECT") && !is_name(t, "VALUES")) {
         return !is_name(t, "EXPLAIN");
     }
+
+    /* A query can name a table only after FROM or IN. */
     while (t.n != 0 && !is_name(t, "FROM") && !is_name(t, "IN")) {
         t = next_token(&sql);
     }
@@ -133,6 +136,7 @@ static int cannot_tell(const struct conn *c, int rc, const char *name, struct er
     return refuse(e, name, "an unfinished statement cannot be checked for stored calls: ", c->lib->api->errmsg(c->db));
 }
 
+/* Refuses if the compiled statement calls `name` although the calls in its own text have been removed. */
 static int check_statement(const struct conn *c, const char *sql, const char *name, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -153,8 +157,9 @@ static int check_statement(const struct conn *c, const char *sql, const char *na
     return rv;
 }
 
-/* While one statement runs inside another, sqlite3_expanded_sql() turns any text into a comment, as the trace hook gets
- * it. A statement that has only been left between two rows does not count. Without tracing there is no text at all. */
+/* Refuses if a statement is running inside another one. While one statement runs inside another, sqlite3_expanded_sql()
+ * turns any text into a comment, as the trace hook gets it. A statement that has only been left between two rows does
+ * not count. Without tracing there is no text at all. */
 static int check_not_nested(const struct conn *c, const char *name, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -174,6 +179,7 @@ static int check_not_nested(const struct conn *c, const char *name, struct err *
     return rv;
 }
 
+/* Checks each unfinished statement of the connection, since any of them may be the caller. */
 static int check_unfinished(const struct conn *c, const char *name, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -190,6 +196,8 @@ static int check_unfinished(const struct conn *c, const char *name, struct err *
             rv = check_statement(c, sql, name, e);
         }
     }
+
+    /* Nesting takes at least two statements, one of which uses a table. */
     return rv == DUST_OK && uses_tables && unfinished > 1 ? check_not_nested(c, name, e) : rv;
 }
 

@@ -17,11 +17,13 @@
 
 #define OPEN_CALL "added databases"
 
+/* Is this the first database of a directory member, which users are not shown? */
 static bool is_hidden(const struct root *root, const struct node_database *d)
 {
     return d->listing.id == 0 && strcmp(patterns_file_name(root->first), DIRECTORY_MEMBER) == 0;
 }
 
+/* Adds one database's row to dust_databases. */
 static void add_row(struct rows *r, const struct root *root, const struct node_database *d)
 {
     const struct listing *l = &d->listing;
@@ -71,6 +73,7 @@ void databases_add_status(struct hosted *h, struct rows *r)
     struct node_database *list;
     struct root root;
 
+    /* A member that has only ever had one database gets none of these rows. */
     if ((!root_is_fixed(first) && strcmp(patterns_file_name(first), DIRECTORY_MEMBER) != 0) ||
         root_load(first, &root, NULL) != DUST_OK) {
         return;
@@ -93,6 +96,8 @@ void databases_add_status(struct hosted *h, struct rows *r)
     node_databases_free(list, n);
 }
 
+/* Runs dust_drop(name), and answers with the database's id. `token` is that of a named lock which has to be held, or
+ * 0. */
 static int drop(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
 {
     struct root root;
@@ -117,7 +122,8 @@ static int drop(struct hosted *h, const struct cell *args, uint64_t token, struc
     return rv;
 }
 
-/* A file that is no database of this member would keep the renamed one from its place here. */
+/* Refuses a new name that a file on this machine has. A file that is no database of this member would keep the renamed
+ * one from its place here. */
 static int check_target(struct hosted *h, const char *to, struct err *e)
 {
     char path[PATH_SIZE + DATABASE_NAME_MAX + 8] = "";
@@ -137,6 +143,7 @@ static int check_target(struct hosted *h, const char *to, struct err *e)
         e, DUST_REFUSED, "nothing was renamed, because %s exists. Move it away, or choose another name", path);
 }
 
+/* Runs dust_rename(from, to), and answers with the number of databases. `token` is as for drop. */
 static int rename_all(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
 {
     const struct rename_request request = {
@@ -181,6 +188,7 @@ static int rename_fenced(struct hosted *h, const struct cell *args, struct rows 
     return rename_all(h, args, (uint64_t)cell_get_int(&args[2]), out, e);
 }
 
+/* Answers run_api.await_names. The arguments are whether to ask the leader first, and a timeout. */
 static int await_names(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     int64_t timeout_ms = cell_get_int(&args[1]);
@@ -192,6 +200,8 @@ static int await_names(struct hosted *h, const struct cell *args, struct rows *o
     if (timeout_ms <= 0 || timeout_ms > CALL_WAIT_MAX_MS) {
         return err_set(e, DUST_MISUSE, "malformed request from a client process");
     }
+
+    /* A failure to catch up is no error. The answer then says that the names are not current. */
     has_catalog = cell_get_int(&args[0]) == 0 || node_catch_up(h->node, (uint32_t)timeout_ms, e) == DUST_OK;
     rv = name_wait(h->node, (uint32_t)timeout_ms, &status, e);
     if (rv != DUST_OK) {
@@ -206,6 +216,8 @@ static int await_names(struct hosted *h, const struct cell *args, struct rows *o
 
 const struct callable databases_names_call = {"await names", 2, 3, await_names, false};
 
+/* Wakes a database for a client process, and answers with its id. The arguments are its name, whether it may be
+ * created, and a timeout. */
 static int open_for_client(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
 {
     int64_t timeout_ms = cell_get_int(&args[2]);
@@ -249,6 +261,7 @@ const struct callable *databases_fenced_call(const char *name)
 
 const struct callable databases_open_call = {OPEN_CALL, 3, 1, serve_open, false};
 
+/* Asks the host process to wake a database, and gives its id. DUST_EXISTS: this process is the host. */
 static int ask_host(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
     uint64_t *id, struct err *e)
 {

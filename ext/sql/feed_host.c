@@ -11,6 +11,7 @@ enum { MEMBER, KIND, STATE, LAG, STATUS, PROBLEM, LOSS_AGE };
 
 /* ---- in the host process ---- */
 
+/* Decodes the report that feed_send_report has sent, and passes it to the member. */
 static int take_report(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct unpack k = cell_get_blob(&args[ARG_NUMBERS]);
@@ -32,7 +33,7 @@ static int take_report(struct hosted *h, const struct cell *args, struct rows *o
 
 const struct callable feed_report_call = {"dust report feed", ARGS, 1, take_report, false};
 
-/* Of another member, only the kind of the problem is known. */
+/* Fills in the columns `status` and `problem`. Of another member, only the kind of the problem is known. */
 static void describe_failure(struct rows *r, struct cell *c, const struct feed_report *report)
 {
     static const char *const causes[FEED_CAUSES] = {[CAUSE_OTHER] = "that member's log has the cause",
@@ -44,6 +45,8 @@ static void describe_failure(struct rows *r, struct cell *c, const struct feed_r
     char text[64];
 
     snprintf(text, sizeof text, "it answers with status %u", (unsigned)cause);
+
+    /* A cause beyond the known ones is the receiver's HTTP status. */
     if (cause >= FEED_CAUSES) {
         cell_int(&c[STATUS], cause);
     }
@@ -53,6 +56,7 @@ static void describe_failure(struct rows *r, struct cell *c, const struct feed_r
                                    : text);
 }
 
+/* Adds the row of one member's feed or webhook to dust_feeds. */
 static void add_row(struct rows *r, const struct feed_row *row)
 {
     static const char *const states[FEED_STATES] = {

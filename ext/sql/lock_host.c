@@ -9,6 +9,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 
+/* Answers LOCK_CALL_READ. */
 static int read_locks(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     OFF_STACK(uint8_t, bytes, LOCK_TABLE_BYTES_MAX);
@@ -27,7 +28,7 @@ static int read_locks(struct hosted *h, const struct cell *args, struct rows *ou
     return rv;
 }
 
-/* An age is sent, because a client process may be in another time namespace. */
+/* Answers LOCK_CALL_ROUND. An age is sent, because a client process may be in another time namespace. */
 static int send_round(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     bool is_probe = cell_get_int(&args[1]) != 0;
@@ -58,6 +59,8 @@ const struct callable lock_calls[LOCK_CALLS] = {
 
 /* ---- for users ---- */
 
+/* Names a lock's state for users. Only its holder can tell that it has expired, by the time of the last renewal that a
+ * majority has confirmed. */
 static const char *state_of(const struct node_locks *locks, unsigned i)
 {
     const struct lock_row *row = &locks->table.rows[i];
@@ -103,7 +106,8 @@ int lock_fill_table(struct hosted *h, const struct cell *args, struct rows *r, s
     return rv;
 }
 
-/* The status has to answer even if the event loop is stuck, so that is asked only if there is a lock. */
+/* Returns the table of locks, to be freed, or NULL. The status has to answer even if the event loop is stuck, so that
+ * is asked only if there is a lock. */
 static struct node_locks *locks_if_any(struct hosted *h)
 {
     struct node_locks *locks = NULL;

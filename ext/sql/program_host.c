@@ -23,6 +23,7 @@ enum { COMMITS = OLD_COLUMNS, COLUMNS };
 
 /* ---- in the host process ---- */
 
+/* Decodes what write_report has encoded. False: it is malformed. */
 static bool read_report(const struct cell *args, struct program_report *out)
 {
     struct unpack k = cell_get_blob(&args[ARG_NUMBERS]);
@@ -44,6 +45,7 @@ static bool read_report(const struct cell *args, struct program_report *out)
     return !k.bad && out->id != 0;
 }
 
+/* Passes the report of a `dust run` to the member, and answers with the member's advice. */
 static int take_report(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct program_report report = {.id = 0};
@@ -68,6 +70,8 @@ static int take_report(struct hosted *h, const struct cell *args, struct rows *o
     cell_int(&c[IS_SPARED], a.is_spared);
     cell_int(&c[USE_LOCK], a.others_use_lock);
     cell_int(&c[MAY_COME], a.others_may_come);
+
+    /* The call of older releases has no column for this. */
     if (out->columns > COMMITS) {
         cell_int(&c[COMMITS], a.commits);
     }
@@ -78,6 +82,7 @@ const struct callable program_report_call = {
     "dust report program and count commits", ARGS, COLUMNS, take_report, false};
 const struct callable old_program_report_call = {"dust report program", ARGS, OLD_COLUMNS, take_report, false};
 
+/* Adds one program's row to dust_programs. The name and the health check are known only for this member's programs. */
 static void add_row(struct rows *r, const struct program_row *row)
 {
     const struct program_report *report = &row->report;
@@ -115,6 +120,7 @@ int program_fill_table(struct hosted *h, const struct cell *args, struct rows *r
 
 /* ---- in the process of `dust run` ---- */
 
+/* Encodes a report as the arguments of program_report_call. */
 static void write_report(const struct program_report *report, struct rows *args)
 {
     uint8_t bytes[24];
@@ -158,6 +164,8 @@ int program_send_report(struct dfile *f, const struct program_report *report, st
     if (h != NULL) {
         rv = args.nomem ? DUST_NOMEM : call_member(h, f, CALL_FUNCTION, &program_report_call, &args, &answer, NULL);
     }
+
+    /* A host process of an older release knows only the call without the count of commits. */
     if (rv == DUST_VERSION) {
         rv = call_member(h, f, CALL_FUNCTION, &old_program_report_call, &args, &answer, NULL);
     }

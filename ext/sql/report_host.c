@@ -19,6 +19,7 @@ static void put_keys(struct rows *r, struct cell *c, const struct health_line *l
     cell_text(r, c, text);
 }
 
+/* Adds one member's row to dust_reports. What its health line does not tell stays NULL. */
 static void add_report(struct rows *r, const struct member_report *report)
 {
     static const char *const conditions[CONDITIONS] = {[CONDITION_SOUND] = "sound",
@@ -34,6 +35,8 @@ static void add_report(struct rows *r, const struct member_report *report)
     cell_int(&c[0], line->id);
     cell_int(&c[1], report->is_current);
     cell_int(&c[2], report->is_connected);
+
+    /* A line from an older release lacks these fields. */
     if (line->condition != CONDITION_UNKNOWN) {
         cell_text(r, &c[3], line->condition < CONDITIONS ? conditions[line->condition] : "unknown");
         put_keys(r, &c[5], line);
@@ -51,6 +54,8 @@ static void add_report(struct rows *r, const struct member_report *report)
         cell_int(&c[9], (uint64_t)report->writer.process);
         cell_int(&c[10], clock_ms() - report->writer.since_ms);
     }
+
+    /* A client process of an older release asks for fewer columns. */
     if (r->columns > OLD_REPORTS_COLUMNS && line->unheard != 0) {
         cell_int(&c[12], line->unheard);
         cell_int(&c[13], line->unheard_ms);

@@ -53,7 +53,8 @@ static void note_work(struct dfile *f)
     lock_info_note_work(f->store);
 }
 
-/* On success `answer` has one row. It is to be freed in any case. */
+/* Makes a call in the host process, with up to two integer arguments. On success `answer` has one row. It is to be
+ * freed in any case. */
 static int ask(struct dfile *f, const struct callable *what, uint64_t a, uint64_t b, struct rows *answer, struct err *e)
 {
     struct cell cells[] = {{.type = CELL_INT, .i = (int64_t)a}, {.type = CELL_INT, .i = (int64_t)b}};
@@ -102,6 +103,7 @@ static int await_names(struct dfile *f, bool asks_leader, uint32_t timeout_ms, s
     return rv;
 }
 
+/* Fetches the table of named locks from the host process. */
 static int read_locks(struct dfile *f, bool to_change, struct locks_seen *out, struct err *e)
 {
     struct rows answer = {.n = 0};
@@ -111,6 +113,8 @@ static int read_locks(struct dfile *f, bool to_change, struct locks_seen *out, s
         struct unpack table = cell_get_blob(&answer.cells[3]);
 
         out->member = (uint64_t)cell_get_int(&answer.cells[0]);
+
+        /* The host process sends its applied index. A grant's token is the one after that. */
         out->index = (uint64_t)cell_get_int(&answer.cells[1]) + 1;
         out->election_ms = (uint32_t)cell_get_int(&answer.cells[2]);
         if (table.bad || !lock_table_decode(table.p, table.left, &out->table)) {
@@ -128,7 +132,7 @@ static int commit_locks(struct dfile *f, const struct lock_table *table, struct 
     return direct_commit_locks(f, bytes, lock_table_encode(table, bytes), e);
 }
 
-/* Returns the answer, or -1 if there is none. */
+/* Starts a round of renewals or probes in the host process. Returns the answer, or -1 if there is none. */
 static int64_t send_round(struct dfile *f, uint64_t token, bool is_probe)
 {
     struct rows answer = {.n = 0};
@@ -145,6 +149,7 @@ static uint64_t renew(struct dfile *f, uint64_t token)
     uint64_t before = clock_boot_ms();
     int64_t age_ms = send_round(f, token, false);
 
+    /* The age is subtracted from the time before the call, so that the renewal never seems newer than it is. */
     return age_ms >= 0 && (uint64_t)age_ms < before ? before - (uint64_t)age_ms : 0;
 }
 
