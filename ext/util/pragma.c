@@ -19,6 +19,7 @@ int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
     return n;
 }
 
+/* Notes in the header of a new database that its page size is only SQLite's default, and not the program's choice. */
 static void note_default_size(struct sqlite_lib *lib, sqlite3 *db)
 {
     uint8_t header[HEADER_SIZE];
@@ -34,8 +35,9 @@ static void note_default_size(struct sqlite_lib *lib, sqlite3 *db)
     lib->api->exec(db, "ROLLBACK", NULL, NULL, NULL);
 }
 
-/* A connection that has written the first page accepts no other page size afterwards. So another connection writes it,
- * unless this one has settings for it. */
+/* Tries to write the first page through a second connection, and returns whether that is done. A connection that has
+ * written the first page accepts no other page size afterwards. So another connection writes it, unless this one has
+ * settings for it. */
 static bool create_by_other_connection(struct sqlite_lib *lib, sqlite3 *db)
 {
     const sqlite3_api_routines *api = lib->api;
@@ -67,6 +69,8 @@ int pragma_create_first_page(struct sqlite_lib *lib, sqlite3 *db)
     if (rc != SQLITE_OK || !empty || create_by_other_connection(lib, db)) {
         return rc;
     }
+
+    /* Setting a field of the header makes SQLite write the page, although the value stays the same. */
     return api->exec(db, "PRAGMA main.user_version=0", NULL, NULL, NULL);
 }
 
