@@ -84,11 +84,14 @@ static bool may_commit(const struct raft_event *event)
     return event->type == RAFT_PERSISTED_ENTRIES || event->type == RAFT_PERSISTED_SNAPSHOT;
 }
 
+/* Corrects the commit index after a step, so that it covers only entries that a leader has committed and that are on
+ * this member's disk. `before` is its value before the step. */
 static void settle_commit_index(struct driver *d, const struct raft_event *event, raft_index before)
 {
     struct raft *r = d->r;
     raft_index stored;
 
+    /* Remember what is committed beyond the stored entries, so that it counts once they are stored. */
     if (may_commit(event) && r->commit_index > d->known_commit) {
         d->known_commit = r->commit_index;
     }
@@ -96,7 +99,8 @@ static void settle_commit_index(struct driver *d, const struct raft_event *event
     r->commit_index = may_commit(event) && stored > before ? stored : before;
 }
 
-/* The step has changed the term or the vote from these values. Each takes its new value only once that is on disk. */
+/* Writes the term and the vote to disk, where a step has changed them. The step has changed the term or the vote from
+ * these values. Each takes its new value only once that is on disk. */
 static int store_term_and_vote(struct raft *r, raft_term old_term, raft_id old_vote)
 {
     raft_term term = r->current_term;
@@ -117,7 +121,8 @@ static int store_term_and_vote(struct raft *r, raft_term old_term, raft_id old_v
     return rv;
 }
 
-/* The library's reply to a leader of an earlier term leaves last_log_index uninitialised. */
+/* Is the event a message from a leader of an earlier term? The library's reply to a leader of an earlier term leaves
+ * last_log_index uninitialised. */
 static bool is_from_earlier_term(const struct raft_event *event, raft_term term)
 {
     const struct raft_message *m = event->type == RAFT_RECEIVE ? event->receive.message : NULL;
@@ -164,6 +169,8 @@ int driver_step(struct raft *r, struct raft_event *event, struct write *write)
     if (!led && r->state == RAFT_LEADER) {
         d->previous_window = r->election_timer_start;
     }
+
+    /* The term and the vote have to be on disk before any message of this step leaves. */
     stored = store_term_and_vote(r, term, vote);
     if (stored != 0) {
         driver_stop(r, stored);
@@ -177,6 +184,8 @@ int driver_step(struct raft *r, struct raft_event *event, struct write *write)
         snapshots_install(r, &update.snapshot.metadata, update.snapshot.chunk);
     }
     send_all(r, event, &update);
+
+    /* Callbacks come last, because they may propose entries and so begin another step. */
     if (led && r->state != RAFT_LEADER) {
         requests_fail(r);
     }
@@ -200,6 +209,8 @@ int cowsql_init(struct raft *r, struct raft_io *io, struct raft_fsm *fsm, raft_i
         return RAFT_INVALID;
     }
     d = calloc(1, sizeof *d);
+
+    /* The parentheses bypass the macro of compat.h. Without an io, the library does not start its own emulation. */
     rv = d != NULL ? (raft_init)(r, NULL, NULL, id, address) : RAFT_NOMEM;
     if (rv != 0) {
         free(d);
@@ -265,6 +276,7 @@ static int restore(struct driver *d, struct raft_event *event, struct raft_entry
     return rv;
 }
 
+/* Removes entry 1 from the loaded entries, because it must not be in a log that has a snapshot (see the invariants). */
 static void drop_first_entry(struct raft_event *event, struct raft_entry *entries, size_t *n)
 {
     if (*n == 1 || entries[1].batch != entries[0].batch) {
@@ -316,6 +328,7 @@ int cowsql_start(struct raft *r)
     return rv != 0 ? io_error(r, rv) : 0;
 }
 
+/* Frees the instance once its I/O has ended, and calls the callback of cowsql_close. */
 static void on_io_closed(struct raft_io *io)
 {
     struct raft *r = io->data;
@@ -327,6 +340,8 @@ static void on_io_closed(struct raft_io *io)
     (raft_close)(r, NULL);
     r->state = RAFT_UNAVAILABLE;
     r->io = io;
+
+    /* Leave nothing that points to freed memory, because dust may still look at a closed instance. */
     raft_configuration_init(&r->configuration);
     r->trail = (struct raft_trail){0};
     r->legacy.log = NULL;

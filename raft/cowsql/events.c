@@ -3,10 +3,10 @@
 #include "raft/cowsql/entries.h"
 #include "raft/cowsql/progress.h"
 
-/* At every tick the library treats a server that has not answered since election_timer_start as unreachable, resends
- * all that it has not acknowledged, and sets that time to now. A follower that takes longer than one tick to answer
- * would never leave that state. So the period lasts a whole election timeout, and until it ends the library is shown
- * the previous one as well. */
+/* Gives a leader its tick. At every tick the library treats a server that has not answered since election_timer_start
+ * as unreachable, resends all that it has not acknowledged, and sets that time to now. A follower that takes longer
+ * than one tick to answer would never leave that state. So the period lasts a whole election timeout, and until it ends
+ * the library is shown the previous one as well. */
 static void tick_leader(struct raft *r, struct raft_event *event)
 {
     struct driver *d = driver_of(r);
@@ -35,6 +35,7 @@ void events_tick(struct raft_io *io)
     requests_poll(r);
 }
 
+/* Frees the content of a message that the library will not get. */
 static void drop(struct raft_message *m)
 {
     if (m->type == RAFT_APPEND_ENTRIES) {
@@ -51,8 +52,9 @@ static bool is_unwanted(const struct raft *r, const struct raft_message *m)
            (m->type == RAFT_REQUEST_VOTE_RESULT && r->state != RAFT_CANDIDATE); /* it would read a candidate's fields */
 }
 
-/* A follower of libraft 0.15 reports an empty log while it installs a snapshot. The library would go back behind what
- * that follower has acknowledged, and never send it an entry again. */
+/* Keeps a follower's rejection from taking the leader back before that follower's match index. A follower of libraft
+ * 0.15 reports an empty log while it installs a snapshot. The library would go back behind what that follower has
+ * acknowledged, and never send it an entry again. */
 static void limit_rejection(const struct raft *r, struct raft_message *m)
 {
     const struct raft_progress *p = progress_of(r, m->server_id);

@@ -66,6 +66,8 @@ static raft_index last_kept(const struct write *w)
     return 0;
 }
 
+/* Ends a write of entries: tells the library how far the log is on disk, or stops the instance if the write has
+ * failed. */
 static void on_written(struct raft_io_append *request, int status)
 {
     struct write *w = request->data;
@@ -88,6 +90,8 @@ void output_write(struct write *write, raft_index first, const struct raft_entry
     struct raft_log *log = &driver_of(r)->log;
     int rv = driver_stopped(r) ? RAFT_SHUTDOWN : 0;
 
+    /* The new entries replace conflicting ones. The log in memory follows the library even after a stop, but the disk
+     * is then left alone. */
     if (first <= entries_last(log)) {
         entries_truncate(log, first);
         if (rv == 0) {
@@ -113,6 +117,8 @@ void output_write(struct write *write, raft_index first, const struct raft_entry
 
 /* ---- messages ---- */
 
+/* Releases a message that has been sent or given up. If entries or a snapshot were lost, the leader goes back to
+ * probing that follower. */
 static void on_sent(struct raft_io_send *request, int status)
 {
     struct sending *s = request->data;
@@ -140,6 +146,7 @@ static void send_now(struct sending *s)
     }
 }
 
+/* Completes an InstallSnapshot message with the loaded snapshot and sends it, if the follower still needs it. */
 static void on_snapshot_loaded(struct raft_io_snapshot_get *get, struct raft_snapshot *snapshot, int status)
 {
     struct sending *s = get->data;
@@ -160,6 +167,8 @@ static void on_snapshot_loaded(struct raft_io_snapshot_get *get, struct raft_sna
         return;
     }
     p->snapshot_index = m->last_index;
+
+    /* The configuration may have been replaced during the load, and the message's address with it. */
     s->message.server_address = r->configuration.servers[p - r->leader_state.progress].address;
     send_now(s);
 }
@@ -177,6 +186,7 @@ static void load_snapshot(struct sending *s)
     }
 }
 
+/* Corrects an AppendEntries message that the library has made, before it is sent. */
 static void adjust_entries(struct raft *r, raft_id to, struct raft_append_entries *a)
 {
     const struct raft_log *log = &driver_of(r)->log;

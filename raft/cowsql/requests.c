@@ -17,7 +17,7 @@ struct request {
     struct raft_barrier *barrier;
 };
 
-/* On success the log owns the buffers; otherwise the caller still does. */
+/* Appends entries to the leader's log. On success the log owns the buffers; otherwise the caller still does. */
 static int submit(struct raft *r, enum raft_entry_type type, const struct raft_buffer bufs[], unsigned n)
 {
     struct raft_event event = {.type = RAFT_SUBMIT, .submit.n = n};
@@ -45,6 +45,7 @@ static int submit(struct raft *r, enum raft_entry_type type, const struct raft_b
 
 /* ---- proposals ---- */
 
+/* Appends the entries of a command or a barrier, and queues the request until its last entry is applied. */
 static int propose(struct raft *r, struct request what, const struct raft_buffer bufs[], unsigned n)
 {
     struct driver *d = driver_of(r);
@@ -87,6 +88,7 @@ int cowsql_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_cb cb)
     return rv;
 }
 
+/* Removes the oldest request from the queue, and then calls its callback, which may add others. */
 static void complete_first(struct driver *d, int status, void *result)
 {
     struct request request = *d->first_request;
@@ -132,6 +134,8 @@ static int submit_change(struct raft *r, struct raft_server server)
     int rv = 0;
 
     raft_configuration_init(&next);
+
+    /* For a new server `at` is now->n, so the loop has one more round, which appends it. */
     for (unsigned i = 0; rv == 0 && (i < now->n || i == at); i++) {
         const struct raft_server *s = i == at ? &server : &now->servers[i];
 
@@ -204,11 +208,14 @@ int cowsql_assign(struct raft *r, struct raft_change *req, raft_id id, int role,
     if (role != RAFT_VOTER || p->match_index == raft_last_index(r)) {
         return begin_change(r, req, cb, submit_role(r, id, role));
     }
+
+    /* A new voter that is behind has to catch up first. poll_promotion then proposes the change. */
     rv = driver_step(r, &event, NULL);
     driver_of(r)->catching_up = rv == 0 ? id : 0;
     return begin_change(r, req, cb, rv);
 }
 
+/* Proposes the promotion of a server that has caught up, or fails the change if the library has given up on it. */
 static void poll_promotion(struct driver *d)
 {
     const struct raft_progress *p = d->catching_up != 0 ? progress_of(d->r, d->catching_up) : NULL;
@@ -242,6 +249,8 @@ int cowsql_transfer(struct raft *r, struct raft_transfer *req, raft_id id, raft_
     return 0;
 }
 
+/* Has the transfer of leadership ended, in any way? After stepping down, this member waits up to an election timeout to
+ * hear from its successor. */
 static bool transfer_is_over(const struct raft *r)
 {
     if (r->state == RAFT_LEADER) {
@@ -276,6 +285,7 @@ void requests_fail(struct raft *r)
 
 /* ---- applying ---- */
 
+/* Applies the entry after last_applied, and completes the request or the membership change that waited for it. */
 static int apply_next(struct driver *d)
 {
     struct raft *r = d->r;
@@ -293,6 +303,8 @@ static int apply_next(struct driver *d)
         if (r->configuration_uncommitted_index == index) {
             r->configuration_uncommitted_index = 0;
         }
+
+        /* While a server catches up, the change has no entry yet, and change_index is that of an earlier one. */
         if (d->catching_up == 0 && d->change_index == index) {
             complete_change(d, 0);
         }

@@ -17,7 +17,7 @@ void snapshots_free_shell(struct raft_snapshot *snapshot)
     raft_free(snapshot);
 }
 
-/* The library takes over the configuration. */
+/* Makes the library's description of a snapshot. The library takes over the configuration. */
 static struct raft_snapshot_metadata hand_over(struct raft_snapshot *s)
 {
     struct raft_snapshot_metadata metadata = {.index = s->index,
@@ -41,6 +41,7 @@ static void follow_library(struct driver *d)
 
 /* ---- taking ---- */
 
+/* Frees the snapshot that was being taken, whether it was stored or given up. */
 static void finish_taking(struct driver *d)
 {
     struct raft_fsm *fsm = d->r->fsm;
@@ -58,6 +59,7 @@ static void finish_taking(struct driver *d)
     raft_free(s->bufs);
 }
 
+/* Compacts the log once this member's own snapshot is on disk. */
 static void on_taken_stored(struct raft_io_snapshot_put *put, int status)
 {
     struct driver *d = put->data;
@@ -104,6 +106,7 @@ void snapshots_take_if_due(struct raft *r)
     struct raft_snapshot *s = &d->snapshot;
     const struct raft_entry *last = entries_get(&d->log, r->last_applied);
 
+    /* The snapshot gets the current configuration, so that has to be a committed one. */
     if (driver_stopped(r) || libraft_taking_snapshot(r) || last == NULL ||
         r->last_applied <= d->log.snapshot.last_index ||
         r->last_applied - d->log.snapshot.last_index < r->legacy.snapshot_threshold ||
@@ -132,6 +135,8 @@ void snapshots_take_if_due(struct raft *r)
 
 /* ---- installing ---- */
 
+/* Restores the state machine from a leader's snapshot that is now on disk, and tells the library, which answers the
+ * leader. */
 static void on_received_stored(struct raft_io_snapshot_put *put, int status)
 {
     struct driver *d = put->data;
