@@ -16,6 +16,7 @@ static bool has_new_counters(struct database *db)
            header_valid_for(header) == 1 && get_be32(header + AT_SCHEMA_COOKIE) == 1;
 }
 
+/* Does page 1 differ from its stored checksum for this version? False if that cannot be told. */
 static bool has_other_first_page(struct database *db, const struct vid *version)
 {
     uint8_t *page = malloc(db->page_size);

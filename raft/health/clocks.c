@@ -14,6 +14,7 @@ void clocks_tick(struct clock_watch *w, struct database *db)
     uint64_t now_ms = clock_boot_ms(), ahead_us = commit_time_take_conflict(db->store);
     int64_t offset_us = (int64_t)(wall_clock_us() - now_ms * 1000), step_us = offset_us - w->offset_us;
 
+    /* The time since boot never jumps, so a change of the offset is a jump of the wall clock. */
     if (w->offset_us != 0 && (uint64_t)llabs(step_us) > CLOCK_TOLERANCE_US) {
         report_warning(&db->report, "this machine's clock has jumped %s by %lld s. Check that it is right now",
             step_us > 0 ? "forward" : "back", llabs(step_us) / 1000000);

@@ -50,6 +50,7 @@ struct condition *condition_new(void)
     return calloc(1, sizeof(struct condition));
 }
 
+/* Is the database still being imported, moved, opened or brought up to date on this member? */
 static bool is_on_its_way(const struct catalog_row *row)
 {
     return !row_has_content(row) || row->move != MOVE_IN_PLACE || row->state == ROW_OPENING ||
@@ -58,6 +59,7 @@ static bool is_on_its_way(const struct catalog_row *row)
 
 /* ---- missing files ---- */
 
+/* In the thread pool: finds the first of the listed databases whose file is missing or empty. */
 static void look_run(struct work *work)
 {
     const struct node *n = work->data;
@@ -75,11 +77,13 @@ static void look_run(struct work *work)
     }
 }
 
+/* Takes the result of a look, and chooses where the next one begins. */
 static void look_done(struct work *work)
 {
     struct condition *c = ((struct node *)work->data)->condition;
     struct look *look = c->look;
 
+    /* A file counts as missing only at the second look, which begins with it. */
     c->missing = look->missing == c->suspect ? look->missing : 0;
     c->suspect = c->next_id = look->missing;
     if (look->missing == 0 && look->count == FILES_PER_LOOK) {
@@ -89,6 +93,7 @@ static void look_done(struct work *work)
     free(look);
 }
 
+/* Starts a look in the thread pool for the files of the next FILES_PER_LOOK databases. */
 static void look_for_files(struct node *n)
 {
     struct condition *c = n->condition;
@@ -105,6 +110,7 @@ static void look_for_files(struct node *n)
         const struct catalog_row *row = catalog_at(n, i);
         bool needs_file = row->dropped_at == 0 && row->listing.n_pages != 0 && !is_on_its_way(row);
 
+        /* The thread pool gets copies, because the catalog belongs to the event loop. */
         if (needs_file && row->listing.id >= c->next_id) {
             c->look->databases[c->look->count++] = row->listing;
         }
@@ -115,6 +121,7 @@ static void look_for_files(struct node *n)
 
 /* ---- the databases and the log ---- */
 
+/* Returns the worst condition that applies to one added database. */
 static enum member_condition condition_of(const struct condition *c, const struct catalog_row *row)
 {
     if (row->dropped_at != 0) {
@@ -142,6 +149,8 @@ static bool is_log_stuck(struct node *n)
     raft_index newest = leader != NULL && !node_is_leader(n) ? leader->match_index : n->raft.commit_index;
     struct condition *c = n->condition;
 
+    /* A busy member is always a little behind. So it is measured against one index, which is renewed only when it has
+     * been reached. */
     if (n->raft.last_applied >= c->target || newest < c->target) {
         c->target = newest;
         c->target_ms = node_now(n);
@@ -149,6 +158,7 @@ static bool is_log_stuck(struct node *n)
     return node_now(n) - c->target_ms >= STUCK_MS;
 }
 
+/* Has the same database been catching up for STUCK_MS? `lagging` is the one that is now, or NONE. */
 static bool is_database_stuck(struct node *n, uint64_t lagging)
 {
     struct condition *c = n->condition;
@@ -160,6 +170,7 @@ static bool is_database_stuck(struct node *n, uint64_t lagging)
     return node_now(n) - c->lagging_ms >= STUCK_MS;
 }
 
+/* Has this member had a leader for START_MS without catching up for the first time? */
 static bool is_start_stuck(struct node *n)
 {
     struct condition *c = n->condition;
@@ -170,6 +181,7 @@ static bool is_start_stuck(struct node *n)
     return !atomic_load(&n->db->caught_up) && node_now(n) - c->led_ms >= START_MS;
 }
 
+/* Works out the member's condition: the worst of its log and its databases. */
 static void examine(struct node *n)
 {
     struct condition *c = n->condition;
@@ -181,6 +193,7 @@ static void examine(struct node *n)
         const struct catalog_row *row = catalog_at(n, i);
         enum member_condition found = condition_of(c, row);
 
+        /* It is normal for a database to catch up for a moment, so that counts only below, if it lasts. */
         if (found == CONDITION_CATCHING_UP && lagging == NONE) {
             lagging = row->listing.id;
         } else if (found != CONDITION_CATCHING_UP && found > c->found) {
@@ -195,7 +208,8 @@ static void examine(struct node *n)
 
 /* ---- the line ---- */
 
-/* Every refusal for a wrong or a missing key has that word (net/channel.c, net/greet.c). */
+/* Puts the fingerprints of the keys into the line, and whether a message was lately refused because of its key. Every
+ * refusal for a wrong or a missing key has that word (net/channel.c, net/greet.c). */
 static void describe_keys(const struct node *n, struct health_line *line)
 {
     bool has_refused = n->undecrypted_ms != 0 && node_now(n) - n->undecrypted_ms < REFUSAL_MS;

@@ -53,6 +53,7 @@ uint64_t fast_election_quiet_ms(const struct node *n)
     return (uint64_t)QUIET_HEARTBEATS * n->raft.heartbeat_timeout;
 }
 
+/* Has this follower no connection to its leader, and not heard from it for the quiet time? */
 static bool leader_is_lost(const struct node *n)
 {
     const char *address = NULL;
@@ -80,6 +81,7 @@ static unsigned slots_before_ms(const struct node *n, raft_id id)
     return before * n->raft.heartbeat_timeout / SLOTS_PER_HEARTBEAT;
 }
 
+/* Has a candidate campaign again in its next slot, instead of waiting for a whole election timeout. */
 static void ask_again(struct node *n)
 {
     struct raft *r = &n->raft;
@@ -89,9 +91,14 @@ static void ask_again(struct node *n)
     if (r->state != RAFT_CANDIDATE || now >= n->fast_election->ask_until_ms) {
         return;
     }
+
+    /* After a real vote, a voter that has refused needs time to notice the loss again, and the slots have to keep the
+     * candidates apart. */
     if (!r->candidate_state.in_pre_vote) {
         after_ms += (unsigned)fast_election_quiet_ms(n) + slots_before_ms(n, n->self.id);
     }
+
+    /* libraft campaigns when it finds that its timeout has expired. */
     if (now - r->election_timer_start >= after_ms) {
         r->candidate_state.randomized_election_timeout = after_ms;
         io_elapse(n);
@@ -111,6 +118,8 @@ void fast_election_tick(struct node *n)
         *n->fast_election = (struct fast_election){.leader_lost = true,
             .round_ms = slots_before_ms(n, UINT64_MAX),
             .ask_until_ms = r->io->time(r->io) + r->election_timeout};
+
+        /* Backdate the timer by one election timeout, so that only the wait for this member's slot is left. */
         r->follower_state.randomized_election_timeout = r->election_timeout + slots_before_ms(n, n->self.id);
         r->election_timer_start = r->io->time(r->io) - r->election_timeout;
     }

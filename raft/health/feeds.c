@@ -22,6 +22,7 @@ void feeds_take_report(struct node *n, const struct feed_report *report)
     struct feeds *f = n->feeds;
     uint32_t before = f->reports[report->kind].health.state;
 
+    /* Two processes may have a webhook. The idle one must not hide the one that sends. */
     if (report->health.state == FEED_STANDBY && (before == FEED_WORKING || before == FEED_FAILING) &&
         node_now(n) - f->heard_ms[report->kind] < PREFERRED_MS) {
         return;
@@ -47,7 +48,8 @@ void feeds_summarize(struct node *n, struct health_line *line)
     }
 }
 
-/* A member that has fallen silent may have been the only one with the webhook. */
+/* Gives another member's recent health line or, if it has fallen silent, one in which its webhook is stopped. A member
+ * that has fallen silent may have been the only one with the webhook. */
 static bool find_line(const struct node *n, raft_id id, struct health_line *out)
 {
     if (health_table_fresh(n, id, out)) {
@@ -78,6 +80,8 @@ unsigned feeds_list(struct node *n, struct feed_row *out)
             row->member = id;
             row->report =
                 id == n->self.id ? own_report(n, kind) : (struct feed_report){.kind = kind, .health = line.feeds[kind]};
+
+            /* The next row overwrites this one if there is no such feed, or if its state is unknown to this release. */
             count += row->report.health.state != FEED_GONE && row->report.health.state < FEED_STATES;
         }
     }

@@ -58,6 +58,7 @@ static void use_keys(struct node *n, const struct keys *keys)
         key_hint(keys, 0, first));
 }
 
+/* Takes the keys that were read into use if they are new, or warns once of a malformed file. */
 static void read_done(struct work *work)
 {
     struct node *n = work->data;

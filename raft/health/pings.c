@@ -6,6 +6,7 @@
 #define PERIOD_MS 1000U
 #define SILENT_MS 2500 /* two pings are missing */
 
+/* Are both this member and that one followers, and is that one up and known to send pings? */
 static bool is_fellow_follower(struct node *n, raft_id id)
 {
     struct health_line line;

@@ -44,6 +44,7 @@ void programs_take_report(struct node *n, const struct program_report *report)
     struct program *place = NULL;
 
     for (struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
+        /* A program keeps its own place. A new one gets the first that is free. */
         if (p->report.id == report->id || (place == NULL && !is_known(n, p))) {
             place = p;
         }
@@ -72,6 +73,7 @@ static bool has_full_disk(const struct health_line *line)
     return line->disk_bytes != 0 && line->disk_free_bytes < FULL_BYTES;
 }
 
+/* Says why a program could not work on this member, if anything keeps it from that. */
 static enum obstacle find_obstacle(struct node *n)
 {
     struct health_line own;
@@ -85,6 +87,7 @@ static enum obstacle find_obstacle(struct node *n)
     return slow_disk_is_slow(n) ? OBSTACLE_SLOW_DISK : OBSTACLE_NONE;
 }
 
+/* Is the transaction that holds the write lock still growing, and not for so long that it counts as an endless loop? */
 static bool is_at_work(const struct replica *r, const struct turn_holder *holder)
 {
     uint64_t now = clock_ms();
@@ -92,6 +95,7 @@ static bool is_at_work(const struct replica *r, const struct turn_holder *holder
     return now < lock_info_worked_ms(r->db->store) + WORK_PAUSE_MS && now - holder->since_ms < WORK_MAX_MS;
 }
 
+/* Fills in the advice on what delays writes on this member, so that `dust run` does not blame its program for that. */
 static void describe_load(struct node *n, struct program_advice *a)
 {
     struct programs *p = n->programs;
@@ -105,6 +109,7 @@ static void describe_load(struct node *n, struct program_advice *a)
     FOR_EACH_REPLICA (r, n) {
         struct turn_holder holder = turn_holder(&r->db->turn);
 
+        /* A transaction in chunks counts only while entries keep being applied. */
         a->is_loaded |= applier_is_assembling(r) && node_now(n) - p->applied_ms < LOAD_PAUSE_MS;
         if (holder.grant != 0 && clock_ms() - holder.since_ms >= LONG_MS) {
             a->writer = (uint64_t)holder.process;
@@ -114,7 +119,8 @@ static void describe_load(struct node *n, struct program_advice *a)
     }
 }
 
-/* Two of 32 bits, so another lock is seldom taken for this one. */
+/* Returns a lock's bits in the Bloom filters of a health line. Two of 32 bits, so another lock is seldom taken for this
+ * one. */
 static uint32_t lock_bits(const char *name)
 {
     uint64_t hash = XXH3_64bits(name, strlen(name));
@@ -139,9 +145,13 @@ void programs_summarize(struct node *n, struct health_line *line)
             line->restart_age_s = r->restart_age_s;
         }
     }
+
+    /* This is the lowest state of a known program, so all of them have finished. */
     if (line->program_state == PROGRAM_FINISHED) {
         line->flags |= HEALTH_LEAVING;
     }
+
+    /* No holder should give up its lock for a member on which the program could not work. */
     if (line->awaited_locks != 0 && find_obstacle(n) != OBSTACLE_NONE) {
         line->awaited_locks = 0;
     }
@@ -207,6 +217,8 @@ void programs_describe_starts(struct node *n, const struct start_records *stored
 
 /* ---- the other members ---- */
 
+/* Fills in the advice that depends on the other members: whether one could take over the lock, and whether they are a
+ * majority without this one. */
 static void describe_others(struct node *n, const struct program_report *report, struct program_advice *a)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -245,8 +257,8 @@ struct program_advice programs_advise(struct node *n, const struct program_repor
     return a;
 }
 
-/* A line shows that its member is not ready to take the lock that it waits for, but not why. So this finds the cause by
- * elimination, in step with find_obstacle. */
+/* Says why another member is not ready to take its lock, or returns "". A line shows that its member is not ready to
+ * take the lock that it waits for, but not why. So this finds the cause by elimination, in step with find_obstacle. */
 static const char *why_not_ready(const struct health_line *line)
 {
     if (line->program_state != PROGRAM_WAITING || line->used_locks == 0 || line->awaited_locks != 0) {

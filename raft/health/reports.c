@@ -50,6 +50,7 @@ static int64_t wall_clock_ms(void)
     return (int64_t)(wall_clock_us() / 1000);
 }
 
+/* Has a line changed in a way that others act on, so that it is sent before its time? */
 static bool is_news(const struct health_line *was, const struct health_line *now)
 {
     uint64_t before = was->flush_us, after = now->flush_us;
@@ -64,7 +65,7 @@ static bool is_news(const struct health_line *was, const struct health_line *now
 
 /* ---- this member's line ---- */
 
-/* The part that is cheap to find out. */
+/* Makes the part of this member's line that is cheap to find out, which is enough to see whether there is news. */
 static struct health_line begin_line(struct node *n)
 {
     struct health_line line = {.id = n->self.id,
@@ -91,6 +92,8 @@ static bool lacks_read_lease(const struct node *n)
     return read_lease_state(n->db->store) >= READ_LEASE_BEHIND;
 }
 
+/* Adds what is gathered only when the line is sent: the disk's space, the oldest writer, the read lease and the
+ * archivers' lag. */
 static void finish_line(struct node *n, struct health_line *line)
 {
     struct turn_holder holder = replicas_oldest_writer(n);
@@ -122,6 +125,8 @@ static bool is_receiver(const struct node *n, raft_id id)
            features_member_has(n, id, FEATURE_HEALTH);
 }
 
+/* Returns a checksum of the term, the receivers and their incarnations. When it changes, somebody needs the lines at
+ * once. */
 static uint64_t audience(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -133,6 +138,7 @@ static uint64_t audience(const struct node *n)
     return sum;
 }
 
+/* Sends a follower's own line to the leader, or the leader's table of all lines to every member. */
 static void send_lines(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -141,6 +147,8 @@ static void send_lines(struct node *n)
     unsigned count = node_is_leader(n) ? 0 : 1;
     struct note note;
 
+    /* A follower sends its time of day, from which the leader works out the offset. On the leader, the loop overwrites
+     * this line. */
     lines[0].clock_ms = wall_clock_ms();
     for (unsigned i = 0; node_is_leader(n) && i < conf->n && count < MAX_MEMBERS; i++) {
         count += health_table_last(n, conf->servers[i].id, &lines[count]);
@@ -148,13 +156,15 @@ static void send_lines(struct node *n)
     note = health_encode(lines, count, room);
     note.term = n->raft.current_term;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        /* On a congested link the lines take the second connection, so that they do not grow old behind a large
+         * transaction. */
         if (is_receiver(n, s->id) && !rpc_send_ahead(n, node_address(n, s), s->id, note)) {
             rpc_send(n, node_address(n, s), s->id, note);
         }
     }
 }
 
-/* To one member, or with 0 to all receivers. */
+/* Sends the start records of the member `of`. To one member, or with 0 to all receivers. */
 static void send_starts(struct node *n, raft_id of, raft_id to)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -230,11 +240,14 @@ void reports_tick(struct node *n)
 
 /* ---- receiving ---- */
 
+/* On the leader: stores a member's line, and sends it the start records if it lacks some. */
 static void take_report(struct node *n, struct health_line line)
 {
     struct health_line was;
 
     line.age_ms = 0;
+
+    /* Turn the member's time of day into its offset from the leader's clock. */
     line.clock_ms = (int64_t)((uint64_t)line.clock_ms - (uint64_t)wall_clock_ms());
     n->reports->has_news |= !health_table_fresh(n, line.id, &was) || is_news(&was, &line);
     health_table_put(n, &line);
@@ -247,6 +260,8 @@ static void take_report(struct node *n, struct health_line line)
     }
 }
 
+/* Stores start records. The leader takes a member's own and passes them on, and a follower takes the leader's
+ * copies. */
 static void take_starts(struct node *n, raft_id from, const struct note *note)
 {
     raft_id of = health_starts_member(note);
@@ -259,6 +274,7 @@ static void take_starts(struct node *n, raft_id from, const struct note *note)
     }
 }
 
+/* On a follower: stores the lines that the leader has sent. Of its own line it takes only the offset of its clock. */
 static void take_table(struct node *n, const struct note *note)
 {
     struct health_line line, own;

@@ -48,6 +48,7 @@ static uint64_t wall_clock_ms(void)
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
+/* Reads the saved position, and continues a rest that an earlier process has begun. */
 static void load_progress(struct scrub *s, const struct database *db)
 {
     uint64_t now_ms = wall_clock_ms();
@@ -61,6 +62,8 @@ static void load_progress(struct scrub *s, const struct database *db)
     }
 }
 
+/* Reports a page as corrupt, unless the whole file was replaced while it was closed. A repair would undo that
+ * restore. */
 static void judge_bad_page(struct scrub *s, struct database *db, uint32_t pgno)
 {
     if (!db->held && !users_of_member(db->path) && replaced_file_is_found(db)) {
@@ -70,7 +73,8 @@ static void judge_bad_page(struct scrub *s, struct database *db, uint32_t pgno)
     database_found_damage(db, pgno, "app.db");
 }
 
-/* The caller holds fold_mutex, so no checkpoint changes the pages or their checksums. */
+/* Checks as many pages as scrub_rate allows for one step, and saves the position. The caller holds fold_mutex, so no
+ * checkpoint changes the pages or their checksums. */
 static void read_pages(struct scrub *s, struct database *db, const struct head_info *base)
 {
     uint8_t *page = malloc(db->page_size);
@@ -103,7 +107,7 @@ static void read_pages(struct scrub *s, struct database *db, const struct head_i
     }
 }
 
-/* In the thread pool. */
+/* In the thread pool: takes one step, unless the scrub is resting or a checkpoint is running. */
 static void step_run(struct work *work)
 {
     struct replica *r = work->data;

@@ -34,6 +34,7 @@ struct slow_disk *slow_disk_new(void)
 
 /* ---- measuring ---- */
 
+/* Takes one flush time into the estimate, which rises at once and falls gradually. */
 static void note_flush(struct node *n, uint64_t us)
 {
     struct slow_disk *d = n->slow_disk;
@@ -58,7 +59,7 @@ uint64_t slow_disk_flush_us(struct node *n)
     return pending_us > d->recent_us ? pending_us : d->recent_us;
 }
 
-/* In the thread pool. */
+/* In the thread pool: times the flush of a small file of its own. */
 static void probe_run(struct work *work)
 {
     struct node *n = work->data;
@@ -136,6 +137,8 @@ void slow_disk_tick(struct node *n)
     d->pending_ms = is_pending ? d->pending_ms + TICK_MS : 0;
     d->suspect_ms = own_us / SLOW_FACTOR >= others_us ? d->suspect_ms + TICK_MS : 0;
     set_slow(n, d->suspect_ms >= n->raft.election_timeout);
+
+    /* While nothing is written, only a probe can show that the disk has recovered. */
     if (d->suspect_ms != 0 && !is_pending && !d->is_probing && node_now(n) >= d->next_probe_ms) {
         d->is_probing = true;
         d->probe.data = n;

@@ -38,6 +38,7 @@ struct slow_leader *slow_leader_new(void)
     return calloc(1, sizeof(struct slow_leader));
 }
 
+/* Are the other voters that have this entry a majority without the leader? */
 static bool others_have(const struct node *n, raft_index index)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -52,7 +53,8 @@ static bool others_have(const struct node *n, raft_index index)
     return have > voters / 2;
 }
 
-/* Only the flush counts, and not the wait behind a large transaction, which would be the same on another leader. */
+/* Returns the score after one more entry, for which the leader's disk has taken `own_us`. Only the flush counts, and
+ * not the wait behind a large transaction, which would be the same on another leader. */
 static int64_t score_with(struct node *n, uint64_t own_us)
 {
     const struct slow_leader *l = n->slow_leader;
@@ -63,6 +65,8 @@ static int64_t score_with(struct node *n, uint64_t own_us)
     return score_us > 0 ? score_us : 0;
 }
 
+/* Notes when the leader's disk, and a majority without it, have the entry that is being timed. Then it updates the
+ * score. */
 static void time_entry(struct node *n)
 {
     struct slow_leader *l = n->slow_leader;
@@ -78,6 +82,7 @@ static void time_entry(struct node *n)
         l->peak_us = took_us > l->peak_us ? took_us : l->peak_us;
     }
     if (s->own_us != 0 && (s->others_us != 0 || took_us > GIVE_UP_US)) {
+        /* If the others never became a majority, nobody could take over, and the score starts again. */
         l->score_us = s->others_us != 0 ? score_with(n, s->own_us) : 0;
         s->index = 0;
     }
@@ -87,6 +92,7 @@ void slow_leader_poll(struct node *n)
 {
     struct slow_leader *l = n->slow_leader;
 
+    /* With fewer than three members, the others are never a majority. */
     if (!node_is_leader(n) || l->term != n->raft.current_term || n->raft.configuration.n < 3) {
         l->term = n->raft.current_term;
         l->sample.index = 0;
@@ -104,7 +110,8 @@ static void on_transfer(struct raft_transfer *transfer)
     (void)transfer;
 }
 
-/* A membership change that is under way fails, as at any change of leader, and its requester asks again. */
+/* Transfers the leadership to another voter, because this member's disk is slow. A membership change that is under way
+ * fails, as at any change of leader, and its requester asks again. */
 static void hand_over(struct node *n)
 {
     struct slow_leader *l = n->slow_leader;
@@ -144,11 +151,13 @@ static raft_id successor_if_unheard(const struct node *n)
     return voters >= 3 && heard == 1 ? conf->servers[best].id : 0;
 }
 
+/* Tells another voter to campaign once none has answered for an election timeout. */
 static void hand_over_if_unheard(struct node *n)
 {
     struct slow_leader *l = n->slow_leader;
     raft_id next = successor_if_unheard(n);
 
+    /* successor_if_unheard has seen half a timeout of silence already, so only the other half is counted here. */
     l->unheard_ms = next != 0 && !large_commit_excuses_silence(n) ? l->unheard_ms + TICK_MS : 0;
     if (l->unheard_ms >= n->raft.election_timeout / 2 && n->raft.transfer == NULL &&
         raft_transfer(&n->raft, &l->transfer, next, on_transfer) == 0) {
@@ -172,6 +181,9 @@ void slow_leader_tick(struct node *n)
         return;
     }
     hand_over_if_unheard(n);
+
+    /* The others have the entry and the leader does not yet. It counts with the time so far, because the flush may
+     * hang. */
     if (s->index != 0 && s->others_us != 0) {
         score_us = score_with(n, clock_us() - s->begun_us);
     }

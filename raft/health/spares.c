@@ -51,7 +51,7 @@ static bool is_voter(const struct node *n, raft_id id)
 
 /* ---- on every member ---- */
 
-/* As the leader sees it. -1: that is not known. */
+/* Returns for how long the leader has not heard from this server. -1: that is not known. */
 static int64_t silence_ms(const struct node *n, const struct raft_server *s)
 {
     const struct roster *roster = cluster_status_roster(n);
@@ -63,6 +63,8 @@ static int64_t silence_ms(const struct node *n, const struct raft_server *s)
     return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
 }
 
+/* Finds the record of a member's absence, or starts one in a place that no present member has. NULL: there is no
+ * room. */
 static struct absence *absence_of(struct node *n, raft_id id)
 {
     struct absence *unused = NULL;
@@ -81,8 +83,8 @@ static struct absence *absence_of(struct node *n, raft_id id)
     return unused;
 }
 
-/* Returns whether all voters are known to be up. A new leader that has never heard a member counts from its election,
- * which must not be taken for a sign of life. */
+/* Adds up for how long each member has been down. Returns whether all voters are known to be up. A new leader that has
+ * never heard a member counts from its election, which must not be taken for a sign of life. */
 static bool count_absences(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -98,6 +100,7 @@ static bool count_absences(struct node *n)
         int64_t silence = silence_ms(n, s);
 
         if (a != NULL && silence >= timeout) {
+            /* An absence is noticed only after an election timeout of silence, so it begins with that time. */
             a->ms = (a->ms != 0 ? a->ms : (uint64_t)timeout) + (uint64_t)LOOK_TICKS * TICK_MS;
         } else if (a != NULL && silence >= 0 && is_settled) {
             a->ms = 0;
@@ -107,7 +110,8 @@ static bool count_absences(struct node *n)
     return are_all_up;
 }
 
-/* A role may have changed while the member was down, so its start could not warn (ext/member/in_effect.c). */
+/* Warns if the member's new role contradicts its option `role`. A role may have changed while the member was down, so
+ * its start could not warn (ext/member/in_effect.c). */
 static void warn_if_overruled(struct node *n, enum member_role role)
 {
     if (n->opt.must_vote && n->self.role == MEMBER_VOTER) {
@@ -123,7 +127,8 @@ static void warn_if_overruled(struct node *n, enum member_role role)
     }
 }
 
-/* The `member` file follows the configuration, so that it says what this member is to be if it is made a standby. */
+/* Records this member's role. The `member` file follows the configuration, so that it says what this member is to be if
+ * it is made a standby. */
 static void note_own_role(struct node *n, bool are_all_up)
 {
     struct member self = n->self;
@@ -131,6 +136,9 @@ static void note_own_role(struct node *n, bool are_all_up)
     if (n->raft.configuration_uncommitted_index != 0 || !atomic_load(&n->db->caught_up) || self.promotion != 0) {
         return;
     }
+
+    /* A promoted spare stays a spare on record while a voter is down, so that a new leader can finish the
+     * replacement. */
     if (is_voter(n, self.id) && are_all_up) {
         self.role = MEMBER_VOTER;
     } else if (!is_voter(n, self.id) && change_was_demoted(n, self.id)) {
@@ -152,7 +160,8 @@ static bool is_up(const struct node *n, const struct raft_server *s)
     return s != NULL && silence_ms(n, s) < (int64_t)n->raft.election_timeout;
 }
 
-/* The one that has most of the log. */
+/* Chooses the spare that has most of the log, among those that are up and whose disk is not slow. NULL: there is
+ * none. */
 static const struct raft_server *best_spare(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -184,7 +193,8 @@ static const struct raft_server *unfinished_spare(const struct node *n)
     return change_count_voters(n) % 2 == 0 ? found : NULL;
 }
 
-/* The option may be given on the spare or on the voters. */
+/* Returns how long a voter has to be down before this spare replaces it. The option may be given on the spare or on the
+ * voters. */
 static uint64_t replace_after_ms(const struct node *n, raft_id spare)
 {
     struct health_line line;
@@ -213,6 +223,8 @@ static void fill_vacancy(struct node *n, raft_id spare)
     }
 }
 
+/* Notes in the shape that the voter which has been down longest is to be replaced, if its time is up and there is a
+ * spare. */
 static void begin_if_due(struct node *n)
 {
     struct spares *p = n->spares;
@@ -226,6 +238,8 @@ static void begin_if_due(struct node *n)
     spare = longest != NULL && spare == NULL ? best_spare(n) : spare;
     if (spare != NULL && replace_after_ms(n, spare->id) != 0 && longest->ms >= replace_after_ms(n, spare->id)) {
         p->substitute = spare->id;
+
+        /* A spare that votes already is one voter more than the cluster is meant to have. */
         roles_set_retiring(
             n, longest->id, spare->role == RAFT_VOTER ? change_count_voters(n) - 1 : roles_shape(n)->voters);
         report_warning(&n->db->report,
@@ -234,6 +248,7 @@ static void begin_if_due(struct node *n)
     }
 }
 
+/* Moves a replacement on: promotes the spare, then retires the voter, and then clears the shape's record of it. */
 static void take_next_step(struct node *n)
 {
     const struct raft_server *spare = inside_server(&n->raft, n->spares->substitute);
@@ -248,6 +263,7 @@ static void take_next_step(struct node *n)
                spares_is_spare(n, spare)) {
         promote(n, spare->id);
     } else {
+        /* The replacement is complete, or is given up because the voter is back or the spare is not there. */
         if (node_knows(n, voter) && !is_voter(n, voter)) { /* for members of 0.3.0, which have no shape */
             health_table_last(n, voter, &retired);
             retired.flags |= HEALTH_SPARE;
@@ -270,6 +286,8 @@ void spares_tick(struct node *n)
         n->spares->substitute = 0;
         return;
     }
+
+    /* Make one change at a time, and only after this leader has had time to hear from every member that is up. */
     if (!proposer_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 || !roles_are_settled(n)) {
         return;
     }

@@ -71,6 +71,8 @@ void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
     if (!node_knows(n, id) || size > START_RECORDS_BYTES || hash_of(bytes, size) == known_hash(n, id)) {
         return;
     }
+
+    /* A member without a row gets one that no present member has. */
     for (unsigned i = 0; row == NULL && i < MAX_MEMBERS; i++) {
         row = node_knows(n, n->start_table->rows[i].id) ? NULL : &n->start_table->rows[i];
     }
@@ -99,6 +101,7 @@ bool start_table_is_current(const struct node *n, const struct health_line *line
     return line->condition != CONDITION_UNKNOWN && line->starts_hash == known_hash(n, line->id);
 }
 
+/* Does another member's recent line name start records that this one does not have? */
 static bool lacks_any(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -133,7 +136,7 @@ static void read_done(struct work *work)
     memcpy(t->stored.bytes, t->reading.bytes, t->reading.size);
 }
 
-/* A member that no command has ever started opens nothing in its application. */
+/* Starts reading this member's records in the thread pool, once a second. */
 static void read_if_due(struct node *n)
 {
     struct start_table *t = n->start_table;
@@ -142,6 +145,9 @@ static void read_if_due(struct node *n)
         return;
     }
     t->due_ms = node_now(n) + PERIOD_MS;
+
+    /* A member that no command has ever started has no records, and opens nothing in its application to look for
+     * them. */
     if (t->stored.size != 0 || access(DATA_IN(n->db->dir, DATA_STARTED), F_OK) == 0) {
         t->work.data = n;
         t->is_reading = true;
