@@ -27,6 +27,7 @@ static bool take_number(char **p, uint64_t *out)
     return true;
 }
 
+/* Reads the file's line into *f, and changes `text` in doing so. False: it is malformed. */
 static bool parse(char *text, size_t n, struct bootstrap_file *f)
 {
     char *p = text + strlen(MAGIC);

@@ -17,6 +17,7 @@ static bool is(const char *part, size_t len, const char *text)
     return len == strlen(text) && ends_with(part, len, text);
 }
 
+/* Is this part of a path a name that dust or SQLite uses for its own files? */
 static bool is_reserved(const char *part, size_t len)
 {
     static const char *const suffixes[] = {
@@ -28,6 +29,8 @@ static bool is_reserved(const char *part, size_t len)
             return true;
         }
     }
+
+    /* A dropped database's file ends with DROPPED_SUFFIX and an id. */
     while (digits < len && part[len - 1 - digits] >= '0' && part[len - 1 - digits] <= '9') {
         digits++;
     }

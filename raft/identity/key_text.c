@@ -6,7 +6,9 @@
 
 #include "vfs/util/typed.h"
 
-/* A key is ASCII, so any other character only has to stay something that is not part of a key. */
+/* Converts UTF-16 to single bytes in place, and returns the new length. It is recognised by a byte order mark, or by a
+ * zero byte in the first character. Other text is left as it is. A key is ASCII, so any other character only has to
+ * stay something that is not part of a key. */
 static size_t from_utf16(char *text, size_t n)
 {
     const uint8_t *b = (const uint8_t *)text;
@@ -27,6 +29,8 @@ static size_t from_utf16(char *text, size_t n)
     return out;
 }
 
+/* Drops UTF-8 byte order marks, and turns no-break spaces into spaces, CR and CRLF into LF, and letters into lower
+ * case. It works in place, and returns the new length. */
 static size_t to_plain_characters(char *text, size_t n)
 {
     size_t out = 0;

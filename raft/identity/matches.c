@@ -49,6 +49,8 @@ static bool visit_data_directory(struct search *s, const char *dir)
 
 /* ---- walking ---- */
 
+/* Handles one entry of a directory walk: passes a matching file or member to the visitor, and decides whether to enter
+ * a directory. */
 static enum tree_step visit_entry(void *ctx, const char *path, enum tree_kind kind)
 {
     struct search *s = ctx;
@@ -64,6 +66,8 @@ static enum tree_step visit_entry(void *ctx, const char *path, enum tree_kind ki
     if (kind != TREE_DIRECTORY || strcmp(path, "/proc") == 0 || strcmp(path, "/sys") == 0) {
         return TREE_NEXT;
     }
+
+    /* A data directory shows a member, and is never entered. */
     if (has_suffix(name)) {
         return s->wants_members && visit_data_directory(s, path) ? TREE_STOP : TREE_NEXT;
     }
@@ -77,6 +81,7 @@ static bool was_walked(const struct search *s, const char *path)
     return n != 0 && strncmp(path, s->walked, n - 1) == 0 && (path[n - 1] == '/' || path[n - 1] == '\0');
 }
 
+/* Walks the directory that a pattern begins with, unless the last walk has covered it. */
 static bool walk_stem(void *ctx, const char *stem, bool is_file)
 {
     struct search *s = ctx;
@@ -88,6 +93,7 @@ static bool walk_stem(void *ctx, const char *stem, bool is_file)
     return tree_walk(stem, s->wants_members ? DATABASE_DEPTH_MAX : 2 * DATABASE_DEPTH_MAX, visit_entry, s);
 }
 
+/* Walks as many directories as the reach allows. Returns true if the search was stopped. */
 static bool walk(struct search *s)
 {
     if (s->reach == REACH_EXPANSION) {
@@ -119,6 +125,7 @@ static bool visit_expansion(void *ctx, const char *path)
     return S_ISREG(st.st_mode) && !was_walked(s, s->expanded) && visit_if_matching(s, s->expanded);
 }
 
+/* Visits what one pattern expands to, as in a shell. For members, it expands to their data directories. */
 static bool expand(void *ctx, const char *pattern)
 {
     struct search *s = ctx;

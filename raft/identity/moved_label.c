@@ -44,6 +44,8 @@ bool moved_label_find(const char *path, struct label *label, char first[PATH_SIZ
     if (lstat(path, &st) != 0 || label_load(s->path, label, NULL) != DUST_OK) {
         return false;
     }
+
+    /* The label's name no longer tells where the root is, so try each directory above the file, the nearest first. */
     for (int len = (int)strlen(path); len-- > 0;) {
         if (path[len] == '/' && is_root(s, path, len, label)) {
             memcpy(first, s->first, strlen(s->first) + 1);

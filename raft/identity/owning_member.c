@@ -56,6 +56,8 @@ int owning_member_by_label(const char *path, char first[FIRST_PATH_SIZE], struct
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The path has to end with the label's name. What comes before that is the member's root. */
     n = strlen(label.name);
     if (len <= n || strcmp(path + len - n, label.name) != 0 || path[len - n - 1] != '/') {
         return err_set(e, DUST_MOVED,
@@ -78,6 +80,7 @@ static void follow_link(char first[FIRST_PATH_SIZE])
     }
 }
 
+/* Turns the option `member`, which names a first database or a directory, into the full path of the first database. */
 static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err *e)
 {
     const char *name = patterns_file_name(member);
@@ -87,6 +90,8 @@ static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err
 
     snprintf(dir, sizeof dir, "%.*s%s", (int)(is_directory ? strlen(member) : (size_t)(name - member)), member,
         is_directory ? "" : ".");
+
+    /* Only the directory has to exist, because the member may not have been started yet. */
     if (!path_resolve(dir, real) || (!is_directory && name[0] == '\0') ||
         !set_first(first, real, real[1] != '\0' ? strlen(real) : 0, is_directory ? DIRECTORY_MEMBER : name)) {
         return err_set(e, DUST_MISUSE, "member=%s: expected the member's first database, or its directory", member);
@@ -127,6 +132,8 @@ struct census {
     struct member self;
 };
 
+/* Rates how surely the settings mean this member: it has their address, or it evidently holds several databases, or
+ * neither (rule 5 in the header). */
 static enum fit fit_of(struct census *c, const char *first)
 {
     const struct owning_member_settings *s = c->settings;
@@ -145,7 +152,8 @@ static enum fit fit_of(struct census *c, const char *first)
     return root_is_fixed(first) || (s->joins && !member_is_alone(&c->self)) ? FIT_SHARES : FIT_OTHER;
 }
 
-/* A match_fn. It stops when no better member can follow. */
+/* Counts the member of one matching database, and keeps the one that fits best. A match_fn. It stops when no better
+ * member can follow. */
 static bool count(void *ctx, const char *database)
 {
     struct census *c = ctx;
@@ -156,6 +164,8 @@ static bool count(void *ctx, const char *database)
     if ((c->path != NULL && strcmp(database, c->path) == 0) || !patterns_match(s->patterns, database)) {
         return false;
     }
+
+    /* An added database stands for the member that its label names. */
     if (!label_exists(database) || owning_member_by_label(database, c->first, NULL) != DUST_OK) {
         set_first(c->first, database, directory_length(database), patterns_file_name(database));
     }
@@ -175,7 +185,7 @@ static bool count(void *ctx, const char *database)
     return c->fit >= (s->bind != NULL ? FIT_ADDRESS : FIT_SHARES);
 }
 
-/* The nearest places first. */
+/* Looks for members that match the patterns, the nearest places first. */
 static void count_around_file(struct census *c)
 {
     const struct owning_member_settings *s = c->settings;
@@ -187,6 +197,8 @@ static void count_around_file(struct census *c)
         (s->visit_running != NULL && s->visit_running(count, c)) || strchr(s->patterns, '*') == NULL) {
         return;
     }
+
+    /* A wildcard also matches '/', so the member may be in a directory above the file. */
     for (unsigned depth = 1; depth < DATABASE_DEPTH_MAX && dir[0] != '\0'; depth++) {
         dir[directory_length(dir)] = '\0';
         if (matches_visit_members_in(s->patterns, dir, count, c)) {
@@ -201,6 +213,8 @@ static bool means_neighbours(const char *patterns)
     return patterns_match_anywhere(patterns) && patterns_have_one_name(patterns);
 }
 
+/* Applies rule 5 of the header: looks for a member among the other files that the patterns match. `first` is left as it
+ * is if there is none. */
 static int by_patterns(
     const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
@@ -210,6 +224,8 @@ static int by_patterns(
     c->settings = s;
     c->path = path;
     count_around_file(c);
+
+    /* Without `bind` the file cannot become a member itself, so an only member gets it whatever its fit. */
     if (c->fit >= FIT_SHARES || (needs_member && c->n == 1)) {
         memcpy(first, c->best, FIRST_PATH_SIZE);
         return DUST_OK;
@@ -247,6 +263,8 @@ int owning_member_of_file(
     if (rv == DUST_MOVED && by_moved_label(path, s, first)) {
         return DUST_OK;
     }
+
+    /* A corrupt label leaves the decision to the other rules, so that the option `member` can take its place. */
     if (rv != DUST_CORRUPT && rv != DUST_NOTFOUND) {
         return rv;
     }
@@ -261,6 +279,8 @@ int owning_member_of_file(
     } else if (s->patterns != NULL) {
         rv = by_patterns(path, s, first, e);
     }
+
+    /* A first database is not added to itself. */
     if (strcmp(first, path) == 0) {
         first[0] = '\0';
     }

@@ -15,6 +15,7 @@
 
 #define FILE_NAME "root"
 
+/* Reads how many directories the root is above that of the first database. Without the file it is 0. */
 static int read_levels(const char *first_path, unsigned *levels, struct err *e)
 {
     const char *path = DATA_FILE(first_path, FILE_NAME);

@@ -51,6 +51,8 @@ bool start_records_next(const struct start_records *all, size_t *offset, struct 
     if (count < OLD_START_FIELDS) {
         return false;
     }
+
+    /* An older release writes fewer fields, and a newer one may write more, which are skipped. */
     for (unsigned i = count; i < START_FIELDS; i++) {
         out->field[i] = "";
     }
@@ -67,7 +69,8 @@ bool start_records_next(const struct start_records *all, size_t *offset, struct 
     return true;
 }
 
-/* A file that has just been replaced has lost its name and its lock. Only a living process replaces one. */
+/* Is the process that wrote this record still running? It keeps the file locked. A file that has just been replaced has
+ * lost its name and its lock. Only a living process replaces one. */
 static bool is_alive(int fd, const char *path)
 {
     struct flock lock = {.l_type = F_RDLCK};
@@ -79,6 +82,8 @@ static bool is_alive(int fd, const char *path)
     return fstat(fd, &opened) == 0 && (stat(path, &named) != 0 || named.st_ino != opened.st_ino);
 }
 
+/* Adds the record in one file to `out`, with a state that says whether its process is alive. A file that cannot be read
+ * is skipped. */
 static void load_file(const char *path, struct start_records *scratch, struct start_records *out)
 {
     int fd = fd_high(open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
