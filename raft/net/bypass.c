@@ -61,6 +61,7 @@ void bypass_close_if_idle(struct peer *peer, uint64_t now)
     }
 }
 
+/* Creates the socket of the second connection, which nanomsg then connects in the background. */
 static bool open_bypass(struct peer *peer)
 {
     int on = 1, v4_only = peer->target[0] != '[';
@@ -81,10 +82,13 @@ static bool open_bypass(struct peer *peer)
     return true;
 }
 
+/* Encrypts the message and sends it on the second connection, if that takes it at once. After a failure the caller
+ * still owns the message. */
 static bool try_send(struct peer *peer, void *msg, size_t len)
 {
     struct peers *p = peer->owner;
 
+    /* In a cluster with keys, this connection uses the session of the first one, so that has to be open. */
     if (p->closing || (p->channel != NULL && !peer->open) || (!peer->has_bypass && !open_bypass(peer))) {
         return false;
     }

@@ -8,7 +8,7 @@
 enum feed_state_code {
     FEED_GONE,
     FEED_WORKING, /* a webhook: this member sends */
-    FEED_STANDBY,
+    FEED_STANDBY, /* a webhook: it is idle, because another one sends */
     FEED_FAILING,
     FEED_STOPPED, /* its process has been killed, or hangs */
     FEED_STATES

@@ -107,6 +107,8 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
     if (note->num[0] < OFF_AWAITED_LOCKS || position >= note->data_len / note->num[0]) {
         return false;
     }
+
+    /* A shorter line of an older release ends in zeros here, and a longer one of a newer release is cut. */
     memcpy(p, note->data + position * note->num[0], note->num[0] < sizeof p ? note->num[0] : sizeof p);
     *out = (struct health_line){.id = get64(p + OFF_ID),
         .flags = get32(p + OFF_FLAGS),

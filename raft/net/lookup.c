@@ -33,7 +33,8 @@ struct lookup {
     struct answer answer;
 };
 
-/* False for an address that a member cannot use: a wildcard, or a link-local one, which needs an interface. */
+/* Converts one of the resolver's results. False for an address that a member cannot use: a wildcard, or a link-local
+ * one, which needs an interface. */
 static bool to_address(const struct addrinfo *info, uint16_t port, struct address *out)
 {
     *out = (struct address){.is_v6 = info->ai_family == AF_INET6, .port = port};
@@ -72,8 +73,9 @@ static void add(struct answer *answer, const struct address *a)
     }
 }
 
-/* /etc/hosts does not match a name that ends with a dot, so such a name is tried without the dot as well. That answer
- * counts unless the resolver has appended a search domain, which is what the dot forbids. */
+/* Calls getaddrinfo, and returns its code. /etc/hosts does not match a name that ends with a dot, so such a name is
+ * tried without the dot as well. That answer counts unless the resolver has appended a search domain, which is what the
+ * dot forbids. */
 static int ask(const char *host, struct addrinfo **list)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -96,6 +98,7 @@ static int ask(const char *host, struct addrinfo **list)
     return 0;
 }
 
+/* Asks the resolver, which blocks, and fills the answer with the usable addresses in a fixed order. */
 static void resolve(const struct address *name, bool loopback_only, struct answer *answer)
 {
     char host[ADDRESS_TEXT_MAX];
@@ -110,6 +113,8 @@ static void resolve(const struct address *name, bool loopback_only, struct answe
             "the host name in %s does not resolve (%s)", name->text, gai_strerror(rv));
         return;
     }
+
+    /* This reason, or the one in the loop, counts only if no address is left. */
     err_set(&answer->why, DUST_NOTFOUND, "the host name in %s resolves only to wildcard or link-local addresses",
         name->text);
     for (const struct addrinfo *info = list; info != NULL; info = info->ai_next) {

@@ -50,6 +50,7 @@ static void log_failure(struct name *name, const struct err *why)
     name->logged = code;
 }
 
+/* Takes a lookup's answer, and logs if the name has begun or ceased to resolve. */
 static void take(struct name *name, const struct answer *answer)
 {
     if (answer->n == 0) {
@@ -60,6 +61,8 @@ static void take(struct name *name, const struct answer *answer)
             report(name->report, DUST_OK, "%s now resolves to %s", name->address.text, answer->addresses[0].text);
         }
     }
+
+    /* A failure of the resolver does not take away the addresses that are known. */
     if (answer->n != 0 || answer->why.code != DUST_AGAIN || name->answer.n == 0) {
         name->answer = *answer;
     }
@@ -81,6 +84,7 @@ bool name_collect(struct name *name, uint64_t now)
 {
     struct err why;
 
+    /* Take the newest lookup that has an answer, and give up the older ones, whose answers must not replace it. */
     for (unsigned i = name->n_lookups; i > 0; i--) {
         const struct answer *answer = lookup_answer(name->lookups[i - 1]);
 

@@ -48,6 +48,8 @@ static bool has_local_address(const struct answer *answer)
     return false;
 }
 
+/* Looks the name up again and again until it resolves, to an address of this machine if `must_be_local`. It gives up at
+ * `until`, or at once if the name is refused. */
 static int wait_for(struct name *name, bool must_be_local, uint64_t until, struct err *why)
 {
     bool logged = false;
@@ -100,7 +102,8 @@ static const struct name_use for_advertising = {
     .remedy = "Without a cluster key, the name has to resolve to a loopback address",
 };
 
-/* Does nothing unless `text` has a host name. The answer is left in name->answer. */
+/* Waits until an address can be put to this use, and words the error if it cannot. Does nothing unless `text` has a
+ * host name. The answer is left in name->answer. */
 static int resolve_name(const struct own_name_wait *wait, const char *text, const struct name_use *use, uint64_t until,
     struct name *name, struct err *e)
 {
@@ -236,6 +239,8 @@ static bool follow(struct peers *p, const struct name *name, struct err *why)
             listening = true;
         }
     }
+
+    /* Former addresses are given up only now, so that the member never listens on none. */
     if (listening) {
         drop_former_listeners(p, name);
     }

@@ -121,6 +121,8 @@ static void retarget(struct peer *peer, const struct address *target, uint64_t n
     }
     bypass_close(peer);
     peer->target[0] = '\0';
+
+    /* The new target may be another process, so the session and the timers start again. */
     peer->open = peer->asking = peer->hello_due = false;
     peer->attempt_ms = now;
     peer->connect_errors = nn_get_statistic(peer->socket, NN_STAT_CONNECT_ERRORS);
@@ -143,6 +145,7 @@ static void retarget(struct peer *peer, const struct address *target, uint64_t n
     }
 }
 
+/* Connects to the name's address after the present target, or to its first if the target is no longer among them. */
 static void try_next(struct peer *peer, const struct name *name, uint64_t now)
 {
     unsigned next = (unsigned)(name_position(name, peer->target) + 1);
@@ -181,6 +184,7 @@ void route_peer(struct peer *peer)
         peer->attempt_ms = now;
     }
     if (name->answer.n == 0) {
+        /* The name has no address. A connection that works is kept all the same. */
         change = !connected && peer->target[0] != '\0';
     } else {
         change = name_position(name, peer->target) < 0 || (name->answer.n > 1 && attempt_failed(peer, now));
