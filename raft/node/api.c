@@ -33,6 +33,8 @@
 
 /* ---- status ---- */
 
+/* Names the member's role, as dust_role() reports it. A state in which it takes no part in Raft comes before its role
+ * there. */
 static const char *role_of(const struct node *n)
 {
     const struct raft_server *self;
@@ -77,6 +79,7 @@ static void key_fingerprints(const struct keys *keys, char *out, size_t size)
     }
 }
 
+/* Answers with a new `struct node_view` of the member's present state. */
 static void view_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -120,6 +123,8 @@ static void view_run(struct node *n, struct job *job)
         v->bytes_out = st.bytes_out;
         v->dropped = st.dropped + n->messages_rejected;
     }
+
+    /* Keep a copy, which node_view gives while the event loop is stalled. */
     pthread_mutex_lock(&n->mutex);
     *n->last_view = *v;
     pthread_mutex_unlock(&n->mutex);
@@ -131,7 +136,8 @@ struct node_view *node_view_new(void)
     return calloc(1, sizeof(struct node_view));
 }
 
-/* The others have stopped hearing this member, so whatever it was, it is not that now. False: there is no such view. */
+/* Gives the last view, corrected for an event loop that is stalled. The others have stopped hearing this member, so
+ * whatever it was, it is not that now. False: there is no such view. */
 static bool view_of_stalled(struct node *n, const struct err *why, struct node_view *out)
 {
     pthread_mutex_lock(&n->mutex);
@@ -157,6 +163,8 @@ void node_view(struct node *n, struct node_view *out)
     if (rv != DUST_OK && n != NULL && view_of_stalled(n, &e, out)) {
         return;
     }
+
+    /* A stalled event loop that has never given a view is waited for. */
     if (rv == DUST_OK || (rv == DUST_BUSY && jobs_call(n, view_run, 0, 0, VIEW_TIMEOUT_MS, &r, NULL) == DUST_OK)) {
         memcpy(out, r.data, sizeof *out);
         free(r.data);
@@ -210,6 +218,7 @@ static bool refuse_without_instance(struct node *n, struct call *call)
     return true;
 }
 
+/* Answers with a new list of the members in this configuration, and how each of them is. */
 static void answer_members(struct node *n, struct call *call, const struct raft_configuration *conf)
 {
     raft_id leader = node_is_led(n) ? node_leader(n, NULL) : 0;
@@ -230,6 +239,8 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
         m->role = spares_is_spare(n, &conf->servers[i]) ? RAFT_SPARE : conf->servers[i].role;
         m->is_self = m->id == n->self.id;
         m->is_leader = m->id == leader;
+
+        /* `conf` is a copy only if it is the committed configuration, and a newer one is not committed yet. */
         m->superseded = conf != &n->raft.configuration;
         features_version(n, m->id, m->version);
         http_urls_get(n, m->id, m->http);
@@ -247,7 +258,7 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
     call_answer(call, DUST_OK, NULL, conf->n, list);
 }
 
-/* arg[0]: only what is committed. */
+/* Answers with the list of members. arg[0]: only what is committed. */
 static void members_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -328,6 +339,7 @@ static char *describe_rename(const struct envelope *v)
 
 /* ---- the log ---- */
 
+/* Decodes a log entry into a row of dust_log. out->sql is allocated, or NULL. */
 static void describe_entry(struct node_entry *out, raft_index index, const struct raft_entry *le)
 {
     struct envelope v;
@@ -350,6 +362,8 @@ static void describe_entry(struct node_entry *out, raft_index index, const struc
         out->kind = "unreadable";
         return;
     }
+
+    /* A database's id is the index of the entry that creates it. */
     out->database = v.kind == ENVELOPE_CREATE ? index : v.database;
     if (v.kind == ENVELOPE_RENAME) {
         out->kind = "rename";
@@ -372,6 +386,8 @@ static void describe_entry(struct node_entry *out, raft_index index, const struc
     }
 }
 
+/* Answers with descriptions of the applied entries that the log still has. arg[0]: the first index. arg[1]: how many at
+ * most. */
 static void log_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -412,6 +428,7 @@ void node_log_free(struct node_entry *list, unsigned count)
 
 /* ---- changes to the cluster ---- */
 
+/* Makes a membership change as the leader, or forwards it to the leader. arg[0]: what to do. arg[1]: the member. */
 static void change_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -476,7 +493,7 @@ bool node_was_removed(struct node *n)
 
 /* ---- the database ---- */
 
-/* arg[0]: the index. */
+/* Answers once the catalog has reached an index. arg[0]: the index. */
 static void catch_up_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

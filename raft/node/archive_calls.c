@@ -16,6 +16,7 @@
 #define CATCH_UP_MS 500u
 #define CHUNK_BITS 24 /* of an argument that also holds the distance to the transaction's last chunk */
 
+/* Reads a version's commit time from its log entry. 0: the log does not have that entry. */
 static uint64_t commit_time_of(const struct node *n, const struct node_version *version)
 {
     const struct raft_entry *found = inside_entry(&n->raft, version->index);
@@ -29,6 +30,8 @@ static uint64_t commit_time_of(const struct node *n, const struct node_version *
                : 0;
 }
 
+/* Finds the id, the index and the time of the committed version with this number, or of the head for 0. False: it is
+ * not known. */
 static bool find_version(const struct replica *r, uint64_t seq, struct node_version *found)
 {
     struct node *n = r->node;
@@ -56,6 +59,7 @@ static bool answer_question(const struct replica *r, uint64_t question, uint64_t
     return find_version(r, seq, found);
 }
 
+/* Answers node_version. The arguments are the question, the database and the version's number. */
 static void version_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -94,6 +98,8 @@ int node_version(struct node *n, enum node_question question, uint64_t database,
     return rv;
 }
 
+/* Answers with the log's records from the cursor that node_read_log has packed into the arguments. The call's bytes are
+ * the first database's name. */
 static void read_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -142,6 +148,9 @@ int node_read_log(struct node *n, const struct log_cursor *from, uint8_t **recor
         return rv;
     }
     rv = jobs_call_bytes(n, read_run, args, root.first, name_len, CALL_TIMEOUT_MS, &r, e);
+
+    /* The cursor is beyond this member's log. Only after catching up is it certain that it is beyond the cluster's
+     * too. */
     if (rv == DUST_VOID && node_catch_up(n, CATCH_UP_MS, NULL) != DUST_OK) {
         *records = NULL;
         *len = 0;

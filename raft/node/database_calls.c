@@ -23,6 +23,7 @@
 
 /* ---- listing ---- */
 
+/* Names an added database's state, as dust_databases shows it. */
 static const char *state_of(const struct catalog_row *row)
 {
     const struct replica *r = row->replica;
@@ -42,6 +43,8 @@ static const char *state_of(const struct catalog_row *row)
     if (r != NULL) {
         return database_cache_is_usable(row) && !applier_lags(r) ? "awake" : "catching up";
     }
+
+    /* A database that is not open is up to date if its file has the head, or is just getting it. */
     return row->state == ROW_CLOSING || vid_equal(&row->saved, &row->listing.head) ? "asleep" : "catching up";
 }
 
@@ -59,6 +62,7 @@ static char *copy_error(const struct catalog_row *row)
     return NULL;
 }
 
+/* Answers with a new list of all databases that are not dropped. */
 static void list_run(struct node *n, struct job *job)
 {
     struct node_database *list = calloc(catalog_count(n) + 1, sizeof *list);
@@ -69,6 +73,8 @@ static void list_run(struct node *n, struct job *job)
         call_answer((struct call *)job, DUST_NOMEM, NULL, 0, NULL);
         return;
     }
+
+    /* The first database is not in the catalog, so its listing is made up here. */
     store_agreed(n->db->store, &head);
     list[0].listing = (struct listing){
         .head = head.id, .born = head.id, .index = head.index, .page_size = n->db->page_size, .n_pages = head.n_pages};
@@ -107,7 +113,8 @@ void node_databases_free(struct node_database *list, unsigned count)
 
 enum { WAKE_ID, WAKE_REOPENS, WAKE_BEGUN_MS, WAKE_PROGRESS };
 
-/* Pages that arrive for it, or are being written, extend the wait. */
+/* Has the database made progress since this call last looked? Pages that arrive for it, or are being written, extend
+ * the wait. */
 static bool is_arriving(struct node *n, const struct replica *r, struct call *call)
 {
     bool is_fetched = r != NULL && receiver_replica(n) == r;
@@ -161,6 +168,8 @@ static bool is_only_copy_misplaced(const struct node *n, const struct catalog_ro
     return r->misplaced_ms != 0 && !r->is_replaced && atomic_load(&n->db->alone);
 }
 
+/* Answers a call that wakes a database if that is usable or blocked. Otherwise it parks the call until its deadline,
+ * and then answers with the reason. */
 static void admit_or_wait(struct node *n, struct call *call, struct catalog_row *row)
 {
     bool is_admitted = database_cache_admit(row);
@@ -180,7 +189,8 @@ static void admit_or_wait(struct node *n, struct call *call, struct catalog_row 
     }
 }
 
-/* The answer's number is 0 if the database is usable, and 1 if it is worth waiting longer. */
+/* Asks for a database to be opened. It runs again each time that the parked call is looked at. The answer's number is 0
+ * if the database is usable, and 1 if it is worth waiting longer. */
 static void wake_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -198,6 +208,8 @@ static void wake_run(struct node *n, struct job *job)
         call->arg[WAKE_REOPENS] = 0;
         database_cache_reopen(n, row);
     }
+
+    /* On the first run, forget when the database last failed, so that it gets a new attempt. */
     if (call->arg[WAKE_BEGUN_MS] == 0) {
         call->arg[WAKE_BEGUN_MS] = node_now(n);
         row->failed_ms = 0;
@@ -213,16 +225,19 @@ static void wake_run(struct node *n, struct job *job)
     admit_or_wait(n, call, row);
 }
 
-/* It is opened again if its stand-in can move into place. */
+/* Waits until connections may use the database, and words the error if they may not. */
 static int wake(struct node *n, const struct listing *l, const char *path, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms;
     struct call_result r = {.num = 0};
     int rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
 
+    /* The file that was in the way has gone. Opening the database again moves its stand-in into place. */
     if (rv == DUST_EXISTS && placement_is_free(n->db->base, path)) {
         rv = jobs_call(n, wake_run, l->id, true, ATTEMPT_MS, &r, e);
     }
+
+    /* The timeout starts again whenever pages have arrived, so a large database can take as long as it needs. */
     while ((rv == DUST_OK && r.num != 0) || (rv == DUST_BUSY && clock_ms() < until)) {
         until = rv == DUST_OK ? clock_ms() + timeout_ms : until;
         rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
@@ -249,7 +264,8 @@ static int wake(struct node *n, const struct listing *l, const char *path, uint3
                                  path, timeout_ms);
 }
 
-/* A name that is unknown here may have been created a moment ago. */
+/* Looks a name up in the catalog, and again after catching up. A name that is unknown here may have been created a
+ * moment ago. */
 static int find_in_cluster(struct node *n, const char *name, uint32_t timeout_ms, struct row_status *out, struct err *e)
 {
     int rv = requests_find(n, name, 0, out, e);
@@ -263,7 +279,8 @@ static int find_in_cluster(struct node *n, const char *name, uint32_t timeout_ms
     return rv;
 }
 
-/* An empty database must not take the place of the one that another member is importing, however long that takes. */
+/* Waits for another member's import, for as long as its chunks keep arriving. An empty database must not take the place
+ * of the one that another member is importing, however long that takes. */
 static int await_importer(struct node *n, uint32_t timeout_ms, struct row_status *status, struct err *e)
 {
     uint32_t before;
@@ -283,7 +300,8 @@ static int await_importer(struct node *n, uint32_t timeout_ms, struct row_status
         (unsigned long long)status->listing.importer, status->listing.name);
 }
 
-/* Returns DUST_STALE if the database was given up. The log is applied first, because it may drop or rename it. */
+/* Wakes the database, or starts over if its only copy was replaced. Returns DUST_STALE if the database was given up.
+ * The log is applied first, because it may drop or rename it. */
 static int wake_or_start_over(struct node *n, const struct listing *l, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
@@ -299,6 +317,7 @@ static int wake_or_start_over(struct node *n, const struct listing *l, const cha
     return rv == DUST_OK ? DUST_STALE : rv;
 }
 
+/* Looks a name up in the catalog, and has the cluster create a database without content if it lacks one. */
 static int find_or_create(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct row_status *out, struct err *e)
 {
@@ -310,6 +329,8 @@ static int find_or_create(struct node *n, const char *name, const char *path, co
     if ((is_listed && !vid_none(&out->listing.born)) || (!is_listed && rv != DUST_NOTFOUND)) {
         return rv;
     }
+
+    /* A database without content is about to get it from here, so the check applies even if the name is listed. */
     rv = hook->check != NULL ? hook->check(n->db->path, path, &terms.token, e) : DUST_OK;
     if (rv != DUST_OK || is_listed) {
         return rv;
@@ -348,7 +369,8 @@ static int ensure_content(struct node *n, const char *name, const struct import_
     return import_run(n, hook, timeout_ms, status, e);
 }
 
-/* Returns DUST_STALE if the catalog has moved on meanwhile. The open then begins again, with all of its time. */
+/* Makes one attempt to find or create the database, give it content and wake it. Returns DUST_STALE if the catalog has
+ * moved on meanwhile. The open then begins again, with all of its time. */
 static int open_once(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
@@ -363,6 +385,8 @@ static int open_once(struct node *n, const char *name, const char *path, const s
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Another thread of this member is importing the file. */
     if (status.is_reserved) {
         rv = import_await(n, status.listing.id, e);
         if (rv != DUST_OK) {
@@ -418,7 +442,8 @@ void node_reopen_database(struct node *n, uint64_t id, bool is_closed)
 
 /* ---- dropping ---- */
 
-/* arg[0]: the id. DUST_AGAIN: it is not dropped. */
+/* Answers once the database has left the catalog, which it does when its file is set aside. arg[0]: the id. DUST_AGAIN:
+ * it is not dropped. */
 static void gone_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -448,6 +473,9 @@ int node_drop_database(
         return rv != DUST_NOTFOUND ? rv : err_set(e, rv, "the cluster has no database %s: " HOW_TO_LIST, name);
     }
     *id = status.listing.id;
+
+    /* The proposal is repeated until the drop has been applied here, because it may be lost. After that, only the file
+     * is waited for. */
     for (rv = DUST_AGAIN; (rv == DUST_AGAIN || rv == DUST_BUSY) && clock_ms() < until;) {
         if (rv == DUST_AGAIN) {
             rv = requests_propose_drop(n, &status.listing, token, timeout_ms, e);
@@ -467,12 +495,13 @@ int node_drop_database(
 
 /* ---- the end ---- */
 
+/* Starts a checkpoint of each open added database whose file is behind, and returns whether there is one. */
 static bool has_unsaved(struct node *n)
 {
     bool has_any = false;
 
     for (struct replica *r = n->replicas->next; r != NULL; r = r->next) {
-        has_any = checkpointer_hurry(r) || has_any;
+        has_any = checkpointer_start_now(r) || has_any;
     }
     return has_any;
 }
@@ -504,7 +533,8 @@ void node_settle_databases(struct node *n, uint32_t timeout_ms)
     (void)jobs_call(n, settle_run, 0, 0, timeout_ms, NULL, NULL);
 }
 
-/* The answer's number is how many are left. */
+/* Has all added databases made plain ones, and waits until the catalog is empty. The answer's number is how many are
+ * left. */
 static void release_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -518,6 +548,8 @@ static void release_run(struct node *n, struct job *job)
         call_park(n, call);
         return;
     }
+
+    /* Tell of one that is left, and prefer one that has an error. */
     for (unsigned i = 0; i < catalog_size(n) && (stuck == NULL || stuck->failure == NULL); i++) {
         stuck = catalog_at(n, i);
     }
@@ -533,6 +565,7 @@ int node_release_databases(struct node *n, uint32_t timeout_ms, struct err *e)
         struct call_result r = {.data = NULL};
         int rv = jobs_call(n, release_run, 0, 0, ATTEMPT_MS, &r, e);
 
+        /* The timeout starts again whenever another database is done. */
         until = r.num < before ? clock_ms() + timeout_ms : until;
         before = r.num;
         if (rv == DUST_OK && r.num != 0 && clock_ms() >= until) {

@@ -42,6 +42,7 @@
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 
+/* Passes one of dust's own messages, which admit() has accepted, to the part that handles its kind. */
 static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct note *note)
 {
     switch (note->kind) {
@@ -64,6 +65,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         lease_leader_received(n, h, note);
         break;
     case RPC_FETCH:
+        /* A question about a member's release travels as a fetch and its reply (net/messages.h). */
         if (n->running && !features_probe_received(n, h, note)) {
             sender_received(n, h, note);
         }
@@ -92,6 +94,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         requests_received(n, h, note);
         break;
     case RPC_CHANGE_REPLY:
+        /* A new member's request for its own promotion has no number. */
         if (note->req == 0) {
             join_promote_answered(n, note);
         } else {
@@ -201,6 +204,8 @@ static struct removal_notice judge_log(const struct node *n, struct log_position
     if (theirs.index <= inside_offset(r)) {
         return (struct removal_notice){.verdict = REMOVED_UNKNOWN};
     }
+
+    /* Ask about an earlier entry. Those of a later term than theirs are skipped, because their log cannot have them. */
     index = theirs.index <= last ? theirs.index - 1 : last;
     while (index > inside_offset(r) && inside_term(r, index) > theirs.term) {
         index--;
@@ -208,8 +213,9 @@ static struct removal_notice judge_log(const struct node *n, struct log_position
     return (struct removal_notice){.verdict = REMOVED_ASK, .index = index, .term = inside_term(r, index)};
 }
 
-/* A member that is told of its removal never comes back. So the removal has to be committed, and this leader has to be
- * sure that it still leads: a successor might have added a member that is unknown here. */
+/* Tells a former member that it was removed, and how far its log is committed. A member that is told of its removal
+ * never comes back. So the removal has to be committed, and this leader has to be sure that it still leads: a successor
+ * might have added a member that is unknown here. */
 static void tell_removed(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
     if (proposer_ready(n) && n->raft.configuration_uncommitted_index == 0 &&
@@ -227,6 +233,8 @@ static bool is_locate(const struct wire_head *h, const struct wire_body *b)
     return h->type == WIRE_NOTE && b->note.kind == RPC_LOCATE;
 }
 
+/* Is the message from another member of this cluster, and for this member? If not, it logs why, or deals with it as one
+ * of a recovered cluster. */
 static bool is_addressed_here(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
     char theirs[VID_HEX_SIZE], ours[VID_HEX_SIZE];
@@ -243,6 +251,8 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
         superseded_check(n, h, b);
         return false;
     }
+
+    /* RPC_LOCATE is for whichever member listens at this address. */
     if ((h->to != n->self.id && !is_locate(h, b)) || h->from == n->self.id || h->from == 0) {
         /* One for another member is usual for a while after this one has taken its address. */
         report(&n->db->report, h->to != n->self.id ? REPORT_WARNING : DUST_REFUSED,
@@ -253,8 +263,9 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
     return true;
 }
 
-/* A member whose port is closed still sends what it would send unasked. That must neither show it as up, nor keep the
- * watchdog from replacing a connection that TCP has backed off on. A follower asks the other followers nothing. */
+/* Does this message show that its sender also receives from this member? A member whose port is closed still sends what
+ * it would send unasked. That must neither show it as up, nor keep the watchdog from replacing a connection that TCP
+ * has backed off on. A follower asks the other followers nothing. */
 static bool shows_it_hears(const struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
     if (h->type != WIRE_NOTE || is_locate(h, b)) {
@@ -264,8 +275,10 @@ static bool shows_it_hears(const struct node *n, const struct wire_head *h, cons
            b->note.kind == RPC_LEADER_CONFIRMED || b->note.kind == RPC_FETCH || b->note.kind == RPC_FETCH_REPLY;
 }
 
+/* Decides whether a message is passed on, and notes what it shows about its sender. */
 static bool admit(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
+    /* A process that joins has no identity to check yet. */
     if (h->type == WIRE_NOTE &&
         (b->note.kind == RPC_JOIN || b->note.kind == RPC_JOIN_REPLY || b->note.kind == RPC_PROBE_REPLY)) {
         return true;
@@ -283,6 +296,8 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
     if (is_locate(h, b)) {
         move_received(n, h, &b->note);
     }
+
+    /* Hold back a message from a new address while the member may still be running at its old one. */
     if (!move_screen(n, h)) {
         return false;
     }
@@ -294,6 +309,8 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
         tell_removed(n, h, b);
         return false;
     }
+
+    /* Only a message that has passed every check may change a member's address, or count as a sign of life. */
     move_heard(n, h);
     if (shows_it_hears(n, h, b)) {
         peers_heard(n->peers, h->address);

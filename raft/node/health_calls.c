@@ -49,6 +49,7 @@ static void describe_member(const struct node *n, raft_id id, struct member_repo
     }
 }
 
+/* Answers with a new list of what each member has last reported, this one first. */
 static void reports_run(struct node *n, struct job *job)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -106,6 +107,7 @@ bool node_others_archive(struct node *n, const char *url)
     return jobs_inspect(n, others_archive_run, health_target_flags(url), &r, NULL) == DUST_OK && r.num != 0;
 }
 
+/* Stores the program_report in the call's bytes, and answers with the advice for that program. */
 static void report_program_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

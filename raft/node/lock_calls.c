@@ -11,6 +11,7 @@
 
 #define CALL_TIMEOUT_MS 1000u
 
+/* Copies the table of locks, with each holder's address and the time of its last confirmed renewal. */
 static void describe(struct node *n, const struct lock_table *table, struct node_locks *out)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -29,6 +30,7 @@ static void describe(struct node *n, const struct lock_table *table, struct node
     }
 }
 
+/* Answers node_locks. arg[0]: the caller wants to change the table. */
 static void locks_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -44,6 +46,8 @@ static void locks_run(struct node *n, struct job *job)
         call_answer(call, DUST_AGAIN, "this member does not know the named locks until it has caught up", 0, NULL);
         return;
     }
+
+    /* The first lock brings a new format into the log, which every member has to support. */
     if (call->arg[0] != 0 && !named_locks_in_use(n) && !features_all(n, FEATURE_NAMED_LOCKS)) {
         features_explain(n, FEATURE_NAMED_LOCKS, "a named lock", why, sizeof why);
         /* A member that is down has not said which version it runs, and may well have them. */
@@ -66,6 +70,8 @@ int node_locks(struct node *n, bool to_change, struct node_locks **out, struct e
     return rv;
 }
 
+/* Starts a round of renewals or probes, and answers at once with what earlier rounds have found. arg[0]: the token.
+ * arg[1]: it is a probe. */
 static void round_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

@@ -102,6 +102,8 @@ void loop_check_raft(struct node *n)
     if (!n->running || n->stopping || restart_if_broken(n)) {
         return;
     }
+
+    /* A checkpoint must not get ahead of this member's own log on disk. */
     FOR_EACH_REPLICA (r, n) {
         store_set_durable(r->db->store, n->raft.last_stored, &r->noted);
     }
@@ -132,6 +134,8 @@ void loop_before_sleep(struct node *n)
     bool early;
 
     do {
+        /* A write that finishes at once, or a writer that submits again, brings another round. After UNPOLLED_US, no
+         * more writers are waited for. */
         early = clock_us() - begun_us < UNPOLLED_US;
         replicate_ack(n);
         early_commit_poll(n);
@@ -142,6 +146,8 @@ void loop_before_sleep(struct node *n)
             submit_answer(r);
         }
         jobs_check_group(n, early);
+
+        /* Each check may begin a restart, after which the instance must not be used. */
         loop_check_raft(n);
         if (n->running && !n->stopping) {
             fsm_poll(n);
@@ -174,6 +180,7 @@ static void on_before_sleep(uv_prepare_t *prepare)
 
 /* ---- ticks ---- */
 
+/* Runs the timeouts and periodic checks that need a running libraft instance. */
 static void tick_instance(struct node *n)
 {
     fast_election_tick(n);
@@ -209,10 +216,12 @@ static void tick_instance(struct node *n)
     }
 }
 
+/* Runs every TICK_MS, also while the member joins or is offline, and gives each part its tick. */
 static void on_tick(uv_timer_t *timer)
 {
     struct node *n = timer->data;
 
+    /* Other threads tell from ticked_ms whether the event loop is stalled, so it is set even while stopping. */
     n->ticks++;
     n->ticked_ms = clock_ms();
     if (n->stopping) {

@@ -72,6 +72,8 @@ static int ask(struct node *n, job_fn run, const struct plan *p, struct call_res
 
 /* ---- the plan ---- */
 
+/* Checks that both names are valid, and that neither concerns the first database, which the catalog does not know
+ * of. */
 static int check_names(struct node *n, const struct rename_request *r, struct err *e)
 {
     OFF_STACK(struct root, root, 1);
@@ -95,6 +97,8 @@ static int check_names(struct node *n, const struct rename_request *r, struct er
     return rv == DUST_OK ? database_name_check(r->to, strlen(r->to), e) : rv;
 }
 
+/* Completes the plan from the catalog, and checks that the rename is possible. It counts the databases that are
+ * renamed, and picks one as the witness, whose name shows later whether the rename has happened. */
 static void plan_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -122,6 +126,8 @@ static void plan_run(struct node *n, struct job *job)
         call_answer(call, DUST_NOTFOUND, "the database has been dropped or renamed", 0, NULL);
         return;
     }
+
+    /* A database whose new name would be too long was not counted. rename_check still needs its id. */
     p.witness = p.count == 0 && !p.renaming.is_directory ? catalog_named(n, p.renaming.from)->listing.id : p.witness;
     v = envelope_of(&p, body);
     if (rename_check(n, &v, &e) != DUST_OK) {
@@ -131,6 +137,7 @@ static void plan_run(struct node *n, struct job *job)
     }
 }
 
+/* Makes the plan for a request, with the help of the event loop. */
 static int make_plan(struct node *n, const struct rename_request *r, struct plan *p, struct err *e)
 {
     struct call_result result;
@@ -151,7 +158,7 @@ static int make_plan(struct node *n, const struct rename_request *r, struct plan
 
 /* ---- the entry ---- */
 
-/* The answer's number is the count. DUST_AGAIN: it has not come. */
+/* Waits until this member has applied the rename. The answer's number is the count. DUST_AGAIN: it has not come. */
 static void applied_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -164,6 +171,7 @@ static void applied_run(struct node *n, struct job *job)
     if (count != 0) {
         call_answer(call, DUST_OK, NULL, count, NULL);
     } else if (!renames_are_known_after(n, p.absent_until)) {
+        /* A Raft snapshot has replaced the entries that could tell, so only the witness's name can. */
         bool has_new_name = row != NULL && renaming_apply(&p.renaming, p.witness_name, p.witness_name) &&
                             strcmp(row->listing.name, p.witness_name) == 0;
 
@@ -175,6 +183,7 @@ static void applied_run(struct node *n, struct job *job)
     }
 }
 
+/* Proposes the rename until this member has applied it, the leader has refused it, or the time is up. */
 static int commit(struct node *n, const struct rename_request *r, const struct plan *p, unsigned *count, struct err *e)
 {
     const struct request_terms terms = {.token = r->token, .absent_until = p->absent_until};
@@ -190,6 +199,8 @@ static int commit(struct node *n, const struct rename_request *r, const struct p
             rv == DUST_TOOBIG) {
             return rv; /* the leader does not have it in its log */
         }
+
+        /* After any other result the entry may be in the log, even if the proposal seemed to fail. */
         rv = ask(n, applied_run, p, &result, e);
     } while (rv == DUST_AGAIN && clock_ms() < until);
     if (rv != DUST_OK) {
@@ -251,7 +262,8 @@ static void answer_stuck(struct call *call, const struct catalog_row *row, unsig
     call_answer(call, code, why, 0, NULL);
 }
 
-/* The answer's number is how many steps are left until all files have arrived. */
+/* Waits until the files of the renamed databases are at their new paths. The answer's number is how many steps are left
+ * until all files have arrived. */
 static void arrived_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -282,7 +294,7 @@ static void arrived_run(struct node *n, struct job *job)
     }
 }
 
-/* The wait goes on for as long as files arrive. */
+/* Waits until this member has moved the files. The wait goes on for as long as files arrive. */
 static int await_files(struct node *n, const struct rename_request *r, const struct plan *p, struct err *e)
 {
     uint64_t until = clock_ms() + r->timeout_ms, before = UINT64_MAX;

@@ -70,6 +70,8 @@ bool restart_recovering(const struct node *n)
 
 /* ---- closing ---- */
 
+/* Closes the instance and every handle, so that the event loop ends and node.c starts the next. Transactions stay in
+ * flight, and other waiters are told to try again. */
 static void restart_now(struct node *n)
 {
     n->restarting = true;
@@ -155,7 +157,8 @@ void restart_forget_instance(struct node *n)
 
 /* ---- waiting ---- */
 
-/* In the thread pool. */
+/* In the thread pool: checks that the member's files are in place, and that the disk has room for a log segment and can
+ * flush it. */
 static void probe_run(struct work *work)
 {
     struct node *n = work->data;
@@ -185,6 +188,7 @@ static void probe_run(struct work *work)
     }
 }
 
+/* Restarts the member if the probe has succeeded, and otherwise schedules the next one. */
 static void probe_done(struct work *work)
 {
     struct node *n = work->data;
@@ -206,7 +210,8 @@ static void probe_done(struct work *work)
     schedule_probe(n);
 }
 
-/* A member that has failed meanwhile, for example because it was removed, stays failed. */
+/* Clears the failure, and accepts writes again. A member that has failed meanwhile, for example because it was removed,
+ * stays failed. */
 static void declare_healthy(struct node *n)
 {
     bool failed;
