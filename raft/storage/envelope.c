@@ -79,6 +79,7 @@ bool renaming_apply(const struct renaming *r, const char *name, char out[DATABAS
     return true;
 }
 
+/* Do the body and the database's id have the form that the envelope's kind calls for? */
 static bool has_fitting_body(const struct envelope *v)
 {
     switch (v->kind) {
@@ -101,6 +102,7 @@ int envelope_read(const void *bytes, size_t len, struct envelope *out, struct er
 {
     const uint8_t *p = bytes;
 
+    /* An entry without an envelope is a chunk of the first database. */
     if (len < 4 || memcmp(p, MAGIC, 3) != 0 || p[3] != FORMAT) {
         *out = (struct envelope){.kind = ENVELOPE_CHUNK, .body = p, .len = len};
         return DUST_OK;

@@ -21,6 +21,7 @@ static bool is_large(const struct raft_entry *entry)
     return entry->buf.len >= SPILL_ENTRY_BYTES && entry->type == RAFT_COMMAND;
 }
 
+/* Maps the log file that has this place, and adds it to the list. NULL: it cannot be mapped. */
 static struct spill_file *map_file(struct spill *s, raft_index index, const struct log_place *place)
 {
     struct spill_file *f = calloc(1, sizeof *f);
@@ -42,7 +43,8 @@ static struct spill_file *map_file(struct spill *s, raft_index index, const stru
     return f;
 }
 
-/* NULL: the data has to stay on the heap. */
+/* Returns the address of an entry's data in its mapped log file, and keeps that mapped until the entry is compacted.
+ * NULL: the data has to stay on the heap. */
 static void *data_in_file(struct spill *s, raft_index index, const struct log_place *place)
 {
     struct spill_file *f = s->files;
@@ -93,12 +95,15 @@ static bool is_in_use(const struct raft *r, raft_index index)
     return index > r->last_stored || !libraft_may_move(r, index);
 }
 
+/* Points the older large entries at their data in the log's files, and so frees their memory on the heap. */
 static void move_entries(struct spill *s, struct raft *r)
 {
     raft_index before = inside_offset(r) > s->loaded_until ? inside_offset(r) : s->loaded_until;
     size_t on_heap = 0;
 
     s->awaited = 0;
+
+    /* Go from the newest entry backwards, so that the newest SPILL_KEEP_BYTES are the ones that stay. */
     for (raft_index i = inside_last_index(r); i > before; i--) {
         const struct raft_entry *entry = inside_entry(r, i);
         struct log_place place;
@@ -111,6 +116,8 @@ static void move_entries(struct spill *s, struct raft *r)
         if (on_heap <= SPILL_KEEP_BYTES) {
             continue;
         }
+
+        /* spill_poll searches again when the newest of these entries has been released. */
         if (is_in_use(r, i)) {
             if (s->awaited == 0) {
                 s->awaited = i;
@@ -129,6 +136,7 @@ static void move_entries(struct spill *s, struct raft *r)
     }
 }
 
+/* Unmaps the files whose spilled entries are all compacted, and notes when the next file will be due. */
 static void unmap_files(struct spill *s, raft_index compacted)
 {
     struct scratch unused = {0};
