@@ -163,7 +163,7 @@ void jobs_post_grouped(struct replica *r, struct job *job, size_t bytes)
     post_and_unlock(n, job, group_add(&n->jobs->group, bytes, queued, clock_us()));
 }
 
-void jobs_hurry(void *replica)
+void jobs_flush_group(void *replica)
 {
     struct node *n = ((struct replica *)replica)->node;
 

@@ -68,7 +68,7 @@ void jobs_post(struct node *n, struct job *job);
 void jobs_post_grouped(struct replica *r, struct job *job, size_t bytes);
 
 /* Stop waiting for more transactions to join the group. This is replicator.hurry. */
-void jobs_hurry(void *replica);
+void jobs_flush_group(void *replica);
 
 /* Make the event loop go through one iteration. */
 void jobs_wake(struct node *n);

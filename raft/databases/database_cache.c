@@ -67,7 +67,7 @@
 #define MISPLACED_MS 1000U /* for the transactions in flight to end */
 #define START_MS 2000U     /* for the log to be applied, before a dropped database is set aside without its end */
 #define SWEEP_TICKS 50U
-#define PATROL_MS 5000U /* between two databases that the scrub visits, at least */
+#define VISIT_PAUSE_MIN_MS 5000U /* between two databases that the scrub visits, at least */
 
 #define OPEN_BACKGROUND                                                                                                \
     (OPEN_SPARE * 3 / 2) /* beyond this many, none is opened to apply entries, while others can be closed */
@@ -77,8 +77,8 @@
 
 struct database_cache {
     unsigned n_awake, n_opening, n_closing;
-    struct replica *revoked;       /* their connections are still open */
-    uint64_t patrolled, patrol_ms; /* the database that the scrub is or was last at, and when it may go on */
+    struct replica *revoked;            /* their connections are still open */
+    uint64_t visited_id, next_visit_ms; /* the database that the scrub is or was last at, and when it may go on */
 
     /* Which awake files are in place. */
     struct work check;
@@ -704,13 +704,24 @@ static void move_if_possible(struct node *n, struct catalog_row *row)
 {
     struct task *t;
 
-    /* Wait after a failure, and after a start for the log to bring back a rename that the files have followed. Parked
-     * files also wait until their new name is on disk and free. */
-    if ((row->failure != NULL && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS) ||
-        (name_records_are_ahead(n) && clock_boot_ms() - n->started_ms < START_MS) ||
-        (row->move == MOVE_PARKED && (!name_records_allow_arrival(n, row) || catalog_name_is_taken(n, row)))) {
+    if (row->failure != NULL && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS) {
         return;
     }
+
+    /* After a start, give the log time to bring back a rename that the files have followed already. */
+    if (name_records_are_ahead(n) && clock_boot_ms() - n->started_ms < START_MS) {
+        return;
+    }
+
+    /* Parked files move only when their new name is recorded on disk, and no other database's files have it. */
+    if (row->move == MOVE_PARKED) {
+        bool is_recorded = name_records_allow_arrival(n, row);
+
+        if (!is_recorded || catalog_name_is_taken(n, row)) {
+            return;
+        }
+    }
+
     t = new_task(n, row);
     if (t == NULL) {
         return;
@@ -911,7 +922,7 @@ static bool is_visit_over(const struct catalog_row *row)
 /* Returns the database that the scrub visits next. The catalog must not be empty. */
 static struct catalog_row *next_to_visit(const struct node *n)
 {
-    uint64_t last_id = n->database_cache->patrolled;
+    uint64_t last_id = n->database_cache->visited_id;
 
     if (last_id == 0) {
         /* A member that is restarted often begins somewhere else each time. */
@@ -925,22 +936,22 @@ static struct catalog_row *next_to_visit(const struct node *n)
     return catalog_at(n, 0);
 }
 
-static uint64_t patrol_pause_ms(const struct node *n)
+static uint64_t visit_pause_ms(const struct node *n)
 {
     uint64_t share_ms = n->db->options.scrub_interval_ms / (catalog_count(n) + 1);
 
-    if (share_ms < PATROL_MS) {
-        return PATROL_MS;
+    if (share_ms < VISIT_PAUSE_MIN_MS) {
+        return VISIT_PAUSE_MIN_MS;
     }
     return share_ms;
 }
 
 /* The scrub visits one database after the other, spread over its interval. That also finds a file that was deleted. */
-static void patrol(struct node *n)
+static void visit_for_scrub(struct node *n)
 {
     struct database_cache *w = n->database_cache;
-    struct catalog_row *row = catalog_find(n, w->patrolled);
-    bool has_begun = w->patrol_ms != 0; /* the patrol begins with a pause */
+    struct catalog_row *row = catalog_find(n, w->visited_id);
+    bool has_begun = w->next_visit_ms != 0; /* the visits begin with a pause */
 
     if (row != NULL && row->is_scrubbed) {
         if (is_visit_over(row)) {
@@ -950,15 +961,15 @@ static void patrol(struct node *n)
         }
         return;
     }
-    if (has_begun && node_now(n) < w->patrol_ms) {
+    if (has_begun && node_now(n) < w->next_visit_ms) {
         return;
     }
     if (has_begun && catalog_size(n) != 0) {
         row = next_to_visit(n);
-        w->patrolled = row->listing.id;
+        w->visited_id = row->listing.id;
         row->is_scrubbed = row_has_content(row);
     }
-    w->patrol_ms = node_now(n) + patrol_pause_ms(n);
+    w->next_visit_ms = node_now(n) + visit_pause_ms(n);
 }
 
 void database_cache_tick(struct node *n)
@@ -988,7 +999,7 @@ void database_cache_tick(struct node *n)
         name_records_prune(n);
     }
     if (is_running(n) && n->db->options.scrub_kib_per_s != 0) {
-        patrol(n);
+        visit_for_scrub(n);
     }
     database_cache_poll(n);
 }

@@ -146,7 +146,7 @@ static void ask(struct node *n, const struct wait *w, const struct raft_server *
 }
 
 /* Asks the members that have not answered, or marks them as late at the deadline. Returns whether the wait goes on. */
-static bool pursue(struct node *n, struct wait *w)
+static bool advance_wait(struct node *n, struct wait *w)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     bool is_due = w->sent_ms == 0 || node_now(n) - w->sent_ms >= RESEND_MS, goes_on = false;
@@ -185,14 +185,14 @@ static void add_wait(struct node *n, struct requester writer, uint64_t database,
 }
 
 /* Advances every wait, and answers the writers of those that have ended. */
-static void pursue_all(struct node *n)
+static void advance_waits(struct node *n)
 {
     struct member_wait *s = n->member_wait;
 
     for (unsigned i = s->n_waits; i-- > 0;) {
         struct wait *w = &s->waits[i];
 
-        if (!node_is_leader(n) || !pursue(n, w)) {
+        if (!node_is_leader(n) || !advance_wait(n, w)) {
             requester_answer(n, &w->writer, RPC_CHANGE_REPLY, node_is_leader(n) ? DUST_OK : DUST_AGAIN, NULL);
             *w = s->waits[--s->n_waits];
         } else if (w->writer.call != NULL && clock_ms() >= w->writer.call->deadline_ms) {
@@ -283,11 +283,11 @@ static bool answer_all(struct node *n)
 
 void member_wait_poll(struct node *n)
 {
-    pursue_all(n);
+    advance_waits(n);
 
     /* The leader's answer to its own question may have ended a wait. */
     if (answer_all(n)) {
-        pursue_all(n);
+        advance_waits(n);
     }
 }
 

@@ -45,8 +45,13 @@ static bool move_file(const struct walk *w)
 {
     struct stat st;
 
-    return lstat(w->to, &st) != 0 && placement_make_room(w->root, w->to + strlen(w->root) + 1, NULL) == DUST_OK &&
-           rename(w->from, w->to) == 0;
+    if (lstat(w->to, &st) == 0) {
+        return false; /* rename would overwrite that file */
+    }
+    if (placement_make_room(w->root, w->to + strlen(w->root) + 1, NULL) != DUST_OK) {
+        return false;
+    }
+    return rename(w->from, w->to) == 0;
 }
 
 /* Moves the files that were set aside from w->from and below to w->to, and removes w->from if it is empty then. */

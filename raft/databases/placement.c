@@ -44,6 +44,7 @@
 
 #define OWN_PATH_SIZE (PATH_SIZE + 32)
 #define LONG_PATH_SIZE (OWN_PATH_SIZE + 64)
+#define SET_ASIDE_NUMBER_LIMIT 100U /* on the N in NAME-dropped-ID.N */
 
 /* What the data directory of an added database can have. The label is last. */
 static const char *const own_names[] = {"/" DATA_ROLLBACK_MODE, "/socket", "/pages", "/pages.new", "/" DATA_INCOMING,
@@ -318,7 +319,7 @@ static bool has_lost_import(const struct placement *p, const struct label *label
 }
 
 /* Has the file never been the database? A member that gets the drop by a snapshot may not know that it had content. */
-static bool is_unborn(const struct placement *p, const char *path)
+static bool was_never_the_database(const struct placement *p, const char *path)
 {
     struct file_facts file = unmark_inspect(p->first->base, path);
 
@@ -338,7 +339,7 @@ static int set_aside(const struct placement *p, const char *path, const char *st
     snprintf(suffix, sizeof suffix, DROPPED_SUFFIX "%llu", (unsigned long long)id);
     if (rv == DUST_OK && (kind == FILE_MARKED || kind == FILE_OTHER)) {
         /* An earlier file may have this name, so look for a free one. */
-        for (unsigned i = 2; exists(stem, suffix) && i < 100; i++) {
+        for (unsigned i = 2; exists(stem, suffix) && i < SET_ASIDE_NUMBER_LIMIT; i++) {
             snprintf(suffix, sizeof suffix, DROPPED_SUFFIX "%llu.%u", (unsigned long long)id, i);
         }
         rv = rename(path, suffixed(stem, suffix, aside)) == 0 ? flush_parent(aside, e)
@@ -386,11 +387,13 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     }
 
     /* An import may have been interrupted while it marked the file. Play its journal back before reading the header. */
-    if (vid_none(&p->listing.born) && exists(paths->own, "") &&
-        (rv = checkpoint_recover(p->first->base, paths->own, e)) != DUST_OK) {
-        return rv;
+    if (vid_none(&p->listing.born) && exists(paths->own, "")) {
+        rv = checkpoint_recover(p->first->base, paths->own, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
     }
-    if (is_unborn(p, paths->own)) {
+    if (was_never_the_database(p, paths->own)) {
         return give_back(p, paths->own, e);
     }
     if (keeps_name) {

@@ -129,7 +129,7 @@ void replica_connect(struct replica *r)
     r->db->rep = (struct replicator){.ctx = r,
         .room = submit_request_size(),
         .submit = submit_from_sql,
-        .hurry = jobs_hurry,
+        .hurry = jobs_flush_group,
         .confirm_read = confirm,
         .confirm_unchanged = confirm_unchanged,
         .took_effect = took_effect,

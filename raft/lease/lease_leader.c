@@ -58,9 +58,10 @@
 #define IN_FLIGHT_TIMEOUTS 10u /* election timeouts to wait for a released holder that has something in flight */
 #define PENALTY_TIMEOUTS 4u    /* election timeouts for which a member that could not take up a grant comes last */
 #define IDLE_MS 10u            /* without a transaction, after which the holder counts as idle */
-#define UNUSED_MS 200u
-#define REMIND_MS 100u
-#define STEPS_MAX 4u /* of the lease in one poll; enough to pass through the leader itself */
+#define UNUSED_MS 200u         /* without a transaction, after which an added database's lease is asked back */
+#define REMIND_MS 100u         /* between two repetitions of an added database's state */
+#define GRANT_TERM_SHIFT 32    /* the term is the upper half of a grant's number */
+#define STEPS_MAX 4u           /* of the lease in one poll; enough to pass through the leader itself */
 #define STALL_MS ((uint64_t)4 * TICK_MS)
 
 struct lease_leader *lease_leader_new(void)
@@ -180,7 +181,7 @@ static void grant_to(struct replica *r, raft_id id)
     assert(!r->db->turn.open); /* the leader's own writers have stopped too */
     r->lease_holder = id;
     l->grant = ++r->node->last_grant;
-    assert(l->grant > (uint64_t)r->node->raft.current_term << 32);
+    assert(l->grant > (uint64_t)r->node->raft.current_term << GRANT_TERM_SHIFT);
     l->granted_ms = node_now(r->node);
     l->granted_tail = *proposer_tail(r);
     l->revoked = l->taken = l->released = false;
@@ -488,7 +489,7 @@ void lease_leader_update(struct replica *r, raft_id from, const struct lease_req
 }
 
 /* Has it stopped answering the status heartbeat, which goes with the lease of the first database? */
-static bool is_deaf(struct node *n, raft_id id)
+static bool misses_heartbeats(struct node *n, raft_id id)
 {
     const struct applicant *a = applicant_of(n->replicas, id);
 
@@ -502,7 +503,8 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
     struct replica *r = note->database == 0 ? n->replicas : row != NULL ? row->replica : NULL;
 
     /* A member that hears nothing would repeat its requests, and so keep an added database's lease for ever. */
-    if (!node_is_leader(n) || request.term != n->raft.current_term || (note->database != 0 && is_deaf(n, from->from))) {
+    if (!node_is_leader(n) || request.term != n->raft.current_term ||
+        (note->database != 0 && misses_heartbeats(n, from->from))) {
         return;
     }
     if (note->database == 0) {
@@ -531,8 +533,8 @@ void lease_leader_ready(struct replica *r)
     memset(l->applicants, 0, sizeof l->applicants);
 
     /* The term is the upper half of a grant's number, so no earlier leader has used these numbers. */
-    if (n->last_grant < ((uint64_t)n->raft.current_term << 32)) {
-        n->last_grant = (uint64_t)n->raft.current_term << 32;
+    if (n->last_grant < ((uint64_t)n->raft.current_term << GRANT_TERM_SHIFT)) {
+        n->last_grant = (uint64_t)n->raft.current_term << GRANT_TERM_SHIFT;
     }
     l->grant = n->last_grant;
 

@@ -420,7 +420,7 @@ static void tell_writers(struct node *n, struct record *h, uint64_t now)
 }
 
 /* Sends a holder the entries, and the means to commit them, without delay, because every commit waits for it. */
-static void hurry_entries(struct node *n, raft_id id)
+static void send_entries_promptly(struct node *n, raft_id id)
 {
     replicate_wanted(n, id, inside_last_index(&n->raft) + 1);
     if (features_all(n, FEATURE_EARLY_COMMIT)) {
@@ -452,7 +452,7 @@ void read_lease_leader_poll(struct node *n)
         }
         time_entries(n, h, now_us);
         if (h->id != n->self.id) {
-            hurry_entries(n, h->id);
+            send_entries_promptly(n, h->id);
         }
     }
     l->polled_last = inside_last_index(&n->raft);

@@ -44,6 +44,7 @@
 #include "vfs/util/patterns.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
+#define HOPS_MAX 3         /* times that a request is passed on towards the leader */
 #define RESERVED_MS 10000U /* for which a spare leaves the place of a voter to its heir */
 
 struct admit {
@@ -114,7 +115,7 @@ static void reply_joined(struct node *n, struct requester *a, uint64_t boot, raf
         .page_size = n->db->page_size,
         .commit_index = n->raft.commit_index,
         .cluster = n->self.cluster.b,
-        .cluster_len = 16,
+        .cluster_len = sizeof n->self.cluster.b,
         .inherited = heir != NULL ? 1U + heir->role : 0};
 
     rpc_send(n, a->address, a->from, join_reply_encode(&reply));
@@ -526,7 +527,12 @@ void admit_received(struct node *n, const struct note *note)
         return;
     }
     if (node_is_leader(n)) {
-        if (!refuse_other_name(n, &a, &request) && !(address.is_name && refuse_host_name(n, &a))) {
+        bool is_refused = refuse_other_name(n, &a, &request);
+
+        if (!is_refused && address.is_name) {
+            is_refused = refuse_host_name(n, &a);
+        }
+        if (!is_refused) {
             leader_join(n, &a, &request);
         }
         return;
@@ -534,7 +540,7 @@ void admit_received(struct node *n, const struct note *note)
 
     /* The leader replies to the process directly. The limit keeps members that disagree on the leader from passing the
      * request around for ever. */
-    if (request.hops < 3 && node_leader(n, &leader) != 0) {
+    if (request.hops < HOPS_MAX && node_leader(n, &leader) != 0) {
         rpc_send(n, leader, node_leader(n, NULL), join_request_relay(note));
         return;
     }

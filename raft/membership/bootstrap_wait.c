@@ -29,11 +29,13 @@
 #include "raft/membership/join.h"
 
 #define FOUNDER_ID 1
+#define SAFE_VOTERS 3U                     /* the fewest that survive the loss of one */
 #define PROGRESS_BYTES ((uint64_t)1 << 20) /* more than probes and heartbeats come to in the time that is waited */
 
 static unsigned voters_needed(const struct bootstrap *b)
 {
-    unsigned expect = (unsigned)b->file.expect, majority = expect / 2 + 1, least = expect < 3 ? expect : 3;
+    unsigned expect = (unsigned)b->file.expect, majority = expect / 2 + 1,
+             least = expect < SAFE_VOTERS ? expect : SAFE_VOTERS;
 
     return majority > least ? majority : least;
 }

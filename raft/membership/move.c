@@ -268,9 +268,11 @@ static void commit_addresses(struct node *n)
     struct requester nobody = {0};
     int rv;
 
-    if (n->raft.configuration.n > MAX_MEMBERS || !wanted_addresses(n, wanted) ||
-        !change_begin(n, &nobody, CHANGE_MOVE, 0, NULL)) {
+    if (n->raft.configuration.n > MAX_MEMBERS || !wanted_addresses(n, wanted)) {
         return;
+    }
+    if (!change_begin(n, &nobody, CHANGE_MOVE, 0, NULL)) {
+        return; /* another change is running, and a later tick tries again */
     }
     rv = readdress(&n->raft, change_raft_request(n), wanted, change_done);
     if (rv != 0) {

@@ -29,7 +29,7 @@ static void drop_assembly(struct replica *r)
 }
 
 /* Makes the assembled pages the new head, and aborts the speculative versions that this displaces. */
-static int effect_foreign(struct replica *r, raft_index index, struct err *e)
+static int commit_assembled(struct replica *r, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
     struct version *voided, *next;
@@ -66,7 +66,7 @@ static int take_effect(struct replica *r, raft_index index, struct err *e)
         store_publish(r->db->store, store_oldest_speculative(r->db->store), index);
         heads_note(&a->heads, index, &a->id);
     } else {
-        rv = effect_foreign(r, index, e);
+        rv = commit_assembled(r, index, e);
         if (rv == DUST_OK) {
             heads_note(&a->heads, index, &a->id);
         }

@@ -283,7 +283,7 @@ static void assert_consistent(const struct node *n)
 #endif
 
 /* Stops a Raft snapshot from waiting for this row, and wakes the thread in catalog_await_saved. */
-static void settle_debt(struct node *n, struct catalog_row *row)
+static void clear_owed(struct node *n, struct catalog_row *row)
 {
     if (row->owed_until != 0) {
         row->owed_until = 0;
@@ -301,7 +301,7 @@ void catalog_note_saved(struct node *n, struct catalog_row *row, const struct vi
         row->saved_until = index;
     }
     if (row->saved_until >= row->owed_until) {
-        settle_debt(n, row);
+        clear_owed(n, row);
     }
 }
 
@@ -419,7 +419,7 @@ void catalog_remove(struct node *n, struct catalog_row *row)
             }
         }
     }
-    settle_debt(n, row);
+    clear_owed(n, row);
     name_records_row_removed(n, row);
     set_stream(c, row, (struct stream){.next_chunk = 0});
     c->n_dropped -= row->dropped_at != 0;
@@ -741,7 +741,11 @@ static void drop_forgotten(struct node *n, raft_index after, raft_index index)
             continue;
         }
         row = catalog_named(n, l.name);
-        if ((row == NULL || row->listing.id > i || renames_in_use(n)) && (row = add_row(n, &l)) != NULL) {
+        if (row != NULL && row->listing.id <= i && !renames_in_use(n)) {
+            continue; /* an earlier database had the name, so this create had no effect */
+        }
+        row = add_row(n, &l);
+        if (row != NULL) {
             drop_row(n, row, index);
         }
     }

@@ -190,7 +190,7 @@ bool checkpointer_has_failed(const struct replica *r)
     return r->checkpointer->has_failed;
 }
 
-bool checkpointer_hurry(struct replica *r)
+bool checkpointer_start_now(struct replica *r)
 {
     struct head_info head, base;
 

@@ -18,7 +18,7 @@ void checkpointer_tick(struct replica *r);
 void checkpointer_poll(struct replica *r);
 
 /* Start one at once if the file is behind. Returns whether it is, unless the last one has failed. */
-bool checkpointer_hurry(struct replica *r);
+bool checkpointer_start_now(struct replica *r);
 
 /* Tell the catalog how much of the log is in an added database's file. */
 void checkpointer_note_saved(struct replica *r);

@@ -51,6 +51,7 @@
 #include "vfs/util/clock.h"
 
 #define RESEND_MS 60u
+#define VERIFY_POLL_NS 5000000      /* between two checks of whether the database is still being verified */
 #define UNDECRYPTED_RECENT_MS 5000u /* for this long, such a message is given as the reason for having no leader */
 
 struct read_index *read_index_new(void)
@@ -586,8 +587,12 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
         return rv;
     }
     now = clock_ms();
-    if (store_wait_applied(r->db->store, *index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK ||
-        (r->id != 0 && catalog_wait_for(r->node, *index, until) != DUST_OK)) {
+    rv = store_wait_applied(r->db->store, *index, now < until ? (uint32_t)(until - now) : 1);
+    if (rv == DUST_OK && r->id != 0) {
+        /* An added database can be ahead of the catalog, which may yet drop or rename it. */
+        rv = catalog_wait_for(r->node, *index, until);
+    }
+    if (rv != DUST_OK) {
         return err_set(e, DUST_BUSY,
             "this member has not caught up with the cluster within %u ms. Try again, or use another member",
             timeout_ms);
@@ -600,7 +605,7 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
                 "this member has lost its page checksums, and is comparing its database with another member's. Try "
                 "again, or use another member");
         }
-        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+        nanosleep(&(struct timespec){.tv_nsec = VERIFY_POLL_NS}, NULL);
     }
     database_caught_up(r->db);
     return DUST_OK;

@@ -63,15 +63,19 @@ static bool take_in(struct replica *r, uint32_t slot, const struct envelope *chu
     if (ok) {
         /* Keep a copy of the chunk, because this member has to send it again if the leader changes. */
         *sealed = (struct sealed){.id = entry.id, .parent = entry.parent, .parts = (struct entry_part *)(sealed + 1)};
-        ok = sealed_add_copy(sealed, r->db->dir, chunk->body, chunk->len, &e) == DUST_OK &&
-             stage_pages(r->db, slot, &entry, &v) == DUST_OK;
+        ok = sealed_add_copy(sealed, r->db->dir, chunk->body, chunk->len, &e) == DUST_OK;
+    }
+    if (ok) {
+        ok = stage_pages(r->db, slot, &entry, &v) == DUST_OK;
     }
     if (ok) {
         submit_take_over(r, sealed, &v, commit);
     } else {
         sealed_free(sealed);
     }
-    for (int unused = ok ? 1 : 2; commit != NULL && unused > 0; unused--) { /* of its references: nobody waits */
+
+    /* A commit has two references. No writer waits for this one, and only submit.c has any use for the other. */
+    for (int unused = ok ? 1 : 2; commit != NULL && unused > 0; unused--) {
         commit_unref(commit);
     }
     return ok;

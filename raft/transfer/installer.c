@@ -124,8 +124,10 @@ static void fetch(struct node *n, struct catalog_row *row, size_t after)
     size_t unused;
 
     catalog_want(n, row);
-    if (row->replica == NULL || (i->tried == row->listing.id && node_now(n) - i->tried_ms < RETRY_MS) ||
-        !receiver_fetch(row->replica, &i->held.install_snapshot, i->from, i->address)) {
+    if (row->replica == NULL || (i->tried == row->listing.id && node_now(n) - i->tried_ms < RETRY_MS)) {
+        return;
+    }
+    if (!receiver_fetch(row->replica, &i->held.install_snapshot, i->from, i->address)) {
         return;
     }
     i->tried = row->listing.id;
