@@ -33,6 +33,7 @@ static int bad_address(struct err *e, const char *text, const char *what)
     return err_set(e, DUST_MISUSE, "address '%s': %s; " ADDRESS_EXAMPLES, quote(text, shown), what);
 }
 
+/* Reads a decimal number from 0 to 65535. Unlike strtoul, it accepts no sign and no space. */
 static bool parse_port(const char *text, uint16_t *port)
 {
     unsigned v = 0;

@@ -60,6 +60,7 @@ static const char *typing_mistake(const char *text)
     return NULL;
 }
 
+/* Reads one address from the `n` bytes at `text`, after removing what people commonly type around it. */
 static int read_span(const char *text, size_t n, struct address *out, struct err *e)
 {
     char copy[TYPED_MAX] = "";

@@ -15,9 +15,13 @@ bool member_search_begin(struct member_search *s, const char *text)
     bool is_bare_ipv6 = host[0] != '[' && strchr(host, ':') != NULL;
 
     *s = (struct member_search){.text = text};
+
+    /* A number is a member's id, and no host. */
     if (n >= ADDRESS_TEXT_MAX || strspn(host, "+-0123456789") >= n) {
         return false;
     }
+
+    /* A host without a port is read as an address with port 0, which matches any. */
     snprintf(with_port, sizeof with_port, is_bare_ipv6 ? "[%.*s]:0" : "%.*s:0", (int)n, host);
     return address_read(text, &s->wanted, NULL) == DUST_OK || address_read(with_port, &s->wanted, NULL) == DUST_OK;
 }

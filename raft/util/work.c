@@ -40,6 +40,7 @@ static void list_append(struct work_list *list, struct work *work)
     list->end = &work->next;
 }
 
+/* Runs queued work until the loop is closed. The last worker to end also closes the handle that wakes the loop. */
 static void *worker_main(void *arg)
 {
     struct workers *w = arg;
@@ -83,11 +84,13 @@ static bool start_worker(struct workers *w)
     return started;
 }
 
+/* On the event loop: calls `done` for all work that has finished. */
 static void on_finished(uv_async_t *wake)
 {
     struct workers *w = wake->data;
     struct work *work;
 
+    /* Take the whole list, so that the callbacks run without the mutex. */
     pthread_mutex_lock(&w->mutex);
     work = w->finished.first;
     list_clear(&w->finished);
@@ -95,6 +98,7 @@ static void on_finished(uv_async_t *wake)
     while (work != NULL) {
         struct work *next = work->next; /* `done` may free the work or queue it again */
 
+        /* With no work left, this handle must no longer keep uv_run from returning. */
         if (--w->unfinished == 0) {
             uv_unref((uv_handle_t *)&w->wake);
         }
@@ -122,8 +126,9 @@ static void leave_in_children(void)
     pthread_atfork(NULL, NULL, own_fds_leave);
 }
 
-/* With the first loop, libuv also makes a pipe, and registers a handler that replaces it in each forked child. Such
- * handlers run in the order of their registration, so that pipe is dust's too. */
+/* Calls uv_loop_init so that the descriptors which it opens count as dust's (vfs/util/own_fds.h). With the first loop,
+ * libuv also makes a pipe, and registers a handler that replaces it in each forked child. Such handlers run in the
+ * order of their registration, so that pipe is dust's too. */
 static int init_own_loop(uv_loop_t *loop)
 {
     static pthread_once_t before = PTHREAD_ONCE_INIT, after = PTHREAD_ONCE_INIT;
