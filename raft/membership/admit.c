@@ -389,7 +389,7 @@ static const char *tail_with_parent(const char *path, const char *name)
     return at;
 }
 
-/* Refuses a file that is another tenant's database than the leader's, and returns whether it has. A leader that was
+/* Refuses a file that belongs to another tenant than the leader's, and returns whether it has. A leader that was
  * started without patterns has no root that holds the other tenants, so it cannot redirect. Its file is another
  * tenant's if both lie equally deep below directories of the same name, and that is the joiner's root. */
 static bool refuse_other_tenant(struct node *n, struct requester *a, const struct joiner_names *names)
@@ -419,9 +419,8 @@ static bool refuse_other_tenant(struct node *n, struct requester *a, const struc
     return true;
 }
 
-/* Returns true if the process has been told to join with another file. Members may give their first database any name.
- * But a file that is another database of the same program must not become a copy of it. The process is told the name to
- * join with instead. */
+/* Tells the process the name to join with instead, and returns whether it has. Members may give their first database
+ * any name, but a file that is another database of the same program must not become a copy of it. */
 static bool redirect(struct node *n, struct requester *a, const struct joiner_names *names)
 {
     const char *own = patterns_file_name(n->db->path);

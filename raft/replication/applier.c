@@ -7,7 +7,7 @@
  *
  * A large transaction comes in chunks. Chunk 0 with the right parent starts an assembly; each chunk is decoded into
  * private frames as it comes; the last one makes it the head. Anything out of order drops the assembly: its
- * transaction is aborted. The id of what was assembled is recomputed and compared, so that equal heads mean equal pages. */
+ * transaction is aborted. The id of what was assembled is recomputed and compared, so equal heads mean equal pages. */
 #include "raft/replication/applier.h"
 
 #include <stdlib.h>

@@ -67,6 +67,7 @@ static void checkpoint_run(struct work *work)
     }
 }
 
+/* Records the end of a checkpoint, on the event loop. */
 static void checkpoint_done(struct work *work)
 {
     struct replica *r = work->data;
