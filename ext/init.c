@@ -27,6 +27,7 @@
 #include "vfs/file/file.h"
 
 #define EXPORT __attribute__((visibility("default")))
+#define OLDEST_SQLITE 3031000
 
 typedef int (*entry_fn)(sqlite3 *db, char **error, const sqlite3_api_routines *api);
 
@@ -146,7 +147,7 @@ static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     if (api_check(api, error) != SQLITE_OK) {
         return SQLITE_ERROR;
     }
-    if (api->libversion_number() < 3031000) {
+    if (api->libversion_number() < OLDEST_SQLITE) {
         *error = api->mprintf("dust needs SQLite 3.31 or later, but this program uses %s", api->libversion());
         return SQLITE_ERROR;
     }
@@ -179,10 +180,10 @@ static entry_fn first_copy(void)
     entry_fn first = (entry_fn)dlsym(RTLD_DEFAULT, "sqlite3_dust_init");
     Dl_info first_info, own_info;
 
-    return first != NULL && dladdr((void *)first, &first_info) != 0 && dladdr(&registry_hooks, &own_info) != 0 &&
-                   first_info.dli_fbase != own_info.dli_fbase
-               ? first
-               : on_open;
+    if (first == NULL || dladdr((void *)first, &first_info) == 0 || dladdr(&registry_hooks, &own_info) == 0) {
+        return on_open;
+    }
+    return first_info.dli_fbase != own_info.dli_fbase ? first : on_open;
 }
 
 EXPORT int sqlite3_dust_init(sqlite3 *db, char **error, const sqlite3_api_routines *api)

@@ -135,11 +135,17 @@ static void begin(struct conn *c, const char *sql)
     const struct dfile *f = c->files;
     sqlite3_file *main_file = NULL;
 
-    /* The mode needs a connection that may write, whose main database is its only one of a member, and which has no
-     * snapshot yet. */
-    if (!f->options.automatic || f->options.read_only || f->options.query_only || f->next != NULL || f->forked ||
-        f->snap.seq != 0 || c->lib->api->libversion_number() < SQLITE_NEEDED ||
-        c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&main_file) != SQLITE_OK ||
+    if (!f->options.automatic || f->options.read_only || f->options.query_only) {
+        return;
+    }
+
+    /* The mode follows a single file, from before its first read. */
+    if (f->next != NULL || f->forked || f->snap.seq != 0 || c->lib->api->libversion_number() < SQLITE_NEEDED) {
+        return;
+    }
+
+    /* That file has to be the main database, and not an attached one. */
+    if (c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&main_file) != SQLITE_OK ||
         file_of(main_file) != f) {
         return;
     }
@@ -179,7 +185,7 @@ static void forget(struct conn *c)
 
 /* Records how the transaction has ended in the member's statistics, which decide whether its queries take the write
  * lock first next time. */
-static void learn(struct reads *r, const struct dfile *f)
+static void record_outcome(struct reads *r, const struct dfile *f)
 {
     struct store *store = f->store;
     bool has_written = f->upgrade.has_asked_to_write;
@@ -205,7 +211,7 @@ static void end(struct conn *c)
     struct dfile *f = c->files;
 
     if (f->store != NULL && !f->forked) {
-        learn(c->reads, f);
+        record_outcome(c->reads, f);
     }
     fix(c, 0);
     forget(c);
@@ -522,8 +528,13 @@ static bool compare_pages(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
     uint32_t from = 0;
 
     for (unsigned i = 0; i < r->n_parked; from = r->steps[i++].pages_end) {
-        if (!upgrade_pages_hold(c->files, from, r->steps[i].pages_end) &&
-            (again == NULL || (again[i] = rerun_prepare(c->lib, c->db, &r->steps[i].rerun)) == NULL)) {
+        if (upgrade_pages_hold(c->files, from, r->steps[i].pages_end)) {
+            continue;
+        }
+        if (again != NULL) {
+            again[i] = rerun_prepare(c->lib, c->db, &r->steps[i].rerun);
+        }
+        if (again == NULL || again[i] == NULL) {
             r->suspect = r->steps[i].query;
             return false;
         }

@@ -17,6 +17,10 @@
 #include "vfs/util/placeholder.h"
 
 #define BUSY_MS 5000
+#define SQLITE_WITH_TXN_STATE 3034000
+#define AT_SCHEMA_COOKIE 40
+#define AT_USER_VERSION 60
+#define AT_APPLICATION_ID 68
 
 /* Starting a member and some SQL functions open plain connections of their own, for example to the file of a backup. */
 static _Thread_local bool enrolling;
@@ -63,7 +67,7 @@ static int check_connection(struct conn *c, const char *path, struct err *e)
     }
     for (sqlite3_stmt *s = api->next_stmt(c->db, NULL); s != NULL; s = api->next_stmt(c->db, s)) {
         /* SELECT load_extension() is a running statement too, but it holds no lock. */
-        if (api->stmt_busy(s) && api->libversion_number() >= 3034000 &&
+        if (api->stmt_busy(s) && api->libversion_number() >= SQLITE_WITH_TXN_STATE &&
             api->txn_state(c->db, "main") != SQLITE_TXN_NONE) {
             return err_set(e, DUST_MISUSE, "a statement is still using it: finish that statement before you load dust");
         }
@@ -110,13 +114,32 @@ static void drop_blank_page(struct conn *c, sqlite3_file *file)
     uint8_t header[HEADER_SIZE];
     sqlite3_int64 size = 0;
 
-    if (m->xLock(file, SQLITE_LOCK_SHARED) == SQLITE_OK && m->xFileSize(file, &size) == SQLITE_OK &&
-        size == page_size && m->xLock(file, SQLITE_LOCK_RESERVED) == SQLITE_OK &&
-        m->xLock(file, SQLITE_LOCK_EXCLUSIVE) == SQLITE_OK && m->xFileSize(file, &size) == SQLITE_OK &&
-        size == page_size && m->xRead(file, header, sizeof header, 0) == SQLITE_OK &&
-        memcmp(header + 40, zero, 4) == 0 && memcmp(header + 60, zero, 4) == 0 && memcmp(header + 68, zero, 4) == 0) {
+    /* Look under a shared lock first, so that a larger file's readers are not blocked. */
+    if (m->xLock(file, SQLITE_LOCK_SHARED) != SQLITE_OK) {
+        goto unlock;
+    }
+    if (m->xFileSize(file, &size) != SQLITE_OK || size != page_size) {
+        goto unlock;
+    }
+
+    /* Keep everybody else out, and confirm the size. */
+    if (m->xLock(file, SQLITE_LOCK_RESERVED) != SQLITE_OK || m->xLock(file, SQLITE_LOCK_EXCLUSIVE) != SQLITE_OK) {
+        goto unlock;
+    }
+    if (m->xFileSize(file, &size) != SQLITE_OK || size != page_size) {
+        goto unlock;
+    }
+
+    /* The page is blank if the program has stored nothing in its header. */
+    if (m->xRead(file, header, sizeof header, 0) != SQLITE_OK) {
+        goto unlock;
+    }
+    if (memcmp(header + AT_SCHEMA_COOKIE, zero, 4) == 0 && memcmp(header + AT_USER_VERSION, zero, 4) == 0 &&
+        memcmp(header + AT_APPLICATION_ID, zero, 4) == 0) {
         m->xTruncate(file, 0);
     }
+
+unlock:
     m->xUnlock(file, SQLITE_LOCK_NONE);
     c->lib->api->db_release_memory(c->db);
 }

@@ -11,6 +11,8 @@
 #define VALUE_HEAD_BYTES 5u
 #define PARAMETERS_MAX 100
 
+enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 }; /* columns of an EXPLAIN listing */
+
 /* ---- rows ---- */
 
 struct value {
@@ -312,8 +314,9 @@ static bool has_no_effects(const sqlite3_api_routines *api, sqlite3 *db, const c
     int rc = explain != NULL ? api->prepare_v2(db, explain, -1, &steps, NULL) : SQLITE_NOMEM;
 
     if (rc == SQLITE_OK) {
-        while ((rc = api->step(steps)) == SQLITE_ROW &&
-               is_harmless((const char *)api->column_text(steps, 1), (const char *)api->column_text(steps, 5))) {
+        while (
+            (rc = api->step(steps)) == SQLITE_ROW && is_harmless((const char *)api->column_text(steps, EXPLAIN_OPCODE),
+                                                         (const char *)api->column_text(steps, EXPLAIN_P4))) {
         }
     }
     api->finalize(steps);
@@ -325,9 +328,12 @@ sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct re
 {
     sqlite3_stmt *stmt = NULL;
 
-    if (r->sql != NULL && lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) == SQLITE_OK && stmt != NULL &&
-        (r->n_values > 0 ? bind_copies : bind_parameters)(lib->api, stmt, r) && has_no_effects(lib->api, db, r->sql)) {
-        return stmt;
+    if (r->sql != NULL && lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) == SQLITE_OK && stmt != NULL) {
+        bool is_bound = r->n_values > 0 ? bind_copies(lib->api, stmt, r) : bind_parameters(lib->api, stmt, r);
+
+        if (is_bound && has_no_effects(lib->api, db, r->sql)) {
+            return stmt;
+        }
     }
     lib->api->finalize(stmt);
     return NULL;

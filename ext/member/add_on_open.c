@@ -146,7 +146,10 @@ int add_on_open(struct opening *op, struct err *e)
     if (rv == DUST_MOVED && op->first_name[0] != '\0') {
         return DUST_AGAIN; /* DIRECTORY_MEMBER is a link now */
     }
-    return rv != DUST_OK ? rv : first != NULL ? add_to(op, first, e) : lacks_member(op, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return first != NULL ? add_to(op, first, e) : lacks_member(op, e);
 }
 
 /* Sets op->first to the path that a first database of this name has: below the root if there is one, and otherwise

@@ -602,9 +602,11 @@ int added_registry_open(struct hosted *first, const char *path, bool may_create,
         rv = registry_open_in_host(first, name, may_create, timeout_ms, &id, e);
 
         /* DUST_EXISTS means that this process is the host itself. */
-        rv = rv == DUST_EXISTS ? wake_and_pin(first, name, path, may_create, token, timeout_ms, &a, e)
-             : rv == DUST_OK   ? attach(first, name, path, id, &a, e)
-                               : rv;
+        if (rv == DUST_EXISTS) {
+            rv = wake_and_pin(first, name, path, may_create, token, timeout_ms, &a, e);
+        } else if (rv == DUST_OK) {
+            rv = attach(first, name, path, id, &a, e);
+        }
         if (rv == DUST_IO && id != failed_id) { /* its files go when it is dropped, and the host then says so */
             failed_id = id;
             rv = DUST_AGAIN;

@@ -274,7 +274,9 @@ static int recover_locked(struct several *s, bool is_directory, char said[ERR_TE
     if (rv == DUST_OK) {
         rv = read_log(s, e);
     }
-    rv = rv != DUST_OK ? rv : is_directory ? recover_all(s, said, e) : recover_added(s, said, e);
+    if (rv == DUST_OK) {
+        rv = is_directory ? recover_all(s, said, e) : recover_added(s, said, e);
+    }
     recovery_undo(&s->log, e);
     hostlock_close(&lock);
     registry_end_copy();

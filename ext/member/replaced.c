@@ -36,6 +36,7 @@
 #include "vfs/util/placeholder.h"
 
 #define NAME_SIZE (PATH_SIZE + 32)
+#define WALK_FDS_MAX 4 /* that nftw may keep open */
 
 /* ---- noticing ---- */
 
@@ -145,7 +146,7 @@ static int move_directory(const char *dir, int dir_fd, struct predecessor *old, 
             "all connections to it first",
             dir);
     }
-    if ((nftw(old->dir, remove_entry, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 && errno != ENOENT) ||
+    if ((nftw(old->dir, remove_entry, WALK_FDS_MAX, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 && errno != ENOENT) ||
         rename(dir, old->dir) != 0) {
         return err_sys(
             e, errno, "the database was deleted or replaced, but its data directory cannot be renamed to %s", old->dir);
