@@ -12,7 +12,7 @@
 #include "vfs/util/ownership.h"
 
 #define SLOW_US 100000U
-#define FORGETS 4U /* a quicker flush divides the estimate by at most this */
+#define DECAY_MAX 4U /* a quicker flush divides the estimate by at most this */
 #define PROBE_GAP_MS 100U
 #define NO_MAJORITY UINT64_MAX
 
@@ -39,7 +39,7 @@ static void note_flush(struct node *n, uint64_t us)
 {
     struct slow_disk *d = n->slow_disk;
 
-    d->recent_us = us > d->recent_us / FORGETS ? us : d->recent_us / FORGETS;
+    d->recent_us = us > d->recent_us / DECAY_MAX ? us : d->recent_us / DECAY_MAX;
     d->next_probe_ms = node_now(n) + PROBE_GAP_MS + us / 1000;
 }
 

@@ -89,7 +89,10 @@ static bool try_send(struct peer *peer, void *msg, size_t len)
     struct peers *p = peer->owner;
 
     /* In a cluster with keys, this connection uses the session of the first one, so that has to be open. */
-    if (p->closing || (p->channel != NULL && !peer->open) || (!peer->has_bypass && !open_bypass(peer))) {
+    if (p->closing || (p->channel != NULL && !peer->open)) {
+        return false;
+    }
+    if (!peer->has_bypass && !open_bypass(peer)) {
         return false;
     }
     peer->bypassed_ms = uv_now(p->loop);

@@ -30,6 +30,8 @@
 #define VIEW_TIMEOUT_MS 2000u
 #define COMMIT_WAIT_MS 400u /* a few heartbeats */
 #define CHECKPOINT_WAIT_MS 5000u
+#define COMMIT_POLL_NS 10000000
+#define CHECKPOINT_POLL_NS 2000000
 
 /* ---- status ---- */
 
@@ -297,7 +299,7 @@ int node_members(struct node *n, struct node_member **list, unsigned *count, str
 /* A follower can hear that its request for a change has succeeded before it hears the new commit index. */
 int node_committed_members(struct node *n, struct node_member **list, unsigned *count, struct err *e)
 {
-    const struct timespec pause = {.tv_nsec = 10000000};
+    const struct timespec pause = {.tv_nsec = COMMIT_POLL_NS};
     uint64_t until = clock_ms() + COMMIT_WAIT_MS;
 
     for (;;) {
@@ -528,7 +530,7 @@ int node_outcome(
 int node_checkpoint(struct database *db, struct err *e)
 {
     uint64_t until = clock_ms() + CHECKPOINT_WAIT_MS;
-    struct timespec pause = {.tv_nsec = 2000000};
+    struct timespec pause = {.tv_nsec = CHECKPOINT_POLL_NS};
     int rv;
 
     for (;;) {

@@ -23,11 +23,16 @@ static uint64_t commit_time_of(const struct node *n, const struct node_version *
     struct envelope v;
     struct entry entry;
 
-    return found != NULL && found->type == RAFT_COMMAND &&
-                   envelope_read(found->buf.base, found->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_CHUNK &&
-                   entry_decode(v.body, v.len, &entry, NULL) == DUST_OK && vid_equal(&entry.id, &version->id)
-               ? entry.time_us
-               : 0;
+    if (found == NULL || found->type != RAFT_COMMAND) {
+        return 0;
+    }
+    if (envelope_read(found->buf.base, found->buf.len, &v, NULL) != DUST_OK || v.kind != ENVELOPE_CHUNK) {
+        return 0;
+    }
+    if (entry_decode(v.body, v.len, &entry, NULL) != DUST_OK) {
+        return 0;
+    }
+    return vid_equal(&entry.id, &version->id) ? entry.time_us : 0;
 }
 
 /* Finds the id, the index and the time of the committed version with this number, or of the head for 0. False: it is
@@ -39,8 +44,15 @@ static bool find_version(const struct replica *r, uint64_t seq, struct node_vers
 
     store_agreed(r->db->store, &head);
     found->id = head.id;
-    if (vid_none(&head.id) || seq > head.seq || (seq != 0 && !store_id_of(r->db->store, seq, &found->id)) ||
-        (!heads_index_of(applier_history(r), &found->id, &found->index) && !vid_equal(&found->id, &n->self.cluster))) {
+    if (vid_none(&head.id) || seq > head.seq) {
+        return false;
+    }
+    if (seq != 0 && !store_id_of(r->db->store, seq, &found->id)) {
+        return false;
+    }
+
+    /* The cluster's first version has the cluster's id, and needs no index from the history. */
+    if (!heads_index_of(applier_history(r), &found->id, &found->index) && !vid_equal(&found->id, &n->self.cluster)) {
         return false;
     }
     found->time_us = n->running ? commit_time_of(n, found) : 0;

@@ -47,6 +47,7 @@
 
 #define WAIT_FIRST_MS 300u
 #define WAIT_MAX_MS 5000u
+#define DOUBLINGS_MAX 5               /* enough to reach WAIT_MAX_MS */
 #define PROBE_BYTES ((off_t)10 << 20) /* more than a log segment */
 
 /* Whether the member is waiting is node.restart_pending. */
@@ -120,7 +121,7 @@ static void set_failure(struct node *n, const struct err *e)
 static void schedule_probe(struct node *n)
 {
     struct restart *r = n->restart;
-    uint64_t wait_ms = (uint64_t)WAIT_FIRST_MS << (r->failures < 5 ? r->failures : 5);
+    uint64_t wait_ms = (uint64_t)WAIT_FIRST_MS << (r->failures < DOUBLINGS_MAX ? r->failures : DOUBLINGS_MAX);
 
     r->failures++;
     r->next_probe_ms = node_now(n) + (wait_ms < WAIT_MAX_MS ? wait_ms : WAIT_MAX_MS);

@@ -15,6 +15,8 @@
 #define MAGIC "dle"
 #define FORMAT 3
 
+enum { OFF_FORMAT = 3, OFF_KIND = 4, OFF_PADDING = 5 };
+
 static bool is_bare(const struct envelope *v)
 {
     return v->kind == ENVELOPE_CHUNK && v->database == 0;
@@ -103,21 +105,21 @@ int envelope_read(const void *bytes, size_t len, struct envelope *out, struct er
     const uint8_t *p = bytes;
 
     /* An entry without an envelope is a chunk of the first database. */
-    if (len < 4 || memcmp(p, MAGIC, 3) != 0 || p[3] != FORMAT) {
+    if (len < 4 || memcmp(p, MAGIC, 3) != 0 || p[OFF_FORMAT] != FORMAT) {
         *out = (struct envelope){.kind = ENVELOPE_CHUNK, .body = p, .len = len};
         return DUST_OK;
     }
-    if (len < ENVELOPE_HEAD_SIZE || len % 8 != 0 || p[5] > 7 || p[5] > len - ENVELOPE_HEAD_SIZE) {
+    if (len < ENVELOPE_HEAD_SIZE || len % 8 != 0 || p[OFF_PADDING] > 7 || p[OFF_PADDING] > len - ENVELOPE_HEAD_SIZE) {
         return err_set(e, DUST_CORRUPT, "the log entry is corrupt: its length does not match its header");
     }
-    if (p[4] < ENVELOPE_CHUNK || p[4] > ENVELOPE_RENAME || p[6] != 0 || p[7] != 0) {
+    if (p[OFF_KIND] < ENVELOPE_CHUNK || p[OFF_KIND] > ENVELOPE_RENAME || p[6] != 0 || p[7] != 0) {
         return err_set(e, DUST_VERSION,
-            "the log entry has an unknown kind (%u): a newer version of dust wrote it; upgrade dust", p[4]);
+            "the log entry has an unknown kind (%u): a newer version of dust wrote it; upgrade dust", p[OFF_KIND]);
     }
-    *out = (struct envelope){.kind = (enum envelope_kind)p[4],
+    *out = (struct envelope){.kind = (enum envelope_kind)p[OFF_KIND],
         .database = get64(p + 8),
         .body = p + ENVELOPE_HEAD_SIZE,
-        .len = len - ENVELOPE_HEAD_SIZE - p[5]};
+        .len = len - ENVELOPE_HEAD_SIZE - p[OFF_PADDING]};
     return has_fitting_body(out) ? DUST_OK
                                  : err_set(e, DUST_CORRUPT, "the log entry is corrupt: it names no valid database");
 }

@@ -12,6 +12,8 @@
 
 #include "vfs/util/bytes.h"
 
+#define OFF_NAME_LENGTH 72
+
 size_t listing_size(const struct listing *l)
 {
     return LISTING_FIXED_BYTES + strlen(l->name);
@@ -27,8 +29,8 @@ void listing_write(const struct listing *l, uint8_t *out)
     put64(out + 56, l->born_index);
     put32(out + 64, l->page_size);
     put32(out + 68, l->n_pages);
-    out[72] = (uint8_t)strlen(l->name);
-    memcpy(out + LISTING_FIXED_BYTES, l->name, out[72]);
+    out[OFF_NAME_LENGTH] = (uint8_t)strlen(l->name);
+    memcpy(out + LISTING_FIXED_BYTES, l->name, out[OFF_NAME_LENGTH]);
 }
 
 static bool has_valid_size(const struct listing *l)
@@ -43,8 +45,8 @@ bool listing_read(const uint8_t *bytes, size_t len, size_t *at, struct listing *
 {
     const uint8_t *p = len - *at >= LISTING_FIXED_BYTES ? bytes + *at : NULL;
 
-    if (p == NULL || p[72] > len - *at - LISTING_FIXED_BYTES ||
-        database_name_check((const char *)p + LISTING_FIXED_BYTES, p[72], NULL) != DUST_OK) {
+    if (p == NULL || p[OFF_NAME_LENGTH] > len - *at - LISTING_FIXED_BYTES ||
+        database_name_check((const char *)p + LISTING_FIXED_BYTES, p[OFF_NAME_LENGTH], NULL) != DUST_OK) {
         return false;
     }
     *out = (struct listing){.id = get64(p),
@@ -55,11 +57,11 @@ bool listing_read(const uint8_t *bytes, size_t len, size_t *at, struct listing *
         .n_pages = get32(p + 68)};
     memcpy(out->head.b, p + 16, 16);
     memcpy(out->born.b, p + 40, 16);
-    memcpy(out->name, p + LISTING_FIXED_BYTES, p[72]);
+    memcpy(out->name, p + LISTING_FIXED_BYTES, p[OFF_NAME_LENGTH]);
     if (!has_valid_size(out)) {
         return false;
     }
-    *at += LISTING_FIXED_BYTES + p[72];
+    *at += LISTING_FIXED_BYTES + p[OFF_NAME_LENGTH];
     return true;
 }
 
