@@ -41,6 +41,7 @@ enum view_part view_part_in(struct view *v, const char *name)
 
     pthread_mutex_lock(&v->mutex);
     if (names(v, name)) {
+        /* BEGIN IMMEDIATE gives an empty database its first page, which does not count as a change. */
         bool is_blank = v->facts.size == 0 && header_n_pages(v->txn.header) == 1;
 
         part = is_blank || v->state != VIEW_WRITING ? VIEW_PART_EMPTY : VIEW_PART_CHANGES;

@@ -64,7 +64,8 @@ static void close_quietly(int fd)
     errno = error;
 }
 
-/* Slower than process_vm_readv, but it needs only the other user's ids for files. */
+/* Copies through /proc/THREAD/mem. That is slower than process_vm_readv, but needs only the other user's ids for
+ * files. */
 static ssize_t copy_through_proc(const struct caller *c, uint64_t address, void *here, size_t n, bool writes)
 {
     int fd = identity_open_proc(c->thread, "mem", writes ? O_WRONLY : O_RDONLY);
@@ -78,6 +79,7 @@ static ssize_t copy_through_proc(const struct caller *c, uint64_t address, void 
     return done < 0 ? 0 : done;
 }
 
+/* Copies n bytes from or to the caller's memory. Returns false, with errno, unless all were copied. */
 static bool copy(const struct caller *c, uint64_t address, void *here, size_t n, bool writes)
 {
     struct iovec local = {here, n}, remote = {.iov_len = n};
@@ -112,6 +114,8 @@ bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MA
         size_t part = SMALLEST_PAGE - (address + have) % SMALLEST_PAGE;
 
         part = part < PATH_MAX - have ? part : PATH_MAX - have;
+
+        /* Most paths are short, so the first read is too. */
         part = have == 0 && part > USUAL_PATH_BYTES ? USUAL_PATH_BYTES : part;
         if (!caller_read(c, address + have, out + have, part)) {
             return false;
@@ -171,6 +175,8 @@ bool descriptor_path(int fd, char out[PATH_MAX])
         return false;
     }
     out[n] = '\0';
+
+    /* The link's text counts only if it leads this process to the same file. */
     if (stat(out, &own) != 0 || own.st_dev != theirs.st_dev || own.st_ino != theirs.st_ino) {
         errno = theirs.st_nlink == 0 ? ENOENT : EXDEV;
         return false;
@@ -212,6 +218,8 @@ bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX])
     if (!is_named) {
         return false;
     }
+
+    /* Only the directory is resolved, because the file itself need not exist. */
     length = strcmp(real, "/") != 0 ? strlen(real) : 0;
     if (length + 1 + strlen(name) >= PATH_MAX) {
         errno = ENAMETOOLONG;
@@ -350,6 +358,7 @@ int64_t caller_give(const struct caller *c, int own, int fd, bool closes_on_exec
     int64_t answer = add_descriptor(c, own, fd, closes_on_exec);
     struct rlimit limit;
 
+    /* Raise that limit for just this call. */
     if (answer == -EBADF && fd >= 0 && identity_limit_files(c->thread, NULL, &limit) &&
         identity_limit_files(c->thread, &(struct rlimit){limit.rlim_max, limit.rlim_max}, NULL)) {
         answer = add_descriptor(c, own, fd, closes_on_exec);

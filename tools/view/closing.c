@@ -35,7 +35,7 @@ static bool leads_to_database(const struct view *v, const struct caller *c, int 
            its.st_ino == own.st_ino;
 }
 
-/* With the spares. */
+/* Counts the caller's descriptors of one of the view's files, including the spares, up to `most`. */
 static unsigned count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
 {
     unsigned n;
@@ -55,7 +55,8 @@ static void forget(struct spare **at)
     free(s);
 }
 
-/* With the spares' mutex. Returns the caller's process, whose spares are then all real and not `fd`; or 0 if there is no spare. */
+/* Forgets the spares that are out of date: those of ended processes, and those of the caller's that are `fd` or no
+ * longer lead to the file. Returns the caller's process, or 0 if there was no spare. The spares' mutex is held. */
 static pid_t tidy(struct view *v, const struct caller *c, int fd)
 {
     pid_t process = v->spares != NULL ? caller_process(c) : 0;
@@ -137,7 +138,8 @@ static void vacate_spares(struct view *v, const struct caller *c, pid_t process)
     }
 }
 
-/* By a program that copies the file. Its next open has to begin at the first byte. */
+/* Returns whether a program that copies the file has moved this descriptor's offset. It cannot become a spare then,
+ * because the next open has to begin at the first byte. */
 static bool has_been_read_through(const struct caller *c, int fd)
 {
     uint64_t offset = 0;

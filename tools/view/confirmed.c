@@ -86,12 +86,14 @@ static struct locker **find(struct confirmed *r, pid_t process, int fd)
     return at;
 }
 
+/* Returns the locker for a descriptor of the program's, and adds one if there is none. Returns NULL on failure. */
 static struct locker *find_or_add(struct view *v, pid_t process, int fd, enum view_file file)
 {
     struct locker **at = find(v->confirmed, process, fd);
     char path[PROC_PATH_SIZE];
 
     if (*at == NULL && process != 0 && (*at = calloc(1, sizeof **at)) != NULL) {
+        /* Opening the file again gives an open file description of its own, to which the locks belong. */
         snprintf(path, sizeof path, "/proc/self/fd/%d", v->fds[file]);
         **at = (struct locker){.process = process, .fd = fd, .own = open(path, O_RDWR | O_CLOEXEC)};
         if ((*at)->own < 0) {
@@ -112,6 +114,8 @@ static bool shows_nothing(pid_t process)
     if (readlink(path, target, sizeof target) >= 0 || errno != ENOENT) {
         return false;
     }
+
+    /* That directory has two links, and one more for each thread, including the first. */
     snprintf(path, sizeof path, "/proc/%d/task", process);
     return stat(path, &threads) == 0 && threads.st_nlink > 3;
 }
@@ -126,7 +130,7 @@ static bool has_gone(const struct locker *l)
     return fstat(l->own, &own) == 0 && (own.st_ino != theirs.st_ino || own.st_dev != theirs.st_dev);
 }
 
-/* Returns whether it has removed one. */
+/* Removes the lockers whose descriptors have gone, which releases their locks. Returns whether it has removed one. */
 static bool sweep(struct confirmed *r, const struct locker *except)
 {
     bool has_removed = false;
@@ -192,6 +196,8 @@ int view_test_lock(struct view *v, const struct caller *c, enum view_file file, 
 
 /* ---- confirmations ---- */
 
+/* Has the cluster confirm its newest version, and sets *counter to that version's change counter. Returns one of dust's
+ * codes. */
 static int ask(struct confirmed *r, uint32_t *counter, struct err *e)
 {
     uint64_t before = r->n_asked;
@@ -199,6 +205,8 @@ static int ask(struct confirmed *r, uint32_t *counter, struct err *e)
     int rv;
 
     pthread_mutex_lock(&r->asking);
+
+    /* If another thread has begun to ask since this call began, its answer is recent enough, and is shared. */
     if (r->n_asked == before) {
         r->n_asked++;
         r->result = member_api->pin_confirmed(r->file.f, &r->why);
@@ -216,15 +224,19 @@ static int ask(struct confirmed *r, uint32_t *counter, struct err *e)
     return rv;
 }
 
-/* It may have to wait for the end of the program's own commit, or with a rollback journal for its readers. */
+/* Waits until the view shows a version that the cluster has confirmed, and returns 0 or EAGAIN. It may have to wait for
+ * the end of the program's own commit, or with a rollback journal for its readers. */
 static int confirm(struct view *v, const struct caller *c)
 {
     uint32_t counter;
     struct err e;
     int rv = ask(v->confirmed, &counter, &e);
+    /* SQLite repeats a refused lock, so the wait is short if another one has just failed. */
     uint64_t until_ms = clock_ms() + (clock_ms() - v->confirmed->stuck_ms < RETRY_WITHIN_MS ? RETRY_SHOW_MS : SHOW_MS);
 
     pthread_mutex_lock(&v->mutex);
+
+    /* The counters are compared by their difference, because they wrap around. */
     while (rv == DUST_OK && (int32_t)(v->facts.counter - counter) < 0 && !view_refresh(v)) {
         if (clock_ms() >= until_ms || !caller_is_waiting(c)) {
             v->confirmed->stuck_ms = clock_ms();
@@ -245,7 +257,8 @@ static int confirm(struct view *v, const struct caller *c)
 
 /* ---- locks ---- */
 
-/* In WAL mode, SHARED on the database is held for as long as the connection is open. */
+/* Returns whether SQLite begins a read transaction with this lock. In WAL mode, SHARED on the database is held for as
+ * long as the connection is open. */
 static bool begins_read(const struct view *v, enum view_file file, const struct flock *lock)
 {
     return lock->l_type == F_RDLCK && (file == VIEW_INDEX ? lock_is_on_read_marks(lock)
@@ -253,6 +266,8 @@ static bool begins_read(const struct view *v, enum view_file file, const struct 
                                                                 (v->status_page->flags & STATUS_PAGE_ROLLBACK) != 0);
 }
 
+/* Returns whether a read on this descriptor has to wait for a confirmation. It uses up one that is left from the
+ * previous attempt. */
 static bool needs_confirmation(struct confirmed *r, pid_t process, int fd)
 {
     struct locker *l;
@@ -268,6 +283,8 @@ static bool needs_confirmation(struct confirmed *r, pid_t process, int fd)
     return needs;
 }
 
+/* Takes or releases a lock on the locker's own descriptor. If that fails, it releases the locks of closed descriptors,
+ * and tries once more. */
 static int apply(struct confirmed *r, struct locker *l, enum view_file file, struct flock lock)
 {
     lock.l_pid = 0;
@@ -297,6 +314,7 @@ int confirmed_lock(struct view *v, const struct caller *c, enum view_file file, 
     bool confirms = begins_read(v, file, lock) && needs_confirmation(r, process, (int)c->args[0]);
     uint32_t changes = confirms ? count_changes(v) : 0;
     int error = confirms ? confirm(v, c) : 0;
+    /* If the WAL has changed during the confirmation, SQLite drops this lock and takes another for the same read. */
     bool begins_again = confirms && file == VIEW_INDEX && count_changes(v) != changes;
     struct locker *l;
 

@@ -54,6 +54,7 @@ void header_form_apply(struct header_form form, uint8_t *bytes, size_t n, uint64
 
 /* ---- with the mutex ---- */
 
+/* Releases the mutex, after noting whether the file has become whole. Returns `error`. */
 static int unlock(struct copy *c, int error)
 {
     if (c->missing.count == 0) {
@@ -75,7 +76,7 @@ static int read_source(struct copy *c, uint8_t *out, size_t n, uint64_t offset)
     return 0;
 }
 
-/* At most RUN_BLOCKS. */
+/* Copies up to RUN_BLOCKS blocks from the source into the file. */
 static int transfer(struct copy *c, uint64_t first, uint64_t end)
 {
     uint8_t bytes[RUN_BLOCKS * BLOCK_BYTES];
@@ -96,11 +97,14 @@ static bool can_be_filled(const struct copy *c, uint64_t block)
     return block_set_has(&c->missing, block) && !block_set_has(&c->changed, block);
 }
 
+/* Fills the missing blocks from `first` to before `end`, in runs. It goes on after any failure but a full disk, and
+ * returns the last one. */
 static int fill(struct copy *c, uint64_t first, uint64_t end)
 {
     int result = 0;
 
     for (uint64_t at, stop = first; result != ENOSPC && (at = block_set_next(&c->missing, stop, end)) < end;) {
+        /* A block that is both missing and changed is lost: the source no longer has what readers need. */
         int error = ESTALE;
 
         stop = at + 1;
@@ -115,6 +119,7 @@ static int fill(struct copy *c, uint64_t first, uint64_t end)
     return result;
 }
 
+/* Marks a range as changed. With `has_readers`, it first saves the present content of missing blocks into the file. */
 static int mark(struct copy *c, uint64_t offset, uint64_t length, bool has_readers)
 {
     if (has_readers) {
@@ -134,7 +139,7 @@ static int set_size(struct copy *c, uint64_t size)
     return 0;
 }
 
-/* A gap costs the program nothing, but a commit fills it with pages. */
+/* Refuses a size for which the disk has no room. A gap costs the program nothing, but a commit fills it with pages. */
 static int check_growth(const struct copy *c, uint64_t size)
 {
     struct statvfs disk;
@@ -223,6 +228,8 @@ int copy_read(struct copy *c, uint8_t *out, size_t *n, uint64_t offset)
     error = got < 0 ? errno : 0;
     *n = got < 0 ? 0 : (size_t)got;
     end = offset + *n;
+
+    /* The file has holes where blocks are missing, so those parts are read from the source. */
     for (uint64_t at = offset, stop; at < end && error == 0; at = stop) {
         stop = block_after(at + 1) * BLOCK_BYTES < end ? block_after(at + 1) * BLOCK_BYTES : end;
         if (block_set_has(&c->missing, at / BLOCK_BYTES)) {
@@ -241,6 +248,8 @@ int copy_mark(struct copy *c, uint64_t offset, uint64_t length, bool has_readers
 void copy_compare(struct copy *c, struct dfile *newer, uint64_t size, direct_changed_fn changed, void *ctx)
 {
     pthread_mutex_lock(&c->mutex);
+
+    /* The first page always counts as changed, because it has the change counter. */
     changed(ctx, 0, 1);
     member_api->changes(c->source, newer, changed, ctx);
     if (size != c->size) {
@@ -278,6 +287,7 @@ int copy_truncate(struct copy *c, uint64_t size)
 
     pthread_mutex_lock(&c->mutex);
     if (size < c->size) {
+        /* The part of the last block that stays has to be in the file before that block is marked. */
         error = size % BLOCK_BYTES != 0 ? fill(c, size / BLOCK_BYTES, block_after(size)) : 0;
         if (error == 0) {
             error = mark(c, size, c->size - size, false);

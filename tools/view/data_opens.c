@@ -63,6 +63,8 @@ int64_t data_opens_refuse_journal(struct view_table *list, const struct caller *
     if (!caller_may_write(c, path, false)) {
         return ANSWER_PASS;
     }
+
+    /* The program is stopped only once for each path, so that this cannot become a loop of restarts. */
     if (is_empty_or_has_header(path) && !was_missed(path)) {
         missed[n_missed++ % MISSED_MAX] = names_hash(path);
         log_notice("stopping the program, because it has opened %s in a way that dust did not take for SQLite's. That "

@@ -28,6 +28,7 @@ static uint64_t file_size(const struct view *v)
     return fstat(v->copy.fd, &st) == 0 ? (uint64_t)st.st_size : 0;
 }
 
+/* Fills the whole copy in small steps, on a thread of its own. */
 static void *fill_slowly(void *arg)
 {
     struct view *v = arg;
@@ -44,6 +45,7 @@ static void *fill_slowly(void *arg)
     return NULL;
 }
 
+/* Fills the copy before an open returns, if it has at most `eager_bytes`. All opens share one time limit. */
 static void fill_eagerly(struct view *v, uint64_t eager_bytes)
 {
     uint64_t size = file_size(v), never = 0;

@@ -41,6 +41,7 @@ static bool is_free(const struct caller *c, int fd)
     return vacant_descriptor() >= 0 && st.st_dev == vacant_file.st_dev && st.st_ino == vacant_file.st_ino;
 }
 
+/* Returns whether the program's own descriptors have come close to the start of this block. */
 static bool has_reached(const struct caller *c, int block)
 {
     for (int i = 1; i <= PROBES; i++) {
@@ -59,8 +60,10 @@ static int top_of(const struct filter *f, int block, enum range range)
     return (end - 1 - (int)range) / RANGES * RANGES + (int)range;
 }
 
+/* Finds a free number of the range, and puts a copy of `own` there. Returns an answer. */
 static int64_t give(const struct filter *f, const struct caller *c, int own, enum range range)
 {
+    /* The first pass tries only the blocks that the program has not reached. The second tries all, in reverse order. */
     for (int i = 0; i < 2 * f->n_blocks; i++) {
         int block = f->blocks[i < f->n_blocks ? i : 2 * f->n_blocks - 1 - i];
 
@@ -108,6 +111,8 @@ unsigned descriptors_count(const struct filter *f, const struct caller *c, int o
     if (fstat(own, &file) != 0) {
         return most;
     }
+
+    /* Numbers are given from the top of a block, so a long gap is taken to mean that no more follow. */
     for (int i = 0; i < f->n_blocks; i++) {
         for (int fd = top_of(f, f->blocks[i], range), gap = 0; fd >= f->blocks[i] && gap < GAP_MAX; fd -= RANGES) {
             bool is_open = caller_stat(c, fd, &st);

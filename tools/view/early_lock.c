@@ -41,7 +41,7 @@ bool early_lock_is_due(struct view *v)
     return clock_ms() < v->early.until_ms;
 }
 
-/* Returns one of dust's codes. */
+/* Makes one short attempt to get the cluster's write lock for a reader. Returns one of dust's codes. */
 static int try_to_take(struct view *v)
 {
     if (v->early.holder != 0 || v->state >= VIEW_ACQUIRING || view_is_locked_exclusively(v)) {
@@ -50,6 +50,7 @@ static int try_to_take(struct view *v)
     return v->state == VIEW_KEPT ? DUST_OK : view_try_to_keep(v);
 }
 
+/* Keeps the write lock for this process's read, unless the newest version makes that needless. */
 static void hold(struct view *v, pid_t process)
 {
     view_move(v, false);
@@ -84,6 +85,8 @@ void early_lock_take(struct view *v, const struct caller *c)
             hold(v, process);
             return;
         }
+
+        /* Give up for good, so that no later read waits in vain. That also ends this loop. */
         if (rv != DUST_BUSY || clock_ms() >= until_ms) {
             v->early.reads_left = 0;
         }
@@ -91,6 +94,8 @@ void early_lock_take(struct view *v, const struct caller *c)
         poll(NULL, 0, 1);
         pthread_mutex_lock(&v->mutex);
     }
+
+    /* Give up the place in the queue that the last attempt has kept. */
     if (v->state == VIEW_QUEUED) {
         view_end(v, false);
     }

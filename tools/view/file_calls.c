@@ -46,8 +46,9 @@ static int64_t reply(struct view_table *list, const struct caller *c, uint64_t a
 
 /* ---- locks ---- */
 
-/* In a static program, readers make two of these calls for each transaction. So theirs pass without a look at the
- * descriptor, unless there are several views. */
+/* Returns whether the call concerns only a reader's mark in the WAL index, and can be left to the kernel. Before a read
+ * begins, it brings the view up to date. In a static program, readers make two of these calls for each transaction. So
+ * theirs pass without a look at the descriptor, unless there are several views. */
 static bool passes_as_readers_lock(struct view_table *list, const struct caller *c, const struct flock *lock)
 {
     struct target t;
@@ -76,6 +77,7 @@ static bool has_lock(struct view *v, const struct caller *c)
     return view_confirms_reads(v) ? view_knows_locker(v, c) : caller_has_lock(c, (int)c->args[0]);
 }
 
+/* Answers F_GETLK, which the view does itself wherever the kernel's answer would mislead SQLite. */
 static int64_t test_lock(struct view_table *list, const struct caller *c, struct target t, struct flock lock)
 {
     int error = 0;
@@ -116,6 +118,7 @@ static int64_t lock_other_file(struct view_table *list, const struct caller *c, 
     return path_open_view_at(list, c, reader.path, reader.fd) >= 0 ? identify(list, c, reader.fd, t) : -EIO;
 }
 
+/* Answers an fcntl that takes, releases or tests a lock. */
 static int64_t on_lock(struct view_table *list, const struct caller *c, bool is_test)
 {
     struct flock lock;
@@ -129,6 +132,8 @@ static int64_t on_lock(struct view_table *list, const struct caller *c, bool is_
         return ANSWER_PASS;
     }
     answer = identify(list, c, (int)c->args[0], &t);
+
+    /* A process that was taken for a plain reader may show by this lock that it is SQLite. */
     if (t.shown == NULL && answer == ANSWER_PASS && !is_test && lock_begins_read(&lock)) {
         answer = lock_other_file(list, c, &t);
     }
@@ -142,7 +147,8 @@ static int64_t on_lock(struct view_table *list, const struct caller *c, bool is_
 
 /* ---- data ---- */
 
-/* A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
+/* Puts the member's real file in the place of the view's, if the caller has loaded dust. Returns whether it has done
+ * so. A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
 static bool hand_back(const struct caller *c, const struct view_entry *s)
 {
     return caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
@@ -170,7 +176,8 @@ static int64_t on_write(struct view_table *list, const struct caller *c, struct 
     return error == 0 ? (int64_t)n : -error;
 }
 
-/* Only the kernel can advance the offset. A SQLite that uses read() seeks each time, so it also works on a full disk. */
+/* Answers a read of the database. The kernel makes it if the copy has the range, and otherwise this process does. Only
+ * the kernel can advance the offset. A SQLite that uses read() seeks each time, so it also works on a full disk. */
 static int64_t on_read(struct view_table *list, const struct caller *c, struct target t)
 {
     uint8_t bytes[PAGE_SIZE_MAX];
@@ -185,6 +192,8 @@ static int64_t on_read(struct view_table *list, const struct caller *c, struct t
         view_has_range(t.shown->view, offset, n, c->call == SYS_read)) {
         return ANSWER_PASS;
     }
+
+    /* A read-only caller of read() may rely on the offset, which an answer from here would not advance. */
     if (c->call == SYS_read && !caller_may_write_through(c, (int)c->args[0])) {
         return -ENOSPC;
     }
@@ -211,7 +220,8 @@ static int64_t on_duplicate(const struct caller *c, struct target t)
     return caller_may_write_through(c, (int)c->args[0]) ? -EPERM : pass_when_whole(t.shown);
 }
 
-/* After a refusal SQLite reads instead. */
+/* Allows a mapping of the database only if the copy is whole, and the mapping cannot write to it. After a refusal
+ * SQLite reads instead. */
 static int64_t on_map(const struct caller *c, const struct view_entry *s)
 {
     bool may_write = (c->args[2] & PROT_WRITE) != 0 && (c->args[3] & MAP_TYPE) != MAP_PRIVATE;
@@ -240,7 +250,8 @@ static int64_t describe_as(struct view_table *list, const struct caller *c, cons
     return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
 }
 
-/* For the device, see confirmed.h. */
+/* Answers fstat on the database with the real file's status and the copy's size. With confirmed reads, each connection
+ * is told of a device number of its own (confirmed.h). */
 static int64_t describe(struct view_table *list, const struct caller *c, const struct view_entry *s)
 {
     bool has_own_device = view_confirms_reads(s->view) && !view_knows_locker(s->view, c);
@@ -273,6 +284,7 @@ static int64_t on_close(const struct caller *c, struct target t)
     return answer;
 }
 
+/* Answers any call but a lock on one of a view's descriptors. */
 static int64_t on_data(struct view_table *list, const struct caller *c, struct target t)
 {
     switch (c->call) {
@@ -312,7 +324,8 @@ static int64_t on_data(struct view_table *list, const struct caller *c, struct t
     }
 }
 
-/* For a descriptor that is not a view's. */
+/* Answers a call on a descriptor that is in the filter's blocks but is not a view's. It may be a listing's, a reader's,
+ * a writer's, or one with O_SYNC. */
 static int64_t on_other_file(struct view_table *list, const struct caller *c, int fd)
 {
     struct reader reader;
@@ -347,6 +360,7 @@ static int64_t on_other_file(struct view_table *list, const struct caller *c, in
     }
 }
 
+/* Answers sendfile, splice or copy_file_range. A view's file can be the source, but never the target. */
 static int64_t on_copy(struct view_table *list, const struct caller *c, int from, int to)
 {
     struct target t;
@@ -363,6 +377,7 @@ static int64_t on_copy(struct view_table *list, const struct caller *c, int from
 
 int64_t file_call(struct view_table *list, const struct caller *c)
 {
+    /* A call other than fcntl counts as F_DUPFD here, which takes it past the two tests of the command. */
     int command = c->call == SYS_fcntl ? (int)c->args[1] : F_DUPFD;
     int fd = (int)c->args[c->call == SYS_mmap ? 4 : 0];
     struct target t;

@@ -62,6 +62,8 @@ static void trap(struct compiler *c, long call, unsigned argument, uint32_t mask
 static void trap_range(struct compiler *c, const struct filter *f, long call, unsigned argument, enum range range,
     const struct scmp_arg_cmp *test)
 {
+    /* The high bits of a number select the block, and the lowest two the range. The two ranges of databases differ only
+     * in the lowest bit, which is then left out. */
     uint32_t mask = ~(uint32_t)(f->block_size - 1) | (range == DATABASES ? RANGE_LOG : RANGE_INDEX);
 
     for (int i = 0; i < f->n_blocks && c->error == 0; i++) {
@@ -78,6 +80,7 @@ struct call_argument {
     unsigned argument;
 };
 
+/* Adds the rules for calls on descriptors in the view's blocks. */
 static void trap_descriptors(struct compiler *c, const struct filter *f)
 {
     static const long changes[] = {SYS_write, SYS_pwrite64, SYS_ftruncate, SYS_fsync, SYS_fdatasync};
@@ -98,11 +101,15 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     for (size_t i = 0; i < sizeof on_databases / sizeof on_databases[0]; i++) {
         trap_range(c, f, on_databases[i].call, on_databases[i].argument, DATABASES, NULL);
     }
+
+    /* Reads have to be trapped only for a copy that was not whole when it was opened. */
     for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++) {
         trap_range(c, f, reads[i].call, reads[i].argument, RANGE_PARTIAL, NULL);
     }
     trap_range(c, f, SYS_read, 0, RANGE_DATABASE, &SCMP_A2(SCMP_CMP_EQ, HEADER_BYTES)); /* see hand_back */
     trap_range(c, f, SYS_pread64, 0, RANGE_DATABASE, &SCMP_A2(SCMP_CMP_EQ, HEADER_BYTES));
+
+    /* The preloaded library marks the calls that it has found safe with UNTRAPPED (shortcut.h). */
     trap_range(c, f, SYS_preadv2, 0, RANGE_PARTIAL, &SCMP_A5(SCMP_CMP_NE, UNTRAPPED));
     trap_range(c, f, SYS_newfstatat, 0, DATABASES, &SCMP_A3(SCMP_CMP_NE, UNTRAPPED | AT_EMPTY_PATH));
     trap_range(c, f, SYS_fcntl, 0, DATABASES, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
@@ -161,6 +168,8 @@ static void disable(struct compiler *c, long call)
     }
 }
 
+/* Adds the rules for calls that name a path, and for listings. A filter cannot read a path, so these apply to every
+ * file. */
 static void trap_paths(struct compiler *c)
 {
 #ifdef SYS_open
@@ -183,6 +192,8 @@ static void trap_paths(struct compiler *c)
     trap(c, SYS_unlinkat, 0, 0, 0);
     trap(c, SYS_linkat, 0, 0, 0);
     trap(c, SYS_truncate, 0, 0, 0);
+
+    /* The mask matches a buffer of less than FILTER_LISTING_BYTES. */
     trap(c, SYS_getdents64, 2, ~(uint32_t)(FILTER_LISTING_BYTES - 1), 0);
 }
 
@@ -248,7 +259,8 @@ static const struct sock_filter pass_marked_opens[] = {
     BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
 };
 
-/* Returns 0 or an errno value. */
+/* Writes the BPF program into `out`, behind pass_marked_opens. libseccomp exports only to a descriptor, so it goes
+ * through a file in memory. Returns 0 or an errno value. */
 static int export_program(struct compiler *c, struct sock_fprog *out)
 {
     int fd = memfd_create("dust-filter", MFD_CLOEXEC);
@@ -267,6 +279,7 @@ static int export_program(struct compiler *c, struct sock_fprog *out)
     return error;
 }
 
+/* Builds the filter, which allows every call that no rule traps. Returns 0 or an errno value. */
 static int compile(struct compiler *c, const struct filter *f, struct sock_fprog *out)
 {
     c->ctx = c->lib->init(SCMP_ACT_ALLOW);
@@ -316,7 +329,8 @@ static void add_block(struct filter *f, int fd)
     }
 }
 
-/* Most programs need only the first block. The higher ones are for those with thousands of descriptors. */
+/* Places the blocks of descriptors below the hard limit on open files. Returns false if that is too low. Most programs
+ * need only the first block. The higher ones are for those with thousands of descriptors. */
 static bool choose_blocks(struct filter *f)
 {
     struct rlimit limit = {0};
@@ -334,6 +348,8 @@ static bool choose_blocks(struct filter *f)
     if (f->limit > MIDDLE_END) {
         add_block(f, MIDDLE_END - 1);
     }
+
+    /* Blocks are aligned, so the numbers just below the limit may lie in two of them. */
     add_block(f, f->limit - f->block_size);
     add_block(f, f->limit - 1);
     return f->block_size >= BLOCK_MIN;
@@ -384,6 +400,9 @@ int filter_try(const struct filter *f, struct err *e)
     if (child < 0) {
         return err_sys(e, errno, "cannot start a process");
     }
+
+    /* A filter cannot be removed, so a child installs it. The child then stays, so that reading its memory can be tried
+     * too. */
     if (child == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         error = filter_install(f) < 0 ? errno : 0;

@@ -31,7 +31,7 @@ static bool is_replicated(const struct view_table *list, const char *path)
     return local_files_is_covered(files.directories, path);
 }
 
-/* Returns 0 or an errno value. */
+/* Sends a request to the holder of the files, and waits for its answer. Returns 0 or an errno value. */
 static int send_request(const struct flush_request *r, void *ctx)
 {
     const struct trapped_flush *flush = ctx;
@@ -44,6 +44,8 @@ static int send_request(const struct flush_request *r, void *ctx)
     if (answer != FLUSH_NOT_REPLICATED) {
         return answer;
     }
+
+    /* No holder has answered for this file. If it is one that should be replicated, the flush must not succeed. */
     return rules->token != 0 && local_files_is_covered(getenv(COVERED_VARIABLE), r->path) ? EIO : 0;
 }
 
@@ -144,7 +146,7 @@ static bool is_programs_file(const struct caller *c, int fd, struct stat *st)
     return !flush_request_is_dusts(path);
 }
 
-/* `answer` is that of the write which this process has made. */
+/* Waits until a write that this process has made for the caller is stored. `answer` is that write's result. */
 static int64_t await_write(
     struct view_table *list, const struct caller *c, int fd, const struct stat *st, int64_t answer)
 {
@@ -154,6 +156,8 @@ static int64_t await_write(
         return answer;
     }
     error = await_descriptor(list, c, fd, FLUSH_WRITES, st);
+
+    /* A signal must not make the kernel repeat a write that has been made. */
     caller_hold(c);
     return error == 0 ? answer : -error;
 }
@@ -233,7 +237,8 @@ static bool resolve(const struct caller *c, struct open_call call, char path[PAT
     return caller_resolve(c, call.dirfd, path);
 }
 
-/* If this fails, the kernel makes the open, and reports its own error. */
+/* Opens the file for the caller, under a number whose writes are trapped. If this fails, the kernel makes the open, and
+ * reports its own error. */
 static int64_t give_trapped_descriptor(
     const struct view_table *list, const struct caller *c, struct open_call call, const char *path)
 {
@@ -265,6 +270,8 @@ int64_t flushes_open(struct view_table *list, const struct caller *c, struct ope
     if (exists && !S_ISREG(st.st_mode)) {
         return ANSWER_PASS;
     }
+
+    /* The holder has to know how a large file is opened, to decide how much of it to read. */
     if (exists) {
         send_notice(list, c, flush_kind_of_open(call.flags), &st);
     }

@@ -63,7 +63,8 @@ bool identity_read(pid_t thread, struct identity *who)
     return is_complete;
 }
 
-/* Only the ids for files change, so the other user cannot signal this thread meanwhile. */
+/* Opens a file with another user's ids. Only the ids for files change, so the other user cannot signal this thread
+ * meanwhile. */
 static int open_as(uid_t user, gid_t group, const char *path, int flags)
 {
     long own_group = syscall(SYS_setfsgid, group);

@@ -14,7 +14,8 @@
 #define LINKS_MAX 40 /* as in the kernel */
 #define PROC_PATH_SIZE 64
 
-/* Every open that is trapped pays for this, so it makes one system call. */
+/* Returns false if the path surely does not end in a link that matters. Every open that is trapped pays for this, so it
+ * makes one system call. */
 static bool may_be_link(const struct caller *c, int dirfd, const char *path)
 {
     char through[PATH_MAX + PROC_PATH_SIZE];
@@ -35,7 +36,8 @@ static bool may_be_link(const struct caller *c, int dirfd, const char *path)
     return readlink(through, &(char){0}, 1) > 0 || errno == EACCES;
 }
 
-/* A path through /proc/self, such as /dev/fd/5, resolves to this process's descriptor, but means the caller's. */
+/* Reads the target of a link that the caller's path names. A path through /proc/self, such as /dev/fd/5, resolves to
+ * this process's descriptor, but means the caller's. */
 static bool read_link(const struct caller *c, int dirfd, const char *path, char target[PATH_MAX])
 {
     char link[PATH_MAX], own[PROC_PATH_SIZE];
@@ -110,6 +112,8 @@ bool links_resolve_restricted(const struct caller *c, int dirfd, char path[PATH_
     if (base < 0) {
         return false;
     }
+
+    /* An absolute path starts at the caller's root directory, which need not be this process's. */
     if (starts_at_root) {
         how.resolve |= RESOLVE_IN_ROOT;
     }

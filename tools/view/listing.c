@@ -54,7 +54,7 @@ static size_t keep_visible(const char *patterns, const char *dir, char *entries,
     return kept;
 }
 
-/* dust does, and so does `chown -R`. */
+/* Returns whether the caller has to see dust's files too. dust itself does, and so does a tool such as `chown -R`. */
 static bool needs_all_names(const struct caller *c)
 {
     static const char *const permission_tools[] = {"chown", "chgrp", "chmod", "setfacl"};
@@ -118,6 +118,9 @@ static int open_directory(const struct caller *c, struct open_call call, const c
         return -1;
     }
     own = open_from(base, path, call.flags, is_confined ? call.resolve : call.resolve | limit);
+
+    /* The path leaves its starting directory, as with `..`. That is safe to follow if both processes have the same
+     * root. */
     if (own < 0 && (errno == EXDEV || errno == EAGAIN) && has_same_root(c)) {
         own = open_from(base, path, call.flags, call.resolve);
     }
@@ -177,6 +180,8 @@ int64_t listing_duplicate(struct view_table *list, const struct caller *c)
     if (own < 0) {
         return ANSWER_PASS;
     }
+
+    /* The duplicate is really a second open, so it would not share a lock of the original. */
     if (!wants_high_number && !caller_has_lock(c, fd) && caller_offset(c, fd, &offset)) {
         answer = give_trapped(list, c, own, (off_t)offset, closes_on_exec);
     }
@@ -186,6 +191,7 @@ int64_t listing_duplicate(struct view_table *list, const struct caller *c)
 
 /* ---- reading ---- */
 
+/* Makes the caller's getdents64 through `own`, which is at the same offset, and leaves out the hidden names. */
 static int64_t read_visible(const char *patterns, const struct caller *c, const char *dir, int own)
 {
     _Alignas(struct dirent64) char entries[FILTER_LISTING_BYTES];
@@ -195,6 +201,7 @@ static int64_t read_visible(const char *patterns, const struct caller *c, const 
     bool has_hidden = false;
     ssize_t n = 1;
 
+    /* An empty result would mean the end of the directory, so read on if all entries were hidden. */
     while (kept == 0 && n > 0 && (n = getdents64(own, entries, room)) > 0) {
         kept = keep_visible(patterns, dir, entries, (size_t)n);
         has_hidden = has_hidden || kept != (size_t)n;
@@ -202,6 +209,8 @@ static int64_t read_visible(const char *patterns, const struct caller *c, const 
     if (n < 0 || !(has_hidden || is_large) || (is_large && needs_all_names(c))) {
         return ANSWER_PASS;
     }
+
+    /* `own` replaces the caller's descriptor, to advance its offset. That would release a lock on it. */
     if (caller_has_lock(c, fd) || (flags = caller_flags(c, fd)) < 0 || (flags & O_PATH) != 0 ||
         (kept != 0 && !caller_write(c, c->args[1], entries, kept)) ||
         caller_give(c, own, fd, (flags & O_CLOEXEC) != 0) < 0) {
@@ -229,6 +238,7 @@ int64_t listing_call(struct view_table *list, const struct caller *c)
     if (own >= 0) {
         struct stat its, ours;
 
+        /* The directory was opened by its path, which may lead to another one by now. */
         if (caller_stat(c, (int)c->args[0], &its) && fstat(own, &ours) == 0 && its.st_dev == ours.st_dev &&
             its.st_ino == ours.st_ino && lseek(own, (off_t)offset, SEEK_SET) >= 0) {
             answer = read_visible(rules->patterns, c, dir, own);

@@ -15,7 +15,7 @@
 
 #define AUTOMATIC_FRAMES 1000U /* SQLite's default */
 
-/* Returns one of dust's codes. The member logs a failure, and tries again. */
+/* Makes the member checkpoint its own file. Returns one of dust's codes. The member logs a failure, and tries again. */
 static int update_member_file(const struct view *v)
 {
     struct member_file file;
@@ -29,7 +29,8 @@ static int update_member_file(const struct view *v)
     return rv;
 }
 
-/* A checkpoint that waits for readers takes the write lock too. */
+/* Returns whether this lock belongs to a checkpoint after which the member's file has to be complete. A checkpoint that
+ * waits for readers takes the write lock too. */
 static bool is_due_for_lock(struct view *v, const struct caller *c, const struct flock *lock)
 {
     if (!lock_covers(lock, WAL_LOCK_CHECKPOINT)) {

@@ -13,7 +13,8 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
-/* Returns 0, or the answer to the call. A caller that cannot be inspected is left to the kernel. */
+/* Reads and resolves a path of the caller's. Returns 0, or the answer to the call. A caller that cannot be inspected is
+ * left to the kernel. */
 static int64_t read_path(struct view_table *list, const struct caller *c, struct given_path given, char out[PATH_MAX])
 {
     const char *name;
@@ -77,6 +78,7 @@ static bool is_surely_other(
            strstr(text, DATA_SUFFIX) == NULL;
 }
 
+/* Answers an unlink according to what the path names: a database, one of dust's files, or any other file. */
 static int64_t unlink_by_name(struct view_table *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];
@@ -85,6 +87,8 @@ static int64_t unlink_by_name(struct view_table *list, const struct caller *c, s
     if (answer != 0) {
         return answer;
     }
+
+    /* Of the other files, only a database's journal, WAL and index concern the view. */
     if (!names_is_member(text) && !is_being_written(list, text) && !is_directory_member(text) &&
         (!names_is_internal(text) || is_note(text))) {
         return path_unlink_part(list, c, text);
@@ -95,6 +99,8 @@ static int64_t unlink_by_name(struct view_table *list, const struct caller *c, s
     if (!names_is_internal(text) && !is_directory_member(text) && !may_change(c, text)) {
         return -EACCES;
     }
+
+    /* An unused view would keep the database open. */
     view_table_forget(list, text);
     return answer_of(files_unlink(&list->settings.rules, text));
 }
@@ -111,6 +117,9 @@ int64_t name_call_unlink(struct view_table *list, const struct caller *c, struct
     if (answer == 0 || !caller_read_text(c, path.address, text)) {
         return answer;
     }
+
+    /* The path may have lost its meaning because the database was renamed or deleted during the caller's
+     * transaction. */
     journal_answer = path_unlink_own_journal(list, c, text);
     return journal_answer != ANSWER_PASS ? journal_answer : answer;
 }
@@ -141,7 +150,8 @@ int64_t name_call_truncate(struct view_table *list, const struct caller *c, stru
     return caller_may_write(c, text, false) ? answer_of(files_truncate(&list->settings.rules, text, size)) : -EACCES;
 }
 
-/* Returns 0 if the call is about a database, and otherwise its answer. */
+/* Resolves both paths of a rename or a link, and checks the caller's rights. Returns 0 if the call is about a database,
+ * and otherwise its answer. */
 static int64_t read_both(struct view_table *list, const struct caller *c, struct given_path given_from,
     struct given_path given_to, char from[PATH_MAX], char to[PATH_MAX])
 {

@@ -60,16 +60,21 @@ static bool read_settings(const struct pager *p, uint64_t pager, uint8_t out[PAG
            out[PAGER_JOURNAL_MODE] <= JOURNAL_MODE_MAX && out[PAGER_USES_JOURNAL] <= 1 && out[PAGER_NO_SYNC] <= 1;
 }
 
+/* Follows the pointers from the page's buffer to its Pager, on the assumption that a pointer has `width` bytes. */
 static bool probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno, size_t width)
 {
     struct pager p = {.caller = c, .width = width};
     uint64_t buffer = field_of(&p, c->args[1] + page_size, 0), header = field_of(&p, c->args[1] + page_size, 1);
     uint8_t settings[PAGER_BYTES];
 
+    /* pBuf points at the buffer itself. Any difference from its real address is the start of a WebAssembly memory, so
+     * there must be none with 64 bits. */
     p.base = c->args[1] - buffer;
     if (buffer == 0 || (width == sizeof p.base && p.base != 0)) {
         return false;
     }
+
+    /* These two fields have known values, which confirm the layout. */
     if (field_of(&p, header, PGHDR_DATA) != buffer || (uint32_t)field_of(&p, header, PGHDR_PGNO) != pgno) {
         return false;
     }
@@ -105,7 +110,8 @@ static uint64_t field_in(const struct pager *p, const uint8_t *bytes, size_t fie
     return number;
 }
 
-/* The bytes before it are booleans. */
+/* Finds the offset of eState in a Pager that is writing. The bytes before it are booleans, so it is the first one above
+ * 1. */
 static bool find_state(const struct pager *p, const uint8_t *bytes, size_t *at)
 {
     for (*at = p->width + STATE_FIRST_BYTE; *at <= p->width + STATE_LAST_BYTE; ++*at) {
@@ -116,6 +122,7 @@ static bool find_state(const struct pager *p, const uint8_t *bytes, size_t *at)
     return false;
 }
 
+/* Finds the connection that owns the pager, and the places of the fields that move between builds. */
 static bool find_connection(const struct pager *p, struct connection *out)
 {
     uint8_t bytes[PAGER_SEARCHED_BYTES];
@@ -124,6 +131,9 @@ static bool find_connection(const struct pager *p, struct connection *out)
     if (!caller_read(p->caller, p->base + p->address, bytes, sizeof bytes) || !find_state(p, bytes, &out->state_at)) {
         return false;
     }
+
+    /* Find pPCache, whose value is known. The BtShared is the nearest field before it that points back to this
+     * pager. */
     while (field < sizeof bytes / p->width && field_in(p, bytes, field) != p->cache) {
         field++;
     }
@@ -139,7 +149,8 @@ static bool find_connection(const struct pager *p, struct connection *out)
     return false;
 }
 
-/* BEGIN IMMEDIATE gives every empty database a first page, which is no change to its content. */
+/* Returns whether a pager has changed its database in this transaction. BEGIN IMMEDIATE gives every empty database a
+ * first page, which is no change to its content. */
 static bool has_changes(const struct pager *p, const struct connection *conn, uint64_t pager)
 {
     const size_t width = sizeof(uint32_t);
@@ -202,6 +213,8 @@ struct pager_transaction pager_probe_transaction(const struct pager *p)
             txn.n_replicated += has_changes(p, &conn, pager) && is_replicated(p, &conn, pager);
         }
     }
+
+    /* SQLite uses a super-journal when more than one database of the transaction has a durable journal. */
     txn.has_super_journal = n_durable > 1;
     return txn;
 }

@@ -151,7 +151,8 @@ static int64_t refuse_writing(struct view_table *list, const struct caller *c, c
     return -EACCES;
 }
 
-/* The file takes the place of the descriptor `at`, unless that is -1. */
+/* Gives SQLite a descriptor of the view's database, and first creates the view, or the database, if need be. It takes
+ * the place of the descriptor `at`, unless that is -1. */
 static int64_t open_database(struct view_table *list, const struct caller *c, const char *path, int flags, int at)
 {
     int error = settle_for_use(list, c, path);
@@ -172,6 +173,8 @@ static int64_t open_database(struct view_table *list, const struct caller *c, co
     if (is_deleted) {
         unlink(DATA_FILE(path, DATA_DELETED));
     }
+
+    /* A new connection must not get the view of a database that has been dropped or replaced since. */
     view_table_forget_if_gone(list, path);
     s = view_table_at(list, path);
     if (s == NULL) {
@@ -199,7 +202,8 @@ int64_t path_open_view_at(struct view_table *list, const struct caller *c, const
     return open_database(list, c, path, O_RDONLY, fd);
 }
 
-/* The caller has the database's real file, or a plain one. With a WAL or a journal beside it, it could commit there. */
+/* Answers the open of a WAL, an index or a journal by a caller that has the database's real file, or a plain one. For a
+ * replicated database it refuses writing, because the caller could then commit to the real file. */
 static int64_t open_beside_real_file(struct view_table *list, const struct caller *c, const char *path, int flags)
 {
     if ((flags & O_ACCMODE) != O_RDWR || access(path, F_OK) != 0 || caller_has_dust(c)) {
@@ -226,7 +230,7 @@ static bool uses_view(const struct caller *c, const struct view_entry *s)
     return s != NULL && (!caller_has_dust(c) || view_count_open(s->view, c, VIEW_DATABASE, 1) != 0);
 }
 
-/* `path` is the database's. */
+/* Answers SQLite's open of a WAL, an index or a journal. `path` is the database's. */
 static int64_t open_part(
     struct view_table *list, const struct caller *c, const char *path, enum view_file file, int flags)
 {
@@ -244,7 +248,8 @@ static int64_t open_part(
     return answer;
 }
 
-/* Such as `cp`, `touch`, or a program that makes sure that it can create the file. */
+/* Answers an open that may give a database a new content, as by `cp`, `touch`, or a program that makes sure that it can
+ * create the file. */
 static int64_t open_to_overwrite(
     struct view_table *list, const struct caller *c, const char *path, int flags, mode_t mode)
 {
@@ -277,7 +282,8 @@ static int64_t open_to_overwrite(
     return answer;
 }
 
-/* For reading, or for changing a part. */
+/* Answers an open of a member's file that is not known to be SQLite's. The descriptor is for reading only, whatever the
+ * flags ask for. */
 static int64_t open_for_others(
     struct view_table *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
 {
@@ -305,6 +311,9 @@ static int64_t open_for_others(
             "it will fail",
             path);
     }
+
+    /* A 32-bit process has no trapped reads, and the preloaded library makes its own snapshot. Both get the real
+     * file. */
     if (!c->is_32_bit && (flags & LIBRARY_FLAGS) != LIBRARY_FLAGS) {
         return reader_open(list, c, path, flags, may_be_sqlite);
     }
@@ -312,7 +321,8 @@ static int64_t open_for_others(
     return error != 0 ? -error : real_file_give(c, path, -1, flags & O_CLOEXEC);
 }
 
-/* Only the flags are known. Those that no SQLite uses cannot lead to a commit, and helpers such as sudo need them. */
+/* Answers an open whose path cannot be read, by its flags alone. Flags that no SQLite uses cannot lead to a commit, and
+ * helpers such as sudo need them, so those opens pass. */
 static int64_t open_unknown(struct view_table *list, const struct caller *c, int flags, int error)
 {
     int signs = (flags & (NOT_SQLITE_FLAGS | O_EXCL)) == 0 ? flags & (O_NOFOLLOW | O_CLOEXEC) : 0;
@@ -392,10 +402,12 @@ static bool can_skip_reader(struct view_table *list, const struct caller *c, con
     return is_complete;
 }
 
+/* Answers an open of a database's own file that is, or may be, SQLite's. */
 static int64_t open_like_sqlite(
     struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, const char *path)
 {
     if (!is_wanted(list, path) && !data_opens_make_database(c, call.path, call.flags, opener, path)) {
+        /* A plain copy of a member's file still has the header marker, which would make it read-only for SQLite. */
         if ((call.flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(path) && !caller_has_dust(c) &&
             caller_may_write(c, path, false)) {
             content_unmark_copy(path);
@@ -405,6 +417,9 @@ static int64_t open_like_sqlite(
     if (caller_has_dust(c)) {
         return ANSWER_PASS;
     }
+
+    /* A user who may not write gets no view. An opener that may not be SQLite is served as a reader, until it takes
+     * SQLite's lock. */
     if ((call.flags & O_ACCMODE) == O_RDONLY && is_members_file(path)) {
         bool may_use_view = caller_may_write(c, path, false);
 
@@ -419,7 +434,8 @@ static int64_t open_like_sqlite(
     return open_database(list, c, path, call.flags, -1);
 }
 
-/* The filter traps none of such a process's later calls, so it can only copy the member's file. */
+/* Answers an open by a 32-bit process, and stops the program if that could write to a database. The filter traps none
+ * of such a process's later calls, so it can only copy the member's file. */
 static int64_t open_in_32_bit(
     struct view_table *list, const struct caller *c, char *path, int flags, enum opener opener)
 {
@@ -436,6 +452,7 @@ static int64_t open_in_32_bit(
     return open_for_others(list, c, path, flags, false);
 }
 
+/* Chooses how to answer an open, by the kind of file and by who opens it. It cuts the suffix off `path`. */
 static int64_t open_resolved(
     struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, char *path)
 {
@@ -449,6 +466,8 @@ static int64_t open_resolved(
     if (answer != ANSWER_PASS) {
         return answer;
     }
+
+    /* SQLite is about to commit to a file that should be a database, but whose open was not recognised. */
     if (names_is_journal_of_plain_file(path, call.flags) && !caller_has_dust(c) && !caller_is_command(c)) {
         return data_opens_refuse_journal(list, c, path);
     }
@@ -465,6 +484,7 @@ static int64_t open_resolved(
     return overwrites ? ANSWER_PASS : open_for_others(list, c, path, call.flags, false);
 }
 
+/* Returns whether the open would create a name that is reserved for dust, and logs that. */
 static bool refuses_to_create(const struct caller *c, struct open_call call, const char *name)
 {
     char path[PATH_MAX];
@@ -536,6 +556,7 @@ int64_t path_unlink_part(struct view_table *list, const struct caller *c, char *
     if (uses_view(c, s)) {
         answer = caller_may_write(c, path, false) ? -view_remove(s->view, c, file) : -EACCES;
     } else if (caller_has_dust(c) || file != VIEW_JOURNAL) {
+        /* Otherwise the unlink of a journal succeeds without deleting the member's. */
         answer = ANSWER_PASS;
     }
     view_table_put(s);

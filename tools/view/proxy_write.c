@@ -30,7 +30,7 @@ bool proxy_write_is_synchronous(const struct caller *c, int flags)
     return (flags & O_DSYNC) != 0 || (flags_of_call(c) & (RWF_DSYNC | RWF_SYNC)) != 0;
 }
 
-/* Returns 0 or an errno value. */
+/* Describes any of the write calls as a list of buffers and an offset. Returns 0 or an errno value. */
 static int read_arguments(const struct caller *c, struct write_call *out)
 {
     bool has_offset = c->call != SYS_write && c->call != SYS_writev;
@@ -77,7 +77,8 @@ static ssize_t gather(const struct caller *c, struct write_call *call, char *pie
     return (ssize_t)length;
 }
 
-/* As the kernel does, this reports an error only if nothing was written. */
+/* Copies the caller's data to `fd`, a piece at a time, and returns an answer. As the kernel does, this reports an error
+ * only if nothing was written. */
 static int64_t write_pieces(const struct caller *c, struct write_call *call, int fd, char *piece)
 {
     int64_t total = 0;
@@ -112,7 +113,8 @@ static int borrow_descriptor(const struct caller *c, int number)
     return fd;
 }
 
-/* Returns an answer. */
+/* Makes the write through the caller's own descriptor if that can be borrowed, and otherwise through a new one. Returns
+ * an answer. */
 static int64_t write_with(const struct caller *c, struct write_call *call, int flags, char *piece)
 {
     int fd = borrow_descriptor(c, (int)c->args[0]);
@@ -120,6 +122,8 @@ static int64_t write_with(const struct caller *c, struct write_call *call, int f
     uint64_t offset;
     int64_t answer;
 
+    /* A new descriptor cannot move the caller's offset. So write at that offset, and let the kernel write the same
+     * bytes again. */
     if (fd < 0 && call->offset == OWN_OFFSET && (flags & O_APPEND) == 0 && (call->how & RWF_APPEND) == 0) {
         if (!caller_offset(c, (int)c->args[0], &offset)) {
             return -errno;
@@ -180,7 +184,8 @@ static off_t *pointer_to(struct offset_argument *o)
     return o->address != 0 ? &o->value : NULL;
 }
 
-/* The descriptors are this process's. Returns an answer. */
+/* Makes the caller's sendfile or copy_file_range on descriptors of this process, and writes the new offsets back.
+ * Returns an answer. */
 static int64_t copy_between(const struct caller *c, int from, int to)
 {
     bool is_sendfile = c->call == SYS_sendfile;

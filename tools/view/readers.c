@@ -55,7 +55,8 @@ static int hand_over(const struct reader *r, int snapshot)
     return answer >= 0 ? 0 : (int)-answer;
 }
 
-/* A reader may have taken the size already, so the snapshot is no shorter than the file that it replaces. */
+/* Writes the snapshot into `fd`, marks it as one, and hands it to the reader. A reader may have taken the size already,
+ * so the snapshot is no shorter than the file that it replaces. */
 static int write_snapshot(const struct reader *r, struct content *content, int fd)
 {
     int error = content_copy(content, fd);
@@ -87,6 +88,7 @@ static bool has_newest(const struct reader *r, struct content *content)
     return is_same;
 }
 
+/* Gives the reader a snapshot of the newest version, unless it has that already. Returns 0 or an errno value. */
 static int renew_snapshot(const struct reader *r)
 {
     struct content content;
@@ -126,6 +128,9 @@ int64_t reader_open(struct view_table *list, const struct caller *c, const char 
     r.fd = (int)answer;
     snprintf(r.path, sizeof r.path, "%s", path);
     answer = real_file_give(c, path, r.fd, (flags & O_CLOEXEC) | (may_be_sqlite ? MAY_BE_SQLITE_MARK : 0));
+
+    /* The real file will not do if it could not be brought up to date, or is shorter than the reader may have been
+     * told. */
     if (answer >= 0 && !may_be_sqlite && (error != 0 || has_shrunk)) {
         bool has_snapshot = renew_snapshot(&r) == 0;
 
@@ -176,6 +181,8 @@ bool reader_may_be_sqlite(const struct reader *r)
     return !r->is_snapshot && (caller_flags(r->caller, r->fd) & MAY_BE_SQLITE_MARK) != 0;
 }
 
+/* Finds the offset at which the trapped call would read: in an argument, behind a pointer, or else in the
+ * descriptor. */
 static bool find_offset(const struct reader *r, uint64_t *offset)
 {
     const struct caller *c = r->caller;
@@ -225,6 +232,8 @@ int64_t reader_read(struct reader *r)
     if (!r->is_snapshot && caller_has_record_lock(r->caller, r->fd, LOCK_BYTE_SHARED)) {
         return ANSWER_PASS; /* it was brought up to date for that lock, which keeps checkpoints out */
     }
+
+    /* A look at the header is not worth a copy, and replacing a locked descriptor would release its lock. */
     stays_real = !r->is_snapshot && (only_looks_at_header(r->caller, offset) || caller_has_lock(r->caller, r->fd));
     if (!stays_real) {
         error = renew_snapshot(r);

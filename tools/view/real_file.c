@@ -16,7 +16,8 @@ struct gift {
     int64_t answer;
 };
 
-/* Containers that forbid unshare(2) allow close_range(2). The thread's end closes its whole table. */
+/* Opens the file in a table of descriptors of this thread's own, and gives it to the caller. Containers that forbid
+ * unshare(2) allow close_range(2). The thread's end closes its whole table. */
 static void *give(void *arg)
 {
     struct gift *g = arg;

@@ -102,6 +102,7 @@ static bool opens_at_once(int dirfd, const char *path)
     X(freopen, opens_at_once(AT_FDCWD, a)) X(freopen64, opens_at_once(AT_FDCWD, a))
 /* clang-format on */
 
+/* Calls a function of the C library with all signals blocked, unless it may wait for long. */
 static long call_uninterrupted(void *function, bool is_brief, void *const arguments[5])
 {
     long (*next)(void *, ...) = (long (*)(void *, ...))function;

@@ -41,6 +41,7 @@ static void *ask(void *arg)
     return NULL;
 }
 
+/* Asks the kernel whether the caller's user has the access that `q` describes. */
 static bool is_allowed(const struct caller *c, struct question q)
 {
     pthread_t thread;
@@ -51,6 +52,8 @@ static bool is_allowed(const struct caller *c, struct question q)
     if (q.who.user == geteuid()) {
         return true;
     }
+
+    /* The program may have just changed the owner of its files, which has to be passed on before the check. */
     handover_if_changed();
     return thread_begin(&thread, ask, &q) == 0 && pthread_join(thread, NULL) == 0 && q.is_allowed;
 }

@@ -35,6 +35,7 @@ bool rollback_mode_was_chosen(const char *path)
     return access(DATA_FILE(path, DATA_ROLLBACK_MODE), F_OK) == 0;
 }
 
+/* Sets the header's form, and keeps the note of the journal mode in the data directory in step with it. */
 static void set_form(struct view *v, struct header_form form)
 {
     view_set_form(v, form);
@@ -84,7 +85,8 @@ static void note_change(void *ctx, uint64_t offset, uint64_t length)
     }
 }
 
-/* Space comes first, so that a full disk leaves the old version readable. */
+/* Marks every block of the copy in which `newest` differs. Space comes first, so that a full disk leaves the old
+ * version readable. */
 static int mark_changes(struct view *v, struct dfile *newest, uint64_t size)
 {
     struct changes c = {.is_incomplete = false};
@@ -126,6 +128,7 @@ bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_fac
     bool is_wal = facts.size != 0 && (v->form.is_wal || (v->facts.size == 0 && !v->is_mode_noted));
     int error;
 
+    /* This is SQLite's EXCLUSIVE lock, which keeps readers out while the copy changes. */
     if (!byte_lock(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED)) {
         return false;
     }
@@ -134,6 +137,8 @@ bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_fac
         view_set_shown(v, newest, facts);
         view_set_form(v, (struct header_form){is_wal, v->form.counter_offset});
     }
+
+    /* If the update fails, `is_exclusive` stays set, which makes wal_mode_settle repeat it before anybody reads. */
     if (error == 0 && is_wal) {
         wal_reset(v);
         v->is_exclusive = true;
@@ -147,13 +152,14 @@ bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_fac
 
 /* ---- the end of a transaction ---- */
 
-/* A connection that comes from WAL mode has EXCLUSIVE without RESERVED. */
+/* Returns whether a connection of the program holds one of SQLite's write locks. A connection that comes from WAL mode
+ * has EXCLUSIVE without RESERVED. */
 static bool is_reserved(const struct view *v)
 {
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_RESERVED, 1 + LOCK_BYTES_SHARED);
 }
 
-/* Returns `error`. */
+/* Ends the transaction without a commit, and puts the old pages back into the copy. Returns `error`. */
 static int drop_transaction(struct view *v, int error)
 {
     view_end(v, false);
@@ -177,6 +183,7 @@ void rollback_mode_note_journal(struct view *v, size_t n, uint64_t offset)
     uint64_t end = offset + n;
     size_t length = end < sizeof last ? (size_t)end : sizeof last;
 
+    /* SQLite writes the magic number last, and by itself, after the name of a super-journal. */
     if (n != JOURNAL_MAGIC_BYTES ||
         pread(v->fds[VIEW_JOURNAL], last, length, (off_t)(end - length)) != (ssize_t)length) {
         return;
@@ -193,7 +200,7 @@ void rollback_mode_forget_journal(struct view *v)
     v->super_journal.is_named = false;
 }
 
-/* One that has written has had its lock, however new the grant is. */
+/* A writer that has written has had its lock, however new the grant is. So if that lock is gone, so is the writer. */
 bool rollback_mode_settle(struct view *v)
 {
     if (v->state == VIEW_WRITING && (view_grant_is_old(v) || v->txn.has_written) && !is_reserved(v)) {
@@ -217,12 +224,13 @@ bool rollback_mode_is_writing(const struct view *v, const struct caller *c)
     return v->state == VIEW_WRITING && is_writers(v, c);
 }
 
+/* Returns whether the program has advanced the change counter, which tells a commit from a rollback. */
 static bool has_new_counter(const struct view *v)
 {
     return v->txn.has_header && header_change_counter(v->txn.header) != v->txn.parent_counter + v->form.counter_offset;
 }
 
-/* SQLite has given the file its full size by now. */
+/* Checks that the header's number of pages fits the copy's length. SQLite has given the file its full size by now. */
 static int check_size(struct view *v, struct version_facts facts)
 {
     struct stat st;
@@ -234,6 +242,8 @@ static int check_size(struct view *v, struct version_facts facts)
         v, written_check_size((uint32_t)(facts.size / facts.page_size), facts.page_size, (uint64_t)st.st_size));
 }
 
+/* Commits the program's transaction in the cluster, and makes it the version that is shown. After a failure the copy
+ * has the old pages again. */
 static int commit(struct view *v, const struct caller *c)
 {
     const uint8_t *header = v->txn.header;
@@ -241,6 +251,8 @@ static int commit(struct view *v, const struct caller *c)
     struct header_form form = v->form;
     int error;
 
+    /* The member's counter advances with every commit. The offset keeps the program's at the value that it has written,
+     * or unchanged if it wrote no header. */
     facts.counter = v->txn.parent_counter + 1;
     form.counter_offset--;
     if (v->txn.has_header) {
@@ -259,6 +271,8 @@ static int commit(struct view *v, const struct caller *c)
     if (error != 0) {
         return view_keep_answer(v, c, drop_transaction(v, error));
     }
+
+    /* The copy has the new pages already, so it only has to take them as current. */
     set_form(v, form);
     view_set_shown(v, v->writer, facts);
     copy_accept(&v->copy);
@@ -279,10 +293,13 @@ int rollback_mode_finish(struct view *v, const struct caller *c)
 
 /* ---- locks ---- */
 
+/* Takes the cluster's write lock for SQLite's RESERVED lock. EAGAIN makes SQLite report SQLITE_BUSY. */
 static int begin_writing(struct view *v, const struct caller *c)
 {
     int error = is_reserved(v) ? EAGAIN : view_begin(v, c);
 
+    /* The program has read an older version, and the copy cannot move while it holds SHARED. Keep the cluster's lock
+     * for one more attempt, so that no other member commits in between. */
     if (error == 0 && v->facts.counter != v->txn.parent_counter) {
         view_end(v, !v->txn.was_kept);
         view_note_stale_writer(v, c);
@@ -299,7 +316,8 @@ static int begin_writing(struct view *v, const struct caller *c)
     return error;
 }
 
-/* SQLite lowers its lock after the commit, and would report a refusal as the failure of that commit. */
+/* Returns whether the caller is the writer whose transaction has just ended. SQLite lowers its lock after the commit,
+ * and would report a refusal as the failure of that commit. */
 static bool is_ending_transaction(const struct view *v, const struct caller *c)
 {
     bool is_last_writer = v->txn.has_written && (int)c->args[0] == v->txn.fd && is_writers(v, c);
@@ -307,12 +325,15 @@ static bool is_ending_transaction(const struct view *v, const struct caller *c)
     return is_last_writer && !v->is_undoing && view_is_locked_exclusively(v);
 }
 
-/* It is a reader's first lock, or the one to which a writer returns. */
+/* Prepares for SQLite's SHARED lock, which is a reader's first, or the one to which a writer returns. */
 static int lock_shared(struct view *v, const struct caller *c)
 {
     if (view_is_repeated(v, c)) {
         return v->answered.error;
     }
+
+    /* No flush and no end of a journal has ended this transaction, so the writer's return to SHARED does. Other readers
+     * have to wait. */
     if (v->state == VIEW_WRITING && v->txn.has_written) {
         if ((int)c->args[0] != v->txn.fd || !is_writers(v, c)) {
             return EAGAIN;
@@ -338,6 +359,7 @@ static int lock_to_read(struct view *v, const struct caller *c, const struct flo
     return 0;
 }
 
+/* Prepares for a write lock on the database's file. Only RESERVED begins a transaction in the cluster. */
 static int lock_to_write(struct view *v, const struct caller *c, const struct flock *lock)
 {
     if (v->is_cut_off) {
@@ -401,7 +423,8 @@ int rollback_mode_lock(struct view *v, const struct caller *c, const struct floc
 
 /* ---- writes ---- */
 
-/* The counters in the header may differ, because the program's page is from its cache. */
+/* Returns whether a write only puts back what the copy has already, as SQLite's rollback does after a failure. The
+ * counters in the header may differ, because the program's page is from its cache. */
 static bool restores_old_page(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     size_t got = n;
@@ -416,7 +439,8 @@ static bool restores_old_page(struct view *v, const uint8_t *bytes, size_t n, ui
     return memcmp(v->frame, bytes, n) == 0;
 }
 
-/* A writer without a journal file and without flushes commits by lowering its lock, so it has to do that, and heed the result. */
+/* Returns why the view would not see the end of this transaction, or NULL if it will. A writer without a journal file
+ * and without flushes commits by lowering its lock, so it has to do that, and heed the result. */
 static const char *why_end_is_hidden(const struct view *v, const struct pager *pager)
 {
     if (pager->flushes) {
@@ -432,7 +456,8 @@ static const char *why_end_is_hidden(const struct view *v, const struct pager *p
                                                             : NULL;
 }
 
-/* The buffer of a rollback's write leads nowhere, so only the first write has to tell. */
+/* Refuses a write without a journal file unless a later call is sure to show the commit. The buffer of a rollback's
+ * write leads nowhere, so only the first write has to tell. */
 static int check_end_is_seen(struct view *v, const struct caller *c, size_t n, uint64_t offset)
 {
     struct pager pager;
@@ -448,7 +473,8 @@ static int check_end_is_seen(struct view *v, const struct caller *c, size_t n, u
         "file. Configure the program to use a journal_mode other than MEMORY and OFF, and no encryption");
 }
 
-/* The writes of a commit begin with the first page, except with locking_mode=EXCLUSIVE. */
+/* Checks a page that the program writes, and at the start of a commit also the transaction as a whole. The writes of a
+ * commit begin with the first page, except with locking_mode=EXCLUSIVE. */
 static int check_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     bool is_first = !v->txn.has_written || offset == 0;
@@ -469,6 +495,7 @@ static bool is_intruder(const struct view *v, const struct caller *c)
     return (int)c->args[0] != v->txn.fd || (!v->txn.has_written && !view_is_locked_exclusively(v));
 }
 
+/* Begins a transaction for a writer that holds SQLite's lock but not the cluster's (view.h). */
 static int begin_without_grant(struct view *v, const struct caller *c)
 {
     if (v->state > VIEW_WRITING || !is_reserved(v)) {
@@ -492,6 +519,8 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
     if (is_intruder(v, c)) {
         return view_refuse_unlocked_write(v);
     }
+
+    /* The page goes both into the copy, from which the program reads it back, and into the member's transaction. */
     error = check_write(v, c, bytes, n, offset);
     if (error == 0) {
         error = copy_write(&v->copy, bytes, n, offset);
@@ -503,6 +532,8 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
         drop_transaction(v, error);
         return v->txn.has_written ? view_keep_answer(v, c, error) : error;
     }
+
+    /* The commit takes the new size, the counter and the journal mode from the header. */
     if (offset == 0 && n >= HEADER_BYTES) {
         memcpy(v->txn.header, bytes, HEADER_BYTES);
         v->txn.has_header = true;

@@ -91,7 +91,8 @@ static int64_t unlink_path(struct view_table *list, const struct caller *c, stru
     return answer != ANSWER_PASS ? answer : name_call_unlink(list, c, path);
 }
 
-/* Outside the view's blocks, the filter traps calls on descriptors only for the sake of --files. */
+/* Answers a call on a descriptor. Outside the view's blocks, the filter traps calls on descriptors only for the sake of
+ * --files. */
 static int64_t call_on_descriptor(struct view_table *list, const struct caller *c)
 {
     if (!list->settings.filter->traps_flushes ||
@@ -123,7 +124,8 @@ static int64_t truncate_path(struct view_table *list, const struct caller *c)
     return flushes_open(list, c, (struct open_call){AT_FDCWD, c->args[0], O_RDWR, 0, 0});
 }
 
-/* *is_on_path becomes false for a call on a descriptor of a file. */
+/* Passes a call to its handler, and returns the answer. *is_on_path becomes false for a call on a descriptor of a
+ * file. */
 static int64_t dispatch(struct view_table *list, const struct caller *c, bool *is_on_path)
 {
     switch (c->call) {
@@ -170,6 +172,7 @@ static int64_t dispatch(struct view_table *list, const struct caller *c, bool *i
     }
 }
 
+/* Works out the answer to one call, and makes sure that it will arrive if the call must not be repeated. */
 static int64_t serve(struct view_table *list, const struct caller *c)
 {
     bool is_on_path = true;
@@ -199,6 +202,7 @@ static bool start_thread(struct server *s)
     return true;
 }
 
+/* Wakes a resting thread to receive calls, or else starts one. Returns false if it can do neither. */
 static bool add_receiver(struct server *s)
 {
     bool is_added = true;
@@ -217,7 +221,8 @@ static bool add_receiver(struct server *s)
     return is_added;
 }
 
-/* The calling thread counts as receiving, before and after. */
+/* Sleeps until this thread is needed, if enough others are receiving. The calling thread counts as receiving, before
+ * and after. */
 static void rest_if_spare(struct server *s)
 {
     if (s->n_receiving <= RECEIVERS_MAX) {
@@ -238,6 +243,7 @@ static void rest_if_spare(struct server *s)
     pthread_mutex_unlock(&s->mutex);
 }
 
+/* The main loop of each thread: receives a call and answers it, until the server stops. */
 static void *receive(void *arg)
 {
     struct server *s = arg;
@@ -249,16 +255,20 @@ static void *receive(void *arg)
     while (!s->is_stopping) {
         int64_t answer;
 
+        /* The signal to stop may interrupt only the wait, and never the work on a call. */
         pthread_sigmask(SIG_UNBLOCK, &stop, NULL);
         if (!caller_receive(&c, s->listener)) {
             if (errno != EINTR) { /* the caller was interrupted, or all have gone */
                 struct pollfd listener = {.fd = s->listener, .events = POLLIN};
 
+                /* Once all callers have gone, receiving fails at once. Pause then, so as not to spin. */
                 poll(NULL, 0, poll(&listener, 1, 0) > 0 && (listener.revents & POLLIN) == 0 ? (int)RESEND_MS : 0);
             }
             continue;
         }
         pthread_sigmask(SIG_BLOCK, &stop, NULL);
+
+        /* This call may wait for long, so some other thread has to be receiving meanwhile. */
         if (--s->n_receiving == 0) {
             add_receiver(s);
         }

@@ -43,6 +43,7 @@ __attribute__((constructor)) static void read_variable(void)
     errno = saved;
 }
 
+/* Maps the status page or the store for reading. A new mapping takes the address of the old one. */
 static bool map(int fd, int which, void **at)
 {
     long shared = syscall(SYS_fcntl, fd, F_GET_SHARED, which);
@@ -76,9 +77,11 @@ static bool has_flag(const struct entry *e, uint32_t flag)
     return e->status_page != NULL && (((const struct status_page *)e->status_page)->flags & flag) != 0;
 }
 
-/* The number may have been closed and used again. False: it is not a view's. */
+/* Makes the entry describe this descriptor, whose number may have been closed and used again. Returns false if it is
+ * not a view's. */
 static bool identify(struct entry *e, int fd, struct stat *st)
 {
+    /* A view's files are regular, and have no name. */
     if (syscall(SYS_newfstatat, fd, "", st, UNTRAPPED | AT_EMPTY_PATH) != 0 || !S_ISREG(st->st_mode) ||
         st->st_nlink != 0) {
         return false;
@@ -97,12 +100,14 @@ static bool identify(struct entry *e, int fd, struct stat *st)
     return true;
 }
 
+/* Returns whether the view shows the member's newest version, so that a read need not be trapped (status_page.h). */
 static bool is_current(struct entry *e, int fd)
 {
     const struct status_page *b = e->status_page;
     uint64_t shown = b->shown;
     uint32_t epoch = b->epoch;
 
+    /* The member has a new page store. Map it, and read both fields again, because they may have changed meanwhile. */
     if (shown != 0 && e->epoch != epoch) {
         e->epoch = map(fd, SHARED_STORE, &e->store) ? epoch : 0;
         shown = b->shown;
@@ -111,6 +116,8 @@ static bool is_current(struct entry *e, int fd)
     if (shown == 0 || e->epoch != epoch || e->store == NULL) {
         return false;
     }
+
+    /* Without a read lease, the cluster may have commits that the store lacks. */
     if (b->lease_at != 0 && read_lease_has_expired(*(_Atomic uint64_t *)(void *)((char *)e->store + b->lease_at))) {
         return false;
     }
@@ -118,7 +125,8 @@ static bool is_current(struct entry *e, int fd)
            *(_Atomic uint64_t *)(void *)((char *)e->store + b->newest_at) == shown;
 }
 
-/* If the view moves for a reader, it expects that thread's next lock to be the same read again, and must see it. */
+/* Returns whether a reader's lock may go untrapped. If the view moves for a reader, it expects that thread's next lock
+ * to be the same read again, and must see it. */
 static bool may_read(struct entry *e, int fd)
 {
     static _Thread_local bool was_behind __attribute__((tls_model("initial-exec")));
@@ -177,6 +185,8 @@ bool shortcut_fstat(int fd, void *out)
     if (!identify(e, fd, st) || !has_flag(e, STATUS_PAGE_ROLLBACK) || !is_current(e, fd)) {
         return release(e, saved, false);
     }
+
+    /* SQLite compares these with what it finds at the path, so they have to be those of the member's file. */
     st->st_dev = ((const struct status_page *)e->status_page)->device;
     st->st_ino = ((const struct status_page *)e->status_page)->inode;
     st->st_nlink = 1;
@@ -202,7 +212,9 @@ static bool is_wal(struct entry *e, int fd, struct stat *st)
     return identify(e, fd, st) && ((const struct status_page *)e->status_page)->wal_inode == st->st_ino;
 }
 
-/* SQLite writes a frame's header, and then its page. The header has the size of the database only in a commit frame. */
+/* Returns whether a write to the WAL may go untrapped, which any frame's header may, and any page but that of a commit
+ * frame. SQLite writes a frame's header, and then its page. The header has the size of the database only in a commit
+ * frame. */
 static bool may_write_frame(struct entry *e, int fd, size_t n, off_t offset)
 {
     uint8_t header[WAL_FRAME_HEADER_BYTES];
@@ -241,8 +253,9 @@ static void format_link(int fd, char out[LINK_SIZE])
     }
 }
 
-/* The program's descriptor is read-only, so that no commit can go unseen. The one for this write is closed at once, because the
- * program would not know to leave it alone. That releases no lock, since SQLite takes none on a WAL. */
+/* Writes to the WAL through a second descriptor, whose number the filter does not trap. The program's descriptor is
+ * read-only, so that no commit can go unseen. The one for this write is closed at once, because the program would not
+ * know to leave it alone. That releases no lock, since SQLite takes none on a WAL. */
 static bool write_untrapped(int fd, const void *bytes, size_t n, off_t offset)
 {
     char link[LINK_SIZE];

@@ -85,6 +85,7 @@ static void await_readers(struct view *v)
     }
 }
 
+/* Returns whether a new connection could not get the database's current content from this view. */
 static bool is_obsolete(struct view *v)
 {
     if (member_api->has_left(v->shown)) {
@@ -146,6 +147,7 @@ static bool is_held_back(const struct view *v)
     return v->stuck.held_back_ms != 0 && clock_ms() - v->stuck.held_back_ms >= HELD_BACK_MS;
 }
 
+/* Logs once if the program has kept the WAL's write lock for long while the view is behind. */
 static void note_write_lock(struct view *v)
 {
     if (!v->form.is_wal || !wal_index_is_locked(&v->index)) {

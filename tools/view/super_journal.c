@@ -45,7 +45,8 @@ bool super_journal_note_open(struct view_table *list, const char *path, int flag
     return true;
 }
 
-/* The part that has the changes commits last, so that a failure of another leaves nothing behind. */
+/* Commits every view's part of the transaction that this super-journal belongs to, and deletes it. Returns an answer.
+ * The part that has the changes commits last, so that a failure of another leaves nothing behind. */
 static int64_t commit_parts(const struct waiting *w, const struct caller *c, int dirfd, char path[PATH_MAX])
 {
     struct view *parts[VIEWS_MAX], *changed = NULL;
@@ -71,6 +72,8 @@ static int64_t commit_parts(const struct waiting *w, const struct caller *c, int
     if (n == 0) {
         return ANSWER_PASS;
     }
+
+    /* This process deletes the file for the caller, so the caller has to be allowed to. */
     if (!caller_resolve(c, dirfd, path) || !caller_may_change_directory(c, path) || !caller_may_write(c, path, false)) {
         return -EACCES;
     }

@@ -112,7 +112,8 @@ int view_keep_answer(struct view *v, const struct caller *c, int error)
     return error;
 }
 
-/* The other registers may change if it is the program that repeats the call, after EINTR. */
+/* Returns how many arguments identify a call that may be repeated. The other registers may change if it is the program
+ * that repeats the call, after EINTR. */
 static size_t count_arguments(long call)
 {
     switch (call) {
@@ -138,7 +139,7 @@ bool view_is_repeated(const struct view *v, const struct caller *c)
 
 /* ---- beginning ---- */
 
-/* `c` is NULL for a call that holds no mutex. */
+/* Returns how long a call may wait for the write lock. `c` is NULL for a call that holds no mutex. */
 static uint32_t patience_ms(struct view *v, const struct caller *c, bool is_retry)
 {
     if (c != NULL && v->confirmed == NULL && view_count_open(v, c, VIEW_DATABASE, 2) > 1) {
@@ -147,7 +148,8 @@ static uint32_t patience_ms(struct view *v, const struct caller *c, bool is_retr
     return is_retry ? SLICE_MS : ALONE_WAIT_MS;
 }
 
-/* A host process that is slow to answer must not be taken for another writer. A retry does not wait for it again. */
+/* Waits in the queue for the member's write lock for one slice of time. A host process that is slow to answer must not
+ * be taken for another writer. A retry does not wait for it again. */
 static int queue_for_lock(struct view *v, struct dfile *f, uint32_t slice_ms, bool is_retry, struct err *e)
 {
     int rv = member_api->queue(f, slice_ms, e);
@@ -165,8 +167,7 @@ static int queue_for_lock(struct view *v, struct dfile *f, uint32_t slice_ms, bo
     return rv;
 }
 
-/* Without the mutex. A connection may be opened meanwhile, so the limit is looked at again and again. Another
- * writer on this member is one that a plain file could have too, and is left to the busy handler. */
+/* Waits for the write lock and begins the member's transaction, without the mutex. Returns one of dust's codes. */
 static int await_lock(struct view *v, struct dfile *f, const struct caller *c, bool is_retry, struct err *e)
 {
     uint32_t slice_ms = is_retry ? RETRY_SLICE_MS : SLICE_MS;
@@ -178,6 +179,10 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
         if (rv == DUST_OK) {
             rv = member_api->begin(f, SLICE_MS, e);
         }
+
+        /* The program may open a connection meanwhile, so the limit is worked out each time. While this member has the
+         * write lease, the other writer is a local one, as a plain file could have too. That is soon left to the busy
+         * handler. */
         elsewhere_ms = member_api->holds_lease(f) ? elsewhere_ms : clock_ms();
         if (rv != DUST_BUSY || clock_ms() - began_ms >= patience_ms(v, c, is_retry) ||
             (c != NULL && (clock_ms() - elsewhere_ms >= SHARED_WAIT_MS || !caller_is_waiting(c)))) {
@@ -187,7 +192,7 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
     }
 }
 
-/* To ACQUIRING. Returns one of dust's codes. */
+/* Enters ACQUIRING, and waits for the write lock with the mutex released. Returns one of dust's codes. */
 static int ask_cluster(struct view *v, const struct caller *c, bool is_retry, struct err *e)
 {
     struct dfile *f = v->writer = v->state == VIEW_QUEUED ? v->writer : view_spare_file(v);
@@ -223,6 +228,8 @@ int view_try_to_keep(struct view *v)
     return rv;
 }
 
+/* Gets the cluster's write lock, or keeps a place in the queue and returns EAGAIN. `c` is NULL for a write without a
+ * grant. */
 static int acquire(struct view *v, const struct caller *c)
 {
     bool is_retry = c != NULL && clock_ms() - v->refused_ms < RETRY_WITHIN_MS;
@@ -234,6 +241,8 @@ static int acquire(struct view *v, const struct caller *c)
         return 0;
     }
     v->refused_ms = clock_ms();
+
+    /* SQLite repeats a refused lock, but not a refused write. */
     if (rv != DUST_BUSY || c == NULL) {
         view_end(v, false);
         return view_complain(v, EIO, e.text);
@@ -242,6 +251,7 @@ static int acquire(struct view *v, const struct caller *c)
     return clock_ms() - v->queued_ms >= QUIET_WAIT_MS ? view_complain(v, EAGAIN, e.text) : EAGAIN;
 }
 
+/* Enters WRITING, with a lock that was kept or a new one, and notes the version on which the transaction is based. */
 static int begin(struct view *v, const struct caller *c, bool was_resumed)
 {
     bool was_kept = v->state == VIEW_KEPT;
@@ -284,8 +294,9 @@ void view_note_refused_writer(struct view *v, const struct caller *c)
     }
 }
 
-/* SQLite settles a conflict between two threads of a process without any system call. The view can only tell that threads write
- * in quick turn, which is when that happens. */
+/* Notes when different threads of one process write one shortly after the other. SQLite settles a conflict between two
+ * threads of a process without any system call. The view can only tell that threads write in quick turn, which is when
+ * that happens. */
 static void note_turn(struct view *v, const struct caller *c)
 {
     struct caller before = *c;
@@ -340,7 +351,8 @@ int view_fail(struct view *v, const struct err *e)
         e->code == DUST_UNKNOWN || e->code == DUST_REFUSED ? v->reported : e->text); /* the library logs these two */
 }
 
-/* In WAL mode SQLite does not advance the change counter, and the member's format has no WAL mode. */
+/* Writes the new change counter and size into the transaction's header. In WAL mode SQLite does not advance the change
+ * counter, and the member's format has no WAL mode. */
 static int finish_header(struct view *v, uint32_t n_pages, uint32_t counter, struct err *e)
 {
     uint8_t header[HEADER_BYTES];
@@ -407,11 +419,14 @@ bool view_grant_is_old(const struct view *v)
     if (age_ms < GRANT_MS) {
         return false;
     }
+
+    /* A caller that has not had the processor gets longer, but not for ever. */
     return age_ms >= GRANT_MAX_MS || !may_be_about_to_lock(&v->txn);
 }
 
 /* ---- from time to time ---- */
 
+/* Returns the kernel's count of a thread's read calls, or 0. */
 static uint64_t count_read_calls(pid_t thread)
 {
     char name[32], text[256] = "";
@@ -428,7 +443,8 @@ static uint64_t count_read_calls(pid_t thread)
     return count != NULL ? strtoull(count + strlen("syscr:"), NULL, 10) : 0;
 }
 
-/* The writer's reads are not trapped, but the kernel counts them. */
+/* Tells the member that a writer which only reads is not idle. The writer's reads are not trapped, but the kernel
+ * counts them. */
 static void note_reading(struct view *v)
 {
     uint64_t calls = count_read_calls(v->txn.thread);

@@ -20,7 +20,7 @@ static bool read_next(const struct caller *c, uint64_t *address, char out[PATH_M
     return true;
 }
 
-/* Returns how many of the parameters are options of dust's. */
+/* Collects the URI parameters behind a path that are options of dust's, and returns how many there are. */
 static size_t read_options(const struct caller *c, uint64_t address, const struct member_option *found[PARAMETERS_MAX])
 {
     char path[PATH_MAX], text[PATH_MAX];
@@ -30,6 +30,7 @@ static size_t read_options(const struct caller *c, uint64_t address, const struc
         return 0;
     }
     for (int i = 0; i < PARAMETERS_MAX && read_next(c, &address, text); i++) {
+        /* An empty name ends the list. Only the journal's path behind it proves that these were parameters. */
         if (text[0] == '\0') {
             bool is_block = n != 0 && read_next(c, &address, text) && strncmp(text, path, strlen(path)) == 0 &&
                             strcmp(text + strlen(path), JOURNAL_SUFFIX) == 0;

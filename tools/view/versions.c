@@ -22,7 +22,8 @@ int view_complain(struct view *v, int error, const char *text)
     return error;
 }
 
-/* With a rollback journal, the view has to see a writer's end, and the first reader after one that has died. */
+/* Returns whether readers' locks have to be trapped even while the view is current. With a rollback journal, the view
+ * has to see a writer's end, and the first reader after one that has died. */
 static bool must_see_readers(struct view *v)
 {
     if (v->is_cut_off || v->early.holder != 0 || early_lock_is_due(v)) {
@@ -110,6 +111,8 @@ bool view_measure(struct dfile *f, struct version_facts *out)
         return false;
     }
     *out = (struct version_facts){.page_size = header_page_size(header), .counter = header_change_counter(header)};
+
+    /* As in SQLite, the header's number of pages counts only if it was written with the current change counter. */
     if (!header_is_placeholder(header)) {
         out->size = header_n_pages(header) != 0 && header_valid_for(header) == out->counter
                         ? (uint64_t)header_n_pages(header) * out->page_size
@@ -126,6 +129,8 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     assert(f != before && (f != v->writer || v->state == VIEW_COMMITTED));
     member_api->locate(before, &then);
     member_api->locate(f, &now);
+
+    /* The version is in another page store, which programs have to map. status_page.h requires this order. */
     if (then.fd != now.fd) {
         v->status_page->shown = 0;
         v->status_page->epoch++;
@@ -143,6 +148,8 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     if (f != v->writer && view_is_following(v)) {
         member_api->tell_moved(f);
     }
+
+    /* The old version is released only after the copy has stopped reading from it. */
     copy_set_source(&v->copy, f, facts.size);
     member_api->set_shown(before, false);
     view_release(v, before);
@@ -156,6 +163,8 @@ void view_set_form(struct view *v, struct header_form form)
 
 /* ---- moving on ---- */
 
+/* Makes a pinned version the one that is shown, and returns whether that was possible. Without `may_change`, it is only
+ * if the content is the same. */
 static bool show(struct view *v, struct dfile *newest, bool may_change)
 {
     struct version_facts facts;
@@ -176,7 +185,8 @@ static bool show(struct view *v, struct dfile *newest, bool may_change)
     return false;
 }
 
-/* A dropped database is reported once, and only if the program has it open. */
+/* Returns whether the view has no database to follow any more, and nothing to report about that. A dropped database is
+ * reported once, and only if the program has it open. */
 static bool has_ended_quietly(struct view *v)
 {
     if (!v->is_retired && !member_api->has_left(v->shown)) {

@@ -31,6 +31,7 @@ struct follow_state {
     bool is_awaited;    /* commits wait for the view, so it does not gather them */
 };
 
+/* Sleeps until the member has applied another entry, or a tick has passed. */
 static void await_commits(struct view *v, struct follow_state *f)
 {
     unsigned wait_ms = f->was_held_back ? GATHER_MS : TICK_MS;
@@ -48,7 +49,7 @@ static void await_commits(struct view *v, struct follow_state *f)
     }
 }
 
-/* The caller holds the mutex. */
+/* Keeps the member's read lease alive while the program has the database open. The caller holds the mutex. */
 static void keep_lease_if_due(struct view *v, struct follow_state *f)
 {
     bool is_due = v->status_page->lease_at != 0 && clock_ms() - f->kept_lease_ms >= KEEP_LEASE_MS;
@@ -64,7 +65,7 @@ static bool is_quiet(const struct view *v)
     return clock_ms() < v->quiet_until_ms;
 }
 
-/* The caller holds the mutex. */
+/* Notes what await_commits needs to know about the view. The caller holds the mutex. */
 static void plan_next_wait(struct view *v, struct follow_state *f)
 {
     bool is_following = view_is_following(v) && v->state < VIEW_WRITING;
@@ -73,7 +74,8 @@ static void plan_next_wait(struct view *v, struct follow_state *f)
     f->was_held_back = is_quiet(v) && !member_api->is_newest(v->shown);
 }
 
-/* The caller holds the mutex. */
+/* Shows the newest version, unless the program is about to get a lock. When no commits arrive, it also tidies the WAL.
+ * The caller holds the mutex. */
 static void refresh_unless_quiet(struct view *v, const struct follow_state *f)
 {
     bool is_refreshed;
@@ -88,6 +90,7 @@ static void refresh_unless_quiet(struct view *v, const struct follow_state *f)
     }
 }
 
+/* The view's own thread: it shows the commits of others, and does what is due on a timer, until the view is closed. */
 static void *follow(void *arg)
 {
     struct view *v = arg;
@@ -148,6 +151,7 @@ static int open_confirmed(struct view *v, struct err *e)
     return rv;
 }
 
+/* Opens the view's files of the member, and pins the first version to show. */
 static int open_member(struct view *v, uint64_t token, struct err *e)
 {
     int rv = member_file_open(&v->watcher, v->path, e);
@@ -173,6 +177,7 @@ static int open_member(struct view *v, uint64_t token, struct err *e)
                                              : err_set(e, DUST_IO, "cannot read the first page of the database");
 }
 
+/* Creates and maps the shared memory of status_page.h. Returns 0 or an errno value. */
 static int open_status_page(struct view *v)
 {
     struct head_page page;
@@ -200,7 +205,8 @@ static int open_status_page(struct view *v)
     return 0;
 }
 
-/* All but the index may be as large as the database, so they are on the member's disk. */
+/* Creates the program's four private files, and the status page. All but the index may be as large as the database, so
+ * they are on the member's disk. */
 static int open_files(struct view *v)
 {
     int error;
@@ -281,6 +287,8 @@ void view_close(struct view *v)
     if (v->has_filler) {
         pthread_join(v->filler, NULL);
     }
+
+    /* The program may keep its mapping of the page, which has to say that the view is closed. */
     if (v->status_page != NULL) {
         v->status_page->shown = 0;
         v->status_page->flags = 0;
@@ -399,8 +407,9 @@ bool view_is_last_writer(struct view *v, const struct caller *c)
     return is_last;
 }
 
-/* The transaction may be committed by now, so a full or failing disk must not fail this call. SQLite never takes what is
- * left for a hot journal (test_lock in file_calls.c). */
+/* Handles the deletion, truncation or zeroing of the journal, which may commit. The transaction may be committed by
+ * now, so a full or failing disk must not fail this call. SQLite never takes what is left for a hot journal (test_lock
+ * in file_calls.c). */
 static int end_journal(struct view *v, const struct caller *c)
 {
     int error;
@@ -428,7 +437,8 @@ static int write_journal(struct view *v, const struct caller *c, const uint8_t *
     return error;
 }
 
-/* Any other call of a writer shows that the answer has arrived. */
+/* Returns whether this call repeats one whose answer is kept. Any other call of a writer shows that the answer has
+ * arrived. */
 static bool is_answered(struct view *v, const struct caller *c)
 {
     if (view_is_repeated(v, c)) {
@@ -499,6 +509,7 @@ int view_sync(struct view *v, const struct caller *c, enum view_file file)
     if (view_is_repeated(v, c)) {
         error = v->answered.error;
     } else if (file == VIEW_DATABASE && !v->form.is_wal && v->txn.has_written && !v->super_journal.is_named) {
+        /* With a rollback journal, this flush ends the transaction. The private files themselves are never flushed. */
         error = rollback_mode_finish(v, c);
     }
     view_unlock(v);

@@ -109,6 +109,9 @@ struct view_entry *view_table_for_part(
     if (retired == NULL) {
         return current;
     }
+
+    /* The caller has connections to a retired view. If it has some to both, a journal belongs to the view that has a
+     * transaction. */
     means_current = current != NULL && is_open_in(current, c);
     if (means_current && file == VIEW_JOURNAL) {
         means_current = view_expects_journal_call(current->view, c, is_deletion);
@@ -220,6 +223,8 @@ static void close_unused(struct view_table *list, const char *path)
             at = &s->next;
         }
     }
+
+    /* Closing waits for the views' threads, so it is done after the mutex is released. */
     pthread_mutex_unlock(&list->finding);
     close_all(closing);
 }
@@ -291,10 +296,12 @@ void view_table_forget_if_gone(struct view_table *list, const char *path)
     close_retired(list);
 }
 
+/* Opens a view, and returns an entry that is in no list yet. After a failure, it logs the reason and returns NULL. */
 static struct view_entry *make(struct view_table *list, const char *path)
 {
     const struct view_settings *settings = &list->settings;
     char first[REAL_PATH_SIZE];
+    /* The lock's token fences only the databases of the member that has the lock. */
     bool is_locked =
         settings->rules.locked_path != NULL && strcmp(settings->rules.locked_path, first_database(path, first)) == 0;
     struct view_entry *s = calloc(1, sizeof *s + strlen(path) + 1);
@@ -309,6 +316,8 @@ static struct view_entry *make(struct view_table *list, const char *path)
     }
     memcpy(s->path, path, strlen(path) + 1);
     s->real_inode = inode_of(path);
+
+    /* SQLite shares locks by inode, so new connections must be kept from sharing with those of an older view. */
     s->has_twin = has_twin(list, s);
     if (s->has_twin && view_keep_connections_apart(s->view, &e) != DUST_OK) {
         log_notice("%s: %s", path, e.text);

@@ -193,6 +193,9 @@ bool wal_index_lock(struct wal_index *w)
     if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_WRITE, 1)) {
         return false;
     }
+
+    /* The copies differ if a writer died between them, or after wal_index_tear. The second one is newer, and counts if
+     * its checksum is right. */
     second = with_sum(top->copies[1]);
     if (memcmp(&top->copies[0], &top->copies[1], sizeof second) != 0) {
         store_header(w, memcmp(&second, &top->copies[1], sizeof second) == 0 ? second : top->copies[0]);
@@ -210,8 +213,10 @@ void wal_index_unlock(struct wal_index *w)
 
 /* ---- frames ---- */
 
+/* Enters a frame into the index's hash table, as SQLite's walIndexAppend does. Returns false if there is no room. */
 static bool add_frame(struct wal_index *w, uint32_t frame, uint32_t pgno)
 {
+    /* The index's header takes the place of the first TOP_FRAMES page numbers of block 0. */
     uint32_t number = (frame - 1 + TOP_FRAMES) / BLOCK_FRAMES, at = (frame - 1 + TOP_FRAMES) % BLOCK_FRAMES;
     uint32_t position = at + 1 - (number == 0 ? TOP_FRAMES : 0), slot = pgno * HASH_FACTOR % BLOCK_SLOTS;
     struct block *block = (struct block *)(void *)w->map + number;
@@ -232,6 +237,8 @@ static bool add_frame(struct wal_index *w, uint32_t frame, uint32_t pgno)
             return false; /* the program has overwritten the index */
         }
     }
+
+    /* The slot is set last, because readers search the table meanwhile. */
     block->pgnos[at] = pgno;
     block->slots[slot] = (uint16_t)position;
     return true;
@@ -249,6 +256,8 @@ int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t
         memcpy(a->sum, h->frame_sum, sizeof a->sum);
         return end <= lseek(fd, 0, SEEK_END) ? 0 : EIO; /* the program may have overwritten the index */
     }
+
+    /* The WAL is empty, so it gets a new header, from whose checksum those of the frames continue. */
     put_be32(header, WAL_MAGIC);
     put_be32(header + 4, FORMAT);
     put_be32(header + 8, page_size);
@@ -294,6 +303,8 @@ bool wal_index_restart(struct wal_index *w)
     if (wal_index_checkpointed(w) != h.frames || !byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_1, MARKS - 1)) {
         return false;
     }
+
+    /* A new salt invalidates the old frames that are still in the file. */
     h.frames = 0;
     h.salt[0]++;
     change_header(w, h);
@@ -302,12 +313,15 @@ bool wal_index_restart(struct wal_index *w)
     return true;
 }
 
+/* Does the work of wal_index_checkpoint, which holds the checkpoint lock. It follows SQLite's walCheckpoint. */
 static bool backfill(struct wal_index *w, bool (*update)(void *ctx), void *ctx)
 {
     struct top *top = top_of(w);
     uint32_t frames = wal_index_frames(w);
     bool is_done;
 
+    /* A mark below the last frame may belong to a reader that needs the old pages. If it can be locked, nobody uses it,
+     * and it is moved out of the way. */
     for (int i = 1; i < MARKS; i++) {
         if (top->marks[i] < frames) {
             if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_0 + i, 1)) {
@@ -317,6 +331,8 @@ static bool backfill(struct wal_index *w, bool (*update)(void *ctx), void *ctx)
             byte_lock(w->fd, F_UNLCK, WAL_LOCK_READ_0 + i, 1);
         }
     }
+
+    /* The readers of mark 0 use only the database file, so there must be none while that changes. */
     if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_0, 1)) {
         return false;
     }

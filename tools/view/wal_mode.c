@@ -31,10 +31,13 @@ static uint32_t committed_frames(const struct view *v)
 
 /* ---- the end of a transaction ---- */
 
-/* If the writer died before it had indexed its commit, that is shown like another member's. */
+/* Ends the program's transaction, and shows its commit if the WAL index has that. If the writer died before it had
+ * indexed its commit, that is shown like another member's. */
 static void end_writing(struct view *v)
 {
     uint64_t now = clock_ms();
+    /* A writer that unlocks at once, just after the view has moved, has probably found its snapshot out of date. The
+     * cluster's lock is kept for its next attempt. */
     bool found_stale = v->state == VIEW_WRITING && !v->txn.has_written && !v->txn.was_kept &&
                        now - v->txn.granted_ms <= REFUSED_WITHIN_MS && now - v->behind_ms <= STALE_WITHIN_MS;
 
@@ -48,7 +51,8 @@ static void end_writing(struct view *v)
     view_end(v, found_stale);
 }
 
-/* A connection that returns to normal locking has kept the shared index up to date, and holds a reader's lock in it. */
+/* Makes the WAL usable for others after the EXCLUSIVE lock has gone, and returns whether that has succeeded. A
+ * connection that returns to normal locking has kept the shared index up to date, and holds a reader's lock in it. */
 static bool end_exclusive_mode(struct view *v)
 {
     if (byte_lock_conflicts(v->index.fd, F_WRLCK, WAL_LOCK_READ_0, WAL_LOCK_IN_USE - WAL_LOCK_READ_0)) {
@@ -70,6 +74,7 @@ bool wal_mode_settle(struct view *v)
 
 /* ---- locks ---- */
 
+/* Takes the cluster's write lock for SQLite's, and shows the version on which the transaction is based. */
 static int begin_writing(struct view *v, const struct caller *c)
 {
     int error = wal_index_is_locked(&v->index) ? EAGAIN : view_begin(v, c);
@@ -91,7 +96,8 @@ static bool has_checkpointer(const struct view *v)
     return byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1);
 }
 
-/* Only one request for the checkpoint lock is passed to the kernel at a time, so that the view knows its holder. */
+/* Prepares for the program's checkpoint lock, and does the checkpoint's work beforehand if it can. Only one request for
+ * the checkpoint lock is passed to the kernel at a time, so that the view knows its holder. */
 static int begin_checkpoint(struct view *v, const struct caller *c)
 {
     bool is_repeated = v->checkpointer.thread == c->thread && v->checkpointer.fd == (int)c->args[0];
@@ -112,7 +118,8 @@ bool wal_mode_is_checkpointer(const struct view *v, const struct caller *c)
     return v->checkpointer.thread == c->thread && v->checkpointer.fd == (int)c->args[0] && has_checkpointer(v);
 }
 
-/* The caller has found the index torn. With the lock it looks again, and finds it barred. */
+/* Lets a connection of a view that is cut off take the write lock, so that its read fails. The caller has found the
+ * index torn. With the lock it looks again, and finds it barred. */
 static int lock_to_fail(struct view *v)
 {
     (void)view_refuse_cut_off(v);
@@ -125,7 +132,8 @@ static int lock_to_fail(struct view *v)
     return 0;
 }
 
-/* Go may have given the checkpoint's thread to a writer, which then writes without a grant. */
+/* Prepares for the WAL's write lock. A writer needs the cluster's lock for it, but a checkpoint does not. Go may have
+ * given the checkpoint's thread to a writer, which then writes without a grant. */
 static int lock_to_write(struct view *v, const struct caller *c)
 {
     if (v->is_cut_off) {
@@ -143,6 +151,7 @@ static int lock_to_write(struct view *v, const struct caller *c)
     return v->state >= VIEW_ACQUIRING ? EAGAIN : 0;
 }
 
+/* Prepares for a lock or an unlock in the WAL index, where SQLite's transactions and checkpoints begin and end. */
 static int lock_index(struct view *v, const struct caller *c, const struct flock *lock)
 {
     if (lock->l_type == F_UNLCK && lock->l_start == WAL_LOCK_WRITE && v->state >= VIEW_WRITING &&
@@ -167,7 +176,8 @@ static int lock_index(struct view *v, const struct caller *c, const struct flock
     return lock_covers(lock, WAL_LOCK_WRITE) ? lock_to_write(v, c) : 0;
 }
 
-/* SQLite takes the EXCLUSIVE lock to close the WAL, too. */
+/* Prepares for a lock on the database's file. SQLite takes the EXCLUSIVE one for locking_mode=EXCLUSIVE, and also to
+ * close the WAL. */
 static int lock_database(struct view *v, const struct flock *lock)
 {
     if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_SHARED) {
@@ -179,6 +189,8 @@ static int lock_database(struct view *v, const struct flock *lock)
     if (v->state >= VIEW_ACQUIRING) {
         return EAGAIN;
     }
+
+    /* The view cannot move while the program has that lock, so it is brought up to date first. */
     view_end(v, false);
     view_move(v, false);
     wal_checkpoint(v);
@@ -201,6 +213,7 @@ static int mark_changed(struct view *v, uint64_t offset, uint64_t length, struct
     return copy_mark(&v->copy, offset, length, true) == 0 ? DUST_OK : err_set(e, DUST_NOMEM, "out of memory");
 }
 
+/* Reads one frame of the commit back from the WAL, and writes its page into the member's transaction. */
 static int copy_frame(struct view *v, uint32_t frame, struct err *e)
 {
     size_t size = v->facts.page_size;
@@ -218,15 +231,20 @@ static int copy_frame(struct view *v, uint32_t frame, struct err *e)
         return err_set(e, DUST_IO, "%s", reason);
     }
     pgno = get_be32(v->frame);
+
+    /* The transaction has written this page, and then shrunk the database. */
     if (pgno > v->commit_pages) {
         return DUST_OK;
     }
+
+    /* The page is marked in the copy, so that readers keep the old one until a checkpoint replaces it. */
     offset = (uint64_t)(pgno - 1) * size;
     rv = mark_changed(v, offset, size, e);
     return rv == DUST_OK ? member_api->write(v->writer, v->frame + WAL_FRAME_HEADER_BYTES, size, offset, e) : rv;
 }
 
-/* The frames count by their place, which covers savepoints and frames that were written again. */
+/* Commits the frames from `first` to the commit frame in the cluster. The frames count by their place, which covers
+ * savepoints and frames that were written again. */
 static int send_frames(struct view *v, uint32_t first)
 {
     uint64_t size = (uint64_t)v->commit_pages * v->facts.page_size;
@@ -251,7 +269,8 @@ static int refuse_damaged_index(struct view *v)
     return view_complain(v, EIO, "a write was refused, because the program's WAL index is damaged. Restart `dust run`");
 }
 
-/* Every page by which the database grows has a frame. `before` frames are committed, says the program's index. */
+/* Refuses a commit whose size is not backed by what was written, or that has changed another replicated database too.
+ * Every page by which the database grows has a frame. `before` frames are committed, says the program's index. */
 static int check_commit(struct view *v, const struct caller *c, uint32_t before)
 {
     uint32_t page_size = v->facts.page_size;
@@ -266,7 +285,7 @@ static int check_commit(struct view *v, const struct caller *c, uint32_t before)
     return error == 0 ? view_check_attached(v, c, page_size, v->commit_pgno) : error;
 }
 
-/* After a failure, a connection that reads the WAL without the index must not find a commit there. */
+/* Commits the transaction whose commit frame the program has just written. */
 static int commit(struct view *v, const struct caller *c)
 {
     uint32_t before = committed_frames(v), seen = v->facts.counter;
@@ -279,12 +298,17 @@ static int commit(struct view *v, const struct caller *c)
         v->txn.has_written = true;
         error = send_frames(v, before + 1);
     }
+
+    /* After a failure, a connection that reads the WAL without the index must not find a commit there. The frames are
+     * cut off, unless the view has appended others meanwhile. */
     if (error != 0 && v->facts.counter == seen && committed_frames(v) == before && before < v->commit_frame) {
         (void)!ftruncate(v->fds[VIEW_WAL], (off_t)frame_offset(v, before + 1));
     }
     if (error == 0 && v->is_exclusive) {
         v->exclusive_frames = v->commit_frame;
     }
+
+    /* With locking_mode=EXCLUSIVE no unlock follows, so the transaction ends here. */
     if (v->is_exclusive && v->state > VIEW_COMMITTING) {
         end_writing(v);
     }
@@ -293,6 +317,8 @@ static int commit(struct view *v, const struct caller *c)
 
 /* ---- writes ---- */
 
+/* Returns whether the program holds one of SQLite's write locks, and notices when it has begun to use
+ * locking_mode=EXCLUSIVE. */
 static bool may_write_without_grant(struct view *v)
 {
     if (!v->is_exclusive && !wal_index_is_locked(&v->index) && view_is_locked_exclusively(v)) {
@@ -318,7 +344,7 @@ static uint64_t end_of_commit_frame(const struct view *v)
     return frame_offset(v, v->commit_frame + 1);
 }
 
-/* SQLite corrects checksums, or pads the WAL. */
+/* Makes a write to the WAL that follows the commit frame, as when SQLite corrects checksums or pads the WAL. */
 static int write_after_commit(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     bool is_beyond_commit = offset + n > end_of_commit_frame(v);
@@ -334,6 +360,7 @@ static int write_after_commit(struct view *v, const uint8_t *bytes, size_t n, ui
     return 0;
 }
 
+/* Returns 0 if the program may write to the WAL now, and otherwise an errno value. */
 static int check_writer(struct view *v)
 {
     bool may_write;
@@ -351,7 +378,8 @@ static int check_writer(struct view *v)
     return 0;
 }
 
-/* A frame begins with its page number. The size of the database follows, which is 0 except in a commit frame. */
+/* If these bytes begin a frame, notes whether that is a commit frame. A frame begins with its page number. The size of
+ * the database follows, which is 0 except in a commit frame. */
 static void note_if_frame_header(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     uint64_t frame_bytes = WAL_FRAME_HEADER_BYTES + v->facts.page_size;
@@ -386,6 +414,7 @@ static int note_header_of_page(struct view *v, size_t n, uint64_t offset)
     return 0;
 }
 
+/* Makes the program's write to the WAL, and commits if that completes a commit frame. */
 static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     bool restarts_wal = offset < WAL_HEADER_BYTES;
@@ -415,6 +444,9 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
         v->commit_frame = 0;
         return error;
     }
+
+    /* SQLite writes a frame's header and its page separately. The commit is the write that reaches the end of the
+     * frame. */
     note_if_frame_header(v, bytes, n, offset);
     completes_commit = v->commit_frame != 0 && offset + n == end_of_commit_frame(v);
     if (completes_commit) {
@@ -436,6 +468,8 @@ int wal_mode_write(
     if (file == VIEW_WAL) {
         return write_wal(v, c, bytes, n, offset);
     }
+
+    /* In WAL mode, only a checkpoint or a change of the journal mode writes to the database's file. */
     if (!is_checkpointing(v)) {
         return view_refuse_unlocked_write(v);
     }
@@ -446,6 +480,8 @@ int wal_mode_write(
     if (error != 0) {
         return error;
     }
+
+    /* A header whose read version is 1 means that the program leaves WAL mode. */
     if (offset != 0 || bytes[AT_READ_VERSION] != 1) {
         return copy_write(&v->copy, bytes, n, offset);
     }

@@ -101,7 +101,8 @@ static int append_page(struct view *v, struct wal_append *a, struct dfile *from,
     return wal_append_frame(&v->index, a, v->frame, (uint32_t)number + 1, n_pages);
 }
 
-/* Page 1 always changes, and comes last, as the commit frame. */
+/* Appends the changed pages of `newest` to the WAL as one transaction. Page 1 always changes, and comes last, as the
+ * commit frame. */
 static int append_changes(struct view *v, struct dfile *newest, const struct changes *c, uint32_t n_pages)
 {
     struct wal_append a;
@@ -111,6 +112,8 @@ static int append_changes(struct view *v, struct dfile *newest, const struct cha
     error = c->is_incomplete ? ENOMEM : wal_append_begin(&v->index, &a, v->fds[VIEW_WAL], c->page_size);
     for (uint64_t i = 0; i < UINT32_MAX && error == 0; i = block_set_next(&c->pages, i + 1, UINT32_MAX)) {
         error = copy_mark(&v->copy, i * c->page_size, c->page_size, true);
+
+        /* Pages beyond the new end get no frame, nor does the one with SQLite's locks. */
         if (error == 0 && i != 0 && i < n_pages && i != LOCK_BYTE_PENDING / c->page_size) {
             error = append_page(v, &a, newest, i, 0);
         }
@@ -118,7 +121,8 @@ static int append_changes(struct view *v, struct dfile *newest, const struct cha
     return error == 0 ? append_page(v, &a, newest, 0, n_pages) : error;
 }
 
-/* A WAL has one page size, so no connection may be open. */
+/* Shows a version that the present WAL cannot carry, or else cuts the view off. A WAL has one page size, so no
+ * connection may be open. */
 static bool change_page_size(struct view *v, struct dfile *newest, struct version_facts facts)
 {
     if (v->state != VIEW_WRITING && rollback_mode_show(v, newest, facts)) {

@@ -59,6 +59,8 @@ int64_t writer_close(const struct caller *c, int fd)
     if (error == 0) {
         return ANSWER_PASS;
     }
+
+    /* The kernel does not make this close, but a failed close has to free the number all the same. */
     descriptors_vacate(c, fd);
     return -error;
 }

@@ -28,7 +28,8 @@ static size_t two_bytes_at(const uint8_t *bytes)
     return (size_t)bytes[0] << 8 | bytes[1];
 }
 
-/* Some ciphers leave the header readable, so what follows it counts too. While the page size changes, n is the old one. */
+/* Returns whether the first page continues with a plausible root of the schema table. Some ciphers leave the header
+ * readable, so what follows it counts too. While the page size changes, n is the old one. */
 static bool has_schema_root(const uint8_t *page, size_t n)
 {
     bool is_leaf = page[AT_PAGE_TYPE] == TABLE_LEAF;
@@ -39,6 +40,8 @@ static bool has_schema_root(const uint8_t *page, size_t n)
     if ((!is_leaf && page[AT_PAGE_TYPE] != TABLE_INTERIOR) || end > page_size) {
         return false;
     }
+
+    /* Each cell pointer has to lead into the page, behind the array of pointers. */
     for (size_t at = first; at < end && at + 2 <= n; at += 2) {
         size_t cell = two_bytes_at(page + at);
 
@@ -112,6 +115,8 @@ bool written_names_super_journal(const uint8_t *bytes, size_t n, char name[NAME_
     }
     end = n - SUPER_TRAILER_BYTES;
     path_length = get_be32(bytes + end);
+
+    /* Go back from the end of the path to its last slash. */
     while (length < path_length && length < end && bytes[end - length - 1] != '/') {
         length++;
     }
