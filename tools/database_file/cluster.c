@@ -106,7 +106,8 @@ static int run(sqlite3 *db, const char *sql, const char *a, const char *b, int64
     return rc == SQLITE_OK ? sqlite3_finalize(stmt) : (sqlite3_finalize(stmt), rc);
 }
 
-/* A busy handler would not count the time that each try waits by itself. */
+/* Repeats a read until a majority confirms it, or BUSY_MS have passed. A busy handler would not count the time that
+ * each try waits by itself. */
 static int await_majority(sqlite3 *db)
 {
     uint64_t until_ms = clock_ms() + BUSY_MS;
@@ -130,6 +131,8 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
     if (!find_member(rules, path, first)) {
         return 0; /* the file begins a cluster */
     }
+
+    /* After a linearizable read, this member has every earlier commit, so its table of locks is current. */
     rc = connect_to(first, 0, &db);
     if (rc == SQLITE_OK) {
         rc = run(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL);
@@ -207,6 +210,8 @@ int cluster_import(const struct file_rules *rules, const char *path)
     if (error != 0) {
         return error;
     }
+
+    /* Opening the plain file through dust imports it. */
     rc = connect_to(path, find_member(rules, path, first) ? 0 : SQLITE_OPEN_CREATE, &db);
     error = finish(db, rc, "import", path);
     if (error == 0) {
@@ -237,6 +242,8 @@ static int call(const struct file_rules *rules, const char *first, const char *s
     if (rc == SQLITE_OK) {
         rc = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
     }
+
+    /* With the token, the cluster refuses the change if the program has lost its lock. */
     if (rc == SQLITE_OK && member_api->file_of(file) != NULL) {
         member_api->set_token(member_api->file_of(file), cluster_token(rules, first));
     }

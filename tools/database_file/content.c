@@ -129,6 +129,7 @@ void content_refresh(struct content *c)
 
 /* ---- reading ---- */
 
+/* Writes the pinned version into a plain file. */
 static int copy_pages(struct dfile *f, const char *path, int fd)
 {
     uint64_t size = member_api->size(f);
@@ -189,7 +190,8 @@ int content_export(struct content *c, const char *to)
     return error;
 }
 
-/* Returns its descriptor, or -1. */
+/* Opens a copy of a member's file that has the header marker, no data directory and no SQLite using it, and reads its
+ * header. Returns its descriptor, or -1. */
 static int open_marked_copy(const char *path, int flags, uint8_t header[HEADER_SIZE])
 {
     struct stat st;
@@ -260,7 +262,7 @@ static uint64_t pages_of(const uint8_t *header, uint64_t file_size)
     return has_count ? header_n_pages(header) : (file_size + header_page_size(header) - 1) / header_page_size(header);
 }
 
-/* `immutable` keeps SQLite from creating or playing back a journal beside the file. */
+/* Runs the integrity check on a plain file, and puts the first finding into `why`. */
 static bool passes_check(const char *file, char why[CONTENT_FINDING_SIZE])
 {
     sqlite3_str *s = sqlite3_str_new(NULL);
@@ -270,6 +272,8 @@ static bool passes_check(const char *file, char why[CONTENT_FINDING_SIZE])
     char *uri;
     int rc;
 
+    /* The path becomes a URI for the sake of `immutable`, which keeps SQLite from creating or playing back a journal
+     * beside the file. */
     sqlite3_str_appendall(s, "file:");
     for (const char *c = file; *c != '\0'; c++) {
         sqlite3_str_appendf(s, strchr("%?#", *c) != NULL ? "%%%02x" : "%c", *c);
@@ -337,6 +341,7 @@ struct replacement {
     uint8_t page[PIECE_BYTES], old_page[PIECE_BYTES];
 };
 
+/* Builds the only page of an empty database, with the old page size. */
 static void make_empty_page(struct replacement *r)
 {
     uint32_t usable = header_page_size(r->old_header) - r->old_header[AT_RESERVED];
@@ -349,6 +354,7 @@ static void make_empty_page(struct replacement *r)
     r->n_pages = 1;
 }
 
+/* Makes the new first page follow the old one: its change counter and its schema cookie are both higher. */
 static void continue_header(struct replacement *r)
 {
     uint32_t counter = header_change_counter(r->old_header) + 1;
@@ -356,6 +362,8 @@ static void continue_header(struct replacement *r)
 
     r->page[AT_READ_VERSION] = 1;
     mark_clear(r->page);
+
+    /* The counter 0 is kept for a database that has never been written. */
     counter += counter == 0;
     r->new_counter = counter;
     put_be32(r->page + AT_COUNTER, counter);
@@ -364,7 +372,7 @@ static void continue_header(struct replacement *r)
     put_be32(r->page + AT_COOKIE, cookie > old_cookie ? cookie : old_cookie + 1);
 }
 
-/* Pages that stay as they are need not be sent. */
+/* Writes the new content into the transaction, without the pages that stay as they are. */
 static int write_pages(struct replacement *r, struct err *e)
 {
     uint64_t old_size = member_api->size(r->f);
@@ -375,6 +383,8 @@ static int write_pages(struct replacement *r, struct err *e)
     rv = member_api->write(r->f, r->page, size, 0, e);
     for (uint64_t at = size; rv == DUST_OK && at < r->n_pages * size; at += size) {
         errno = EIO; /* for a short read */
+
+        /* SQLite never uses the page that has its locks. */
         if (at == LOCK_BYTE) {
             continue;
         }
@@ -410,6 +420,8 @@ static bool is_as_checked(const struct replacement *r)
     return r->fd < 0 || (fstat(r->fd, &now) == 0 && !content_has_changed(r->checked, &now));
 }
 
+/* Makes one attempt to commit the new content, and returns one of dust's codes. If a condition of content_commit fails,
+ * it returns DUST_OK and sets r->refusal. */
 static int try_commit(struct content *c, struct replacement *r, struct err *e)
 {
     int rv = take_lock(c, CONTENT_LOCK_WAIT_MS, e);
@@ -436,6 +448,8 @@ static int try_commit(struct content *c, struct replacement *r, struct err *e)
     if (rv == DUST_OK) {
         rv = write_pages(r, e);
     }
+
+    /* Only what was checked may be committed. A write to the file meanwhile also explains a failure to read it. */
     if (!is_as_checked(r)) {
         r->refusal = EAGAIN;
         return DUST_OK;
@@ -451,7 +465,7 @@ static int try_commit(struct content *c, struct replacement *r, struct err *e)
     return rv;
 }
 
-/* An attempt is aborted if the write lock has been lost. */
+/* Commits the new content, and tries again if an attempt is aborted because the write lock was lost. */
 static int commit(struct content *c, struct replacement *r)
 {
     int rv = DUST_STALE;
@@ -464,7 +478,8 @@ static int commit(struct content *c, struct replacement *r)
     return rv == DUST_OK ? r->refusal : cluster_complain("replace", c->path, &e);
 }
 
-/* The file exists again for the program, with the new one's mode. dust still has to write to it. */
+/* Makes a database that was deleted, or was only a placeholder, visible to the program. The file exists again for the
+ * program, with the new one's mode. dust still has to write to it. */
 static int show_file(const char *path, int fd)
 {
     struct stat st;
@@ -534,6 +549,8 @@ int content_replace(const struct file_rules *rules, const char *path, const char
     if (file == NULL) {
         return replace_by(rules, path, -1, &checked, counter);
     }
+
+    /* The status is taken before the check, so that any write during or after the check is noticed. */
     (void)lstat(file, &checked);
     if (!content_is_sound(file, why)) {
         return content_refuse_unsound(path, why);

@@ -119,6 +119,8 @@ static enum tree_step step(const struct move *m, const char *path, enum tree_kin
     return m->error != 0 ? TREE_STOP : kind == TREE_DIRECTORY && !names_is_internal(path) ? TREE_ENTER : TREE_NEXT;
 }
 
+/* Counts a database by whether it stays replicated under its new name. It refuses a directory that holds the member
+ * itself. */
 static enum tree_step count_database(void *ctx, const char *path, enum tree_kind kind)
 {
     char name[REAL_PATH_SIZE];
@@ -139,7 +141,8 @@ static enum tree_step count_database(void *ctx, const char *path, enum tree_kind
     return step(m, path, kind);
 }
 
-/* The data directory of a new database comes before its file, and is empty at first. */
+/* Returns whether the path belongs to a database that a writer has created under the old name meanwhile. The data
+ * directory of a new database comes before its file, and is empty at first. */
 static bool is_of_new_database(const struct move *m, const char *path)
 {
     size_t n = strlen(path) - strlen(DATA_SUFFIX);
@@ -173,6 +176,7 @@ static enum tree_step move_rest(void *ctx, const char *path, enum tree_kind kind
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
 }
 
+/* Records a directory's new path, owner and mode before the move, so that it can be created again there. */
 static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind kind)
 {
     char name[REAL_PATH_SIZE];
@@ -195,7 +199,8 @@ static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind
     return TREE_ENTER;
 }
 
-/* The member has made some of the new directories itself, and has removed the old ones that were empty. */
+/* Gives a directory at its new path the old owner and mode, and creates it if need be. The member has made some of the
+ * new directories itself, and has removed the old ones that were empty. */
 static void restore_directory(const struct directory *d)
 {
     int fd;
@@ -223,7 +228,8 @@ static int write_copy(struct content *source)
     return content_export(source, copy);
 }
 
-/* All are copied before the first is dropped, so that a full disk changes nothing. */
+/* Writes a plain copy beside a database that is to become a file. All are copied before the first is dropped, so that a
+ * full disk changes nothing. */
 static enum tree_step copy_database(void *ctx, const char *path, enum tree_kind kind)
 {
     struct content source;
@@ -250,6 +256,7 @@ static enum tree_step copy_database(void *ctx, const char *path, enum tree_kind 
     return step(m, path, kind);
 }
 
+/* Drops a database that has been copied. */
 static int drop_database(const struct move *m, struct copied *c)
 {
     char copy[REAL_PATH_SIZE];
@@ -257,6 +264,7 @@ static int drop_database(const struct move *m, struct copied *c)
     int error = content_open(&source, m->rules, c->path);
 
     if (error == 0) {
+        /* The first copy was made without the write lock. If a commit has come since, copy again under the lock. */
         content_lock(&source, CONTENT_LOCK_WAIT_MS);
         error = source.counter != c->counter ? write_copy(&source) : 0;
     }
@@ -287,7 +295,8 @@ static void drop_databases(struct move *m)
     }
 }
 
-/* After a failure, a copy whose database is still there is not needed. */
+/* Gives a database's copy its final name. After a failure, it takes the old name if the database is gone, and is
+ * deleted if the database was never dropped. */
 static void name_copy(struct move *m, const struct copied *c)
 {
     char copy[REAL_PATH_SIZE], name[REAL_PATH_SIZE];
@@ -308,6 +317,7 @@ static void name_copy(struct move *m, const struct copied *c)
     }
 }
 
+/* Moves the copies and all other files to the new directory, and removes the old one. */
 static void move_files(struct move *m)
 {
     for (const struct directory *d = m->directories; d != NULL && m->error == 0; d = d->next) {
@@ -315,6 +325,8 @@ static void move_files(struct move *m)
             (void)mkdir(d->path, 0700);
         }
     }
+
+    /* This runs after a failure too, so that a dropped database's content gets a name again. */
     for (const struct copied *c = m->copies; c != NULL; c = c->next) {
         name_copy(m, c);
     }
@@ -329,6 +341,7 @@ static void move_files(struct move *m)
     }
 }
 
+/* Moves a directory that has databases: first those, in the cluster, and then the other files on this machine. */
 static void move_with_databases(struct move *m)
 {
     m->last = &m->directories;
@@ -365,6 +378,7 @@ static enum tree_step import_file(void *ctx, const char *path, enum tree_kind ki
     return step(m, path, kind);
 }
 
+/* Checks that the directory can be moved, and removes an empty one at the target. Returns 0 or an errno value. */
 static int make_room(const struct move *m)
 {
     if (holds(m->from, m->to)) {
@@ -403,6 +417,7 @@ static enum tree_step move_entry(void *ctx, const char *path, enum tree_kind kin
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
 }
 
+/* Renames from or to the member's own directory, which cannot move, by moving its entries one by one. */
 static int move_entries(struct move *m)
 {
     struct stat st;
@@ -418,6 +433,8 @@ static int move_entries(struct move *m)
         return ENOTEMPTY;
     }
     ownership_give(m->from, m->to);
+
+    /* If the program had removed the member's directory, that is the target, and is visible again now. */
     unlink(DATA_FILE(m->rules->member, DATA_FOLDER_DELETED));
     if (tree_walk(m->from, 1, move_entry, m)) {
         return m->error;

@@ -171,6 +171,7 @@ static bool is_synchronous(int fd)
     return flags >= 0 && (flags & O_DSYNC) != 0;
 }
 
+/* Waits until a write is stored, if that was synchronous. `is_asked_for` says that the call's own flags make it so. */
 static ssize_t await_write(ssize_t result, int fd, bool is_asked_for, void *caller)
 {
     int saved = errno, error = 0;

@@ -146,6 +146,8 @@ int flush_request_send(const struct flush_sender *sender, const struct flush_req
     if (flush_request_is_dusts(r->path)) {
         return 0;
     }
+
+    /* Each lock has a holder of its own, and any of them may replicate the file. The first error ends the round. */
     for (unsigned number = 0; number < FLUSH_SOCKETS_MAX && result <= 0; number++) {
         int answer = ask_holder(sender, number, r);
 
@@ -168,6 +170,7 @@ struct range_flush {
     int error;
 };
 
+/* Sends a request for one mapping if it overlaps the range. Returns whether to go on with the next. */
 static bool flush_mapping(const struct mapping *m, void *ctx)
 {
     struct range_flush *flush = ctx;

@@ -33,7 +33,8 @@ static bool give(const struct handover *h, int fd)
     return fchownat(fd, "", h->top.st_uid, h->top.st_gid, AT_EMPTY_PATH) == 0;
 }
 
-/* The program cannot name this one, so it follows any change of owner. */
+/* Gives the member's first database to the directory's owner, if that database is hidden. The program cannot name it,
+ * so it follows any change of owner. */
 static void give_hidden_database(struct handover *h)
 {
     char name[DATA_PATH_SIZE];
@@ -54,6 +55,7 @@ static void give_hidden_database(struct handover *h)
     close(fd);
 }
 
+/* Opens one entry without following a link, and calls `visit` with h->path set to it. Returns whether to go on. */
 static bool visit_entry(struct handover *h, int dir, const char *name, entry_fn visit, unsigned depth)
 {
     int fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
@@ -73,7 +75,7 @@ static bool visit_entry(struct handover *h, int dir, const char *name, entry_fn 
     return goes_on;
 }
 
-/* Returns the number of entries, or -1 if not all were visited. */
+/* Calls `visit` for each entry of a directory. Returns their number, or -1 if not all were visited. */
 static long visit_entries(struct handover *h, int dir, entry_fn visit, unsigned depth)
 {
     int fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -98,6 +100,7 @@ static long visit_entries(struct handover *h, int dir, entry_fn visit, unsigned 
     return n;
 }
 
+/* Returns whether the entry is a database that may be given to the new owner, by the rules in handover.h. */
 static bool database_follows(const struct handover *h, const struct stat *st)
 {
     bool is_private = (st->st_mode & S_IROTH) == 0 && st->st_mode != h->first_mode;
@@ -118,6 +121,7 @@ static bool may_enter(const struct handover *h, const struct stat *st, unsigned 
     return S_ISDIR(st->st_mode) && st->st_uid == 0 && !is_private && depth > 0;
 }
 
+/* Returns whether the entry is dust's own file, a database that follows, or a directory with nothing else. */
 static bool is_dusts(struct handover *h, int fd, const struct stat *st, unsigned depth)
 {
     if (names_is_hidden(h->patterns, h->path) || database_follows(h, st)) {
@@ -131,6 +135,7 @@ static bool give_entry(struct handover *h, int fd, const struct stat *st, unsign
     if (database_follows(h, st) && give(h, fd)) {
         ownership_follow(h->path);
     } else if (may_enter(h, st, depth) && !names_is_internal(h->path) && is_dusts(h, fd, st, depth)) {
+        /* The directory is given last, so that its new owner cannot change it during the visit. */
         visit_entries(h, fd, give_entry, depth - 1);
         give(h, fd);
     }

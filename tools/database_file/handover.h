@@ -1,6 +1,6 @@
 /* handover - when root gives a directory to the application's user, the databases in it follow.
  *
- * Where the application runs first, it creates its databases and owns them. On a standby, dust has created them for root before the
+ * Where the application runs first, it creates its databases and owns them. On a waiting member, dust has created them for root before the
  * entrypoint ran. The member's first database is given first, because those that arrive later get its owner.
  *
  * Invariants

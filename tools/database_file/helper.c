@@ -25,6 +25,7 @@
 #include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
 
+/* Builds the rules from the variables that `dust run` has set for the program. */
 static struct file_rules read_rules(void)
 {
     static char first[REAL_PATH_SIZE];
@@ -35,9 +36,12 @@ static struct file_rules read_rules(void)
     const char *run = getenv(RUN_VARIABLE);
     struct ucred caller = {.pid = 0};
 
+    /* The caller has created the socket on standard input, so that tells its pid. */
     (void)getsockopt(STDIN_FILENO, SOL_SOCKET, SO_PEERCRED, &caller, &(socklen_t){sizeof caller});
     rules.caller = caller.pid;
     rules.run = run != NULL ? (pid_t)strtol(run, NULL, 10) : 0;
+
+    /* The variable has the form TOKEN:PATH. */
     if (fence != NULL && strchr(fence, ':') != NULL) {
         rules.token = strtoull(fence, NULL, 10);
         rules.locked_path = strchr(fence, ':') + 1;
@@ -45,7 +49,7 @@ static struct file_rules read_rules(void)
     return rules;
 }
 
-/* The copy is at least as new as *version. */
+/* Writes the newest version of the database into `fd`. The copy is at least as new as *version. */
 static int copy_newest(const struct file_rules *rules, const char *path, int fd, struct vid *version)
 {
     struct head_facts facts = {.n_pages = 0};
@@ -64,6 +68,7 @@ static int copy_newest(const struct file_rules *rules, const char *path, int fd,
     return error;
 }
 
+/* Copies the database into an unnamed file, and answers with a descriptor of it. */
 static int take_snapshot(const struct file_rules *rules, const char *path, struct helper_answer *answer)
 {
     int fd = open_unnamed(DATA_DIR(path)), error = fd >= 0 ? 0 : errno;
@@ -72,6 +77,8 @@ static int take_snapshot(const struct file_rules *rules, const char *path, struc
     if (error != 0) {
         return error;
     }
+
+    /* The program gets a second descriptor, through which it cannot write. */
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     error = copy_newest(rules, path, fd, &answer->version);
     answer->fd = error == 0 ? open(link, O_RDONLY | O_CLOEXEC) : -1;
@@ -82,6 +89,7 @@ static int take_snapshot(const struct file_rules *rules, const char *path, struc
     return error;
 }
 
+/* Runs the operation that the arguments name (helper.h), and returns its result. */
 static int carry_out(char **argv, struct helper_answer *answer)
 {
     const struct file_rules rules = read_rules();
@@ -117,6 +125,7 @@ static int carry_out(char **argv, struct helper_answer *answer)
     }
 }
 
+/* Carries the operation out, and sends the answer, with its descriptor, to the program. Returns an exit code. */
 static int answer_call(char **argv)
 {
     struct helper_answer answer = {.fd = -1};
@@ -143,8 +152,8 @@ static int answer_call(char **argv)
     return is_sent ? EXIT_OK : EXIT_FAILED;
 }
 
-/* The program waits for this process to exit, so the work is done by a child, which can stay. A SIGTERM for the program's processes
- * does not end that child, because the file may be complete. */
+/* Answers an open that may start a watcher. The program waits for this process to exit, so the work is done by a child,
+ * which can stay. A SIGTERM for the program's processes does not end that child, because the file may be complete. */
 static int answer_and_watch(char **argv)
 {
     int stays[2], rv;
@@ -153,6 +162,8 @@ static int answer_and_watch(char **argv)
     if (child < 0) {
         return complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
     }
+
+    /* A byte from the child says that it stays. Otherwise it is exiting, and is waited for. */
     if (child > 0) {
         close(stays[1]);
         if (read(stays[0], &(char){0}, 1) != 1) {

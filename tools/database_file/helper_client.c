@@ -36,13 +36,15 @@ static int execute(void *arg)
     return (int)syscall(SYS_execve, l->argv[0], l->argv, program.environment);
 }
 
-/* Its copies of the program's descriptors would keep files locked and connections open. */
+/* Starts the helper with the socket as its standard input, and waits for it. It first closes its copies of the
+ * program's descriptors, which would keep files locked and connections open. */
 static int go_between(void *arg)
 {
     const struct launch *l = arg;
     const uint64_t by_default[4] = {0};
     pid_t child;
 
+    /* The program's signal handlers must not run in a process that shares its memory. */
     for (int number = 1; number < NSIG; number++) {
         syscall(SYS_rt_sigaction, number, by_default, NULL, sizeof(uint64_t));
     }
@@ -56,11 +58,14 @@ static int go_between(void *arg)
             syscall(SYS_close, fd);
         }
     }
+
+    /* This takes the number of standard output, so that no file of the helper's gets that. */
     syscall(SYS_openat, AT_FDCWD, "/dev/null", O_RDONLY);
     child = clone(execute, l->stacks + STACK_BYTES, CLONE_VM | CLONE_VFORK | SIGCHLD, arg);
     return child > 0 ? (int)syscall(SYS_wait4, child, NULL, 0, NULL) : 0;
 }
 
+/* Runs the helper through the go-between, and returns when both have ended. */
 static void run_helper(struct launch *l)
 {
     sigset_t all, before;
@@ -70,6 +75,8 @@ static void run_helper(struct launch *l)
     if (l->stacks == MAP_FAILED) {
         return;
     }
+
+    /* The go-between inherits this mask, so no handler runs there before it has reset them. */
     sigfillset(&all);
     sigprocmask(SIG_SETMASK, &all, &before);
     child = clone(go_between, l->stacks + 2 * STACK_BYTES, CLONE_VM | CLONE_VFORK, l);
@@ -80,6 +87,7 @@ static void run_helper(struct launch *l)
     munmap(l->stacks, 2 * STACK_BYTES);
 }
 
+/* Reads the answer of a helper that has ended, with the descriptor that may come with it. */
 static struct helper_answer receive(int socket)
 {
     struct helper_answer answer;
@@ -99,6 +107,8 @@ static struct helper_answer receive(int socket)
             getpid(), program.command);
         return (struct helper_answer){.error = EIO, .fd = -1};
     }
+
+    /* The kernel drops a descriptor if this process has no free number for it. */
     if (answer.fd >= 0 && h.msg_controllen < CMSG_LEN(sizeof(int))) {
         return (struct helper_answer){.error = EMFILE, .fd = -1};
     }

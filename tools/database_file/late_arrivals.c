@@ -178,6 +178,8 @@ bool late_arrivals_allow_open(const char *first, pid_t run, const char *path)
     }
     is_unexpected =
         knowledge_of(first, run, path) == FOUND_MISSING && head_facts_read(AT_FDCWD, path, &facts) && facts.n_pages > 1;
+
+    /* The open fails only once. The database then still counts as unused, until the next open. */
     set_knowledge(first, run, path, is_unexpected ? NOT_USED : USED);
     if (is_unexpected) {
         dprintf(STDERR_FILENO,

@@ -189,7 +189,8 @@ static void free_path(char *path)
     }
 }
 
-/* For the same reason, the C library has to add the pattern itself. It does so for a longer one that matches nothing. */
+/* Adds the pattern itself to the result, as GLOB_NOCHECK asks for. The C library has to allocate that path (see
+ * free_path), which it does for a longer pattern that matches nothing. */
 static int add_pattern(glob_fn next, const char *pattern, int flags, glob_t *found)
 {
     char longer[PATH_SIZE];
@@ -207,7 +208,8 @@ static int add_pattern(glob_fn next, const char *pattern, int flags, glob_t *fou
     return result;
 }
 
-/* A program that names a data directory gets to see into it. */
+/* Calls glob(), and removes dust's own files from what it has found. A program that names a data directory gets to see
+ * into it. */
 static int match(glob_fn next, const char *pattern, int flags, void *on_error, glob_t *found, void *caller)
 {
     size_t n_earlier = (flags & GLOB_APPEND) != 0 ? found->gl_pathc : 0, kept = n_earlier;
@@ -233,6 +235,8 @@ static int match(glob_fn next, const char *pattern, int flags, void *on_error, g
     }
     paths[kept] = NULL;
     found->gl_pathc = kept;
+
+    /* If every match was hidden, the result has to be that of no match. */
     if (kept != n_earlier) {
         return 0;
     }
@@ -251,7 +255,7 @@ static _Thread_local struct walk {
     sigset_t *signals;
 } walk __attribute__((tls_model("initial-exec")));
 
-/* The visitor may begin another walk. */
+/* Passes an entry of nftw() on to the program's visitor, unless it is hidden. */
 static int visit_if_shown(const char *path, const struct stat *st, int kind, struct FTW *place)
 {
     const struct walk own = walk;
@@ -266,6 +270,9 @@ static int visit_if_shown(const char *path, const struct stat *st, int kind, str
     if (fits && kind == FTW_F) {
         (void)look_at_stat(0, AT_FDCWD, whole, &shown, own.caller);
     }
+
+    /* The program's code runs with its own signal mask. It may begin another walk, so the state is restored
+     * afterwards. */
     restore_signals(own.signals);
     result = own.visit(path, &shown, kind, place);
     block_signals(own.signals);
@@ -284,6 +291,7 @@ static nftw_fn newest_nftw(nftw_fn found)
     return newest != NULL ? newest : found;
 }
 
+/* Calls nftw() with a visitor that leaves out hidden files, unless the walk starts inside one. */
 static int walk_tree(nftw_fn next, const char *dir, visit_fn visit, int n_fds, int flags, void *caller)
 {
     char start[PATH_SIZE];

@@ -25,6 +25,8 @@ int lock_prepare_real_file(const char *file)
     return helper_ask(HELPER_CHECKPOINT, file, NULL, 0).error;
 }
 
+/* Refuses SQLite's read lock on a snapshot, and brings the member's own file up to date for one on that. Returns 0 or
+ * an errno value. */
 static int before_read_lock(int fd)
 {
     const char *copied = opened_path_to_read(fd);

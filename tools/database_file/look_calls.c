@@ -37,6 +37,7 @@ static bool is_deleted(int dirfd, const char *path)
            names_is_deleted(file);
 }
 
+/* Records that the program has looked for a database in vain, for late_arrivals.h. */
 static void note_if_missing(int result, int dirfd, const char *path, void *caller)
 {
     char file[PATH_SIZE];
@@ -81,6 +82,7 @@ int look_at_stat(int result, int dirfd, const char *path, struct stat *st, void 
     } else if (S_ISDIR(st->st_mode)) {
         is_gone = program_is_folder_deleted();
     } else {
+        /* A file that was just written over the database may change its size, so that is settled first. */
         if (program_has_pending()) {
             (void)program_settle(PENDING_POLL, NULL);
             (void)fstatat(dirfd, path, st, 0);
@@ -190,6 +192,7 @@ INTERPOSE(int, faccessat, (int dirfd, const char *path, int mode, int flags))
 
 /* ---- directories ---- */
 
+/* Lets mkdir() succeed for the member's directory, if the program has removed that and it is only hidden. */
 static int create_folder_again(int result, int dirfd, const char *path, void *caller)
 {
     int saved = errno;

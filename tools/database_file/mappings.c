@@ -41,7 +41,7 @@ struct reader {
     bool is_cut; /* the last line was too long, and its rest is still to be skipped */
 };
 
-/* Returns NULL at the end. */
+/* Returns the next line of the list, cut to the size of the buffer, or NULL at the end. */
 static char *next_line(struct reader *r)
 {
     for (;;) {
@@ -61,6 +61,8 @@ static char *next_line(struct reader *r)
             }
             continue;
         }
+
+        /* The buffer has no whole line. Move the rest to its start, and read more. */
         r->end -= r->start;
         r->start = 0;
         memmove(r->bytes, line, r->end);

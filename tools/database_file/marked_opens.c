@@ -36,7 +36,8 @@ __attribute__((constructor)) static void look_for_wrappers(void)
     }
 }
 
-/* The view also serves members outside the patterns, and has to see a super-journal. */
+/* Returns whether an open for reading may be SQLite's, and so has to be trapped. The view also serves members outside
+ * the patterns, and has to see a super-journal. */
 static bool may_be_sqlites(const char *path, int flags)
 {
     int saved = errno;

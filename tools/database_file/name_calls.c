@@ -26,6 +26,8 @@ static bool is_being_written(const char *path)
     return program_has_pending() && pending_has_note(program.member, path);
 }
 
+/* Carries out an unlink if it concerns a database or one of dust's files. Returns false if the C library is to make the
+ * call, and otherwise sets *result. */
 static bool remove_file(int dirfd, const char *path, void *caller, int *result)
 {
     int saved = errno, error = FILES_PASS;
@@ -38,6 +40,7 @@ static bool remove_file(int dirfd, const char *path, void *caller, int *result)
     if (!(is_known || program_may_be_dusts(dirfd, path)) || !program_resolve(dirfd, path, false, file)) {
         error = FILES_PASS;
     } else if (names_is_internal(file)) {
+        /* dust's own files stay, and a program that clears a directory is not told so. */
         error = 0;
     } else if (names_is_journal(file)) {
         error = names_is_hidden(NULL, file) ? ENOENT : FILES_PASS;
@@ -47,7 +50,8 @@ static bool remove_file(int dirfd, const char *path, void *caller, int *result)
     return conclude(error, saved, result);
 }
 
-/* When it is passed on, the directory may have lost the files that were in the way. */
+/* Carries out an rmdir, which may have to succeed although hidden files are left. It returns as remove_file does. When
+ * the call is passed on, the directory may have lost the files that were in the way. */
 static bool remove_directory(int dirfd, const char *path, void *caller, int *result)
 {
     int saved = errno, error = FILES_PASS;
@@ -117,9 +121,11 @@ static bool may_matter(struct two_names n)
            program_may_be_dusts(n.from_dirfd, n.from) || program_may_be_dusts(n.to_dirfd, n.to);
 }
 
+/* Has the helper carry out a rename or a link that concerns a database. It returns as remove_file does. */
 static bool give_name(enum helper_operation operation, struct two_names n, unsigned flags, void *caller, int *result)
 {
     int saved = errno, error = FILES_PASS;
+    /* A link with AT_SYMLINK_FOLLOW may reach a database under any name. */
     bool is_known = program_knows_name(n.from) || program_knows_name(n.to) || (operation == HELPER_LINK && flags != 0);
     char from[PATH_SIZE], to[PATH_SIZE];
 

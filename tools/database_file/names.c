@@ -28,7 +28,8 @@ static size_t without_suffix(const char *text, const char *suffix)
     return n > m && strcmp(text + n - m, suffix) == 0 ? n - m : n;
 }
 
-/* For the database whose path is the first `len` bytes. */
+/* Returns whether the path in the first `len` bytes has a data directory. A directory that only has such a name does
+ * not count. */
 static bool has_data_directory(const char *path, size_t len)
 {
     static const char *const signs[] = {DATA_HOST, DATA_LABEL, DATA_MEMBER};
@@ -195,8 +196,9 @@ static bool is_set_aside(const char *patterns, const char *path)
            (patterns != NULL && patterns_match_name(patterns, patterns_file_name(stem)));
 }
 
-/* A data directory is empty just before it is removed, and has only its unfinished label just after it is made. With a pattern that
- * matches any name, it cannot be told from a directory of the program's. */
+/* Returns whether this is a data directory that is just being created or removed. A data directory is empty just before
+ * it is removed, and has only its unfinished label just after it is made. With a pattern that matches any name, it
+ * cannot be told from a directory of the program's. */
 static bool is_bare_data_directory(const char *patterns, const char *path, size_t len)
 {
     const struct dirent *d;
@@ -228,6 +230,8 @@ static bool is_of_sync(const char *path)
            (is_file_store(name) && names_is_member(path));
 }
 
+/* Returns whether the path is a data directory, a member's journal, a dropped or deleted database, or a directory
+ * member. */
 static bool is_own_file(const char *patterns, const char *path)
 {
     size_t n = without_suffix(path, DATA_SUFFIX);
@@ -255,7 +259,7 @@ bool names_is_hidden(const char *patterns, const char *path)
     return names_may_be_hidden(patterns_file_name(path)) && lstat(path, &st) != 0 && errno == ENOENT;
 }
 
-/* Returns -1 if it has another file too. */
+/* Counts the hidden files in a directory. Returns -1 if it has another file too, or cannot be listed. */
 static long count_hidden(const char *patterns, const char *dir)
 {
     DIR *stream = opendir(dir);
@@ -319,6 +323,7 @@ struct search {
     const char *patterns, *from, *to;
 };
 
+/* Stops the walk at a data directory, or at a plain file that the rename would bring under the patterns. */
 static enum tree_step find_database(void *ctx, const char *path, enum tree_kind kind)
 {
     const struct search *s = ctx;
@@ -366,6 +371,8 @@ bool names_rename_matters(const char *patterns, const char *from, const char *to
         return patterns != NULL && patterns_match_name(patterns, patterns_file_name(to)) &&
                names_is_wanted(patterns, to) && names_is_plain_database(from);
     }
+
+    /* A directory is searched only if the patterns can match something at either of its paths. */
     return (names_may_be_any(patterns) || patterns_match_anywhere(patterns) ||
                patterns_visit_stems(patterns, touches_stem, &s)) &&
            (names_has_only_hidden(patterns, to) || tree_walk(from, DATABASE_DEPTH_MAX, find_database, &s));

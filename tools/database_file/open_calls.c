@@ -83,12 +83,15 @@ static bool needs_staging(const char *file)
     return names_is_member(file) && !placeholder_exists(file);
 }
 
+/* Opens a database's path for a new content: through the view, as a staging file, or in place. Returns a descriptor, or
+ * -1 with errno. */
 static int open_to_write(const char *file, int flags, int mode)
 {
     struct pending p = {.token = program.token, .run = program.run, .writer = getpid()};
     bool is_staged, keeps_content;
     int error = 0, fd;
 
+    /* An earlier file at this path may be waiting to become a database, which changes how it has to be opened. */
     if (!program.has_view && !names_is_database(file)) {
         error = program_settle(PENDING_POLL, file);
     }
@@ -106,11 +109,14 @@ static int open_to_write(const char *file, int flags, int mode)
     if (fd < 0) {
         return fd;
     }
+
+    /* Without O_TRUNC, a later ftruncate() to 0 has to count as one (may_truncate). */
     keeps_content = is_staged && (flags & O_TRUNC) == 0;
     opened_for_writing(fd, keeps_content ? file : NULL);
     return fd;
 }
 
+/* Opens a member's file for a reader that is not SQLite, and puts a snapshot in its place (opened.h). */
 static int open_to_read(const char *file, int flags, int mode)
 {
     int error = program_settle(PENDING_USE, file), fd;
@@ -132,7 +138,8 @@ static bool read_memory(const void *unused, uint64_t address, void *out, size_t 
     return program.has_view && syscall(SYS_process_vm_readv, (long)getpid(), &to, 1L, &from, 1L, 0L) == (long)n;
 }
 
-/* It may come from a SQLite without dust, which needs the real file or the view. */
+/* Returns whether the open may come from a SQLite without dust, which needs the real file or the view. For a reader of
+ * the real file, it brings that up to date. */
 static bool is_like_sqlites(const char *path, const char *file, int flags)
 {
     const struct opener_memory memory = {.read = read_memory};
@@ -146,6 +153,7 @@ static bool is_like_sqlites(const char *path, const char *file, int flags)
     return true;
 }
 
+/* Makes the open if the path is a database's and the opener is not SQLite. *fd is set for OPEN_DATABASE. */
 static enum outcome open_database(int dirfd, const char *path, int flags, int mode, int *fd)
 {
     char file[PATH_SIZE];
@@ -166,7 +174,7 @@ static enum outcome open_database(int dirfd, const char *path, int flags, int mo
     return OPEN_OTHER_FILE;
 }
 
-/* *fd is set for OPEN_DATABASE. */
+/* Calls open_database, after the cheap tests that rule out most files. *fd is set for OPEN_DATABASE. */
 static enum outcome look_at_open(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
 {
     enum outcome outcome;
@@ -214,7 +222,8 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
     return program_leave(fd, saved);
 }
 
-/* The view does this for the opens that it sees. */
+/* Returns whether SQLite is about to write to a plain file below the directory of --data, and says why that is refused.
+ * The view does this for the opens that it sees. */
 static bool refuses_journal(const char *path, int flags)
 {
     int saved = errno;
@@ -246,7 +255,8 @@ static int open_for_extension(int dirfd, const char *path, int flags, int mode)
     return program_leave(fd, saved);
 }
 
-/* Returns false if the C library is to open it. */
+/* Handles an open that this library has to make or refuse itself, and sets *fd. Returns false if the C library is to
+ * open it. */
 static bool open_here(int dirfd, const char *path, int flags, int mode, void *caller, int *fd)
 {
     bool is_extension = program_is_extension(caller);
@@ -321,6 +331,8 @@ static bool is_usual_mode(const char *mode)
     return mode != NULL && mode[strspn(mode, "rbte")] == '\0';
 }
 
+/* Does for fopen() what open_here does for open(). Returns false if the C library is to open it, and otherwise sets
+ * *stream. */
 static bool open_stream(const char *path, const char *mode, bool may_mark, void *caller, FILE **stream)
 {
     int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd = -1;
@@ -343,7 +355,7 @@ static bool open_stream(const char *path, const char *mode, bool may_mark, void 
     return true;
 }
 
-/* The stream keeps its descriptor's number. */
+/* Finishes freopen(): `stream` keeps its descriptor's number, and gets the file of `other`, which is closed. */
 static FILE *reopen(FILE *(*next)(const char *, const char *, FILE *), FILE *other, const char *mode, FILE *stream)
 {
     stream = other != NULL ? next("/dev/null", mode[0] == 'r' ? "r" : "w", stream) : NULL;
@@ -385,7 +397,8 @@ INTERPOSE(int, flock, (int fd, int operation))
     return next_flock()(fd, operation);
 }
 
-/* .NET, for one, opens the target of a copy without O_TRUNC, locks it, and only then empties it. */
+/* Treats ftruncate() to 0 on a database as an open with O_TRUNC. Returns false, with errno, if the call is to fail.
+ * .NET, for one, opens the target of a copy without O_TRUNC, locks it, and only then empties it. */
 static bool may_truncate(int fd, off_t size)
 {
     int saved = errno, error = 0, other;

@@ -41,6 +41,7 @@ _Atomic unsigned long long opened_bits;
 
 /* ---- the table ---- */
 
+/* Returns whether the descriptor still leads to the file that the entry describes. */
 static bool is_valid(const struct entry *e)
 {
     struct stat st;
@@ -103,8 +104,11 @@ static void release(struct entry *gone)
     }
 }
 
+/* Takes a free entry for this descriptor, without a lock. Returns NULL if the table is full. */
 static struct entry *claim(int fd)
 {
+    /* Only the second pass looks for entries whose descriptors were closed unseen, because that takes a system call for
+     * each. */
     for (int pass = 0; pass < 2; pass++) {
         for (struct entry *e = entries; e < entries + ENTRIES; e++) {
             enum state state = e->state;
@@ -175,7 +179,7 @@ static void renew_time(struct entry *e)
     }
 }
 
-/* The program has read up to `offset` already. */
+/* Puts a snapshot of the newest version in the place of the descriptor. The program has read up to `offset` already. */
 static int take_snapshot(struct entry *e, off_t offset)
 {
     struct helper_answer answer = helper_ask(HELPER_SNAPSHOT, e->path, NULL, 0);
@@ -184,6 +188,8 @@ static int take_snapshot(struct entry *e, off_t offset)
     if (answer.error != 0) {
         return answer.error;
     }
+
+    /* If the header has changed since the program read it, the rest would not fit what it has. */
     if (offset != 0 && header_valid(e->header) &&
         (pread(answer.fd, header, sizeof header, 0) != sizeof header ||
             memcmp(header, e->header, sizeof header) != 0)) {
@@ -217,6 +223,9 @@ int opened_for_reading(int fd, const char *path, int flags)
     } else if (!is_up_to_date(path)) {
         error = helper_ask(HELPER_CHECKPOINT, path, NULL, 0).error;
     }
+
+    /* The real file serves for a large database, and for a small one whose snapshot has failed, if it has every
+     * commit. */
     if (error == 0 || is_up_to_date(path)) {
         error = give_real_file(fd, path);
     }
@@ -264,6 +273,8 @@ static bool has_newer_version(const struct entry *e)
     return !head_facts_read(AT_FDCWD, e->path, &facts) || !vid_equal(&facts.version, &e->version);
 }
 
+/* Prepares a read of the real file: takes a snapshot unless the read is only of the first bytes, for which a checkpoint
+ * is enough. */
 static int prepare_real_read(struct entry *e, off_t offset, size_t n, bool may_patch)
 {
     bool is_brief = may_patch && offset < FIRST_BYTES && n <= FIRST_BYTES - (size_t)offset;
@@ -370,6 +381,8 @@ void opened_describe(int fd, struct stat *st)
         head_facts_adjust(AT_FDCWD, e->path, st);
         return;
     }
+
+    /* The next read would renew the snapshot, so do that now, or the size would not fit the content. */
     if (lseek(fd, 0, SEEK_CUR) == 0 && has_newer_version(e)) {
         (void)take_snapshot(e, 0); /* the read reports a failure */
     }
@@ -432,7 +445,8 @@ static int refuse_late_write(const char *file)
     return EEXIST;
 }
 
-/* `witness` leads to the file, without keeping it open for writing. */
+/* Has a file that was just closed brought into the cluster, unless another descriptor still writes to it. `witness`
+ * leads to the file, without keeping it open for writing. `is_asked` says that the close can report a failure. */
 static int settle(int witness, const char *file, bool is_asked)
 {
     const char *first = program.member;
@@ -457,15 +471,20 @@ static int settle(int witness, const char *file, bool is_asked)
     } else if (first != NULL && unlink(pending_name(first, file, "", note)) == 0) {
         rmdir(names_directory_of(note, note));
     }
+
+    /* Somebody else may have settled the file, and refused it. staging_remove then leaves it with the mode 0. */
     return error == 0 && fstat(witness, &st) == 0 && st.st_nlink == 0 && (st.st_mode & 07777) == 0 ? EIO : error;
 }
 
+/* Closes a descriptor with `close_it`, and settles its file if that was being written. */
 static int close_and_settle(int fd, int (*close_it)(void *ctx), void *ctx, bool is_asked)
 {
     struct entry *e = find(fd);
     char link[32], file[PATH_SIZE];
     int witness = -1, error;
 
+    /* The path has to be found before the close. A descriptor with O_PATH keeps the file in reach, but not the writer's
+     * lock. */
     if (e != NULL && e->state == WRITING && program_path_of(fd, file)) {
         snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
         witness = open(link, O_PATH | O_CLOEXEC);

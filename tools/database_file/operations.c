@@ -63,7 +63,8 @@ static int lock_and_copy(struct content *source, const struct file_rules *rules,
     return content_export(source, copy);
 }
 
-/* Fails if a transaction has committed since the database was copied. */
+/* Empties the member's first database, which cannot be dropped, and marks it as deleted. Fails if a transaction has
+ * committed since the database was copied. */
 static int empty_first(struct content *source)
 {
     uint32_t copied = source->counter;
@@ -76,7 +77,8 @@ static int empty_first(struct content *source)
     return error;
 }
 
-/* Its content is set aside on this machine. Only the archive can bring it back on the others. */
+/* Deletes the member's first database, by emptying it. Its content is set aside on this machine. Only the archive can
+ * bring it back on the others. */
 static int delete_first(const struct file_rules *rules, const char *path)
 {
     char aside[DATA_PATH_SIZE];
@@ -95,7 +97,8 @@ static int delete_first(const struct file_rules *rules, const char *path)
     return error;
 }
 
-/* Removing the header marker advances the change counter. */
+/* Returns whether the file that was set aside has the version with this change counter. Removing the header marker
+ * advances the change counter. */
 static bool has_version(const char *aside, uint32_t counter)
 {
     int fd = open(aside, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
@@ -213,8 +216,9 @@ static const char *spare_name(const char *to, char out[DATA_PATH_SIZE])
     return out;
 }
 
-/* A plain file at the name of a placeholder would be in the way of the member's file. And a program that has found no file
- * there does not mean to replace what another member has committed meanwhile. */
+/* Replaces the content of the database `to` by that of a plain file. A plain file at the name of a placeholder would be
+ * in the way of the member's file. And a program that has found no file there does not mean to replace what another
+ * member has committed meanwhile. */
 static int put_back(const struct file_rules *rules, const char *file, const char *to)
 {
     char spare[DATA_PATH_SIZE];
@@ -227,7 +231,8 @@ static int put_back(const struct file_rules *rules, const char *file, const char
     return error;
 }
 
-/* Without `had_target`, the call was to create `to`, and must not replace a database that arrives there meanwhile. */
+/* Moves a plain file to a replicated name, by replacing the content of the database there or by an import. Without
+ * `had_target`, the call was to create `to`, and must not replace a database that arrives there meanwhile. */
 static int bring_in(const struct file_rules *rules, const char *file, const char *to, bool had_target)
 {
     bool replaces_database = had_target && names_is_member(to);
@@ -250,6 +255,8 @@ static int bring_in(const struct file_rules *rules, const char *file, const char
         error = put_back(rules, file, to);
         return error == 0 && unlink(file) != 0 ? errno : error;
     }
+
+    /* A file is imported where it lies. If that fails, it gets its old name back. */
     error = move(file, to);
     if (error == 0 && (error = cluster_import(rules, to)) != 0 && !is_member(to)) {
         move(to, file);
@@ -265,10 +272,11 @@ static bool is_replicated(const struct file_rules *rules, const char *path)
            (rules->patterns == NULL && directory_member_above(path, first));
 }
 
-/* The copy gets its name first, so that a crash leaves both names rather than none. It keeps that name if the deletion may still
- * take effect. */
+/* Turns a database into the plain file `to`, given its finished copy. The copy gets its name first, so that a crash
+ * leaves both names rather than none. It keeps that name if the deletion may still take effect. */
 static int take_out(struct content *source, const char *copy, const char *to)
 {
+    /* An exchange keeps what was at `to`, so that it can be put back if the deletion fails. */
     bool is_exchanged = renameat2(AT_FDCWD, copy, AT_FDCWD, to, RENAME_EXCHANGE) == 0;
     int error = is_exchanged ? 0 : move(copy, to);
 
@@ -285,6 +293,8 @@ static int take_out(struct content *source, const char *copy, const char *to)
     return error;
 }
 
+/* Renames a database where one log entry cannot: it copies the content to the new name, and then deletes the old one.
+ * The write lock is held throughout. */
 static int rename_by_copy(const struct file_rules *rules, const char *from, const char *to, bool had_target)
 {
     char spare[DATA_PATH_SIZE];
@@ -304,6 +314,7 @@ static int rename_by_copy(const struct file_rules *rules, const char *from, cons
     return error;
 }
 
+/* Renames an added database on all members, with one log entry. */
 static int rename_in_cluster(const struct file_rules *rules, const char *from, const char *to)
 {
     char first[REAL_PATH_SIZE], spare[DATA_PATH_SIZE];
@@ -313,6 +324,9 @@ static int rename_in_cluster(const struct file_rules *rules, const char *from, c
     if (!names_share_device(from, to)) {
         return EXDEV;
     }
+
+    /* A plain file at the new name would be in the way. It is deleted only after a success, and otherwise put back if
+     * the name is still free. */
     has_moved = move(to, spare_name(to, spare)) == 0;
     error = cluster_rename(rules, first_database(from, first), from, to);
     if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
@@ -324,6 +338,7 @@ static int rename_in_cluster(const struct file_rules *rules, const char *from, c
     return error;
 }
 
+/* Chooses how to rename a file, by whether each of its names is a database's. */
 static int rename_file(const struct file_rules *rules, const char *from, const char *to, bool had_target)
 {
     if (!names_is_member(from) || placeholder_exists(from)) {
@@ -341,7 +356,8 @@ static bool is_gone(const struct file_rules *rules, const char *path)
     return names_is_deleted(path) || names_is_deleted_folder(rules->patterns, rules->member, path);
 }
 
-/* What the kernel would refuse. */
+/* Returns the error with which the kernel would refuse this rename, or 0. The only flag that is supported is
+ * RENAME_NOREPLACE. */
 static int check_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
 {
     struct stat source, target;
@@ -372,6 +388,8 @@ int files_rename(const struct file_rules *rules, const char *from, const char *t
     if (error != 0 || !names_rename_matters(rules->patterns, from, to)) {
         return error != 0 ? error : FILES_PASS;
     }
+
+    /* A member's journal is hidden from the program, so for that it does not exist. */
     if (names_is_journal(from)) {
         return ENOENT;
     }

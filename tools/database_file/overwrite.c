@@ -73,17 +73,22 @@ static bool create_staged(struct opening *o)
     return true;
 }
 
-/* Under settle_lock. */
+/* Opens and holds the staging file, which it creates unless an earlier open has left one. It starts a watcher if one is
+ * needed. The caller has settle_lock. */
 static int stage(struct opening *o)
 {
     char note[PENDING_NAME_SIZE];
     struct pending earlier;
     bool is_continued;
 
+    /* The file may be gone if its watcher is ending. The caller then begins again. */
     if (pending_is_watched(o->staged)) {
         o->has_watcher = true;
         return hold_staged(o, 0) || errno == ENOENT ? 0 : errno;
     }
+
+    /* An earlier note leads to a partial file, or to a staging file without a watcher. The latter keeps its counter,
+     * because its content is based on that version. */
     is_continued = pending_read(pending_name(o->first, o->note.path, "", note), &earlier);
     if (is_continued && resume_partial(o, &earlier)) {
         o->has_watcher = true;
@@ -98,6 +103,7 @@ static int stage(struct opening *o)
     return o->has_watcher ? staging_watch(o->rules, o->first, &o->note, o->slot) : 0;
 }
 
+/* Opens the staging file, and tells its watcher of the open. Returns OPEN_AGAIN if that watcher has ended meanwhile. */
 static int stage_and_tell(struct opening *o)
 {
     int notes = settle_lock(o->first, true);
@@ -122,7 +128,8 @@ static int stage_and_tell(struct opening *o)
     return error == PENDING_UNWATCHED || fstat(o->fd, &st) != 0 || st.st_nlink == 0 ? OPEN_AGAIN : error;
 }
 
-/* `touch` and an open for appending cannot give a database with content another one, and need not hold up its writers. */
+/* Notes the database's change counter, and decides whether the open needs a watcher. `touch` and an open for appending
+ * cannot give a database with content another one, and need not hold up its writers. */
 static int read_database(struct opening *o)
 {
     struct content c;
@@ -145,12 +152,14 @@ static int check_truncation(const struct file_rules *rules, const char *path, bo
     return error == 0 && late_arrivals_has(rules->member, rules->run, path) ? cluster_refuse_unknown(path) : error;
 }
 
+/* Opens a database's path for writing, which gives the program a staging file. */
 static int open_staged(struct opening *o, bool was_missing)
 {
     const char *path = o->note.path;
     bool is_deleted = names_is_deleted(path);
     int error;
 
+    /* The kernel never sees this open of the path, so its checks are made here. */
     if (is_deleted && (o->flags & O_CREAT) == 0) {
         return ENOENT;
     }
@@ -160,6 +169,8 @@ static int open_staged(struct opening *o, bool was_missing)
     if (faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) != 0) {
         return errno;
     }
+
+    /* A deleted first database is missing for the program, so its new file begins empty. */
     o->flags |= is_deleted ? O_TRUNC : 0;
     error = (o->flags & O_TRUNC) != 0 ? check_truncation(o->rules, path, is_deleted || was_missing) : 0;
     if (error == 0) {
@@ -237,6 +248,8 @@ int overwrite_open(const struct file_rules *rules, const char *path, int flags, 
     if (error != 0) {
         return error;
     }
+
+    /* The path may become a database, or its watcher may end, in the middle of an attempt. */
     error = OPEN_AGAIN;
     for (int i = 0; i < ATTEMPTS && error == OPEN_AGAIN; i++) {
         error = has_database(path) ? open_staged(&o, was_missing) : open_in_place(&o, mode);

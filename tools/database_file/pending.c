@@ -78,6 +78,8 @@ bool pending_begin(const char *first, const struct pending *p, int fd)
     if (first == NULL) {
         return true;
     }
+
+    /* Another process may remove the empty directory before the note is in it. */
     for (int i = 0; i < ATTEMPTS && pending_make_directory(first); i++) {
         if (create_note(p, pending_name(first, p->path, "", note)) || errno == EEXIST) {
             return true;

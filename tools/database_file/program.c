@@ -54,6 +54,8 @@ const char *program_variable(const char *name)
     return NULL;
 }
 
+/* Saves the variables that the helper needs, before the program can change them. Returns false if there is no
+ * memory. */
 static bool copy_environment(void)
 {
     size_t n = 0;
@@ -212,6 +214,7 @@ static bool is_wrapper(const Dl_info *library)
     return false;
 }
 
+/* Finds out from which kind of library a call comes, by its return address. */
 static enum origin origin_of(void *caller)
 {
     Dl_info info, own;
@@ -326,6 +329,8 @@ bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SI
     if (follows && path_resolve(out, out)) {
         return strlen(out) <= DATABASE_PATH_MAX;
     }
+
+    /* The file itself may not exist, so only its directory is resolved. The path of `dirfd` has no links already. */
     if (snprintf(name, sizeof name, "%s", patterns_file_name(out)) > NAME_MAX || strcmp(name, ".") == 0 ||
         strcmp(name, "..") == 0) {
         return false;

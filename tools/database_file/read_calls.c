@@ -253,7 +253,8 @@ INTERPOSE(int, posix_spawn_file_actions_adddup2, (void *actions, int fd, int oth
     return read_may_pass_on(fd) ? next_posix_spawn_file_actions_adddup2()(actions, fd, other) : errno;
 }
 
-/* In musl the lengths have 32 bits, and the rest is padding. */
+/* Prepares each descriptor that a message passes to another process, and returns false if one cannot be passed. In musl
+ * the lengths have 32 bits, and the rest is padding. */
 static bool may_send(const struct msghdr *message)
 {
     const char *bytes = message->msg_control;

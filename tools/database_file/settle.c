@@ -38,6 +38,8 @@ int settle_lock(const char *first, bool may_create)
         }
         while (fd >= 0 && flock(fd, LOCK_EX) != 0 && errno == EINTR) {
         }
+
+        /* The previous holder may have removed the directory, and a lock on that one keeps nobody out. */
         if (fd >= 0 && fstat(fd, &st) == 0 && st.st_nlink != 0) {
             return fd;
         }
@@ -84,6 +86,7 @@ static bool happens_to(const struct settling *s, enum pending_event event, const
 
 /* ---- one file. These return whether its note is to go ---- */
 
+/* Puts back a staging file that has no watcher and no writer. */
 static bool settle_staged(struct settling *s, const struct pending *p, const char *staged)
 {
     bool is_asked = is_closed_by_asker(s, staged) || is_closed_by_asker(s, p->path);
@@ -95,6 +98,8 @@ static bool settle_staged(struct settling *s, const struct pending *p, const cha
     if (is_asked || (s->closed == NULL && error == CLUSTER_UNAVAILABLE)) {
         s->error = error;
     }
+
+    /* No closer can be told of the failure, so the file is kept for another attempt. */
     if (error == CLUSTER_UNAVAILABLE && !is_asked) {
         return false;
     }
@@ -102,6 +107,7 @@ static bool settle_staged(struct settling *s, const struct pending *p, const cha
     return true;
 }
 
+/* Discards an incomplete file once no further piece is to be expected. */
 static bool settle_partial(struct settling *s, const struct pending *p, const char *staged, const char *partial)
 {
     struct stat st;
@@ -116,7 +122,8 @@ static bool settle_partial(struct settling *s, const struct pending *p, const ch
     return true;
 }
 
-/* It would be imported later, although the program has been told otherwise. */
+/* Imports a sound file that the patterns match. After a failure that the program is told of, or a refusal, the file is
+ * deleted, or it would be imported later all the same. */
 static int import_or_remove(const struct file_rules *rules, const char *path, bool is_asked)
 {
     char why[CONTENT_FINDING_SIZE];
@@ -131,8 +138,8 @@ static int import_or_remove(const struct file_rules *rules, const char *path, bo
     return error;
 }
 
-/* dust takes over every connection to a member's path, so a file in the place of a placeholder is checked under another name. If
- * it cannot get one, the put-back checks it. */
+/* Returns whether the file is a sound database. dust takes over every connection to a member's path, so a file in the
+ * place of a placeholder is checked under another name. If it cannot get one, the put-back checks it. */
 static bool is_complete(const char *first, const char *path)
 {
     char why[CONTENT_FINDING_SIZE], other[PENDING_NAME_SIZE];
@@ -161,7 +168,8 @@ static bool settle_over_placeholder(struct settling *s, const struct pending *p,
     return is_ready && rename(p->path, staged) == 0 && settle_staged(s, p, staged);
 }
 
-/* A file that is written in any order has zeros until its first piece comes. */
+/* Returns whether the file is certainly not going to be a database. A file that is written in any order has zeros until
+ * its first piece comes. */
 static bool has_other_header(const char *path)
 {
     static const uint8_t zeros[HEADER_SIZE];
@@ -175,6 +183,7 @@ static bool has_other_header(const char *path)
     return is_read && !header_valid(header) && memcmp(header, zeros, sizeof zeros) != 0;
 }
 
+/* Imports a file that was written under a new name, once it is a database and its writer has closed it. */
 static bool settle_in_place(struct settling *s, const struct pending *p, const char *staged)
 {
     bool is_asked = is_closed_by_asker(s, p->path), is_held;
@@ -184,6 +193,8 @@ static bool settle_in_place(struct settling *s, const struct pending *p, const c
         return true;
     }
     is_held = pending_is_held(p->path);
+
+    /* The note stays only while the file is being written and may still become a database. */
     if (!names_is_plain_database(p->path)) {
         return !is_held || has_other_header(p->path);
     }
@@ -261,7 +272,8 @@ static bool is_written_by_other(const struct file_rules *rules, const char *firs
     return (!names_is_member(path) || placeholder_exists(path)) && pending_is_held(path) && !has_other_header(path);
 }
 
-/* The open would make a database of a file that is half written. Its writer may also keep the complete file open. */
+/* Waits while another process writes the file at this path. The open would make a database of a file that is half
+ * written. Its writer may also keep the complete file open. */
 static int await_writer(const struct file_rules *rules, const char *first, const char *path)
 {
     uint64_t began_ms = clock_ms(), written_ms = began_ms;

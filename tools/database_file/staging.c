@@ -149,7 +149,8 @@ static void allow_replacing(struct watcher *w, uint32_t counter)
     }
 }
 
-/* The order matters: a write that this look does not see comes after the counter was read, and before the close. */
+/* Looks at the file and its locks, updates the state, and returns whether the file was written to. The order matters: a
+ * write that this look does not see comes after the counter was read, and before the close. */
 static bool look_once(struct watcher *w)
 {
     bool was_held = w->is_held, had_closed = w->has_writer_closed, is_written;
@@ -160,6 +161,9 @@ static bool look_once(struct watcher *w)
     w->is_held = pending_is_held(w->staged);
     (void)fstat(w->fd, &w->seen);
     is_written = content_has_changed(&before, &w->seen);
+
+    /* The write came after the previous look, so the file may replace the version that the database had before that
+     * look. */
     if (is_written) {
         allow_replacing(w, w->counter_before);
     }
@@ -179,7 +183,8 @@ static void look(struct watcher *w)
     }
 }
 
-/* The timestamp cannot tell, because a program may set it. */
+/* Returns whether the file has nothing to put back: it is still a hole, or has the content that it shares with the
+ * database. The timestamp cannot tell, because a program may set it. */
 static bool is_unchanged(const struct watcher *w)
 {
     struct base now;
@@ -194,8 +199,10 @@ static bool is_unchanged(const struct watcher *w)
     return now.is_known && memcmp(now.digest, w->base.digest, sizeof now.digest) == 0;
 }
 
+/* Decides which state a CHANGED file is in. */
 static void examine(struct watcher *w)
 {
+    /* File times are coarse, so a write just after an early examination may not show. Such a file is examined again. */
     bool may_have_missed_write = w->is_held && w->examined_ms < w->active_ms + FILE_CLOCK_MS;
 
     if (w->state != CHANGED && !may_have_missed_write) {
@@ -222,7 +229,8 @@ static void set_base(struct watcher *w, struct base base)
     w->state = UNCHANGED;
 }
 
-/* A program that has changed a part of the file does not mean to bring back the old state of the rest. */
+/* Returns the change counter that the database must have for the file to replace it. A program that has changed a part
+ * of the file does not mean to bring back the old state of the rest. */
 static uint32_t required_counter(const struct watcher *w)
 {
     bool keeps_header = w->base.is_known && w->base.size != 0 && w->base.file_counter == content_counter_in(w->fd);
@@ -236,8 +244,10 @@ static int refuse_gone(const struct watcher *w)
     return ENOENT;
 }
 
+/* Commits the file's content to the database, and sets the state by the result. */
 static void put_back(struct watcher *w)
 {
+    /* A file that is still open may be written again, so its digest is kept to tell that later. */
     struct base base = w->is_held ? measure(w->fd) : (struct base){.is_known = false};
     uint32_t counter = required_counter(w);
 
@@ -260,6 +270,7 @@ static void end(struct watcher *w, enum ending ending, int error)
     w->error = error;
 }
 
+/* Discards an incomplete file, or keeps it for a further piece, according to the event. */
 static void settle_incomplete(struct watcher *w, enum pending_event event)
 {
     if (event == PENDING_CLOSE || event == PENDING_RELEASE || event == PENDING_EXIT) {
@@ -275,6 +286,7 @@ static void settle_incomplete(struct watcher *w, enum pending_event event)
     }
 }
 
+/* Puts back a file that nobody has open any more, and ends the watcher unless the file has to be looked at again. */
 static void settle_closed(struct watcher *w, enum pending_event event)
 {
     if (w->state == INCOMPLETE) {
@@ -289,6 +301,8 @@ static void settle_closed(struct watcher *w, enum pending_event event)
     if (w->state != UNCHANGED && w->error == 0) {
         put_back(w);
     }
+
+    /* No close can report this failure, so settle.h tries again later. */
     if (w->error == CLUSTER_UNAVAILABLE && event != PENDING_CLOSE) {
         end(w, LEFT_TO_SETTLE, w->error);
     } else if (w->error != EAGAIN) {
@@ -307,7 +321,8 @@ static bool make_hole(struct watcher *w)
     return true;
 }
 
-/* A helper has the stderr of the process that started it, so it must not stay for another's unused descriptor. */
+/* Releases the write lock, and ends the watcher if the descriptor for which it was started has gone. A helper has the
+ * stderr of the process that started it, so it must not stay for another's unused descriptor. */
 static void rest(struct watcher *w)
 {
     content_unlock(&w->database);
@@ -316,7 +331,8 @@ static void rest(struct watcher *w)
     }
 }
 
-/* An older descriptor still needs the file, so refused content is replaced by a hole. */
+/* Settles the file after its writer has closed it, while an older descriptor is still open. An older descriptor still
+ * needs the file, so refused content is replaced by a hole. */
 static void settle_beside_older(struct watcher *w, enum pending_event event)
 {
     bool is_final = event == PENDING_CLOSE || quiet_ms(w) >= NEXT_PIECE_MS;
@@ -347,7 +363,8 @@ static void settle(struct watcher *w, enum pending_event event)
     }
 }
 
-/* A large file that comes in pieces is not examined all the time. */
+/* Settles the file after a pause in its writes, and releases the write lock if the writer is idle or has stalled. A
+ * large file that comes in pieces is not examined all the time. */
 static void tick(struct watcher *w)
 {
     uint64_t pause_ms = w->is_held || w->may_get_pieces ? PAUSE_MS + w->examination_ms : CLOSE_MS;
@@ -371,6 +388,7 @@ static bool needs_old_content(int flags)
     return (flags & (O_APPEND | O_NONBLOCK)) == 0 && ((flags & O_CREAT) == 0 || (flags & O_NOFOLLOW) != 0);
 }
 
+/* Copies the database's content into the file, unless that has it already, or has the program's changes. */
 static int fill_unless_written(struct watcher *w)
 {
     int error;
@@ -386,6 +404,7 @@ static int fill_unless_written(struct watcher *w)
     return error;
 }
 
+/* Handles an open of the staging file: takes the write lock, and gives the file the content that the opener expects. */
 static int on_open(struct watcher *w, const struct pending_message *m)
 {
     bool truncates = (m->flags & O_TRUNC) != 0;
@@ -395,6 +414,8 @@ static int on_open(struct watcher *w, const struct pending_message *m)
         end(w, REMOVED, is_unchanged(w) ? 0 : refuse_gone(w));
         return PENDING_UNWATCHED;
     }
+
+    /* After a truncation a new content is sure to follow, so the lock is worth a longer wait. */
     content_lock(&w->database, truncates ? CONTENT_LOCK_WAIT_MS : BRIEF_LOCK_WAIT_MS);
     w->writer_slot = truncates || is_unchanged(w) ? m->slot : -1;
     look_once(w);
@@ -404,6 +425,8 @@ static int on_open(struct watcher *w, const struct pending_message *m)
     } else if (needs_old_content(m->flags) || w->database.is_blank) {
         error = fill_unless_written(w);
     }
+
+    /* The file has no earlier write that is still to be put back, so it may replace the present version. */
     if (truncates || w->began_as_hole || w->state == UNCHANGED) {
         allow_replacing(w, w->database.counter);
     }
@@ -414,7 +437,8 @@ static int on_open(struct watcher *w, const struct pending_message *m)
     return error;
 }
 
-/* Its writer has either emptied the database on purpose, or is about to write on another thread or in another child. */
+/* Waits briefly for a first write to an empty file, and otherwise empties the database. Its writer has either emptied
+ * the database on purpose, or is about to write on another thread or in another child. */
 static void settle_empty(struct watcher *w)
 {
     while (w->state == EMPTY && quiet_ms(w) < FIRST_WRITE_MS) {
@@ -449,7 +473,8 @@ static void on_event_while_held(struct watcher *w, const struct pending_message 
     }
 }
 
-/* The descriptor may have copies, so only a complete file is decided on. */
+/* Puts the file back before a close that can still fail. The descriptor may have copies, so only a complete file is
+ * decided on. */
 static int on_flush(struct watcher *w)
 {
     w->error = 0;
@@ -464,7 +489,8 @@ static int on_flush(struct watcher *w)
     return w->error;
 }
 
-/* Only the closer is told of a refusal. Others fail if the database still waits for its new content. */
+/* Handles a message, and returns the result for its sender. Only the closer is told of a refusal. Others fail if the
+ * database still waits for its new content. */
 static int answer(struct watcher *w, const struct pending_message *m)
 {
     if (m->event == PENDING_OPEN) {
@@ -504,7 +530,8 @@ static int receive(const struct watcher *w, struct pending_message *out)
 
 /* ---- the thread ---- */
 
-/* The socket goes last, because nobody else touches these files until then. */
+/* Leaves the staging file and its note as the ending asks for. The socket goes last, because nobody else touches these
+ * files until then. */
 static void clean_up(struct watcher *w)
 {
     char name[PENDING_NAME_SIZE];
@@ -536,6 +563,7 @@ static void free_watcher(struct watcher *w)
     pthread_mutex_unlock(&mutex);
 }
 
+/* The watcher's thread: looks at the file and answers messages, until the file is settled. */
 static void *watch(void *arg)
 {
     struct watcher *w = arg;
@@ -549,6 +577,9 @@ static void *watch(void *arg)
             result = answer(w, &message);
             send(connection, &result, sizeof result, MSG_NOSIGNAL);
         }
+
+        /* The sender waits until the connection ends. If the watcher is ending, that is put off until it has cleaned
+         * up. */
         if (w->ending == NOT_ENDED && connection >= 0) {
             close(connection);
             connection = -1;
@@ -567,6 +598,7 @@ static void *watch(void *arg)
     return NULL;
 }
 
+/* Opens the database, the staging file and the socket, and starts the thread. The caller cleans up after a failure. */
 static int start(struct watcher *w)
 {
     pthread_t thread;
@@ -583,6 +615,8 @@ static int start(struct watcher *w)
     if (w->listener < 0) {
         return errno;
     }
+
+    /* A file that has content already is a partial one that is being continued. */
     w->began_as_hole = staging_is_untouched(w->staged);
     w->is_resumed = !w->began_as_hole;
     w->counter_before = w->database.counter = w->note.counter;

@@ -31,7 +31,8 @@ static bool connect_to(int fd, const struct sockaddr_un *address)
     return true;
 }
 
-/* The path can be too long for a socket's address, so that goes through a descriptor of the directory. */
+/* Creates a socket, and has `attach` bind or connect it to the watcher's address. The path can be too long for a
+ * socket's address, so that goes through a descriptor of the directory. */
 static int open_socket(const char *staged, bool (*attach)(int fd, const struct sockaddr_un *address))
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
