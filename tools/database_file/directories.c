@@ -462,6 +462,8 @@ int files_rename_directory(const struct file_rules *rules, const char *from, con
     } else if (m.error == 0 && rename(from, to) != 0) {
         m.error = errno;
     }
+
+    /* Plain files that match the patterns under their new names become databases. */
     if (m.error == 0) {
         tree_walk(to, DATABASE_DEPTH_MAX, import_file, &m);
     }

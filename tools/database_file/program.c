@@ -95,6 +95,7 @@ static bool is_one_of(const char *name, const char *const *names)
     return *names != NULL;
 }
 
+/* Fills in `program`, before this library's other constructors run. */
 __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(void)
 {
     static const char *const commands[] = {"dust", "dust-with-sqlite", NULL};
@@ -131,6 +132,8 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
     program.covered = program_variable(COVERED_VARIABLE);
     program.has_files =
         program.member != NULL && (program.covered != NULL || flush_request_is_expected(program.member));
+
+    /* This comes last, because the library begins to look at calls once it is set. */
     program.command = program_variable(HELPER_VARIABLE);
     errno = saved;
 }
