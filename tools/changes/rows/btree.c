@@ -27,6 +27,8 @@ int db_file_open(struct db_file *f, const struct db_version *version, struct err
     if (rv != DUST_OK || version->size == 0) {
         return rv;
     }
+
+    /* A page size of 65536 does not fit into the field, so the file has 1 for it. */
     size = get_be16(header + 16) == 1 ? 65536 : get_be16(header + 16);
     encoding = get_be32(header + 56);
     if (memcmp(header, magic, sizeof magic) != 0 || (size & (size - 1)) != 0 || size < USABLE_SIZE_MIN + header[20] ||
@@ -76,6 +78,8 @@ int btree_page_load(struct btree_page *p, const struct db_file *f, uint32_t numb
         }
         p->size = f->usable_size;
     }
+
+    /* The buffer counts as holding no page until the new one has been read and checked. */
     p->number = 0;
     rv = db_file_read(f, number, 0, p->data, p->size, e);
     if (rv != DUST_OK) {
@@ -87,6 +91,8 @@ int btree_page_load(struct btree_page *p, const struct db_file *f, uint32_t numb
     p->is_leaf = p->header[0] == (has_rowids ? TABLE_LEAF : INDEX_LEAF);
     p->n_cells = get_be16(p->header + 3);
     p->cell_offsets = p->header + (p->is_leaf ? 8 : 12);
+
+    /* The page must be of the tree's kind, and have room for each cell and its 2-byte offset. */
     if ((!p->is_leaf && p->header[0] != (has_rowids ? TABLE_INTERIOR : INDEX_INTERIOR)) ||
         p->n_cells > (size_t)(p->data + p->size - p->cell_offsets) / (2 + CELL_SIZE_MIN)) {
         return damaged_page(number, e);
@@ -95,7 +101,7 @@ int btree_page_load(struct btree_page *p, const struct db_file *f, uint32_t numb
     return DUST_OK;
 }
 
-/* NULL: it does not lie in the page. */
+/* Returns the start of cell `i`, or NULL if that does not lie in the page. */
 static const uint8_t *cell_start(const struct btree_page *p, unsigned i)
 {
     unsigned offset = get_be16(p->cell_offsets + 2 * (size_t)i);
@@ -105,12 +111,14 @@ static const uint8_t *cell_start(const struct btree_page *p, unsigned i)
 
 int btree_page_child(const struct btree_page *p, unsigned i, uint32_t *child, struct err *e)
 {
+    /* The rightmost child is in the page's header. Each of the others begins a cell. */
     const uint8_t *at = i == p->n_cells ? p->header + 8 : cell_start(p, i);
 
     *child = at != NULL ? get_be32(at) : 0;
     return *child > 1 && *child <= p->file->n_pages ? DUST_OK : damaged_page(p->number, e);
 }
 
+/* Returns how many bytes of a record are stored in its page, by the formulas of SQLite's file format. */
 static uint32_t local_size(const struct btree_page *p, uint32_t size)
 {
     uint32_t most = p->has_rowids ? p->size - 35 : (p->size - 12) * 64 / 255 - 23, least, filling;
@@ -129,6 +137,8 @@ int btree_page_cell(const struct btree_page *p, unsigned i, struct btree_cell *o
     uint64_t size = 0, rowid = 0;
     size_t n = 0;
 
+    /* A cell has the child's number if the page is interior, the record's size, and the rowid if the tree has
+     * rowids. */
     if (at != NULL) {
         at += p->is_leaf ? 0 : 4;
         n = varint_get(at, end, &size);
@@ -143,6 +153,8 @@ int btree_page_cell(const struct btree_page *p, unsigned i, struct btree_cell *o
     at += n;
     *out = (struct btree_cell){
         p->file, p->number, i, (int64_t)rowid, at, (uint32_t)size, local_size(p, (uint32_t)size), 0};
+
+    /* The local part must fit into the page, with the number of the first overflow page if the record goes on. */
     if (out->local_size + (out->local_size < size ? 4 : 0) > (size_t)(end - at)) {
         return damaged_page(p->number, e);
     }
@@ -163,6 +175,7 @@ unsigned btree_count_equal_cells(const struct btree_page *a, unsigned i, const s
         uint64_t rowid;
         size_t len = p != NULL && q != NULL && p[0] < 0x80 ? varint_get(p + 1, a_end, &rowid) : 0;
 
+        /* A size below 128 takes one byte, so the cell is that byte, the rowid and the record. */
         len += len != 0 ? 1u + p[0] : 0;
         if (len == 0 || len > (size_t)(a_end - p) || len > (size_t)(b_end - q) || memcmp(p, q, len) != 0) {
             break;
@@ -183,12 +196,14 @@ int overflow_next(const struct db_file *f, uint32_t page, uint32_t *next, struct
     return has_page(f, *next) ? DUST_OK : damaged_page(page, e);
 }
 
+/* Reads a range of a record that lies beyond its local part, from the chain of overflow pages. */
 static int read_overflow(struct payload *p, uint32_t offset, uint8_t *out, uint32_t len, struct err *e)
 {
     const struct db_file *f = p->cell.file;
     uint32_t room = f->usable_size - 4, page;
     int rv = DUST_OK;
 
+    /* The chain leads only forwards. Go on from where the last read began, unless this one begins earlier. */
     if (p->page == 0 || offset < p->page_offset) {
         p->page = p->cell.overflow;
         p->page_offset = p->cell.local_size;
@@ -196,6 +211,8 @@ static int read_overflow(struct payload *p, uint32_t offset, uint8_t *out, uint3
     for (; rv == DUST_OK && offset - p->page_offset >= room; p->page_offset += room) {
         rv = overflow_next(f, p->page, &p->page, e);
     }
+
+    /* Each page begins with the 4-byte number of the next, which is no part of the record. */
     page = p->page;
     for (uint32_t skip = offset - p->page_offset; rv == DUST_OK && len != 0; skip = 0) {
         uint32_t n = len < room - skip ? len : room - skip;

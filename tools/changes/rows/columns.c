@@ -1,5 +1,6 @@
 #include "tools/changes/rows/columns.h"
 
+/* Finds a column by its name, or returns NO_COLUMN. The search begins at the index `likely`. */
 static uint64_t find_column(const struct db_table *t, const char *name, unsigned likely)
 {
     for (unsigned n = 0; n < t->n_columns; n++) {
@@ -12,7 +13,8 @@ static uint64_t find_column(const struct db_table *t, const char *name, unsigned
     return NO_COLUMN;
 }
 
-/* A column was renamed if the one that was in its place is gone. */
+/* Returns the old index of the new table's column `i`, or NO_COLUMN if it was added. A column was renamed if the one
+ * that was in its place is gone. */
 static uint64_t find_old(const struct db_table *before, const struct db_table *after, unsigned i)
 {
     uint64_t old = before == after ? i : find_column(before, after->columns[i].name, i);
@@ -34,6 +36,7 @@ static bool is_same_declared_key(
     return yes;
 }
 
+/* Decides whether every record stands for the same values under both definitions, and sets m->is_same_layout. */
 static int check_layout(
     struct column_map *m, const struct db_table *before, const struct db_table *after, struct err *e)
 {
@@ -45,10 +48,12 @@ static int check_layout(
                                *old = m->old.at[i] != NO_COLUMN ? &before->columns[m->old.at[i]] : NULL;
 
         if (old == NULL) {
+            /* An added column does no harm if its field comes after all those of the old records. */
             m->is_same_layout = new->field >= db_table_fields(before);
         } else if (old->field != new->field || old->is_real != new->is_real) {
             m->is_same_layout = false;
         } else {
+            /* A short record stands for the default, so the defaults have to be equal too. */
             rv = sql_value_compare(&old->missing, &new->missing, &m->is_same_layout, e);
         }
     }
@@ -83,6 +88,7 @@ int column_map_compare(
         } else if (column->field != 0 || column->missing.type == SQLITE_NULL) {
             rv = sql_value_compare(&column->missing, &after->values[i], is_equal, e);
         } else {
+            /* The column is new and has the first field, whose default is not known (table.h). */
             *is_equal = false;
         }
     }

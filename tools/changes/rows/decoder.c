@@ -47,7 +47,8 @@ void tracked_db_release(struct tracked_db *db)
     db->schema = NULL;
 }
 
-/* Only these tables are compared, and only their pages have parents. */
+/* Decides whether the object is a table whose rows are reported. Only these tables are compared, and only their pages
+ * have parents. */
 static bool is_tracked(const struct tracked_db *db, const struct schema_object *o)
 {
     return o != NULL && o->root != 0 && (db->shows_internal || !o->has_internal_rows);
@@ -55,7 +56,7 @@ static bool is_tracked(const struct tracked_db *db, const struct schema_object *
 
 /* ---- scanning ---- */
 
-/* The type of its root tells what kind of tree it is, so the definition is not needed. */
+/* Walks one table's whole tree, to record the parent of each of its pages. */
 static int scan_table(struct tree_walk *w, uint32_t root, struct err *e)
 {
     uint64_t top = root;
@@ -63,6 +64,7 @@ static int scan_table(struct tree_walk *w, uint32_t root, struct err *e)
     uint8_t type = 0;
     int rv = db_file_read(w->file, root, 0, &type, 1, e);
 
+    /* The page types of a tree with rowids are odd, so the table's definition is not needed. */
     w->has_rowids = (type & 1) != 0;
     w->tops = &tops;
     if (rv == DUST_OK) {
@@ -99,6 +101,7 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
 
 /* ---- comparing ---- */
 
+/* Reports the changed rows of one table. `old` is NULL for a created table, and `new` for a dropped one. */
 static int compare_table(
     const struct comparison *c, struct schema_object *old, struct schema_object *new, struct err *e)
 {
@@ -114,6 +117,9 @@ static int compare_table(
     old = is_tracked(c->db, old) ? old : NULL;
     new = is_tracked(c->db, new) ? new : NULL;
     named = new != NULL ? new : old;
+
+    /* A change anywhere in a tree makes its root dirty. So a table with the same clean root and definition is
+     * unchanged. */
     if (named == NULL || (old != NULL && new != NULL && old->root == new->root && !is_dirty(pair.marks, old->root) &&
                              (old == new || strcmp(old->sql, new->sql) == 0))) {
         return DUST_OK;
@@ -129,6 +135,7 @@ static int compare_table(
     return rv == DUST_OK ? table_diff_run(&c->decoder->tables, &pair, e) : rv;
 }
 
+/* Compares the tables of two matched schemas, by merging the two lists in the order of their names. */
 static int compare_tables(
     const struct comparison *c, const struct db_schema *before, const struct db_schema *after, struct err *e)
 {
@@ -137,6 +144,7 @@ static int compare_tables(
 
     while (rv == DUST_OK && (i < before->n || k < after->n)) {
         if (i < before->n && (k == after->n || strcmp(before->by_name[i]->name, after->by_name[k]->name) <= 0)) {
+            /* A table that still exists is compared when its new name comes up. */
             rv = before->by_name[i]->other == NULL ? compare_table(c, before->by_name[i], NULL, e) : DUST_OK;
             i++;
         } else {
@@ -178,6 +186,8 @@ static int compare_in_same_schema(const struct comparison *c, struct err *e)
     return rv;
 }
 
+/* Handles a transaction that has changed sqlite_schema: loads the new schema, reports how it differs, and then the
+ * rows. */
 static int compare_in_new_schema(const struct comparison *c, struct err *e)
 {
     struct db_schema *old = c->db->schema, *new;
@@ -220,8 +230,11 @@ int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_ve
         rv = marks_set(&d->marks, &c.before, &c.after, written, &db->parents, e);
     }
     if (rv == DUST_OK) {
+        /* Page 1 is the root of sqlite_schema, so the schema is unchanged unless that page is dirty. */
         rv = is_dirty(&d->marks, 1) ? compare_in_new_schema(&c, e) : compare_in_same_schema(&c, e);
     }
+
+    /* A comparison that has failed may have updated only some of the parents. */
     db->has_parents = rv == DUST_OK;
     if (rv != DUST_OK) {
         tracked_db_release(db);

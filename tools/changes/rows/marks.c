@@ -37,7 +37,8 @@ int marks_add_found(struct marks *m, uint32_t page, enum page_mark mark, struct 
     return DUST_OK;
 }
 
-/* The file's header changes with most transactions, and is no part of a tree. */
+/* Compares a page's bytes in the two versions. It skips the file's header, which changes with most transactions and is
+ * no part of a tree. */
 static int has_changed(const struct marking *k, uint32_t page, bool *yes, struct err *e)
 {
     uint32_t size = k->before->page_size, step = size < VERSION_BLOCK_SIZE ? size : VERSION_BLOCK_SIZE;
@@ -57,12 +58,14 @@ static int has_changed(const struct marking *k, uint32_t page, bool *yes, struct
     return rv;
 }
 
-/* A page that is in no table has the parent that it once had. That only makes more pages dirty than necessary. */
+/* Marks a page as changed, and it and its ancestors as dirty. A page that is in no table has the parent that it once
+ * had. That only makes more pages dirty than necessary. */
 static int mark_changed(const struct marking *k, uint32_t page, struct err *e)
 {
     struct marks *m = k->marks;
     int rv = DUST_OK;
 
+    /* Stop at a dirty page, whose ancestors are marked already. This also ends a cycle of outdated parents. */
     for (uint32_t at = page; rv == DUST_OK && at != 0 && !is_dirty(m, at);) {
         if (!numbers_add(&m->dirty, at)) {
             return out_of_memory(e);
@@ -74,7 +77,7 @@ static int mark_changed(const struct marking *k, uint32_t page, struct err *e)
     return rv;
 }
 
-/* A page that was cut off the end has changed, too. */
+/* Marks those pages from `first` to `last` that differ. A page that was cut off the end has changed, too. */
 static int mark_range(const struct marking *k, uint64_t first, uint64_t last, struct err *e)
 {
     int rv = DUST_OK;
@@ -117,12 +120,15 @@ int marks_set(struct marks *m, const struct db_file *before, const struct db_fil
     take_off(m, &m->dirty);
     take_off(m, &m->found);
     m->n_pages = 0;
+
+    /* Pages of different formats cannot be compared. With n_pages at 0, every page counts as changed. */
     if (size == 0 || size != after->page_size || before->usable_size != after->usable_size ||
         before->encoding != after->encoding) {
         return DUST_OK;
     }
     rv = make_room(m, before->n_pages, e);
     if (rv == DUST_OK) {
+        /* Without a list, compare every page. With one, only the pages that were cut off are missing from it. */
         rv = mark_range(&k, written == NULL ? 1 : (uint64_t)after->n_pages + 1, before->n_pages, e);
     }
     for (size_t i = 0; rv == DUST_OK && written != NULL && i < written->n; i++) {

@@ -28,6 +28,7 @@ static uint64_t content_size(uint64_t type)
     return type < SERIAL_BLOB ? sizes[type] : (type - SERIAL_BLOB) / 2;
 }
 
+/* Decodes the next field, which is a big-endian integer or real of `size` bytes. */
 static int read_number(struct fields *f, uint64_t type, uint32_t size, struct sql_value *out, struct err *e)
 {
     uint8_t bytes[8];
@@ -39,12 +40,16 @@ static int read_number(struct fields *f, uint64_t type, uint32_t size, struct sq
     } else if ((rv = payload_read(&f->record->payload, f->offset, bytes, size, e)) != DUST_OK) {
         return rv;
     }
+
+    /* Begin with all bits set for a negative integer, to extend its sign. */
     bits = bytes[0] >= 0x80 ? UINT64_MAX : 0;
     for (uint32_t i = 0; i < size; i++) {
         bits = bits << 8 | bytes[i];
     }
     if (type == SERIAL_FLOAT) {
         memcpy(&out->real, &bits, sizeof bits);
+
+        /* SQLite reads a stored NaN as NULL. */
         out->type = isnan(out->real) ? SQLITE_NULL : SQLITE_FLOAT;
     } else {
         *out = (struct sql_value){.type = SQLITE_INTEGER, .integer = (int64_t)bits};
@@ -52,6 +57,7 @@ static int read_number(struct fields *f, uint64_t type, uint32_t size, struct sq
     return rv;
 }
 
+/* Decodes the next field, which has this serial type, and moves past its content. */
 static int read_field(struct fields *f, uint64_t type, struct sql_value *out, struct err *e)
 {
     struct payload *payload = &f->record->payload;
@@ -63,6 +69,7 @@ static int read_field(struct fields *f, uint64_t type, struct sql_value *out, st
         return damaged_page(payload->cell.page, e);
     }
     if (type >= SERIAL_BLOB) {
+        /* A value that ends beyond the loaded bytes gets no pointer, and is read from the payload when needed. */
         *out = (struct sql_value){.type = type % 2 == 0 ? SQLITE_BLOB : SQLITE_TEXT,
             .size = (uint32_t)size,
             .encoding = payload->cell.file->encoding,
@@ -87,6 +94,7 @@ static int read_fields(struct fields *f, struct sql_value *out, unsigned *n, str
     unsigned i = 0;
     int rv = at != 0 && at <= header_size && header_size <= f->n_bytes ? DUST_OK : damaged_page(page, e);
 
+    /* A record begins with a header of serial types. The contents follow it, in the same order. */
     f->offset = (uint32_t)header_size;
     for (; rv == DUST_OK && i < *n && at < header_size; i++) {
         size_t size = varint_get(f->bytes + at, f->bytes + header_size, &type);
@@ -98,6 +106,7 @@ static int read_fields(struct fields *f, struct sql_value *out, unsigned *n, str
     return rv;
 }
 
+/* Copies the beginning of a record that has overflow pages into one buffer, so that its header is contiguous. */
 static int load_start(struct fields *f, struct err *e)
 {
     struct record *r = f->record;
@@ -131,11 +140,14 @@ int record_decode(struct record *r, const struct db_table *table, const struct b
     for (unsigned i = 0; rv == DUST_OK && i < table->n_columns; i++) {
         const struct db_column *column = &table->columns[i];
 
+        /* A record that was written before ALTER TABLE ADD COLUMN lacks the later fields. */
         values[i] = column->field < n_fields ? fields[column->field] : column->missing;
         if (column->is_real && values[i].type == SQLITE_INTEGER) {
             values[i] = (struct sql_value){.type = SQLITE_FLOAT, .real = (double)values[i].integer};
         }
     }
+
+    /* An INTEGER PRIMARY KEY is the rowid. The record has only NULL in its place. */
     if (table->has_rowid && table->n_key != 0) {
         values[table->key[0]] = (struct sql_value){.type = SQLITE_INTEGER, .integer = cell->rowid};
     }

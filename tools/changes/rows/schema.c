@@ -58,8 +58,11 @@ static bool is_table(const struct schema_object *o)
     return strcmp(o->type, "table") == 0;
 }
 
+/* Appends a row of sqlite_schema to the schema's objects. Even after a failure, db_schema_free releases what it has
+ * copied. */
 static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS], uint32_t n_pages, struct err *e)
 {
+    /* The array grows whenever its length is 0 or a power of two, so it needs no field for its capacity. */
     struct schema_object *o = (s->n & (s->n - 1)) == 0 ? realloc(s->objects, (2 * s->n + 1) * sizeof *o) : s->objects;
     int64_t root = fields[FIELD_ROOT].integer;
     int rv;
@@ -80,6 +83,8 @@ static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS]
     if (rv == DUST_OK) {
         rv = copy_text(&fields[FIELD_SQL], &o->sql, e);
     }
+
+    /* The root will be walked and the text given to SQLite's parser, so check both here. */
     if (rv == DUST_OK && is_table(o) && root != 0) {
         o->root = (uint32_t)root;
         return root > 1 && root <= n_pages && sqlite3_strnicmp(o->sql, "CREATE TABLE", 12) == 0 ? DUST_OK
@@ -88,6 +93,7 @@ static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS]
     return rv;
 }
 
+/* Reads the rows of sqlite_schema with a walk that the caller has set up. */
 static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err *e)
 {
     struct db_column columns[FIELDS];
@@ -95,6 +101,7 @@ static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err 
     struct record record = {.row.table = NULL};
     int rv = tree_walk_begin(walk, e);
 
+    /* sqlite_schema does not describe itself, so its columns are defined here. */
     for (unsigned i = 0; i < FIELDS; i++) {
         columns[i] = (struct db_column){.field = i, .missing = {.type = SQLITE_NULL}};
     }
@@ -103,6 +110,8 @@ static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err 
         if (rv == DUST_OK) {
             rv = record_decode(&record, &table, &walk->cell, e);
         }
+
+        /* The index of a constraint has no SQL, and is left out. */
         if (rv == DUST_OK && record.row.values[FIELD_SQL].size != 0) {
             rv = add_object(s, record.row.values, walk->file->n_pages, e);
         }
@@ -131,7 +140,8 @@ static struct schema_object *find(const struct db_schema *s, const struct schema
     return found != NULL ? *found : NULL;
 }
 
-/* A table that only may be a module's own is reported like the user's. */
+/* Marks the tables in which this virtual table keeps its data. A table that only may be a module's own is reported like
+ * the user's. */
 static void mark_shadow_tables(const struct db_schema *s, const struct schema_object *virtual)
 {
     for (size_t i = 0; i < s->n; i++) {
@@ -147,6 +157,7 @@ static void mark_shadow_tables(const struct db_schema *s, const struct schema_ob
     }
 }
 
+/* Sorts the objects by name, and marks those that SQLite or a virtual table has made. */
 static int index_objects(struct db_schema *s, struct err *e)
 {
     s->by_name = (struct schema_object **)calloc(s->n + 1, sizeof(struct schema_object *));
@@ -160,6 +171,7 @@ static int index_objects(struct db_schema *s, struct err *e)
     }
     qsort((void *)s->by_name, s->n, sizeof(struct schema_object *), compare_names);
     for (size_t i = 0; i < s->n; i++) {
+        /* A table without a root page is a virtual table. */
         if (is_table(&s->objects[i]) && s->objects[i].root == 0) {
             mark_shadow_tables(s, &s->objects[i]);
         }
@@ -199,12 +211,13 @@ int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct
 
 /* ---- comparing ---- */
 
-/* What follows the name that begins here. */
+/* Returns the end of the name that begins here, which may be in quotes. */
 static const char *after_name(const char *at)
 {
     return at + (sql_is_quote(*at) ? token_at(at).n : strcspn(at, " \t\r\n(),."));
 }
 
+/* Decides whether the text begins with exactly this name in double quotes, with any quote in it doubled. */
 static bool begins_with_quoted(const char *at, const char *name)
 {
     if (*at++ != '"') {
@@ -218,7 +231,8 @@ static bool begins_with_quoted(const char *at, const char *name)
     return at[0] == '"' && at[1] != '"';
 }
 
-/* ALTER TABLE puts the new name, in double quotes, wherever the old one was, as in a foreign key to the table itself. */
+/* Decides whether the new definition is the old one after a rename. ALTER TABLE puts the new name, in double quotes,
+ * wherever the old one was, as in a foreign key to the table itself. */
 static bool differs_in_name_only(const struct schema_object *old, const struct schema_object *new)
 {
     const char *before = old->sql, *after = new->sql;
@@ -234,7 +248,8 @@ static bool differs_in_name_only(const struct schema_object *old, const struct s
     return *before == '\0';
 }
 
-/* DROP TABLE would have emptied it. */
+/* Decides whether a root page is unchanged and has cells. If so, it still belongs to the same table, because DROP TABLE
+ * would have emptied it. */
 static int has_kept_root(const struct db_file *f, const struct marks *marks, uint32_t root, bool *yes, struct err *e)
 {
     uint8_t n_cells[2] = {0};
@@ -245,7 +260,8 @@ static int has_kept_root(const struct db_file *f, const struct marks *marks, uin
     return rv;
 }
 
-/* A table of the user's can take the name of one that a virtual table had, and the other way round. */
+/* Links two objects as the same one, unless only one of them is the user's. A table of the user's can take the name of
+ * one that a virtual table had, and the other way round. */
 static void pair(struct schema_object *old, struct schema_object *new)
 {
     if (old != NULL && old->other == NULL && old->is_implied == new->is_implied) {
@@ -259,6 +275,8 @@ static bool is_unpaired_table(const struct schema_object *o)
     return o->other == NULL && o->owner == NULL && is_table(o);
 }
 
+/* Looks for the table that `new` was before a rename. Its root alone does not show that, because a new table can reuse
+ * the root of a dropped one. */
 static void pair_renamed(const struct db_schema *before, struct schema_object *new, bool has_kept_root)
 {
     for (size_t i = 0; new->other == NULL &&i < before->n; i++) {
@@ -270,7 +288,8 @@ static void pair_renamed(const struct db_schema *before, struct schema_object *n
     }
 }
 
-/* They are renamed with their virtual table, and only with it. */
+/* Pairs a shadow table with the one that has its suffix and its owner. Shadow tables are renamed with their virtual
+ * table, and only with it. */
 static void pair_shadow(const struct db_schema *before, struct schema_object *new)
 {
     for (size_t i = 0; new->other == NULL &&i < before->n; i++) {
@@ -287,12 +306,16 @@ int db_schema_match(struct db_schema *before, struct db_schema *after, const str
 {
     int rv = DUST_OK;
 
+    /* The old schema still has its links from the comparison in which it was the new one. */
     for (size_t i = 0; i < before->n; i++) {
         before->objects[i].other = NULL;
     }
     for (size_t i = 0; i < after->n; i++) {
         pair(find(before, &after->objects[i]), &after->objects[i]);
     }
+
+    /* A table without a namesake may have been renamed. This comes before the shadow tables, which follow their
+     * owner. */
     for (size_t i = 0; rv == DUST_OK && i < after->n; i++) {
         bool is_kept;
 

@@ -58,6 +58,7 @@ static int file_failed(const struct sorter *s, int errnum, struct err *e)
     return err_sys(e, errnum, "cannot use a temporary file in %s", s->dir);
 }
 
+/* Sorts the items in memory, and appends them to the temporary file as one run. */
 static int write_run(struct sorter *s, struct err *e)
 {
     if (!s->has_file && (s->fd = open_unnamed(s->dir)) < 0) {
@@ -97,6 +98,7 @@ static bool comes_before(const struct sorted_run *a, const struct sorted_run *b)
     return compare_items(&a->items[a->at], &b->items[b->at]) < 0;
 }
 
+/* Moves a run down the heap, which keeps the run with the smallest next item at its top. */
 static void sift_down(struct sorter *s, size_t i)
 {
     for (size_t child; (child = 2 * i + 1) < s->n_runs; i = child) {
@@ -121,6 +123,8 @@ int sorter_sort(struct sorter *s, struct err *e)
     }
     rv = write_run(s, e);
     buffer_free(&s->items);
+
+    /* Every run but the last is full, so their places in the file follow from the number of items. */
     s->n_runs = (size_t)((s->n_written + run_max(s) - 1) / run_max(s));
     s->runs = calloc(s->n_runs + 1, sizeof *s->runs);
     s->heap = (struct sorted_run **)calloc(s->n_runs + 1, sizeof(struct sorted_run *));
@@ -133,6 +137,8 @@ int sorter_sort(struct sorter *s, struct err *e)
         s->runs[i].end = i + 1 < s->n_runs ? s->runs[i].next + run_max(s) : s->n_written;
         rv = read_ahead(s, &s->runs[i], e);
     }
+
+    /* Build the heap through which sorter_next merges the runs. */
     for (size_t i = s->n_runs; rv == DUST_OK && i-- > 0;) {
         sift_down(s, i);
     }
@@ -144,6 +150,7 @@ int sorter_next(struct sorter *s, struct sort_item *out, struct err *e)
     struct sorted_run *run;
     int rv = DUST_OK;
 
+    /* Items are left in memory only if the sorter has needed no file. */
     if (s->next < s->items.len) {
         memcpy(out, s->items.data + s->next, ITEM_SIZE);
         s->next += ITEM_SIZE;
@@ -154,6 +161,8 @@ int sorter_next(struct sorter *s, struct sort_item *out, struct err *e)
     }
     run = s->heap[0];
     *out = run->items[run->at++];
+
+    /* A run that is used up leaves the heap. One that has only used up its buffer reads more. */
     if (run->at == run->n && run->next == run->end) {
         s->heap[0] = s->heap[--s->n_runs];
     } else if (run->at == run->n) {

@@ -19,13 +19,15 @@ void subtrees_free(struct subtrees *s)
     }
 }
 
-/* Loads the page for this depth. */
+/* Loads a page into the buffer for its depth, and sets *n to the number of its children, which is 0 for a leaf. */
 static int count_children(
     struct search *k, const struct db_file *f, uint32_t page, unsigned depth, unsigned *n, struct err *e)
 {
     int rv;
 
     *n = 0;
+
+    /* These limits end the search in a damaged tree that has a cycle. */
     if (depth == BTREE_DEPTH_MAX || k->pages_left-- == 0) {
         return damaged_page(page, e);
     }
@@ -43,7 +45,8 @@ static int add_tops(struct subtrees *s, uint32_t old, uint32_t new, struct err *
                : out_of_memory(e);
 }
 
-/* An interior page that has not changed gives each child the same range of rowids as before. */
+/* Follows the dirty children of unchanged pages, and adds each changed page or leaf that it reaches to both lists of
+ * tops. An interior page that has not changed gives each child the same range of rowids as before. */
 // NOLINTNEXTLINE(misc-no-recursion)
 static int descend(struct search *k, uint32_t page, unsigned depth, struct err *e)
 {
@@ -85,7 +88,8 @@ static int mark_clean(struct search *k, enum page_mark side, uint32_t page, unsi
     return rv;
 }
 
-/* SQLite does not write to a page that it frees, so the children of such a page can be shared though it is not. */
+/* Searches a clean subtree of the old tree for pages that were found only in the new tree, and marks them as shared.
+ * SQLite does not write to a page that it frees, so the children of such a page can be shared though it is not. */
 // NOLINTNEXTLINE(misc-no-recursion)
 static int mark_below(struct search *k, uint32_t page, unsigned depth, struct err *e)
 {
@@ -108,6 +112,7 @@ static int mark_below(struct search *k, uint32_t page, unsigned depth, struct er
     return rv;
 }
 
+/* Marks the clean subtrees that are in both trees, so that the walks can skip them. */
 static int mark_shared(struct search *k, struct err *e)
 {
     const struct numbers *found = &k->marks->found;
@@ -119,6 +124,8 @@ static int mark_shared(struct search *k, struct err *e)
     for (size_t i = 0; rv == DUST_OK && i < k->s->new_tops.n; i++) {
         rv = mark_clean(k, PAGE_IN_NEW, (uint32_t)k->s->new_tops.at[i], 0, e);
     }
+
+    /* A clean page that was found only in the new tree may lie deeper in the old one, below another clean page. */
     for (size_t i = 0; rv == DUST_OK && i < found->n && k->only_new != 0; i++) {
         rv = marks_of(k->marks, (uint32_t)found->at[i]) == PAGE_IN_OLD ? mark_below(k, (uint32_t)found->at[i], 0, e)
                                                                        : rv;
@@ -133,6 +140,8 @@ int subtrees_find(struct subtrees *s, const struct tree_pair *trees, struct mark
 
     marks_forget_found(marks);
     s->old_tops.n = s->new_tops.n = 0;
+
+    /* The search can begin below a common root only in a tree with rowids, whose interior pages hold no rows. */
     if (trees->is_same_layout && trees->has_rowids && trees->old_root == trees->new_root) {
         rv = is_dirty(marks, trees->old_root) ? descend(&k, trees->old_root, 0, e) : DUST_OK;
     } else {

@@ -28,7 +28,8 @@ struct definer {
 
 typedef int (*take_row_fn)(struct definer *d, sqlite3_stmt *stmt);
 
-/* It frees `sql`. This and the functions below return SQLite's result codes. */
+/* Runs a query, calls `take` for each row, and frees `sql`. This and the functions below return SQLite's result
+ * codes. */
 static int for_each_row(struct definer *d, char *sql, take_row_fn take)
 {
     sqlite3_stmt *stmt = NULL;
@@ -48,16 +49,21 @@ static int compare_nothing(void *user, int len_a, const void *a, int len_b, cons
     return 0;
 }
 
+/* Supplies a dummy for any collation that the definition names. */
 static void add_collation(void *user, sqlite3 *db, int encoding, const char *name)
 {
     sqlite3_create_collation(db, name, encoding, user, compare_nothing);
 }
 
+/* Opens a new database in memory whose only table has the definition, and the given root page. */
 static int open_with_root(struct definer *d, int root)
 {
     static const char *const encodings[] = {
         [SQLITE_UTF8] = "UTF-8", [SQLITE_UTF16LE] = "UTF-16le", [SQLITE_UTF16BE] = "UTF-16be"};
     const char *name = d->table->name;
+
+    /* The tables a and b only supply the pages 2 and 3, with one record each. The definition replaces them in the
+     * schema. */
     char *sql = sqlite3_mprintf("PRAGMA page_size = 512; PRAGMA encoding = %Q;"
                                 "CREATE TABLE a(x); CREATE TABLE b(x PRIMARY KEY) WITHOUT ROWID;"
                                 "INSERT INTO a VALUES (0); INSERT INTO b VALUES (0); PRAGMA writable_schema = ON;"
@@ -69,6 +75,7 @@ static int open_with_root(struct definer *d, int root)
     sqlite3_close(d->db);
     rc = sqlite3_open_v2(":memory:", &d->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, "unix");
     if (rc == SQLITE_OK) {
+        /* A defensive connection cannot write to sqlite_master. */
         rc = sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
     }
     if (rc == SQLITE_OK) {
@@ -91,6 +98,7 @@ static bool has_real_affinity(const char *type)
     return strcasestr(type, "REAL") != NULL || strcasestr(type, "FLOA") != NULL || strcasestr(type, "DOUB") != NULL;
 }
 
+/* Adds a row of PRAGMA table_xinfo to the table's columns, and notes whether it has a default or is in the key. */
 static int take_column(struct definer *d, sqlite3_stmt *stmt)
 {
     const char *name = (const char *)sqlite3_column_text(stmt, XINFO_NAME),
@@ -101,6 +109,7 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     unsigned i = t->n_columns;
     struct db_column *longer;
 
+    /* A virtual generated column has no field in the record. */
     if (hidden == HIDDEN_VIRTUAL) {
         return SQLITE_OK;
     }
@@ -111,6 +120,8 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     t->columns = longer;
     t->columns[t->n_columns++] =
         (struct db_column){strdup(name), hidden == HIDDEN_STORED, has_real_affinity(type), i, {.type = SQLITE_NULL}};
+
+    /* The place goes into the high half, so that sorting these numbers gives the order of the key. */
     if (place_in_key != 0 && !numbers_add(&d->in_key, place_in_key << 32 | i)) {
         return SQLITE_NOMEM;
     }
@@ -120,7 +131,8 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
                : SQLITE_NOMEM;
 }
 
-/* Only a table WITHOUT ROWID is an index too. A column can be in its key twice, with two collations. */
+/* Takes a column's place in the record from a row of PRAGMA index_xinfo. Only a table WITHOUT ROWID has such rows,
+ * because it is an index too. */
 static int take_field(struct definer *d, sqlite3_stmt *stmt)
 {
     uint64_t id = (uint64_t)sqlite3_column_int(stmt, 1);
@@ -131,6 +143,8 @@ static int take_field(struct definer *d, sqlite3_stmt *stmt)
     if (!numbers_contain(&d->ids, id)) {
         return SQLITE_CORRUPT;
     }
+
+    /* A column can be in the key twice, with two collations. Its first field counts. */
     for (unsigned i = 0; i < t->n_key; i++) {
         if (t->key[i] == column) {
             return SQLITE_OK;
@@ -143,6 +157,7 @@ static int take_field(struct definer *d, sqlite3_stmt *stmt)
     return SQLITE_OK;
 }
 
+/* Keeps the name from a row of PRAGMA index_list if that is the index of the primary key. */
 static int take_index(struct definer *d, sqlite3_stmt *stmt)
 {
     const char *origin = (const char *)sqlite3_column_text(stmt, 3);
@@ -162,6 +177,7 @@ static int compare_places(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
+/* Sets the table's declared key, and the key by which its rows are stored. */
 static int find_key(struct definer *d)
 {
     struct db_table *t = d->table;
@@ -185,12 +201,15 @@ static int find_key(struct definer *d)
     if (rc == SQLITE_OK) {
         rc = for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index);
     }
+
+    /* A primary key of one column that has no index is an INTEGER PRIMARY KEY, and so the rowid itself. */
     if (rc == SQLITE_OK && t->has_rowid && t->n_declared_key == 1 && d->key_index == NULL) {
         t->key[t->n_key++] = t->declared_key[0];
     }
     return rc;
 }
 
+/* Copies the row that find_defaults has selected into the `missing` values of the columns. */
 static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
 {
     for (int i = 0; i < (int)d->with_default.n; i++) {
@@ -215,8 +234,10 @@ static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
     return SQLITE_OK;
 }
 
+/* Learns what each missing field stands for, by having SQLite read a record that has only its first field. */
 static int find_defaults(struct definer *d)
 {
+    /* The first database has the root of a tree with rowids, which a table WITHOUT ROWID cannot read. */
     int rc = d->table->has_rowid ? SQLITE_OK : open_with_root(d, ROOT_WITHOUT_ROWID);
     sqlite3_str *sql;
 

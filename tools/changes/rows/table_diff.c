@@ -23,7 +23,7 @@ void table_diff_free(struct table_diff *d)
     btree_page_free(&d->new_page);
 }
 
-/* Is it certain, without reading more, that they are the same row with the same values? */
+/* Decides whether it is certain, without reading more, that two cells are the same row with the same values. */
 static bool is_stored_alike(const struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new)
 {
     return d->is_same_layout && old->rowid == new->rowid && old->size == new->size &&
@@ -32,7 +32,8 @@ static bool is_stored_alike(const struct table_diff *d, const struct btree_cell 
            memcmp(old->local, new->local, old->local_size) == 0;
 }
 
-/* The cells have the same key, or one is NULL. */
+/* Decodes two cells with the same key, and reports them unless their values are equal. One may be NULL, for an insert
+ * or a delete. */
 static int report(struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new, struct err *e)
 {
     const struct table_pair *p = d->pair;
@@ -60,8 +61,8 @@ static int begin_walks(struct table_diff *d, const struct page_parents *parents,
 
 /* ---- by rowid ---- */
 
-/* The old and the new row have the same rowid. They may still be different rows, because SQLite reuses rowids and a
- * rebuild renumbers them. */
+/* Decides whether the walks' rows, which have the same rowid, are the same row. They may not be, because SQLite reuses
+ * rowids and a rebuild renumbers them. */
 static int check_same_row(struct table_diff *d, bool *is_same, struct err *e)
 {
     const struct table_pair *p = d->pair;
@@ -95,12 +96,15 @@ static int seek(struct table_diff *d, struct tree_walk *w, struct tree_walk *oth
     if (rv != DUST_OK || !w->has_cell || w->cell.rowid != rowid) {
         return rv;
     }
+
+    /* Most rows of a changed page are unchanged, so both walks pass over the equal ones that follow. */
     if (d->is_same_layout) {
         tree_walk_skip_equal(w, other);
     }
     return check_same_row(d, is_found, e);
 }
 
+/* Makes the first pass over the two trees, which reports the old rows that the new tree lacks. */
 static int report_deleted_rowids(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, NULL, e);
@@ -119,6 +123,7 @@ static int report_deleted_rowids(struct table_diff *d, struct err *e)
     return rv;
 }
 
+/* Makes the second pass, which reports the inserts and updates, and records the parents of the new tree's pages. */
 static int report_other_rowids(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, d->pair->parents, e);
@@ -129,6 +134,7 @@ static int report_other_rowids(struct table_diff *d, struct err *e)
         rv = seek(d, &d->old, &d->new, &existed, e);
         is_alike = existed && is_stored_alike(d, &d->old.cell, &d->new.cell);
         if (rv == DUST_OK) {
+            /* An unchanged row may have moved to another leaf, which is then the parent of its first overflow page. */
             rv = tree_walk_adopt_overflow(&d->new, is_alike, e);
         }
         if (rv == DUST_OK && !is_alike) {
@@ -143,7 +149,7 @@ static int report_other_rowids(struct table_diff *d, struct err *e)
 
 /* ---- by primary key ---- */
 
-/* Several rows can have a key with NULL in it, so their rowid counts too. */
+/* Adds the row's declared key to a hash. Several rows can have a key with NULL in it, so their rowid counts too. */
 static int hash_key(const struct row *row, crypto_generichash_state *hash, struct err *e)
 {
     const struct sql_value rowid = {.type = SQLITE_INTEGER, .integer = row->rowid};
@@ -173,6 +179,8 @@ static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number,
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The hash fills the first two words, so sorting puts the old and the new row of a key side by side. */
     crypto_generichash_init(&hash, NULL, 0, 2 * sizeof *item.words);
     rv = hash_key(&d->old_record.row, &hash, e);
     crypto_generichash_final(&hash, (uint8_t *)&item.words[KEY_HASH], 2 * sizeof *item.words);
@@ -211,6 +219,7 @@ static int skip_both(struct table_diff *d, struct err *e)
     return rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
 }
 
+/* Walks both trees, and sorts the rows that may have changed by the hashes of their keys. */
 static int collect_keys(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, d->pair->parents, e);
@@ -223,6 +232,8 @@ static int collect_keys(struct table_diff *d, struct err *e)
             continue;
         }
         if (has_both) {
+            /* After an insert or a delete, one walk waits for the other, so that equal rows meet again and need no
+             * hash. */
             takes_old = !comes_soon(d, &d->new, &d->old);
             takes_new = !takes_old || !comes_soon(d, &d->old, &d->new);
         }
@@ -234,6 +245,7 @@ static int collect_keys(struct table_diff *d, struct err *e)
     return rv == DUST_OK ? sorter_sort(&d->by_key, e) : rv;
 }
 
+/* Queues one change for the second sort, which puts the deletes first and restores the order of the walks. */
 static int add_in_order(struct table_diff *d, const struct sort_item *old, const struct sort_item *new, struct err *e)
 {
     const struct sort_item item = {{[ORDER_IS_KEPT] = new != NULL,
@@ -244,7 +256,8 @@ static int add_in_order(struct table_diff *d, const struct sort_item *old, const
     return sorter_add(&d->in_order, &item, e);
 }
 
-/* Of two items with one key, the old one comes first. */
+/* Turns the sorted keys into changes: an old and a new item with one hash are a pair, and any other is a delete or an
+ * insert. Of two items with one key, the old one comes first. */
 static int pair_keys(struct table_diff *d, struct err *e)
 {
     struct sort_item old = {{0}}, item;
@@ -269,6 +282,7 @@ static int pair_keys(struct table_diff *d, struct err *e)
     return rv == DUST_OK ? sorter_sort(&d->in_order, e) : rv;
 }
 
+/* Reads the cell at a place that set_aside has noted. The page is kept for the next call. */
 static int load_cell(
     struct btree_page *page, const struct tree_walk *w, uint64_t place, struct btree_cell *out, struct err *e)
 {
@@ -290,6 +304,7 @@ static int report_item(struct table_diff *d, const struct sort_item *item, struc
     return rv == DUST_OK ? report(d, old_place != 0 ? &old : NULL, new_place != 0 ? &new : NULL, e) : rv;
 }
 
+/* Reports the changed rows of a table whose rows are paired by their declared key. */
 static int report_keys(struct table_diff *d, struct err *e)
 {
     struct sort_item item;
@@ -298,6 +313,8 @@ static int report_keys(struct table_diff *d, struct err *e)
     if (rv == DUST_OK) {
         rv = pair_keys(d, e);
     }
+
+    /* These buffers may still hold pages of an earlier comparison. */
     d->old_page.number = d->new_page.number = 0;
     while (rv == DUST_OK && (found = sorter_next(&d->in_order, &item, e)) == DUST_OK) {
         rv = report_item(d, &item, e);
@@ -309,6 +326,7 @@ static int report_keys(struct table_diff *d, struct err *e)
 
 /* ---- the table ---- */
 
+/* Sets a walk up for one side of the comparison. */
 static void aim(
     struct tree_walk *w, const struct table_side *side, const struct numbers *tops, const struct table_diff *d)
 {
@@ -318,7 +336,8 @@ static void aim(
     w->marks = d->is_same_layout ? d->pair->marks : NULL;
 }
 
-/* One side may be without a table. */
+/* Narrows the two trees down to where they can differ, and reports those rows, by key or by rowid. One side may be
+ * without a table. */
 static int compare_trees(
     struct table_diff *d, const struct table_side *before, const struct table_side *after, struct err *e)
 {
@@ -361,6 +380,8 @@ int table_diff_run(struct table_diff *d, const struct table_pair *pair, struct e
     if (has_both && (pair->pairs_by_declared_key ? d->columns.has_same_declared_key : d->columns.has_same_key)) {
         return compare_trees(d, before, after, e);
     }
+
+    /* Without a common key no row has a partner, so all old rows are deletes and all new ones inserts. */
     rv = before->table != NULL ? compare_trees(d, before, &no_after, e) : DUST_OK;
     return rv == DUST_OK && after->table != NULL ? compare_trees(d, &no_before, after, e) : rv;
 }

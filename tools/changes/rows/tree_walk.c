@@ -7,6 +7,7 @@ void tree_walk_free(struct tree_walk *w)
     }
 }
 
+/* Descends into a page, unless its subtree is in both versions. */
 static int enter(struct tree_walk *w, uint32_t page, struct err *e)
 {
     if (w->marks != NULL && marks_of(w->marks, page) == PAGE_SHARED) {
@@ -31,6 +32,7 @@ static int enter_child(struct tree_walk *w, const struct btree_page *page, unsig
     return rv == DUST_OK ? enter(w, child, e) : rv;
 }
 
+/* Makes cell `i` the walk's present row. */
 static int take_cell(struct tree_walk *w, const struct btree_page *page, unsigned i, struct err *e)
 {
     int64_t previous = w->cell.rowid;
@@ -39,6 +41,8 @@ static int take_cell(struct tree_walk *w, const struct btree_page *page, unsigne
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* A sound tree has no more pages than the file, and its rowids ascend, which the merge relies on. */
     if (btree_cell_overflow_pages(&w->cell) > w->pages_left ||
         (w->has_rowids && w->has_cell && w->cell.rowid <= previous)) {
         return damaged_page(page->number, e);
@@ -62,6 +66,9 @@ int tree_walk_next(struct tree_walk *w, struct err *e)
         }
         level = &w->levels[w->depth - 1];
         step = level->next++;
+
+        /* On an interior page, even steps are children and odd ones cells. Those cells are rows only in a tree without
+         * rowids. */
         if (step >= (level->page.is_leaf ? level->page.n_cells : 2 * level->page.n_cells + 1)) {
             w->depth--;
         } else if (level->page.is_leaf) {

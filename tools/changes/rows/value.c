@@ -6,7 +6,8 @@
 
 #define PIECE_SIZE 12288u
 
-/* `spare` has room for `len` bytes. */
+/* Sets *out to a range of the value's bytes, which it reads into `spare` if they are not in memory. `spare` has room
+ * for `len` bytes. */
 static int stored_bytes(
     const struct sql_value *v, uint32_t at, uint32_t len, uint8_t *spare, const uint8_t **out, struct err *e)
 {
@@ -40,7 +41,7 @@ static size_t utf16_to_utf8(const uint8_t *in, uint32_t len, int encoding, char 
     return n;
 }
 
-/* Leaves out a last character that may go on in the next piece. */
+/* Returns the length of a piece of text without a last character that may go on in the next piece. */
 static uint32_t whole_characters(const uint8_t *text, uint32_t len, int encoding)
 {
     if (encoding != SQLITE_UTF8) {
@@ -108,7 +109,8 @@ static uint64_t number_bits(const struct sql_value *v)
     return bits;
 }
 
-/* The size comes last, so that a list of values can be read back in only one way. */
+/* The size comes last, so that a list of values can be read back in only one way. A number's bits take the size's
+ * place. */
 int sql_value_hash(const struct sql_value *v, crypto_generichash_state *hash, struct err *e)
 {
     struct hashing h = {hash, number_bits(v)};
@@ -120,6 +122,7 @@ int sql_value_hash(const struct sql_value *v, crypto_generichash_state *hash, st
     return rv;
 }
 
+/* Compares two texts of different encodings by the hashes of their UTF-8, because their pieces do not line up. */
 static int compare_by_hash(const struct sql_value *const both[2], bool *is_equal, struct err *e)
 {
     uint8_t digest[2][crypto_generichash_BYTES];

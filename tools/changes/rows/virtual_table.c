@@ -34,7 +34,7 @@ static const struct {
     {RTREE, "rowid", "(rowid INTEGER PRIMARY KEY, nodeno"},
 };
 
-/* A module's arguments are not SQL, so a word may have more kinds of characters. */
+/* Returns the next token. A module's arguments are not SQL, so a word may have more kinds of characters. */
 static struct token token_after(struct token t)
 {
     const char *p = sql_skip_space(t.at + t.n);
@@ -48,7 +48,7 @@ static struct token first_token(const char *text)
     return token_after((struct token){text, 0});
 }
 
-/* With or without quotes. */
+/* Decides whether the token is this word, with or without quotes. */
 static bool token_means(struct token t, const char *word)
 {
     return token_is(t.n >= 2 && sql_is_quote(*t.at) ? (struct token){t.at + 1, t.n - 2} : t, word);
@@ -64,7 +64,8 @@ static enum module module_of(struct token name)
     return UNKNOWN_MODULE;
 }
 
-/* FTS5 takes any beginning of an option's name, for the first option in this order that has it. FTS3 has no options. */
+/* Decides whether the module takes the token for this option. FTS5 takes any beginning of an option's name, for the
+ * first option in this order that has it. FTS3 has no options. */
 static bool names_option(enum module module, struct token t, const char *option)
 {
     static const char *const fts5_options[] = {"content", "contentless_delete", "contentless_unindexed", "columnsize"};
@@ -105,6 +106,8 @@ struct virtual_table virtual_table_parse(const char *sql)
     if ((module_of(v.module) & (FTS3 | FTS4 | FTS5)) == 0) {
         return v;
     }
+
+    /* Without this option the table keeps its own text. An empty value means none, and any other names a table. */
     content = option_value(&v, "content");
     if (content.n == 0) {
         v.content = option_value(&v, "compress").n != 0 ? CONTENT_COMPRESSED : CONTENT_OWN;
@@ -128,12 +131,13 @@ static bool is_made(const struct virtual_table *v, const char *suffix)
     return true;
 }
 
-/* sqlite_schema has the name directly after CREATE TABLE. */
+/* Returns the table's name in a definition. sqlite_schema has the name directly after CREATE TABLE. */
 static struct token name_in(const char *sql)
 {
     return token_after(token_after(first_token(sql)));
 }
 
+/* Decides whether the tokens after the table's name begin with those of `shape`. */
 static bool has_shape(const char *sql, const char *shape)
 {
     struct token t = name_in(sql);
