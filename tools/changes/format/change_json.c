@@ -71,7 +71,7 @@ static void put_mark(struct out *o, enum json_mark mark)
     check(o, !o->w->has_marks || buffer_append(&o->w->text, &byte, 1));
 }
 
-/* `rqlite` stands for `own` in rqlite's form. */
+/* Writes a text that differs between the forms: `own` for the feed's, and `rqlite` for rqlite's. */
 static void put_either(struct out *o, const char *own, const char *rqlite)
 {
     put_mark(o, MARK_OWN);
@@ -151,7 +151,7 @@ static void put_value(struct out *o, const struct sql_value *v)
     }
 }
 
-/* `which` lists `n` columns, or is NULL for the first `n`. */
+/* Writes columns as a JSON object. `which` lists `n` of them, or is NULL for the first `n`. */
 static void put_columns(struct out *o, const struct row *row, const unsigned *which, unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
@@ -165,11 +165,12 @@ static void put_columns(struct out *o, const struct row *row, const unsigned *wh
     put(o, "}");
 }
 
-/* It is all within a part that is only for the feed's own form, so it has no marks of its own. */
+/* Writes the key by which the row is stored, as a JSON object. */
 static void put_key(struct out *o, const struct row *row)
 {
     bool has_marks = o->w->has_marks;
 
+    /* The key lies within a part that is only for the feed's own form, which another mark would end. */
     o->w->has_marks = false;
     if (row->table->n_key != 0) {
         put_columns(o, row, row->table->key, row->table->n_key);
@@ -193,6 +194,7 @@ static void put_rowid(struct out *o, const char *field, const struct row *row)
     }
 }
 
+/* Writes the field "before" or "after". Without a row it is null in the feed's own form, and left out of rqlite's. */
 static void put_image(struct out *o, const char *field, const struct row *row)
 {
     if (row != NULL) {
@@ -206,7 +208,8 @@ static void put_image(struct out *o, const char *field, const struct row *row)
     }
 }
 
-/* Whoever follows a table under its old name has to hear that it was renamed. */
+/* Writes the marks and names by which a reader filters a change. The old name is among them, because whoever follows a
+ * table under that name has to hear that it was renamed. */
 static void put_start(struct out *o, enum json_mark kind, const char *table, const char *old_name)
 {
     put_mark(o, kind);
@@ -226,6 +229,9 @@ int json_write_row(struct json_writer *w, const struct row_change *change, struc
     put(&o, "{\"table\":");
     put_string(&o, change->table);
     put(&o, ",\"op\":\"");
+
+    /* The feed's own form has the operation in lower case and the key. rqlite's has it in upper case, and the
+     * rowids. */
     put_mark(&o, MARK_OWN);
     put(&o, row_change_op(change));
     put(&o, "\",\"key\":");

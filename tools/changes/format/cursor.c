@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Parses a decimal number of at most `most`, and moves *at past it. */
 static bool take_number(const char **at, uint64_t most, uint64_t *out)
 {
     const char *start = *at;
@@ -21,6 +22,7 @@ static bool take_number(const char **at, uint64_t most, uint64_t *out)
     return *at != start;
 }
 
+/* Parses the hexadecimal digits that have the beginnings of the cluster's id and the transaction's. */
 static bool take_check(const char **at, uint64_t *out)
 {
     if (strspn(*at, "0123456789abcdef") != 16) {
