@@ -106,7 +106,8 @@ int name_hidden_rowid(const struct db_table *d, const char **out, struct err *e)
 
 /* ---- choosing the tables ---- */
 
-/* The content table of a full-text table has the rowid, and then the columns under other names. */
+/* Names the columns of a content table as its full-text table does, through which the rows are written. The content
+ * table of a full-text table has the rowid, and then the columns under other names. */
 static int name_fts_columns(sqlite3 *db, struct changed_table *t, struct err *e)
 {
     static const char sql[] = "SELECT 'rowid' UNION ALL SELECT * FROM (SELECT name FROM pragma_table_xinfo(?1) "
@@ -131,6 +132,7 @@ static int name_fts_columns(sqlite3 *db, struct changed_table *t, struct err *e)
     return rv;
 }
 
+/* Sets the names under which SQL writes the table's columns and its hidden rowid. */
 static int name_columns(struct changeset *c, struct changed_table *t, struct err *e)
 {
     const struct db_table *d = t->definition;
@@ -161,6 +163,7 @@ static const struct db_object *altered_table(const struct changeset *c, const st
     return table_is_chosen(c->only_tables, o) && strcmp(other->sql, o->sql) != 0 ? other : NULL;
 }
 
+/* Appends an entry for a table, whose rows begin at the present end of the temporary file. */
 static int add_table(struct changeset *c, const struct db_object *o, bool is_dropped, struct err *e)
 {
     struct changed_table *t = realloc(c->tables, (c->n_tables + 1) * sizeof *t);
@@ -188,13 +191,16 @@ bool changeset_writes(const struct changeset *c, const struct db_object *o)
     if (!table_is_chosen(c->only_tables, o)) {
         return false;
     }
+
+    /* A full-text index is derived from its rows, so of its shadow tables only the content and the settings count. */
     if (o->kind == KIND_SHADOW) {
         return o->owner->kind == KIND_VIRTUAL || object_is_fts_content(o) || shadow_has_suffix(o, "_config");
     }
     return o->kind == KIND_TABLE || (!c->is_undo && strcmp(o->name, "sqlite_stat1") == 0);
 }
 
-/* The decoder compares the rows of a table that was altered or renamed, and so leaves out those that are equal. */
+/* Notes a renamed table, and marks it to be refilled. The decoder compares its rows with those under the old name, and
+ * so would leave out those that are equal. */
 static int on_schema(void *user, const struct schema_change *change, struct err *e)
 {
     struct pass *p = user;
@@ -217,7 +223,7 @@ static bool stores_rows(const struct db_object *o)
     return o->kind == KIND_TABLE || o->kind == KIND_SHADOW || o->kind == KIND_SQLITE_TABLE;
 }
 
-/* Only an undo wants the rows of a table that `to` lacks. */
+/* Decides whether this pass keeps the rows of a table that `to` lacks. Only an undo wants them. */
 static bool wants_dropped_table(const struct pass *p, const struct db_object *o)
 {
     const struct changeset *c = p->set;
@@ -228,7 +234,8 @@ static bool wants_dropped_table(const struct pass *p, const struct db_object *o)
     return changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && p->kind != PASS_REFILL;
 }
 
-/* A table that is refilled gets its rows from that pass, and from no other. */
+/* Decides whether this pass keeps the rows of a table of `to`. A table that is refilled gets its rows from that pass,
+ * and from no other. */
 static bool wants_table(const struct pass *p, const struct db_object *o)
 {
     const struct changeset *c = p->set;
@@ -237,6 +244,8 @@ static bool wants_table(const struct pass *p, const struct db_object *o)
     return changeset_writes(c, o) && c->is_refilled[o - c->to.at] == is_refill;
 }
 
+/* Notes what follows from a change to an internal table: its virtual table has changed, or one of SQLite's own is
+ * written in full. */
 static void note_changed_table(struct changeset *c, const struct db_object *o)
 {
     if (o->kind == KIND_SHADOW && table_is_chosen(c->only_tables, o)) {
@@ -247,6 +256,7 @@ static void note_changed_table(struct changeset *c, const struct db_object *o)
     }
 }
 
+/* Decides, at a table's first row, whether this pass keeps its rows, and adds an entry if so. */
 static int begin_table(struct pass *p, const char *name, struct err *e)
 {
     struct changeset *c = p->set;
@@ -259,6 +269,8 @@ static int begin_table(struct pass *p, const char *name, struct err *e)
     if (p->table == NULL) {
         return out_of_memory(e);
     }
+
+    /* A table that an undo gives its old definition back has a pass of its own, and is left out of the others. */
     is_altered = o != NULL && altered_table(c, o) != NULL;
     if (p->kind == PASS_ALTERED) {
         p->is_wanted = is_altered;
@@ -302,6 +314,7 @@ static int count_bytes(void *size, const uint8_t *bytes, size_t len, struct err 
     return DUST_OK;
 }
 
+/* Writes a row to the temporary file. */
 static int put_row(struct changeset *c, const struct row *row, struct err *e)
 {
     int rv = put(c, (const uint8_t *)&row->rowid, sizeof row->rowid, e);
@@ -311,6 +324,7 @@ static int put_row(struct changeset *c, const struct row *row, struct err *e)
         struct spooled head = {.type = v->type, .integer = v->integer, .real = v->real};
         bool has_bytes = v->type == SQLITE_TEXT || v->type == SQLITE_BLOB;
 
+        /* The size goes before the bytes. It has to be counted, because a text in UTF-16 is converted as it is read. */
         rv = has_bytes ? sql_value_read(v, count_bytes, &head.size, e) : DUST_OK;
         if (rv == DUST_OK) {
             rv = put(c, (const uint8_t *)&head, sizeof head, e);
@@ -322,6 +336,7 @@ static int put_row(struct changeset *c, const struct row *row, struct err *e)
     return rv;
 }
 
+/* Takes a change from the decoder, and writes it to the temporary file if this pass keeps its table. */
 static int on_row(void *user, const struct row_change *decoded, struct err *e)
 {
     struct pass *p = user;
@@ -329,6 +344,8 @@ static int on_row(void *user, const struct row_change *decoded, struct err *e)
     const struct row_change *change = p->kind == PASS_ALTERED ? &reversed : decoded;
     struct changeset *c = p->set;
     uint8_t which = (change->before != NULL ? HAS_BEFORE : 0) | (change->after != NULL ? HAS_AFTER : 0);
+
+    /* The decoder reports the rows of a table together, so another name means that the next table begins. */
     int rv = p->table == NULL || strcmp(p->table, change->table) != 0 ? begin_table(p, change->table, e) : DUST_OK;
 
     if (rv != DUST_OK || !p->is_wanted) {
@@ -348,7 +365,8 @@ static bool get(struct changeset *c, void *out, size_t len)
     return fread(out, 1, len, c->file) == len;
 }
 
-/* The bytes go to c->row, which may still move. */
+/* Reads a row from the temporary file. The bytes of its texts and blobs go to c->row, and the caller sets the pointers
+ * to them. */
 static int get_row(struct changeset *c, struct row *row, struct sql_value *values, struct err *e)
 {
     if (!get(c, &row->rowid, sizeof row->rowid)) {
@@ -373,7 +391,7 @@ static int get_row(struct changeset *c, struct row *row, struct sql_value *value
     return DUST_OK;
 }
 
-/* `values` has room for both rows, one after the other. */
+/* Reads the next change from the temporary file. `values` has room for both rows, one after the other. */
 static int get_change(
     struct changeset *c, struct row rows[2], struct sql_value *values, struct row_change *out, struct err *e)
 {
@@ -391,6 +409,8 @@ static int get_change(
     if (rv == DUST_OK && out->after != NULL) {
         rv = get_row(c, &rows[1], values + n, e);
     }
+
+    /* The buffer could move while it grew, so the pointers into it are set only now. */
     for (size_t i = 0, offset = 0; rv == DUST_OK && i < total; offset += values[i++].size) {
         values[i].bytes = c->row.data + offset;
     }
@@ -450,6 +470,7 @@ static int open_file(struct changeset *c, struct err *e)
     return DUST_OK;
 }
 
+/* Opens both versions, reads their schemas, and decides which tables are refilled. */
 static int load_objects(struct changeset *c, struct err *e)
 {
     int rv = version_open(c->from_path, &c->from_db, e);
@@ -468,6 +489,9 @@ static int load_objects(struct changeset *c, struct err *e)
     if (rv != DUST_OK || c->is_index_changed == NULL || c->is_refilled == NULL) {
         return rv != DUST_OK ? rv : out_of_memory(e);
     }
+
+    /* A table with another definition is dropped and created again, so it needs all its rows, not only the changed
+     * ones. */
     for (size_t i = 0; i < c->to.n; i++) {
         const struct db_object *o = &c->to.at[i];
 
@@ -497,7 +521,8 @@ static bool has_altered_table(const struct changeset *c)
     return false;
 }
 
-/* Each gets an entry, also if no row of it has changed. */
+/* Adds the tables that an undo gives their old definition back. Each gets an entry, also if no row of it has
+ * changed. */
 static int add_altered_tables(struct changeset *c, struct err *e)
 {
     int rv = has_altered_table(c) ? run_pass(c, PASS_ALTERED, e) : DUST_OK;

@@ -51,6 +51,7 @@ static void begin_element(struct listing *l)
     l->has_printed = true;
 }
 
+/* Closes the array "schema" and opens the array "changes", unless that has been done. */
 static void begin_rows(struct listing *l)
 {
     if (!l->is_among_rows) {
@@ -111,6 +112,7 @@ static const struct db_object *object_named(const struct listing *l, const char 
     return o != NULL ? o : objects_find(&l->before, name);
 }
 
+/* Prints a line for a change of the schema, unless the object is internal or was not chosen. */
 static int text_schema(void *user, const struct schema_change *change, struct err *e)
 {
     struct listing *l = user;
@@ -133,6 +135,7 @@ static int text_schema(void *user, const struct schema_change *change, struct er
     return check_output(e);
 }
 
+/* Prints the counts of the table whose rows have ended, if this is a summary, and resets them. */
 static void end_table(struct listing *l)
 {
     const struct row_counts *n = &l->counts;
@@ -146,7 +149,8 @@ static void end_table(struct listing *l)
     l->counts = (struct row_counts){0};
 }
 
-/* A full-text table is shown by the rows of its content. Of other virtual tables, it is only said that they changed. */
+/* Decides under which name the present table's rows are shown, if at all. A full-text table is shown by the rows of its
+ * content. Of other virtual tables, it is only said that they changed. */
 static void choose_name(struct listing *l)
 {
     const struct db_object *o = object_named(l, l->table);
@@ -155,6 +159,8 @@ static void choose_name(struct listing *l)
         return;
     }
     l->shown_name = o->kind != KIND_SHADOW ? l->table : object_is_fts_content(o) ? o->owner->name : NULL;
+
+    /* A virtual table has several shadow tables, so it is remembered, and named only once. */
     if (o->kind == KIND_SHADOW && o->owner->kind != KIND_FTS && o->owner != l->virtual_table) {
         l->virtual_table = o->owner;
         l->has_printed = true;
@@ -162,6 +168,7 @@ static void choose_name(struct listing *l)
     }
 }
 
+/* Finds a row's value by the name of its column, or returns NULL. The search begins at the index `likely`. */
 static const struct sql_value *value_named(const struct row *row, const char *column, unsigned likely)
 {
     const struct db_table *t = row->table;
@@ -184,7 +191,8 @@ static bool is_key(const struct db_table *t, unsigned column)
     return false;
 }
 
-/* An update has only the columns that differ. */
+/* Appends a row's key and its other columns. For an update, `old` is the earlier row, and only the columns that differ
+ * appear. */
 static int append_row(sqlite3_str *out, const struct row *row, const struct row *old, struct err *e)
 {
     const char *separator = ":";
@@ -192,6 +200,8 @@ static int append_row(sqlite3_str *out, const struct row *row, const struct row 
 
     for (unsigned i = 0; rv == DUST_OK && i < row->table->n_columns; i++) {
         const char *name = row->table->columns[i].name;
+
+        /* Columns are matched by name, because the table may have been altered. */
         const struct sql_value *was = old != NULL ? value_named(old, name, i) : NULL;
         bool is_left_out = is_key(row->table, i);
 
@@ -229,10 +239,12 @@ static int print_row(const struct listing *l, const struct row_change *change, s
     return rv == DUST_OK ? check_output(e) : rv;
 }
 
+/* Counts a changed row for its table, and prints it if rows are listed. */
 static int text_row(void *user, const struct row_change *change, struct err *e)
 {
     struct listing *l = user;
 
+    /* The decoder reports the rows of a table together, so another name means that the last table is complete. */
     if (l->table == NULL || strcmp(l->table, change->table) != 0) {
         end_table(l);
         l->table = strdup(change->table);
@@ -256,6 +268,7 @@ static int print_text(struct listing *l, struct err *e)
     int rv =
         compare_files(r->before, r->after, COMPARE_SHOWS_INTERNAL | COMPARE_BY_DECLARED_KEY, r->temp_dir, &sink, e);
 
+    /* After a failure the last table's counts may be incomplete, so they are not printed. */
     l->shown_name = rv == DUST_OK ? l->shown_name : NULL;
     end_table(l);
     if (rv == DUST_OK && !l->has_printed) {

@@ -46,6 +46,7 @@ void objects_free(struct db_objects *all)
     *all = (struct db_objects){.at = NULL};
 }
 
+/* Finds an object by its name. Triggers have a namespace of their own. */
 static struct db_object *find(const struct db_objects *all, const char *name, bool is_trigger)
 {
     for (size_t i = 0; i < all->n; i++) {
@@ -77,6 +78,7 @@ bool object_stays(const struct db_objects *own, const struct db_objects *other, 
 {
     const struct db_object *parent = o->owner != NULL ? o->owner : objects_find(own, o->table);
 
+    /* A shadow table comes and goes with its virtual table. */
     if (o->kind == KIND_SHADOW) {
         return objects_twin(other, parent) != NULL;
     }
@@ -100,6 +102,7 @@ static char *copy_column(sqlite3_stmt *row, int column)
     return strdup(text != NULL ? text : "");
 }
 
+/* Appends a row of sqlite_schema to the objects, and determines its kind. */
 static int add_object(struct db_objects *all, sqlite3_stmt *row, struct err *e)
 {
     struct db_object *o = realloc(all->at, (all->n + 1) * sizeof *o);
@@ -119,6 +122,8 @@ static int add_object(struct db_objects *all, sqlite3_stmt *row, struct err *e)
               : strcmp(o->type, "trigger") == 0              ? KIND_TRIGGER
               : sqlite3_strnicmp(o->name, "sqlite_", 7) == 0 ? KIND_SQLITE_TABLE
                                                              : KIND_TABLE;
+
+    /* A table without a root page is a virtual table. */
     return o->kind == KIND_TABLE && sqlite3_column_int64(row, 4) == 0 ? virtual_describe(o, e) : DUST_OK;
 }
 
@@ -162,13 +167,15 @@ static int add_rows(sqlite3 *db, const char *sql, int (*add)(struct db_objects *
     return rv;
 }
 
-/* To write single rows of an unknown module's table could break its index, so a table that may be one counts as one. */
+/* Makes a table a shadow table if a virtual table owns it. To write single rows of an unknown module's table could
+ * break its index, so a table that may be one counts as one. */
 static void find_owner(const struct db_objects *all, struct db_object *o)
 {
     for (size_t i = 0; i < all->n; i++) {
         const struct db_object *v = &all->at[i];
         enum table_role role = object_is_virtual(v) ? virtual_table_role(v->name, v->sql, o->name, o->sql) : ROLE_NONE;
 
+        /* A certain owner replaces one that is only possible, but not the other way round. */
         if (role != ROLE_NONE && (role != ROLE_UNKNOWN || o->owner == NULL)) {
             o->kind = KIND_SHADOW;
             o->owner = v;

@@ -41,6 +41,7 @@ static void append_value(struct script *s, const struct sql_value *v)
     append_exact(s->text, v, s->set->to.encoding, s->parser);
 }
 
+/* Decides whether an update has to set this column. It cannot set a generated one. */
 static bool differs(const struct row_change *change, unsigned column)
 {
     bool is_equal = false;
@@ -49,7 +50,8 @@ static bool differs(const struct row_change *change, unsigned column)
     return !is_equal && !change->after->table->columns[column].is_generated;
 }
 
-/* Is it an update that has to be written as a delete and an insert? */
+/* Decides whether a change is an update that has to be written as a delete and an insert, because another row may still
+ * have its new rowid or unique value. */
 static bool may_collide(const struct script *s, const struct row_change *change)
 {
     if (change->before == NULL || change->after == NULL) {
@@ -76,14 +78,14 @@ static bool has_whole_key(const struct row *row)
     return row->table->n_declared_key != 0;
 }
 
-/* The first comparison can use the key's index. The second is exact, even if the column's collation is not the
- * key's. */
+/* Ends a statement with a WHERE clause that selects exactly the old row, and prints it. */
 static int finish_with_key(struct script *s, const struct row_change *change, struct err *e)
 {
     const struct row *row = change->before;
     const struct db_table *d = row->table;
     const char *word = "WHERE";
 
+    /* A key that is missing or has a NULL does not identify the row, so the rowid has to. */
     if (s->table->rowid != NULL && !has_whole_key(row)) {
         sqlite3_str_appendf(s->text, " WHERE %s = %lld", s->table->rowid, (long long)row->rowid);
         word = "AND";
@@ -94,6 +96,9 @@ static int finish_with_key(struct script *s, const struct row_change *change, st
 
         sqlite3_str_appendf(s->text, " %s \"%w\" %s ", word, name, v->type == SQLITE_NULL ? "IS" : "=");
         append_value(s, v);
+
+        /* The first comparison can use the key's index. The second is exact, even if the column's collation is not the
+         * key's. */
         if (v->type == SQLITE_TEXT && strcasestr(s->table->stored->sql, "collate") != NULL) {
             sqlite3_str_appendf(s->text, " AND \"%w\" COLLATE BINARY = ", name);
             append_value(s, v);
@@ -115,6 +120,7 @@ static int print_delete(void *user, const struct row_change *change, uint64_t pl
     return finish_with_key(s, change, e);
 }
 
+/* Prints an UPDATE of the columns that differ, if the change is an update that cannot collide. */
 static int print_update(void *user, const struct row_change *change, uint64_t place, struct err *e)
 {
     struct script *s = user;
@@ -150,7 +156,7 @@ static void append_columns(sqlite3_str *out, const struct changed_table *t)
     }
 }
 
-/* Beside a declared key, the rowid may belong to a row that has only been renumbered. The new row then gets another. */
+/* Ends an INSERT, with the row's hidden rowid if it has one. */
 static void finish_with_rowid(struct script *s, long long rowid)
 {
     const struct changed_table *t = s->table;
@@ -160,11 +166,14 @@ static void finish_with_rowid(struct script *s, long long rowid)
     } else if (t->is_created || !db_table_has_separate_key(t->definition)) {
         statement(s, ", %lld)", rowid);
     } else {
+        /* Beside a declared key, the rowid may belong to a row that has only been renumbered. The subquery then gives
+         * NULL, and the new row gets another. */
         statement(s, ", (SELECT %lld WHERE NOT EXISTS (SELECT 1 FROM \"%w\" WHERE %s = %lld)))", rowid, t->name,
             t->rowid, rowid);
     }
 }
 
+/* Prints the INSERT for a new row, or for an update that print_delete has begun with a DELETE. */
 static int print_insert(void *user, const struct row_change *change, uint64_t place, struct err *e)
 {
     struct script *s = user;
@@ -189,6 +198,7 @@ static int print_insert(void *user, const struct row_change *change, uint64_t pl
     return script_flush(s->text, e);
 }
 
+/* Sets s->is_unique for the columns that are in a unique index of the old version. */
 static int find_unique_columns(struct script *s, struct err *e)
 {
     const struct changed_table *t = s->table;
@@ -201,6 +211,7 @@ static int find_unique_columns(struct script *s, struct err *e)
     while (rc == SQLITE_OK && sqlite3_step(rows) == SQLITE_ROW) {
         const char *name = (const char *)sqlite3_column_text(rows, 0);
 
+        /* Without a name, the index has an expression or a condition, which may depend on any column. */
         for (unsigned i = 0; i < t->definition->n_columns; i++) {
             s->is_unique[i] = s->is_unique[i] || name == NULL || strcmp(name, t->definition->columns[i].name) == 0;
         }
@@ -208,6 +219,7 @@ static int find_unique_columns(struct script *s, struct err *e)
     return sqlite3_finalize(rows) == SQLITE_OK && rc == SQLITE_OK ? DUST_OK : sql_failure(s->set->from_db, e);
 }
 
+/* Prints the statements that change the rows of one table. */
 static int print_table(struct script *s, const struct changed_table *t, struct err *e)
 {
     int rv;
@@ -223,6 +235,8 @@ static int print_table(struct script *s, const struct changed_table *t, struct e
     if (table_is_prefilled(t)) {
         statement(s, "DELETE FROM \"%w\"", t->name);
     }
+
+    /* All deletes come first and all inserts last, so that an old value is gone before another row takes it. */
     rv = t->rows.updates != 0 ? find_unique_columns(s, e) : DUST_OK;
     if (rv == DUST_OK && t->rows.deletes + t->rows.updates != 0) {
         rv = changeset_read(s->set, t, print_delete, s, e);
@@ -239,11 +253,13 @@ static int print_table(struct script *s, const struct changed_table *t, struct e
 
 /* ---- the schema ---- */
 
+/* Decides whether the object is a trigger on a table that the script writes to. */
 static bool would_fire(const struct changeset *c, const struct db_object *o)
 {
     return o->kind == KIND_TRIGGER && changeset_table(c, o->table) != NULL;
 }
 
+/* Prints the DROP statements, by kind in the reverse of the order of creation. */
 static void print_drops(struct script *s)
 {
     const struct changeset *c = s->set;
@@ -275,6 +291,7 @@ static int print_creates(struct script *s, enum object_kind first, enum object_k
     return script_flush(s->text, e);
 }
 
+/* Prints the statements that give a table its row in sqlite_sequence, if that could be wrong after the script. */
 static void print_sequence(struct script *s, const struct db_object *o)
 {
     const struct changeset *c = s->set;
@@ -282,6 +299,7 @@ static void print_sequence(struct script *s, const struct db_object *o)
     const struct changed_table *t = changeset_table(c, o->name);
     bool had_one = old != NULL && old->has_sequence;
 
+    /* Even an equal sequence is written if the script inserts into the table, because that may raise it. */
     if (had_one == o->has_sequence && (!had_one || old->sequence == o->sequence) &&
         (t == NULL || t->rows.inserts + t->rows.updates == 0 || strcasestr(o->sql, "autoincrement") == NULL)) {
         return;
@@ -294,14 +312,18 @@ static void print_sequence(struct script *s, const struct db_object *o)
     }
 }
 
+/* Decides whether a full-text index with external content has to be rebuilt. */
 static bool needs_rebuild(const struct changeset *c, const struct db_object *index)
 {
     const struct changed_table *t = changeset_table(c, index->content);
 
+    /* With --table, changes of the index may have been left out. With a separate key, the script may give rows other
+     * rowids. */
     return changeset_changes_index(c, index) ||
            (t != NULL && (c->only_tables != NULL || db_table_has_separate_key(t->definition)));
 }
 
+/* Prints what follows the rows: the rebuilds of full-text indexes, the sequences and the pragmas. */
 static void print_rest(struct script *s)
 {
     const struct changeset *c = s->set;
@@ -329,6 +351,7 @@ static bool is_fragile(const struct changeset *c, const struct db_object *o)
     return (changeset_creates(c, o) || would_fire(c, o)) && strchr(o->sql, '\n') != NULL;
 }
 
+/* Prints checks that roll the script back if a definition of several lines was not stored exactly. */
 static void print_verdict(struct script *s)
 {
     const struct changeset *c = s->set;
@@ -363,14 +386,20 @@ static int check_definitions(const struct changeset *c, struct err *e)
     return rv;
 }
 
+/* Prints the whole script. */
 static int print_all(struct script *s, struct err *e)
 {
     struct changeset *c = s->set;
+
+    /* A definition that no script can reproduce is refused before anything is printed. */
     int rv = check_definitions(c, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* What the actions of foreign keys did is among the changes already. The PRAGMA works only outside a
+     * transaction. */
     statement(s, "PRAGMA foreign_keys = OFF");
     statement(s, "BEGIN IMMEDIATE");
     print_drops(s);
@@ -379,6 +408,7 @@ static int print_all(struct script *s, struct err *e)
         rv = !table_is_default_config(&c->tables[i]) ? print_table(s, &c->tables[i], e) : DUST_OK;
     }
     if (rv == DUST_OK) {
+        /* Triggers are created after the rows have been written, so that they do not fire. */
         rv = print_creates(s, KIND_INDEX, KIND_TRIGGER, e);
     }
     if (rv != DUST_OK) {

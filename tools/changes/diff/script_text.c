@@ -24,10 +24,13 @@ int script_flush(sqlite3_str *text, struct err *e)
     return DUST_OK;
 }
 
+/* Decides whether a semicolon after the definition and `ending` ends the statement. */
 static bool is_ended_by(const struct db_object *o, const char *ending)
 {
     char *whole = sqlite3_mprintf("%s%s;", o->sql, ending);
     char *twice = sqlite3_mprintf("%s%s; x", o->sql, ending);
+
+    /* If the text is still complete with a word after the semicolon, both lie inside a comment. */
     bool is_ended = whole != NULL && twice != NULL && sqlite3_complete(whole) != 0 && sqlite3_complete(twice) == 0;
 
     sqlite3_free(whole);

@@ -10,6 +10,7 @@
 #define BRIEF_TEXT_MAX 200
 #define BRIEF_BLOB_MAX 32
 
+/* Decides whether a text can be written as a quoted literal: it is UTF-8, and has no control character. */
 static bool is_plain_text(const uint8_t *text, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -56,7 +57,8 @@ static size_t decode_character(const uint8_t *text, size_t left, uint32_t *code)
     return size;
 }
 
-/* The text was converted from UTF-16, so it is well-formed but for halves of surrogate pairs. */
+/* Appends a text as a blob literal in the database's UTF-16. The text was converted from UTF-16, so it is well-formed
+ * but for halves of surrogate pairs. */
 static void append_utf16(sqlite3_str *out, const uint8_t *text, size_t n, int encoding)
 {
     sqlite3_str_appendall(out, "X'");
@@ -80,6 +82,8 @@ static void append_text(sqlite3_str *out, const struct sql_value *v, int encodin
         sqlite3_str_appendf(out, "'%.*q'", (int)v->size, v->bytes);
         return;
     }
+
+    /* CAST takes a blob's bytes as text in the database's encoding, so any text can be written in hexadecimal. */
     sqlite3_str_appendall(out, "CAST(");
     if (encoding == SQLITE_UTF8) {
         literal_append_blob(out, v->bytes, (int)v->size);
@@ -114,6 +118,7 @@ struct excerpt {
     size_t size; /* of the whole value */
 };
 
+/* Keeps the first bytes of a value, and counts all of them. */
 static int take_excerpt(void *user, const uint8_t *bytes, size_t len, struct err *e)
 {
     struct excerpt *x = user;
@@ -126,11 +131,13 @@ static int take_excerpt(void *user, const uint8_t *bytes, size_t len, struct err
     return DUST_OK;
 }
 
+/* Appends the beginning of a text or blob as a literal, and its size if it was cut short. */
 static void append_excerpt(sqlite3_str *out, const struct excerpt *x, bool is_text)
 {
     size_t max = is_text ? BRIEF_TEXT_MAX : BRIEF_BLOB_MAX, n = x->size < max ? x->size : max;
 
     if (is_text) {
+        /* Move the cut back to the start of a character. */
         while (n < x->size && n > 0 && (x->bytes[n] & 0xc0) == 0x80) {
             n--;
         }
@@ -184,6 +191,8 @@ int append_brief_key(sqlite3_str *out, const struct row *row, struct err *e)
         rv = append_brief(out, v, e);
         needs_rowid = needs_rowid || v->type == SQLITE_NULL;
     }
+
+    /* A key that is missing or has a NULL does not identify the row. */
     if (needs_rowid) {
         sqlite3_str_appendf(out, "%srowid=%lld", t->n_declared_key != 0 ? ", " : "", (long long)row->rowid);
     }
