@@ -34,6 +34,8 @@ int attempt_end(struct attempt *a)
 
 /* ---- memory ---- */
 
+/* Keeps memory until the attempt ends, and returns it. Once the attempt has failed, it frees the memory and returns
+ * NULL. */
 static void *own(struct attempt *a, void *memory)
 {
     if (a->rv == DUST_OK && (memory == NULL || !buffer_append(&a->owned, (const void *)&memory, sizeof memory))) {
@@ -76,6 +78,7 @@ const char *attempt_keep(struct attempt *a, sqlite3_str *text)
     bool is_empty = sqlite3_str_errcode(text) == SQLITE_OK && sqlite3_str_length(text) == 0;
     char *finished = sqlite3_str_finish(text);
 
+    /* sqlite3_str_finish can return NULL for an empty text, which is not a lack of memory. */
     if (is_empty) {
         sqlite3_free(finished);
         return "";
@@ -107,6 +110,7 @@ void attempt_fail(struct attempt *a)
     }
 }
 
+/* Formats a statement after the attempt's mark, and prepares it. Returns NULL once the attempt has failed. */
 static sqlite3_stmt *prepare(struct attempt *a, const char *format, va_list ap)
 {
     sqlite3_str *text = sqlite3_str_new(NULL);
@@ -135,12 +139,13 @@ sqlite3_stmt *attempt_prepare(struct attempt *a, const char *format, ...)
     return stmt;
 }
 
-/* A broken constraint is a conflict. */
+/* Formats a statement and runs it. */
 static void run(struct attempt *a, const char *format, va_list ap)
 {
     sqlite3_stmt *stmt = prepare(a, format, ap);
     int rc = stmt != NULL ? sqlite3_step(stmt) & 0xff : SQLITE_DONE;
 
+    /* A broken constraint is a conflict, unless it has rolled the whole transaction back. */
     if (rc == SQLITE_CONSTRAINT && !sqlite3_get_autocommit(a->db)) {
         conflict(a, "%.300s: %s", sqlite3_sql(stmt) + strlen(a->mark) + 1, sqlite3_errmsg(a->db));
     } else if (rc != SQLITE_DONE) {
@@ -199,6 +204,8 @@ void attempt_create(struct attempt *a, const struct db_object *o)
     if (a->rv == DUST_OK) {
         a->rv = definition_check(o, a->e);
     }
+
+    /* A shell may change the text, or go on after an error, so the script checks what was stored. */
     attempt_change(a, "%s%s", o->sql, definition_ending(o));
     condition = sqlite3_str_new(NULL);
     append_is_defined(condition, o, a->live.encoding);
@@ -248,6 +255,8 @@ void conflict(struct attempt *a, const char *format, ...)
     if (i < CONFLICTS_KEPT) {
         memcpy(a->outcome->conflicts[i], text, sizeof text);
     }
+
+    /* A script learns of conflicts only from its table of checks. */
     if (a->script != NULL) {
         attempt_run(a, "INSERT INTO temp.dust_checks VALUES(%s)", attempt_literal(a, text));
     }

@@ -15,7 +15,7 @@ int column_named(const struct db_table *t, const char *name)
     return -1;
 }
 
-/* The key's collations need not be those of its columns. */
+/* Reads the collations of the primary key's index, which need not be those of its columns. */
 static void read_collations(struct row_layout *s, struct attempt *a, sqlite3 *db)
 {
     static const char sql[] = "SELECT x.name, x.coll FROM pragma_index_list(?1, 'main') l, "
@@ -78,7 +78,8 @@ static const char *skip(const char *at)
     return at + 1;
 }
 
-/* ALTER TABLE ADD COLUMN puts a comma and one blank before the column. It may err towards yes. */
+/* Decides whether ALTER TABLE ADD COLUMN may have added the column, going by the comma and the one blank that it puts
+ * before it. It may err towards yes. */
 static bool may_be_added(const char *sql, const char *name)
 {
     int depth = 0;
@@ -93,8 +94,9 @@ static bool may_be_added(const char *sql, const char *name)
     return false;
 }
 
-/* A column that was renamed, and another that was added under its name, look like a rebuild that has put a new column
- * in its place. But a rebuild renames the table, which changes the beginning of the text unless the name was quoted. */
+/* Decides whether the later column of this name may be another column. A column that was renamed, and another that was
+ * added under its name, look like a rebuild that has put a new column in its place. But a rebuild renames the table,
+ * which changes the beginning of the text unless the name was quoted. */
 static bool may_be_replaced(const struct db_table *earlier, const char *earlier_sql, const struct db_table *later,
     const char *later_sql, unsigned column)
 {
@@ -146,6 +148,7 @@ static int gather(void *buffer, const uint8_t *bytes, size_t len, struct err *e)
     return buffer_append(buffer, bytes, len) ? DUST_OK : out_of_memory(e);
 }
 
+/* Appends a column's default as an exact SQL expression. */
 static void append_default(sqlite3_str *out, struct attempt *a, const struct sql_value *v)
 {
     struct buffer bytes = {.data = NULL};
@@ -162,6 +165,7 @@ static void append_default(sqlite3_str *out, struct attempt *a, const struct sql
     buffer_free(&bytes);
 }
 
+/* Appends `pattern` for one column, with its placeholders replaced as row_layout.h describes. */
 static void append_pattern(sqlite3_str *out, struct attempt *a, const struct row_layout *s, unsigned column,
     const char *collation, const char *pattern)
 {

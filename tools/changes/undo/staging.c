@@ -18,6 +18,7 @@ struct stage {
     struct side now, old;
 };
 
+/* Appends an INSERT that stages one row, with its values as literals. */
 static void append_insert(
     sqlite3_str *out, struct attempt *a, const struct side *side, const struct row *row, int64_t n, bool has_id)
 {
@@ -49,7 +50,8 @@ static int bind_value(sqlite3_stmt *stmt, int i, const struct sql_value *v)
     }
 }
 
-/* SQLite replaces half a surrogate pair, U+FFFE and U+FFFF when it converts a bound text to UTF-16. */
+/* Decides whether all values of the row stay exact when they are bound. SQLite replaces half a surrogate pair, U+FFFE
+ * and U+FFFF when it converts a bound text to UTF-16. */
 static bool can_be_bound(const struct row *row, int encoding)
 {
     for (unsigned i = 0; encoding != SQLITE_UTF8 && i < row->table->n_columns; i++) {
@@ -80,6 +82,7 @@ static void insert_bound(struct attempt *a, sqlite3_stmt *insert, const struct r
     sqlite3_reset(insert);
 }
 
+/* Puts a row into a temporary table, or adds the statement for that to the script. `row` may be NULL. */
 static void stage_row(struct attempt *a, const struct side *side, const struct row *row, int64_t n, bool has_id)
 {
     sqlite3_str *text;
@@ -96,11 +99,14 @@ static void stage_row(struct attempt *a, const struct side *side, const struct r
         insert_bound(a, side->insert, row, n, has_id);
         return;
     }
+
+    /* Binding would change one of the texts, so this row is written with literals. */
     text = sqlite3_str_new(NULL);
     append_insert(text, a, side, row, n, has_id);
     attempt_run(a, "%s", attempt_keep(a, text));
 }
 
+/* Stages both rows of one change. */
 static int stage_change(void *user, const struct row_change *change, uint64_t place, struct err *e)
 {
     struct stage *s = user;
@@ -108,15 +114,19 @@ static int stage_change(void *user, const struct row_change *change, uint64_t pl
     bool keeps_rowid = change->before != NULL && change->after != NULL && s->table->altered == NULL &&
                        change->before->rowid == change->after->rowid;
 
+    /* The changeset leads backwards, so its `before` is the row as the transaction left it. */
     stage_row(a, &s->now, change->before, (int64_t)place + 1, true);
     stage_row(a, &s->old, change->after, (int64_t)place + 1, !keeps_rowid);
     if (a->rv != DUST_OK || a->script == NULL) {
         return a->rv;
     }
+
+    /* Both rows share a line of the script, so that the user can leave a change out by deleting one line. */
     sqlite3_str_appendall(a->script, "\n");
     return script_flush(a->script, e);
 }
 
+/* Creates one of the two temporary tables, and prepares its INSERT unless this is a script. */
 static void open_side(struct side *side, struct attempt *a, const char *table, const struct row_layout *layout)
 {
     side->table = table;

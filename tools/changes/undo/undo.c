@@ -21,7 +21,8 @@ static bool sequence_is_raised(const struct changeset *c, const struct db_object
     return o->has_sequence && (old == NULL || !old->has_sequence || old->sequence < o->sequence);
 }
 
-/* A table can get its definition back if it still has all of its columns. */
+/* Decides whether the transaction has altered a table irreversibly. A table can get its definition back if it still has
+ * all of its columns. */
 static bool is_altered_for_good(const struct changeset *c, const struct db_object *o, const struct db_object *later)
 {
     const struct changed_table *t = changeset_table(c, o->name);
@@ -32,6 +33,8 @@ static bool is_altered_for_good(const struct changeset *c, const struct db_objec
     return t == NULL || t->altered == NULL || !columns_are_kept(t->definition, o->sql, t->altered, later->sql);
 }
 
+/* Refuses a transaction that has renamed a table, has altered one irreversibly, or has changed a virtual table whose
+ * rows cannot be told from its index. */
 static int check_reversible(const struct changeset *c, struct err *e)
 {
     for (size_t i = 0; i < c->to.n; i++) {
@@ -55,7 +58,7 @@ static int check_reversible(const struct changeset *c, struct err *e)
     return DUST_OK;
 }
 
-/* An undo of some tables leaves the pragmas alone, and the sequences of the other tables. */
+/* Limits an undo of some tables: it leaves the pragmas alone, and the sequences of the other tables. */
 static void keep_to_table(struct changeset *c)
 {
     if (c->only_tables == NULL) {
@@ -91,6 +94,7 @@ bool undo_has_work(const struct undo *u)
     const struct changeset *c = &u->set;
     bool has_work = c->n_tables != 0 || memcmp(c->from.pragmas, c->to.pragmas, sizeof c->to.pragmas) != 0;
 
+    /* A transaction without changed rows may still have changed the schema, a sequence or a full-text index. */
     for (size_t i = 0; !has_work && i < c->from.n; i++) {
         has_work = changeset_drops(c, &c->from.at[i]);
     }
@@ -105,12 +109,15 @@ bool undo_has_work(const struct undo *u)
 
 /* ---- what has become of the schema ---- */
 
+/* Records a conflict if an object that the undo drops has changed since the transaction. */
 static void check_drop(struct attempt *a, const struct db_object *o)
 {
     if (objects_twin(&a->live, o) == NULL) {
         conflict(a, "%s: the %s has been changed or dropped since", o->name, o->type);
         return;
     }
+
+    /* Dropping a table would also drop the indexes and triggers that it has got since. */
     for (size_t i = 0; o->kind != KIND_TRIGGER && i < a->live.n; i++) {
         const struct db_object *part = &a->live.at[i];
 
@@ -121,12 +128,14 @@ static void check_drop(struct attempt *a, const struct db_object *o)
     }
 }
 
-/* An application that finds a table missing may have created it again. That one gets the rows. */
+/* Decides whether an object that the transaction dropped exists again with its old definition. An application that
+ * finds a table missing may have created it again. That one gets the rows. */
 static bool is_back(const struct attempt *a, const struct db_object *o)
 {
     return objects_namesake(&a->set->from, o) == NULL && objects_twin(&a->live, o) != NULL && o->kind != KIND_VIRTUAL;
 }
 
+/* Records a conflict if an object that the undo creates has lost its name or its table since. */
 static void check_create(struct attempt *a, const struct db_object *o)
 {
     const struct changeset *c = a->set;
@@ -139,7 +148,8 @@ static void check_create(struct attempt *a, const struct db_object *o)
     }
 }
 
-/* A newer virtual table that triggers keep up to date would not learn of the undo. */
+/* Records a conflict if a newer trigger on a changed table fills a newer virtual table. Triggers do not run during the
+ * undo, so that table would not learn of it. */
 static void check_trigger(struct attempt *a, const struct db_object *trigger)
 {
     for (size_t i = 0; changeset_table(a->set, trigger->table) != NULL && i < a->live.n; i++) {
@@ -155,6 +165,7 @@ static void check_trigger(struct attempt *a, const struct db_object *trigger)
     }
 }
 
+/* Records the conflicts between the undo and what has become of the schema since the transaction. */
 static void check_schema(struct attempt *a)
 {
     const struct changeset *c = a->set;
@@ -176,7 +187,7 @@ static void check_schema(struct attempt *a)
     }
 }
 
-/* A table that is to be dropped and got no rows from the transaction must still have none. */
+/* Checks that each table that is to be dropped, and got no rows from the transaction, still has none. */
 static void check_unwritten(struct attempt *a)
 {
     const struct changeset *c = a->set;
@@ -194,7 +205,7 @@ static void check_unwritten(struct attempt *a)
 
 /* ---- writing ---- */
 
-/* For an object of the live database. */
+/* Decides whether the undo drops this object of the live database. */
 static bool is_dropped(const struct attempt *a, const struct db_object *o)
 {
     const struct db_object *twin = objects_twin(&a->set->from, o);
@@ -202,13 +213,14 @@ static bool is_dropped(const struct attempt *a, const struct db_object *o)
     return twin != NULL && changeset_drops(a->set, twin);
 }
 
-/* A script cannot turn triggers off, so those of a changed table are dropped, and created again in their order. */
+/* Decides whether the object is a trigger that is dropped only for the time of the undo. A script cannot turn triggers
+ * off, so those of a changed table are dropped, and created again in their order. */
 static bool is_suspended(const struct attempt *a, const struct db_object *o)
 {
     return o->kind == KIND_TRIGGER && changeset_table(a->set, o->table) != NULL && !is_dropped(a, o);
 }
 
-/* For an object of the version that the undo goes back to. */
+/* Decides whether the undo creates this object of the version that it goes back to. */
 static bool is_created(const struct attempt *a, const struct db_object *o)
 {
     return changeset_creates(a->set, o) && !is_back(a, o);
@@ -227,6 +239,7 @@ static void drop_objects(struct attempt *a, enum object_kind first, enum object_
     }
 }
 
+/* Creates the objects of the kinds from `first` to `last`: the suspended triggers, and what the transaction dropped. */
 static void create_objects(struct attempt *a, enum object_kind first, enum object_kind last)
 {
     const struct changeset *c = a->set;
@@ -262,6 +275,7 @@ static bool is_changed(const struct attempt *a, const struct db_objects *now, co
     return false;
 }
 
+/* Rebuilds each full-text index with external content whose content or index the undo affects. */
 static void rebuild_indexes(struct attempt *a, const struct db_objects *now)
 {
     for (size_t i = 0; i < now->n; i++) {
@@ -276,7 +290,7 @@ static void rebuild_indexes(struct attempt *a, const struct db_objects *now)
     }
 }
 
-/* Dropping a table drops its sequence, so that of an altered table is noted first. */
+/* Notes in temp.dust_sequences the least value that each sequence must have after the undo. */
 static void note_sequences(struct attempt *a, const struct db_objects *now)
 {
     const struct changeset *c = a->set;
@@ -291,6 +305,8 @@ static void note_sequences(struct attempt *a, const struct db_objects *now)
                 a, o->name, "INSERT INTO temp.dust_sequences VALUES(%Q, %lld)", o->name, (long long)o->sequence);
             a->has_sequences = true;
         }
+
+        /* An altered table is dropped and created again, which would lose its present sequence. */
         if (t != NULL && t->altered != NULL && o->kind == KIND_TABLE && strcasestr(o->sql, "autoincrement") != NULL &&
             objects_find(&a->live, "sqlite_sequence") != NULL) {
             attempt_run(a, "INSERT INTO temp.dust_sequences SELECT name, seq FROM main.sqlite_sequence WHERE name = %Q",
@@ -300,6 +316,7 @@ static void note_sequences(struct attempt *a, const struct db_objects *now)
     }
 }
 
+/* Raises the rows of sqlite_sequence to the noted values, and adds those that are missing. It lowers none. */
 static void raise_sequences(struct attempt *a)
 {
     static const char is_higher[] = "FROM temp.dust_sequences w WHERE w.name = s.name AND w.seq > s.seq";
@@ -316,6 +333,7 @@ static void raise_sequences(struct attempt *a)
         "(SELECT 1 FROM main.sqlite_sequence s WHERE s.name = w.name AND s.seq >= w.seq))");
 }
 
+/* Gives user_version and application_id their old values. It is a conflict if one has been changed again since. */
 static void set_pragmas(struct attempt *a)
 {
     const struct changeset *c = a->set;
@@ -334,7 +352,7 @@ static void set_pragmas(struct attempt *a)
     }
 }
 
-/* The objects as they will be. They share their strings with those of the versions. */
+/* Lists the objects as they will be after the undo. They share their strings with those of the versions. */
 static struct db_objects foresee_objects(struct attempt *a)
 {
     const struct db_objects *old = &a->set->to;
@@ -353,6 +371,7 @@ static struct db_objects foresee_objects(struct attempt *a)
     return now;
 }
 
+/* Runs or prints all the writes of the undo. */
 static void write_all(struct attempt *a)
 {
     const struct changeset *c = a->set;
@@ -363,9 +382,13 @@ static void write_all(struct attempt *a)
     if (a->rv != DUST_OK) {
         return;
     }
+
+    /* These three look at the database before anything has changed. */
     violations_before(&violations, a, &now);
     note_sequences(a, &now);
     check_unwritten(a);
+
+    /* The triggers go first, so that none fires. Rows are checked and taken out while their tables still exist. */
     drop_objects(a, KIND_INDEX, KIND_TRIGGER);
     for (size_t i = 0; i < c->n_tables; i++) {
         undo_rows_take_out(&tables[i], a, &c->tables[i]);
@@ -375,6 +398,8 @@ static void write_all(struct attempt *a)
     for (size_t i = 0; i < c->n_tables; i++) {
         undo_rows_put_back(&tables[i]);
     }
+
+    /* The triggers come back only when all rows are in place. */
     create_objects(a, KIND_INDEX, KIND_TRIGGER);
     rebuild_indexes(a, &now);
     raise_sequences(a);
@@ -400,6 +425,8 @@ int undo_write(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcom
     if (a.rv == DUST_OK) {
         check_schema(&a);
     }
+
+    /* The writes rely on the schema, so they are not tried after a conflict in it. */
     if (out->n_conflicts == 0) {
         write_all(&a);
     }
@@ -408,7 +435,8 @@ int undo_write(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcom
     return attempt_end(&a);
 }
 
-/* A failure, such as a collation that only the application has, leaves the question to the script. */
+/* Finds the present conflicts by running the undo and rolling it back. A failure, such as a collation that only the
+ * application has, leaves the question to the script. */
 static void try_out(struct undo *u, sqlite3 *db, struct undo_outcome *out)
 {
     struct err e;

@@ -41,11 +41,14 @@ static const char *same_key(const struct table_undo *w, const struct row_layout 
     return row_layout_join(w->attempt, staged, KEY_COLUMNS, in, "t.@ = +s.c#^", " AND ");
 }
 
+/* Returns a condition: `t` is the staged row `s`, going by the hidden rowid if the table has one, and otherwise by the
+ * key. */
 static const char *same_row(const struct table_undo *w, const struct row_layout *staged, const struct row_layout *in)
 {
     return in->rowid != NULL ? attempt_text(w->attempt, "t.%s = s.id", in->rowid) : same_key(w, staged, in);
 }
 
+/* Returns a condition: the staged row has a declared key without NULL. */
 static const char *has_key(const struct table_undo *w, const struct row_layout *staged)
 {
     if (staged->table->n_declared_key == 0) {
@@ -54,13 +57,14 @@ static const char *has_key(const struct table_undo *w, const struct row_layout *
     return row_layout_join(w->attempt, staged, KEY_COLUMNS, staged, "s.c# NOT NULL", " AND ");
 }
 
+/* Returns a condition: `t` has exactly the values and types of the staged row. */
 static const char *same_values(const struct table_undo *w, const struct row_layout *staged)
 {
     return attempt_text(
         w->attempt, "CASE %s ELSE 1 END", columns(w, staged, "WHEN " DIFFERS_FROM("s.c#") " THEN 0", " "));
 }
 
-/* Do at least so many rows of the table look like the staged one? It may err towards yes. */
+/* Returns a condition: at least `count` rows of the table look like the staged one. It may err towards yes. */
 static const char *has_lookalikes(const struct table_undo *w, const struct row_layout *staged, int count)
 {
     return attempt_text(w->attempt, "(%s) IN (SELECT %s FROM %s t GROUP BY %s HAVING count(*) >= %d)",
@@ -84,7 +88,8 @@ static void report(const struct table_undo *w, const char *rows, const struct ro
 
 /* ---- the table as it is now ---- */
 
-/* Returns why the table cannot take the rows, or NULL. */
+/* Compares the live table's definition with the one that the undo expects. Returns why the table cannot take the rows,
+ * or NULL. `whole` is the table, or the virtual table that owns it. */
 static const char *compare_definitions(
     struct table_undo *w, const struct db_object *live, const struct db_object *whole)
 {
@@ -95,6 +100,8 @@ static const char *compare_definitions(
     if (live == NULL) {
         return t->is_created ? NULL : "the table has been dropped or renamed since";
     }
+
+    /* The undo drops this table, so it must be exactly as the transaction left it. */
     if (t->altered != NULL || t->is_dropped) {
         return objects_twin(&a->set->from, live) != NULL ? NULL : "the table has been altered since";
     }
@@ -104,6 +111,8 @@ static const char *compare_definitions(
     if (live->kind != KIND_TABLE || whole->kind != KIND_TABLE) {
         return altered;
     }
+
+    /* The table has been altered since. It can still take the rows if it has kept its columns and its key. */
     a->rv = db_table_define_encoded(live->name, live->sql, a->live.encoding, &w->changed, a->e);
     if (a->rv != DUST_OK) {
         return NULL;
@@ -114,6 +123,7 @@ static const char *compare_definitions(
                : altered;
 }
 
+/* Sets the layouts of the staged rows and of the table. Returns false if the attempt has failed. */
 static bool set_layouts(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -122,6 +132,8 @@ static bool set_layouts(struct table_undo *w)
     if (!row_layout_set(&w->old, a, t->is_dropped ? a->set->from_db : a->set->to_db, t->definition, t->columns)) {
         return false;
     }
+
+    /* They are all the same, unless the transaction or a later one has altered the table. */
     w->now = w->old;
     if (t->altered != NULL && !row_layout_set(&w->now, a, a->set->from_db, t->altered, NULL)) {
         return false;
@@ -133,8 +145,9 @@ static bool set_layouts(struct table_undo *w)
 
 /* ---- taking rows out ---- */
 
-/* Values in newer columns stay with their row, so it has to be certain which row that is. Without a key it is not if
- * another row looks the same, or if the changes may be only those of a VACUUM that has renumbered the rows. */
+/* Gives a conflict to each row that cannot be identified, if the table has values in newer columns. Values in newer
+ * columns stay with their row, so it has to be certain which row that is. Without a key it is not if another row looks
+ * the same, or if the changes may be only those of a VACUUM that has renumbered the rows. */
 static void check_identity(const struct table_undo *w)
 {
     const struct row_counts *n = &w->table->rows;
@@ -147,15 +160,20 @@ static void check_identity(const struct table_undo *w)
         w->name, added(w, &w->now, " WHEN " DIFFERS_FROM("~") " THEN 1"));
 }
 
+/* Compares each row that the transaction left with the live one, and sets its state to CHECKED or to a conflict. */
 static void check_rows(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
     const char *newer = added(w, &w->now, " WHEN " DIFFERS_FROM("~") CHANGED_SINCE);
 
+    /* The rowid may have changed since, so a row that has a key is looked up by that. */
     if (w->live.rowid != NULL && w->now.table->n_declared_key != 0) {
         attempt_run(a, "UPDATE %s AS s SET id = (SELECT t.%s FROM %s t WHERE %s) WHERE %s", w->now_rows, w->live.rowid,
             w->name, same_key(w, &w->now, &w->live), has_key(w, &w->now));
     }
+
+    /* A row that is deleted for good must also have the defaults in its newer columns. One that comes back keeps their
+     * values. */
     attempt_run(a,
         "UPDATE %s AS s SET state = coalesce((SELECT CASE %s WHEN s.n IN (SELECT n FROM %s) THEN " CHECKED
         "%s ELSE " CHECKED " END FROM %s t WHERE %s), 'the row has been deleted since')",
@@ -166,6 +184,8 @@ static void check_rows(const struct table_undo *w)
     }
 }
 
+/* Copies the values in the columns that the table has got since, so that the rows get them back when they are inserted
+ * again. */
 static void keep_added_values(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -183,6 +203,7 @@ static void keep_added_values(struct table_undo *w)
         w->kept);
 }
 
+/* Deletes the checked rows, and marks those that are really gone as DONE. */
 static void delete_rows(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -196,7 +217,7 @@ static void delete_rows(const struct table_undo *w)
         w->now_rows, w->name, same_row(w, &w->now, &w->live));
 }
 
-/* The table is about to be dropped, and created with its old definition. */
+/* Copies all remaining rows aside, because the table is about to be dropped, and created with its old definition. */
 static void keep_other_rows(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -215,6 +236,7 @@ static void keep_other_rows(struct table_undo *w)
         "(SELECT count(*) FROM temp.%s) = (SELECT count(*) FROM %s)", w->kept, w->name);
 }
 
+/* Checks and deletes the rows that the transaction has inserted or updated. */
 static void take_out(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -222,6 +244,7 @@ static void take_out(struct table_undo *w)
 
     check_rows(w);
     if (t->is_dropped) {
+        /* The rows go with their table, which must not have got any others. */
         report(w, w->now_rows, &w->now, CHECKED);
         attempt_expect(a,
             attempt_text(a, ROWS_WOULD_BE_LOST, t->stored->owner != NULL ? t->stored->owner->name : t->name),
@@ -231,6 +254,8 @@ static void take_out(struct table_undo *w)
     keep_added_values(w);
     delete_rows(w);
     report(w, w->now_rows, &w->now, DONE);
+
+    /* An update whose row could not be taken out must not put its old row back. */
     attempt_run(a, "DELETE FROM %s WHERE n IN (SELECT n FROM %s WHERE state != " DONE ")", w->old_rows, w->now_rows);
 }
 
@@ -257,6 +282,8 @@ void undo_rows_take_out(struct table_undo *w, struct attempt *a, const struct ch
     w->old_rows = attempt_text(a, "temp.dust_old_%u", staging_number(a, t));
     w->is_staged = true;
     stage_rows(a, t, &w->now, &w->old);
+
+    /* The counts are those of the undo, which deletes what the transaction has inserted. */
     if (t->rows.deletes + t->rows.updates != 0) {
         take_out(w);
     }
@@ -267,6 +294,8 @@ void undo_rows_take_out(struct table_undo *w, struct attempt *a, const struct ch
 
 /* ---- putting rows back ---- */
 
+/* Returns an INSERT OR `action` that copies from the temporary table `rows`. With `with_added`, it joins the kept
+ * values of the newer columns. */
 static const char *insert_sql(const struct table_undo *w, const char *action, const char *rows, bool with_added)
 {
     struct attempt *a = w->attempt;
@@ -279,6 +308,8 @@ static const char *insert_sql(const struct table_undo *w, const char *action, co
         with_added ? attempt_text(a, " CROSS JOIN temp.%s k USING(n)", w->kept) : "");
 }
 
+/* Puts back the rows that keep_other_rows has copied, and checks that the old definition has taken them all
+ * unchanged. */
 static void restore_other_rows(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -294,6 +325,7 @@ static void restore_other_rows(const struct table_undo *w)
         w->name);
 }
 
+/* Sets each row that is to come back to CHECKED, or to a conflict if a live row has its key. */
 static void check_keys_are_free(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -308,6 +340,8 @@ static void check_keys_are_free(const struct table_undo *w)
             "taken its key since' END FROM %s t WHERE %s), " CHECKED ")",
             w->old_rows, same, w->name, same_key(w, &w->old, w->target));
     }
+
+    /* A row without a key counts as being there again if its rowid has the same values. */
     if (w->target->rowid != NULL) {
         attempt_run(a,
             "UPDATE %s AS s SET state = CASE WHEN NOT (%s) AND EXISTS (SELECT 1 FROM %s t WHERE %s AND %s) THEN 'the "
@@ -317,11 +351,14 @@ static void check_keys_are_free(const struct table_undo *w)
     }
 }
 
+/* Gives each row that is to come back a rowid that is free. */
 static void choose_rowids(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
     const char *rowid = w->target->rowid, *old = w->old_rows;
     const char *moved = attempt_text(a, "dust_moved_%u", staging_number(a, w->table));
+
+    /* A rowid is taken if a live row has it, or if an updated row is going to keep it. */
     const char *is_taken = attempt_text(a,
         "state = " CHECKED
         " AND (EXISTS (SELECT 1 FROM %s t WHERE t.%s = s.id) OR s.id IN (SELECT w.id FROM %s w JOIN %s o "
@@ -337,6 +374,8 @@ static void choose_rowids(const struct table_undo *w)
             "AND %s",
             old, has_key(w, &w->old), is_taken, has_lookalikes(w, &w->old, 1));
     }
+
+    /* Number the rows whose rowid is taken. Below, they get the rowids that follow the highest one in use. */
     attempt_temp_table(a, moved, "place INTEGER PRIMARY KEY, n INTEGER UNIQUE");
     attempt_run(a, "INSERT INTO temp.%s(n) SELECT n FROM %s s WHERE %s ORDER BY n", moved, old, is_taken);
     if (a->script == NULL && a->rv == DUST_OK) {
@@ -376,7 +415,7 @@ static void explain_refusals(const struct table_undo *w, bool has_added)
     sqlite3_finalize(rows);
 }
 
-/* OR IGNORE overrides the table's own ON CONFLICT, which could replace a later row. */
+/* Inserts the old rows, and reports those that were not stored exactly. */
 static void insert_rows(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
@@ -386,6 +425,9 @@ static void insert_rows(const struct table_undo *w)
     if (w->target->rowid != NULL) {
         choose_rowids(w);
     }
+
+    /* OR IGNORE overrides the table's own ON CONFLICT, which could replace a later row. The rows that have kept values
+     * in newer columns go first, and the others get the defaults. */
     if (has_added) {
         attempt_run(a, "%s WHERE s.state = " CHECKED, insert_sql(w, "IGNORE", w->old_rows, true));
     }

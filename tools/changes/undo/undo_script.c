@@ -20,6 +20,7 @@
 #define HAS_CONFLICTS "EXISTS (SELECT 1 FROM temp.dust_checks WHERE conflict NOT NULL)"
 #define PRINT_AGAIN "since this script was printed. Print it again"
 
+/* Prints the comment with which the script begins: how to use it, and the conflicts that are known. */
 static void print_header(const struct undo_outcome *known)
 {
     print_line("-- This does what --apply does. If it meets a conflict, it lists that and changes nothing.");
@@ -39,6 +40,7 @@ static void print_header(const struct undo_outcome *known)
     }
 }
 
+/* Adds checks that the schema is still the one for which the script was printed. */
 static void expect_same_schema(struct attempt *a)
 {
     unsigned n = 0;
@@ -56,12 +58,15 @@ static void expect_same_schema(struct attempt *a)
             attempt_keep(a, condition));
         n++;
     }
+
+    /* The count notices objects that have been added. */
     attempt_expect(a, "the schema has been changed " PRINT_AGAIN,
         "(SELECT count(*) FROM main.sqlite_master WHERE sql NOT NULL AND lower(substr(name, 1, 7)) != 'sqlite_') = %u",
         n);
 }
 
-/* It decides in which order they fire, and the script creates some of them again. */
+/* Adds checks that the triggers of the changed tables are still in the same order. It decides in which order they fire,
+ * and the script creates them again. */
 static void expect_same_trigger_order(struct attempt *a)
 {
     static const char place[] = "(SELECT rowid FROM main.sqlite_master WHERE type = 'trigger' AND name = ";
@@ -81,7 +86,8 @@ static void expect_same_trigger_order(struct attempt *a)
     }
 }
 
-/* A temporary table with the name of one in the database would get its triggers and indexes. */
+/* Adds checks that the script's connection has the settings that the statements rely on. A temporary table with the
+ * name of one in the database would get its triggers and indexes. */
 static void expect_plain_connection(struct attempt *a)
 {
     attempt_expect(a, "foreign keys could not be turned off. Run the script outside a transaction",
@@ -111,10 +117,13 @@ void undo_script_begin(struct attempt *a, const struct undo_outcome *known)
 
 void undo_script_end(struct attempt *a, const struct undo_outcome *known)
 {
+    /* If SQLite has rolled back on the way, the table is gone. The verdict then finds an empty one, and fails. */
     attempt_change(a, "CREATE TEMP TABLE IF NOT EXISTS dust_checks(conflict)");
     attempt_run(a, VERDICT_TABLE_SQL, "the undo has changed nothing. `dust undo` without --sql lists the conflicts");
     attempt_run(
         a, "SELECT 'Nothing was changed: ' || conflict AS conflict FROM temp.dust_checks WHERE conflict NOT NULL");
+
+    /* A dry run opens a comment that hides the COMMIT, and that the last line closes. */
     if (known->n_conflicts != 0) {
         attempt_run(a, VERDICT_SQL HAS_CONFLICTS "; ROLLBACK; /* DRY RUN: this line hides the rest");
     }

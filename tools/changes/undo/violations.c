@@ -24,13 +24,15 @@ static int is_affected(sqlite3 *db, const struct changeset *c, const char *child
         const char *parent = (const char *)sqlite3_column_text(parents, 0);
         const struct changed_table *loses = parent != NULL ? changeset_table(c, parent) : NULL;
 
+        /* A key can break if the child table gets rows, or if the parent table loses some. */
         *out = *out || (gains != NULL && (gains->altered != NULL || gains->rows.inserts + gains->rows.updates != 0)) ||
                (loses != NULL && loses->rows.deletes + loses->rows.updates != 0);
     }
     return sqlite3_finalize(parents) == SQLITE_OK ? DUST_OK : sql_failure(db, e);
 }
 
-/* SQLite cannot enforce a key that does not fit its parent, so no application relies on one. */
+/* Decides whether the table has a foreign key that does not fit its parent. SQLite cannot enforce a key that does not
+ * fit its parent, so no application relies on one. */
 static bool is_mismatched(sqlite3 *db, const char *table)
 {
     char *sql = sqlite3_mprintf("PRAGMA main.foreign_key_check(%Q)", table);
@@ -43,6 +45,8 @@ static bool is_mismatched(sqlite3 *db, const char *table)
     return is_mismatch;
 }
 
+/* Appends an expression that names the row `f` of foreign_key_check: by its declared key if it has one beside the
+ * rowid, and otherwise by the rowid. */
 static void append_row_name(sqlite3_str *out, const struct db_table *d, int encoding)
 {
     const char *rowid = db_table_rowid_name(d);
@@ -80,7 +84,8 @@ static int append_query(sqlite3_str *out, const struct db_object *o, enum source
     return DUST_OK;
 }
 
-/* A check that cannot run here, say for lack of a collation, excuses nothing. */
+/* Collects one table's violations in the version that the undo goes back to. A check that cannot run here, say for lack
+ * of a collation, excuses nothing. */
 static int collect_old(const struct changeset *c, const struct db_object *o, struct err *e)
 {
     sqlite3_str *sql = sqlite3_str_new(NULL);
@@ -119,6 +124,7 @@ int violations_of_old_version(const struct changeset *c, sqlite3_stmt **out, str
     return DUST_OK;
 }
 
+/* Copies the old version's violations into the temporary table of the live connection or the script. */
 static void stage_old(struct attempt *a)
 {
     while (a->rv == DUST_OK && sqlite3_step(a->old_violations) == SQLITE_ROW) {
@@ -133,7 +139,7 @@ static void stage_old(struct attempt *a)
     sqlite3_reset(a->old_violations);
 }
 
-/* The last row shows that the statement has run. */
+/* Adds one table's present violations to temp.dust_violations. A last row of NULLs shows that the statement has run. */
 static void collect(struct attempt *a, const struct db_object *o, enum source source)
 {
     sqlite3_str *query = sqlite3_str_new(NULL);
@@ -145,8 +151,10 @@ static void collect(struct attempt *a, const struct db_object *o, enum source so
         a, o->name, "INSERT INTO temp.dust_violations %s UNION ALL SELECT NULL, NULL, NULL", attempt_keep(a, query));
 }
 
+/* Decides whether a table's foreign keys have to be checked, and can be. */
 static bool needs_check(struct attempt *a, const struct db_object *o)
 {
+    /* A table that the undo creates has its definition only in the old version. */
     sqlite3 *db = objects_twin(&a->live, o) != NULL ? a->db : a->set->to_db;
     bool is_needed = false;
 
@@ -166,6 +174,8 @@ void violations_before(struct violations *v, struct attempt *a, const struct db_
         const struct db_object *live = objects_namesake(&a->live, &now->at[i]);
 
         is_checked[i] = needs_check(a, &now->at[i]);
+
+        /* The temporary table is made only when the first table needs it. */
         if (is_checked[i] && v->is_checked == NULL) {
             v->is_checked = is_checked;
             attempt_temp_table(a, "dust_violations", "child, parent, source");
@@ -177,7 +187,7 @@ void violations_before(struct violations *v, struct attempt *a, const struct db_
     }
 }
 
-/* After another conflict, rows are missing that the undo would have put back. */
+/* No violation is reported after another conflict, because rows are then missing that the undo would have put back. */
 void violations_after(const struct violations *v)
 {
     struct attempt *a = v->attempt;
@@ -190,6 +200,8 @@ void violations_after(const struct violations *v)
             collect(a, &v->now->at[i], WITH_UNDO);
         }
     }
+
+    /* A violation is new if it occurs more often than without the undo, and than in the old version. */
     attempt_insert(a, "foreign keys",
         "INSERT INTO temp.dust_checks SELECT child || ': a foreign key would refer to a row that ' || parent || ' does "
         "not "
