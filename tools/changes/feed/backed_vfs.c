@@ -19,8 +19,9 @@ struct methods {
 
 static sqlite3_vfs *base, vfs;
 
-/* Has the kernel add 0 to a word atomically, which gives EFAULT where a store would give SIGBUS. fallocate() would need another
- * descriptor, whose close would release SQLite's locks, and MADV_POPULATE_WRITE needs Linux 5.14. */
+/* Decides whether a store to a mapped word would succeed, and gives its page space if so. Has the kernel add 0 to a
+ * word atomically, which gives EFAULT where a store would give SIGBUS. fallocate() would need another descriptor, whose
+ * close would release SQLite's locks, and MADV_POPULATE_WRITE needs Linux 5.14. */
 static bool can_store(volatile void *word)
 {
     const int add_nothing = FUTEX_OP(FUTEX_OP_ADD, 0, FUTEX_OP_CMP_EQ, 0);
@@ -28,6 +29,7 @@ static bool can_store(volatile void *word)
     return syscall(SYS_futex, word, FUTEX_WAKE_OP_PRIVATE, 0, NULL, word, add_nothing) >= 0 || errno != EFAULT;
 }
 
+/* Implements xShmMap: maps a part of the WAL index, and makes sure that each of its pages has space on disk. */
 static int map_index(sqlite3_file *file, int part, int size, int may_extend, volatile void **out)
 {
     const struct methods *methods = (const struct methods *)file->pMethods;
@@ -45,6 +47,7 @@ static int map_index(sqlite3_file *file, int part, int size, int may_extend, vol
     return SQLITE_OK;
 }
 
+/* Opens a file with the "unix" VFS, and gives a main database a copy of its methods that has map_index. */
 static int open_file(sqlite3_vfs *self, const char *name, sqlite3_file *file, int flags, int *out_flags)
 {
     struct methods *methods = (void *)((char *)file + base->szOsFile);

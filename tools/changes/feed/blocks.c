@@ -1,6 +1,7 @@
 #include "tools/changes/feed/blocks.h"
 
-/* Blocks that follow each other get places that do, so that they reach the store in order. */
+/* Returns the one place in the cache that a block can have. Blocks that follow each other get places that do, so that
+ * they reach the store in order. */
 static unsigned place_of(uint64_t key)
 {
     return (unsigned)((key + ((key / CACHED_BLOCKS) * 0x9e3779b97f4a7c15u >> 40)) % CACHED_BLOCKS);
@@ -24,6 +25,7 @@ static int write_back(struct blocks *b, unsigned place, struct err *e)
     return feed_store_step(b->store, stmt, NULL, e);
 }
 
+/* Reads a block from the store, or gives zeros if the store does not have it. */
 static int load(struct blocks *b, uint64_t key, uint8_t *data, struct err *e)
 {
     sqlite3_stmt *stmt = feed_store_bind(b->store, SQL_BLOCK_GET, &key, 1);
@@ -49,6 +51,8 @@ int blocks_get(struct blocks *b, uint64_t key, enum block_use use, uint8_t **dat
     int rv = DUST_OK;
 
     *data = b->data[place];
+
+    /* If another block has this place, it is evicted. */
     if (!c->is_valid || c->key != key) {
         rv = c->is_dirty ? write_back(b, place, e) : DUST_OK;
         if (rv == DUST_OK && use != BLOCK_REPLACE) {

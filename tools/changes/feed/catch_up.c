@@ -42,6 +42,7 @@ static int open_account(struct round *r, uint64_t id, struct account **a, struct
     return *a != NULL ? follower_shadow(r->f, *a, s, e) : out_of_memory(e);
 }
 
+/* Records that a database's copy has the version `head`, as of `index`. The replay has to reach at least that index. */
 static void keep_account(struct round *r, struct account *a, const struct vid *head, uint64_t index)
 {
     a->head = *head;
@@ -51,6 +52,7 @@ static void keep_account(struct round *r, struct account *a, const struct vid *h
     r->end = index > r->end ? index : r->end;
 }
 
+/* Overwrites a shadow with the pages of the version that `db` has pinned. */
 static int copy_pages(struct round *r, struct shadow *s, sqlite3 *db, const struct pinned *p, struct err *e)
 {
     struct follower *f = r->f;
@@ -67,6 +69,9 @@ static int copy_pages(struct round *r, struct shadow *s, sqlite3 *db, const stru
         if (rv == DUST_OK) {
             rv = shadow_write(s, done * p->page_size, f->records.data, (size_t)count * p->page_size, e);
         }
+
+        /* A first start commits on the way, which bounds the store's transaction. The store has no progress yet, so an
+         * interrupted start is discarded. */
         if (rv == DUST_OK && !follower_has_started(f) && done / per_read % COMMIT_EVERY == COMMIT_EVERY - 1) {
             rv = follower_commit(f, e);
             if (rv == DUST_OK) {
@@ -77,7 +82,7 @@ static int copy_pages(struct round *r, struct shadow *s, sqlite3 *db, const stru
     return rv;
 }
 
-/* It closes the connection. */
+/* Copies a pinned database into its shadow, and closes the connection. */
 static int copy_pinned(struct round *r, sqlite3 *db, const struct pinned *p, struct err *e)
 {
     struct account *a;
@@ -94,6 +99,7 @@ static int copy_pinned(struct round *r, sqlite3 *db, const struct pinned *p, str
     return rv;
 }
 
+/* Extends the round to the member's present index. */
 static int note_present(struct round *r, struct err *e)
 {
     struct node_version head;
@@ -103,6 +109,7 @@ static int note_present(struct round *r, struct err *e)
     return rv;
 }
 
+/* Brings the copy of one listed database up to date. */
 static int copy_listed(struct round *r, const struct source_database *wanted, struct err *e)
 {
     uint64_t until = clock_ms() + WAIT_MS;
@@ -116,12 +123,16 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
         return rv;
     }
     memcpy(a->name, wanted->name, sizeof a->name);
+
+    /* No pages are needed if the database is empty or unchanged, or is a store of files, which the feed leaves out. */
     if (vid_none(&wanted->head) || vid_equal(&wanted->head, &a->head) || is_file_store(a->name)) {
         const struct vid head = vid_none(&wanted->head) ? chain_seed(&r->f->ledger.cluster, a->id) : wanted->head;
 
         keep_account(r, a, &head, vid_none(&wanted->head) ? 0 : wanted->index);
         return DUST_OK;
     }
+
+    /* A database that has just woken up may not be readable yet. */
     do {
         rv = source_open_listed(r->options, r->f->member, &r->list, wanted, &db, &pinned, e);
     } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r, NULL) == DUST_OK &&
@@ -129,6 +140,8 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
     if (rv == DUST_OK) {
         rv = copy_pinned(r, db, &pinned, e);
     }
+
+    /* If it was dropped meanwhile, that is no failure, but the replay has to include the drop. */
     if (rv != DUST_OK && !r->f->store.has_failed && source_is_dropped(r->f->member, wanted->id)) {
         return note_present(r, e);
     }
@@ -138,6 +151,7 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
     return rv;
 }
 
+/* Applies the log up to r->end, which brings all copies to the same index. */
 static int replay(struct round *r, struct err *e)
 {
     uint64_t until = clock_ms() + WAIT_MS;
@@ -150,6 +164,8 @@ static int replay(struct round *r, struct err *e)
         if (rv == DUST_OK) {
             rv = follower_read(r->f, r->end, &len, e);
         }
+
+        /* The time limit counts only while nothing arrives. */
         if (len != 0) {
             until = clock_ms() + WAIT_MS;
         } else if (rv == DUST_OK && (clock_ms() > until || poll(NULL, 0, LOOK_MS) > 0)) {
@@ -169,7 +185,7 @@ static int copy_all(struct round *r, struct err *e)
     return rv == DUST_OK ? replay(r, e) : rv;
 }
 
-/* Every account counts as dropped until its database has been found. */
+/* Brings every copy to one index of the log, and sets r->end to that. */
 static int copy(struct round *r, struct err *e)
 {
     struct follower *f = r->f;
@@ -183,7 +199,11 @@ static int copy(struct round *r, struct err *e)
         if (known == NULL) {
             return out_of_memory(e);
         }
+
+        /* Keep the name that consumers know, so that merge can report a rename. */
         memcpy(known->name, a->name, sizeof known->name);
+
+        /* Every account counts as dropped until its database has been found. */
         a->dropped_at = UINT64_MAX;
         a->stream = (struct stream){.next_chunk = 0};
         rv = shadow_drop_chunks(a->data, e);
@@ -196,12 +216,14 @@ static int copy(struct round *r, struct err *e)
     }
     r->end = pinned.version.index;
     atomic_store(f->options->needs_after, r->end);
+
+    /* A member with one database has given a pinned connection, and one with several a list. */
     f->progress.log = db != NULL ? (struct log_cursor){.index = r->end, .head = pinned.version.id}
                                  : (struct log_cursor){.index = r->end, .is_shared = true};
     return db != NULL ? copy_pinned(r, db, &pinned, e) : copy_all(r, e);
 }
 
-/* A database that cannot be decoded is left for its first transaction to report. */
+/* Completes a first start: prepares each copy for the decoder, and has the feed begin at the present index. */
 static int start(struct follower *f, struct err *e)
 {
     int rv = DUST_OK;
@@ -211,6 +233,8 @@ static int start(struct follower *f, struct err *e)
             rv = follower_report_drop(f, a, e);
         } else if ((rv = shadow_settle(a->data, e)) == DUST_OK) {
             rv = shadow_scan(a->data, f->decoder, e);
+
+            /* A database that cannot be decoded is left for its first transaction to report. */
             if (rv == DUST_CORRUPT && !f->store.has_failed) {
                 rv = DUST_OK;
             }
@@ -230,15 +254,18 @@ static const char *known_name(const struct round *r, const struct account *a)
     return known != NULL ? known->name : a->name;
 }
 
-/* A name is free before it is used again. The version tells the parts of this event from those of another member's. */
+/* Writes one event with everything that has changed after the index `since`. */
 static int merge(const struct round *r, uint64_t since, struct err *e)
 {
     struct follower *f = r->f;
     struct account *end = f->ledger.at + f->ledger.n;
     int rv;
 
+    /* The random version tells the parts of this event from those of another member's. */
     events_begin(&f->events, &(struct event_head){f->progress.index, randombytes_random() | 1, 0, 0, true, since});
     rv = events_choose_database(&f->events, f->root.first, true, e);
+
+    /* Drops come first, then renames, then rows, so that a name is free before it is used again. */
     for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
         if (a->dropped_at != 0) {
             memmove(a->name, known_name(r, a), sizeof a->name);
@@ -268,6 +295,8 @@ int catch_up(struct follower *f, struct err *e)
     }
     f->is_catching_up = false;
     f->progress.index = r.end;
+
+    /* A merged event needs an index after those that consumers have had. */
     if (rv == DUST_OK && follower_has_started(f) && r.end <= since) {
         rv = err_set(e, DUST_AGAIN, "the member has not caught up with its log yet");
     }

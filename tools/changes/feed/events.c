@@ -7,6 +7,7 @@
 #define PART_SIZE ((size_t)192 << 10)
 #define PIECE_OVERHEAD 64u /* bytes in the store beside its text */
 
+/* Stores the text that has been written as the transaction's next piece, and empties it. */
 static int store_piece(struct events *v, unsigned flags, struct err *e)
 {
     const struct event_head *h = &v->head;
@@ -18,6 +19,7 @@ static int store_piece(struct events *v, unsigned flags, struct err *e)
         h->since, total < v->total_max ? total : v->total_max, wall_clock_us(), h->time_us, h->member};
     sqlite3_stmt *stmt = feed_store_bind(v->store, SQL_EVENT_PUT, numbers, EVENT_DATABASE);
 
+    /* Only a transaction of several pieces is given up at a stop. */
     if (v->piece != 0 && atomic_load(v->is_stopping)) {
         return err_set(e, DUST_INTERRUPTED, "interrupted");
     }
@@ -29,6 +31,8 @@ static int store_piece(struct events *v, unsigned flags, struct err *e)
         sqlite3_bind_blob(stmt, EVENT_TEXT + 1, text->data, (int)text->len, SQLITE_STATIC);
     }
     v->progress->total = numbers[EVENT_TOTAL];
+
+    /* If this piece ends a part, the next piece begins the next part. */
     v->part += (flags & PIECE_ENDS_PART) != 0;
     v->part_start = (flags & PIECE_ENDS_PART) != 0 ? v->piece : v->part_start;
     v->part_size = (flags & PIECE_ENDS_PART) != 0 ? 0 : v->part_size + text->len;
@@ -42,6 +46,7 @@ static int flush(struct json_writer *w, struct err *e)
     return store_piece(w->user, 0, e);
 }
 
+/* Ends the present part if it has at least `size` bytes. */
 static int end_part_from(struct events *v, size_t size, struct err *e)
 {
     return v->part_size + v->writer.text.len >= size ? store_piece(v, PIECE_ENDS_PART, e) : DUST_OK;
@@ -60,6 +65,7 @@ void events_begin(struct events *v, const struct event_head *head)
 
 int events_choose_database(struct events *v, const char *name, bool is_first, struct err *e)
 {
+    /* A part belongs to one database. */
     int rv = end_part_from(v, 1, e);
 
     v->database = name;
@@ -120,6 +126,7 @@ int events_trim(struct events *v, uint64_t stored_us, struct err *e)
                column_number(stmt, EVENT_STORED) < stored_us)) {
         uint64_t flags = column_number(stmt, EVENT_FLAGS);
 
+        /* Only whole transactions are removed, so the floor moves only at a transaction's last piece. */
         if ((flags & PIECE_ENDS_TRANSACTION) != 0) {
             end = column_number(stmt, EVENT_KEY) + 1;
             floor->index = column_number(stmt, EVENT_KEY) >> PIECE_BITS;

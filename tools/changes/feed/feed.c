@@ -55,7 +55,7 @@ struct feed {
     struct err failure; /* of the last attempt; its code is DUST_OK while the feed follows */
 };
 
-/* The mutex is held. */
+/* Waits for a signal on `changed`, and returns false if the time is up first. The mutex is held. */
 static bool wait_until(struct feed *f, uint64_t until_ms)
 {
     const struct timespec until = {(time_t)(until_ms / 1000), (long)(until_ms % 1000) * 1000000};
@@ -63,7 +63,7 @@ static bool wait_until(struct feed *f, uint64_t until_ms)
     return pthread_cond_timedwait(&f->changed, &f->mutex, &until) == 0;
 }
 
-/* Returns false if the feed is to end. */
+/* Sleeps for `ms`, or until the feed is told to end. Returns false if the feed is to end. */
 static bool pause_for(struct feed *f, unsigned ms)
 {
     uint64_t until = clock_ms() + ms;
@@ -75,7 +75,7 @@ static bool pause_for(struct feed *f, unsigned ms)
     return !f->is_ending;
 }
 
-/* The mutex is held. */
+/* Tells the readers whether the feed is in trouble, and wakes the threads that wait for a change. The mutex is held. */
 static void publish(struct feed *f)
 {
     if (f->is_running) {
@@ -94,7 +94,8 @@ static void say(const struct feed *f, const char *label, const char *what, const
     f->options.member.log(line);
 }
 
-/* NULL: the feed follows. A failure is logged when it repeats, because a member that changes its host fails for a moment. */
+/* Publishes the outcome of an attempt. `failure` is NULL if the feed follows, and `logged` is the failure that was last
+ * logged. */
 static void note_outcome(struct feed *f, const struct err *failure, struct err *logged)
 {
     bool repeats;
@@ -105,6 +106,8 @@ static void note_outcome(struct feed *f, const struct err *failure, struct err *
     f->has_tried = true;
     publish(f);
     pthread_mutex_unlock(&f->mutex);
+
+    /* A failure is logged only when it repeats, because a member that changes its host fails for a moment. */
     if (repeats && strcmp(logged->text, failure->text) != 0) {
         *logged = *failure;
         say(f, label_of_failure(failure->code), "the change feed cannot go on for now: ", failure->text);
@@ -116,7 +119,7 @@ static void note_outcome(struct feed *f, const struct err *failure, struct err *
 
 /* ---- following ---- */
 
-/* Reads once, and commits. */
+/* Reads the log once, commits the events, and wakes the readers. *len gets the number of bytes that were read. */
 static int step(struct feed *feed, struct follower *f, size_t *len, struct err *e)
 {
     int rv = follower_read(f, UINT64_MAX, len, e);
@@ -124,6 +127,8 @@ static int step(struct feed *feed, struct follower *f, size_t *len, struct err *
     if (rv == DUST_NOTFOUND) {
         say(feed, "warning: ",
             "the log that the change feed needs is gone, so one merged event stands for those transactions", "");
+
+        /* This length has the caller read again without a pause. */
         *len = LOG_RECORDS_MAX;
         rv = catch_up(f, e);
     } else if (rv == DUST_OK) {
@@ -137,6 +142,8 @@ static int step(struct feed *feed, struct follower *f, size_t *len, struct err *
     return rv;
 }
 
+/* Gives the store's free space back. Every TRIM_MS it commits instead, so that old events expire in an idle feed
+ * too. */
 static int tidy(struct follower *f, uint64_t *trimmed_ms, struct err *e)
 {
     if (clock_ms() - *trimmed_ms < TRIM_MS) {
@@ -146,23 +153,26 @@ static int tidy(struct follower *f, uint64_t *trimmed_ms, struct err *e)
     return follower_commit(f, e);
 }
 
-/* A wait that fails at once must not make this spin. */
+/* Sleeps until the member has applied another entry, or for LOOK_MS. */
 static void await_entry(struct feed *feed, struct member_file *file, uint64_t *applied)
 {
     uint64_t before = *applied, began_ms = clock_ms();
 
+    /* A wait that fails at once must not make the caller spin. */
     if (member_api->wait(file->f, applied, LOOK_MS, NULL) != DUST_OK && *applied == before &&
         clock_ms() - began_ms < LOOK_MS / 2) {
         pause_for(feed, LOOK_MS / 2);
     }
 }
 
+/* Follows the log until the feed is stopped, or something fails. */
 static int follow(struct feed *feed, struct follower *f, struct member_file *file, struct err *logged, struct err *e)
 {
     uint64_t applied = 0, tidied_ms = 0, trimmed_ms = clock_ms();
     int rv = DUST_OK;
 
     for (bool is_first = true; rv == DUST_OK && !feed->is_stopping; is_first = false) {
+        /* Read this before the log, so that the last read sees everything that was committed before the stop. */
         bool is_last = feed->is_ending;
         struct timespec next;
         size_t len = 0;
@@ -182,6 +192,9 @@ static int follow(struct feed *feed, struct follower *f, struct member_file *fil
         if (is_last && len == 0) {
             break;
         }
+
+        /* While entries keep coming, pause, so that one commit of the store takes in many. Otherwise wait for the
+         * next. */
         if (len != 0) {
             next.tv_nsec += PACE_US * 1000L;
             next = (struct timespec){next.tv_sec + next.tv_nsec / 1000000000, next.tv_nsec % 1000000000};
@@ -193,7 +206,8 @@ static int follow(struct feed *feed, struct follower *f, struct member_file *fil
     return rv;
 }
 
-/* Returns true if the store was emptied, so that the feed can start again at once. */
+/* Opens a follower, and runs it until it fails or the feed ends. Returns true if the store was emptied, so that the
+ * feed can start again at once. */
 static bool attempt(struct feed *feed, struct err *logged, struct err *e)
 {
     struct member_file file = {.f = NULL};
@@ -205,6 +219,7 @@ static bool attempt(struct feed *feed, struct err *logged, struct err *e)
         rv = member_file_open(&file, feed->options.member.path, e);
     }
     if (rv == DUST_OK && !follower_has_started(f)) {
+        /* Have the member keep its log until the copy knows from which index it needs it. */
         atomic_store(&feed->needs_after, 0);
         rv = catch_up(f, e);
         feed_state_signal(feed->state);
@@ -212,6 +227,8 @@ static bool attempt(struct feed *feed, struct err *logged, struct err *e)
     if (rv == DUST_OK) {
         rv = follow(feed, f, &file, logged, e);
     }
+
+    /* Another history or a damaged store will not pass, so the feed can only start again from nothing. */
     if (f != NULL && f->store.db != NULL && (rv == DUST_STALE || (rv == DUST_CORRUPT && f->store.has_failed))) {
         say(feed,
             "warning: ", "the change feed starts again, and its consumers cannot go on from their cursors: ", e->text);
@@ -222,18 +239,22 @@ static bool attempt(struct feed *feed, struct err *logged, struct err *e)
     return is_emptied;
 }
 
+/* Tries to become the member's one running feed. */
 static bool claim(struct feed *f)
 {
     bool is_running = feed_state_claim(f->state);
 
     pthread_mutex_lock(&f->mutex);
     f->is_running = is_running;
+
+    /* If another process runs the feed, feed_start has nothing to wait for. */
     f->has_tried = f->has_tried || !is_running;
     publish(f);
     pthread_mutex_unlock(&f->mutex);
     return is_running;
 }
 
+/* The following thread: waits until no other process runs the feed, and then makes one attempt after another. */
 static void *run_following(void *user)
 {
     struct feed *f = user;
@@ -244,6 +265,7 @@ static void *run_following(void *user)
     while (!claim(f) && pause_for(f, LOOK_MS)) {
     }
     while (!f->is_ending) {
+        /* Start again at once after the store was emptied, but not twice in a row, which could spin. */
         bool is_emptied = attempt(f, &logged, &e), hurries = is_emptied && !was_emptied;
 
         was_emptied = is_emptied;
@@ -261,7 +283,8 @@ static void *run_following(void *user)
 
 /* ---- reporting ---- */
 
-/* A report that says it is closed keeps the log like any other, but is not listed as an archive. */
+/* Tells the member which part of the log the feed still needs. A report that says it is closed keeps the log like any
+ * other, but is not listed as an archive. */
 static void report(struct feed *f, sqlite3 **db)
 {
     const struct archiver_options *o = &f->options.member;
@@ -282,6 +305,7 @@ struct checkup {
     uint64_t moved_ms; /* and when that last changed or was the member's */
 };
 
+/* Tells the member whether the feed works, and for how long it has been behind without moving. */
 static void report_health(struct feed *f, struct checkup *c, sqlite3 *db, const struct err *failure)
 {
     struct feed_report r = {.kind = KIND_FEED, .health = {.state = FEED_WORKING}};
@@ -289,6 +313,7 @@ static void report_health(struct feed *f, struct checkup *c, sqlite3 *db, const 
     struct node_version head;
     struct err e;
 
+    /* The lag starts again whenever the feed has moved, or is not known to be behind. */
     if (index != c->index || db == NULL || f->options.member.api->head(db, &head, &e) != DUST_OK ||
         head.index <= index) {
         c->index = index;
@@ -305,6 +330,8 @@ static void report_health(struct feed *f, struct checkup *c, sqlite3 *db, const 
     }
 }
 
+/* The reporting thread: every REPORT_MS it tells the readers whether there is a leader, and the member how the feed
+ * is. */
 static void *run_reporting(void *user)
 {
     struct feed *f = user;
@@ -324,6 +351,8 @@ static void *run_reporting(void *user)
         f->has_no_leader = clock_ms() - leader_ms >= NO_LEADER_MS;
         publish(f);
         pthread_mutex_unlock(&f->mutex);
+
+        /* On a full disk the feed no longer asks for the log to be kept, so that the member can free that space. */
         if (is_running && failure.code != DUST_FULL) {
             report(f, &db);
         }
@@ -331,6 +360,8 @@ static void *run_reporting(void *user)
             report_health(f, &checkup, db, &failure);
         }
     } while (pause_for(f, REPORT_MS));
+
+    /* An empty report tells the member that the feed has ended. */
     if (checkup.file.f != NULL) {
         member_api->report_feed(checkup.file.f, &(struct feed_report){.kind = KIND_FEED});
     }
@@ -349,6 +380,7 @@ static void free_feed(struct feed *f)
     free(f);
 }
 
+/* Gives the following thread DRAIN_MS to take in the rest of the log, then interrupts it, and joins it. */
 static void end_following(struct feed *f)
 {
     uint64_t until = clock_ms() + DRAIN_MS;
@@ -363,6 +395,7 @@ static void end_following(struct feed *f)
     pthread_join(f->following, NULL);
 }
 
+/* Starts both threads, and waits briefly for the outcome of the first attempt. */
 static int start_threads(struct feed *f, struct err *e)
 {
     uint64_t until = clock_ms() + START_WAIT_MS;

@@ -22,6 +22,7 @@ static struct search search_for(const char *name)
     return (struct search){.wanted = name, .edits = 3 + strlen(name) / 8};
 }
 
+/* Keeps the name as the suggestion if it is the closest so far. */
 static void consider(struct search *s, const char *name)
 {
     size_t edits = strlen(name) < NAME_SIZE ? similar_edits(s->wanted, name) : SIZE_MAX;
@@ -32,7 +33,8 @@ static void consider(struct search *s, const char *name)
     }
 }
 
-/* NULL: it cannot be read. */
+/* Prepares a query on a connection of its own, which ends with the statement. Returns NULL if the database cannot be
+ * read. */
 static sqlite3_stmt *query(const char *path, const char *sql)
 {
     sqlite3_stmt *stmt = NULL;
@@ -53,6 +55,7 @@ static const char *column_text(sqlite3_stmt *stmt, int column)
     return text != NULL ? text : "";
 }
 
+/* Looks for the table in one database. If that cannot be read, the table may exist. */
 static void search_schema(struct search *s, const char *path)
 {
     sqlite3_stmt *stmt = query(path, "SELECT name FROM main.sqlite_master WHERE type = 'table'");
@@ -66,7 +69,7 @@ static void search_schema(struct search *s, const char *path)
     sqlite3_finalize(stmt);
 }
 
-/* It looks for the query's database, or else for a table in the query's databases. */
+/* Looks for the query's database or, with `is_table`, for a table in the query's databases. */
 static void search_databases(struct search *s, const struct feed_query *q, bool is_table)
 {
     sqlite3_stmt *stmt = query(q->path, "SELECT name, path FROM temp.dust_databases");
@@ -88,7 +91,7 @@ static void search_databases(struct search *s, const struct feed_query *q, bool 
     sqlite3_finalize(stmt);
 }
 
-/* `table` may be NULL. What belongs to no table passes every filter, so that does not count for one. */
+/* Searches the kept events for a change of the query's database, and of `table` unless that is NULL. */
 static bool is_in_events(const struct feed_query *q, const char *table, uint64_t search_ms)
 {
     static const char field[] = "\"table\":\"";
@@ -107,6 +110,7 @@ static bool is_in_events(const struct feed_query *q, const char *table, uint64_t
         int rv = feed_reader_next(reader, &piece, &e);
 
         if (rv == DUST_OK) {
+            /* What belongs to no table passes every filter, so the event has to name a table. */
             is_found = table == NULL || memmem(piece.text, piece.len, field, strlen(field)) != NULL;
         } else if (rv != DUST_AGAIN || !feed_reader_has_more(reader)) {
             break;
@@ -129,6 +133,7 @@ static void report(const struct search *s, const char *kind, void (*warn)(void *
 void filter_check(
     const struct feed_query *q, uint64_t search_ms, void (*warn)(void *user, const char *text), void *user)
 {
+    /* An empty name stands for the first database, which always exists. */
     bool is_first = q->database != NULL && q->database[0] == '\0';
 
     if (q->database != NULL && !is_first) {

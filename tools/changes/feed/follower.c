@@ -27,6 +27,7 @@ enum {
 
 /* ---- the store ---- */
 
+/* Restores a database's account and its shadow from a row of the store's table `databases`. */
 static int load_account(struct follower *f, sqlite3_stmt *stmt, struct err *e)
 {
     const char *name = (const char *)sqlite3_column_text(stmt, DATABASE_NAME);
@@ -38,6 +39,8 @@ static int load_account(struct follower *f, sqlite3_stmt *stmt, struct err *e)
     if (s == NULL) {
         return out_of_memory(e);
     }
+
+    /* Parents that another version of the decoder has stored are not used, so the copy is scanned again. */
     s->tracked.has_parents = column_number(stmt, DATABASE_HAS_PARENTS) == PARENTS_VERSION;
     snprintf(a->name, sizeof a->name, "%s", name);
     a->head = column_vid(stmt, DATABASE_HEAD);
@@ -63,6 +66,7 @@ static int save_account(struct follower *f, const struct account *a, struct err 
     return feed_store_step(&f->store, stmt, NULL, e);
 }
 
+/* Reads the feed's progress and its accounts from the store. */
 static int load(struct follower *f, const struct vid *cluster, struct err *e)
 {
     sqlite3_stmt *stmt;
@@ -73,6 +77,8 @@ static int load(struct follower *f, const struct vid *cluster, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The store is from another cluster, or from a first start that was not completed. */
     if (!vid_equal(&f->progress.cluster, cluster)) {
         f->progress = (struct feed_progress){.index = 0};
         return feed_store_empty(&f->store, e);
@@ -152,6 +158,8 @@ int follower_commit(struct follower *f, struct err *e)
     for (const struct account *a = f->ledger.at; rv == DUST_OK && a < f->ledger.at + f->ledger.n; a++) {
         rv = a->data != NULL && ((const struct shadow *)a->data)->is_changed ? save_account(f, a, e) : DUST_OK;
     }
+
+    /* Until the first start is complete, no progress is saved, so the store counts as empty. */
     if (rv == DUST_OK && follower_has_started(f)) {
         rv = events_trim(&f->events, wall_clock_us() > KEEP_US ? wall_clock_us() - KEEP_US : 0, e);
         if (rv == DUST_OK) {
@@ -170,7 +178,7 @@ int follower_commit(struct follower *f, struct err *e)
 
 /* ---- databases ---- */
 
-/* One of the first n + 1 is free. */
+/* Finds the lowest slot that no shadow has. With n accounts, one of the first n + 1 is free. */
 static int find_slot(const struct ledger *l, uint64_t *slot, struct err *e)
 {
     bool *is_taken = calloc(l->n + 1, sizeof *is_taken);
@@ -231,6 +239,8 @@ int follower_report_changes(struct follower *f, struct account *a, struct err *e
     if (rv == DUST_OK) {
         rv = shadow_compare(a->data, f->decoder, &sink, e);
     }
+
+    /* If the store is sound, the damage is in the database. The event then has an error, and the feed goes on. */
     if (rv == DUST_CORRUPT && !f->store.has_failed) {
         const struct err why = *e;
 
@@ -247,6 +257,7 @@ int follower_report_drop(struct follower *f, struct account *a, struct err *e)
     struct shadow *s = a->data;
     int rv = DUST_OK;
 
+    /* Consumers know nothing of a database that has had no content, so its drop is no event. */
     if (s != NULL && s->old_size != 0 && follower_has_started(f)) {
         rv = choose_database(f, a, e);
         if (rv == DUST_OK) {
@@ -268,6 +279,7 @@ int follower_report_rename(struct follower *f, const struct account *a, const ch
     const struct shadow *s = a->data;
     int rv;
 
+    /* Consumers know nothing of a database that has had no content. */
     if (s->old_size == 0) {
         return DUST_OK;
     }
@@ -294,7 +306,7 @@ static int check_is_running(const struct follower *f, struct err *e)
     return atomic_load(f->options->is_stopping) ? err_set(e, DUST_INTERRUPTED, "interrupted") : DUST_OK;
 }
 
-/* A transaction that only changes the named locks is no event. */
+/* Applies a committed transaction to its database's copy, and writes its event. */
 static int commit_transaction(struct follower *f, struct account *a, const struct step *step, struct err *e)
 {
     struct event_head head = {
@@ -302,6 +314,7 @@ static int commit_transaction(struct follower *f, struct account *a, const struc
     bool has_locks = step->entry.locks_len != 0;
     int rv = DUST_OK;
 
+    /* The earlier chunks of a large transaction have waited in the store. The event has the time of the first. */
     for (uint32_t part = 0; rv == DUST_OK && part < step->entry.part; part++) {
         struct entry chunk;
 
@@ -322,9 +335,12 @@ static int commit_transaction(struct follower *f, struct account *a, const struc
     }
     events_begin(&f->events, &head);
     rv = follower_report_changes(f, a, e);
+
+    /* A transaction that only changes the named locks is no event. */
     return rv == DUST_OK && !(has_locks && events_are_empty(&f->events)) ? events_end(&f->events, e) : rv;
 }
 
+/* Removes the copy of a dropped database, and writes the event for that. */
 static int drop_database(struct follower *f, struct account *a, const struct step *step, struct err *e)
 {
     int rv;
@@ -338,7 +354,7 @@ static int drop_database(struct follower *f, struct account *a, const struct ste
     return rv;
 }
 
-/* The databases of a directory are the parts of one event. */
+/* Writes the event for a rename. The databases of a directory are the parts of one event. */
 static int rename_databases(struct follower *f, const struct step *step, struct err *e)
 {
     int rv = DUST_OK;
@@ -358,6 +374,7 @@ static int rename_databases(struct follower *f, const struct step *step, struct 
     return rv == DUST_OK && !events_are_empty(&f->events) ? events_end(&f->events, e) : rv;
 }
 
+/* Acts on one record of the log, according to the effect that it has on its database. */
 static int follow(struct follower *f, const struct step *step, struct err *e)
 {
     struct account *a;
@@ -387,6 +404,8 @@ static int follow(struct follower *f, const struct step *step, struct err *e)
     if (effect == EFFECT_COMMIT) {
         return commit_transaction(f, a, step, e);
     }
+
+    /* What is left is a drop. While the feed catches up, catch_up.c reports it at the end. */
     return f->is_catching_up ? DUST_OK : drop_database(f, a, step, e);
 }
 
@@ -422,6 +441,8 @@ int follower_note_head(struct follower *f, struct err *e)
     if (rv == DUST_OK && !vid_equal(&head.cluster, &f->progress.cluster)) {
         return err_set(e, DUST_STALE, "the member belongs to another cluster now");
     }
+
+    /* With one database, an equal head shows that the entries in between were no transactions. */
     if (rv != DUST_OK || head.is_shared || head.index <= f->progress.index ||
         !vid_equal(&head.id, &f->progress.log.head)) {
         return rv == DUST_AGAIN ? DUST_OK : rv;

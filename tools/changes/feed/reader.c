@@ -61,19 +61,24 @@ static int starting(struct err *e)
     return err_set(e, DUST_AGAIN, "the change feed is starting, and copies the member's databases first");
 }
 
-/* The statement is at the first piece from the cursor's transaction on, if there is one. */
+/* Checks that the store has the cursor's history, and can go on from there without a gap. The statement is at the first
+ * piece from the cursor's transaction on, if there is one. */
 static int check_cursor(const struct feed_cursor *c, sqlite3_stmt *stmt, bool has_row, struct err *e)
 {
     uint64_t index = has_row ? column_number(stmt, EVENT_KEY) >> PIECE_BITS : 0;
     bool is_merged = has_row && (column_number(stmt, EVENT_FLAGS) & PIECE_IS_MERGED) != 0;
     bool has_version = has_row && c->version == column_number(stmt, EVENT_VERSION);
 
+    /* A merged event cannot be entered in the middle: neither between its transactions, nor at a part that was counted
+     * in another event. */
     if (is_merged && (index == c->index ? c->part != 0 && !has_version : column_number(stmt, EVENT_SINCE) < c->index)) {
         return too_old(c, "this member has only the sum of the transactions from there up to index", index, e);
     }
     if (index == c->index) {
         return is_merged || has_version || (c->version == 0 && c->part == 0) ? DUST_OK : other_history(e);
     }
+
+    /* No event has this index, so the cursor must not name a transaction. */
     return c->version == 0 && c->part == 0 ? DUST_OK : other_history(e);
 }
 
@@ -87,7 +92,8 @@ static uint64_t first_key_after(uint64_t index)
     return (index + 1) << PIECE_BITS;
 }
 
-/* The store no longer has the transaction at the floor, so only its version can be compared. */
+/* Sets next_key for a cursor that is at the floor. The store no longer has the transaction at the floor, so only its
+ * version can be compared. */
 static int locate_at_floor(struct feed_reader *r, const struct feed_progress *p, struct err *e)
 {
     const struct feed_cursor *c = &r->read;
@@ -102,7 +108,7 @@ static int locate_at_floor(struct feed_reader *r, const struct feed_progress *p,
     return DUST_OK;
 }
 
-/* Skips the parts that the cursor has passed. The statement stands as for check_cursor. */
+/* Sets next_key to the first piece after the cursor. The statement stands as for check_cursor. */
 static int find_next_key(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
 {
     const struct feed_cursor *c = &r->read;
@@ -111,6 +117,8 @@ static int find_next_key(struct feed_reader *r, sqlite3_stmt *stmt, struct err *
         r->next_key = first_key_after(c->index);
         return DUST_OK;
     }
+
+    /* The cursor lies inside a transaction, so skip the parts that it has passed. */
     while (column_number(stmt, EVENT_PART) < c->part) {
         bool has_row, is_same_transaction;
         int rv = feed_store_step(&r->store, stmt, &has_row, e);
@@ -127,6 +135,7 @@ static int find_next_key(struct feed_reader *r, sqlite3_stmt *stmt, struct err *
     return DUST_OK;
 }
 
+/* Checks the cursor against the stored events, and sets next_key if that is not known yet. */
 static int locate_in_store(struct feed_reader *r, struct err *e)
 {
     uint64_t key = r->read.index << PIECE_BITS;
@@ -152,7 +161,7 @@ static bool is_before_floor(const struct feed_cursor *c, const struct feed_progr
     return c->index < p->floor.index;
 }
 
-/* Sets next_key, unless the feed has not come as far as the cursor. */
+/* Checks the cursor, and sets next_key, unless the feed has not come as far as the cursor. */
 static int locate(struct feed_reader *r, const struct feed_progress *p, struct err *e)
 {
     struct feed_cursor *c = &r->read;
@@ -161,6 +170,8 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
     if (names_cluster && c->cluster != p->floor.cluster) {
         return is_foreign("another cluster, or from before this one was restored", e);
     }
+
+    /* On the first call, "the end" or "the oldest event" becomes a real cursor. */
     if (!r->has_cursor) {
         *c = p->last;
     } else if (wants_oldest(r)) {
@@ -172,6 +183,8 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
     if (is_before_floor(c, p)) {
         return too_old(c, "this member keeps the changes after index", p->floor.index, e);
     }
+
+    /* The cursor is from a member that is ahead of this one, so the reader has to wait. */
     if (c->index > p->index) {
         r->next_key = 0;
         return DUST_OK;
@@ -182,6 +195,7 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
     return locate_in_store(r, e);
 }
 
+/* Reads the statement's row, and computes the cursor that follows the piece's part. */
 static struct stored_piece read_piece(sqlite3_stmt *stmt, uint32_t cluster)
 {
     const char *database = (const char *)sqlite3_column_text(stmt, EVENT_DATABASE);
@@ -192,6 +206,9 @@ static struct stored_piece read_piece(sqlite3_stmt *stmt, uint32_t cluster)
     p.len = (size_t)sqlite3_column_bytes(stmt, EVENT_TEXT);
     p.cursor = (struct feed_cursor){
         p.index, cluster, (uint32_t)column_number(stmt, EVENT_VERSION), (uint32_t)column_number(stmt, EVENT_PART) + 1};
+
+    /* After a whole transaction the cursor has no part. A merged event's version is random, and no other member has
+     * it. */
     if ((p.flags & PIECE_ENDS_TRANSACTION) != 0) {
         p.cursor.part = 0;
         p.cursor.version = (p.flags & PIECE_IS_MERGED) != 0 ? 0 : p.cursor.version;
@@ -199,6 +216,7 @@ static struct stored_piece read_piece(sqlite3_stmt *stmt, uint32_t cluster)
     return p;
 }
 
+/* Renders the statement's row, and adds the text to the batch. */
 static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
 {
     const struct stored_piece p = read_piece(stmt, r->read.cluster);
@@ -213,6 +231,8 @@ static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
     r->read = (p.flags & PIECE_ENDS_PART) != 0 ? p.cursor : r->read;
     b.piece.len = r->text.len - b.text;
     b.database = r->text.len;
+
+    /* The filter has left nothing of it. */
     if (b.piece.len == 0 && !b.piece.is_last) {
         return DUST_OK;
     }
@@ -220,6 +240,7 @@ static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
     return buffer_append(&r->text, database, strlen(database) + 1) ? DUST_OK : out_of_memory(e);
 }
 
+/* Fills the batch from next_key on, and sets has_more unless it has reached the end of the store. */
 static int take_pieces(struct feed_reader *r, size_t max_size, struct err *e)
 {
     sqlite3_stmt *stmt = feed_store_bind(&r->store, SQL_EVENTS_GET, &r->next_key, 1);
@@ -231,6 +252,8 @@ static int take_pieces(struct feed_reader *r, size_t max_size, struct err *e)
         if (!r->has_more) {
             break;
         }
+
+        /* The stored size counts, so that the work is bounded even if the filter leaves everything out. */
         size += (size_t)sqlite3_column_bytes(stmt, EVENT_TEXT);
         rv = take_piece(r, stmt, e);
     }
@@ -238,7 +261,7 @@ static int take_pieces(struct feed_reader *r, size_t max_size, struct err *e)
     return rv;
 }
 
-/* The store has no tables for a moment while the feed empties it. On opening, only the cursor is checked. But if the oldest
+/* Replaces the batch, in one read transaction of the store. On opening, only the cursor is checked. But if the oldest
  * events are wanted, they are read at once, because the feed's next commit may remove them. */
 static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
 {
@@ -253,6 +276,8 @@ static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
     if (rv == DUST_OK) {
         rv = feed_progress_load(&r->store, &p, e);
     }
+
+    /* The store has no progress during a first start, and no tables for a moment while the feed empties it. */
     if (rv == DUST_OK ? vid_none(&p.cluster) : rv == DUST_CORRUPT || rv == DUST_BUSY) {
         rv = starting(e);
     }
@@ -263,6 +288,8 @@ static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
     if (rv == DUST_OK && r->next_key != 0 && !only_checks) {
         rv = take_pieces(r, max_size, e);
     }
+
+    /* The reader has had everything up to the feed's index only if this batch reaches the end. */
     r->index = rv == DUST_OK && !r->has_more && !only_checks ? p.index : r->index;
     if (!sqlite3_get_autocommit(r->store.db)) {
         feed_store_run(&r->store, SQL_COMMIT, 0, 0, NULL);
@@ -311,9 +338,11 @@ void feed_reader_close(struct feed_reader *r)
     }
 }
 
-/* Whatever the feed stored before it stopped or got into trouble is read first. */
+/* Fetches the next batch, or returns why there is none. */
 static int fetch_or_explain(struct feed_reader *r, struct err *e)
 {
+    /* Read the state before the store. A commit in between then ends the next wait, and whatever the feed stored before
+     * it stopped or got into trouble is read first. */
     uint32_t count = feed_state_count(r->state);
     bool is_running = feed_state_is_running(r->state), has_trouble;
     char trouble[ERR_TEXT_MAX];
@@ -329,6 +358,8 @@ static int fetch_or_explain(struct feed_reader *r, struct err *e)
     if (r->n != 0) {
         return DUST_OK;
     }
+
+    /* The cursor moves past what the filter has left out, but not while an event or a transaction is unfinished. */
     r->given = rv == DUST_OK && !r->renderer.is_open && !r->renderer.owes_end ? r->read : r->given;
     if (r->has_more || (is_running && !has_trouble)) {
         return DUST_AGAIN;

@@ -24,6 +24,8 @@ int renderer_init(struct renderer *r, const struct feed_query *q, struct err *e)
                      buffer_append(&r->leaves, (const uint8_t[]){MARK_NAME_END}, 1);
     }
     r->form = q->form;
+
+    /* A consumer that resumes inside a transaction still waits for its end. */
     r->owes_end = q->after != NULL && q->after->part != 0;
     for (size_t i = 0; has_memory && i < q->n_tables; i++) {
         has_memory = json_append_name(&r->tables, q->tables[i]) && buffer_append(&r->tables, "", 1);
@@ -43,7 +45,7 @@ static bool is_of_first(const struct stored_piece *p)
     return (p->flags & PIECE_OF_FIRST_DATABASE) != 0;
 }
 
-/* A rename concerns both names. */
+/* Decides whether the piece passes the filter on the database. A rename concerns both names. */
 static bool wants_database(const struct renderer *r, const struct stored_piece *p)
 {
     if (r->database != NULL && p->len >= r->leaves.len && memcmp(p->text, r->leaves.data, r->leaves.len) == 0) {
@@ -52,7 +54,8 @@ static bool wants_database(const struct renderer *r, const struct stored_piece *
     return r->database == NULL || (r->database[0] == '\0' ? is_of_first(p) : strcmp(r->database, p->database) == 0);
 }
 
-/* What belongs to no table, such as the end of its database, concerns every table. */
+/* Decides whether a table passes the filter. What belongs to no table, such as the end of its database, concerns every
+ * table. */
 static bool wants_table(const struct renderer *r, const uint8_t *name, size_t len)
 {
     for (size_t at = 0, n; at < r->tables.len; at += n + 1) {
@@ -81,6 +84,7 @@ static void put_database(struct job *j, const char *name)
     put(j, ",");
 }
 
+/* Begins an event. In the feed's own form, it writes the fields up to the start of the array "schema". */
 static void open_event(struct job *j)
 {
     struct renderer *r = j->r;
@@ -97,10 +101,14 @@ static void open_event(struct job *j)
     j->has_memory = j->has_memory && json_append_time(j->out, j->p->time_us);
     snprintf(text, sizeof text, ",\"member\":%" PRIu64 ",", j->p->member);
     put(j, j->p->member != 0 ? text : ",\"member\":null,");
+
+    /* The last piece of a transaction may be of another database, and is then sent only to end it, under the name that
+     * the consumer follows. */
     put_database(j, wants_database(r, j->p) || r->database[0] == '\0' ? j->p->database : r->database);
     put(j, (j->p->flags & PIECE_IS_MERGED) != 0 ? "\"merged\":true,\"schema\":[" : "\"schema\":[");
 }
 
+/* Makes `list` the open array, after beginning the event if necessary. The schema always comes before the rows. */
 static void open_list(struct job *j, enum json_mark list)
 {
     if (!j->r->is_open) {
@@ -128,7 +136,8 @@ static const uint8_t *next_mark(const uint8_t *at, const uint8_t *end)
     return at;
 }
 
-/* In rqlite's form, a merged event is one message, whatever databases it has. */
+/* Opens the object of a change. In rqlite's form, a merged event is one message for all databases, so each change names
+ * its own. */
 static void begin_object(struct job *j)
 {
     put(j, "{");
@@ -142,14 +151,15 @@ static bool begins_with(const uint8_t *at, const uint8_t *end, const char *text)
     return (size_t)(end - at) >= strlen(text) && memcmp(at, text, strlen(text)) == 0;
 }
 
-/* The names of the change begin at `first`. The last one begins at `last`, and ends at the mark `at`. */
+/* Decides whether a change of the schema is the rename of a table. The names of the change begin at `first`. The last
+ * one begins at `last`, and ends at the mark `at`. */
 static bool renames_table(const uint8_t *first, const uint8_t *last, const uint8_t *at, const uint8_t *end)
 {
     return last != first && at < end && begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"table\"");
 }
 
-/* rqlite's form has no schema, but rows get no events of their own when their database is dropped or renamed, or their table
- * is renamed. */
+/* Writes an event with an error, in rqlite's form, if a database was dropped or renamed or a table was renamed. That
+ * form has no schema, and the rows get no events of their own then. The pointers are as for renames_table. */
 static void put_schema_event(
     struct job *j, const uint8_t *first, const uint8_t *last, const uint8_t *at, const uint8_t *end)
 {
@@ -180,7 +190,8 @@ static void put_schema_event(
     }
 }
 
-/* `at` is at the mark with which a change begins. Returns where the inside of its object begins. */
+/* Decides whether the next change is wanted, and opens its object if so. `at` is at the mark with which a change
+ * begins. Returns where the inside of its object begins. */
 static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8_t *end)
 {
     struct renderer *r = j->r;
@@ -188,6 +199,8 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
     const uint8_t *first = at + 1, *name;
 
     r->is_wanted = r->is_hidden = false;
+
+    /* A renamed table has its new name and then its old one. Either may pass the filter. */
     do {
         name = at + 1;
         at = next_mark(name, end);
@@ -203,6 +216,8 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
         begin_item(j, list);
         begin_object(j);
     }
+
+    /* Skip MARK_NAME_END and the opening brace, which begin_object writes. */
     return end - at >= 2 ? at + 2 : end;
 }
 
@@ -214,6 +229,7 @@ static bool is_mark_of_other_form(const struct renderer *r, uint8_t mark)
     return mark == MARK_OWN;
 }
 
+/* Copies the piece's text without its marks, the changes that are not wanted, and what is only for the other form. */
 static void put_changes(struct job *j)
 {
     const uint8_t *at = j->p->text;
@@ -238,6 +254,8 @@ static void put_changes(struct job *j)
     }
 }
 
+/* Writes the error of a transaction that could not be decoded. In the feed's own form it only opens the event, and
+ * close_own_event adds the text. */
 static void put_error(struct job *j)
 {
     if (j->r->form == FORM_OWN) {
@@ -251,7 +269,7 @@ static void put_error(struct job *j)
     put(j, "}");
 }
 
-/* rqlite's form has no field for that. */
+/* Says in an event with an error that the message is merged, because rqlite's form has no field for that. */
 static void put_merged_error(struct job *j)
 {
     begin_item(j, MARK_ROW);
@@ -259,6 +277,7 @@ static void put_merged_error(struct job *j)
            "their sum, which may include changes that were sent before. Read the tables again\"}");
 }
 
+/* Ends an event in the feed's own form, with its error if any, its cursor, and whether the transaction has more. */
 static void close_own_event(struct job *j, bool has_error, bool is_last)
 {
     char cursor[FEED_CURSOR_SIZE];
@@ -292,6 +311,9 @@ bool render(struct renderer *r, const struct stored_piece *p, struct buffer *out
     } else if (is_wanted && p->len != 0) {
         put_changes(&j);
     }
+
+    /* In rqlite's form an event is a transaction, and in the feed's own a part. There, an empty last part is sent too,
+     * if the consumer was told that more follows or has no filter that leaves it out. */
     if (r->form != FORM_OWN) {
         *ends_event = r->is_open && is_last;
     } else {

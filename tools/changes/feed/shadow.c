@@ -35,6 +35,7 @@ static int set_parent(void *user, uint32_t page, uint32_t parent, struct err *e)
     uint8_t *data;
     int rv = get_parent(user, page, &known, e);
 
+    /* Most parents stay the same, and their block then need not be written. */
     if (rv == DUST_OK && known != parent) {
         rv = blocks_get(s->blocks, key_of(s, AREA_PARENTS, page / (BLOCK / 4)), BLOCK_CHANGE, &data, e);
         put32(data + (size_t)4 * (page % (BLOCK / 4)), parent);
@@ -80,6 +81,7 @@ static bool is_set_aside(const struct shadow *s, uint64_t number)
     return number / 8 < s->is_written.len && (s->is_written.data[number / 8] >> number % 8 & 1) != 0;
 }
 
+/* Reads a range of the old or the current version. The old one differs only in the blocks that were set aside. */
 static int read_version(const struct shadow *s, bool is_old, uint64_t offset, uint8_t *out, size_t len, struct err *e)
 {
     int rv = DUST_OK;
@@ -121,6 +123,7 @@ int shadow_scan(struct shadow *s, struct decoder *d, struct err *e)
 
 /* ---- writing ---- */
 
+/* Saves a block of the old version before it is first overwritten. */
 static int set_aside(struct shadow *s, uint64_t number, const uint8_t *block, struct err *e)
 {
     size_t bytes = (size_t)(blocks_in(s->old_size) / 8 + 1);
@@ -134,6 +137,8 @@ static int set_aside(struct shadow *s, uint64_t number, const uint8_t *block, st
         memset(s->is_written.data + s->is_written.len, 0, bytes - s->is_written.len);
         s->is_written.len = bytes;
     }
+
+    /* By this count shadow_settle knows whether any such block can have reached the store. */
     s->n_written = s->written.n == 0 ? s->blocks->n_written : s->n_written;
     if (!numbers_add(&s->written, number)) {
         return out_of_memory(e);
@@ -145,7 +150,7 @@ static int set_aside(struct shadow *s, uint64_t number, const uint8_t *block, st
     return rv;
 }
 
-/* The range lies within one block. */
+/* Writes a range that lies within one block of the current version. */
 static int write_block(struct shadow *s, uint64_t offset, const uint8_t *bytes, size_t len, struct err *e)
 {
     uint64_t number = offset / BLOCK, key = key_of(s, AREA_CURRENT, number);
@@ -154,6 +159,8 @@ static int write_block(struct shadow *s, uint64_t offset, const uint8_t *bytes, 
     int rv = blocks_get(s->blocks, key, is_blank ? BLOCK_REPLACE : BLOCK_READ, &data, e);
 
     s->used = offset + len > s->used ? offset + len : s->used;
+
+    /* Equal bytes are not written, so the decoder gets only the blocks that have really changed. */
     if (rv != DUST_OK || memcmp(data + offset % BLOCK, bytes, len) == 0) {
         return rv;
     }
@@ -167,7 +174,7 @@ static int write_block(struct shadow *s, uint64_t offset, const uint8_t *bytes, 
     return rv;
 }
 
-/* NULL stands for zeros. */
+/* `bytes` may be NULL, for zeros. */
 int shadow_write(struct shadow *s, uint64_t offset, const uint8_t *bytes, size_t len, struct err *e)
 {
     static const uint8_t zeros[BLOCK];
@@ -199,6 +206,7 @@ int shadow_apply(struct shadow *s, const struct entry *chunk, struct err *e)
     for (bool more = entry_first(chunk, &r); rv == DUST_OK && more; more = entry_next(chunk, &r)) {
         uint64_t offset = (uint64_t)(r.pgno - 1) * chunk->page_size;
 
+        /* A delta has only the changed bytes, so it is applied to the present page. */
         rv = r.kind == ENTRY_DELTA ? read_current(s, offset, page, chunk->page_size, e) : DUST_OK;
         if (rv == DUST_OK && entry_record_apply(&r, chunk->page_size, page) != DUST_OK) {
             rv = err_set(e, DUST_IO, "an entry of the member's log is damaged");
@@ -212,6 +220,7 @@ int shadow_apply(struct shadow *s, const struct entry *chunk, struct err *e)
 
 int shadow_settle(struct shadow *s, struct err *e)
 {
+    /* The old blocks can be in the store only if the cache has written something since the first was set aside. */
     bool has_stored = s->written.n != 0 && s->n_written != s->blocks->n_written;
     int rv = has_stored ? blocks_drop(s->blocks, key_of(s, AREA_OLD, 0), key_of(s, AREA_OLD + 1, 0), e) : DUST_OK;
 
@@ -224,6 +233,8 @@ int shadow_settle(struct shadow *s, struct err *e)
     if (s->written.room > BLOCK) {
         numbers_free(&s->written);
     }
+
+    /* Clear what was cut off the end. With old_size at 0, that write sets nothing aside. */
     s->old_size = 0;
     if (rv == DUST_OK && s->used > s->size) {
         rv = shadow_write(s, s->size, NULL, (size_t)(blocks_in(s->size) * BLOCK - s->size), e);

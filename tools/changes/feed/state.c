@@ -47,6 +47,7 @@ void feed_state_close(struct feed_state *s)
     }
     if (s->shared != NULL) {
         if (s->is_claimed) {
+            /* Unlock before the signal, so that the readers that it wakes see that the feed has stopped. */
             fcntl(s->fd, F_OFD_SETLK, &(struct flock){.l_type = F_UNLCK, .l_len = 1});
             feed_state_signal(s);
         }
@@ -56,7 +57,7 @@ void feed_state_close(struct feed_state *s)
     free(s);
 }
 
-/* Its space is allocated, because a write to a mapping cannot fail gently. */
+/* Maps the file. The feed first allocates its space, because a write to a mapping cannot fail gently. */
 static int map(struct feed_state *s, const char *path, bool may_create, struct err *e)
 {
     int errnum = may_create ? posix_fallocate(s->fd, 0, FILE_SIZE) : 0;
@@ -77,6 +78,7 @@ static int map(struct feed_state *s, const char *path, bool may_create, struct e
     return DUST_OK;
 }
 
+/* Opens and maps the state file of the member whose first database is at `first_path`. */
 static int open_state(const char *first_path, bool may_create, struct feed_state **out, struct err *e)
 {
     const char *path = DATA_FILE(first_path, FEED_STATE_FILE);
@@ -151,6 +153,7 @@ void feed_state_set_trouble(struct feed_state *s, const char *text)
     size_t len = text != NULL ? strnlen(text, ERR_TEXT_MAX - 1) : 0;
     bool had_trouble = s->shared->trouble[0] != '\0';
 
+    /* Write backwards, because the first byte tells a reader that there is a text. */
     s->shared->trouble[len] = '\0';
     while (len-- > 0) {
         s->shared->trouble[len] = text[len];

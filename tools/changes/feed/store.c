@@ -55,9 +55,12 @@ static const char *const texts[SQL_STATEMENTS] = {
     [SQL_SHRINK] = "PRAGMA incremental_vacuum(2048)",
 };
 
+/* Sets *e from the connection's last error, and marks the store as failed. */
 static int failed(struct feed_store *s, struct err *e)
 {
     int rc = sqlite3_errcode(s->db) & 0xff;
+
+    /* The statements are fixed, so SQLITE_ERROR means that the store lacks its tables, which counts as damage. */
     int code = rc == SQLITE_CORRUPT || rc == SQLITE_NOTADB || rc == SQLITE_ERROR ? DUST_CORRUPT
                : rc == SQLITE_FULL                                               ? DUST_FULL
                : rc == SQLITE_NOMEM                                              ? DUST_NOMEM
@@ -105,11 +108,12 @@ int feed_store_open(struct feed_store *s, const char *first_path, struct err *e)
     return DUST_OK;
 }
 
-/* Readers that overlap without end would let the write-ahead log grow without end. */
+/* Checkpoints the write-ahead log when it has grown. This is SQLite's WAL hook. */
 static int after_commit(void *user, sqlite3 *db, const char *name, int pages)
 {
     struct feed_store *s = user;
 
+    /* Readers that overlap without end would let the log grow without end, so now and then wait for them. */
     if (pages >= RESTART_PAGES && clock_ms() - s->restarted_ms >= RESTART_EVERY_MS) {
         s->restarted_ms = clock_ms();
         sqlite3_wal_checkpoint_v2(db, name, SQLITE_CHECKPOINT_TRUNCATE, NULL, NULL);
@@ -129,6 +133,8 @@ int feed_store_empty(struct feed_store *s, struct err *e)
         sqlite3_exec(s->db, "ROLLBACK", NULL, NULL, NULL);
     }
     sqlite3_exec(s->db, "SELECT 1 FROM sqlite_master", NULL, NULL, NULL); /* so that it stays in WAL mode */
+
+    /* With this setting, VACUUM empties even a damaged database. */
     sqlite3_db_config(s->db, SQLITE_DBCONFIG_RESET_DATABASE, 1, NULL);
     rc = sqlite3_exec(s->db, "VACUUM", NULL, NULL, NULL) == SQLITE_OK ? DUST_OK : failed(s, e);
     sqlite3_db_config(s->db, SQLITE_DBCONFIG_RESET_DATABASE, 0, NULL);
