@@ -41,6 +41,7 @@ static int put_database(struct batch *b, const char *name, struct err *e)
     return rv;
 }
 
+/* Writes a message's fields up to its first event, and before the first message also the start of the body. */
 static int begin_message(struct filling *f, const struct feed_piece *p, struct err *e)
 {
     char text[160];
@@ -49,6 +50,8 @@ static int begin_message(struct filling *f, const struct feed_piece *p, struct e
     int rv;
 
     n += snprintf(text + n, sizeof text - (size_t)n, "{\"index\":");
+
+    /* parts.c replaces the index of the first message, so note where it is. */
     f->b->index_at = f->b->n == 0 ? (uint64_t)n : f->b->index_at;
     n += snprintf(text + n, sizeof text - (size_t)n, "%" PRIu64, p->cursor.index);
     f->b->index_end = f->b->n == 0 ? (uint64_t)n : f->b->index_end;
@@ -62,6 +65,7 @@ static int begin_message(struct filling *f, const struct feed_piece *p, struct e
     return rv == DUST_OK ? put(f->b, ",\"events\":[", e) : rv;
 }
 
+/* Appends a piece of a transaction, and begins or ends its message as needed. */
 static int add_piece(struct filling *f, const struct feed_piece *p, struct err *e)
 {
     struct batch *b = f->b;
@@ -77,6 +81,8 @@ static int add_piece(struct filling *f, const struct feed_piece *p, struct err *
     }
     if (rv == DUST_OK && p->is_last) {
         f->is_open = false;
+
+        /* Keep what drop_last_message needs, in case this message makes the body too large. */
         f->before_last.size = f->complete;
         f->before_last.index = b->index;
         f->before_last.gap_end = b->gap_end;
@@ -91,6 +97,7 @@ static int add_piece(struct filling *f, const struct feed_piece *p, struct err *
     return rv;
 }
 
+/* Adds a message whose one event says that the changes up to `end` are lost. */
 static int add_gap(struct filling *f, struct feed_cursor end, struct err *e)
 {
     char text[256];
@@ -110,6 +117,7 @@ static void close_reader(struct batch *b)
     b->reader = NULL;
 }
 
+/* Opens a reader after the delivered index. */
 static int open_reader(struct filling *f, struct err *e)
 {
     struct feed_query q = {.path = f->r->path, .form = FORM_RQLITE, .after = &f->r->after};
@@ -119,6 +127,8 @@ static int open_reader(struct filling *f, struct err *e)
     if (rv != DUST_STALE || !f->r->may_skip) {
         return rv;
     }
+
+    /* The feed lacks that index, and the request allows a gap. Begin at the oldest event, and say what is missing. */
     q.after = &(struct feed_cursor){.index = 0};
     rv = feed_reader_open(&q, &b->reader, e);
     return rv == DUST_OK && feed_reader_cursor(b->reader).index > b->index
@@ -138,7 +148,8 @@ static int take_piece(struct filling *f, const struct feed_piece *p, struct err 
     return add_piece(f, p, e);
 }
 
-/* Transactions that change no row count as delivered, so that the position does not grow old among them. */
+/* Moves the batch's index past the transactions that change no row. They count as delivered, so that the position does
+ * not grow old among them. */
 static void pass_over_others(struct batch *b)
 {
     uint64_t index = feed_reader_index(b->reader), given = feed_reader_cursor(b->reader).index;
@@ -147,6 +158,7 @@ static void pass_over_others(struct batch *b)
     b->index = index > b->index ? index : b->index;
 }
 
+/* Adds transactions until the batch is full, or the feed has no more. */
 static int read_feed(struct filling *f, unsigned wait_ms, struct err *e)
 {
     struct batch *b = f->b;
@@ -156,10 +168,14 @@ static int read_feed(struct filling *f, unsigned wait_ms, struct err *e)
         struct feed_piece p;
 
         rv = feed_reader_next(b->reader, &p, e);
+
+        /* Between messages, send what there is rather than wait for more. */
         if (rv == DUST_AGAIN && !f->is_open && (b->n != 0 || wait_ms == 0)) {
             pass_over_others(b);
             return DUST_OK;
         }
+
+        /* The callback also renews the lock, so it is called before each wait and throughout a long read. */
         if ((rv == DUST_AGAIN || (rv == DUST_OK && (!p.is_last || i % PIECES_PER_LOOK == 0))) &&
             f->r->is_cancelled(f->r->user)) {
             return err_set(e, DUST_INTERRUPTED, "interrupted");
@@ -175,6 +191,7 @@ static int read_feed(struct filling *f, unsigned wait_ms, struct err *e)
     return rv;
 }
 
+/* Takes the last message out of the batch. The reader has passed it, so the next batch needs a new one. */
 static void drop_last_message(struct filling *f)
 {
     struct batch *b = f->b;
@@ -192,6 +209,7 @@ int batch_fill(struct batch *b, const struct batch_request *r, unsigned wait_ms,
     struct filling f = {.b = b, .r = r};
     int rv;
 
+    /* The last batch's reader can be used again only if this batch begins where that one ended. */
     if (b->index != r->after.index) {
         close_reader(b);
     }

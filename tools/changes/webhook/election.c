@@ -62,6 +62,7 @@ void election_note_delivered(struct election *el, uint64_t index)
 {
     uint64_t stored = feed_state_delivered(el->state, el->cluster);
 
+    /* The index only ever rises, to the highest of the given, the known and the stored one. */
     el->delivered = index > el->delivered ? index : el->delivered;
     el->delivered = stored > el->delivered ? stored : el->delivered;
     if (el->delivered != stored) {
@@ -76,6 +77,9 @@ static void share(struct election *el)
 
     election_note_delivered(el, 0);
     election_note_delivered(el, member_api->share_progress(f, DELIVERED_TOKEN(el->cluster), el->delivered));
+
+    /* Until something is delivered, the members agree on the earliest start. A round keeps the highest value, so the
+     * index is counted down. */
     if (el->delivered == 0) {
         el->start = INT64_MAX - member_api->share_progress(f, START_TOKEN(el->cluster), INT64_MAX - el->start);
         member_api->probe(f, START_TOKEN(el->cluster));
@@ -86,6 +90,7 @@ static void share(struct election *el)
     }
 }
 
+/* Shares where this member's gap ends, and learns whether another member's ends earlier. */
 static void compare_gaps(struct election *el)
 {
     uint64_t own = INT64_MAX - el->gap_end;
@@ -102,18 +107,22 @@ bool election_has_rival(struct election *el)
 
 /* ---- waiting ---- */
 
+/* Decides whether this member may try to take the lock now. */
 static bool may_compete(const struct election *el, enum candidacy candidacy)
 {
     uint64_t now = clock_ms();
+
+    /* The worse the candidate, the longer it leaves a free lock to the others. */
     unsigned gap_ms = el->has_shortest_gap ? GAP_WAIT_MS : 2 * GAP_WAIT_MS;
     unsigned wait_ms = candidacy == CANDIDACY_GAP ? gap_ms : candidacy == CANDIDACY_FAILING ? FAILING_WAIT_MS : 0;
 
+    /* It must have heard from a majority. If it knows no delivered index, it first listens for one. */
     return candidacy != CANDIDACY_NONE && el->answered_ms != 0 &&
            (el->delivered != 0 || now - el->answered_ms >= LISTEN_MS) &&
            (el->free_ms == 0 || now - el->free_ms >= wait_ms);
 }
 
-/* The holder learns from this that a rival is waiting. */
+/* Notes that the lock is held, and tells the holder that a rival is waiting. */
 static void note_holder(struct election *el, const struct lock_row *holder, enum candidacy candidacy)
 {
     el->free_ms = 0;
@@ -139,11 +148,15 @@ static bool has_been_free_for(const struct election *el, unsigned ms)
     return el->free_ms != 0 && clock_ms() - el->free_ms >= ms;
 }
 
+/* Takes up the sender's role, once the lock has been taken. */
 static void begin_holding(struct election *el)
 {
     bool is_new_webhook;
 
     share(el);
+
+    /* A new webhook begins without a notice. In the other cases `delivered` stays 0 until the receiver has been
+     * told. */
     is_new_webhook = el->delivered == 0 && !el->is_restored && !el->had_sender;
     if (is_new_webhook) {
         election_note_delivered(el, el->start);
@@ -191,6 +204,7 @@ int election_try(struct election *el, enum candidacy candidacy, struct err *e)
 
 /* ---- holding ---- */
 
+/* Decides whether the lock's lease still lasts. Once it has run out, the lock stays lost. */
 static bool is_in_lease(struct election *el)
 {
     el->news = clock_boot_ms() < claim_deadline(&el->claim).stop_ms ? el->news : CLAIM_LOST;
@@ -209,6 +223,7 @@ bool election_keep(struct election *el)
 
 void election_resign(struct election *el, bool releases)
 {
+    /* Pass the delivered index on before another member can take the lock. */
     share(el);
     if (releases) {
         claim_release(&el->claim);

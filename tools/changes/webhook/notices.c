@@ -26,6 +26,7 @@ __attribute__((format(printf, 3, 4))) static void say(const struct notices *n, c
     n->log(line);
 }
 
+/* Decides whether `every_ms` have passed since the last time, and if so makes this the last time. */
 static bool is_due(uint64_t *last_ms, uint64_t every_ms)
 {
     bool is_time = *last_ms == 0 || clock_ms() - *last_ms >= every_ms;
@@ -34,7 +35,8 @@ static bool is_due(uint64_t *last_ms, uint64_t every_ms)
     return is_time;
 }
 
-/* A member says itself that it has no leader, and a feed that it is starting or cannot go on. */
+/* Some outcomes are never logged here: a member says itself that it has no leader, and a feed that it is starting or
+ * cannot go on. */
 void notice_election(struct notices *n, int rv, const struct err *e)
 {
     if (rv != n->waiting_code) {
@@ -49,7 +51,7 @@ void notice_election(struct notices *n, int rv, const struct err *e)
     }
 }
 
-/* While the receiver is down, the members take turns. */
+/* While the receiver is down, the members take turns, which is not worth a line each time. */
 void notice_sending(struct notices *n, uint64_t after)
 {
     if (!n->has_failed) {

@@ -33,6 +33,7 @@ static struct scanner scanner_at(const struct batch *b, const struct batch_reque
     return (struct scanner){.b = b, .r = r, .at = b->events_at + offset, .end = b->body.size - strlen(END)};
 }
 
+/* Loads the block at the scanner's place. Now and then it asks whether the work is cancelled. */
 static int read_block(struct scanner *s, struct err *e)
 {
     if (++s->n_blocks % BLOCKS_PER_LOOK == 0 && s->r->is_cancelled(s->r->user)) {
@@ -56,6 +57,8 @@ static int skip_event(struct scanner *s, struct err *e)
             return e->code;
         }
         c = s->block[s->at++ - s->block_at];
+
+        /* The event ends at the first comma that is outside all strings and objects. */
         if (is_in_string) {
             is_in_string = is_escaped || c != '"';
             is_escaped = !is_escaped && c == '\\';
@@ -83,8 +86,11 @@ static int count_events(struct parts *p, const struct batch *b, const struct bat
     return DUST_OK;
 }
 
+/* Sets p->n and p->len to the events of the next request: as many as fit, but at least one. */
 static int choose_events(struct parts *p, const struct batch *b, const struct batch_request *r, struct err *e)
 {
+    /* The first part has the body's head around it. Each further event is a part with a head of its own, unless the
+     * index has to be whole. */
     uint64_t frame = b->events_at + FIELDS_SIZE + (p->has_whole_index ? strlen(SPLIT_EVENT) : 0);
     uint64_t next_frame = p->has_whole_index ? 0 : strlen(NEXT_PART) + FIELDS_SIZE + b->events_at - b->index_end;
     struct scanner s = scanner_at(b, r, p->done_len);
@@ -128,6 +134,8 @@ static int put_head(struct parts *p, const struct batch *b, uint64_t offset, uin
 {
     bool has_more = offset + n < p->total;
     uint64_t number = 1 + (p->has_whole_index ? p->done_requests : offset);
+
+    /* All fractions have the same number of digits, so that they ascend as numbers. */
     int digits = snprintf(NULL, 0, "%" PRIu64, p->total);
     char text[FIELDS_SIZE];
     int len = has_more && !p->has_whole_index
@@ -144,7 +152,7 @@ static int put_head(struct parts *p, const struct batch *b, uint64_t offset, uin
     return p->has_whole_index && offset == 0 && has_more ? put(p, SPLIT_EVENT, e) : DUST_OK;
 }
 
-/* A row's event has its table, its `op` and its rowids before its values. No string has a quote without a backslash. */
+/* Writes an event with an error in place of a row that is too large, or clears omits_row if the event is no row. */
 static int put_stand_in(struct parts *p, const struct batch *b, uint64_t from, struct err *e)
 {
     char text[BLOCK_SIZE + 1] = "", *op, *values, *after;
@@ -152,6 +160,9 @@ static int put_stand_in(struct parts *p, const struct batch *b, uint64_t from, s
     if (body_read(&b->body, from, text, p->len < BLOCK_SIZE ? (size_t)p->len : BLOCK_SIZE, e) != DUST_OK) {
         return e->code;
     }
+
+    /* A row's event has its table, its `op` and its rowids before its values. No string has a quote without a
+     * backslash, so these cannot match inside one. */
     op = strstr(text, OP);
     values = strstr(text, ",\"before\":{");
     after = strstr(text, ",\"after\":{");
@@ -160,6 +171,8 @@ static int put_stand_in(struct parts *p, const struct batch *b, uint64_t from, s
     if (!p->omits_row) {
         return DUST_OK;
     }
+
+    /* Keep what comes before the values, with UNKNOWN as the operation. */
     *values = '\0';
     op += strlen(OP);
     if (body_append(&p->body, text, (size_t)(op - text), e) != DUST_OK || put(p, "UNKNOWN", e) != DUST_OK ||

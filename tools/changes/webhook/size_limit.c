@@ -16,13 +16,15 @@ void size_limit_expire(struct size_limit *l)
     }
 }
 
+/* Decides whether a receiver or a proxy might fail in this way because a request is too large. */
 static bool may_be_about_size(uint32_t cause)
 {
     return cause == CAUSE_CUT || cause == CAUSE_TIMEOUT || cause == 400 || cause == 408 || cause == STATUS_TOO_LARGE ||
            cause == 422 || cause == 500 || cause == 502 || cause == 504;
 }
 
-/* SIZE_LOWERED only says that a smaller request is worth a trial. The caller lowers the limit. */
+/* Decides what a failed request says about the limit. SIZE_LOWERED only says that a smaller request is worth a trial.
+ * The caller lowers the limit. */
 static enum size_verdict judge_failure(struct size_limit *l, uint64_t size, uint32_t cause, bool can_shrink)
 {
     bool is_certain = cause == STATUS_TOO_LARGE;
@@ -32,11 +34,15 @@ static enum size_verdict judge_failure(struct size_limit *l, uint64_t size, uint
         l->suspect_ms = 0;
         return SIZE_KEPT;
     }
+
+    /* Even a small request has failed, so go back to the last limit that has worked. */
     if (!can_shrink || size <= (is_certain ? SMALL_REQUEST : SMALL_TRIAL)) {
         l->bytes = l->proven;
         l->refused = l->suspect_ms = 0;
         return SIZE_NOT_THE_CAUSE;
     }
+
+    /* This is not the first such failure in a row. */
     if (l->suspect_ms != 0) {
         return SIZE_LOWERED;
     }
@@ -45,6 +51,7 @@ static enum size_verdict judge_failure(struct size_limit *l, uint64_t size, uint
     return is_certain || is_costly ? SIZE_LOWERED : SIZE_KEPT;
 }
 
+/* Lowers the limit below a request that has failed: to half after a 413, and otherwise to a quarter. */
 static void lower(struct size_limit *l, uint64_t size, uint32_t cause)
 {
     uint64_t smaller = size / (cause == STATUS_TOO_LARGE ? 2 : 4);
@@ -64,8 +71,9 @@ enum size_verdict size_limit_note_failure(struct size_limit *l, uint64_t size, u
     return verdict;
 }
 
-/* Every small probe has to pass, and every large one has to fail. Their order is irregular, because a load balancer with a broken
- * server fails in turns. A receiver that fails at random fits it at most once in 4,096 times. */
+/* Decides, with requests that have no rows, whether the receiver refuses this size. Every small probe has to pass, and
+ * every large one has to fail. Their order is irregular, because a load balancer with a broken server fails in turns. A
+ * receiver that fails at random fits it at most once in 4,096 times. */
 static bool probes_show_limit(uint64_t size, size_probe probe, void *user)
 {
     for (const char *kind = "sLsLLssLLLss"; *kind != '\0'; kind++) {

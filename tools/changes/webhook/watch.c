@@ -23,9 +23,12 @@ static bool find_waiting(const struct watch *w, const struct election *el, uint6
         feed_reader_close(reader);
     }
     *time_us = piece.time_us;
+
+    /* Changes that this member's feed no longer has are waiting too. */
     return rv == DUST_OK || rv == DUST_STALE;
 }
 
+/* Returns the age of the oldest change that has not been delivered, or 0 if there is none. */
 static uint32_t measure_lag_s(struct watch *w, const struct election *el)
 {
     uint64_t time_us, now_us = wall_clock_us();
@@ -37,6 +40,8 @@ static uint32_t measure_lag_s(struct watch *w, const struct election *el)
     if (w->waiting_ms == 0) {
         w->waiting_ms = clock_ms();
     }
+
+    /* Its commit time is not known, so count from when changes were first seen to wait. */
     if (time_us == 0) {
         return (uint32_t)((clock_ms() - w->waiting_ms) / 1000);
     }

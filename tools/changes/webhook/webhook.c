@@ -98,7 +98,7 @@ static uint64_t within(uint64_t value, uint64_t min, uint64_t max)
     return value < min ? min : value > max ? max : value;
 }
 
-/* Returns false if the webhook is to end. */
+/* Sleeps for `ms`, or until the webhook is stopped. Returns false if the webhook is to end. */
 static bool pause_for(struct webhook *w, unsigned ms)
 {
     const struct timespec until = deadline_in_ms(ms);
@@ -110,7 +110,8 @@ static bool pause_for(struct webhook *w, unsigned ms)
     return w->stopped_ms == 0;
 }
 
-/* `after` is as in a feed_query. */
+/* Resolves a place in the feed to a cursor, and notes whether the cluster was restored. `after` is as in a
+ * feed_query. */
 static int find_cursor(struct webhook *w, const struct feed_cursor *after, struct feed_cursor *out, struct err *e)
 {
     struct feed_reader *reader;
@@ -133,6 +134,8 @@ static bool has_stopped_for(const struct webhook *w, unsigned ms)
     return stopped_ms != 0 && clock_ms() - stopped_ms >= ms;
 }
 
+/* Decides whether this member may begin more work. It also renews the lock and reports the webhook's health, when those
+ * are due. */
 static bool may_go_on(struct webhook *w)
 {
     watch_tick(&w->watch, &w->election);
@@ -145,6 +148,8 @@ static bool is_reading_cancelled(const void *user)
     return !may_go_on(*(struct webhook *const *)user);
 }
 
+/* Decides whether a request under way must be given up. After a stop it gets longer than new work does, and a lock that
+ * is to move does not end it. */
 static bool is_request_cancelled(const void *user)
 {
     struct webhook *w = *(struct webhook *const *)user;
@@ -158,6 +163,7 @@ static int read_body(const void *user, uint64_t offset, void *out, size_t len, s
     return body_read((*(struct webhook *const *)user)->body, offset, out, len, e);
 }
 
+/* Produces a range of a probe's body, which is `padding` spaces and then the text. */
 static int read_probe(const void *user, uint64_t offset, void *out, size_t len, struct err *e)
 {
     const struct webhook *w = *(struct webhook *const *)user;
@@ -171,7 +177,7 @@ static int read_probe(const void *user, uint64_t offset, void *out, size_t len, 
     return DUST_OK;
 }
 
-/* `r` needs only its size, `read` and `cause`. */
+/* Posts one request, with a time limit that grows with its size. `r` needs only its size, `read` and `cause`. */
 static int send_request(struct webhook *w, struct http_client_request r, struct err *e)
 {
     char header[32];
@@ -214,6 +220,7 @@ static struct batch_request batch_request_of(struct webhook *const *user)
         is_reading_cancelled, user, limit};
 }
 
+/* Replaces the batch with the next transactions to deliver. */
 static int fill(struct webhook *w, struct err *e)
 {
     struct batch_request r;
@@ -222,6 +229,8 @@ static int fill(struct webhook *w, struct err *e)
     parts_clear(&w->parts);
     size_limit_expire(&w->limit);
     r = batch_request_of(&w);
+
+    /* No position is known, so the receiver first has to be told that the webhook begins again. */
     if (w->election.delivered == 0) {
         return batch_announce(&w->batch, &r, w->election.is_restored ? RESTORED_EVENT : LOST_EVENT, e);
     }
@@ -239,6 +248,7 @@ static bool sends_part(const struct webhook *w)
     return w->body == &w->parts.body;
 }
 
+/* Makes the next part the body of the request, if the batch is one transaction that has to be split. */
 static int choose_body(struct webhook *w, struct err *e)
 {
     const struct batch_request r = batch_request_of(&w);
@@ -249,11 +259,13 @@ static int choose_body(struct webhook *w, struct err *e)
         return DUST_OK;
     }
     w->body = &p->body;
+
+    /* All parts of a transaction must be numbered in the same way. */
     p->has_whole_index = p->done == 0 ? w->limit.refuses_fractions : p->has_whole_index;
     return parts_cut(p, &w->batch, &r, e);
 }
 
-/* After a request has failed. Returns true if the next one will be smaller. */
+/* Adjusts the size limit after a request has failed. Returns true if the next one will be smaller. */
 static bool learn_size(struct webhook *w, struct err *e)
 {
     struct parts *p = &w->parts;
@@ -261,6 +273,7 @@ static bool learn_size(struct webhook *w, struct err *e)
     bool is_large_row = is_one_event && !p->omits_row && p->len > SMALL_REQUEST;
     enum size_verdict verdict;
 
+    /* One row cannot be split. If it is refused as too large, try once with an error in its place. */
     p->omits_row = is_large_row && w->cause == STATUS_TOO_LARGE && !w->has_tried_omitting;
     w->has_tried_omitting = p->omits_row;
     if (p->omits_row) {
@@ -271,6 +284,8 @@ static bool learn_size(struct webhook *w, struct err *e)
     } else {
         verdict = size_limit_note_failure(&w->limit, w->body->size, w->cause, !is_one_event);
     }
+
+    /* The receiver rejects even a small first part, so the form of its index may be the cause. Try the other form. */
     if (verdict == SIZE_NOT_THE_CAUSE && sends_part(w) && p->done == 0 && p->total > 1 &&
         (w->cause == 400 || w->cause == 422)) {
         w->limit.refuses_fractions = !w->limit.refuses_fractions;
@@ -278,14 +293,16 @@ static bool learn_size(struct webhook *w, struct err *e)
     if (verdict != SIZE_LOWERED && w->body->size > SMALL_REQUEST) {
         err_add(e, " (the request has %" PRIu64 " bytes)", w->body->size);
     }
+
+    /* Discard the batch, so that it is filled again under the new limit. */
     if (verdict == SIZE_LOWERED && w->batch.n > 1) {
         w->batch.n = 0;
     }
     return verdict == SIZE_LOWERED;
 }
 
-/* DUST_TOOBIG: a smaller request can follow at once. A trial with parts does not pause, so that a receiver that is just failing
- * is unlikely to recover during it. */
+/* Sends the batch, or its next part. DUST_TOOBIG: a smaller request can follow at once. A trial with parts does not
+ * pause, so that a receiver that is just failing is unlikely to recover during it. */
 static int post_batch(struct webhook *w, struct err *e)
 {
     bool is_one_transaction = w->batch.n == 1;
@@ -301,12 +318,15 @@ static int post_batch(struct webhook *w, struct err *e)
     if (rv != DUST_OK && rv != DUST_INTERRUPTED && learn_size(w, e)) {
         return w->cause == STATUS_TOO_LARGE || is_one_transaction ? DUST_TOOBIG : rv;
     }
+
+    /* The next request gets twice as long as this one took, so the time doubles after a timeout. */
     if (rv == DUST_OK || rv == DUST_BUSY) {
         w->timeout_ms = within(2 * took_ms, TIMEOUT_MIN_MS, TIMEOUT_MAX_MS);
     }
     return rv;
 }
 
+/* Logs what the receiver has just accepted, if that is of note, and forgets the earlier failures. */
 static void note_accepted(struct webhook *w)
 {
     if (w->election.delivered == 0) {
@@ -323,12 +343,15 @@ static void note_accepted(struct webhook *w)
     notice_delivery(&w->notices);
     watch_note_success(&w->watch);
     size_limit_note_success(&w->limit);
+
+    /* back_off halves the size of a batch. It grows again by an eighth with each success. */
     w->batch_size = within(w->batch_size + w->batch_size / 8 + 1, 1, BATCH_SIZE);
     w->failing_ms = w->backoff_ms = 0;
     w->patience_ms = PATIENCE_MIN_MS;
     w->may_skip = w->has_tried_omitting = false;
 }
 
+/* Advances the delivered index, unless the transaction has further parts. An empty batch advances it too. */
 static void note_success(struct webhook *w)
 {
     if (w->batch.n != 0) {
@@ -341,7 +364,7 @@ static void note_success(struct webhook *w)
     w->batch.n = 0;
 }
 
-/* Returns true if this member should resign. */
+/* Notes a failure, and pauses before the next attempt. Returns true if this member should resign. */
 static bool back_off(struct webhook *w, const struct err *e)
 {
     uint64_t until;
@@ -356,10 +379,15 @@ static bool back_off(struct webhook *w, const struct err *e)
         w->batch_size = within(w->batch.body.size, 2, w->batch_size + 1) / 2;
         w->batch.n = 0;
     }
+
+    /* Sleep in short steps, because may_go_on has to renew the lock. */
     for (until = clock_ms() + w->backoff_ms; clock_ms() < until && may_go_on(w);) {
         if (!pause_for(w, BACKOFF_MIN_MS)) {
             return true;
         }
+
+        /* Another member may reach the receiver. The wait doubles each time, so that the lock moves less often while it
+         * is down for all. */
         if (clock_ms() - w->failing_ms >= w->patience_ms && election_has_rival(&w->election)) {
             w->patience_ms = within(2 * w->patience_ms, PATIENCE_MIN_MS, PATIENCE_MAX_MS);
             return true;
@@ -373,7 +401,7 @@ static bool is_feed_down(int rv)
     return rv == DUST_NOLEADER || rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_MISUSE;
 }
 
-/* A batch stays until all of it has been delivered, or a smaller one is needed. */
+/* Fills a new batch if there is none. A batch stays until all of it has been delivered, or a smaller one is needed. */
 static int prepare_batch(struct webhook *w, struct err *e)
 {
     int rv = DUST_OK;
@@ -395,6 +423,7 @@ static int send_batch(struct webhook *w, struct err *e)
     return post_batch(w, e);
 }
 
+/* Acts on the outcome of one attempt: advances after a success, and pauses or resigns after a failure. */
 static void finish_attempt(struct webhook *w, int rv, const struct err *e)
 {
     bool should_resign;
@@ -451,6 +480,7 @@ static int send_changes(struct webhook *w, struct err *e)
     return DUST_OK;
 }
 
+/* Sends changes for as long as this member holds the lock, and then resigns. */
 static int hold_lock(struct webhook *w, struct err *e)
 {
     struct feed_cursor oldest = {.index = INT64_MAX};
@@ -458,16 +488,23 @@ static int hold_lock(struct webhook *w, struct err *e)
     int rv;
 
     notice_sending(&w->notices, election_position(&w->election));
+
+    /* Changes may be left out only if no other member has taken the lock to send them. */
     w->may_skip = w->election.is_last_resort;
     w->failing_ms = 0;
     w->has_abandoned_request = false;
     rv = send_changes(w, e);
     batch_free(&w->batch);
     parts_clear(&w->parts);
+
+    /* The members compare where their feeds begin, so that the one with the shortest gap takes over. */
     if (w->candidacy == CANDIDACY_GAP) {
         (void)find_cursor(w, &(struct feed_cursor){.index = 0}, &oldest, &ignored);
         w->election.gap_end = oldest.index;
     }
+
+    /* The receiver may still be working on an abandoned request. The lease is then left to run out, which delays the
+     * next sender. */
     election_resign(&w->election, !w->has_abandoned_request && w->election.news != CLAIM_LOST);
     w->resigned_at = w->election.delivered;
     return rv;
@@ -475,6 +512,8 @@ static int hold_lock(struct webhook *w, struct err *e)
 
 /* ---- waiting ---- */
 
+/* Returns how this member competes for the lock. Its earlier failures are forgotten once another member has
+ * delivered. */
 static enum candidacy candidacy_of(struct webhook *w)
 {
     char trouble[ERR_TEXT_MAX];
@@ -489,13 +528,15 @@ static enum candidacy candidacy_of(struct webhook *w)
                                                                                                        : CANDIDACY_NONE;
 }
 
+/* Decides whether a failure to take the lock is temporary, so that the election can stay open. */
 static bool is_passing(int rv)
 {
     return rv == DUST_AGAIN || rv == DUST_BUSY || rv == DUST_NOLEADER || rv == DUST_STALE || rv == DUST_VOID ||
            rv == DUST_UNKNOWN || rv == DUST_VERSION;
 }
 
-/* Any other member has to look again whether a better one wants the lock. */
+/* Tells the lock's claim whether to keep waiting. Only a ready member does, because any other has to look again whether
+ * a better one wants the lock. */
 static bool waits_if_ready(void *ctx)
 {
     struct webhook *w = ctx;
@@ -504,6 +545,7 @@ static bool waits_if_ready(void *ctx)
     return w->stopped_ms == 0 && candidacy_of(w) == CANDIDACY_READY;
 }
 
+/* Tries for the lock, and sends whenever it has it, until the webhook stops or the feed has to be opened again. */
 static int compete(struct webhook *w, struct err *e)
 {
     int rv;
@@ -520,7 +562,8 @@ static int compete(struct webhook *w, struct err *e)
     return rv;
 }
 
-/* A feed that began after this webhook is sent from its beginning. */
+/* Opens the election once the feed runs, and takes part in it. A feed that began after this webhook is sent from its
+ * beginning. */
 static int open_and_compete(struct webhook *w, struct err *e)
 {
     struct feed_cursor oldest;
