@@ -256,7 +256,7 @@ static bool has_majority(struct sync *s)
 }
 
 /* Returns whether to go on waiting for another member's offer, and writes the reason into `a`. */
-static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_ms)
+static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t timeout_ms)
 {
     sqlite3_stmt *row = sql_query(&s->store,
         "SELECT address, state != 'up' OR id IN (SELECT member FROM temp.dust_programs) FROM temp.dust_members "
@@ -279,7 +279,7 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t patience_m
         sqlite3_column_int(row, 1) ? "Start it with the same flags" : "If it runs no program, this wait ends by itself",
         s->settings->shown);
     sqlite3_reset(row);
-    return clock_ms() - a->heard_ms < patience_ms;
+    return clock_ms() - a->heard_ms < timeout_ms;
 }
 
 /* Compares the members' offers, and decides whether this member may seed the new directories. */

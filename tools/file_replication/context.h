@@ -101,7 +101,8 @@ struct sync {
     struct byte_progress reading, writing; /* of files, during work that may be long */
     int64_t offered_bytes;                 /* in the directories that are offered */
 
-    void (*tend)(struct sync *s); /* called often during long work, which it may end by a failure; may be NULL */
+    /* Called often during long work, which it may end by a failure. It may be NULL. */
+    void (*keep_alive)(struct sync *s);
     uint8_t block[BLOCK_BYTES];
 };
 
@@ -121,10 +122,11 @@ static inline struct err *sync_error(struct sync *s)
     return sync_ok(s) ? &s->error : NULL;
 }
 
-static inline bool sync_tend(struct sync *s)
+/* Lets the thread do its other duties in the middle of long work. Returns whether that work may go on. */
+static inline bool sync_keep_alive(struct sync *s)
 {
-    if (s->tend != NULL) {
-        s->tend(s);
+    if (s->keep_alive != NULL) {
+        s->keep_alive(s);
     }
     return sync_ok(s);
 }

@@ -17,7 +17,7 @@
 #define BUSY_AFTER_MS 100U
 #define BUSY_FOR_MS 2000U
 #define COSTLY_BYTES (16U << 20) /* a file that is read again for so many is busy at once, if it goes on changing */
-#define RESTLESS_AFTER_MS 1000U
+#define ACCEPT_NEW_AFTER_MS 1000U
 #define GIVE_UP_ROUNDS 30U
 #define GIVE_UP_MS 5000U
 #define TIME_STEP_NS (2 * NS_PER_S) /* the coarsest of a file system */
@@ -97,7 +97,7 @@ static bool read_path(struct sync *s, struct capture *capture, const char *key, 
 
     capture->has_listed = false;
     capture->has_read_link = false;
-    may_go_on = sync_tend(s);
+    may_go_on = sync_keep_alive(s);
     if (!may_go_on) {
         return false;
     }
@@ -237,7 +237,7 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
 {
     struct verdict v = judge_round(c, listing);
     uint64_t now_ms = clock_ms();
-    bool is_restless = now_ms - c->began_ms >= RESTLESS_AFTER_MS || now_ms < c->restless_until_ms;
+    bool accepts_new_paths = now_ms - c->began_ms >= ACCEPT_NEW_AFTER_MS || now_ms < c->accepts_new_until_ms;
     bool is_urgent = c->is_awaited && c->round >= BUSY_ROUNDS;
     char path[FULL_PATH_SIZE];
 
@@ -251,8 +251,8 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
     /* A commit or a flush has waited for many rounds, so accept that busy files are newer than the rest. New files are
      * accepted too, but only once they have held up this cut, or a recent one, for long. That is remembered, so that
      * the next cuts do not wait as long again. */
-    if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || is_restless)) {
-        c->restless_until_ms = v.has_new_conflict ? now_ms + BUSY_FOR_MS : c->restless_until_ms;
+    if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || accepts_new_paths)) {
+        c->accepts_new_until_ms = v.has_new_conflict ? now_ms + BUSY_FOR_MS : c->accepts_new_until_ms;
         return true;
     }
 
@@ -364,7 +364,7 @@ bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
 
         sync_store_put(s, sql_text(row, ENTRY_N_COLUMNS + 1), &e);
         file_entry_clear(&e);
-        sync_tend(s);
+        sync_keep_alive(s);
     }
     large_files_publish(s, &c->capture.large);
     skipped_publish(s, s->local.token);

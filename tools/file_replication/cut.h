@@ -29,7 +29,7 @@ struct cut {
     struct {
         uint64_t hash, until_ms;
     } busy[BUSY_PATHS_MAX];
-    uint64_t restless_until_ms; /* new files have recently kept a cut from ending */
+    uint64_t accepts_new_until_ms; /* new files have recently kept a cut from ending */
     unsigned round;
     uint64_t began_ms;
     struct timespec began;

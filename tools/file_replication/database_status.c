@@ -108,7 +108,7 @@ void database_status_store_times(struct sync *s)
         return;
     }
     row = sql_query(&s->store, "SELECT path, head FROM temp.dust_databases WHERE state IN ('awake', 'asleep')", "");
-    for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
+    for (; row != NULL && sync_keep_alive(s); row = sql_next(&s->store, row)) {
         store_time(s, sql_text(row, 0), sql_text(row, 1));
     }
     sql_end(&s->store);
@@ -184,7 +184,7 @@ void database_status_apply(struct sync *s)
     if (list_has(s->stored.exclusions, DATA_MODE_LINE) && has_table(s)) {
         row = sql_query(&s->store, "SELECT path, head FROM temp.dust_databases", "");
     }
-    for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
+    for (; row != NULL && sync_keep_alive(s); row = sql_next(&s->store, row)) {
         if (paths_key_of(s, sql_text(row, 0), key)) {
             apply_to(s, key, sql_text(row, 1));
         }

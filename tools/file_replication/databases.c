@@ -183,7 +183,7 @@ void databases_withdraw_imports(struct sync *s)
 {
     char name[PATH_MAX];
 
-    while (sync_tend(s) && find_import_of_stored_file(s, name)) {
+    while (sync_keep_alive(s) && find_import_of_stored_file(s, name)) {
         log_notice("the import of %s was interrupted, so the program gets the stored file", name);
         sql_run(&s->store, "SELECT dust_drop(?)", "t", name);
     }
@@ -231,7 +231,7 @@ void databases_unblock(struct sync *s)
     sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM temp.dust_all_databases WHERE state = 'blocked'", "");
     char key[KEY_SIZE];
 
-    for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
+    for (; row != NULL && sync_keep_alive(s); row = sql_next(&s->store, row)) {
         const char *path = sql_text(row, 0);
         struct err ignored = {.code = DUST_OK};
         struct sql database;

@@ -140,7 +140,7 @@ static void hash_chunk(struct sync *s, const struct stat *st, size_t start, size
 static bool report_progress(struct sync *s, const struct location *at, int64_t done_bytes)
 {
     s->progress = (struct sync_progress){at->key, done_bytes, at->st.st_size};
-    sync_tend(s);
+    sync_keep_alive(s);
     s->progress.key = NULL;
     return sync_ok(s);
 }

@@ -28,7 +28,7 @@ static void write_rows(struct sync *s, const struct sync_directory *d, struct fo
     bool writes_all = s->n_directories == 1 && s->local.seq == 0; /* otherwise the amount is not known */
 
     byte_progress_begin(&s->writing, "writing the files", writes_all ? s->stored.bytes : 0);
-    for (; row != NULL && sync_tend(s); row = sql_next(&s->store, row)) {
+    for (; row != NULL && sync_keep_alive(s); row = sql_next(&s->store, row)) {
         const char *key = sql_text(row, 0);
 
         if (paths_directory_of(s, key) == d) {

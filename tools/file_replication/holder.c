@@ -26,9 +26,9 @@
 #define LONG_WAIT_MS 5000U
 #define LOG_AGAIN_MS 30000U
 #define MEGABYTE 1000000
-#define HASTY_US 500U
-#define HASTY_STEPS 2U
-#define TEND_US 2000U
+#define BURST_GAP_US 500U
+#define BURST_STEPS 2U
+#define KEEP_ALIVE_US 2000U
 
 /* ---- settling ---- */
 
@@ -204,7 +204,10 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
         .cut.requests.listener = -1,
         .blind_spots.mounts = -1};
     clock_gettime(CLOCK_REALTIME_COARSE, &began);
-    if (!watcher_open(s, &h->cut.capture.watcher) || !take_store(s, a, token)) {
+    if (!watcher_open(s, &h->cut.capture.watcher)) {
+        return false;
+    }
+    if (!take_store(s, a, token)) {
         return false;
     }
     waiters_remove_socket(s, s->local.token);
@@ -280,13 +283,13 @@ static void log_long_wait(struct sync *s, struct holder *h)
         (long long)(s->progress.done_bytes / MEGABYTE), (long long)(s->progress.size_bytes / MEGABYTE));
 }
 
-void holder_tend(struct sync *s, struct holder *h)
+void holder_keep_alive(struct sync *s, struct holder *h)
 {
     if (h->waiters.listener < 0) {
         return;
     }
     log_long_wait(s, h);
-    if (clock_us() - h->tended_us < TEND_US) {
+    if (clock_us() - h->polled_us < KEEP_ALIVE_US) {
         return;
     }
 
@@ -300,7 +303,7 @@ void holder_tend(struct sync *s, struct holder *h)
         h->n_commits_told = s->n_commits;
         waiters_tell_progress(&h->waiters);
     }
-    h->tended_us = clock_us();
+    h->polled_us = clock_us();
 }
 
 /* Fails the waiting commits, and the flushes too unless the failure is DUST_BUSY. That only says that there was no
@@ -366,7 +369,7 @@ static void make_cut(struct sync *s, struct holder *h)
 
 /* Does a short step of each kind of background work: the periodic checks, garbage collection, compaction, and large
  * files. */
-static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
+static void work_between_cuts(struct sync *s, struct holder *h, bool is_finishing)
 {
     struct capture *c = &h->cut.capture;
 
@@ -383,24 +386,25 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool hurries)
             sync_store_begin_version(s); /* it fails, with the reason */
         }
     }
-    if (h->has_garbage && !hurries) {
+    if (h->has_garbage && !is_finishing) {
         h->has_garbage = sync_store_collect_garbage(s, large_files_have_chunks(&c->large));
         h->has_garbage = h->has_garbage || compaction_step(s, &h->compaction);
     }
     database_status_store_times(s);
-    blind_spots_look(s, &h->blind_spots, c, hurries);
-    h->has_work = large_files_step(s, &c->large, &c->watcher, hurries);
+    blind_spots_look(s, &h->blind_spots, c, is_finishing);
+    h->has_work = large_files_step(s, &c->large, &c->watcher, is_finishing);
 }
 
 /* Sleeps until the run loop wakes this thread, a commit or a flush arrives, or a file changes. It returns at once if
  * there is work. */
-static void await_work(struct holder *h, int wake, bool hurries)
+static void await_work(struct holder *h, int wake, bool is_finishing)
 {
     enum { WAKE, COMMITS, FLUSHES, UNREAD, EVENTS, ALL };
     const struct requests *flushes = &h->cut.requests;
     /* Events can come in bursts: a checkpoint in the same directory has one for each page. During a burst, ignore them
      * for DRAIN_MS, so that the kernel merges them. */
-    bool gathers = h->waiters.is_busy || h->n_hasty_steps >= HASTY_STEPS || requests_count(flushes, REQUEST_UNREAD) > 1;
+    bool is_batching =
+        h->waiters.is_busy || h->n_burst_steps >= BURST_STEPS || requests_count(flushes, REQUEST_UNREAD) > 1;
     bool has_waiters = h->waiters.n != 0 || requests_count(flushes, REQUEST_NEW) != 0;
     struct pollfd fds[ALL] = {[WAKE] = {wake, POLLIN, 0},
         [COMMITS] = {h->waiters.listener, POLLIN, 0},
@@ -411,21 +415,21 @@ static void await_work(struct holder *h, int wake, bool hurries)
     if (h->failure.code != DUST_OK) {
         /* The last cut failed. Pause, or waiting commits would make this thread spin until the retry. */
         poll(fds, COMMITS, DRAIN_MS);
-    } else if (!hurries && !h->has_work && !h->has_garbage && !has_waiters) {
-        poll(fds, gathers ? EVENTS : ALL, gathers ? DRAIN_MS : IDLE_MS);
+    } else if (!is_finishing && !h->has_work && !h->has_garbage && !has_waiters) {
+        poll(fds, is_batching ? EVENTS : ALL, is_batching ? DRAIN_MS : IDLE_MS);
     }
 
     /* Detect a burst: count how often in a row an event has ended the sleep almost at once. */
-    h->n_hasty_steps = fds[EVENTS].revents != 0 && clock_us() - h->tended_us < HASTY_US ? h->n_hasty_steps + 1 : 0;
+    h->n_burst_steps = fds[EVENTS].revents != 0 && clock_us() - h->polled_us < BURST_GAP_US ? h->n_burst_steps + 1 : 0;
 }
 
-bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
+bool holder_step(struct sync *s, struct holder *h, int wake, bool is_finishing)
 {
     struct watcher *w = &h->cut.capture.watcher;
     bool has_failed = h->failure.code != DUST_OK, is_due;
 
-    await_work(h, wake, hurries);
-    h->tended_us = clock_us();
+    await_work(h, wake, is_finishing);
+    h->polled_us = clock_us();
     if (h->is_broken) {
         s->error.code = DUST_OK; /* the flushes of other files are still answered */
     }
@@ -445,13 +449,13 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries)
 
     /* A change that nobody waits for is put off, so that more of them share a cut. With nothing pending, a cut is
      * cheap, and clears the busy sign. */
-    is_due = hurries || holder_awaited_ms(h) != 0 || w->pending == NULL ||
+    is_due = is_finishing || holder_awaited_ms(h) != 0 || w->pending == NULL ||
              clock_ms() - h->pending_ms >= GATHER_MS + h->rest_ms;
     if (has_failed ? clock_ms() >= h->next_cut_ms : is_due) {
         make_cut(s, h);
     }
     if (sync_ok(s) && h->failure.code == DUST_OK) {
-        work_between_cuts(s, h, hurries);
+        work_between_cuts(s, h, is_finishing);
     }
     if (!sync_ok(s)) {
         recover(s, h);

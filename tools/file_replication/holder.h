@@ -30,23 +30,23 @@ struct holder {
     bool is_broken;     /* no cut can succeed any more */
     bool has_work;      /* between cuts */
     bool has_garbage;
-    unsigned n_hasty_steps; /* in a row, for events that came just after the last */
+    unsigned n_burst_steps; /* in a row, for events that came just after the last */
     uint64_t pending_ms;    /* since when a change is not stored; 0: none is */
     uint64_t rest_ms;       /* that a change waits for a cut, unless a commit or a flush does */
     uint64_t n_commits_told;
-    uint64_t next_cut_ms, next_log_ms, checked_ms, tended_us;
+    uint64_t next_cut_ms, next_log_ms, checked_ms, polled_us;
 };
 
 /* With `compares_all`, the manifest may be behind in any way. holder_end follows, also after a failure. */
 bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64_t token, bool compares_all);
 
-/* Works for a moment, or waits for a moment or until `wake` can be read. With `hurries`, nothing is put off. Returns whether
- * everything is stored. */
-bool holder_step(struct sync *s, struct holder *h, int wake, bool hurries);
+/* Works for a moment, or waits for a moment or until `wake` can be read. With `is_finishing`, the program has ended,
+ * and nothing is put off. Returns whether everything is stored. */
+bool holder_step(struct sync *s, struct holder *h, int wake, bool is_finishing);
 
 /* Keeps the holder responsive during long work: accepts commits and flushes, and tells the commits that there is
  * progress. */
-void holder_tend(struct sync *s, struct holder *h);
+void holder_keep_alive(struct sync *s, struct holder *h);
 
 /* Since when a commit or a flush has been waiting, or 0. */
 uint64_t holder_awaited_ms(const struct holder *h);

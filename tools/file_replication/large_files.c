@@ -126,9 +126,9 @@ static bool read_slice(struct sync *s, struct large_file *f, const struct locati
 
 /* Hands the file to the next cut, unless it has changed and can wait for another pass. If the file has changed, the cut
  * reads it again, but finds most of its chunks in the store. */
-static void end_unstored_pass(struct large_file *f, bool hurries)
+static void end_unstored_pass(struct large_file *f, bool is_finishing)
 {
-    f->is_ready = !f->has_changed || f->is_flushed || hurries || clock_ms() - f->since_ms >= OVERDUE_MS;
+    f->is_ready = !f->has_changed || f->is_flushed || is_finishing || clock_ms() - f->since_ms >= OVERDUE_MS;
     if (!f->is_ready) {
         end_pass(f);
     }
@@ -146,7 +146,7 @@ static bool differs_from_record(const struct large_file *f, const struct file_en
 /* Compares a finished pass with the manifest. The file is then verified, left to the next cut, or due for another pass.
  * It may free `f`. */
 static void end_unverified_pass(struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w,
-    const struct location *at, bool hurries)
+    const struct location *at, bool is_finishing)
 {
     struct file_record known = manifest_get(s, f->key);
     bool is_at_rest =
@@ -158,7 +158,7 @@ static void end_unverified_pass(struct sync *s, struct large_files *all, struct 
     } else if (is_at_rest && file_entry_is_equal(&known.entry, &f->entry)) {
         manifest_put(s, at, &known.entry, fingerprint_of(&at->st), false);
         large_files_forget(all, at->key);
-    } else if (is_at_rest || hurries) {
+    } else if (is_at_rest || is_finishing) {
         f->is_ready = true; /* its time has changed, or another pass would not end either */
     } else {
         /* The file has changed during the pass, which therefore proves nothing about its end. */
@@ -170,7 +170,7 @@ static void end_unverified_pass(struct sync *s, struct large_files *all, struct 
 
 /* Reads one more slice of a file, and ends the pass if that was the last. It may free `f`. */
 static void continue_pass(
-    struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w, bool hurries)
+    struct sync *s, struct large_files *all, struct large_file *f, struct watcher *w, bool is_finishing)
 {
     char key[KEY_SIZE];
     struct location at;
@@ -192,27 +192,27 @@ static void continue_pass(
         file_entry_clear(&f->entry);
         f->is_ready = true; /* the cut finds out what has become of it */
     } else if (is_at_end && f->kind == LARGE_UNVERIFIED) {
-        end_unverified_pass(s, all, f, w, &at, hurries);
+        end_unverified_pass(s, all, f, w, &at, is_finishing);
     } else if (is_at_end) {
-        end_unstored_pass(f, hurries);
+        end_unstored_pass(f, is_finishing);
     }
 }
 
 /* Returns whether a pass over the file is to begin or go on now. */
-static bool is_due(const struct large_file *f, bool hurries)
+static bool is_due(const struct large_file *f, bool is_finishing)
 {
     uint64_t now_ms = clock_ms();
 
     if (f->kind == LARGE_UNSTORED && !large_file_can_be_stored(f)) {
         return false;
     }
-    if (hurries || f->is_flushed || f->entry.mode != 0 || now_ms >= f->next_pass_ms) {
+    if (is_finishing || f->is_flushed || f->entry.mode != 0 || now_ms >= f->next_pass_ms) {
         return true;
     }
     return f->kind == LARGE_UNSTORED && now_ms - f->changed_ms >= QUIET_MS;
 }
 
-bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool hurries)
+bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool is_finishing)
 {
     struct large_file *chosen = NULL;
     bool has_marked = false;
@@ -223,14 +223,14 @@ bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w
             assert(f->noted.st_size <= SYNC_FILE_MAX);
             watcher_mark(s, w, f->key, CHANGE_DUE);
             has_marked = true;
-        } else if (is_due(f, hurries) && (chosen == NULL || (f->is_flushed && !chosen->is_flushed))) {
+        } else if (is_due(f, is_finishing) && (chosen == NULL || (f->is_flushed && !chosen->is_flushed))) {
             chosen = f;
         }
     }
     if (chosen == NULL) {
-        return has_marked && hurries;
+        return has_marked && is_finishing;
     }
-    continue_pass(s, all, chosen, w, hurries);
+    continue_pass(s, all, chosen, w, is_finishing);
     return true;
 }
 

@@ -51,8 +51,9 @@ void large_files_restart(struct large_files *all);
 /* Is it unstored, and small enough to be stored? */
 bool large_file_can_be_stored(const struct large_file *f);
 
-/* Reads a slice, and marks the files that are due. With `hurries`, nothing waits. Returns whether to call it again at once. */
-bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool hurries);
+/* Reads a slice, and marks the files that are due. With `is_finishing`, the program has ended, and nothing waits.
+ * Returns whether to call it again at once. */
+bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool is_finishing);
 
 bool large_files_have_chunks(const struct large_files *all);
 

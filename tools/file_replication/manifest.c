@@ -10,6 +10,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
 
+#define DIRECTORY_FIELDS 4U /* of a fingerprint: the inode, the mode, the owner and the group */
 #define MIXER UINT64_C(0x9e3779b97f4a7c15)
 
 /* The record of a file that is gone keeps its content while it is dirty, in case the file was only renamed. */
@@ -237,7 +238,7 @@ int64_t fingerprint_of(const struct stat *st)
 {
     const int64_t fields[] = {(int64_t)st->st_ino, st->st_mode, st->st_uid, st->st_gid, st->st_size,
         nanoseconds_of(st->st_mtim), nanoseconds_of(st->st_ctim)};
-    size_t n = S_ISDIR(st->st_mode) ? 4 : sizeof fields / sizeof fields[0];
+    size_t n = S_ISDIR(st->st_mode) ? DIRECTORY_FIELDS : sizeof fields / sizeof fields[0];
     uint64_t hash = 0;
 
     for (size_t i = 0; i < n; i++) {
@@ -297,7 +298,7 @@ void manifest_visit_below(
     snprintf(last, sizeof last, "%s/", key);
 
     /* Each key is found by a query of its own, because `visit` may change the table. */
-    while (sync_tend(s)) {
+    while (sync_keep_alive(s)) {
         sqlite3_stmt *row = sql_query(&s->manifest, "SELECT path FROM record WHERE path > ? ORDER BY path", "k", last);
 
         snprintf(last, sizeof last, "%s", row != NULL ? sql_text(row, 0) : "");

@@ -55,7 +55,7 @@ bool overwrites_stored_content(struct sync *s)
     sqlite3_stmt *row =
         sql_query(&s->manifest, "SELECT " ENTRY_COLUMNS ", is_gone, path FROM record WHERE is_dirty", "");
 
-    for (; row != NULL && sync_tend(s); row = sql_next(&s->manifest, row)) {
+    for (; row != NULL && sync_keep_alive(s); row = sql_next(&s->manifest, row)) {
         struct file_entry now = file_entry_from_row(s, sqlite3_column_int(row, ENTRY_N_COLUMNS) ? NULL : row);
         struct file_entry before = sync_store_get(s, sql_text(row, ENTRY_N_COLUMNS + 1));
         bool is_kept = keeps_content(s, &before, &now);

@@ -123,7 +123,7 @@ bool packs_read(struct sync *s, int64_t id, int64_t row, size_t n)
     const struct err *cause = &s->packs.read_error;
     char path[PATH_MAX];
 
-    while (!try_read(s, id, row, n) && sync_tend(s)) {
+    while (!try_read(s, id, row, n) && sync_keep_alive(s)) {
         if (clock_ms() >= until_ms) {
             err_set(&s->error, is_saved(s) ? DUST_CORRUPT : DUST_AGAIN,
                 "a part of a file cannot be read from %s (%s). %s", packs_path(s, id, path),
@@ -178,7 +178,7 @@ void packs_import_saved(struct sync *s)
     int64_t id = 0;
 
     /* No statement stays open during an import, which may be long. */
-    while (s->stored.format >= PACKS_FORMAT && sync_tend(s) &&
+    while (s->stored.format >= PACKS_FORMAT && sync_keep_alive(s) &&
            (id = sql_run(&s->store, "SELECT min(id) FROM pack WHERE id > ?", "i", id)) != 0) {
         import_if_plain(s, id);
     }

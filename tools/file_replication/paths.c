@@ -485,7 +485,7 @@ void paths_walk(struct sync *s, const struct location *directory, location_fn vi
         return;
     }
     at.parent = dirfd(stream);
-    while (at.parent >= 0 && sync_tend(s) && (at.name = next_name(s, stream, directory->key)) != NULL) {
+    while (at.parent >= 0 && sync_keep_alive(s) && (at.name = next_name(s, stream, directory->key)) != NULL) {
         snprintf(key, sizeof key, "%s/%s", directory->key, at.name);
         if (!paths_is_excluded(s, key)) {
             walk_child(s, &at, visit, ctx);

@@ -51,7 +51,7 @@ static int copy_bytes(struct sync *s, int from, int to)
     ssize_t n;
 
     while ((n = sendfile(to, from, NULL, COPY_BYTES)) > 0) {
-        if (!sync_tend(s)) {
+        if (!sync_keep_alive(s)) {
             return EINTR;
         }
     }

@@ -120,7 +120,7 @@ void skipped_visit(struct sync *s, const char *top, enum skip_kind kind,
     snprintf(last, sizeof last, "%s", top);
 
     /* Each path is found by a query of its own, because `visit` may change the table. */
-    while (s->has_skipped && sync_tend(s)) {
+    while (s->has_skipped && sync_keep_alive(s)) {
         sqlite3_stmt *row = sql_query(&s->manifest,
             "SELECT path FROM temp.skipped WHERE path > ? AND kind = ? ORDER BY path", "ki", last, (int64_t)kind);
 

@@ -42,7 +42,7 @@ static struct {
 } shared = {.wake = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
 
 struct worker {
-    struct sync sync; /* first, for `tend` */
+    struct sync sync; /* first, for `keep_alive` */
     struct agreement agreement;
     struct holder holder;
     struct reporting reporting;
@@ -65,14 +65,14 @@ static bool is_released(const struct worker *w)
 }
 
 /* Runs during long work. It ends that work if the lock was released, and otherwise keeps the holder responsive. */
-static void tend(struct sync *s)
+static void keep_alive(struct sync *s)
 {
     struct worker *w = (struct worker *)s;
 
     if (is_released(w)) {
         err_set(sync_error(s), DUST_CLOSED, "the lock was released");
     } else if (w->token != 0) {
-        holder_tend(s, &w->holder);
+        holder_keep_alive(s, &w->holder);
         shared.awaited_ms = holder_awaited_ms(&w->holder);
     }
 }
@@ -355,7 +355,7 @@ static void start_thread(void)
         return;
     }
     w->sync.settings = shared.settings;
-    w->sync.tend = tend;
+    w->sync.keep_alive = keep_alive;
     if (shared.wake < 0) {
         shared.wake = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     }

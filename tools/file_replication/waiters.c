@@ -25,6 +25,21 @@ void waiters_remove_socket(const struct sync *s, int64_t token)
     unlink(socket_path(s, token, (char[DATA_PATH_SIZE]){0}));
 }
 
+/* Binds the socket, for its owner only, and creates the pipe of the busy sign. Returns false with errno. */
+static bool start_listening(struct waiters *w, const struct sockaddr_un *address)
+{
+    if (fchmod(w->listener, S_IRUSR | S_IWUSR) != 0) {
+        return false;
+    }
+    if (bind(w->listener, (const struct sockaddr *)address, sizeof *address) != 0) {
+        return false;
+    }
+    if (listen(w->listener, SOMAXCONN) != 0) {
+        return false;
+    }
+    return pipe2(w->busy, O_NONBLOCK | O_CLOEXEC) == 0;
+}
+
 bool waiters_open(struct sync *s, struct waiters *w, int events)
 {
     struct sockaddr_un address;
@@ -34,9 +49,7 @@ bool waiters_open(struct sync *s, struct waiters *w, int events)
     *w = (struct waiters){.events = events, .busy = {-1, -1}};
     unlink(socket_path(s, s->local.token, path));
     w->listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (directory < 0 || w->listener < 0 || fchmod(w->listener, S_IRUSR | S_IWUSR) != 0 ||
-        bind(w->listener, (struct sockaddr *)&address, sizeof address) != 0 || listen(w->listener, SOMAXCONN) != 0 ||
-        pipe2(w->busy, O_NONBLOCK | O_CLOEXEC) != 0) {
+    if (directory < 0 || w->listener < 0 || !start_listening(w, &address)) {
         err_sys(sync_error(s), errno, "cannot listen on %s", path);
     }
     if (directory >= 0) {

@@ -186,7 +186,7 @@ void watcher_mark(struct sync *s, struct watcher *w, const char *key, uint32_t m
 
 /* Returns whether the event comes from a checkpoint, and is to be ignored. Each checkpoint writes to a database, and
  * creates a journal. A new owner or mode counts (database_status.h). */
-static bool is_checkpoints(struct sync *s, struct change *c, uint32_t mask)
+static bool is_checkpoint_event(struct sync *s, struct change *c, uint32_t mask)
 {
     char path[FULL_PATH_SIZE];
 
@@ -224,7 +224,7 @@ static void take_named_event(struct sync *s, struct watcher *w, const char *key,
     struct change *c = paths_is_excluded(s, key) ? NULL : change_of(s, w, key);
     bool names_directory = (event->mask & IN_ISDIR) != 0 && (event->mask & NAME_EVENTS) != 0;
 
-    if (c == NULL || is_checkpoints(s, c, event->mask)) {
+    if (c == NULL || is_checkpoint_event(s, c, event->mask)) {
         return;
     }
 

@@ -61,7 +61,7 @@ static void write_chunks(
     size_t n_shared = (size_t)((present->size < wanted->size ? present->size : wanted->size) / BLOCK_BYTES);
     int64_t offset = 0;
 
-    for (size_t i = 0; i < file_entry_n_chunks(wanted) && sync_tend(s); i++) {
+    for (size_t i = 0; i < file_entry_n_chunks(wanted) && sync_keep_alive(s); i++) {
         const uint8_t *hash = wanted->content + i * HASH_BYTES;
         size_t n = chunk_length(wanted->size - offset);
         bool is_there = i < n_shared && i < file_entry_n_chunks(present) &&
