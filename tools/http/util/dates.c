@@ -21,6 +21,7 @@ static int days_in(int year, int month)
     return days[month] + (month == 2 && year % 4 == 0 && (year % 100 != 0 || year % 400 == 0));
 }
 
+/* Writes the time in RFC 3339, without the zeros at the end of its fraction. */
 static void format(const struct tm *t, const char *fraction, size_t digits, const char *zone, char out[DATE_MAX])
 {
     while (digits > 0 && fraction[digits - 1] == '0') {
@@ -41,6 +42,8 @@ bool date_from_text(const char *text, size_t n, char out[DATE_MAX])
 
     t.tm_year = year - 1900;
     t.tm_mon = month - 1;
+
+    /* The time is optional, and so are its seconds and their fraction. */
     if (ok && scan_one_of(&p, " T")) {
         ok = scan_hours_and_minutes(&p, &t.tm_hour, &t.tm_min);
         if (ok && scan_one_of(&p, ":")) {
@@ -50,6 +53,8 @@ bool date_from_text(const char *text, size_t n, char out[DATE_MAX])
             p += digits > 0 && digits <= FRACTION_MAX ? 1 + digits : 0;
         }
     }
+
+    /* The zone is kept as it was written, but a missing one or an offset of zero becomes Z. */
     zone = p;
     if (ok && !scan_one_of(&p, "Z") && scan_one_of(&p, "+-")) {
         ok = scan_hours_and_minutes(&p, &hours, &minutes);
@@ -64,6 +69,8 @@ bool date_from_text(const char *text, size_t n, char out[DATE_MAX])
 bool date_from_integer(int64_t value, char out[DATE_MAX])
 {
     bool in_ms = value > SECONDS_MAX || value < -SECONDS_MAX;
+
+    /* C's division rounds towards zero, but a time before 1970 needs the earlier second and a positive fraction. */
     int ms = in_ms ? (int)(value % 1000 + 1000) % 1000 : 0;
     time_t seconds = (time_t)(in_ms ? value / 1000 - (value % 1000 < 0) : value);
     char fraction[8];

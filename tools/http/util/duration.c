@@ -24,7 +24,7 @@ static int64_t read_unit(const char **text)
     return 0;
 }
 
-/* One number with its unit. */
+/* Parses one number with its unit, such as "1.5s", and moves *text past it. */
 static bool read_term(const char **text, int64_t *ns)
 {
     size_t n = strspn(*text, DIGITS);
@@ -34,6 +34,8 @@ static bool read_term(const char **text, int64_t *ns)
     errno = 0;
     whole = n > 0 ? strtoll(*text, NULL, 10) : 0;
     *text = fraction + strspn(fraction, DIGITS);
+
+    /* The number needs a digit on at least one side of the point. */
     unit = errno == 0 && (n > 0 || *text != fraction) ? read_unit(text) : 0;
     return unit != 0 && !__builtin_mul_overflow(whole, unit, ns) &&
            !__builtin_add_overflow(*ns, scan_fraction(&fraction, unit), ns);

@@ -9,6 +9,7 @@
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 #define PORT_MAX 65535
 
+/* Copies a URL's path without its last slash. Returns false if the text is not a path, or is too long. */
 static bool take_path(const char *text, struct endpoint *out)
 {
     size_t n = strspn(text, NAME_CHARACTERS "~%/");
@@ -29,6 +30,8 @@ bool endpoint_parse(const char *text, struct endpoint *out)
     out->scheme = strncasecmp(text, "http://", 7) == 0 ? "http" : NULL;
     out->scheme = strncasecmp(text, "https://", 8) == 0 ? "https" : out->scheme;
     text += out->scheme != NULL ? strlen(out->scheme) + 3 : 0;
+
+    /* An IPv6 address is in brackets, because its colons would be taken for the port's. */
     bracketed = *text == '[';
     text += bracketed;
     n = strspn(text, bracketed ? "0123456789abcdefABCDEF:." : NAME_CHARACTERS);

@@ -106,7 +106,8 @@ static const sqlite3_io_methods methods = {
     .xDeviceCharacteristics = use_default,
 };
 
-/* A database's name is a slash and the number of its descriptor. */
+/* Opens a database or its journal, and refuses any other file. A database's name is a slash and the number of its
+ * descriptor. */
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags, int *out_flags)
 {
     (void)vfs;
@@ -141,7 +142,8 @@ static int vfs_full_name(sqlite3_vfs *vfs, const char *name, int room, char *out
     return snprintf(out, (size_t)room, "%s", name) < room ? SQLITE_OK : SQLITE_CANTOPEN;
 }
 
-/* Time, randomness and sleep come from the system's VFS, whose functions for them ignore their first argument. */
+/* Registers the VFS. Time, randomness and sleep come from the system's VFS, whose functions for them ignore their first
+ * argument. */
 static void register_vfs(void)
 {
     static sqlite3_vfs vfs;

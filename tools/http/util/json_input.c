@@ -32,6 +32,7 @@ static bool give_up(struct parser *s, enum json_verdict verdict)
     return false;
 }
 
+/* Fails with JSON_INVALID. The end of the text and a NUL get their own messages, whatever was expected there. */
 static bool refuse(struct parser *s, const char *fault)
 {
     if (s->p == s->end) {
@@ -48,6 +49,7 @@ static bool add(struct parser *s, struct json_value value)
     return true;
 }
 
+/* Passes over white space and, in a lenient text, comments. */
 static void skip_blanks(struct parser *s)
 {
     for (const char *before = NULL; s->p != before;) {
@@ -98,6 +100,7 @@ static bool is_surrogate(int32_t unit, int32_t kind)
     return unit >= kind && unit <= kind + SURROGATE_BITS;
 }
 
+/* Decodes the escape at s->p into *out as UTF-8, and moves both past it. */
 static bool read_escape(struct parser *s, char **out)
 {
     static const char letters[] = "\"\\/bfnrt", meanings[] = "\"\\/\b\f\n\r\t";
@@ -112,6 +115,8 @@ static bool read_escape(struct parser *s, char **out)
     if (code < 0) {
         return refuse(s, "a string has an invalid escape; write a backslash as \\\\");
     }
+
+    /* A character beyond U+FFFF is written as two escapes, a high and a low surrogate. Neither is valid alone. */
     low = is_surrogate(code, HIGH_SURROGATE) ? code_unit(s->p + UNIT_ESCAPE_SIZE) : -1;
     if (is_surrogate(low, LOW_SURROGATE)) {
         code = 0x10000 + ((code & SURROGATE_BITS) << 10 | (low & SURROGATE_BITS));
@@ -124,6 +129,7 @@ static bool read_escape(struct parser *s, char **out)
     return true;
 }
 
+/* Copies one unescaped character of a string to *out, after checking it. */
 static bool read_character(struct parser *s, char **out)
 {
     const unsigned char *c = (const unsigned char *)s->p;
@@ -189,6 +195,7 @@ static bool read_fraction_and_exponent(struct parser *s)
     return read_digits(s);
 }
 
+/* Parses a number, and adds it as an integer if it is written as one and fits into 64 bits, and otherwise as a real. */
 static bool read_number(struct parser *s)
 {
     const char *first = s->p, *integer_end;
@@ -218,6 +225,8 @@ static bool read_number(struct parser *s)
     if (isfinite(real)) {
         return add(s, (struct json_value){.kind = JSON_REAL, .real = real});
     }
+
+    /* The number is valid JSON, so its text is kept for the caller's error message. */
     return add(s, (struct json_value){.kind = JSON_OVERFLOW, .size = (uint32_t)(s->p - first), .text = first});
 }
 
@@ -246,6 +255,7 @@ const struct json_value *json_next(const struct json_value *container, const str
 {
     const struct json_value *end = container + container->extent;
 
+    /* In an object, step from the key to its value. Then skip the value with all that it contains. */
     do {
         item += container->kind == JSON_OBJECT;
         item += extent_of(item);
@@ -287,6 +297,8 @@ static bool merge_equal_keys(struct parser *s, struct json_value *object)
         keys[i] = key;
         key += 1 + extent_of(key + 1);
     }
+
+    /* Sorting puts equal keys side by side, without comparing every pair of a large object. */
     qsort((void *)keys, n, sizeof(struct json_value *), by_text_and_place);
     for (uint32_t first = 0, i = 1; i < n; i++) {
         if (strcmp(keys[i]->text, keys[first]->text) != 0) {
@@ -303,6 +315,7 @@ static bool merge_equal_keys(struct parser *s, struct json_value *object)
 
 static bool read_value(struct parser *s);
 
+/* Parses one key of an object, its colon and its value. */
 static bool read_member(struct parser *s)
 {
     struct json_value *key = s->next;
@@ -316,16 +329,20 @@ static bool read_member(struct parser *s)
     if (!read_string(s)) {
         return false;
     }
+
+    /* Keys are compared as C strings, so a NUL would cut one short. */
     if (strlen(key->text) != key->size) {
         s->p = first;
         return refuse(s, "a key has a NUL character; choose another name");
     }
+
+    /* read_string has added a string. As a key, its size is the distance to its value, which comes next. */
     key->kind = JSON_KEY;
     key->size = 1;
     return take(s, ':') ? read_value(s) : refuse(s, "expected a colon");
 }
 
-/* What follows the opening bracket. */
+/* Parses what follows the opening bracket of an array or an object, up to and including `close`. */
 static bool read_contents(struct parser *s, struct json_value *container, char close)
 {
     if (take(s, close)) {
@@ -346,6 +363,7 @@ static bool read_contents(struct parser *s, struct json_value *container, char c
     return false;
 }
 
+/* Parses an array or an object, within the limits on depth and on the number of objects. */
 static bool read_container(struct parser *s)
 {
     struct json_value *container = s->next;
@@ -363,10 +381,13 @@ static bool read_container(struct parser *s)
         return false;
     }
     s->left.depth++;
+
+    /* The contents follow the container in the array of values, so their extent is known only now. */
     container->extent = (size_t)(s->next - container);
     return is_array || container->size < 2 || merge_equal_keys(s, container);
 }
 
+/* Parses any one value, and appends it and its contents to the array of values. */
 static bool read_value(struct parser *s)
 {
     skip_blanks(s);
@@ -405,7 +426,8 @@ static bool read_text(struct parser *s)
     return s->p == s->end || s->left.lenient || refuse(s, "there is more text after the JSON value");
 }
 
-/* Every value and key but the first follows one of these characters. Room that is not needed is never touched. */
+/* Returns an upper bound for the number of values and keys: all but the first follow one of these characters. Room that
+ * is not needed is never touched. */
 static size_t most_values(const char *text, size_t n)
 {
     size_t most = 1;
@@ -422,6 +444,9 @@ enum json_verdict json_input_parse(
     const char *start = utf8_after_mark(text);
     struct parser s = {.p = start, .end = text + n, .left = limits, .verdict = JSON_GOOD};
     size_t most = most_values(text, n);
+
+    /* One allocation holds all values and then all strings, so nothing moves or needs a check for room during the
+     * parse. */
     struct json_value *values = n < INT_MAX ? malloc(most * sizeof *values + n + 1) : NULL;
 
     if (values == NULL) {

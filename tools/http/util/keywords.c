@@ -18,6 +18,7 @@ size_t sql_blank_size(const char *sql)
     return (size_t)(p - sql);
 }
 
+/* Skips white space, comments and byte order marks. */
 static const char *skip_space(const char *p)
 {
     for (p += sql_blank_size(p); *p == UTF8_BYTE_ORDER_MARK[0] && strncmp(p, UTF8_BYTE_ORDER_MARK, 3) == 0;) {
@@ -34,7 +35,7 @@ const char *sql_skip_blanks(const char *sql)
     return sql;
 }
 
-/* It is empty at the end of the statement. A doubled quote ends it. */
+/* Returns the first token from `p` on, which is empty at the end of the statement. A doubled quote ends a token. */
 static struct token token_from(const char *p)
 {
     p = skip_space(p);
@@ -85,6 +86,7 @@ static struct token unquoted(struct token t)
     return t.n >= 2 && !sql_is_word_byte(*t.at) ? (struct token){t.at + 1, t.n - 2} : t;
 }
 
+/* Decides whether one of the words comes in the rest of the statement, outside parentheses. */
 static bool is_followed_by(struct token t, const char *words)
 {
     while (t.n > 0 && !is(t, words)) {
@@ -105,6 +107,7 @@ static struct token pragma_name(struct token pragma, struct token *after)
     return unquoted(name);
 }
 
+/* Classifies a PRAGMA: as a write that can be part of a transaction, as a setting, or as a read. */
 static enum sql_kind pragma_kind(struct token pragma)
 {
     struct token after, name = pragma_name(pragma, &after);
@@ -123,6 +126,8 @@ enum sql_kind sql_kind(const char *sql)
     if (is(t, "SELECT")) {
         return SQL_READ;
     }
+
+    /* WITH can begin a query or a write. Only the keyword after its subqueries tells which. */
     if (is(t, "INSERT UPDATE DELETE REPLACE") || (is(t, "WITH") && is_followed_by(t, "INTO UPDATE DELETE"))) {
         return SQL_ROWS;
     }
@@ -174,6 +179,8 @@ bool sql_inserts_one_row(const char *sql)
     while (t.n > 0 && !is(t, "VALUES SELECT WITH")) {
         t = next_outside(t);
     }
+
+    /* Nothing may follow the first parenthesis: no further row, no upsert and no RETURNING. */
     return is(t, "VALUES") && *sql_skip_blanks(next_outside(next(t)).at) == '\0';
 }
 
@@ -191,7 +198,8 @@ const char *sql_next_call(const char **sql, size_t *size)
     return NULL;
 }
 
-/* SQLite reads a number that fits into 32 bits, and keeps its lowest byte. A negative one is false. */
+/* Reads the argument of a PRAGMA as a boolean, as SQLite does. SQLite reads a number that fits into 32 bits, and keeps
+ * its lowest byte. A negative one is false. */
 static bool is_true(struct token value)
 {
     unsigned long long number;

@@ -37,7 +37,7 @@ void output_cut(struct output *o, struct output_place place)
     o->at = place;
 }
 
-/* Room for n more bytes, or NULL. */
+/* Returns room for n more bytes, or NULL once memory has run out. */
 static char *reserve(struct output *o, size_t n)
 {
     if (!o->failed && (o->buffer == NULL || o->room - o->size < n)) {
@@ -81,6 +81,7 @@ static void new_line(struct output *o)
     }
 }
 
+/* Writes the comma and the indentation that a key or a value needs before it. */
 static void begin_element(struct output *o)
 {
     if (!o->at.after_key && o->at.depth > 0) {
@@ -171,6 +172,7 @@ size_t output_string_part(struct output *o, const unsigned char *bytes, size_t s
 {
     size_t left = size - done;
 
+    /* A part must not end inside a character, whose halves would each be taken for invalid UTF-8. */
     return put_part(o, bytes, size, done, left > PART ? utf8_part_size(bytes + done, left, PART) : left, true);
 }
 

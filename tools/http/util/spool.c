@@ -44,6 +44,7 @@ static bool write_all(struct spool *s, const char *data, size_t n)
     return fd_write_all(s->fd, data, n, FD_POSITION) || fail(s, errno);
 }
 
+/* Moves the buffered bytes to the file, which it creates if necessary. */
 static bool flush(struct spool *s)
 {
     size_t n = s->buffered;
@@ -58,7 +59,7 @@ static bool flush(struct spool *s)
     return s->fd >= 0 ? write_all(s, s->buffer, n) : fail(s, errno);
 }
 
-/* Keeps a byte free for the NUL. */
+/* Appends bytes in memory, and keeps one byte free for the NUL of spool_bytes. */
 static bool add_to_buffer(struct spool *s, const void *data, size_t n)
 {
     if (s->buffered + n >= s->room) {
@@ -86,6 +87,9 @@ bool spool_add(struct spool *s, const void *data, size_t n)
     if (n > SPOOL_MEMORY_MAX - s->buffered && !flush(s)) {
         return false;
     }
+
+    /* What could never fit into the buffer goes straight to the file. The buffer has just been flushed, so the order is
+     * kept. */
     if (!(n > SPOOL_MEMORY_MAX ? write_all(s, data, n) : add_to_buffer(s, data, n))) {
         return false;
     }
@@ -127,6 +131,8 @@ const char *spool_bytes(struct spool *s)
         s->buffer[s->buffered] = '\0';
         return s->buffer;
     }
+
+    /* The NUL has to be in the file, because a mapping cannot be read beyond the file's last page. */
     if (!flush(s) || !write_all(s, "", 1)) {
         return NULL;
     }

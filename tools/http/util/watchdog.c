@@ -19,6 +19,7 @@ struct watchdog {
     bool asleep, ending;
 };
 
+/* Decides whether a watched statement has to be interrupted now, and why. */
 static enum interruption reason_for(const struct watchdog *dog, const struct watch *w, uint64_t now_ms)
 {
     struct pollfd client = {.fd = w->socket, .events = POLLRDHUP};
@@ -27,6 +28,8 @@ static enum interruption reason_for(const struct watchdog *dog, const struct wat
     if (running_ms >= w->limit_ms) {
         return INTERRUPTION_TIMEOUT;
     }
+
+    /* A short statement may finish even at a stop, or if its client has closed its sending side. */
     if (w->socket < 0 || running_ms < GRACE_MS) {
         return INTERRUPTION_NONE;
     }
@@ -36,6 +39,7 @@ static enum interruption reason_for(const struct watchdog *dog, const struct wat
     return poll(&client, 1, 0) > 0 ? INTERRUPTION_CLIENT_GONE : INTERRUPTION_NONE;
 }
 
+/* The watchdog's thread: checks all watches every TICK_MS, and sleeps while the server is idle. */
 static void *run(void *arg)
 {
     struct watchdog *dog = arg;
