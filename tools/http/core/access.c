@@ -11,6 +11,7 @@
 #define HTTP_PORT 80
 #define HTTPS_PORT 443
 
+/* Decides whether the list of --http-allow-origin has "*" or this origin. A slash at the end of an entry is ignored. */
 static bool is_listed(const char *list, const char *origin)
 {
     while (list != NULL && *list != '\0') {
@@ -26,7 +27,7 @@ static bool is_listed(const char *list, const char *origin)
     return false;
 }
 
-/* Until the member is open, the server has not chosen its URL. */
+/* Returns the address by which the server knows itself. Until the member is open, the server has not chosen its URL. */
 static const char *own_url(const struct server *s)
 {
     if (atomic_load(&s->attached)) {
@@ -60,9 +61,10 @@ static bool is_address_of(const struct endpoint *page, const char *address, cons
            (any_port || port_of(page, scheme) == port_of(&e, scheme));
 }
 
-/* A proxy that ends TLS passes on the host that the browser asked for, often without the port. Either the proxy says
- * that it was HTTPS, or the browser says that the page is from the origin that it asks. A page of another origin can
- * set none of these headers, because its preflight request is refused. */
+/* Decides whether the page has come from this server through a proxy. A proxy that ends TLS passes on the host that the
+ * browser asked for, often without the port. Either the proxy says that it was HTTPS, or the browser says that the page
+ * is from the origin that it asks. A page of another origin can set none of these headers, because its preflight
+ * request is refused. */
 static bool is_proxys_origin(const struct http_request *r, const struct endpoint *page)
 {
     bool same_origin = header_is(r, "Sec-Fetch-Site", "same-origin");
@@ -72,6 +74,7 @@ static bool is_proxys_origin(const struct http_request *r, const struct endpoint
                is_address_of(page, request_header(r, "X-Forwarded-Host"), "https", same_origin));
 }
 
+/* Decides whether the page that sends the request has come from this server, directly or through a proxy. */
 static bool is_own_origin(const struct http_request *r, const char *origin)
 {
     const char *scheme = r->server->options.cert != NULL ? "https" : "http";
@@ -90,7 +93,7 @@ static bool has_host(const char *address, const struct endpoint *asked)
     return endpoint_parse(address, &own) && strcasecmp(own.host, asked->host) == 0;
 }
 
-/* The port does not matter: a tunnel changes it. */
+/* Decides whether a Host header names this server. The port does not matter, because a tunnel changes it. */
 static bool is_own_host(const struct server *s, const char *host)
 {
     struct endpoint asked;
@@ -145,7 +148,8 @@ bool access_check_permissions(struct http_request *r, unsigned needed)
     return false;
 }
 
-/* Browsers take only one origin, so of a list it is the request's. */
+/* Returns the value for Access-Control-Allow-Origin, or NULL. Browsers take only one origin, so of a list it is the
+ * request's. */
 static const char *allowed_origin(const struct http_request *r)
 {
     const char *list = r->server->options.allow_origin, *origin = request_header(r, MHD_HTTP_HEADER_ORIGIN);

@@ -18,6 +18,7 @@ struct packer {
     char buffer[BUFFER_BYTES];
 };
 
+/* The `read` of a compressed stream: pulls from the source until `out` is full or the gzip file has ended. */
 static ssize_t packer_read(void *ctx, char *out, size_t max)
 {
     struct packer *p = ctx;
@@ -25,6 +26,8 @@ static ssize_t packer_read(void *ctx, char *out, size_t max)
 
     p->z.next_out = (Bytef *)out;
     p->z.avail_out = room;
+
+    /* zlib can take much input before it gives any output, and a stream must not return 0 bytes. */
     while (p->z.avail_out > 0 && !p->ended) {
         if (p->z.avail_in == 0 && !p->source_ended) {
             ssize_t n = p->source.read(p->source.ctx, p->buffer, sizeof p->buffer);
@@ -130,13 +133,16 @@ static bool has_input_left(const struct unpacker *u, uint64_t file_size)
     return u->z.avail_in > 0 || u->offset < file_size;
 }
 
-/* Returns 0, or an errno: EBADMSG for damaged input, EMSGSIZE for too much output. */
+/* Unpacks the request's whole body into `to`. Returns 0, or an errno: EBADMSG for damaged input, EMSGSIZE for too much
+ * output. */
 static int unpack(struct unpacker *u, struct http_request *r, struct spool *to, uint64_t limit)
 {
     u->fd = spool_file(&r->body);
     if (u->fd < 0) {
         return r->body.error;
     }
+
+    /* Input after the end of a stream is a further gzip file. A stream that is cut short makes inflate fail. */
     while (!u->has_stream_ended || has_input_left(u, r->body.size)) {
         int error = unpack_buffer(u, to, limit);
 

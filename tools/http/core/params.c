@@ -29,7 +29,7 @@ static enum MHD_Result compare(
     return MHD_NO;
 }
 
-/* libmicrohttpd's own lookup ignores the case of keys. */
+/* Finds the first value of a key. libmicrohttpd's own lookup would ignore the case of keys. */
 static struct search find(const struct http_request *r, const char *key)
 {
     struct search s = {.key = key};

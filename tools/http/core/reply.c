@@ -12,6 +12,7 @@
 
 #define STREAM_BLOCK ((size_t)64 << 10)
 
+/* Makes `response` the request's reply, in place of any earlier one. It is NULL if memory has run out. */
 static void set(struct http_request *r, unsigned status, const char *type, struct MHD_Response *response)
 {
     if (r->response != NULL) {
@@ -82,7 +83,8 @@ void reply_error(struct http_request *r, unsigned status, const char *format, ..
     reply_bytes(r, status, TYPE_TEXT, text, n + 1);
 }
 
-/* json-c indents by two spaces or by a tab, and rqlite by four spaces. Tabs inside strings are escaped. */
+/* Appends JSON text with each tab replaced by four spaces. json-c indents by two spaces or by a tab, and rqlite by four
+ * spaces. Tabs inside strings are escaped. */
 static void add_indented(struct spool *out, const char *text)
 {
     while (*text != '\0') {
@@ -118,6 +120,8 @@ void reply_spool(struct http_request *r, unsigned status, const char *type, stru
         reply_bytes(r, status, type, spool_bytes(spool), spool->size);
     } else if (spool_file(spool) >= 0) {
         set(r, status, type, MHD_create_response_from_fd64(spool->size, spool->fd));
+
+        /* The response closes the descriptor, so the spool must not. */
         spool->fd = r->response != NULL ? -1 : spool->fd;
     } else {
         reply_error(r, MHD_HTTP_INTERNAL_SERVER_ERROR,

@@ -14,6 +14,8 @@ char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MA
 {
     FILE *file = fopen(path, "re");
     char *text = file != NULL ? malloc(TEXT_MAX + 1) : NULL;
+
+    /* Ask for one byte more than the limit, to notice a file that is too large. */
     size_t n = text != NULL ? fread(text, 1, TEXT_MAX + 1, file) : 0;
     const char *problem = NULL;
 

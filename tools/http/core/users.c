@@ -32,13 +32,14 @@ struct users {
     pthread_mutex_t mutex; /* for the fields above */
 };
 
-/* NULL unless it is a string without a NUL, which would cut it short. */
+/* Returns a value's text, or NULL unless it is a string without a NUL, which would cut it short. */
 static const char *text_of(const struct json_value *value)
 {
     return json_is(value, JSON_STRING) && strlen(value->text) == value->size ? value->text : NULL;
 }
 
-/* rqlite's permissions for joining are accepted and grant nothing, because members use the cluster key. */
+/* Adds the bits of a named permission, or returns false for an unknown name. rqlite's permissions for joining are
+ * accepted and grant nothing, because members use the cluster key. */
 static bool add_permission(const char *name, unsigned *permissions)
 {
     static const struct {
@@ -58,6 +59,7 @@ static bool add_permission(const char *name, unsigned *permissions)
     return false;
 }
 
+/* Adds the permissions of an entry's "perms", which may be missing or null. */
 static bool read_permissions(const struct json_value *list, unsigned *permissions, char problem[PROBLEM_MAX])
 {
     if (list == NULL || json_is(list, JSON_NULL)) {
@@ -82,6 +84,7 @@ static bool read_permissions(const struct json_value *list, unsigned *permission
     return true;
 }
 
+/* Checks one entry of the users file, and adds it to the list. */
 static bool add_user(struct users *users, const struct json_value *entry, char problem[PROBLEM_MAX])
 {
     const char *name = text_of(json_member(entry, "username"));
@@ -90,10 +93,13 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
     char *login;
     int rv;
 
+    /* In a Basic login, the first colon ends the name. */
     if (name == NULL || *name == '\0' || strchr(name, ':') != NULL) {
         snprintf(problem, PROBLEM_MAX, "an entry needs a \"username\", without a colon or a NUL");
         return false;
     }
+
+    /* This user stands for every request, with or without a login, so it is not in the list. */
     if (strcmp(name, "*") == 0) {
         users->ignores_password = users->ignores_password || (password != NULL && password[0] != '\0');
         return read_permissions(json_member(entry, "perms"), &users->everyone, problem);
@@ -113,6 +119,7 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
     return rv == 0 && read_permissions(json_member(entry, "perms"), &user->permissions, problem);
 }
 
+/* Builds the users from the file's array. Returns NULL, with the cause in `problem`, if an entry is not valid. */
 static struct users *users_from(const struct json_value *list, char problem[PROBLEM_MAX])
 {
     size_t n = list->size;
@@ -133,7 +140,7 @@ static struct users *users_from(const struct json_value *list, char problem[PROB
     return users;
 }
 
-/* Frees the text, which is NULL if the file could not be read. */
+/* Parses the text of a users file. Frees the text, which is NULL if the file could not be read. */
 static struct users *users_parse(char *text, const char *path, char error[HTTP_ERROR_MAX])
 {
     char problem[PROBLEM_MAX];
@@ -182,6 +189,8 @@ bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_M
     users->n = fresh->n;
     users->list = fresh->list;
     pthread_mutex_unlock(&users->mutex);
+
+    /* The old list is freed with the temporary struct, now that no request can be reading it. */
     fresh->list = old;
     users_free(fresh);
     return true;
@@ -201,6 +210,7 @@ void users_free(struct users *users)
     }
 }
 
+/* Hashes the "name:password" of a Basic Authorization header. Returns false if there is no such header. */
 static bool digest_of_login(const char *authorization, unsigned char digest[DIGEST_SIZE])
 {
     static const char scheme[] = "Basic ";
@@ -228,6 +238,8 @@ unsigned users_permissions(struct users *users, const char *authorization)
 
     pthread_mutex_lock(&users->mutex);
     permissions = users->everyone;
+
+    /* Compare with every user, and mask instead of branching, so that the time does not show which one matches. */
     for (size_t i = 0; has_login && i < users->n; i++) {
         unsigned matches = gnutls_memcmp(digest, users->list[i].digest, DIGEST_SIZE) == 0;
 
