@@ -57,7 +57,7 @@ static void forget(struct spare **at)
 
 /* Forgets the spares that are out of date: those of ended processes, and those of the caller's that are `fd` or no
  * longer lead to the file. Returns the caller's process, or 0 if there was no spare. The spares' mutex is held. */
-static pid_t tidy(struct view *v, const struct caller *c, int fd)
+static pid_t forget_outdated(struct view *v, const struct caller *c, int fd)
 {
     pid_t process = v->spares != NULL ? caller_process(c) : 0;
 
@@ -93,7 +93,7 @@ unsigned view_count_open(struct view *v, const struct caller *c, enum view_file 
         return count_descriptors(v, c, file, most);
     }
     pthread_mutex_lock(&v->spares_mutex);
-    n = count_in_use(v, c, tidy(v, c, -1), most);
+    n = count_in_use(v, c, forget_outdated(v, c, -1), most);
     pthread_mutex_unlock(&v->spares_mutex);
     return n;
 }
@@ -105,7 +105,7 @@ int view_take_spare(struct view *v, const struct caller *c, int mode)
     int fd;
 
     pthread_mutex_lock(&v->spares_mutex);
-    process = tidy(v, c, -1);
+    process = forget_outdated(v, c, -1);
     while (*at != NULL && ((*at)->process != process || (*at)->mode != mode)) {
         at = &(*at)->next;
     }
@@ -155,7 +155,7 @@ int64_t view_close_descriptor(struct view *v, const struct caller *c, bool *was_
     pid_t process;
 
     pthread_mutex_lock(&v->spares_mutex);
-    process = tidy(v, c, fd);
+    process = forget_outdated(v, c, fd);
     is_last = count_in_use(v, c, process, 2) <= 1;
     is_kept = !is_last && v->confirmed == NULL && !has_been_read_through(c, fd);
     if (is_last) {

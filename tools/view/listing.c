@@ -211,9 +211,19 @@ static int64_t read_visible(const char *patterns, const struct caller *c, const 
     }
 
     /* `own` replaces the caller's descriptor, to advance its offset. That would release a lock on it. */
-    if (caller_has_lock(c, fd) || (flags = caller_flags(c, fd)) < 0 || (flags & O_PATH) != 0 ||
-        (kept != 0 && !caller_write(c, c->args[1], entries, kept)) ||
-        caller_give(c, own, fd, (flags & O_CLOEXEC) != 0) < 0) {
+    if (caller_has_lock(c, fd)) {
+        return ANSWER_PASS;
+    }
+    flags = caller_flags(c, fd);
+    if (flags < 0 || (flags & O_PATH) != 0) {
+        return ANSWER_PASS;
+    }
+
+    /* The entries go first. If either step fails, the offset has not moved, and the kernel can still answer. */
+    if (kept != 0 && !caller_write(c, c->args[1], entries, kept)) {
+        return ANSWER_PASS;
+    }
+    if (caller_give(c, own, fd, (flags & O_CLOEXEC) != 0) < 0) {
         return ANSWER_PASS;
     }
     return (int64_t)kept;

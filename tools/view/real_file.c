@@ -8,7 +8,7 @@
 
 #include "vfs/util/thread.h"
 
-struct gift {
+struct request {
     const struct caller *caller;
     const char *path;
     int fd;
@@ -20,22 +20,22 @@ struct gift {
  * unshare(2) allow close_range(2). The thread's end closes its whole table. */
 static void *give(void *arg)
 {
-    struct gift *g = arg;
+    struct request *r = arg;
     int own = syscall(SYS_close_range, ~0U, ~0U, CLOSE_RANGE_UNSHARE) == 0
-                  ? (int)syscall(SYS_openat, AT_FDCWD, g->path, O_RDONLY | O_CLOEXEC | g->flags)
+                  ? (int)syscall(SYS_openat, AT_FDCWD, r->path, O_RDONLY | O_CLOEXEC | r->flags)
                   : -1;
 
-    g->answer = own < 0 ? -errno : caller_give(g->caller, own, g->fd, (g->flags & O_CLOEXEC) != 0);
+    r->answer = own < 0 ? -errno : caller_give(r->caller, own, r->fd, (r->flags & O_CLOEXEC) != 0);
     return NULL;
 }
 
 int64_t real_file_give(const struct caller *c, const char *path, int fd, int flags)
 {
-    struct gift gift = {c, path, fd, flags, -ENOMEM};
+    struct request request = {c, path, fd, flags, -ENOMEM};
     pthread_t thread;
 
-    if (thread_begin(&thread, give, &gift) == 0) {
+    if (thread_begin(&thread, give, &request) == 0) {
         pthread_join(thread, NULL);
     }
-    return gift.answer;
+    return request.answer;
 }

@@ -512,9 +512,12 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
     if (n <= 1 || (v->state != VIEW_WRITING && v->is_undoing && restores_old_page(v, bytes, n, offset))) {
         return 0; /* with a single byte, SQLite only allocates space */
     }
-    if (v->state != VIEW_WRITING && (error = begin_without_grant(v, c)) != 0) {
-        v->is_undoing = true;
-        return error;
+    if (v->state != VIEW_WRITING) {
+        error = begin_without_grant(v, c);
+        if (error != 0) {
+            v->is_undoing = true;
+            return error;
+        }
     }
     if (is_intruder(v, c)) {
         return view_refuse_unlocked_write(v);

@@ -162,14 +162,16 @@ bool shortcut_fcntl(int fd, int command, long argument)
     const struct flock *lock = (const struct flock *)argument; /* NOLINT(performance-no-int-to-ptr) */
     struct entry *e = command == F_SETLK && lock != NULL && range_by_number(fd) != RANGE_LOG ? claim(fd) : NULL;
     int saved = errno;
+    bool passes;
 
     if (e == NULL && command == F_SETLK && fd >= first_descriptor) { /* another descriptor has the same entry */
         entries[(unsigned)fd % ENTRIES].fd = 0;
     }
-    return e != NULL &&
-           release(e, saved,
-               (range_by_number(fd) == RANGE_INDEX ? passes_on_index(e, fd, lock) : passes_on_database(e, fd, lock)) &&
-                   syscall(SYS_fcntl, fd, UNTRAPPED | F_SETLK, lock) == 0);
+    if (e == NULL) {
+        return false;
+    }
+    passes = range_by_number(fd) == RANGE_INDEX ? passes_on_index(e, fd, lock) : passes_on_database(e, fd, lock);
+    return release(e, saved, passes && syscall(SYS_fcntl, fd, UNTRAPPED | F_SETLK, lock) == 0);
 }
 
 /* Only a view that is current needs to see nothing of a reader. */

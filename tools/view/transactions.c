@@ -140,7 +140,7 @@ bool view_is_repeated(const struct view *v, const struct caller *c)
 /* ---- beginning ---- */
 
 /* Returns how long a call may wait for the write lock. `c` is NULL for a call that holds no mutex. */
-static uint32_t patience_ms(struct view *v, const struct caller *c, bool is_retry)
+static uint32_t wait_limit_ms(struct view *v, const struct caller *c, bool is_retry)
 {
     if (c != NULL && v->confirmed == NULL && view_count_open(v, c, VIEW_DATABASE, 2) > 1) {
         return is_retry ? 0 : SHARED_WAIT_MS;
@@ -184,7 +184,7 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
          * write lease, the other writer is a local one, as a plain file could have too. That is soon left to the busy
          * handler. */
         elsewhere_ms = member_api->holds_lease(f) ? elsewhere_ms : clock_ms();
-        if (rv != DUST_BUSY || clock_ms() - began_ms >= patience_ms(v, c, is_retry) ||
+        if (rv != DUST_BUSY || clock_ms() - began_ms >= wait_limit_ms(v, c, is_retry) ||
             (c != NULL && (clock_ms() - elsewhere_ms >= SHARED_WAIT_MS || !caller_is_waiting(c)))) {
             return rv;
         }
@@ -255,9 +255,13 @@ static int acquire(struct view *v, const struct caller *c)
 static int begin(struct view *v, const struct caller *c, bool was_resumed)
 {
     bool was_kept = v->state == VIEW_KEPT;
-    int error = was_kept ? 0 : v->state < VIEW_ACQUIRING ? acquire(v, was_resumed ? NULL : c) : EAGAIN;
     uint8_t counter[4];
     struct err e;
+    int error = 0;
+
+    if (!was_kept) {
+        error = v->state < VIEW_ACQUIRING ? acquire(v, was_resumed ? NULL : c) : EAGAIN;
+    }
 
     if (error != 0) {
         return error;

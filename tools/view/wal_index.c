@@ -22,6 +22,10 @@
 #define GROWTH_BYTES ((uint64_t)64 << 10) /* SQLite maps whole pages of memory, which may be this large */
 #define MAP_BYTES ((size_t)1 << 30)       /* enough for 134 million frames */
 
+/* Offsets in the WAL's header, and in a frame's. */
+enum { AT_WAL_FORMAT = 4, AT_WAL_PAGE_SIZE = 8, AT_WAL_SALT = 16, AT_WAL_SUM = 24 };
+enum { AT_FRAME_PAGES = 4, AT_FRAME_SALT = 8, AT_FRAME_SUM = 16 };
+
 struct header {
     uint32_t format, unused, changes;
     uint8_t is_initialized, has_big_endian_sums;
@@ -146,7 +150,7 @@ void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages)
                          .changes = top_of(w)->copies[0].changes,
                          .salt = {top_of(w)->copies[0].salt[0] + 1},
                          .is_initialized = 1,
-                         .page_size = (uint16_t)(page_size == 65536 ? 1 : page_size),
+                         .page_size = (uint16_t)(page_size == PAGE_SIZE_MAX ? 1 : page_size),
                          .n_pages = n_pages});
 }
 
@@ -259,12 +263,12 @@ int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t
 
     /* The WAL is empty, so it gets a new header, from whose checksum those of the frames continue. */
     put_be32(header, WAL_MAGIC);
-    put_be32(header + 4, FORMAT);
-    put_be32(header + 8, page_size);
-    memcpy(header + 16, h->salt, sizeof h->salt);
-    add_to_sum(a->sum, header, 24);
-    put_be32(header + 24, a->sum[0]);
-    put_be32(header + 28, a->sum[1]);
+    put_be32(header + AT_WAL_FORMAT, FORMAT);
+    put_be32(header + AT_WAL_PAGE_SIZE, page_size);
+    memcpy(header + AT_WAL_SALT, h->salt, sizeof h->salt);
+    add_to_sum(a->sum, header, AT_WAL_SUM);
+    put_be32(header + AT_WAL_SUM, a->sum[0]);
+    put_be32(header + AT_WAL_SUM + sizeof a->sum[0], a->sum[1]);
     return write_whole(fd, header, sizeof header, 0);
 }
 
@@ -274,12 +278,12 @@ int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, 
     int error;
 
     put_be32(frame, pgno);
-    put_be32(frame + 4, n_pages);
-    memcpy(frame + 8, h.salt, sizeof h.salt);
-    add_to_sum(a->sum, frame, 8);
+    put_be32(frame + AT_FRAME_PAGES, n_pages);
+    memcpy(frame + AT_FRAME_SALT, h.salt, sizeof h.salt);
+    add_to_sum(a->sum, frame, AT_FRAME_SALT);
     add_to_sum(a->sum, frame + WAL_FRAME_HEADER_BYTES, a->page_size);
-    put_be32(frame + 16, a->sum[0]);
-    put_be32(frame + 20, a->sum[1]);
+    put_be32(frame + AT_FRAME_SUM, a->sum[0]);
+    put_be32(frame + AT_FRAME_SUM + sizeof a->sum[0], a->sum[1]);
     if (!add_frame(w, ++a->frame, pgno)) {
         return ENOMEM;
     }

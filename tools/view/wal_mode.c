@@ -69,7 +69,12 @@ bool wal_mode_settle(struct view *v)
         wal_index_unlock(&v->index);
         end_writing(v);
     }
-    return !v->is_exclusive || view_is_locked_exclusively(v) || (v->state < VIEW_ACQUIRING && end_exclusive_mode(v));
+    if (!v->is_exclusive || view_is_locked_exclusively(v)) {
+        return true;
+    }
+
+    /* The connection with locking_mode=EXCLUSIVE has given up its lock. */
+    return v->state < VIEW_ACQUIRING && end_exclusive_mode(v);
 }
 
 /* ---- locks ---- */

@@ -61,9 +61,18 @@ void wal_tidy(struct view *v)
 {
     struct stat wal;
 
-    if (v->state != VIEW_IDLE || (!copy_is_stale(&v->copy) && wal_index_frames(&v->index) < CHECKPOINT_FRAMES) ||
-        view_is_locked_exclusively(v) || !wal_checkpoint(v) || fstat(v->fds[VIEW_WAL], &wal) != 0 ||
-        wal.st_size <= WAL_KEPT_BYTES || !lock_to_write(v)) {
+    if (v->state != VIEW_IDLE || (!copy_is_stale(&v->copy) && wal_index_frames(&v->index) < CHECKPOINT_FRAMES)) {
+        return;
+    }
+    if (view_is_locked_exclusively(v) || !wal_checkpoint(v)) {
+        return;
+    }
+
+    /* A short WAL keeps its space, which the next commits use again. */
+    if (fstat(v->fds[VIEW_WAL], &wal) != 0 || wal.st_size <= WAL_KEPT_BYTES) {
+        return;
+    }
+    if (!lock_to_write(v)) {
         return;
     }
     if (wal_index_restart(&v->index)) {
