@@ -106,7 +106,7 @@ static unsigned hex_digit(char c)
     return (unsigned)(c <= '9' ? c - '0' : (c | 0x20) - 'a' + 10);
 }
 
-/* Returns false if the string is not x'HEX'. */
+/* Decodes a string of the form x'HEX' as a blob. Returns false if it has another form. */
 static bool decode_hex(struct decoder *d, const struct json_value *json, struct value *v)
 {
     const char *text = json->text, *hex = text + strspn(text, SPACES), *end;
@@ -121,6 +121,8 @@ static bool decode_hex(struct decoder *d, const struct json_value *json, struct 
     if (digits % 2 != 0 || hex[digits] != '\'') {
         return false;
     }
+
+    /* Only spaces may follow. The size is compared because the string may contain a NUL. */
     end = hex + digits + 1;
     if (end + strspn(end, SPACES) != text + json->size) {
         return false;
@@ -134,6 +136,7 @@ static bool decode_hex(struct decoder *d, const struct json_value *json, struct 
     return true;
 }
 
+/* Decodes an array of numbers from 0 to 255 as a blob. */
 static bool decode_bytes(struct decoder *d, const struct json_value *array, struct value *v)
 {
     char *room;
@@ -154,6 +157,7 @@ static bool decode_bytes(struct decoder *d, const struct json_value *array, stru
     return true;
 }
 
+/* Converts one JSON value to a parameter of the last item. `name` is NULL for a positional one. */
 static bool decode_value(struct decoder *d, const char *name, const struct json_value *json)
 {
     struct value v = {.name = name != NULL ? keep_bytes(d, name, strlen(name)) : NULL};
@@ -189,6 +193,7 @@ static bool decode_value(struct decoder *d, const char *name, const struct json_
 
 /* ---- rqlite's form ---- */
 
+/* Decodes one element after the SQL: an object of named parameters, or else a positional one. */
 static bool decode_parameter(struct decoder *d, const struct json_value *json)
 {
     if (!json_is(json, JSON_OBJECT)) {
@@ -202,6 +207,7 @@ static bool decode_parameter(struct decoder *d, const struct json_value *json)
     return true;
 }
 
+/* Decodes rqlite's array, in which each element is a SQL string, or an array of one and its parameters. */
 static bool decode_rqlite(struct decoder *d, const struct json_value *root)
 {
     for (const struct json_value *json = json_first(root); json != NULL; json = json_next(root, json)) {
@@ -231,6 +237,7 @@ static const struct json_value *member(const struct json_value *object, const ch
     return json_is(json, kind) ? json : NULL;
 }
 
+/* Decodes a parameter of hqt/dust's form, which is an object whose one key names the type. */
 static bool decode_hqt_parameter(struct decoder *d, const struct json_value *parameter)
 {
     const struct json_value *key =
@@ -243,6 +250,7 @@ static bool decode_hqt_parameter(struct decoder *d, const struct json_value *par
         return decode_value(d, NULL, json);
     }
     if (json_is(json, JSON_STRING) && strcmp(type, "Text") == 0) {
+        /* The type is explicit here, so x'00' stays a text. */
         decode_text(d, json, &v);
     } else if (is_number(json) && strcmp(type, "Real") == 0) {
         if (!decode_real(d, json, &v)) {
@@ -256,6 +264,7 @@ static bool decode_hqt_parameter(struct decoder *d, const struct json_value *par
     return true;
 }
 
+/* Decodes the object "request" of hqt/dust's form into items and their parameters. */
 static bool decode_hqt(struct decoder *d, const struct json_value *request)
 {
     const struct json_value *transaction = member(request, "transaction", JSON_BOOLEAN);
@@ -305,7 +314,7 @@ static unsigned no_memory(char error[BODY_ERROR_MAX])
     return UNAVAILABLE;
 }
 
-/* One block holds the items, the values and the bytes. */
+/* Allocates one block for the items, the values and the bytes. */
 static bool allocate(struct body *b, size_t n_items, size_t n_values, size_t n_bytes)
 {
     b->memory = n_items * sizeof *b->items + n_values * sizeof *b->values + n_bytes + 1;
@@ -358,6 +367,8 @@ unsigned body_from_json(
     case JSON_NO_MEMORY:
         return no_memory(error);
     }
+
+    /* The first walk checks and measures. The second copies, and so cannot fail. */
     if (!decode(&d, root)) {
         status = BAD_REQUEST;
     } else if (!allocate(&decoded, d.n_items, d.n_values, d.n_bytes)) {

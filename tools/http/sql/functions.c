@@ -46,7 +46,8 @@ const char *function_refusal_behind(const char *message, bool may_write)
     return NULL;
 }
 
-/* A SQLite without this PRAGMA answers it with no rows, which must not pass for a connection without the functions. */
+/* Lists the connection's functions that have to be removed. A SQLite without this PRAGMA answers it with no rows, which
+ * must not pass for a connection without the functions. */
 static int list_refused(sqlite3 *db, bool may_write, struct function refused[FUNCTIONS_MAX], size_t *n)
 {
     sqlite3_stmt *list = NULL;

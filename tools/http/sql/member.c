@@ -11,7 +11,7 @@
 #define SEEN_LASTS_MS 100u
 #define POLL_MS 20
 
-/* The start of the query's one value; "" for NULL. Returns false if the query fails. */
+/* Runs a query of one value, and copies the start of that, or "" for NULL. Returns false if the query fails. */
 static bool ask(struct session *s, const char *sql, char answer[ANSWER_MAX])
 {
     sqlite3_stmt *stmt = NULL;
@@ -31,6 +31,7 @@ static bool is_recent(_Atomic uint64_t *when_ms, uint64_t ms)
     return when != 0 && clock_ms() - when < ms;
 }
 
+/* Asks the member whether it knows a leader, and if so notes that for other requests. */
 static bool sees_leader(struct server *server, struct session *s)
 {
     char leader[ANSWER_MAX];
@@ -64,6 +65,7 @@ bool member_await_leader(struct server *server)
     struct session *s;
     bool found = false;
 
+    /* If another request has just seen a leader, this one needs no session to ask. */
     if (is_recent(&server->data.leader_seen_ms, SEEN_LASTS_MS)) {
         return true;
     }
@@ -72,6 +74,8 @@ bool member_await_leader(struct server *server)
         while (!(found = sees_leader(server, s)) && clock_ms() < until && !atomic_load(&server->stopping)) {
             poll(NULL, 0, POLL_MS);
         }
+
+        /* This last look also records the failure, so that the next requests do not wait again. */
         found = found || member_has_leader(server, s);
     }
     session_give(s);

@@ -29,6 +29,8 @@ bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
         snprintf(error, HTTP_ERROR_MAX, HTTP_DATABASE_DROPPED);
         return false;
     }
+
+    /* Only a queued request waits for a failing member to recover, because its client has had its answer. */
     if (!aborted && !(p->queued && is_failure_of_member(code))) {
         return false;
     }
@@ -43,6 +45,8 @@ bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
         }
         return false;
     }
+
+    /* After an abort, the pause grows by a millisecond with each attempt. */
     poll(NULL, 0, aborted ? (int)p->attempts : MEMBER_PAUSE_MS);
     p->attempts += p->attempts < PAUSE_MAX_MS;
     return true;

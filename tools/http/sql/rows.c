@@ -17,6 +17,8 @@ struct column {
 
 /* ---- columns ---- */
 
+/* Decides whether rqlite takes a declared type, in lower case, for text. A blob in such a column is shown as a string
+ * if it is UTF-8. */
 static bool is_text_type(const char *type)
 {
     static const char *const prefixes[] = {
@@ -30,6 +32,7 @@ static bool is_text_type(const char *type)
     return *type == '\0' || strcmp(type, "text") == 0 || strcmp(type, "json") == 0;
 }
 
+/* Returns the type that is shown for a column without a declared one, from its value in the present row. */
 static const char *type_of_value(const struct rows *r, int index)
 {
     sqlite3_stmt *stmt = r->stmt;
@@ -43,6 +46,7 @@ static const char *type_of_value(const struct rows *r, int index)
     case SQLITE_TEXT:
         return "text";
     case SQLITE_BLOB:
+        /* A blob that is valid UTF-8 counts as text, unless the client has asked for raw values. */
         bytes = sqlite3_column_blob(stmt, index);
         if (r->shape.raw || (bytes != NULL && !is_utf8(bytes, (size_t)sqlite3_column_bytes(stmt, index)))) {
             return "blob";
@@ -53,6 +57,7 @@ static const char *type_of_value(const struct rows *r, int index)
     }
 }
 
+/* Sets a column's name and type, and how its values are converted. Returns false if memory runs out. */
 static bool describe(const struct rows *r, int index, bool has_row, struct column *c)
 {
     const char *name = sqlite3_column_name(r->stmt, index), *type = sqlite3_column_decltype(r->stmt, index);
@@ -61,6 +66,8 @@ static bool describe(const struct rows *r, int index, bool has_row, struct colum
     if (r->shape.qualify_columns && sqlite3_column_table_name != NULL) {
         table = sqlite3_column_table_name(r->stmt, index);
     }
+
+    /* An expression has no declared type, so its first value decides. */
     if (type == NULL || *type == '\0') {
         type = has_row ? type_of_value(r, index) : "";
     }
@@ -96,7 +103,7 @@ static int by_name(const void *left, const void *right)
     return order != 0 ? order : a->index - b->index;
 }
 
-/* Of columns with the same name, the last is kept. */
+/* Sorts the columns by name, as the keys of an object. Of columns with the same name, the last is kept. */
 static void sort_columns(struct rows *r)
 {
     int kept = 0;
@@ -112,7 +119,8 @@ static void sort_columns(struct rows *r)
     r->n_columns = kept;
 }
 
-/* This follows the first step, in which SQLite may have prepared the statement again for a new schema. */
+/* Describes all columns of the result. This follows the first step, in which SQLite may have prepared the statement
+ * again for a new schema. */
 static bool describe_all(struct rows *r, bool has_row)
 {
     int n = sqlite3_column_count(r->stmt);
@@ -133,6 +141,7 @@ static bool describe_all(struct rows *r, bool has_row)
     return true;
 }
 
+/* Writes the names and types of the columns, and opens the list of rows. */
 static void write_header(struct rows *r, bool has_row)
 {
     bool associative = r->shape.associative;
@@ -156,6 +165,8 @@ static void write_header(struct rows *r, bool has_row)
         }
         output_close(r->out, associative ? '}' : ']');
     }
+
+    /* Without rows, the associative form has an empty "rows", but the other has no "values". */
     r->in_list = has_row || associative;
     if (r->in_list) {
         output_key(r->out, associative ? "rows" : "values");
@@ -179,6 +190,7 @@ static void write_integer(struct rows *r, const struct column *c)
     }
 }
 
+/* Chooses how a text or a blob is written. A date is written at once, and anything else in parts by rows_write. */
 static void begin_bytes(struct rows *r, const struct column *c, bool is_blob)
 {
     char date[DATE_MAX];
@@ -197,6 +209,7 @@ static void begin_bytes(struct rows *r, const struct column *c, bool is_blob)
     }
 }
 
+/* Writes a column of the present row, or only begins it if it is a text or a blob. */
 static void begin_value(struct rows *r, const struct column *c)
 {
     int type = sqlite3_column_type(r->stmt, c->index);
@@ -215,6 +228,7 @@ static void begin_value(struct rows *r, const struct column *c)
     }
 }
 
+/* Steps the statement, and opens the next row or closes the list. The first step also writes the header. */
 static int next_row(struct rows *r)
 {
     int rc = sqlite3_step(r->stmt);
@@ -222,6 +236,7 @@ static int next_row(struct rows *r)
     if (!r->started && (rc == SQLITE_ROW || rc == SQLITE_DONE)) {
         r->started = true;
         if (!describe_all(r, rc == SQLITE_ROW)) {
+            /* A failed output counts as full, so rows_write returns, and its caller finds the failure. */
             r->out->failed = true;
             return SQLITE_ROW;
         }

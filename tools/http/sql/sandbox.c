@@ -20,8 +20,9 @@ static bool is_dusts(const char *name)
     return strncasecmp(name, "dust_", 5) == 0;
 }
 
-/* ADD COLUMN accepts a function that the connection does not have. But a connection that has it would then find a call
- * that is not allowed there, and take the whole schema for malformed. */
+/* Refuses an ALTER TABLE whose text calls a refused function. ADD COLUMN accepts a function that the connection does
+ * not have. But a connection that has it would then find a call that is not allowed there, and take the whole schema
+ * for malformed. */
 static const char *check_alter(const struct sandbox *box)
 {
     const char *sql = sql_skip_blanks(box->compiling != NULL ? box->compiling : ""), *name, *refusal = NULL;
@@ -33,6 +34,7 @@ static const char *check_alter(const struct sandbox *box)
     return refusal;
 }
 
+/* Returns why a PRAGMA is refused, or NULL if it may run. */
 static const char *check_pragma(struct sandbox *box, const char *name, const char *argument)
 {
     static const char *const questions[] = {"table_info", "table_xinfo", "table_list", "index_info", "index_xinfo",
@@ -40,12 +42,15 @@ static const char *check_pragma(struct sandbox *box, const char *name, const cha
     static const char *const fixed[] = {"temp_store_directory", "data_store_directory", "lock_proxy_file",
         "soft_heap_limit", "hard_heap_limit", "threads", "query_only", "schema_version", "busy_timeout", NULL};
 
+    /* These set nothing: their argument, if any, only says what to look at. */
     if (argument == NULL || is_one_of(name, questions)) {
         return NULL;
     }
     if (is_one_of(name, fixed) || is_dusts(name)) {
         return "this PRAGMA cannot be set over HTTP";
     }
+
+    /* Any other setting is allowed, but must not reach the next request. */
     box->changed = true;
     return NULL;
 }
@@ -60,7 +65,8 @@ static bool statement_is_running(sqlite3 *db)
     return stmt != NULL;
 }
 
-/* A running VACUUM attaches a temporary database, whose name is empty. VACUUM INTO attaches the file that it names. */
+/* Refuses every ATTACH but that of a plain VACUUM. A running VACUUM attaches a temporary database, whose name is empty.
+ * VACUUM INTO attaches the file that it names. */
 static const char *check_attach(struct sandbox *box, const char *file)
 {
     if (box->may_write && file != NULL && file[0] == '\0' && statement_is_running(box->db)) {
@@ -70,6 +76,7 @@ static const char *check_attach(struct sandbox *box, const char *file)
     return "SQL over HTTP cannot open other files. Use /db/backup for a copy of the database";
 }
 
+/* SQLite's authorizer: denies what a client must not do, and notes what it leaves in the connection. */
 static int authorize(
     void *ctx, int action, const char *first, const char *second, const char *schema, const char *trigger)
 {
@@ -93,6 +100,8 @@ static int authorize(
     } else if (action != SQLITE_READ && schema != NULL && strcasecmp(schema, "main") != 0) {
         box->changed = true; /* whatever creates a temporary object inserts into the schema table of "temp" */
     }
+
+    /* SQLite may ask again after a denial, and an action that is allowed must not erase the reason. */
     box->refusal = refusal != NULL ? refusal : box->refusal;
     return refusal != NULL ? SQLITE_DENY : SQLITE_OK;
 }

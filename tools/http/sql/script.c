@@ -16,6 +16,7 @@ bool script_done(const struct script *s)
     return s->sql == s->item->sql + s->item->size;
 }
 
+/* Finds the value for a parameter such as :name, or returns NULL. Of two with one name, the last counts. */
 static const struct value *named_value(const struct item *item, const char *parameter)
 {
     for (size_t i = item->n_values; parameter != NULL && *parameter != '?' && i > 0; i--) {
@@ -56,6 +57,7 @@ static int bind_value(sqlite3_stmt *stmt, int index, const struct value *v)
     }
 }
 
+/* Binds each parameter of the statement to its named value, or else to the next positional one. */
 static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_MAX])
 {
     int wanted = sqlite3_bind_parameter_count(stmt), found = 0;
@@ -76,6 +78,8 @@ static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_
             snprintf(error, HTTP_ERROR_MAX, "%s", sqlite3_errstr(rc));
             return rc;
         }
+
+        /* Go on after a missing value, so that the error can say how many there were. */
         found += v != NULL;
     }
     if (found < wanted) {
@@ -85,8 +89,9 @@ static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_
     return SQLITE_OK;
 }
 
-/* SQLite reports some errors, such as "index i already exists", without checking that its copy of the schema is
- * current. Another session may have changed the schema since this one was last used. */
+/* Prepares a statement, and tries again on a freshly read schema if that fails. SQLite reports some errors, such as
+ * "index i already exists", without checking that its copy of the schema is current. Another session may have changed
+ * the schema since this one was last used. */
 static int prepare(struct session *session, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
 {
     int rc = session_prepare_once(session, sql, n, stmt, tail);

@@ -43,6 +43,7 @@ struct sessions {
     struct pool pools[SESSION_KINDS];
 };
 
+/* Runs the server's own SQL, to which the sandbox does not apply. */
 static int run_own(struct session *s, const char *sql)
 {
     int rc;
@@ -53,7 +54,8 @@ static int run_own(struct session *s, const char *sql)
     return rc;
 }
 
-/* Whatever options the member keeps, a client's reads are never speculative. */
+/* Sets a new connection up for its kind of session. Whatever options the member keeps, a client's reads are never
+ * speculative. */
 static int configure(struct session *s)
 {
     const struct http_options *o = &s->all->served->server->options;
@@ -72,6 +74,9 @@ static int configure(struct session *s)
         s->kind == SESSION_WRITE ? "immediate" : "deferred", o->foreign_keys);
     s->level = LEVEL_STALE;
     rc = run_own(s, sql);
+
+    /* From here on, each kind is confined further: all but SESSION_ADMIN lose functions, and a client's also get the
+     * sandbox. */
     if (rc != SQLITE_OK || s->kind == SESSION_ADMIN) {
         return rc;
     }
@@ -90,7 +95,8 @@ static void close_session(struct session *s)
     free(s);
 }
 
-/* Opening a file without a label could import it, and a link could lead to any file. */
+/* Checks that the path still leads to this database. Opening a file without a label could import it, and a link could
+ * lead to any file. */
 static bool may_open(const struct http_database *d, char error[HTTP_ERROR_MAX])
 {
     char real[PATH_MAX];
@@ -106,7 +112,8 @@ static bool may_open(const struct http_database *d, char error[HTTP_ERROR_MAX])
     return true;
 }
 
-/* The name may have been dropped and created again while it was being opened. */
+/* Checks that the connection has the database that was asked for. The name may have been dropped and created again
+ * while it was being opened. */
 static bool has_right_id(struct session *s)
 {
     sqlite3_stmt *stmt = NULL;
@@ -119,6 +126,7 @@ static bool has_right_id(struct session *s)
     return right;
 }
 
+/* Opens and configures a new session. Returns NULL, with the reason in `error`, if it cannot. */
 static struct session *open_session(struct sessions *all, enum session_kind kind, char error[HTTP_ERROR_MAX])
 {
     struct session *s = calloc(1, sizeof *s);
@@ -130,6 +138,8 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
     }
     s->all = all;
     s->kind = kind;
+
+    /* Take the stamp first, so that a rename during the open makes the session outdated. */
     s->stamp = http_database_stamp(all->served);
     if (sqlite3_open_v2(all->served->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
         configure(s) != SQLITE_OK) {
@@ -146,7 +156,7 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
     return s;
 }
 
-/* `s` is NULL if it was closed. */
+/* Makes a session idle, or frees its place in the pool if `s` is NULL because it was closed. */
 static void return_to_pool(struct sessions *all, enum session_kind kind, struct session *s)
 {
     struct pool *pool = &all->pools[kind];
@@ -176,12 +186,16 @@ struct session *session_take_for_server(
     while (pool->idle == NULL && pool->open == SESSIONS_MAX &&
            pthread_cond_timedwait(&pool->given, &all->mutex, &until) == 0) {
     }
+
+    /* Take an idle session, or else reserve a place for a new one, which is opened outside the mutex. */
     s = pool->idle;
     pool->idle = s != NULL ? s->next : NULL;
     has_room = s == NULL && pool->open < SESSIONS_MAX;
     pool->open += has_room;
     all->in_use += s != NULL || has_room;
     pthread_mutex_unlock(&all->mutex);
+
+    /* A rename of the database has ended this connection, so a new one takes its place. */
     if (s != NULL && s->stamp != http_database_stamp(d)) {
         close_session(s);
         has_room = true;
@@ -233,6 +247,9 @@ void session_give(struct session *s)
     all = s->all;
     kind = s->kind;
     watch_end(all->watchdog, &s->watch);
+
+    /* Close a connection that has been changed or cannot be rolled back, so that the next request finds nothing of this
+     * one. */
     if (s->sandbox.changed || (!sqlite3_get_autocommit(s->db) && run_own(s, "ROLLBACK") != SQLITE_OK)) {
         close_session(s);
         s = NULL;
@@ -257,6 +274,7 @@ struct http_database *session_served(const struct session *s)
     return s->all->served;
 }
 
+/* Applies one of dust's PRAGMAs. If that fails, the session is closed when it is given back. */
 static void set_or_discard(struct session *s, const char *pragma)
 {
     /* dust acts when the PRAGMA is compiled. Running it could only fail, by an interruption meant for another
@@ -372,6 +390,7 @@ const char *session_error(struct session *s)
     } else if (code == SQLITE_ERROR) {
         add_cause(s, function_refusal_behind(s->error, s->kind == SESSION_WRITE));
     } else if (code == SQLITE_BUSY || code == SQLITE_IOERR || code == SQLITE_FULL || code == SQLITE_CANTOPEN) {
+        /* SQLite does not let a VFS supply a message, so dust keeps the cause in its status. */
         if (sqlite3_prepare_v2(s->db, "SELECT dust_status('connection_error')", -1, &stmt, NULL) == SQLITE_OK &&
             sqlite3_step(stmt) == SQLITE_ROW) {
             add_cause(s, (const char *)sqlite3_column_text(stmt, 0));
