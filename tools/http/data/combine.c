@@ -28,6 +28,7 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
 /* ---- the transaction ---- */
 
+/* Runs one request's INSERT in the shared transaction. Returns true only if it has inserted exactly one row. */
 static bool insert_row(struct session *session, struct insert *insert)
 {
     struct script script = script_start(insert->item);
@@ -37,6 +38,8 @@ static bool insert_row(struct session *session, struct insert *insert)
     if (script_next(&script, session, &stmt, error) != SQLITE_OK) {
         return false;
     }
+
+    /* A shared transaction cannot answer for further statements or for returned rows. */
     if (stmt == NULL || !script_done(&script) || sqlite3_column_count(stmt) != 0 || sqlite3_step(stmt) != SQLITE_DONE) {
         sqlite3_finalize(stmt);
         return false;
@@ -46,6 +49,7 @@ static bool insert_row(struct session *session, struct insert *insert)
     return sqlite3_changes64(session_db(session)) == 1;
 }
 
+/* Commits the shared transaction, and returns what has become of its requests. */
 static enum combined commit(struct server *server, struct session *session)
 {
     _Atomic uint64_t deadline_ms = clock_ms() + OUTCOME_MS;
@@ -59,6 +63,8 @@ static enum combined commit(struct server *server, struct session *session)
     if (sqlite3_extended_errcode(db) != SQLITE_IOERR_COMMIT_ATOMIC) {
         return COMBINED_ALONE;
     }
+
+    /* The outcome is unknown. It has to be found out, because the requests may run again only if it has aborted. */
     if (!sqlite3_get_autocommit(db)) {
         sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
     }
@@ -78,6 +84,7 @@ static unsigned count_waiters(const struct waiting_insert *w)
     return n;
 }
 
+/* Inserts the rows of all waiting requests in one transaction, or none of them. */
 static enum combined insert_all(struct http_database *d, struct waiting_insert *all)
 {
     struct server *server = d->server;
@@ -92,6 +99,9 @@ static enum combined insert_all(struct http_database *d, struct waiting_insert *
     }
     db = session_db(session);
     sqlite3_set_last_insert_rowid(db, atomic_load(&d->last_insert_id));
+
+    /* The limits are short, because one slow statement holds up all requests. After a failure, each runs alone with its
+     * own. */
     sqlite3_busy_timeout(db, LOCK_MS);
     good = !member_lost_leader(server, session) && sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL) == SQLITE_OK;
     if (good) {
@@ -110,6 +120,8 @@ static enum combined insert_all(struct http_database *d, struct waiting_insert *
         atomic_store(&d->rows_affected, 1);
     }
     sqlite3_busy_timeout(db, (int)server->options.statement_ms);
+
+    /* This also rolls back a transaction that has not committed. */
     session_give(session);
     return result;
 }
@@ -128,7 +140,7 @@ static void leave_list(struct combining *c, const struct waiting_insert *w)
     c->last = *link == NULL ? previous : c->last;
 }
 
-/* The first waiter gets the room, and takes all the others along. */
+/* Gives the room of a finished insert to the first waiter, which takes all the others along. */
 static void pass_room_on(struct combining *c)
 {
     if (c->first == NULL) {
@@ -142,6 +154,7 @@ static void pass_room_on(struct combining *c)
     c->first = NULL;
 }
 
+/* Waits until this request leads, another has inserted for it, or WAIT_MS have passed. */
 static void wait_in_list(struct combining *c, struct waiting_insert *w)
 {
     struct timespec until = deadline_in_ms(WAIT_MS);
@@ -153,14 +166,17 @@ static void wait_in_list(struct combining *c, struct waiting_insert *w)
     if (w->state == WAITING) {
         leave_list(c, w);
     }
+
+    /* The leading request is using `w` and its item, so this wait has no time limit. */
     while (w->state == TAKEN) {
         pthread_cond_wait(&w->changed, &mutex);
     }
 }
 
-/* Releases the mutex while it inserts. */
+/* Inserts for the leading request and those that it has taken, and wakes them. Releases the mutex while it inserts. */
 static void lead(struct http_database *d, struct waiting_insert *leader)
 {
+    /* A single request keeps the room, and runs alone. */
     if (leader->next == NULL) {
         leader->insert->has_room = true;
         return;

@@ -26,7 +26,8 @@ enum { TAKES_TEXT = 1, TAKES_HQT = 2, TAKES_NOTHING = 4 };
 
 /* ---- the request ---- */
 
-/* Parsing can take over twenty times the size of the text, so large bodies are parsed one at a time. */
+/* Decodes a JSON body within the server's limits. Parsing can take over twenty times the size of the text, so large
+ * bodies are parsed one at a time. */
 static unsigned decode_json(struct http_request *r, const char *text, struct body *body, char error[BODY_ERROR_MAX])
 {
     static pthread_mutex_t large = PTHREAD_MUTEX_INITIALIZER;
@@ -50,7 +51,8 @@ static bool is_plain_text(const struct http_request *r)
     return type != NULL && strncasecmp(type, "text/plain", strlen("text/plain")) == 0;
 }
 
-/* If the request is bad, it replies and returns false. The body has to be freed either way. */
+/* Decodes the request's SQL, from the parameter `q`, plain text or JSON. If the request is bad, it replies and returns
+ * false. The body has to be freed either way. */
 static bool decode(struct http_request *r, unsigned takes, struct body *body)
 {
     const char *q = param_text(r, "q"), *text = spool_bytes(&r->body);
@@ -100,6 +102,7 @@ static uint64_t statement_ms(const struct http_request *r)
 
 /* ---- reads ---- */
 
+/* Turns the request's parameters into read options, and has reader.c answer. */
 static void answer_reads(struct http_request *r, struct body *body, bool is_query_route)
 {
     const char *level = param_text(r, "level");
@@ -113,6 +116,7 @@ static void answer_reads(struct http_request *r, struct body *body, bool is_quer
         .raft_index = param_flag(r, "raft_index") && level != NULL && strcasecmp(level, "strong") == 0,
     };
 
+    /* Only "none" allows a read without the leader. All other levels of rqlite are served as linearizable. */
     if (level != NULL && strcasecmp(level, "none") == 0) {
         o.level = o.freshness_ms != 0 ? LEVEL_FRESH : LEVEL_STALE;
     }
@@ -122,6 +126,7 @@ static void answer_reads(struct http_request *r, struct body *body, bool is_quer
 
 /* ---- writes ---- */
 
+/* Replies with the results: from memory, or from the spool if they have outgrown the output's buffer. */
 static void reply_output(struct http_request *r, struct output *out, struct spool *spool)
 {
     if (spool->size == 0 || out->failed) {
@@ -132,7 +137,8 @@ static void reply_output(struct http_request *r, struct output *out, struct spoo
     }
 }
 
-/* Clients repeat a request after 503, so that status is only for one of which nothing was written. */
+/* Ends the results of a write job, and replies in the request's form. Clients repeat a request after 503, so that
+ * status is only for one of which nothing was written. */
 static void reply_writes(struct http_request *r, struct write_job *job, bool is_hqt, uint64_t raft_index)
 {
     if (is_hqt && job->error[0] != '\0') {
@@ -150,6 +156,7 @@ static void reply_writes(struct http_request *r, struct write_job *job, bool is_
     }
 }
 
+/* Runs a request that may write in a session of its own, and replies. */
 static void write_alone(struct http_request *r, const struct body *body, bool shows_reads)
 {
     _Atomic uint64_t deadline_ms = clock_ms() + param_ms(r, "timeout", TIMEOUT_MS);
@@ -188,13 +195,15 @@ static void write_alone(struct http_request *r, const struct body *body, bool sh
     spool_free(&spool);
 }
 
-/* A deferred foreign key would be checked for all requests together, and a time limit is one request's own. */
+/* Decides whether the request is a one-row insert that can share a transaction. A deferred foreign key would be checked
+ * for all requests together, and a time limit is one request's own. */
 static bool may_combine(const struct http_request *r, const struct body *body)
 {
     return body->n_items == 1 && !body->is_hqt && !r->server->options.foreign_keys && !param_flag(r, "timeout") &&
            !param_flag(r, "db_timeout") && !param_flag(r, "raft_index") && sql_inserts_one_row(body->items[0].sql);
 }
 
+/* Answers a request that may write: in a transaction shared with other inserts if it can, and otherwise alone. */
 static void answer_writes(struct http_request *r, const struct body *body, bool shows_reads)
 {
     struct insert insert = {.item = body->items};
@@ -217,6 +226,7 @@ static void answer_writes(struct http_request *r, const struct body *body, bool 
     combine_end(r->served, &insert);
 }
 
+/* Puts the request into its database's queue, and replies with its sequence number or with the refusal. */
 static void answer_queued(struct http_request *r, struct body *body)
 {
     uint64_t timeout_ms = param_ms(r, "timeout", TIMEOUT_MS);
@@ -224,6 +234,7 @@ static void answer_queued(struct http_request *r, struct body *body)
     struct queue_receipt receipt;
 
     if (param_flag(r, "wait")) {
+        /* To the queue, 0 would mean that the client does not wait. */
         options.wait_ms = timeout_ms > 0 ? timeout_ms : 1;
     }
     if (!param_flag(r, "noleader") && !member_await_leader(r->server)) {

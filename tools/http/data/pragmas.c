@@ -45,12 +45,14 @@ static uint64_t setting_of(const struct sql_pragma *pragma)
     return 0;
 }
 
+/* Adds what one statement sets to the findings. */
 static void examine(const char *sql, bool server_has_keys, struct findings *f)
 {
     struct sql_pragma pragma;
     uint64_t setting;
 
     if (!sql_pragma_with_argument(sql, &pragma)) {
+        /* This statement makes use of the settings before it. */
         f->only_pragmas = f->keys_off_unused = false;
         return;
     }
@@ -62,10 +64,12 @@ static void examine(const char *sql, bool server_has_keys, struct findings *f)
     f->set |= setting != FOREIGN_KEYS || (pragma.is_true && !server_has_keys) ? setting : 0;
 }
 
+/* Finds out which settings the request changes, and whether any statement follows them. */
 static struct findings examine_all(const struct body *body, bool server_has_keys)
 {
     struct findings f = {.only_pragmas = true};
 
+    /* After an ordinary statement, only foreign_keys=OFF can still matter, and only if the server has them on. */
     for (size_t i = 0; i < body->n_items && (f.only_pragmas || server_has_keys); i++) {
         const char *sql = sql_skip_blanks(body->items[i].sql);
 
@@ -80,6 +84,7 @@ static struct findings examine_all(const struct body *body, bool server_has_keys
     return f;
 }
 
+/* Logs each of these settings as having no effect, unless it has been logged before. */
 static void log_once(struct server *server, uint64_t set)
 {
     uint64_t fresh = set & ~atomic_fetch_or(&server->data.logged_settings, set);
@@ -95,7 +100,7 @@ static void log_once(struct server *server, uint64_t set)
     }
 }
 
-/* Some clients read only the results, so each has the error too. */
+/* Answers with an error, without running anything. Some clients read only the results, so each has the error too. */
 static void refuse(struct http_request *r, const struct body *body, const char *error)
 {
     struct output out = {.pretty = param_flag(r, "pretty")};

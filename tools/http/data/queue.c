@@ -55,6 +55,8 @@ struct batch {
 
 /* ---- the thread ---- */
 
+/* Chooses the entries at the head of the queue that can share a transaction, and joins their items. The mutex is
+ * held. */
 static struct batch take_batch(const struct queue *q)
 {
     const struct entry *first = q->first, *e = first;
@@ -66,6 +68,8 @@ static struct batch take_batch(const struct queue *q)
         b.n_items += e->body.n_items;
     }
     next = b.items = b.length > 1 ? calloc(b.n_items + 1, sizeof *b.items) : NULL;
+
+    /* The first entry goes alone if it cannot share, if no other can join it, or if memory has run out. */
     if (next == NULL) {
         return (struct batch){.length = 1, .n_items = first->body.n_items};
     }
@@ -75,11 +79,13 @@ static struct batch take_batch(const struct queue *q)
     return b;
 }
 
+/* Runs a batch to its commit, and drops the results. A failure is left in job->error. */
 static void write_batch(struct queue *q, struct write_job *job)
 {
     struct output dropped = {0};
     struct session *session;
 
+    /* These requests have been accepted, so keep trying until the database is gone or a stop's time is up. */
     while ((session = session_take_for_server(q->served, SESSION_WRITE, LEVEL_LOCAL, job->error)) == NULL) {
         if (clock_ms() >= atomic_load(&q->deadline_ms) || http_database_is_gone(q->served->path, q->served->id)) {
             return;
@@ -104,6 +110,7 @@ static void allow_leave_if_empty(struct queue *q)
     }
 }
 
+/* Removes the first `length` entries, and gives `error` to the requests that wait for them. The mutex is held. */
 static void remove_batch(struct queue *q, unsigned length, const char *error)
 {
     for (unsigned i = 0; i < length && q->first != NULL; i++) {
@@ -117,6 +124,8 @@ static void remove_batch(struct queue *q, unsigned length, const char *error)
         if (error[0] == '\0') {
             atomic_store(&q->last_written, e->sequence_number);
         }
+
+        /* What fails during a stop stays counted as unwritten, so that the command reports it. */
         if (error[0] == '\0' || !atomic_load(&q->server->stopping)) {
             atomic_fetch_sub(q->server->options.unwritten, 1);
         }
@@ -130,7 +139,8 @@ static void remove_batch(struct queue *q, unsigned length, const char *error)
     pthread_cond_broadcast(&q->written);
 }
 
-/* Returns false once the queue is stopped and empty. */
+/* Sleeps until a batch is due: it is full or old enough, a client waits for it, or the queue is stopped. Returns false
+ * once the queue is stopped and empty. */
 static bool await_batch(struct queue *q)
 {
     while (!q->stopped && q->waiters == 0 && q->length < BATCH_REQUESTS) {
@@ -150,6 +160,7 @@ static bool await_batch(struct queue *q)
     return q->first != NULL;
 }
 
+/* The queue's thread: writes one batch after another, until the queue is stopped and empty. */
 static void *run(void *arg)
 {
     struct queue *q = arg;
@@ -163,11 +174,13 @@ static void *run(void *arg)
             .statement_ms = q->first->statement_ms,
             .transaction = q->first->transaction};
 
+        /* Only this thread removes entries, so the batch stays valid while requests append more. */
         pthread_mutex_unlock(&q->mutex);
         write_batch(q, &job);
         free(b.items);
         pthread_mutex_lock(&q->mutex);
         if (job.error[0] != '\0') {
+            /* Once a stop's time is up, the rest of the queue fails with this batch. */
             b.length = clock_ms() >= atomic_load(&q->deadline_ms) ? q->length : b.length;
             server_log(q->server, "warning: %u queued requests may not have been written: %s", b.length, job.error);
         }
@@ -258,7 +271,7 @@ static bool has_room(const struct queue *q, const struct body *body)
     return q->length == 0 || (q->length < QUEUE_REQUESTS_MAX && q->bytes + body->memory <= QUEUE_BYTES_MAX);
 }
 
-/* False: the member is leaving already. */
+/* Keeps the member from leaving its cluster while the queue has entries. Returns false if it is leaving already. */
 static bool postpone_leave(struct queue *q)
 {
     if (q->sign < 0) {
@@ -281,7 +294,8 @@ static bool only_changes_rows(const struct body *body)
     return true;
 }
 
-/* Some clients ask for a transaction with every request, and single statements should still be batched. */
+/* Decides whether the body has more than one statement, and so needs a transaction that it asks for. Some clients ask
+ * for a transaction with every request, and single statements should still be batched. */
 static bool has_several_statements(const struct body *body)
 {
     const char *semicolon = body->n_items == 1 ? strchr(body->items[0].sql, ';') : NULL;
@@ -298,22 +312,27 @@ static void append(struct queue *q, struct entry *e)
     q->length++;
     atomic_fetch_add(q->server->options.unwritten, 1);
     q->bytes += e->body.memory;
+
+    /* The thread has to be woken only to start its delay, and when the batch is full. */
     if (q->length == 1 || q->length == BATCH_REQUESTS) {
         pthread_cond_signal(&q->added);
     }
 }
 
+/* Waits for at most `ms` until the entry has been written. The mutex is held. */
 static enum queue_answer await_written(struct queue *q, struct entry *e, uint64_t ms, struct queue_receipt *receipt)
 {
     struct timespec until = deadline_in_ms(ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX);
     struct waiter waiter = {.receipt = receipt};
 
+    /* With a waiter, the thread writes at once instead of collecting a batch. */
     e->waiter = &waiter;
     q->waiters++;
     pthread_cond_signal(&q->added);
     while (!waiter.done && pthread_cond_timedwait(&q->written, &q->mutex, &until) == 0) {
     }
     if (!waiter.done) {
+        /* The entry stays in the queue, and must not point to this stack any longer. */
         e->waiter = NULL;
         q->waiters--;
         return QUEUE_TIMED_OUT;

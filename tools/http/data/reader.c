@@ -33,6 +33,7 @@ struct reader {
     char error[HTTP_ERROR_MAX];
 };
 
+/* Gives the session back, with the busy timeout that take_snapshot has cleared. */
 static void give_session(struct reader *rd)
 {
     if (rd->session != NULL) {
@@ -119,8 +120,10 @@ static int prepare_last(struct reader *rd)
     return rc;
 }
 
+/* Closes the current item's result, with its error unless `rc` is SQLITE_DONE, and moves to the next item. */
 static void end_result(struct reader *rd, int rc)
 {
+    /* If none of the result has been sent, the error replaces it. Otherwise the error follows its rows. */
     if (rc != SQLITE_DONE && output_holds(&rd->out, rd->result_start)) {
         output_cut(&rd->out, rd->result_start);
         output_open(&rd->out, '{');
@@ -149,6 +152,7 @@ static void work_on_item(struct reader *rd)
     uint64_t now_us = clock_us();
     int rc = SQLITE_ROW;
 
+    /* Only the time in this function counts, so each call gets what is left. A limit of 0 would mean none. */
     if (is_out_of_time(rd)) {
         sqlite3_interrupt(session_db(rd->session));
     } else {
@@ -172,6 +176,7 @@ static void work_on_item(struct reader *rd)
 
 /* ---- the response ---- */
 
+/* Produces the response until the output is full or complete. In the second case it gives the session back. */
 static void fill_output(struct reader *rd)
 {
     while (rd->session != NULL && !output_full(&rd->out)) {
@@ -186,6 +191,7 @@ static void fill_output(struct reader *rd)
     }
 }
 
+/* The `read` of the response's stream. It produces more only when the client has taken the whole buffer. */
 static ssize_t read_more(void *ctx, char *out, size_t max)
 {
     struct reader *rd = ctx;
@@ -207,6 +213,7 @@ static ssize_t read_more(void *ctx, char *out, size_t max)
 
 /* ---- the snapshot ---- */
 
+/* Begins a read transaction, and reads once, which fixes its snapshot. Returns SQLite's primary code. */
 static int try_snapshot(struct reader *rd)
 {
     sqlite3 *db = session_db(rd->session);
@@ -215,6 +222,8 @@ static int try_snapshot(struct reader *rd)
            0xff;
 }
 
+/* Takes a snapshot that a majority has confirmed, and tries again for as long as a leader is known and there is
+ * time. */
 static int linearizable_snapshot(struct reader *rd)
 {
     uint64_t until = clock_ms() + rd->options.confirm_ms;
@@ -228,7 +237,8 @@ static int linearizable_snapshot(struct reader *rd)
     return rc;
 }
 
-/* In rqlite, `freshness` does not count on the leader. Here the leader has a majority confirm its data instead. */
+/* Takes a snapshot that is no older than `freshness`. In rqlite, `freshness` does not count on the leader. Here the
+ * leader has a majority confirm its data instead. */
 static int fresh_snapshot(struct reader *rd)
 {
     int rc = try_snapshot(rd);
@@ -240,7 +250,7 @@ static int fresh_snapshot(struct reader *rd)
     return rc;
 }
 
-/* If there is none to be had, it replies and returns false. */
+/* Takes the snapshot that the request's level needs. If there is none to be had, it replies and returns false. */
 static bool take_snapshot(struct reader *rd, struct http_request *r)
 {
     enum level level = rd->options.level;
@@ -289,6 +299,8 @@ void reader_reply(struct http_request *r, struct body *body, const struct read_o
     rd->out.pretty = options->shape.pretty;
     results_begin(&rd->out);
     fill_output(rd);
+
+    /* The session is still held only if the response has not fitted into one buffer, and so has to be streamed. */
     if (rd->session != NULL && !rd->out.failed) {
         reply_stream(r, MHD_HTTP_OK, TYPE_JSON, (struct stream){read_more, reader_free, rd});
     } else {

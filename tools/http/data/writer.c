@@ -52,7 +52,7 @@ static void set_error(struct writer *w, const char *text)
     snprintf(w->error, sizeof w->error, "%s", text);
 }
 
-/* Returns false, with the cause in w->error, if the results cannot be stored. */
+/* Moves a full output to the spool. Returns false, with the cause in w->error, if the results cannot be stored. */
 static bool store_output(struct writer *w)
 {
     struct output *out = w->job->out;
@@ -71,6 +71,7 @@ static bool store_output(struct writer *w)
     return true;
 }
 
+/* Drops the results after `place`, also those that are in the spool already. */
 static void cut_output(struct writer *w, struct output_place place)
 {
     if (w->job->spool != NULL && !output_holds(w->job->out, place)) {
@@ -117,7 +118,7 @@ static bool is_in_implicit_transaction(const struct writer *w)
     return w->owner == OURS && !w->job->transaction;
 }
 
-/* Returns the extended code of the call that has just failed, and keeps its text. */
+/* Keeps the text of the call that has just failed, and returns its extended code. */
 static int note_failure(struct writer *w)
 {
     int rc = sqlite3_extended_errcode(w->db);
@@ -139,6 +140,7 @@ static void roll_back(struct writer *w)
     w->owner = NONE;
 }
 
+/* Rolls back, and returns to the last place at which no transaction was open, without the results since. */
 static void go_back(struct writer *w)
 {
     roll_back(w);
@@ -148,6 +150,7 @@ static void go_back(struct writer *w)
     sqlite3_set_last_insert_rowid(w->db, w->at.last_insert_id);
 }
 
+/* Ends the request with w->error, and with only its final results. */
 static void give_up(struct writer *w)
 {
     go_back(w);
@@ -155,6 +158,7 @@ static void give_up(struct writer *w)
     w->done = true;
 }
 
+/* Goes back, so that the transaction runs again, or ends the request if patience.h says so. */
 static void retry_or_give_up(struct writer *w, int rc)
 {
     go_back(w);
@@ -194,6 +198,7 @@ void writer_mark_batch(sqlite3 *db, unsigned n_requests)
     }
 }
 
+/* Begins the writer's own transaction. Returns false if it has gone back or given up instead. */
 static bool begin(struct writer *w)
 {
     int rc = run_own(w, "BEGIN IMMEDIATE");
@@ -220,7 +225,8 @@ static void commit(struct writer *w)
     }
 }
 
-/* Their transaction is lost. Each of its items up to the current one gets an error, and the request ends. */
+/* Ends the request because the client's own transaction is lost. Each of its items up to the current one gets an
+ * error. */
 static void end_theirs(struct writer *w, const char *why)
 {
     roll_back(w);
@@ -238,9 +244,11 @@ static void end_theirs(struct writer *w, const char *why)
 
 /* ---- a statement that fails ---- */
 
-/* The error may rest on a transaction that has not committed yet. A PRAGMA with a row waits for those. */
+/* Rolls back after a statement has failed. Returns false if the error did not stand, and the writer has gone back
+ * instead. */
 static bool roll_back_after_error(struct writer *w)
 {
+    /* The error may be based on a transaction that has not committed yet. A PRAGMA with a row waits for those. */
     int rc = sqlite3_get_autocommit(w->db) ? SQLITE_OK : run_own(w, "PRAGMA schema_version");
 
     if (rc != SQLITE_OK) {
@@ -258,9 +266,12 @@ static bool undo_in_ours(struct writer *w, const char *sql, bool undo, bool expi
     bool lost = sqlite3_get_autocommit(w->db);
     int rc = SQLITE_OK;
 
+    /* The whole transaction goes if the request has asked for one, or if it has no earlier writes to keep. */
     if (w->job->transaction || (!w->ours_has_writes && (lost || undo))) {
         return roll_back_after_error(w);
     }
+
+    /* SQLite has rolled back the earlier writes too. They run again, and are committed before this statement. */
     if (lost) {
         w->starts_anew = sql;
         w->starts_anew_expired = expired;
@@ -276,10 +287,12 @@ static bool undo_in_ours(struct writer *w, const char *sql, bool undo, bool expi
     return rc == SQLITE_OK;
 }
 
+/* Makes w->error the current item's result, and ends the request if the error has ended its transaction. */
 static void add_error_result(struct writer *w)
 {
     bool theirs_lost = w->owner == THEIRS && sqlite3_get_autocommit(w->db);
 
+    /* Keep the error, because end_theirs writes all results of the client's transaction anew. */
     if (w->owner == THEIRS && (theirs_lost || w->their_error[0] == '\0')) {
         w->their_failed_item = w->at.item;
         memcpy(w->their_error, w->error, sizeof w->error);
@@ -293,7 +306,8 @@ static void add_error_result(struct writer *w)
     w->done = w->done || w->job->transaction;
 }
 
-/* `undo` says that the statement at `sql` may have changed something that must not stay. */
+/* Decides what follows from a failed statement: the request ends, the transaction runs again, or the item gets the
+ * error. `undo` says that the statement at `sql` may have changed something that must not stay. */
 static void fail_statement(struct writer *w, const char *sql, int rc, bool undo)
 {
     enum interruption why = (rc & 0xff) == SQLITE_INTERRUPT ? session_interruption(w->session) : INTERRUPTION_NONE;
@@ -302,6 +316,8 @@ static void fail_statement(struct writer *w, const char *sql, int rc, bool undo)
         set_error(w, why == INTERRUPTION_STOPPING ? NOT_READY : "the client has closed its connection");
         give_up(w);
     } else if ((rc & 0xff) == SQLITE_BUSY || ((rc & 0xff) == SQLITE_INTERRUPT && why == INTERRUPTION_NONE)) {
+        /* The statement is not at fault: a lock was busy, the transaction has aborted, or the watchdog did not
+         * interrupt it. */
         retry_or_give_up(w, rc);
     } else if (w->bare) {
         /* Only a transaction confirms the error, and tells the wait for the write lock from the statement's time. */
@@ -319,6 +335,7 @@ static void fail_statement(struct writer *w, const char *sql, int rc, bool undo)
 
 /* ---- a statement ---- */
 
+/* Decides whether the statement's rows are its item's result. Only those of an item's last statement can be. */
 static bool is_shown(const struct writer *w, sqlite3_stmt *stmt, enum sql_kind kind)
 {
     if (stmt == NULL || !script_done(&w->at.script)) {
@@ -330,7 +347,8 @@ static bool is_shown(const struct writer *w, sqlite3_stmt *stmt, enum sql_kind k
     return w->job->shows_reads && !w->at.item_wrote && (kind == SQL_READ || sqlite3_stmt_readonly(stmt));
 }
 
-/* Returns SQLITE_OK or an extended code. */
+/* Runs a statement under the time limit, and adds its rows to the results if they are shown. Returns SQLITE_OK or an
+ * extended code. */
 static int step(struct writer *w, sqlite3_stmt *stmt, enum sql_kind kind, bool shown)
 {
     int rc = SQLITE_DONE;
@@ -339,15 +357,19 @@ static int step(struct writer *w, sqlite3_stmt *stmt, enum sql_kind kind, bool s
     if (shown) {
         rc = add_rows_result(w, stmt);
     } else if (stmt != NULL) {
+        /* A write runs to its end. A read whose rows nobody sees stops at the first. */
         while ((rc = sqlite3_step(stmt)) == SQLITE_ROW && kind != SQL_READ) {
         }
     }
     session_limit(w->session, 0);
+
+    /* Here SQLITE_ROW means that the rows could not be stored. */
     w->done = shown && rc == SQLITE_ROW;
     return rc == SQLITE_ROW || rc == SQLITE_DONE ? SQLITE_OK : note_failure(w);
 }
 
-/* Outside a transaction, the statement's own commit would have found this. */
+/* Decides whether a statement in an implicit transaction has broken a deferred foreign key. Outside a transaction, the
+ * statement's own commit would have found this. */
 static bool breaks_deferred_key(const struct writer *w)
 {
     int broken = 0, unused;
@@ -356,15 +378,17 @@ static bool breaks_deferred_key(const struct writer *w)
     return is_in_implicit_transaction(w) && broken != 0;
 }
 
-/* After these errors SQLite has undone what the statement's ON CONFLICT clause asks for. After others, it may not have
- * undone anything. */
+/* Decides whether the error is a constraint's conflict. After these errors SQLite has undone what the statement's ON
+ * CONFLICT clause asks for. After others, it may not have undone anything. */
 static bool is_conflict(int rc)
 {
     return (rc & 0xff) == SQLITE_CONSTRAINT && rc != SQLITE_CONSTRAINT_DATATYPE;
 }
 
+/* Notes that a statement has succeeded, and ends its item if it was the last one. */
 static void succeed(struct writer *w, bool shown)
 {
+    /* The statement may have begun or ended the client's own transaction, or have committed by itself. */
     if (w->owner != OURS) {
         bool open = !sqlite3_get_autocommit(w->db);
 
@@ -379,7 +403,7 @@ static void succeed(struct writer *w, bool shown)
     }
 }
 
-/* Takes over the statement. */
+/* Runs a prepared statement, which it takes over, and handles its success or failure. */
 static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum sql_kind kind)
 {
     bool shown = is_shown(w, stmt, kind), writes = kind != SQL_READ && !sqlite3_stmt_readonly(stmt), undo;
@@ -387,6 +411,8 @@ static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum 
     int rc = step(w, stmt, kind, shown);
 
     if (kind == SQL_ROWS) {
+        /* If the outcome is unknown, SQLite's count does not hold. The insert has its one row if it turns out to have
+         * committed. */
         w->at.rows_affected = w->bare && rc == SQLITE_IOERR_COMMIT_ATOMIC ? 1 : sqlite3_changes64(w->db);
         w->counted_rows = true;
     }
@@ -402,6 +428,8 @@ static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum 
     } else {
         sqlite3_finalize(stmt);
     }
+
+    /* This may have been a commit: that of a statement outside a transaction, or the client's own COMMIT. */
     rc = resolve(w, rc);
     undo = writes && rc != SQLITE_OK && !is_conflict(rc);
     if (writes && (rc == SQLITE_OK || is_conflict(rc)) && breaks_deferred_key(w)) {
@@ -486,6 +514,7 @@ static void execute_in_savepoint(struct writer *w, const char *sql, sqlite3_stmt
     }
 }
 
+/* Runs the next statement in the transaction that it needs, or first commits one that it cannot join. */
 static void run_statement(struct writer *w)
 {
     const char *sql = w->at.script.sql;
@@ -497,6 +526,7 @@ static void run_statement(struct writer *w)
     sqlite3_stmt *stmt = NULL;
     const char *refusal;
 
+    /* The place stays the same, so the next call runs this statement. */
     if (is_in_implicit_transaction(w) && !may_join_transaction) {
         commit(w);
         return;
@@ -511,6 +541,8 @@ static void run_statement(struct writer *w)
     if (!is_prepared) {
         return;
     }
+
+    /* Without earlier writes, a failure can roll back the whole transaction instead. */
     needs_savepoint = is_in_implicit_transaction(w) && w->ours_has_writes && kind != SQL_READ;
     if (needs_savepoint) {
         execute_in_savepoint(w, sql, stmt, kind);
@@ -521,6 +553,8 @@ static void run_statement(struct writer *w)
 
 /* ---- the request ---- */
 
+/* Takes one step through the request: runs a statement, passes an item that has none, or ends the transaction or the
+ * request. */
 static void advance(struct writer *w)
 {
     const struct item *item = w->at.item < w->job->n_items ? &w->job->items[w->at.item] : NULL;
@@ -530,6 +564,8 @@ static void advance(struct writer *w)
         w->at.item_started_us = w->job->shape.timings ? clock_us() : 0;
         w->at.item_wrote = false;
     }
+
+    /* With no transaction open, everything so far is final, and a retry comes back to this place. */
     if (w->owner == NONE) {
         w->settled = w->at;
         w->their_error[0] = '\0';
@@ -552,7 +588,8 @@ static void advance(struct writer *w)
     }
 }
 
-/* A wait for the write lock is cut into parts, between which the writer looks for a leader. */
+/* Returns the busy timeout for the job. A wait for the write lock is cut into parts, between which the writer looks for
+ * a leader. */
 static int lock_wait_ms(const struct write_job *job)
 {
     uint64_t deadline = atomic_load(job->patience.deadline_ms), now = clock_ms();
@@ -574,6 +611,8 @@ void writer_run(struct write_job *job)
     }
     w.bare = job->n_items == 1 && !job->transaction && sql_inserts_one_row(job->items[0].sql);
     w.at.out = job->out->at;
+
+    /* As on rqlite's one write connection, both values carry over from the last request. */
     w.at.last_insert_id = earlier_id;
     w.at.rows_affected = atomic_load(&d->rows_affected);
     sqlite3_set_last_insert_rowid(w.db, earlier_id);
