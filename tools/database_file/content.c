@@ -195,10 +195,17 @@ int content_export(struct content *c, const char *to)
 static int open_marked_copy(const char *path, int flags, uint8_t header[HEADER_SIZE])
 {
     struct stat st;
-    int fd = lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size >= HEADER_SIZE && st.st_nlink == 1 &&
-                     !names_is_internal(path) && access(DATA_DIR(path), F_OK) != 0
-                 ? open(path, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
-                 : -1;
+    int fd;
+
+    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < HEADER_SIZE || st.st_nlink != 1) {
+        return -1;
+    }
+
+    /* A member's own file has to keep its marker. */
+    if (names_is_internal(path) || access(DATA_DIR(path), F_OK) == 0) {
+        return -1;
+    }
+    fd = open(path, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 
     if (fd >= 0 && (pread(fd, header, HEADER_SIZE, 0) != HEADER_SIZE || mark_read(header, NULL) != MARK_DUST ||
                        applock_is_used(&(struct applock){.fd = fd}))) {

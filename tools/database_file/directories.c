@@ -412,7 +412,9 @@ static enum tree_step move_entry(void *ctx, const char *path, enum tree_kind kin
         m->error = errno;
     } else if (!names_is_hidden(m->rules->patterns, path) && lstat(path, &(struct stat){0}) == 0) {
         m->error = files_rename(m->rules, path, moved(m, path, name), 0);
-        m->error = m->error != FILES_PASS ? m->error : rename(path, name) == 0 ? 0 : errno;
+        if (m->error == FILES_PASS) {
+            m->error = rename(path, name) == 0 ? 0 : errno;
+        }
     }
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
 }
@@ -440,7 +442,10 @@ static int move_entries(struct move *m)
         return m->error;
     }
     error = files_rmdir(m->rules, m->from);
-    return error != FILES_PASS ? error : rmdir(m->from) == 0 ? 0 : errno;
+    if (error != FILES_PASS) {
+        return error;
+    }
+    return rmdir(m->from) == 0 ? 0 : errno;
 }
 
 int files_rename_directory(const struct file_rules *rules, const char *from, const char *to)

@@ -62,9 +62,13 @@ static bool remove_directory(int dirfd, const char *path, void *caller, int *res
     }
     if (program_may_be_dusts(dirfd, path) && program_resolve(dirfd, path, false, dir) && names_is_internal(dir)) {
         error = 0;
-    } else if ((error = unlinkat(dirfd, path, AT_REMOVEDIR) == 0 ? 0 : errno) == ENOTEMPTY &&
-               program_resolve(dirfd, path, false, dir) && names_looks_empty(program.patterns, dir)) {
-        error = helper_ask(HELPER_RMDIR, dir, NULL, 0).error;
+    } else {
+        /* Try the ordinary way first. The helper is needed only if nothing but hidden files is left. */
+        error = unlinkat(dirfd, path, AT_REMOVEDIR) == 0 ? 0 : errno;
+        if (error == ENOTEMPTY && program_resolve(dirfd, path, false, dir) &&
+            names_looks_empty(program.patterns, dir)) {
+            error = helper_ask(HELPER_RMDIR, dir, NULL, 0).error;
+        }
     }
     return conclude(error, saved, result);
 }

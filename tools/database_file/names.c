@@ -309,9 +309,14 @@ bool names_is_plain_database(const char *path)
     bool is_sqlite;
     int fd;
 
-    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < (off_t)sizeof magic ||
-        (names_is_member(path) && !placeholder_exists(path)) ||
-        (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
+    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < (off_t)sizeof magic) {
+        return false;
+    }
+    if (names_is_member(path) && !placeholder_exists(path)) {
+        return false;
+    }
+    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
         return false;
     }
     is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;

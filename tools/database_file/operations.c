@@ -153,7 +153,10 @@ int files_unlink(const struct file_rules *rules, const char *path)
         return EPERM;
     }
     error = check_directory(path);
-    return error != 0 ? error : is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path, NULL);
+    if (error != 0) {
+        return error;
+    }
+    return is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path, NULL);
 }
 
 int files_truncate(const struct file_rules *rules, const char *path, int64_t size)
@@ -258,7 +261,11 @@ static int bring_in(const struct file_rules *rules, const char *file, const char
 
     /* A file is imported where it lies. If that fails, it gets its old name back. */
     error = move(file, to);
-    if (error == 0 && (error = cluster_import(rules, to)) != 0 && !is_member(to)) {
+    if (error != 0) {
+        return error;
+    }
+    error = cluster_import(rules, to);
+    if (error != 0 && !is_member(to)) {
         move(to, file);
     }
     return error;
@@ -367,8 +374,14 @@ static int check_rename(const struct file_rules *rules, const char *from, const 
     if (error == 0) {
         error = check_directory(to);
     }
-    if (error != 0 || (flags & ~(unsigned)RENAME_NOREPLACE) != 0 || !has_target) {
-        return error != 0 ? error : (flags & ~(unsigned)RENAME_NOREPLACE) != 0 ? EINVAL : 0;
+    if (error != 0) {
+        return error;
+    }
+    if ((flags & ~(unsigned)RENAME_NOREPLACE) != 0) {
+        return EINVAL;
+    }
+    if (!has_target) {
+        return 0;
     }
     if (flags != 0) {
         return EEXIST;

@@ -323,7 +323,7 @@ static bool make_hole(struct watcher *w)
 
 /* Releases the write lock, and ends the watcher if the descriptor for which it was started has gone. A helper has the
  * stderr of the process that started it, so it must not stay for another's unused descriptor. */
-static void rest(struct watcher *w)
+static void release_while_idle(struct watcher *w)
 {
     content_unlock(&w->database);
     if (w->ending == NOT_ENDED && !pending_is_held_by(w->fd, w->first_slot) && make_hole(w)) {
@@ -347,7 +347,7 @@ static void settle_beside_older(struct watcher *w, enum pending_event event)
     }
     if (w->state == UNCHANGED) {
         w->writer_slot = -1;
-        rest(w);
+        release_while_idle(w);
     }
 }
 
@@ -373,7 +373,7 @@ static void tick(struct watcher *w)
         settle(w, PENDING_POLL);
     }
     if (w->state == UNCHANGED && quiet_ms(w) >= FIRST_WRITE_MS) {
-        rest(w);
+        release_while_idle(w);
     } else if (quiet_ms(w) >= STALLED_MS) {
         content_unlock(&w->database);
     }
