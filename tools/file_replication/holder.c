@@ -346,6 +346,7 @@ static void make_cut(struct sync *s, struct holder *h)
     unsigned n_waiters = h->waiters.n;
     uint64_t reread_bytes = s->reread_bytes, rest_ms;
 
+    assert(h->waiters.is_busy); /* no commit passes unasked while changes are unpublished */
     requests_mark(s, &h->cut.requests, &h->cut.capture);
     if (!cut_read(s, &h->cut, false) || !cut_publish(s, &h->cut, false)) {
         return;

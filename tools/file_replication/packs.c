@@ -1,5 +1,6 @@
 #include "tools/file_replication/packs.h"
 
+#include <assert.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
@@ -303,6 +304,7 @@ int64_t packs_append(struct sync *s, const uint8_t *bytes, size_t n)
 {
     struct pack *writer = &s->packs.writer;
 
+    assert(writer->id != 0); /* rows are added only to the open pack */
     sql_begin_write(&s->store);
     sql_begin_write(&writer->sql);
     sql_run(&writer->sql, "INSERT INTO chunk_data(bytes) VALUES(?)", "b", bytes, n);

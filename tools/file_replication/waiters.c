@@ -1,5 +1,6 @@
 #include "tools/file_replication/waiters.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -122,6 +123,7 @@ void waiters_answer(struct waiters *w, unsigned n, const struct err *result)
         .msg_control = &control,
         .msg_controllen = sizeof control};
 
+    assert(n <= w->n);
     memcpy(CMSG_DATA(&control.header), signs, sizeof signs);
     for (unsigned i = 0; i < n; i++) {
         sendmsg(w->sockets[i], &message, MSG_NOSIGNAL);
