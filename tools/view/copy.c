@@ -1,5 +1,6 @@
 #include "tools/view/copy.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -81,8 +82,10 @@ static int transfer(struct copy *c, uint64_t first, uint64_t end)
 {
     uint8_t bytes[RUN_BLOCKS * BLOCK_BYTES];
     uint64_t from = first * BLOCK_BYTES, to = end * BLOCK_BYTES < c->size ? end * BLOCK_BYTES : c->size;
-    int error = from < to ? read_source(c, bytes, to - from, from) : 0;
+    int error;
 
+    assert(end - first <= RUN_BLOCKS);
+    error = from < to ? read_source(c, bytes, to - from, from) : 0;
     if (error == 0 && from < to) {
         error = write_whole(c->fd, bytes, to - from, from);
     }

@@ -374,6 +374,7 @@ int view_commit(struct view *v, uint32_t n_pages)
     struct err e;
     int rv;
 
+    assert(v->state == VIEW_COMMITTING);
     member_api->set_shown(v->shown, false); /* a schema change would wait for this very view */
     view_unlock(v);
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);

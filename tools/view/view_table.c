@@ -68,6 +68,7 @@ static struct view_entry *take(struct view_table *list, struct view_entry *s)
 void view_table_put(struct view_entry *s)
 {
     if (s != NULL) {
+        assert(s->users > 0);
         s->users--;
     }
 }
