@@ -13,6 +13,7 @@
 /* A copy takes as long as the database is large, so only a vanished client or a shutdown interrupts it. */
 #define COPY_LIMIT_MS (24u * 3600u * 1000u)
 
+/* Replies that the backup has failed, with the session's own message if that belongs to `rc`. */
 static void reply_failure(struct http_request *r, struct session *s, int rc)
 {
     const char *cause = (rc & 0xff) == (sqlite3_errcode(session_db(s)) & 0xff) ? session_error(s) : sqlite3_errstr(rc);
@@ -20,7 +21,8 @@ static void reply_failure(struct http_request *r, struct session *s, int rc)
     reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : 500, "cannot make the backup: %s", cause);
 }
 
-/* The session is made to see errors in the schema again, because the copy would lack those objects. */
+/* Writes a vacuumed copy of the database to the descriptor. The session is made to see errors in the schema again,
+ * because the copy would lack those objects. */
 static int vacuum_into(struct session *s, int fd)
 {
     char uri[FDVFS_URI_MAX], sql[FDVFS_URI_MAX + 128];
@@ -31,6 +33,7 @@ static int vacuum_into(struct session *s, int fd)
     return sqlite3_exec(session_db(s), sql, NULL, NULL, NULL);
 }
 
+/* Makes a vacuumed copy in a file without a name, and opens a stream of it. Returns false after a reply. */
 static bool open_vacuumed(struct http_request *r, enum level level, bool wal, struct stream *out)
 {
     struct session *s = NULL;
@@ -38,6 +41,8 @@ static bool open_vacuumed(struct http_request *r, enum level level, bool wal, st
     int rc = SQLITE_IOERR;
 
     spool_init(&copy, r->server->dir);
+
+    /* The sandbox refuses VACUUM INTO, so this takes one of the server's own sessions. */
     if (spool_file(&copy) < 0) {
         reply_error(r, 500, "cannot create a temporary file for the backup: %s", strerror(copy.error));
     } else if ((s = session_take(r, SESSION_OWN, level)) != NULL) {
@@ -63,7 +68,8 @@ static int take_warning(void *out, int n, char **values, char **names)
     return 0;
 }
 
-/* It is asked before the copy begins, because the member may catch up meanwhile. Returns false after a reply. */
+/* Gets the member's warning that its data is behind its log, if it has one. It is asked before the copy begins, because
+ * the member may catch up meanwhile. Returns false after a reply. */
 static bool ask_if_behind_log(struct http_request *r, char warning[HTTP_ERROR_MAX])
 {
     struct session *s = backup_read_begin(r, LEVEL_STALE);
@@ -76,7 +82,7 @@ static bool ask_if_behind_log(struct http_request *r, char warning[HTTP_ERROR_MA
     return true;
 }
 
-/* Returns false after a reply. */
+/* Opens the stream of the backup, in the form that the request asks for. Returns false after a reply. */
 static bool open_backup(struct http_request *r, bool sql, bool wal, struct stream *out)
 {
     enum level level = param_flag(r, "noleader") ? LEVEL_STALE : LEVEL_LINEARIZABLE;
@@ -86,6 +92,8 @@ static bool open_backup(struct http_request *r, bool sql, bool wal, struct strea
     if (s == NULL) {
         return false;
     }
+
+    /* VACUUM cannot run in a transaction. This one has only shown that the database can be read at that level. */
     if (param_flag(r, "vacuum")) {
         session_give(s);
         return open_vacuumed(r, level, false, out);

@@ -22,6 +22,7 @@ struct pages {
     uint8_t page[PAGE_SIZE_MAX]; /* the one that contains `sent` */
 };
 
+/* Loads the page at `sent`, and gives the first one the header of a plain database. */
 static int read_page(struct pages *p)
 {
     int rc = SQLITE_OK;
@@ -39,6 +40,7 @@ static int read_page(struct pages *p)
     return rc;
 }
 
+/* The `read` of a backup's stream: copies the next bytes, and loads each page as it is reached. */
 static ssize_t pages_read(void *ctx, char *out, size_t max)
 {
     struct pages *p = ctx;
@@ -102,6 +104,8 @@ int backup_file_of_member(struct server *server, struct session *s, bool wal, st
     int rc;
 
     sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL); /* pages can be copied whatever the schema is */
+
+    /* That setting must not reach another request. */
     session_discard(s);
     rc = sqlite3_exec(db, "PRAGMA page_count", take_number, &n_pages, NULL);
     if (rc == SQLITE_OK) {

@@ -14,8 +14,12 @@ struct session *backup_read_begin(struct http_request *r, enum level level)
     if (s == NULL) {
         return NULL;
     }
+
+    /* The busy timeout is changed, so the session must not be used again. */
     session_discard(s);
     sqlite3_busy_timeout(session_db(s), (int)(wait_ms < LEADER_WAIT_MS ? wait_ms : LEADER_WAIT_MS));
+
+    /* BEGIN alone reads nothing. The PRAGMA takes the snapshot. */
     rc = sqlite3_exec(session_db(s), "BEGIN; PRAGMA schema_version", NULL, NULL, NULL) & 0xff;
     if (rc == SQLITE_OK) {
         return s;

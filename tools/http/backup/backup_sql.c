@@ -69,6 +69,7 @@ struct dump {
     bool ended;
 };
 
+/* Prepares a statement, and binds `parameter` if it has one. A NULL for `sql` counts as a lack of memory. */
 static int prepare_with(struct dump *d, const char *sql, const char *parameter, sqlite3_stmt **out)
 {
     int rc = sql != NULL ? sqlite3_prepare_v2(d->db, sql, -1, out, NULL) : SQLITE_NOMEM;
@@ -79,6 +80,8 @@ static int prepare_with(struct dump *d, const char *sql, const char *parameter, 
     return sqlite3_bind_text(*out, 1, parameter, -1, SQLITE_TRANSIENT);
 }
 
+/* Returns the query for a table's rows. Of SQLite's own tables, it selects only the rows about the tables that are
+ * dumped. */
 static char *rows_sql(const char *table, const char *columns, const char *rowid)
 {
     if (strcmp(table, "sqlite_sequence") == 0) {
@@ -92,6 +95,7 @@ static char *rows_sql(const char *table, const char *columns, const char *rowid)
     return sqlite3_mprintf("SELECT %s%s%s FROM \"%w\" NOT INDEXED", rowid, rowid != NULL ? "," : "", columns, table);
 }
 
+/* Prepares the query for a table's rows, and the beginning of the INSERT that each of them gets. */
 static int begin_rows(struct dump *d, const char *table, bool with_rowid)
 {
     sqlite3_stmt *info = NULL;
@@ -116,6 +120,7 @@ static int begin_rows(struct dump *d, const char *table, bool with_rowid)
     return rc;
 }
 
+/* Writes the statement of the dump's next step, and begins its table's rows if it has any. */
 static int next_step(struct dump *d)
 {
     int rc = sqlite3_step(d->steps);
@@ -136,6 +141,7 @@ static int next_step(struct dump *d)
     return rc;
 }
 
+/* Writes the INSERT for the table's next row, or ends the table. */
 static int next_row(struct dump *d)
 {
     int rc = sqlite3_step(d->rows);
@@ -158,6 +164,7 @@ static int next_row(struct dump *d)
     return rc;
 }
 
+/* Replaces the text with about BATCH_BYTES more of the dump. */
 static int produce(struct dump *d)
 {
     int rc = SQLITE_OK;
@@ -173,6 +180,7 @@ static int produce(struct dump *d)
     return rc;
 }
 
+/* The `read` of a dump's stream. It produces more only when the client has taken all of the text. */
 static ssize_t dump_read(void *ctx, char *out, size_t max)
 {
     struct dump *d = ctx;
@@ -226,6 +234,7 @@ int backup_sql(struct server *server, struct session *s, const char *tables, str
         rc = prepare_with(d, steps_sql, d->tables, &d->steps);
     }
     if (rc == SQLITE_OK) {
+        /* The first batch is made before the reply, so that an early failure still gets a status. */
         rc = produce(d);
     }
     if (rc != SQLITE_OK) {

@@ -40,7 +40,8 @@ static bool prepare(struct http_request *r)
     return true;
 }
 
-/* `outcome` is NULL after the load of a file, which has no result. */
+/* Replies with the outcome of a load, and with warnings about the schema if that may have changed. `outcome` is NULL
+ * after the load of a file, which has no result. */
 static void reply_results(struct http_request *r, const struct load_outcome *outcome)
 {
     struct shape shape = {.timings = param_flag(r, "timings")};

@@ -33,6 +33,8 @@ static bool prepare_header(struct http_request *r, uint8_t header[HEADER_BYTES])
     }
     page_size = header_page_bytes(header);
     expected = header_page_count(header) * page_size;
+
+    /* The header has no valid page count, so the file can only be checked for ending with a whole page. */
     if (expected == 0) {
         expected = (r->body.size + page_size - 1) / page_size * page_size;
     }
@@ -54,6 +56,7 @@ static int is_interrupted(void *session)
     return session_interruption(session) != INTERRUPTION_NONE;
 }
 
+/* Checks the schema and the integrity of the uploaded database. Returns false after a reply. */
 static bool check_source(struct http_request *r, struct session *s, sqlite3 *source)
 {
     sqlite3_stmt *check = NULL;
@@ -75,6 +78,8 @@ static bool check_source(struct http_request *r, struct session *s, sqlite3 *sou
     }
     finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(source);
     sound = rc == SQLITE_ROW && finding != NULL && strcmp(finding, "ok") == 0;
+
+    /* These failures say nothing about the file, so they are not the client's fault. */
     if (rc == SQLITE_INTERRUPT || rc == SQLITE_NOMEM || rc == SQLITE_IOERR || finding == NULL) {
         reply_error(r, 503, "cannot check the file: %s", sqlite3_errmsg(source));
     } else if (strncmp(finding, MALFORMED_SCHEMA, strlen(MALFORMED_SCHEMA)) == 0) {
@@ -98,8 +103,9 @@ static void reply_failure(struct http_request *r, struct session *s, int rc, uns
     }
 }
 
-/* SQLite fixes a connection's encoding when it first reads a table's definition. Every connection that is open, on any
- * member, would fail from now on if the encoding changed. */
+/* Refuses a file whose text encoding is not that of the database, unless the database has never had a schema. SQLite
+ * fixes a connection's encoding when it first reads a table's definition. Every connection that is open, on any member,
+ * would fail from now on if the encoding changed. */
 static bool check_encoding(struct http_request *r, struct session *s, const uint8_t *header, unsigned otherwise)
 {
     static const char *const names[] = {"UTF-8", "UTF-8", "UTF-16le", "UTF-16be"};
@@ -126,7 +132,8 @@ static bool check_encoding(struct http_request *r, struct session *s, const uint
     return rc == SQLITE_DONE;
 }
 
-/* The last step commits. Finishing before that rolls back. */
+/* Copies the source over the database, in steps between which it can be interrupted. The last step commits. Finishing
+ * before that rolls back. */
 static int copy(struct session *s, sqlite3 *source)
 {
     sqlite3_backup *backup = sqlite3_backup_init(session_db(s), "main", source, "main");

@@ -59,6 +59,8 @@ static char *find_end(char *sql)
     if (*semicolon == ';' && is_complete(sql, semicolon + 1)) {
         return semicolon + 1;
     }
+
+    /* The first semicolon has not ended it, so this is a trigger, which ends with "; END;". */
     while (*semicolon == ';') {
         char *word = skip_blank(semicolon + 1);
 
@@ -70,7 +72,7 @@ static char *find_end(char *sql)
     return NULL;
 }
 
-/* Reads at least as much again as is waiting, so that scanning a long statement repeatedly stays linear. */
+/* Moves the waiting text to the front of the buffer, and reads more after it. Returns 0 or an errno. */
 static int refill(struct reader *in, bool *at_end)
 {
     size_t waiting = in->end - in->start;
@@ -79,6 +81,8 @@ static int refill(struct reader *in, bool *at_end)
     if (waiting > in->limit) {
         return EMSGSIZE;
     }
+
+    /* Read at least as much again as is waiting, so that scanning a long statement repeatedly stays linear. */
     if (in->buffer == NULL || waiting >= in->room / 2) {
         size_t room = in->room == 0 ? FIRST_ROOM : in->room * 2;
         char *larger;
@@ -130,6 +134,8 @@ int reader_next(struct reader *in, const char **sql)
         char *end = find_end(first);
 
         in->line = 1 + in->lines_passed + count_lines(in->buffer + in->start, first);
+
+        /* The scan has stopped before the end of what was read, so the file has a NUL. */
         if (end == NULL && first + strlen(first) != in->buffer + in->end) {
             in->line += count_lines(first, first + strlen(first));
             return EILSEQ;
@@ -138,6 +144,8 @@ int reader_next(struct reader *in, const char **sql)
             *sql = *first != '\0' ? first : NULL;
             in->start = end != NULL ? (size_t)(end - in->buffer) : in->end;
             in->lines_passed = in->line - 1 + count_lines(first, in->buffer + in->start);
+
+            /* End the statement in place with a NUL. The next call puts the byte back. */
             in->covered = in->buffer[in->start];
             in->buffer[in->start] = '\0';
             return 0;

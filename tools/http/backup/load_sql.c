@@ -50,12 +50,15 @@ static bool fail_as_sqlite_says(struct load *l)
         l, session_interruption(l->session) == INTERRUPTION_TIMEOUT ? "execute timeout" : session_error(l->session));
 }
 
+/* Runs each statement of the text unchanged, and drops its rows. Returns false, with the outcome's error set, at the
+ * first failure. */
 static bool run_as_it_is(struct load *l, const char *sql)
 {
     while (*sql != '\0') {
         sqlite3_stmt *stmt = NULL;
         int rc = session_prepare(l->session, sql, -1, &stmt, &sql);
 
+        /* If not even the first statement compiles, the upload is probably not SQL. */
         if (!l->has_run && ((rc & 0xff) == SQLITE_ERROR || rc == SQLITE_AUTH)) {
             l->outcome->status = 400;
         }
@@ -84,6 +87,7 @@ static int pages_written(struct load *l, bool reset)
     return count;
 }
 
+/* Runs a statement, with LOAD_MARK before it if it is the load's first write. */
 static bool run(struct load *l, const char *sql)
 {
     enum sql_kind kind = sql_kind(sql);
@@ -96,6 +100,9 @@ static bool run(struct load *l, const char *sql)
     }
     ok = run_as_it_is(l, marked != NULL ? marked : sql);
     sqlite3_free(marked);
+
+    /* No transaction is open and nothing has been written, so the mark is not in the log, and the next write needs
+     * it. */
     if (sqlite3_get_autocommit(l->db) && pages_written(l, false) == 0) {
         l->is_marked = false;
     }
@@ -108,7 +115,8 @@ static bool begins_with(const char *sql, const char *start)
     return strncasecmp(sql, start, strlen(start)) == 0;
 }
 
-/* SQLite does not check a row that is written into sqlite_master, and a bad one would make the whole database
+/* Checks that the row just written into sqlite_master declares one new virtual table, and that the schema still parses.
+ * SQLite does not check a row that is written into sqlite_master, and a bad one would make the whole database
  * unreadable. */
 static bool new_row_is_sound(struct load *l)
 {
@@ -134,8 +142,9 @@ static bool new_row_is_sound(struct load *l)
     return rc == SQLITE_DONE && run(l, SESSION_PARSE_SCHEMA);
 }
 
-/* A dump declares a virtual table by a row in sqlite_master, and creates and fills its shadow tables itself, which a
- * defensive connection does not allow. Without that defence, sqlite_dbpage could write any page. */
+/* Runs a dump's INSERT into sqlite_master. A dump declares a virtual table by a row in sqlite_master, and creates and
+ * fills its shadow tables itself, which a defensive connection does not allow. Without that defence, sqlite_dbpage
+ * could write any page. */
 static bool declare_virtual_table(struct load *l, const char *sql)
 {
     bool ok;
@@ -143,6 +152,8 @@ static bool declare_virtual_table(struct load *l, const char *sql)
     session_discard(l->session);
     sqlite3_create_module(l->db, "sqlite_dbpage", NULL, NULL);
     sqlite3_db_config(l->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+
+    /* The savepoint keeps the row from being committed before it has been checked. */
     if (!run(l, "SAVEPOINT dust_load") || !run(l, touch_schema)) {
         return false;
     }
@@ -168,13 +179,15 @@ static bool acts_on(const char *sql, const char *words, const char *table)
     return begins_with(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
 }
 
-/* A dump can use sqlite_sequence before any table has caused it to exist. SQL cannot create it by name. */
+/* Makes sure that sqlite_sequence exists. A dump can use sqlite_sequence before any table has caused it to exist. SQL
+ * cannot create it by name. */
 static bool need_sequence(struct load *l)
 {
     return has_table(l, "sqlite_sequence") || run(l, create_sequence);
 }
 
-/* Only some builds of SQLite keep and use these statistics. */
+/* Decides whether the statement fills a table of statistics that this database lacks. Only some builds of SQLite keep
+ * and use them. */
 static bool is_unused_statistic(struct load *l, const char *sql)
 {
     static const char *const tables[] = {"sqlite_stat2", "sqlite_stat3", "sqlite_stat4"};
@@ -187,9 +200,12 @@ static bool is_unused_statistic(struct load *l, const char *sql)
     return false;
 }
 
+/* Runs one statement of the upload, with special handling for those by which a dump writes SQLite's own tables. */
 static bool run_from_dump(struct load *l, const char *sql)
 {
     sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL); /* undoes the PRAGMA in any other spelling */
+
+    /* The dump's PRAGMA is skipped, because declare_virtual_table turns the setting on for one statement at a time. */
     if (begins_with(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
         return true;
     }
@@ -207,7 +223,8 @@ static bool run_from_dump(struct load *l, const char *sql)
     return run(l, sql);
 }
 
-/* The watchdog looks only at statements that take long, and a dump has millions that do not. */
+/* Decides whether the client has gone or the server is stopping. The watchdog looks only at statements that take long,
+ * and a dump has millions that do not. */
 static bool is_abandoned(struct load *l, const struct http_request *r)
 {
     struct pollfd client = {.fd = r->socket, .events = POLLRDHUP};
@@ -219,6 +236,7 @@ static bool is_abandoned(struct load *l, const struct http_request *r)
     return atomic_load(&r->server->stopping) || poll(&client, 1, 0) > 0;
 }
 
+/* Appends the line number to the error, which it cuts short if there is no room. */
 static void add_line(struct load_outcome *out, uint64_t line)
 {
     char place[40];
@@ -227,6 +245,7 @@ static void add_line(struct load_outcome *out, uint64_t line)
     memcpy(out->error + strnlen(out->error, sizeof out->error - size), place, size);
 }
 
+/* Runs the upload's statements until the first failure, each with its own time limit. */
 static void run_all(struct load *l, struct reader *in, const struct http_request *r)
 {
     const char *sql = NULL;
@@ -260,6 +279,8 @@ bool load_sql(struct http_request *r, struct load_outcome *out)
         in.limit = options->max_body < STATEMENT_BYTES_MAX ? (size_t)options->max_body : STATEMENT_BYTES_MAX;
     }
     *out = (struct load_outcome){0};
+
+    /* Statements may commit one by one, so the whole text is checked before the first runs. */
     out->status = load_text_check(in.fd, in.limit, out->error);
     if (out->status != 0) {
         return true;
@@ -271,6 +292,8 @@ bool load_sql(struct http_request *r, struct load_outcome *out)
     out->status = 200;
     l.db = session_db(l.session);
     l.looked_ms = clock_ms();
+
+    /* Reset the count, by which `run` knows whether this load has written anything. */
     pages_written(&l, true);
     unistr_provide(l.db, true);
     run_all(&l, &in, r);

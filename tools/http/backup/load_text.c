@@ -39,7 +39,8 @@ static const char *other_format(int fd)
     return NULL;
 }
 
-/* `line` has a NUL, or else a byte that is not UTF-8. */
+/* Explains that the upload is not text, by naming its format if that is known. `line` has a NUL, or else a byte that is
+ * not UTF-8. */
 static unsigned refuse_bytes(int fd, uint64_t line, bool is_nul, char error[HTTP_ERROR_MAX])
 {
     const char *format = other_format(fd);
@@ -55,6 +56,7 @@ static unsigned refuse_bytes(int fd, uint64_t line, bool is_nul, char error[HTTP
     return 400;
 }
 
+/* Reads all statements, and returns 0 or a status as load_text_check does. */
 static unsigned check(struct reader *in, char error[HTTP_ERROR_MAX])
 {
     const char *sql = NULL;

@@ -9,7 +9,8 @@
 #define BUILT_IN_SINCE 3050000
 #define CODE_POINT_MAX 0x10ffffUL
 
-/* After a backslash comes another one, or XXXX, uXXXX, +XXXXXX or UXXXXXXXX. Returns what follows, or NULL. */
+/* Appends the character of one escape. After a backslash comes another one, or XXXX, uXXXX, +XXXXXX or UXXXXXXXX.
+ * Returns what follows, or NULL. */
 static const char *append_escape(sqlite3_str *out, const char *p)
 {
     size_t n = *p == 'U' ? 8 : *p == '+' ? 6 : 4;
@@ -35,6 +36,7 @@ static const char *append_escape(sqlite3_str *out, const char *p)
     return p + n;
 }
 
+/* Implements unistr(TEXT), which replaces each backslash escape by its character. NULL gives NULL. */
 static void unistr(sqlite3_context *ctx, int argc, sqlite3_value **argv)
 {
     const char *p = (const char *)sqlite3_value_text(argv[0]);

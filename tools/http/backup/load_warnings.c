@@ -59,6 +59,7 @@ static bool is_fault_of_schema(int rc)
     return (rc & 0xff) == SQLITE_ERROR || (rc & 0xff) == SQLITE_AUTH;
 }
 
+/* Compiles the statements that use one table or view, without running them, and warns if that fails. */
 static void try_uses(struct survey *s, sqlite3_stmt *object)
 {
     const char *sql = text_at(object, 2);
@@ -76,7 +77,8 @@ static void try_uses(struct survey *s, sqlite3_stmt *object)
     }
 }
 
-/* A default that does not compile has been found by try_uses. One that mentions NULL may be meant to give it. */
+/* Evaluates a column's default, and warns if it fails or gives NULL. A default that does not compile has been found by
+ * try_uses. One that mentions NULL may be meant to give it. */
 static void try_default(struct survey *s, sqlite3_stmt *column)
 {
     const char *expression = text_at(column, 2);
