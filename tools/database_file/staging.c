@@ -1,5 +1,6 @@
 #include "tools/database_file/staging.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <poll.h>
 #include <sodium.h>
@@ -632,6 +633,7 @@ int staging_watch(const struct file_rules *rules, const char *first, const struc
     struct watcher *w = malloc(sizeof *w);
     int error;
 
+    assert(slot >= 0); /* the file is held before it has a note and a watcher (pending.h) */
     if (w == NULL) {
         return ENOMEM;
     }
