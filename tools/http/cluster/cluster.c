@@ -37,6 +37,8 @@ void cluster_announce(struct server *server)
     done = sqlite3_prepare_v2(session_db(s), "SELECT dust_advertise_http(?)", -1, &stmt, NULL) == SQLITE_OK &&
            sqlite3_bind_text(stmt, 1, server->stopping ? "" : server->url, -1, SQLITE_STATIC) == SQLITE_OK &&
            sqlite3_step(stmt) == SQLITE_ROW;
+
+    /* This runs every second, so only the first failure in a row is logged. */
     if (!done && !complained && !server->stopping) {
         server_log(server, "cannot tell the other members the address %s: %s", server->url, session_error(s));
     }
@@ -65,6 +67,7 @@ bool cluster_leader_url(struct server *server, char out[SERVER_URL_MAX])
 
 /* ---- /nodes and /leader ---- */
 
+/* Decides whether a member that is not down has yet to announce its URL. */
 static bool awaits_url(const struct view *v)
 {
     for (size_t i = 0; i < json_object_array_length(v->members); i++) {
@@ -77,7 +80,8 @@ static bool awaits_url(const struct view *v)
     return false;
 }
 
-/* Clients keep the list that they get when they connect, so a server that has just started waits for a full one. */
+/* Reads the members, and waits briefly if the list is incomplete, because clients keep the one that they get when they
+ * connect. Returns false after a reply. */
 static bool read_members(struct http_request *r, struct view *v)
 {
     bool is_new = time(NULL) - r->server->started.tv_sec < STARTUP_S;
@@ -88,6 +92,8 @@ static bool read_members(struct http_request *r, struct view *v)
         uint64_t now_ms = clock_ms();
         bool waits;
 
+        /* A stalled member lists nobody for a while, but a failed one will not recover. URLs are awaited only just
+         * after the start. */
         if (is_empty) {
             listed_ms = now_ms;
             waits = field_is(v->status, "failure", "") && now_ms - began_ms < LIST_WAIT_MS;
@@ -122,7 +128,8 @@ static void put_seconds(json_object *object, const char *key, int64_t ms)
     put(object, key, json_object_new_double_s((double)ms / 1000, text));
 }
 
-/* A client that asked under a database's name must stay with that database when it uses these URLs. */
+/* Sets a node's "api_addr", with the database's name in percent-encoding after it. A client that asked under a
+ * database's name must stay with that database when it uses these URLs. */
 static void put_url(json_object *node, const char *url, const char *database)
 {
     char text[SERVER_URL_MAX + 3 * DATABASE_NAME_MAX + 2];
@@ -136,7 +143,8 @@ static void put_url(json_object *node, const char *url, const char *database)
     put_text(node, "api_addr", text);
 }
 
-/* Clients send requests to every node that is `reachable`, so a member without a URL is not. */
+/* Describes a member as one of rqlite's nodes. Clients send requests to every node that is `reachable`, so a member
+ * without a URL is not. */
 static json_object *node_of(const struct http_request *r, const json_object *member)
 {
     const char *url = field_int(member, "is_self") != 0 ? r->server->url : field_text(member, "http");
@@ -186,6 +194,8 @@ void cluster_nodes(struct http_request *r)
         return;
     }
     result = json_object_new_object();
+
+    /* Version 2 of the answer has an array of nodes. The first has an object with a key for each id. */
     list = as_list ? put(result, "nodes", json_object_new_array()) : NULL;
     json_object_array_sort(v.members, compare_ids);
     for (size_t i = 0; i < json_object_array_length(v.members); i++) {
@@ -274,6 +284,8 @@ void cluster_readyz(struct http_request *r)
         reply_lines(r, 503, "\n[+]store not ready: ", "the member is " MEMBER_STARTING);
         return;
     }
+
+    /* Probe in slices, so that a failure of the member or a stop ends a long wait. */
     while (check_status(r)) {
         uint64_t slice_ms = wait_ms < READY_SLICE_MS ? wait_ms : READY_SLICE_MS, now;
 

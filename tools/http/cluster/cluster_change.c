@@ -81,7 +81,8 @@ static const json_object *named_member(struct http_request *r, const struct view
     return NULL;
 }
 
-/* A change waits a long time for a leader, so make sure that there is one first. Replies if it returns false. */
+/* Makes sure that there is a leader, because a change would wait a long time for one, and then reads the members.
+ * Replies if it returns false. */
 static bool read_with_leader(struct http_request *r, struct view *v)
 {
     char why[HTTP_ERROR_MAX];
@@ -141,7 +142,7 @@ static const json_object *best_successor(struct http_request *r, const struct vi
     return best;
 }
 
-/* The transfer is done. With `wait`, the reply also waits until this member has heard from the new leader. */
+/* Replies after a leadership transfer. With `wait`, it first waits until this member has heard from the new leader. */
 static void reply_transferred(struct http_request *r, int64_t id)
 {
     uint64_t until = clock_ms() + param_ms(r, "timeout", LEADER_WAIT_MS);
@@ -187,6 +188,7 @@ void cluster_transfer(struct http_request *r)
     const struct json_value *id = id_in(body);
     struct view v;
 
+    /* A body that is not a JSON object counts as none, unless the client has declared it as JSON. */
     if ((body == NULL && must_be_json) || (id != NULL && !json_is(id, JSON_STRING))) {
         refuse_body(r, "no body, or one such as {\"id\":\"2\"}", problem);
     } else if (read_with_leader(r, &v)) {

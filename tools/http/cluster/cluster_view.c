@@ -85,6 +85,7 @@ void put_duration(json_object *object, const char *key, int64_t ms)
 
 enum shape { SHAPE_PAIRS, SHAPE_ROWS };
 
+/* Returns a column as a JSON integer or string, or NULL for a SQL NULL or a lack of memory. */
 static json_object *column_value(sqlite3_stmt *stmt, int column)
 {
     json_object *value = NULL;
@@ -107,6 +108,7 @@ static json_object *column_value(sqlite3_stmt *stmt, int column)
     return value;
 }
 
+/* Adds the statement's row to a table: as a key and its value for SHAPE_PAIRS, and otherwise as an object. */
 static void add_row(json_object *table, enum shape shape, sqlite3_stmt *stmt)
 {
     json_object *row;
@@ -125,7 +127,7 @@ static void add_row(json_object *table, enum shape shape, sqlite3_stmt *stmt)
     }
 }
 
-/* On an error, *table has the rows so far, and `error` says why. */
+/* Reads the rows of a query into a new JSON value. On an error, *table has the rows so far, and `error` says why. */
 static bool read_table(
     struct session *s, const char *sql, enum shape shape, json_object **table, char error[HTTP_ERROR_MAX])
 {
@@ -161,7 +163,8 @@ static const char database_sums_sql[] =
 static const char databases_sql[] = "SELECT * FROM temp.dust_databases WHERE '/' || name NOT GLOB '*/" FILE_STORE_PREFIX
                                     "?*" FILE_STORE_SUFFIX "' ORDER BY name";
 
-/* Most tables are optional: an offline member lists no members, and an older host process lacks the newer tables. */
+/* Reads the tables that `parts` asks for into the view. Most tables are optional: an offline member lists no members,
+ * and an older host process lacks the newer tables. */
 static bool read_parts(struct session *s, unsigned parts, struct view *v, char error[HTTP_ERROR_MAX])
 {
     const struct {

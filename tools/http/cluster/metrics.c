@@ -114,7 +114,7 @@ static void family(FILE *f, const char *name, const char *type, const char *help
     fprintf(f, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
-/* `before` is '{' for the first label and ',' for the others. */
+/* Writes one label, with its value escaped. `before` is '{' for the first label and ',' for the others. */
 static void label(FILE *f, char before, const char *name, const char *value)
 {
     fprintf(f, "%c%s=\"", before, name);
@@ -144,6 +144,7 @@ static void value(FILE *f, int64_t amount, enum unit unit)
     fputc('\n', f);
 }
 
+/* Writes a metric that has one sample and no labels. */
 static void single(FILE *f, const char *name, const char *type, const char *help, int64_t amount, enum unit unit)
 {
     family(f, name, type, help);
@@ -192,7 +193,8 @@ static void write_pairs(FILE *f, const json_object *table, const char *type, con
     }
 }
 
-/* Not from dust_health, which a member with a full disk does not have. */
+/* Writes the size and the free space of the data directory's file system. They do not come from dust_health, which a
+ * member with a full disk does not have. */
 static void write_disk(FILE *f, const char *first)
 {
     struct statvfs disk;
@@ -205,6 +207,7 @@ static void write_disk(FILE *f, const char *first)
     }
 }
 
+/* Writes one of the member's histograms: its buckets, its sum and its count. */
 static void write_timing(FILE *f, const struct view *v, const struct metric *m)
 {
     int64_t count = 0;
@@ -215,6 +218,7 @@ static void write_timing(FILE *f, const struct view *v, const struct metric *m)
         const json_object *row = json_object_array_get_idx(v->histograms, i);
 
         if (field_is(row, "name", m->source)) {
+            /* The buckets are cumulative, so the last one's count is also the total. */
             count = field_int(row, "count");
             fprintf(f, "%s_bucket", m->name);
             bucket(f, '{', field_int(row, "below_us"), count);
@@ -238,7 +242,7 @@ static void member_sample(FILE *f, const char *name, const json_object *member, 
     value(f, amount, unit);
 }
 
-/* What is not known of a member has no sample. */
+/* Writes the gauges that have a sample for each member. What is not known of a member has no sample. */
 static void write_members(FILE *f, const json_object *members)
 {
     size_t n = json_object_array_length(members);
@@ -271,6 +275,7 @@ static void write_members(FILE *f, const json_object *members)
 
 /* ---- the archives and the named locks ---- */
 
+/* Writes the metrics of each archive, with its target as a label. */
 static void write_archives(FILE *f, const json_object *archives)
 {
     size_t n = json_object_array_length(archives);
@@ -278,6 +283,8 @@ static void write_archives(FILE *f, const json_object *archives)
     if (n == 0) {
         return;
     }
+
+    /* The format wants all samples of a metric together, so the archives are the inner loop. */
     for (const struct metric *m = archive_metrics; m < archive_metrics + COUNT(archive_metrics); m++) {
         family(f, m->name, strstr(m->name, "_total") != NULL ? "counter" : "gauge", m->help);
         for (size_t i = 0; i < n; i++) {
@@ -332,7 +339,8 @@ static void write_files(FILE *f, const char *first)
 
 /* ---- this member's programs ---- */
 
-/* Programs of the same name are added up, because a name may have only one sample. */
+/* Writes a sample for each name of a program: how many are in `state`, or their restarts if that is NULL. Programs of
+ * the same name are added up, because a name may have only one sample. */
 static void write_program_samples(FILE *f, const json_object *programs, const char *metric, const char *state)
 {
     size_t n = json_object_array_length(programs);
@@ -341,6 +349,7 @@ static void write_program_samples(FILE *f, const json_object *programs, const ch
         const char *name = field_text(json_object_array_get_idx(programs, i), "name");
         int64_t sum = 0;
 
+        /* Equal names follow each other, so the first of them writes the sum. */
         if (name[0] == '\0' || (i != 0 && field_is(json_object_array_get_idx(programs, i - 1), "name", name))) {
             continue;
         }
@@ -385,6 +394,8 @@ static void write_feed(FILE *f, const struct view *v)
     }
 }
 
+/* Combines the members' reports on the webhook into metrics for the cluster, with the largest lag and the latest
+ * loss. */
 static void write_webhook(FILE *f, const json_object *feeds)
 {
     bool exists = false, is_sent = false, is_failing = false;
@@ -427,6 +438,7 @@ static unsigned count_alike(const struct finding *begin, const struct finding *e
     return n;
 }
 
+/* Writes how many findings the doctor has, for each check and level. */
 static void write_findings(FILE *f, const struct server *server, struct view *v)
 {
     struct findings found = {.n = 0};
@@ -469,11 +481,13 @@ static void route_duration_line(FILE *f, const char *suffix, const char *name)
     label(f, '{', "route", name);
 }
 
+/* Writes the histogram of one route's durations. */
 static void write_route_durations(FILE *f, const struct route_stats *route, const char *name)
 {
     int64_t count = 0;
 
     for (unsigned i = 0; i <= STATS_BUCKETS; i++) {
+        /* The server counts each bucket by itself, but Prometheus' buckets are cumulative. */
         count += (int64_t)route->by_duration[i];
         route_duration_line(f, "bucket", name);
         bucket(f, ',', i < STATS_BUCKETS ? (int64_t)stats_bucket_us[i] : 0, count);
@@ -498,6 +512,7 @@ static void write_routes(
     }
 }
 
+/* Writes the metrics of the HTTP server itself. */
 static void write_server(FILE *f, const struct server *server)
 {
     const struct stats *stats = &server->stats;
@@ -521,6 +536,7 @@ static void write_server(FILE *f, const struct server *server)
 
 /* ---- the route ---- */
 
+/* Writes all metrics. Those of a feature that is not in use are left out. */
 static void write_page(FILE *f, const struct server *server, struct view *v)
 {
     write_identity(f, v->status);

@@ -44,6 +44,7 @@ static int64_t directory_size(char *path)
     return size;
 }
 
+/* Sets `key` to a number of bytes, and KEY_friendly to the same for people, such as "1.5 MB". */
 static void put_size(json_object *object, const char *key, int64_t bytes)
 {
     static const char *const units[] = {"B", "kB", "MB", "GB", "TB"};
@@ -60,6 +61,7 @@ static void put_size(json_object *object, const char *key, int64_t bytes)
     put_text(object, friendly_key, text);
 }
 
+/* Translates the member's role to one of rqlite's four states. */
 static const char *raft_state(const json_object *status)
 {
     if (field_is(status, "role", "leader")) {
@@ -79,6 +81,7 @@ static int64_t at_least(int64_t value, int64_t least)
     return value > least ? value : least;
 }
 
+/* Fills rqlite's section "store.raft" from the member's status. */
 static void add_raft(json_object *raft, const struct view *v)
 {
     /* dust_status reads the applied index last, so it can be ahead of the others. */
@@ -120,6 +123,7 @@ static void add_nodes(json_object *nodes, const struct view *v)
     }
 }
 
+/* Fills rqlite's section "store", which describes the member, its cluster and the database. */
 static void add_store(json_object *store, const struct http_database *d, const struct view *v)
 {
     struct server *server = d->server;
@@ -183,6 +187,7 @@ static void add_process(json_object *root)
     put_text(part, "os", system.sysname);
 }
 
+/* Adds the sections that rqlite's clients read, under rqlite's names. */
 static void add_rqlite(json_object *root, const struct http_database *d, const struct view *v)
 {
     const struct server *server = d->server;
@@ -205,7 +210,7 @@ static void add_rqlite(json_object *root, const struct http_database *d, const s
     add_store(section(root, "store"), d, v);
 }
 
-/* What can be said before the member is open. */
+/* Adds those of rqlite's sections that are known before the member is open. */
 static void add_starting(json_object *root, struct server *server)
 {
     json_object *store, *leader;
@@ -222,6 +227,7 @@ static void add_starting(json_object *root, struct server *server)
     put_bool(store, "ready", false);
 }
 
+/* Fills the section "dust" with the member's own tables and the doctor's findings. */
 static void add_dust(json_object *dust, const struct server *server, struct view *v)
 {
     struct sync_summary files = sync_status_sum(server->path);
@@ -232,6 +238,8 @@ static void add_dust(json_object *dust, const struct server *server, struct view
         put_int(v->status, "files_lag_ms", files.lag_ms);
     }
     put_text(dust, "version", field_text(v->status, "version"));
+
+    /* Each table gets another reference, because the view is freed before the reply is written. */
     put(dust, "status", json_object_get(v->status));
     put(dust, "metrics", json_object_get(v->metrics));
     put(dust, "members", json_object_get(v->members));

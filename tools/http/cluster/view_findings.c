@@ -5,6 +5,7 @@
 #include "tools/common/relative_path.h"
 #include "vfs/util/err.h"
 
+/* Gives the doctor one cell of the view's tables as text, or NULL if there is none. */
 static const char *value(void *view, enum fact_table table, size_t row, const char *column)
 {
     const struct view *v = view;
