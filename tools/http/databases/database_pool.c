@@ -59,6 +59,7 @@ static void place_free(struct place *p)
     free(p);
 }
 
+/* Creates the place for a database, with its own sessions and queue. Returns NULL if memory or threads have run out. */
 static struct place *place_new(struct server *server, const char *name, const struct found *found)
 {
     struct place *p = calloc(1, sizeof *p);
@@ -78,7 +79,8 @@ static struct place *place_new(struct server *server, const char *name, const st
     return p;
 }
 
-/* Only a request or the queue can take a session, so an idle place stays idle while the mutex is held. */
+/* Decides whether nothing uses the database. Only a request or the queue can take a session, so an idle place stays
+ * idle while the mutex is held. */
 static bool is_idle(const struct place *p)
 {
     return p->requests == 0 && queue_length(p->served.queue) == 0 && !sessions_are_in_use(p->served.sessions);
@@ -104,6 +106,9 @@ static bool close_oldest(struct database_pool *all, uint64_t idle_ms)
     }
     p = *oldest;
     *oldest = p->next;
+
+    /* Closing joins the queue's thread, which must not hold up other requests. The place counts as open until it is
+     * done. */
     pthread_mutex_unlock(&all->mutex);
     place_free(p);
     pthread_mutex_lock(&all->mutex);
@@ -111,7 +116,7 @@ static bool close_oldest(struct database_pool *all, uint64_t idle_ms)
     return true;
 }
 
-/* A database that has been renamed gets another place. */
+/* Finds the place with this id and name. A database that has been renamed gets another place. */
 static struct place *find_place(const struct database_pool *all, uint64_t id, const char *name)
 {
     struct place *p = all->places;
@@ -122,8 +127,8 @@ static struct place *find_place(const struct database_pool *all, uint64_t id, co
     return p;
 }
 
-/* Returns true once the database has a place, or there is room for one. Requests get room in the order of their arrival.
- */
+/* Waits until the database has a place, there is room for one, or the pool is stopped. Returns false after
+ * ROOM_WAIT_MS. Requests get room in the order of their arrival. */
 static bool await_room(struct database_pool *all, uint64_t id, const char *name)
 {
     uint64_t until = clock_ms() + ROOM_WAIT_MS;
@@ -137,6 +142,7 @@ static bool await_room(struct database_pool *all, uint64_t id, const char *name)
     while (!(over = find_place(all, id, name) != NULL || all->stopped ||
                     (all->line == &turn && all->open < all->open_max)) &&
            clock_ms() < until) {
+        /* Only the first in line makes room, by closing an idle database. */
         if (all->line != &turn || !close_oldest(all, 0)) {
             struct timespec next_look = deadline_in_ms(all->line == &turn ? POLL_MS : LINE_POLL_MS);
 
@@ -173,6 +179,8 @@ static struct place *find_or_add(
 
 /* ---- for requests ---- */
 
+/* Returns the database of this name if it is open already, and counts the request as using it. Otherwise it returns
+ * NULL. */
 static struct http_database *take_known(struct database_pool *all, const char *name)
 {
     struct http_database *d = NULL;
@@ -191,6 +199,7 @@ static struct http_database *take_known(struct database_pool *all, const char *n
     return d;
 }
 
+/* Gives the request the database that was looked up, and opens it if necessary. Returns false after a reply. */
 static bool take_found(struct http_request *r, const struct found *found)
 {
     struct database_pool *all = r->server->database_pool;
@@ -198,6 +207,8 @@ static bool take_found(struct http_request *r, const struct found *found)
     struct place *p = NULL;
 
     pthread_mutex_lock(&all->mutex);
+
+    /* The first database needs no place, and r->served has it already. Its name is kept to save the next lookup. */
     if (found->id == 0) {
         snprintf(all->first_name, sizeof all->first_name, "%s", r->database);
     } else if ((p = find_or_add(all, r->database, found, &why)) != NULL) {
@@ -224,14 +235,18 @@ static bool is_broken(const struct found *found)
     return found->id != 0 && (strcmp(found->state, "blocked") == 0 || strcmp(found->state, "failed") == 0);
 }
 
-/* The client may just have created it on another member, and its file appears here a moment after its name. */
+/* Finds the request's database among the member's, and waits briefly until it can be used. Returns false after a
+ * reply. */
 static bool look_up(struct http_request *r, struct found *found)
 {
     uint64_t until;
 
+    /* The client may just have created it on another member, so catch up before calling a name unknown. */
     if (!lookup_here(r, found) || (!found->exists && !accepts_stale(r) && !lookup_confirmed(r, found))) {
         return false;
     }
+
+    /* A new database's file appears here a moment after its name. */
     until = clock_ms() + FILE_WAIT_MS;
     while (found->exists && !is_broken(found) &&
            (strcmp(found->state, "importing") == 0 || http_database_is_gone(found->path, found->id))) {
@@ -265,6 +280,8 @@ bool database_pool_take(struct http_request *r)
         if (!http_database_is_gone(known->path, known->id)) {
             return true;
         }
+
+        /* It has been dropped or renamed since it was opened, and the name may belong to another database now. */
         database_pool_forget(r->server->database_pool, known->id);
         database_pool_give(r);
     }

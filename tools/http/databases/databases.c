@@ -37,7 +37,8 @@ void databases_list(struct http_request *r)
 
 /* ---- PUT ---- */
 
-/* A create that was interrupted leaves the name without content, and the next one completes it. */
+/* Decides whether the database has been created completely. A create that was interrupted leaves the name without
+ * content, and the next one completes it. */
 static bool has_content(const struct found *found)
 {
     return found->exists && strcmp(found->state, "importing") != 0;
@@ -53,7 +54,8 @@ static bool is_taken(const char *path, const char *suffix)
     return lstat(whole, &st) == 0;
 }
 
-/* Opening such a path would create a plain file, unless it is a database already. */
+/* Decides whether --db leaves this path out. Opening such a path would create a plain file, unless it is a database
+ * already. */
 static bool is_outside_patterns(const char *path)
 {
     const char *patterns = getenv("DUST_DB");
@@ -64,8 +66,9 @@ static bool is_outside_patterns(const char *path)
     return patterns != NULL && patterns[0] != '\0' && !patterns_match(patterns, path) && !is_taken(path, DATA_SUFFIX);
 }
 
-/* A client chooses the name and much of the content. That is safe only in a directory that was given over to dust, and
- * not in, say, a home directory that happens to hold the first database. Replies if it returns false. */
+/* Sets the path of the database to be created, if the server may create one there. A client chooses the name and much
+ * of the content. That is safe only in a directory that was given over to dust, and not in, say, a home directory that
+ * happens to hold the first database. Replies if it returns false. */
 static bool choose_path(struct http_request *r, char path[PATH_MAX])
 {
     struct root root;
@@ -94,6 +97,8 @@ static bool make_directories(struct http_request *r, char *path)
 
     for (char *slash = strchr(name, '/'); slash != NULL && r->status == 0; slash = strchr(slash + 1, '/')) {
         *slash = '\0';
+
+        /* lstat does not follow a link, which could lead out of the member's directory. */
         if ((mkdir(path, 0777) != 0 && errno != EEXIST) || lstat(path, &st) != 0) {
             reply_error(r, 500, "cannot create the directory \"%s\": %s", name, strerror(errno));
         } else if (!S_ISDIR(st.st_mode)) {
@@ -106,7 +111,8 @@ static bool make_directories(struct http_request *r, char *path)
     return r->status == 0;
 }
 
-/* A file that is there already would be imported, unless it has become this database meanwhile. */
+/* Checks that nothing foreign has the path, and replies if it returns false. A file that is there already would be
+ * imported, unless it has become this database meanwhile. */
 static bool check_free(struct http_request *r, const char *path)
 {
     struct found found;
@@ -125,7 +131,7 @@ static bool check_free(struct http_request *r, const char *path)
     return false;
 }
 
-/* Opening a file for a member creates it on all members. */
+/* Creates the database on all members, by opening its file for this member, and replies. */
 static void open_new(struct http_request *r, const char *path)
 {
     const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOFOLLOW | SQLITE_OPEN_URI;
@@ -142,7 +148,8 @@ static void open_new(struct http_request *r, const char *path)
     sqlite3_close(db);
 }
 
-/* Requests create one at a time, or one would take another's half-made file for a foreign one. */
+/* Answers a PUT for a database that does not exist yet. Requests create one at a time, or one would take another's
+ * half-made file for a foreign one. */
 static void create(struct http_request *r)
 {
     static pthread_mutex_t creating = PTHREAD_MUTEX_INITIALIZER;
@@ -163,6 +170,7 @@ static void create(struct http_request *r)
 
 /* ---- DELETE ---- */
 
+/* Drops the request's database on all members, and replies. */
 static void drop(struct http_request *r, uint64_t id)
 {
     struct session *s = session_take(r, SESSION_ADMIN, LEVEL_STALE);
@@ -186,6 +194,8 @@ static void drop(struct http_request *r, uint64_t id)
     }
     sqlite3_finalize(stmt);
     session_give(s);
+
+    /* Even after an error the drop may commit, so the next request has to look the name up again. */
     database_pool_forget(r->server->database_pool, id);
 }
 

@@ -50,7 +50,8 @@ bool lookup_here(struct http_request *r, struct found *out)
     return rc == SQLITE_ROW || rc == SQLITE_DONE;
 }
 
-/* All databases share one log, so a linearizable read of the first one does it. */
+/* Waits until this member has applied all that was acknowledged. All databases share one log, so a linearizable read of
+ * the first one does it. Returns false after a reply. */
 static bool catch_up(struct http_request *r)
 {
     struct session *s = session_take_of(r, &r->server->first, SESSION_OWN, LEVEL_LINEARIZABLE);
