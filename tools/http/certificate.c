@@ -58,6 +58,7 @@ static void pair_free(struct pair *p)
     free(p);
 }
 
+/* Copies the chain out of the credentials, in the form that a handshake needs. */
 static int take_chain(struct pair *p, gnutls_certificate_credentials_t credentials)
 {
     gnutls_datum_t der;
@@ -70,7 +71,8 @@ static int take_chain(struct pair *p, gnutls_certificate_credentials_t credentia
     return rv;
 }
 
-/* The credentials put the chain in order, and check that the key belongs to it. Returns GnuTLS's code. */
+/* Parses the chain and the private key into the pair. The credentials put the chain in order, and check that the key
+ * belongs to it. Returns GnuTLS's code. */
 static int parse(struct pair *p, char *key_pem)
 {
     gnutls_datum_t cert = {(unsigned char *)p->pem, (unsigned)strlen(p->pem)};
@@ -95,7 +97,8 @@ static int parse(struct pair *p, char *key_pem)
     return rv;
 }
 
-/* Each block has four runs of five hyphens. */
+/* Decides whether a PEM text ends outside a block, unlike a file that is still being written. Each block has four runs
+ * of five hyphens. */
 static bool has_whole_blocks(const char *pem)
 {
     unsigned runs = 0;
@@ -118,6 +121,8 @@ static bool has_expired(const struct pair *p)
     return end != -1 && end <= time(NULL);
 }
 
+/* Reads the certificate and the key into `p`. A renewal is checked more strictly, because the old pair can stay in
+ * use. */
 static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, char error[HTTP_ERROR_MAX])
 {
     char *(*read_file)(const char *, const char *, char *) = is_renewal ? textfile_read_again : textfile_read;
@@ -152,6 +157,7 @@ bool certificate_load(const struct server *s, char error[HTTP_ERROR_MAX])
 {
     struct pair *p = calloc(1, sizeof *p), *old = atomic_load(&current);
 
+    /* Take the stamp before reading, so that a change during the read is noticed later. */
     last_read = last_seen = stamp_of(&s->options);
     if (p == NULL) {
         snprintf(error, HTTP_ERROR_MAX, "out of memory");
@@ -161,6 +167,8 @@ bool certificate_load(const struct server *s, char error[HTTP_ERROR_MAX])
         pair_free(p);
         return false;
     }
+
+    /* A pair that is replaced is kept until the stop, so an equal one does not replace it. */
     if (old != NULL && strcmp(old->pem, p->pem) == 0) {
         pair_free(p);
     } else {
@@ -192,6 +200,8 @@ void certificate_watch(const struct server *s)
         return;
     }
     last_seen = stamp_of(&s->options);
+
+    /* The two files are not written at once, so wait until they have stayed the same for a tick. */
     if (memcmp(&last_seen, &before, sizeof before) == 0 && memcmp(&last_seen, &last_read, sizeof before) != 0) {
         certificate_reload(s);
     }

@@ -29,6 +29,7 @@ void exchange_connection(
 {
     struct server *s = server;
 
+    /* A connection over the limit is marked instead of counted, and take_headers refuses its request. */
     if (event == MHD_CONNECTION_NOTIFY_CLOSED) {
         atomic_fetch_sub(&s->stats.connections, *mark == NULL);
     } else if (atomic_load(&s->stats.connections) < s->options.max_connections) {
@@ -40,7 +41,7 @@ void exchange_connection(
     }
 }
 
-/* A client may put the whole URL in the request line. */
+/* Returns the path and the query of a request's target. A client may put the whole URL in the request line. */
 static const char *without_host(const char *target)
 {
     size_t scheme = strncasecmp(target, "http://", 7) == 0 ? 7 : strncasecmp(target, "https://", 8) == 0 ? 8 : 0;
@@ -67,6 +68,7 @@ void *exchange_begin(void *server, const char *target, struct MHD_Connection *co
     return x;
 }
 
+/* Adds the headers that every reply has, and queues it. Without a response, the connection is closed. */
 static enum MHD_Result send_reply(struct http_request *r)
 {
     if (r->response == NULL) {
@@ -99,6 +101,7 @@ static bool is_too_large(const struct exchange *x, uint64_t size)
     return size > route_body_limit(x->route, &x->request.server->options, &flag);
 }
 
+/* Admits or refuses a request by its headers, before any of its body is stored. */
 static enum MHD_Result take_headers(struct exchange *x)
 {
     struct http_request *r = &x->request;
@@ -107,6 +110,8 @@ static enum MHD_Result take_headers(struct exchange *x)
     char text[HTTP_ERROR_MAX];
 
     r->is_for_events = routes_is_for_events(r);
+
+    /* The context is the mark that exchange_connection gives a connection over the limit. */
     if (MHD_get_connection_info(r->connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context != NULL) {
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE,
             "too many connections: the limit is %llu. Close idle ones, or start the server with a larger "
@@ -125,7 +130,8 @@ static enum MHD_Result take_headers(struct exchange *x)
     return x->unread_body ? send_reply(r) : MHD_YES;
 }
 
-/* libmicrohttpd takes no response in the middle of a body, so this one is written to the connection directly. */
+/* Refuses a request whose body is still arriving, and has its connection closed. libmicrohttpd takes no response in the
+ * middle of a body, so this one is written to the connection directly. */
 static enum MHD_Result refuse_in_body(struct exchange *x, unsigned status, const char *text)
 {
     const union MHD_ConnectionInfo *tls =
@@ -146,11 +152,13 @@ static enum MHD_Result refuse_in_body(struct exchange *x, unsigned status, const
     return MHD_NO;
 }
 
+/* Adds a piece of the body to the request's spool, or refuses the request. */
 static enum MHD_Result take_body(struct exchange *x, const char *data, size_t size)
 {
     struct spool *body = &x->request.body;
     char text[HTTP_ERROR_MAX];
 
+    /* A chunked body has no Content-Length, so take_headers could not check its size. */
     if (is_too_large(x, body->size + size)) {
         describe_limit(x, text);
         return refuse_in_body(x, MHD_HTTP_CONTENT_TOO_LARGE, text);
@@ -176,6 +184,8 @@ enum MHD_Result exchange_step(void *server, struct MHD_Connection *connection, c
     if (x == NULL) {
         return MHD_NO;
     }
+
+    /* libmicrohttpd calls this once for the headers, once for each piece of the body, and once more at its end. */
     if (!x->has_headers) {
         x->has_headers = true;
         x->request.path = without_host(path);
@@ -194,6 +204,8 @@ enum MHD_Result exchange_step(void *server, struct MHD_Connection *connection, c
     return send_reply(&x->request);
 }
 
+/* Reads and drops what a refused client still sends, for a few seconds, so that closing does not reset the
+ * connection. */
 static void discard_input(const struct http_request *r)
 {
     struct pollfd client = {.fd = r->socket, .events = POLLIN};

@@ -24,6 +24,7 @@ struct listener {
     struct MHD_Daemon *daemon;
 };
 
+/* Converts a socket address to a numeric host and port. */
 static bool describe(const struct sockaddr *address, socklen_t size, struct endpoint *out)
 {
     char port[8];
@@ -36,6 +37,7 @@ static bool describe(const struct sockaddr *address, socklen_t size, struct endp
     return true;
 }
 
+/* Binds the socket, and tries again for `patience_ms` while the address is in use. */
 static bool bind_patiently(int fd, const struct addrinfo *at, uint64_t patience_ms)
 {
     uint64_t until_ms = clock_ms() + patience_ms;
@@ -49,6 +51,7 @@ static bool bind_patiently(int fd, const struct addrinfo *at, uint64_t patience_
     return true;
 }
 
+/* Listens at one resolved address, and sets s->bound. Returns the socket, or -1 with the reason in `error`. */
 static int listen_at(struct server *s, const struct addrinfo *at, char error[HTTP_ERROR_MAX])
 {
     struct sockaddr_storage bound;
@@ -56,6 +59,7 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
     struct endpoint e;
     int fd, on = 1;
 
+    /* The resolved address is checked, because a name does not show whether other machines can reach it. */
     if (s->users == NULL && !(describe(at->ai_addr, at->ai_addrlen, &e) && endpoint_is_loopback(&e))) {
         snprintf(error, HTTP_ERROR_MAX,
             "--http %s is not a loopback address, so anybody who can reach it could read and change the database. "
@@ -81,7 +85,8 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
     return fd;
 }
 
-/* A name with several addresses gets its first IPv4 address, as the members' own addresses do. */
+/* Resolves --http, and listens there. A name with several addresses gets its first IPv4 address, as the members' own
+ * addresses do. */
 static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *found, *chosen;
@@ -108,7 +113,8 @@ static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
     return rv;
 }
 
-/* Clients must not be able to use up the descriptors that the member needs for its log. */
+/* Raises the limit on open files as far as allowed, and lowers max_connections to fit it. Clients must not be able to
+ * use up the descriptors that the member needs for its log. */
 static void fit_to_file_limit(struct server *s)
 {
     struct rlimit files;
@@ -122,6 +128,8 @@ static void fit_to_file_limit(struct server *s)
         getrlimit(RLIMIT_NOFILE, &files);
     }
     most = files.rlim_cur / FILES_PER_CONNECTION;
+
+    /* The connections that are accepted only to be refused need descriptors too. */
     most = most > 2 * EXCESS_CONNECTIONS ? most - EXCESS_CONNECTIONS : most / 2 + 1;
     if (most < s->options.max_connections) {
         s->options.max_connections = most;
@@ -131,6 +139,7 @@ static void fit_to_file_limit(struct server *s)
     }
 }
 
+/* Starts libmicrohttpd on the listening socket, with the callbacks of exchange.h. */
 static struct MHD_Daemon *start_daemon(struct server *s, int fd)
 {
     const struct http_options *o = &s->options;
@@ -143,6 +152,7 @@ static struct MHD_Daemon *start_daemon(struct server *s, int fd)
         {MHD_OPTION_CONNECTION_MEMORY_LIMIT, (intptr_t)o->max_header, NULL},
         {MHD_OPTION_THREAD_STACK_SIZE, (intptr_t)STACK_BYTES, NULL}, {MHD_OPTION_END, 0, NULL}};
 
+    /* Without a certificate, the list of TLS options ends at its first item. */
     if (o->cert == NULL) {
         tls[0].option = MHD_OPTION_END;
     }

@@ -25,18 +25,25 @@
 #define FINISH_POLL_MS 2
 #define NS_PER_SECOND 1000000000u
 
+/* Stops the server and frees it, however far `start` and `attach` have come. */
 static void stop(struct server *s)
 {
     uint64_t until = clock_ms() + FINISH_MS;
 
     atomic_store(&s->stopping, true);
+
+    /* With `stopping` set, this withdraws the URL, so that the other members no longer send clients here. */
     if (atomic_load(&s->attached)) {
         cluster_announce(s);
     }
+
+    /* The queues are written first, so that the requests that wait for them can still get their answers. */
     database_pool_stop(s->database_pool);
     while (atomic_load(&s->stats.in_flight) != 0 && clock_ms() < until) {
         poll(NULL, 0, FINISH_POLL_MS);
     }
+
+    /* This joins the connections' threads, so nothing uses what is freed below. */
     listener_stop(s->listener);
     database_pool_free(s->database_pool);
     queue_free(s->first.queue);
@@ -48,6 +55,7 @@ static void stop(struct server *s)
     free(s);
 }
 
+/* Checks the flags for TLS and for the advertised address. */
 static bool check_options(const struct http_options *o, char error[HTTP_ERROR_MAX])
 {
     struct endpoint e;
@@ -77,6 +85,7 @@ static void warn_of_ignored_password(const struct server *s)
     }
 }
 
+/* Creates the server and has it listen, before the member is open. */
 static struct server *start(const struct http_options *options, char error[HTTP_ERROR_MAX])
 {
     struct server *s = calloc(1, sizeof *s);
@@ -87,12 +96,16 @@ static struct server *start(const struct http_options *options, char error[HTTP_
     }
     s->options = *options;
     clock_gettime(CLOCK_REALTIME, &s->started);
+
+    /* Begin at the present time, so that the numbers keep rising across a restart. */
     s->data.sequence_number = (uint64_t)s->started.tv_sec * NS_PER_SECOND + (uint64_t)s->started.tv_nsec;
     s->first = (struct http_database){.server = s, .path = s->path};
     s->watchdog = watchdog_start(&s->stopping);
     s->first.sessions = s->watchdog != NULL ? sessions_new(&s->first) : NULL;
     if (s->first.sessions != NULL && check_options(options, error)) {
         s->users = options->auth != NULL ? users_load(options->auth, error) : NULL;
+
+        /* If the users file cannot be loaded, the server must not listen without it. */
         s->listener = options->auth == NULL || s->users != NULL ? listener_start(s, error) : NULL;
     }
     if (s->listener == NULL) {
@@ -103,7 +116,8 @@ static struct server *start(const struct http_options *options, char error[HTTP_
     return s;
 }
 
-/* A server that listens on all addresses is reached at the same host as its member. */
+/* Replaces the host by that of the member's own address, at which a server that listens on all addresses is reached
+ * too. */
 static void take_host_of_member(struct session *session, struct endpoint *e)
 {
     sqlite3_stmt *stmt = NULL;
@@ -117,6 +131,7 @@ static void take_host_of_member(struct session *session, struct endpoint *e)
     sqlite3_finalize(stmt);
 }
 
+/* Sets the URL at which others reach this server. */
 static void choose_url(struct server *s, struct session *session)
 {
     struct endpoint url, bound;
@@ -126,6 +141,9 @@ static void choose_url(struct server *s, struct session *session)
     if (endpoint_is_wildcard(&url)) {
         take_host_of_member(session, &url);
     }
+
+    /* A whole URL is taken as it is, because it may be a proxy's. A bare address gets this server's scheme, and its
+     * real port if it names none. */
     if (url.scheme == NULL) {
         url.scheme = s->options.cert != NULL ? "https" : "http";
         url.port = url.port > 0 ? url.port : bound.port;
@@ -133,6 +151,7 @@ static void choose_url(struct server *s, struct session *session)
     endpoint_format(&url, s->url, sizeof s->url);
 }
 
+/* Connects the server to the open member, and begins to serve it. */
 static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX])
 {
     struct session *session;
@@ -152,6 +171,8 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
         return false;
     }
     cluster_announce(s);
+
+    /* This comes last, because from now on handlers use all of the above. */
     atomic_store(&s->attached, true);
     server_log(s, "HTTP API at %s, console at %s/console/", s->url, s->url);
     return true;

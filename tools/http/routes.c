@@ -45,7 +45,7 @@ static void ping(struct http_request *r)
     reply_bytes(r, MHD_HTTP_OK, TYPE_TEXT, "pong", 4);
 }
 
-/* The location is relative, so it stays under a proxy's prefix. */
+/* Redirects to the console. The location is relative, so it stays under a proxy's prefix. */
 static void to_console(struct http_request *r)
 {
     reply_empty(r, strcmp(r->path, "/") == 0 ? MHD_HTTP_FOUND : MHD_HTTP_MOVED_PERMANENTLY);
@@ -85,8 +85,8 @@ static const struct route routes[] = {
 
 _Static_assert(N_ROUTES < STATS_ROUTES, "raise STATS_ROUTES");
 
-/* A name may contain slashes and the words of any route, so the route is what the path ends with. No route in question
- * ends with another. */
+/* Finds the route of a path that begins with a database's name, and sets *name_size. A name may contain slashes and the
+ * words of any route, so the route is what the path ends with. No route in question ends with another. */
 static const struct route *find_named(const struct http_request *r, size_t *name_size)
 {
     size_t size = strlen(r->path);
@@ -106,6 +106,7 @@ static const struct route *find_named(const struct http_request *r, size_t *name
     return NULL;
 }
 
+/* Finds the route of a path without a database's name, or returns NULL. */
 static const struct route *find(const char *path)
 {
     for (const struct route *route = routes; route < routes + N_ROUTES; route++) {
@@ -138,6 +139,8 @@ static unsigned method_of(const struct http_request *r)
     return 0;
 }
 
+/* Checks the database's name in the path, and copies it to the request. Replies if it is bad, or is needed and
+ * missing. */
 static void admit_database(const struct route *route, struct http_request *r, size_t name_size)
 {
     struct err e;
@@ -160,6 +163,7 @@ const struct route *routes_admit(struct http_request *r)
     const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r->path);
     bool early = route != NULL && named == NULL && (route->flags & EARLY) != 0;
 
+    /* /ping shows that the process is alive, so it is answered while the member is still starting. */
     if (route != NULL && route->handler == ping && !atomic_load(&r->server->attached)) {
         return route;
     }
@@ -172,6 +176,8 @@ const struct route *routes_admit(struct http_request *r)
     if (!access_check_host(r) || ((route == NULL || route->handler != console_get) && !access_check_origin(r))) {
         return route;
     }
+
+    /* A browser's preflight request has no login, so it is answered before the permissions are checked. */
     if (strcmp(r->method, "OPTIONS") == 0) {
         reply_empty(r, MHD_HTTP_OK);
     } else if (!params_check(r)) {
@@ -194,8 +200,8 @@ uint64_t route_body_limit(const struct route *route, const struct http_options *
     return loads ? options->max_load : options->max_body;
 }
 
-/* Any member could answer. But a client that asks for redirects may be looking for the leader, as rqlite would show it.
- */
+/* Decides whether the request is to be redirected to the leader. Any member could answer. But a client that asks for
+ * redirects may be looking for the leader, as rqlite would show it. */
 static bool wants_leader(const struct route *route, const struct http_request *r)
 {
     const char *level;
@@ -208,6 +214,7 @@ static bool wants_leader(const struct route *route, const struct http_request *r
     return level == NULL || strcasecmp(level, "none") != 0 || strcmp(route->path, "/db/query") != 0;
 }
 
+/* Replies with a redirect to the leader. Returns false, without a reply, if this member leads or knows no URL. */
 static bool redirect_to_leader(struct http_request *r)
 {
     char leader[SERVER_URL_MAX], *location;
@@ -217,6 +224,8 @@ static bool redirect_to_leader(struct http_request *r)
     }
     reply_empty(r, MHD_HTTP_MOVED_PERMANENTLY);
     reply_header(r, MHD_HTTP_HEADER_LOCATION, location);
+
+    /* A client may cache a 301, but the leader can change. */
     reply_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     free(location);
     return true;

@@ -7,6 +7,7 @@
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 
+/* Sets the database whose changes the request follows. Returns false after a reply. */
 static bool choose_database(struct http_request *r, struct feed_query *q)
 {
     bool all = param_flag(r, "all");
@@ -22,7 +23,8 @@ static bool choose_database(struct http_request *r, struct feed_query *q)
     return r->status == 0;
 }
 
-/* A client that reconnects repeats its first URL, so the header is the newer of the two. */
+/* Sets the cursor after which the stream begins, from Last-Event-ID or else from `after`. A client that reconnects
+ * repeats its first URL, so the header is the newer of the two. */
 static bool choose_start(struct http_request *r, struct feed_query *q, struct feed_cursor *after)
 {
     const char *header = request_header(r, LAST_EVENT_ID);

@@ -93,7 +93,7 @@ static uint64_t heartbeat_interval_ms(const struct http_options *o)
     return ms < HEARTBEAT_MS ? ms : HEARTBEAT_MS;
 }
 
-/* Ends an event. */
+/* Ends an event with the reader's cursor as its id, and postpones the next heartbeat. */
 static void put_id(struct event_stream *s)
 {
     const struct feed_cursor cursor = feed_reader_cursor(s->reader);
@@ -106,8 +106,9 @@ static void put_id(struct event_stream *s)
     s->heartbeat_ms = clock_ms() + heartbeat_interval_ms(&s->server->options);
 }
 
-/* An event that only moves the client's cursor. `onmessage` does not get it, because it has a name. A client that ignores names
- * finds a transaction without changes, so it needs every field of one. It is also the heartbeat. `warning` may be NULL. */
+/* Writes an event that only moves the client's cursor, and is also the heartbeat. `onmessage` does not get it, because
+ * it has a name. A client that ignores names finds a transaction without changes, so it needs every field of one.
+ * `warning` may be NULL. */
 static void put_cursor(struct event_stream *s, const char *warning)
 {
     const struct feed_cursor cursor = feed_reader_cursor(s->reader);
@@ -146,7 +147,7 @@ static void put_piece(struct event_stream *s, const struct feed_piece *piece)
     }
 }
 
-/* Returns DUST_OK if the batch is full, and otherwise why it is not. */
+/* Appends the feed's next events to the text. Returns DUST_OK if the batch is full, and otherwise why it is not. */
 static int read_batch(struct event_stream *s, struct err *e)
 {
     struct feed_piece piece;
@@ -158,7 +159,8 @@ static int read_batch(struct event_stream *s, struct err *e)
     return rv;
 }
 
-/* A feed of this process that does not run is about to start, or is stopping with its member. */
+/* Returns the HTTP status for an error of the feed. A feed of this process that does not run is about to start, or is
+ * stopping with its member. */
 static unsigned status_of(const struct server *server, struct err *e)
 {
     if (e->code == DUST_NOTFOUND && server->options.has_feed) {
@@ -169,12 +171,13 @@ static unsigned status_of(const struct server *server, struct err *e)
                                                            : MHD_HTTP_SERVICE_UNAVAILABLE;
 }
 
-/* `status` is what a new request would get. */
+/* Ends the stream, and tells the client why if it can. `status` is what a new request would get. */
 static void finish(struct event_stream *s, unsigned status, const char *why)
 {
     char retry[RETRY_TEXT_MAX];
 
     if (s->is_inside_event) {
+        /* Anything that followed half an event would become part of it. */
         s->end = STREAM_FAILED;
     } else if (status == MHD_HTTP_SERVICE_UNAVAILABLE) {
         put_cursor(s, NULL);
@@ -194,7 +197,8 @@ static bool is_permitted(const struct event_stream *s)
     return s->server->users == NULL || (users_permissions(s->server->users, s->authorization) & MAY_QUERY) != 0;
 }
 
-/* Only sending something tells whether a client that has closed its side has gone. */
+/* Notices a client that has gone. If it has only closed its side, a heartbeat becomes due, because only sending
+ * something tells whether it has gone. */
 static void look_at_client(struct event_stream *s)
 {
     struct pollfd client = {.fd = s->socket, .events = s->has_closed ? 0 : POLLRDHUP};
@@ -218,6 +222,8 @@ static void advance(struct event_stream *s)
 
     s->text.len = s->sent = 0;
     rv = read_batch(s, &e);
+
+    /* The permission is checked after the read, and the batch dropped, so nothing is sent that was read without it. */
     if (!is_permitted(s)) {
         s->text.len = 0;
         s->is_inside_event = was_inside_event;
@@ -263,7 +269,8 @@ static void stream_free(void *ctx)
     free(s);
 }
 
-/* Half of the connections stay free for other requests. */
+/* Counts a new stream, or replies and returns false if there are too many. Half of the connections stay free for other
+ * requests. */
 static bool take_place(struct http_request *r)
 {
     struct server *server = r->server;
@@ -294,7 +301,8 @@ static int load_cursor_fields(struct event_stream *s, const struct feed_query *q
     return s->database != NULL ? DUST_OK : out_of_memory(e);
 }
 
-/* The first batch is read here, so that a stream that would end at once gets a status instead. */
+/* Opens the reader, and writes the beginning of the stream. The first batch is read here, so that a stream that would
+ * end at once gets a status instead. */
 static int stream_open(struct event_stream *s, const struct http_request *r, const struct feed_query *q, struct err *e)
 {
     const char *authorization = request_header(r, MHD_HTTP_HEADER_AUTHORIZATION);
@@ -314,6 +322,8 @@ static int stream_open(struct event_stream *s, const struct http_request *r, con
     }
     put(s, RETRY_LINE);
     head = s->text.len;
+
+    /* Each warning is a cursor event. Without any, a plain one gives the client its first id. */
     filter_check(q, FILTER_SEARCH_BRIEF_MS, put_warning, s);
     if (s->text.len == head) {
         put_cursor(s, NULL);
@@ -345,6 +355,8 @@ void event_stream_reply(struct http_request *r, const struct feed_query *q)
         reply_error(r, status_of(r->server, &e), "%s", e.text);
         return;
     }
+
+    /* Have the kernel close the connection if the client's machine stops acknowledging the heartbeats. */
     setsockopt(r->socket, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
     reply_stream(r, MHD_HTTP_OK, TYPE_EVENTS, (struct stream){stream_read, stream_free, s});
 }

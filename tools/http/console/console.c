@@ -13,6 +13,7 @@ static const char policy[] = "default-src 'none'; script-src 'self'; style-src '
                              "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
                              "require-trusted-types-for 'script'; trusted-types 'none'";
 
+/* Finds the embedded file for a path under /console/, or returns NULL. The directory itself gives index.html. */
 static const struct console_file *find_file(const char *path)
 {
     const char *name;
