@@ -1,7 +1,8 @@
 /* handover - when root gives a directory to the application's user, the databases in it follow.
  *
- * Where the application runs first, it creates its databases and owns them. On a waiting member, dust has created them for root before the
- * entrypoint ran. The member's first database is given first, because those that arrive later get its owner.
+ * Where the application runs first, it creates its databases and owns them. On a waiting member, dust has created them
+ * for root before the entrypoint ran. The member's first database is given first, because those that arrive later get
+ * its owner.
  *
  * Invariants
  *   - Only root gives, only what belongs to root, and only this member's databases. No mode changes.

@@ -9,8 +9,8 @@
  * Invariants
  *   - Only the holder's machine imports a stored file (creation.h), and only once that file is stored as it is.
  *   - While it is imported, the stored entries of the file and its companions do not change.
- *   - Once the database has content, those entries are void. A waiting member deletes its copies only for a tombstone, and a new holder
- *     sets them aside. So a database that was created by mistake destroys no file.
+ *   - Once the database has content, those entries are void. A waiting member deletes its copies only for a
+ *     tombstone, and a new holder sets them aside. So a database that was created by mistake destroys no file.
  *   - A file is written out or deleted only under the lock that a member holds while it places a database (placement_lock.h).
  *
  * Failure cases

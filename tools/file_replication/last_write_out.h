@@ -1,6 +1,7 @@
 /* last_write_out - brings this machine's directories to the store's version before its member leaves.
  *
- * A waiting member writes files out a moment after their commit, and only while its `dust run` is running. Nothing does so after the leave.
+ * A waiting member writes files out a moment after their commit, and only while its `dust run` is running. Nothing
+ * does so after the leave.
  *
  * Invariant: the last holder's files stay as they are, because they may be newer than the store.
  *
