@@ -133,10 +133,16 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
     }
 
     /* A database that has just woken up may not be readable yet. */
-    do {
+    for (;;) {
         rv = source_open_listed(r->options, r->f->member, &r->list, wanted, &db, &pinned, e);
-    } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r, NULL) == DUST_OK &&
-             !source_is_dropped(r->f->member, wanted->id) && poll(NULL, 0, LOOK_MS) <= 0);
+        if (rv != DUST_AGAIN || clock_ms() >= until || check_is_running(r, NULL) != DUST_OK) {
+            break;
+        }
+        if (source_is_dropped(r->f->member, wanted->id)) {
+            break;
+        }
+        poll(NULL, 0, LOOK_MS);
+    }
     if (rv == DUST_OK) {
         rv = copy_pinned(r, db, &pinned, e);
     }
@@ -168,8 +174,10 @@ static int replay(struct round *r, struct err *e)
         /* The time limit counts only while nothing arrives. */
         if (len != 0) {
             until = clock_ms() + WAIT_MS;
-        } else if (rv == DUST_OK && (clock_ms() > until || poll(NULL, 0, LOOK_MS) > 0)) {
+        } else if (rv == DUST_OK && clock_ms() > until) {
             rv = err_set(e, DUST_AGAIN, "the member has not caught up with its log yet");
+        } else if (rv == DUST_OK) {
+            poll(NULL, 0, LOOK_MS);
         }
     }
     return rv;

@@ -144,7 +144,7 @@ static int step(struct feed *feed, struct follower *f, size_t *len, struct err *
 
 /* Gives the store's free space back. Every TRIM_MS it commits instead, so that old events expire in an idle feed
  * too. */
-static int tidy(struct follower *f, uint64_t *trimmed_ms, struct err *e)
+static int maintain_store(struct follower *f, uint64_t *trimmed_ms, struct err *e)
 {
     if (clock_ms() - *trimmed_ms < TRIM_MS) {
         return feed_store_shrink(&f->store, e);
@@ -168,7 +168,7 @@ static void await_entry(struct feed *feed, struct member_file *file, uint64_t *a
 /* Follows the log until the feed is stopped, or something fails. */
 static int follow(struct feed *feed, struct follower *f, struct member_file *file, struct err *logged, struct err *e)
 {
-    uint64_t applied = 0, tidied_ms = 0, trimmed_ms = clock_ms();
+    uint64_t applied = 0, maintained_ms = 0, trimmed_ms = clock_ms();
     int rv = DUST_OK;
 
     for (bool is_first = true; rv == DUST_OK && !feed->is_stopping; is_first = false) {
@@ -182,9 +182,9 @@ static int follow(struct feed *feed, struct follower *f, struct member_file *fil
         if (rv == DUST_OK && is_first) {
             note_outcome(feed, NULL, logged);
         }
-        if (rv == DUST_OK && clock_ms() - tidied_ms >= LOOK_MS) {
-            tidied_ms = clock_ms();
-            rv = tidy(f, &trimmed_ms, e);
+        if (rv == DUST_OK && clock_ms() - maintained_ms >= LOOK_MS) {
+            maintained_ms = clock_ms();
+            rv = maintain_store(f, &trimmed_ms, e);
         }
         if (rv != DUST_OK || len + ENTRY_PART_MAX + LOG_RECORD_HEADER + SHARED_RECORD_OVERHEAD > LOG_RECORDS_MAX) {
             continue; /* the answer may have had no room for the next entry */
@@ -266,10 +266,10 @@ static void *run_following(void *user)
     }
     while (!f->is_ending) {
         /* Start again at once after the store was emptied, but not twice in a row, which could spin. */
-        bool is_emptied = attempt(f, &logged, &e), hurries = is_emptied && !was_emptied;
+        bool is_emptied = attempt(f, &logged, &e), retries_at_once = is_emptied && !was_emptied;
 
         was_emptied = is_emptied;
-        if (!f->is_ending && !hurries) {
+        if (!f->is_ending && !retries_at_once) {
             note_outcome(f, &e, &logged);
             pause_for(f, RETRY_MS);
         }

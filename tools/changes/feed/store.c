@@ -18,6 +18,22 @@
 #define RESTART_EVERY_MS 10000u
 #define FREE_PAGES_MAX 4096u
 
+/* The columns of SQL_PROGRESS_GET, and the parameters of SQL_PROGRESS_PUT. */
+enum progress_column {
+    PROGRESS_INDEX = 1,
+    PROGRESS_FLOOR,
+    PROGRESS_FLOOR_VERSION,
+    PROGRESS_LAST,
+    PROGRESS_LAST_VERSION,
+    PROGRESS_TOTAL,
+    PROGRESS_LOG_INDEX,
+    PROGRESS_LOG_CHUNK,
+    PROGRESS_LOG_PENDING,
+    PROGRESS_LOG_IS_SHARED,
+    PROGRESS_LOG_HEAD,
+    PROGRESS_CLUSTER
+};
+
 static const char schema[] =
     "PRAGMA auto_vacuum = INCREMENTAL; VACUUM; PRAGMA journal_mode = WAL; BEGIN;"
     "CREATE TABLE progress(one INTEGER PRIMARY KEY, idx, floor, floor_version, last, last_version, total,"
@@ -250,15 +266,16 @@ int feed_progress_load(struct feed_store *s, struct feed_progress *out, struct e
     if (!has_row) {
         return rv;
     }
-    out->cluster = column_vid(stmt, 12);
-    out->index = column_number(stmt, 1);
-    out->floor =
-        (struct feed_cursor){column_number(stmt, 2), cursor_check(&out->cluster), (uint32_t)column_number(stmt, 3), 0};
-    out->last =
-        (struct feed_cursor){column_number(stmt, 4), cursor_check(&out->cluster), (uint32_t)column_number(stmt, 5), 0};
-    out->total = column_number(stmt, 6);
-    out->log = (struct log_cursor){column_number(stmt, 7), column_vid(stmt, 11), (uint32_t)column_number(stmt, 8),
-        column_number(stmt, 9), column_number(stmt, 10) != 0};
+    out->cluster = column_vid(stmt, PROGRESS_CLUSTER);
+    out->index = column_number(stmt, PROGRESS_INDEX);
+    out->floor = (struct feed_cursor){column_number(stmt, PROGRESS_FLOOR), cursor_check(&out->cluster),
+        (uint32_t)column_number(stmt, PROGRESS_FLOOR_VERSION), 0};
+    out->last = (struct feed_cursor){column_number(stmt, PROGRESS_LAST), cursor_check(&out->cluster),
+        (uint32_t)column_number(stmt, PROGRESS_LAST_VERSION), 0};
+    out->total = column_number(stmt, PROGRESS_TOTAL);
+    out->log = (struct log_cursor){column_number(stmt, PROGRESS_LOG_INDEX), column_vid(stmt, PROGRESS_LOG_HEAD),
+        (uint32_t)column_number(stmt, PROGRESS_LOG_CHUNK), column_number(stmt, PROGRESS_LOG_PENDING),
+        column_number(stmt, PROGRESS_LOG_IS_SHARED) != 0};
     sqlite3_reset(stmt);
     return DUST_OK;
 }
@@ -267,11 +284,11 @@ int feed_progress_save(struct feed_store *s, const struct feed_progress *p, stru
 {
     const uint64_t numbers[] = {p->index, p->floor.index, p->floor.version, p->last.index, p->last.version, p->total,
         p->log.index, p->log.chunk, p->log.pending, p->log.is_shared};
-    sqlite3_stmt *stmt = feed_store_bind(s, SQL_PROGRESS_PUT, numbers, 10);
+    sqlite3_stmt *stmt = feed_store_bind(s, SQL_PROGRESS_PUT, numbers, sizeof numbers / sizeof *numbers);
 
     if (stmt != NULL) {
-        sqlite3_bind_blob(stmt, 11, p->log.head.b, sizeof p->log.head.b, SQLITE_STATIC);
-        sqlite3_bind_blob(stmt, 12, p->cluster.b, sizeof p->cluster.b, SQLITE_STATIC);
+        sqlite3_bind_blob(stmt, PROGRESS_LOG_HEAD, p->log.head.b, sizeof p->log.head.b, SQLITE_STATIC);
+        sqlite3_bind_blob(stmt, PROGRESS_CLUSTER, p->cluster.b, sizeof p->cluster.b, SQLITE_STATIC);
     }
     return feed_store_step(s, stmt, NULL, e);
 }

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define CHECK_DIGITS 16
+
 /* Parses a decimal number of at most `most`, and moves *at past it. */
 static bool take_number(const char **at, uint64_t most, uint64_t *out)
 {
@@ -25,11 +27,11 @@ static bool take_number(const char **at, uint64_t most, uint64_t *out)
 /* Parses the hexadecimal digits that have the beginnings of the cluster's id and the transaction's. */
 static bool take_check(const char **at, uint64_t *out)
 {
-    if (strspn(*at, "0123456789abcdef") != 16) {
+    if (strspn(*at, "0123456789abcdef") != CHECK_DIGITS) {
         return false;
     }
     *out = strtoull(*at, NULL, 16);
-    *at += 16;
+    *at += CHECK_DIGITS;
     return true;
 }
 

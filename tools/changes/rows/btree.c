@@ -10,6 +10,12 @@ enum page_type { INDEX_INTERIOR = 2, TABLE_INTERIOR = 5, INDEX_LEAF = 10, TABLE_
 
 #define USABLE_SIZE_MIN 480u
 #define CELL_SIZE_MIN 4u
+#define LEAF_HEADER_SIZE 8
+#define INTERIOR_HEADER_SIZE 12
+
+/* Offsets in the file's header, and in that of a page. */
+enum { AT_PAGE_SIZE = 16, AT_RESERVED_SIZE = 20, AT_ENCODING = 56, AT_USER_VERSION = 60, AT_APPLICATION_ID = 68 };
+enum { AT_CELL_COUNT = 3, AT_RIGHT_CHILD = 8 };
 
 static unsigned get_be16(const uint8_t *p)
 {
@@ -29,18 +35,19 @@ int db_file_open(struct db_file *f, const struct db_version *version, struct err
     }
 
     /* A page size of 65536 does not fit into the field, so the file has 1 for it. */
-    size = get_be16(header + 16) == 1 ? 65536 : get_be16(header + 16);
-    encoding = get_be32(header + 56);
-    if (memcmp(header, magic, sizeof magic) != 0 || (size & (size - 1)) != 0 || size < USABLE_SIZE_MIN + header[20] ||
-        encoding > SQLITE_UTF16BE || version->size < size || version->size / size >= UINT32_MAX) {
+    size = get_be16(header + AT_PAGE_SIZE) == 1 ? 65536 : get_be16(header + AT_PAGE_SIZE);
+    encoding = get_be32(header + AT_ENCODING);
+    if (memcmp(header, magic, sizeof magic) != 0 || (size & (size - 1)) != 0 ||
+        size < USABLE_SIZE_MIN + header[AT_RESERVED_SIZE] || encoding > SQLITE_UTF16BE || version->size < size ||
+        version->size / size >= UINT32_MAX) {
         return damaged_page(1, e);
     }
     f->page_size = size;
-    f->usable_size = size - header[20];
+    f->usable_size = size - header[AT_RESERVED_SIZE];
     f->n_pages = (uint32_t)(version->size / size);
     f->encoding = encoding != 0 ? (int)encoding : SQLITE_UTF8;
-    f->user_version = (int32_t)get_be32(header + 60);
-    f->application_id = (int32_t)get_be32(header + 68);
+    f->user_version = (int32_t)get_be32(header + AT_USER_VERSION);
+    f->application_id = (int32_t)get_be32(header + AT_APPLICATION_ID);
     return DUST_OK;
 }
 
@@ -89,8 +96,8 @@ int btree_page_load(struct btree_page *p, const struct db_file *f, uint32_t numb
     p->has_rowids = has_rowids;
     p->header = p->data + (number == 1 ? DB_FILE_HEADER_SIZE : 0);
     p->is_leaf = p->header[0] == (has_rowids ? TABLE_LEAF : INDEX_LEAF);
-    p->n_cells = get_be16(p->header + 3);
-    p->cell_offsets = p->header + (p->is_leaf ? 8 : 12);
+    p->n_cells = get_be16(p->header + AT_CELL_COUNT);
+    p->cell_offsets = p->header + (p->is_leaf ? LEAF_HEADER_SIZE : INTERIOR_HEADER_SIZE);
 
     /* The page must be of the tree's kind, and have room for each cell and its 2-byte offset. */
     if ((!p->is_leaf && p->header[0] != (has_rowids ? TABLE_INTERIOR : INDEX_INTERIOR)) ||
@@ -112,7 +119,7 @@ static const uint8_t *cell_start(const struct btree_page *p, unsigned i)
 int btree_page_child(const struct btree_page *p, unsigned i, uint32_t *child, struct err *e)
 {
     /* The rightmost child is in the page's header. Each of the others begins a cell. */
-    const uint8_t *at = i == p->n_cells ? p->header + 8 : cell_start(p, i);
+    const uint8_t *at = i == p->n_cells ? p->header + AT_RIGHT_CHILD : cell_start(p, i);
 
     *child = at != NULL ? get_be32(at) : 0;
     return *child > 1 && *child <= p->file->n_pages ? DUST_OK : damaged_page(p->number, e);

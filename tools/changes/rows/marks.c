@@ -16,7 +16,7 @@ void marks_free(struct marks *m)
     numbers_free(&m->found);
 }
 
-static void take_off(struct marks *m, struct numbers *pages)
+static void clear_marks(struct marks *m, struct numbers *pages)
 {
     while (pages->n != 0) {
         m->of[pages->at[--pages->n]] = 0;
@@ -25,7 +25,7 @@ static void take_off(struct marks *m, struct numbers *pages)
 
 void marks_forget_found(struct marks *m)
 {
-    take_off(m, &m->found);
+    clear_marks(m, &m->found);
 }
 
 int marks_add_found(struct marks *m, uint32_t page, enum page_mark mark, struct err *e)
@@ -117,8 +117,8 @@ int marks_set(struct marks *m, const struct db_file *before, const struct db_fil
     uint64_t size = before->page_size;
     int rv;
 
-    take_off(m, &m->dirty);
-    take_off(m, &m->found);
+    clear_marks(m, &m->dirty);
+    clear_marks(m, &m->found);
     m->n_pages = 0;
 
     /* Pages of different formats cannot be compared. With n_pages at 0, every page counts as changed. */

@@ -12,7 +12,9 @@
 #define ROOT_WITHOUT_ROWID 3
 #define COLUMNS_MAX 32767
 
-enum { XINFO_NAME = 1, XINFO_TYPE = 2, XINFO_DEFAULT = 4, XINFO_KEY = 5, XINFO_HIDDEN = 6 };
+enum { XINFO_ID = 0, XINFO_NAME = 1, XINFO_TYPE = 2, XINFO_DEFAULT = 4, XINFO_KEY = 5, XINFO_HIDDEN = 6 };
+enum { INDEX_XINFO_FIELD = 0, INDEX_XINFO_COLUMN = 1, INDEX_XINFO_IS_KEY = 5 };
+enum { INDEX_LIST_NAME = 1, INDEX_LIST_ORIGIN = 3 };
 enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 };
 
 struct definer {
@@ -81,7 +83,9 @@ static int open_with_root(struct definer *d, int root)
     if (rc == SQLITE_OK) {
         rc = sqlite3_collation_needed(d->db, NULL, add_collation);
     }
-    rc = rc != SQLITE_OK ? rc : sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+    if (rc == SQLITE_OK) {
+        rc = sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+    }
     sqlite3_free(sql);
     return rc;
 }
@@ -125,17 +129,20 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     if (place_in_key != 0 && !numbers_add(&d->in_key, place_in_key << 32 | i)) {
         return SQLITE_NOMEM;
     }
-    return longer[i].name != NULL && numbers_add(&d->ids, (uint64_t)sqlite3_column_int(stmt, 0)) &&
-                   (sqlite3_column_type(stmt, XINFO_DEFAULT) == SQLITE_NULL || numbers_add(&d->with_default, i))
-               ? SQLITE_OK
-               : SQLITE_NOMEM;
+    if (longer[i].name == NULL || !numbers_add(&d->ids, (uint64_t)sqlite3_column_int(stmt, XINFO_ID))) {
+        return SQLITE_NOMEM;
+    }
+    if (sqlite3_column_type(stmt, XINFO_DEFAULT) != SQLITE_NULL && !numbers_add(&d->with_default, i)) {
+        return SQLITE_NOMEM;
+    }
+    return SQLITE_OK;
 }
 
 /* Takes a column's place in the record from a row of PRAGMA index_xinfo. Only a table WITHOUT ROWID has such rows,
  * because it is an index too. */
 static int take_field(struct definer *d, sqlite3_stmt *stmt)
 {
-    uint64_t id = (uint64_t)sqlite3_column_int(stmt, 1);
+    uint64_t id = (uint64_t)sqlite3_column_int(stmt, INDEX_XINFO_COLUMN);
     struct db_table *t = d->table;
     unsigned column = (unsigned)numbers_up_to(&d->ids, id) - 1;
 
@@ -150,8 +157,8 @@ static int take_field(struct definer *d, sqlite3_stmt *stmt)
             return SQLITE_OK;
         }
     }
-    t->columns[column].field = (unsigned)sqlite3_column_int(stmt, 0);
-    if (sqlite3_column_int(stmt, 5) != 0) {
+    t->columns[column].field = (unsigned)sqlite3_column_int(stmt, INDEX_XINFO_FIELD);
+    if (sqlite3_column_int(stmt, INDEX_XINFO_IS_KEY) != 0) {
         t->key[t->n_key++] = column;
     }
     return SQLITE_OK;
@@ -160,8 +167,8 @@ static int take_field(struct definer *d, sqlite3_stmt *stmt)
 /* Keeps the name from a row of PRAGMA index_list if that is the index of the primary key. */
 static int take_index(struct definer *d, sqlite3_stmt *stmt)
 {
-    const char *origin = (const char *)sqlite3_column_text(stmt, 3);
-    const char *name = (const char *)sqlite3_column_text(stmt, 1);
+    const char *origin = (const char *)sqlite3_column_text(stmt, INDEX_LIST_ORIGIN);
+    const char *name = (const char *)sqlite3_column_text(stmt, INDEX_LIST_NAME);
 
     if (origin == NULL || name == NULL || strcmp(origin, "pk") != 0 || d->key_index != NULL) {
         return SQLITE_OK;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #define LOOK_AHEAD 8u
+#define CELL_BITS 16 /* a cell's place is its page's number, and then its index in so many bits */
 #define NEW_SIDE ((uint64_t)1 << 63)
 
 enum { KEY_HASH = 0, KEY_NUMBER = 2, KEY_PLACE };           /* the words of an item in `by_key` */
@@ -172,7 +173,7 @@ static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number,
 {
     const struct db_table *table = w == &d->old ? d->pair->before.table : d->pair->after.table;
     struct sort_item item = {{[KEY_NUMBER] = number | (w == &d->new ? NEW_SIDE : 0),
-        [KEY_PLACE] = (uint64_t)w->cell.page << 16 | w->cell.index}};
+        [KEY_PLACE] = (uint64_t)w->cell.page << CELL_BITS | w->cell.index}};
     crypto_generichash_state hash;
     int rv = record_decode(&d->old_record, table, &w->cell, e);
 
@@ -286,10 +287,10 @@ static int pair_keys(struct table_diff *d, struct err *e)
 static int load_cell(
     struct btree_page *page, const struct tree_walk *w, uint64_t place, struct btree_cell *out, struct err *e)
 {
-    uint32_t number = (uint32_t)(place >> 16);
+    uint32_t number = (uint32_t)(place >> CELL_BITS);
     int rv = page->number != number ? btree_page_load(page, w->file, number, w->has_rowids, e) : DUST_OK;
 
-    return rv == DUST_OK ? btree_page_cell(page, place & 0xffff, out, e) : rv;
+    return rv == DUST_OK ? btree_page_cell(page, place & ((1u << CELL_BITS) - 1), out, e) : rv;
 }
 
 static int report_item(struct table_diff *d, const struct sort_item *item, struct err *e)
@@ -327,7 +328,7 @@ static int report_keys(struct table_diff *d, struct err *e)
 /* ---- the table ---- */
 
 /* Sets a walk up for one side of the comparison. */
-static void aim(
+static void set_up_walk(
     struct tree_walk *w, const struct table_side *side, const struct numbers *tops, const struct table_diff *d)
 {
     w->file = side->file;
@@ -355,8 +356,8 @@ static int compare_trees(
     if (rv != DUST_OK) {
         return rv;
     }
-    aim(&d->old, before, &d->subtrees.old_tops, d);
-    aim(&d->new, after, &d->subtrees.new_tops, d);
+    set_up_walk(&d->old, before, &d->subtrees.old_tops, d);
+    set_up_walk(&d->new, after, &d->subtrees.new_tops, d);
     if (!has_rowids || (has_both && p->pairs_by_declared_key &&
                            (db_table_has_separate_key(before->table) || db_table_has_separate_key(after->table)))) {
         return report_keys(d, e);

@@ -23,7 +23,7 @@ static bool sequence_is_raised(const struct changeset *c, const struct db_object
 
 /* Decides whether the transaction has altered a table irreversibly. A table can get its definition back if it still has
  * all of its columns. */
-static bool is_altered_for_good(const struct changeset *c, const struct db_object *o, const struct db_object *later)
+static bool is_altered_irreversibly(const struct changeset *c, const struct db_object *o, const struct db_object *later)
 {
     const struct changed_table *t = changeset_table(c, o->name);
 
@@ -43,7 +43,7 @@ static int check_reversible(const struct changeset *c, struct err *e)
             o == c->renamed || ((o->kind == KIND_TABLE || object_is_virtual(o)) && table_is_chosen(c->only_tables, o));
         const struct db_object *later = objects_namesake(&c->from, o);
 
-        if (is_table && (o == c->renamed || is_altered_for_good(c, o, later))) {
+        if (is_table && (o == c->renamed || is_altered_irreversibly(c, o, later))) {
             return err_set(e, DUST_REFUSED,
                 "the transaction has %s the table %s, which cannot be undone. Change it back with ALTER "
                 "TABLE. " BY_HAND,
@@ -59,7 +59,7 @@ static int check_reversible(const struct changeset *c, struct err *e)
 }
 
 /* Limits an undo of some tables: it leaves the pragmas alone, and the sequences of the other tables. */
-static void keep_to_table(struct changeset *c)
+static void limit_to_chosen_tables(struct changeset *c)
 {
     if (c->only_tables == NULL) {
         return;
@@ -76,7 +76,7 @@ int undo_plan(struct undo *u, struct err *e)
 
     u->set.is_undo = true;
     rv = changeset_load(&u->set, e);
-    keep_to_table(&u->set);
+    limit_to_chosen_tables(&u->set);
     if (rv == DUST_OK) {
         rv = check_reversible(&u->set, e);
     }

@@ -529,7 +529,7 @@ static enum candidacy candidacy_of(struct webhook *w)
 }
 
 /* Decides whether a failure to take the lock is temporary, so that the election can stay open. */
-static bool is_passing(int rv)
+static bool is_temporary(int rv)
 {
     return rv == DUST_AGAIN || rv == DUST_BUSY || rv == DUST_NOLEADER || rv == DUST_STALE || rv == DUST_VOID ||
            rv == DUST_UNKNOWN || rv == DUST_VERSION;
@@ -556,7 +556,11 @@ static int compete(struct webhook *w, struct err *e)
         rv = election_try(&w->election, candidacy_of(w), e);
         notice_election(&w->notices, rv, e);
         watch_tick(&w->watch, &w->election);
-        rv = rv == DUST_OK ? hold_lock(w, e) : is_passing(rv) ? DUST_OK : rv;
+        if (rv == DUST_OK) {
+            rv = hold_lock(w, e);
+        } else if (is_temporary(rv)) {
+            rv = DUST_OK;
+        }
     } while (rv == DUST_OK && pause_for(w, ELECTION_LOOK_MS));
     watch_finish(&w->election);
     return rv;
