@@ -38,7 +38,7 @@ static bool describe(const struct sockaddr *address, socklen_t size, struct endp
 }
 
 /* Binds the socket, and tries again for `patience_ms` while the address is in use. */
-static bool bind_patiently(int fd, const struct addrinfo *at, uint64_t patience_ms)
+static bool bind_with_retries(int fd, const struct addrinfo *at, uint64_t patience_ms)
 {
     uint64_t until_ms = clock_ms() + patience_ms;
 
@@ -69,7 +69,7 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
     }
     fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
-        !bind_patiently(fd, at, s->options.patience_ms) || listen(fd, SOMAXCONN) != 0 ||
+        !bind_with_retries(fd, at, s->options.patience_ms) || listen(fd, SOMAXCONN) != 0 ||
         getsockname(fd, (struct sockaddr *)&bound, &size) != 0 || !describe((struct sockaddr *)&bound, size, &e)) {
         snprintf(error, HTTP_ERROR_MAX, "--http: cannot listen on %s: %s. Choose another address or port",
             s->options.listen, strerror(errno));

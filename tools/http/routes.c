@@ -172,8 +172,12 @@ const struct route *routes_admit(struct http_request *r)
             atomic_load(&r->server->stopping) ? "stopping" : MEMBER_STARTING);
         return route;
     }
+    if (!access_check_host(r)) {
+        return route;
+    }
+
     /* The console's files hold no data, and without them its page cannot say why it is refused. */
-    if (!access_check_host(r) || ((route == NULL || route->handler != console_get) && !access_check_origin(r))) {
+    if ((route == NULL || route->handler != console_get) && !access_check_origin(r)) {
         return route;
     }
 

@@ -121,8 +121,10 @@ void backup_get(struct http_request *r)
         reply_error(r, 500, "invalid backup format");
         return;
     }
-    if ((param_flag(r, "noleader") && !ask_if_behind_log(r, warning)) ||
-        !open_backup(r, sql, !rollback_mode, &stream)) {
+    if (param_flag(r, "noleader") && !ask_if_behind_log(r, warning)) {
+        return;
+    }
+    if (!open_backup(r, sql, !rollback_mode, &stream)) {
         return;
     }
     if (param_flag(r, "compress") && !gzip_stream(&stream)) {

@@ -255,7 +255,12 @@ static void run_all(struct load *l, struct reader *in, const struct http_request
     while ((error = reader_next(in, &sql)) == 0 && sql != NULL) {
         line = in->line;
         session_limit(l->session, r->server->options.statement_ms);
-        if (!(is_abandoned(l, r) ? fail(l, "interrupted") : run_from_dump(l, sql))) {
+        if (is_abandoned(l, r)) {
+            fail(l, "interrupted");
+            add_line(l->outcome, line);
+            return;
+        }
+        if (!run_from_dump(l, sql)) {
             add_line(l->outcome, line);
             return;
         }

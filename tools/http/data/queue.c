@@ -43,7 +43,7 @@ struct queue {
     unsigned length, waiters;
     size_t bytes;
     bool stopped;
-    int sign; /* postpones a leave while there are entries; otherwise -1 */
+    int leave_blocker; /* postpones a leave while there are entries; otherwise -1 */
 };
 
 /* The first `length` entries. */
@@ -105,8 +105,8 @@ static void write_batch(struct queue *q, struct write_job *job)
 static void allow_leave_if_empty(struct queue *q)
 {
     if (q->length == 0) {
-        leaving_lower(q->sign);
-        q->sign = -1;
+        leaving_lower(q->leave_blocker);
+        q->leave_blocker = -1;
     }
 }
 
@@ -201,7 +201,7 @@ struct queue *queue_new(struct http_database *d)
     }
     q->server = d->server;
     q->served = d;
-    q->sign = -1;
+    q->leave_blocker = -1;
     q->deadline_ms = UINT64_MAX;
     q->last_written = d->id != 0 ? atomic_load(&d->server->data.sequence_number) : 0;
     pthread_mutex_init(&q->mutex, NULL);
@@ -274,10 +274,10 @@ static bool has_room(const struct queue *q, const struct body *body)
 /* Keeps the member from leaving its cluster while the queue has entries. Returns false if it is leaving already. */
 static bool postpone_leave(struct queue *q)
 {
-    if (q->sign < 0) {
-        q->sign = leaving_raise(q->server->dir, LEAVING_POSTPONED);
+    if (q->leave_blocker < 0) {
+        q->leave_blocker = leaving_raise(q->server->dir, LEAVING_POSTPONED);
     }
-    if (leaving_sees(q->sign, LEAVING_UNDER_WAY)) {
+    if (leaving_sees(q->leave_blocker, LEAVING_UNDER_WAY)) {
         allow_leave_if_empty(q);
         return false;
     }

@@ -35,7 +35,7 @@ struct writer {
     struct place at, settled;
     enum owner owner;
     bool ours_has_writes;
-    bool bare; /* the request's one INSERT runs without BEGIN and COMMIT */
+    bool uses_autocommit; /* the request's one INSERT runs without BEGIN and COMMIT */
     bool done;
     bool counted_rows;        /* at.rows_affected comes from this request */
     const char *starts_anew;  /* the statement that has rolled ours back, and is to come first in the next */
@@ -319,9 +319,9 @@ static void fail_statement(struct writer *w, const char *sql, int rc, bool undo)
         /* The statement is not at fault: a lock was busy, the transaction has aborted, or the watchdog did not
          * interrupt it. */
         retry_or_give_up(w, rc);
-    } else if (w->bare) {
+    } else if (w->uses_autocommit) {
         /* Only a transaction confirms the error, and tells the wait for the write lock from the statement's time. */
-        w->bare = false;
+        w->uses_autocommit = false;
         go_back(w);
     } else {
         if (why == INTERRUPTION_TIMEOUT) {
@@ -413,7 +413,7 @@ static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum 
     if (kind == SQL_ROWS) {
         /* If the outcome is unknown, SQLite's count does not hold. The insert has its one row if it turns out to have
          * committed. */
-        w->at.rows_affected = w->bare && rc == SQLITE_IOERR_COMMIT_ATOMIC ? 1 : sqlite3_changes64(w->db);
+        w->at.rows_affected = w->uses_autocommit && rc == SQLITE_IOERR_COMMIT_ATOMIC ? 1 : sqlite3_changes64(w->db);
         w->counted_rows = true;
     }
     w->at.last_insert_id = sqlite3_last_insert_rowid(w->db);
@@ -438,7 +438,7 @@ static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum 
         undo = true;
     }
     /* With OR FAIL, a part of it may have been committed, so it must not run again. */
-    w->bare = w->bare && !(is_conflict(rc) && sqlite3_total_changes64(w->db) != total_changes);
+    w->uses_autocommit = w->uses_autocommit && !(is_conflict(rc) && sqlite3_total_changes64(w->db) != total_changes);
     if (rc == SQLITE_OK) {
         w->at.item_wrote = w->at.item_wrote || writes;
         succeed(w, shown);
@@ -465,8 +465,8 @@ static bool prepare(struct writer *w, enum sql_kind kind, bool needs_ours, sqlit
         retry_or_give_up(w, rc);
         return false;
     }
-    w->bare = w->bare && rc == SQLITE_OK;
-    if (begins && !w->bare && !begin(w)) {
+    w->uses_autocommit = w->uses_autocommit && rc == SQLITE_OK;
+    if (begins && !w->uses_autocommit && !begin(w)) {
         sqlite3_finalize(*stmt);
         return false;
     }
@@ -609,7 +609,7 @@ void writer_run(struct write_job *job)
         snprintf(job->error, sizeof job->error, NO_LEADER);
         return;
     }
-    w.bare = job->n_items == 1 && !job->transaction && sql_inserts_one_row(job->items[0].sql);
+    w.uses_autocommit = job->n_items == 1 && !job->transaction && sql_inserts_one_row(job->items[0].sql);
     w.at.out = job->out->at;
 
     /* As on rqlite's one write connection, both values carry over from the last request. */

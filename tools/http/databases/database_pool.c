@@ -139,9 +139,12 @@ static bool await_room(struct database_pool *all, uint64_t id, const char *name)
         link = &(*link)->next;
     }
     *link = &turn;
-    while (!(over = find_place(all, id, name) != NULL || all->stopped ||
-                    (all->line == &turn && all->open < all->open_max)) &&
-           clock_ms() < until) {
+    for (;;) {
+        over = find_place(all, id, name) != NULL || all->stopped || (all->line == &turn && all->open < all->open_max);
+        if (over || clock_ms() >= until) {
+            break;
+        }
+
         /* Only the first in line makes room, by closing an idle database. */
         if (all->line != &turn || !close_oldest(all, 0)) {
             struct timespec next_look = deadline_in_ms(all->line == &turn ? POLL_MS : LINE_POLL_MS);
@@ -241,8 +244,12 @@ static bool look_up(struct http_request *r, struct found *found)
 {
     uint64_t until;
 
+    if (!lookup_here(r, found)) {
+        return false;
+    }
+
     /* The client may just have created it on another member, so catch up before calling a name unknown. */
-    if (!lookup_here(r, found) || (!found->exists && !accepts_stale(r) && !lookup_confirmed(r, found))) {
+    if (!found->exists && !accepts_stale(r) && !lookup_confirmed(r, found)) {
         return false;
     }
 

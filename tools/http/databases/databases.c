@@ -117,9 +117,11 @@ static bool check_free(struct http_request *r, const char *path)
 {
     struct found found;
 
-    if ((!is_taken(path, "") && !is_taken(path, DATA_SUFFIX)) ||
-        (lookup_confirmed(r, &found) && found.exists &&
-            (has_content(&found) || !http_database_is_gone(path, found.id)))) {
+    if (!is_taken(path, "") && !is_taken(path, DATA_SUFFIX)) {
+        return true;
+    }
+    if (lookup_confirmed(r, &found) && found.exists &&
+        (has_content(&found) || !http_database_is_gone(path, found.id))) {
         return true;
     }
     if (r->status == 0) {
@@ -204,7 +206,10 @@ void databases_change(struct http_request *r)
     bool drops = strcmp(r->method, "DELETE") == 0;
     struct found found;
 
-    if ((drops && !access_check_permissions(r, MAY_LOAD | MAY_REMOVE)) || !lookup_confirmed(r, &found)) {
+    if (drops && !access_check_permissions(r, MAY_LOAD | MAY_REMOVE)) {
+        return;
+    }
+    if (!lookup_confirmed(r, &found)) {
         return;
     }
     if (!drops && has_content(&found)) {
