@@ -4,6 +4,7 @@
  * Invariant: a reader gives the events after its cursor without a gap, or fails. */
 #include "tools/changes/feed/reader.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -236,6 +237,7 @@ static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
     if (b.piece.len == 0 && !b.piece.is_last) {
         return DUST_OK;
     }
+    assert(r->n < BATCH_PIECES);
     r->batch[r->n++] = b;
     return buffer_append(&r->text, database, strlen(database) + 1) ? DUST_OK : out_of_memory(e);
 }

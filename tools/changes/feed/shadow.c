@@ -1,5 +1,6 @@
 #include "tools/changes/feed/shadow.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #define BLOCK VERSION_BLOCK_SIZE
@@ -130,6 +131,7 @@ static int set_aside(struct shadow *s, uint64_t number, const uint8_t *block, st
     uint8_t copy[BLOCK], *data;
     int rv;
 
+    assert(number < blocks_in(s->old_size) && !is_set_aside(s, number));
     if (s->is_written.len < bytes) {
         if (!buffer_reserve(&s->is_written, bytes - s->is_written.len)) {
             return out_of_memory(e);

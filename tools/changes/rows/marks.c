@@ -1,5 +1,6 @@
 #include "tools/changes/rows/marks.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -30,6 +31,7 @@ void marks_forget_found(struct marks *m)
 
 int marks_add_found(struct marks *m, uint32_t page, enum page_mark mark, struct err *e)
 {
+    assert(!is_dirty(m, page));
     if (m->of[page] == 0 && !numbers_add(&m->found, page)) {
         return out_of_memory(e);
     }
