@@ -1,5 +1,6 @@
 #include "tools/http/exchange.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <gnutls/gnutls.h>
 #include <poll.h>
@@ -157,6 +158,8 @@ static enum MHD_Result take_body(struct exchange *x, const char *data, size_t si
 {
     struct spool *body = &x->request.body;
     char text[HTTP_ERROR_MAX];
+
+    assert(x->route != NULL); /* the request has been admitted */
 
     /* A chunked body has no Content-Length, so take_headers could not check its size. */
     if (is_too_large(x, body->size + size)) {

@@ -1,5 +1,6 @@
 #include "tools/http/data/combine.h"
 
+#include <assert.h>
 #include <pthread.h>
 
 #include "tools/http/data/writer.h"
@@ -147,6 +148,7 @@ static void pass_room_on(struct combining *c)
         c->running--;
         return;
     }
+    assert(c->running == RUNNING_MAX);
     for (struct waiting_insert *w = c->first; w != NULL; w = w->next) {
         w->state = w == c->first ? LEADING : TAKEN;
     }

@@ -1,5 +1,6 @@
 #include "tools/http/data/queue.h"
 
+#include <assert.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -130,6 +131,7 @@ static void remove_batch(struct queue *q, unsigned length, const char *error)
             atomic_fetch_sub(q->server->options.unwritten, 1);
         }
         q->first = e->next;
+        assert(q->length > 0 && q->bytes >= e->body.memory);
         q->length--;
         q->bytes -= e->body.memory;
         body_free(&e->body);
@@ -312,6 +314,7 @@ static void append(struct queue *q, struct entry *e)
     q->length++;
     atomic_fetch_add(q->server->options.unwritten, 1);
     q->bytes += e->body.memory;
+    assert(q->length <= QUEUE_REQUESTS_MAX && (q->length == 1 || q->bytes <= QUEUE_BYTES_MAX));
 
     /* The thread has to be woken only to start its delay, and when the batch is full. */
     if (q->length == 1 || q->length == BATCH_REQUESTS) {

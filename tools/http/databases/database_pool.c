@@ -1,5 +1,6 @@
 #include "tools/http/databases/database_pool.h"
 
+#include <assert.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -176,6 +177,7 @@ static struct place *find_or_add(
         p->next = all->places;
         all->places = p;
         all->open++;
+        assert(all->open <= all->open_max);
     }
     return p;
 }

@@ -1,5 +1,6 @@
 #include "tools/http/sql/session.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -193,6 +194,7 @@ struct session *session_take_for_server(
     has_room = s == NULL && pool->open < SESSIONS_MAX;
     pool->open += has_room;
     all->in_use += s != NULL || has_room;
+    assert(pool->open <= SESSIONS_MAX);
     pthread_mutex_unlock(&all->mutex);
 
     /* A rename of the database has ended this connection, so a new one takes its place. */
