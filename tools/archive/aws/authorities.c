@@ -11,6 +11,7 @@ static const char *chosen_by_user(const char *named)
     return file != NULL && file[0] != '\0' ? file : NULL;
 }
 
+/* Returns the first readable file of CA certificates among those of the common distributions, or NULL. */
 static const char *system_file(void)
 {
     static const char *const files[] = {
@@ -30,7 +31,8 @@ static const char *system_file(void)
     return NULL;
 }
 
-/* An older libcurl cannot be asked. It is the system's, and knows the path. */
+/* Decides whether libcurl has no usable default file of CA certificates. An older libcurl cannot be asked, but it is
+ * the system's, and knows the path. */
 static bool lacks_own_file(CURL *curl)
 {
 #if CURL_AT_LEAST_VERSION(7, 84, 0)

@@ -104,7 +104,8 @@ char *aws_path(const struct aws_config *c, const char *path, char out[PATH_MAX])
 
 /* ---- reading ---- */
 
-/* `docker run --env-file` keeps quotes. A secret may have its own, so it loses them only if the key's id has some too. */
+/* Removes the white space and quotes around a variable's value, in place. `docker run --env-file` keeps quotes. A
+ * secret may have its own, so it loses them only if the key's id has some too. */
 static char *trim_variable(const char *name, char *value)
 {
     const char *id = getenv("AWS_ACCESS_KEY_ID");
@@ -133,7 +134,8 @@ static bool read_variables(struct aws_config *c)
     return ok;
 }
 
-/* [NAME], [profile NAME], [profile "NAME"] or [services NAME], without the brackets. */
+/* Begins the section whose heading is [NAME], [profile NAME], [profile "NAME"] or [services NAME]. `text` is without
+ * the brackets. */
 static void read_heading(struct reader *r, char *text)
 {
     static const char *const kinds[] = {"profile", "services", "sso-session"};
@@ -147,6 +149,8 @@ static void read_heading(struct reader *r, char *text)
             break;
         }
     }
+
+    /* The name may be in quotes. */
     n = strlen(text);
     if (n >= 2 && (text[0] == '"' || text[0] == '\'') && text[n - 1] == text[0]) {
         text[n - 1] = '\0';
@@ -157,6 +161,7 @@ static void read_heading(struct reader *r, char *text)
     r->group[0] = '\0';
 }
 
+/* Adds the entry for one line of a file: a heading, a setting or a nested setting. Returns false if memory runs out. */
 static bool read_line(struct aws_config *c, struct reader *r, char *line)
 {
     size_t indent = strspn(line, " \t" BYTE_ORDER_MARK);
@@ -168,6 +173,8 @@ static bool read_line(struct aws_config *c, struct reader *r, char *line)
         read_heading(r, trim(line + 1));
         return add_entry(c, r->kind, r->section, "", "");
     }
+
+    /* Skip comments, lines that set nothing, and whatever comes before the first heading. */
     value = strpbrk(line, "=:");
     if (line[0] == '#' || line[0] == ';' || value == NULL || r->kind[0] == '\0') {
         return true;
@@ -175,15 +182,21 @@ static bool read_line(struct aws_config *c, struct reader *r, char *line)
     *value = '\0';
     value = trim(value + 1);
     line = trim(line);
+
+    /* A line that is indented below `s3 =` gets the key "s3.NAME". */
     if (r->group[0] != '\0' && indent > r->group_indent) {
         snprintf(key, sizeof key, "%s.%s", r->group, line);
         return add_entry(c, r->kind, r->section, key, value);
     }
+
+    /* A key without a value begins such a group, and any other key ends it. */
     snprintf(r->group, sizeof r->group, "%s", value[0] == '\0' || value[0] == '#' ? line : "");
     r->group_indent = indent;
     return add_entry(c, r->kind, r->section, line, value);
 }
 
+/* Adds the entries of the file that `variable` names, or else of the file `usual`, and leaves its name in `path`.
+ * Returns false only if memory runs out. */
 static bool read_file(struct aws_config *c, const char *variable, const char *usual, char path[PATH_MAX])
 {
     const char *named = aws_variable(c, variable);
@@ -193,6 +206,7 @@ static bool read_file(struct aws_config *c, const char *variable, const char *us
     size_t room = 0;
     bool ok = true;
 
+    /* The credentials may come from elsewhere, so an unreadable file is only noted for a later error message. */
     if (file == NULL) {
         if (errno != ENOENT && c->unreadable.code == DUST_OK) {
             err_sys(&c->unreadable, errno, "cannot read %.150s", path);
@@ -207,7 +221,7 @@ static bool read_file(struct aws_config *c, const char *variable, const char *us
     return ok;
 }
 
-/* A service that systemd starts as root has no HOME. */
+/* Finds the home directory in HOME, or else in the user database. A service that systemd starts as root has no HOME. */
 static void find_home(char home[PATH_MAX])
 {
     const char *found = getenv("HOME");
@@ -226,11 +240,15 @@ int aws_config_read(struct aws_config *c, const struct aws_choice *choice, struc
 
     *c = (struct aws_config){.choice = *choice};
     find_home(c->home);
+
+    /* The first match counts, so the credentials file has to be read before the config file. */
     if (!read_variables(c) || !read_file(c, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", c->credentials_path) ||
         !read_file(c, "AWS_CONFIG_FILE", "~/.aws/config", path)) {
         aws_config_free(c);
         return out_of_memory(e);
     }
+
+    /* The URL chooses the profile, or else one of two variables does. */
     c->profile = choice->profile[0] != '\0' ? c->choice.profile : aws_variable(c, "AWS_PROFILE");
     if (c->profile == NULL) {
         c->profile = aws_variable(c, "AWS_DEFAULT_PROFILE");

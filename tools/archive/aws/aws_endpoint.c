@@ -29,6 +29,7 @@ static bool begins_with(const char *text, const char *start)
 
 /* ---- URLs ---- */
 
+/* Notes whether the host is an IP address, and whether it is this machine. Returns false if it is malformed. */
 static bool classify_host(struct aws_endpoint *p, bool has_brackets)
 {
     const char *last_label = strrchr(p->host, '.');
@@ -59,6 +60,8 @@ bool aws_endpoint_parse(struct aws_endpoint *p, const char *url)
         return false;
     }
     port = usual_port = p->is_https ? 443 : 80;
+
+    /* An IPv6 address is in brackets, because it has colons of its own. */
     host = strchr(url, ':') + strlen("://");
     has_brackets = host[0] == '[';
     len = has_brackets ? strcspn(host + 1, "]") : strcspn(host, ":/");
@@ -76,6 +79,8 @@ bool aws_endpoint_parse(struct aws_endpoint *p, const char *url)
         strpbrk(rest, "# \t\r\n") != NULL || strlen(rest) >= sizeof p->path) {
         return false;
     }
+
+    /* The origin is also the source of the Host header, which leaves out the scheme's usual port. */
     n = snprintf(p->origin, sizeof p->origin, "%s://%.*s", p->is_https ? "https" : "http", (int)len, host);
     if (port != usual_port) {
         snprintf(p->origin + n, sizeof p->origin - (size_t)n, ":%ld", port);
@@ -115,7 +120,8 @@ static void offer_url(struct service *s, const char *url, const char *setting)
     }
 }
 
-/* `variable` and `key` are the service's own. */
+/* Sets the service's URL from the most specific setting that names one, if there is any. `variable` and `key` are the
+ * service's own. */
 static int find_url(const struct aws_config *c, const char *variable, const char *key, struct service *s, struct err *e)
 {
     const char *services = aws_setting(c, NULL, "services");
@@ -125,6 +131,8 @@ static int find_url(const struct aws_config *c, const char *variable, const char
     if (rv != DUST_OK || is_ignored) {
         return rv;
     }
+
+    /* The first offer wins: the variables, then the services section, then the profile. */
     offer_url(s, aws_variable(c, variable), variable);
     offer_url(s, aws_variable(c, "AWS_ENDPOINT_URL"), "AWS_ENDPOINT_URL");
     if (s->url == NULL && services != NULL) {
@@ -144,6 +152,7 @@ static int find_url(const struct aws_config *c, const char *variable, const char
     return DUST_OK;
 }
 
+/* Reads a service's URL, unless it has one already, its region, and the flags that choose among Amazon's endpoints. */
 static int read_service(
     const struct aws_config *c, const char *variable, const char *key, struct service *s, struct err *e)
 {
@@ -156,6 +165,8 @@ static int read_service(
     if (s->region == NULL) {
         s->region = "us-east-1";
     }
+
+    /* The region can become part of a host name, so its characters are checked. */
     if (rv == DUST_OK && (!consists_of(s->region, NAME_CHARACTERS) || strlen(s->region) >= sizeof c->choice.region)) {
         return err_set(e, DUST_MISUSE, "\"%.100s\" is not the name of a region, such as us-east-1", s->region);
     }
@@ -175,6 +186,7 @@ static const char *domain_of(const char *region)
 
 /* ---- S3 ---- */
 
+/* Makes the URL of Amazon's own S3 endpoint for the region and the flags. */
 static int amazon_s3(
     const struct aws_config *c, struct service *s, char url[ENDPOINT_URL_MAX], bool *is_accelerated, struct err *e)
 {
@@ -208,7 +220,8 @@ static int add_bucket(struct aws_endpoint *p, const char *bucket, bool in_host, 
                                       : err_set(e, DUST_MISUSE, "the S3 endpoint is too long. Use a shorter one");
 }
 
-/* The endpoint does not include the bucket yet. */
+/* Finds the S3 server: the one that the settings name, or else Amazon's. The endpoint does not include the bucket
+ * yet. */
 static int find_s3_endpoint(
     const struct aws_config *c, struct service *s, bool *is_accelerated, struct aws_endpoint *p, struct err *e)
 {
@@ -228,6 +241,7 @@ static int find_s3_endpoint(
     return aws_endpoint_of_url(c, amazon, s->url_setting, p, e);
 }
 
+/* Returns the addressing style that the URL gives, or else the profile's, or else "auto". */
 static const char *choose_style(const struct aws_config *c, const char *style_in_url)
 {
     const char *style;
@@ -250,6 +264,7 @@ static bool is_known_style(const char *style)
     return strcmp(style, "auto") == 0 || strcmp(style, "path") == 0 || strcmp(style, "virtual") == 0;
 }
 
+/* Decides whether the bucket goes into the host name, rather than into the path. */
 static bool is_bucket_in_host(
     const struct service *s, const struct aws_endpoint *p, const char *bucket, const char *style)
 {
@@ -262,6 +277,8 @@ static bool is_bucket_in_host(
         /* Amazon's certificates do not cover a bucket with a dot in its name. */
         return consists_of(bucket, LOWER_CASE DIGITS "-") && strcmp(style, "path") != 0;
     }
+
+    /* Another server need not have a host name for each bucket, so that style is used only on request. */
     return consists_of(bucket, LOWER_CASE DIGITS "-.") && strcmp(style, "virtual") == 0;
 }
 
@@ -286,6 +303,8 @@ int aws_endpoint_of_bucket(const struct aws_config *c, const char *bucket, const
     if (!is_known_style(style)) {
         return err_set(e, DUST_MISUSE, "addressing_style must be auto, path or virtual");
     }
+
+    /* A style from the profile yields where it cannot work. One that this URL asks for is an error there. */
     in_host = is_bucket_in_host(&s, p, bucket, style);
     if (url_wants_host && !in_host) {
         return err_set(e, DUST_MISUSE,
@@ -321,6 +340,7 @@ int aws_endpoint_of_sts(const struct aws_config *c, struct aws_endpoint *p, stru
         snprintf(amazon, sizeof amazon, "https://sts%s.%s.%s", s.is_fips ? "-fips" : "", s.region,
             is_china ? "api.amazonwebservices.com.cn" : "api.aws");
     } else if (s.url == NULL && kind != NULL && strcmp(kind, "legacy") == 0 && !s.is_fips && !is_china &&
+               /* The legacy setting chooses the global endpoint, whose requests are signed for us-east-1. */
                !is_government) {
         snprintf(amazon, sizeof amazon, "https://sts.amazonaws.com");
         s.region = "us-east-1";

@@ -48,6 +48,7 @@ static bool hash_request(const struct exchange *x, const char *body_hash, struct
     return ok;
 }
 
+/* Appends the value of the request's Authorization header to `out`. Returns false if memory runs out. */
 static bool make_authorization(const struct exchange *x, const struct credentials *keys, const char *service,
     const char *time, const char *body_hash, struct buffer *out)
 {
@@ -61,6 +62,9 @@ static bool make_authorization(const struct exchange *x, const struct credential
         snprintf(day, sizeof day, "%.*s", DAY_LEN, time);
         snprintf(scope, sizeof scope, "%s/%s/%s/aws4_request", day, x->endpoint->region, service);
         snprintf(text, sizeof text, ALGORITHM "\n%s\n%s\n%s", time, scope, hex);
+
+        /* The signing key is a chain of HMACs of the day, the region, the service and a constant. The last step of the
+         * loop signs the text with that key. */
         snprintf(secret, sizeof secret, "AWS4%s", keys->secret_key);
         hmac((const uint8_t *)secret, strlen(secret), day, mac);
         sodium_memzero(secret, sizeof secret);
@@ -88,6 +92,8 @@ int exchange_run_signed(
     gmtime_r(&now, &tm);
     strftime(time, sizeof time, "%Y%m%dT%H%M%SZ", &tm);
     hash_in_hex(x->body, body_hash);
+
+    /* The headers go into a copy of the request, because some of their values are local to this function. */
     exchange_add_header(&copy, "host", aws_endpoint_authority(x->endpoint));
     exchange_add_header(&copy, "x-amz-content-sha256", body_hash);
     exchange_add_header(&copy, "x-amz-date", time);

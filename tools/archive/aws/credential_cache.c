@@ -108,6 +108,7 @@ struct credential_cache *credential_cache_for(const struct aws_choice *choice)
     return c;
 }
 
+/* Stores new credentials, and works out when they are to be renewed and when they expire. */
 static void keep(struct credential_cache *c, const struct credentials *keys, uint64_t now)
 {
     uint64_t wall_us = wall_clock_us();
@@ -120,11 +121,12 @@ static void keep(struct credential_cache *c, const struct credentials *keys, uin
         c->renew_ms = now + (use > LIFE_MIN_MS ? use : LIFE_MIN_MS);
         c->expires_ms = now + (life > LIFE_MIN_MS ? life : LIFE_MIN_MS);
     } else if (keys->expires_us != 0) {
+        /* They seem expired already, which may be this machine's clock. Use them, and renew them after a while. */
         c->renew_ms = now + DOUBT_MS;
     }
 }
 
-/* The pause is half as long as the trouble so far. */
+/* Delays the next fetch by half as long as the failures or refusals have lasted so far, within limits. */
 static void begin_pause(struct credential_cache *c, uint64_t now)
 {
     uint64_t pause;
@@ -136,7 +138,8 @@ static void begin_pause(struct credential_cache *c, uint64_t now)
     c->pause_end_ms = now + (pause < PAUSE_MIN_MS ? PAUSE_MIN_MS : pause > PAUSE_MAX_MS ? PAUSE_MAX_MS : pause);
 }
 
-/* Releases the mutex meanwhile. Returns false if the thread was cancelled. */
+/* Gets new credentials from their source, and records the result. It releases the mutex meanwhile. Returns false if the
+ * thread was cancelled. */
 static bool fetch(struct credential_cache *c, const atomic_bool *cancelled)
 {
     struct err failure = {.code = DUST_OK};
@@ -156,6 +159,8 @@ static bool fetch(struct credential_cache *c, const atomic_bool *cancelled)
         c->failure = failure;
         c->failure.code = rv;
         c->is_costly = is_costly;
+
+        /* Spare a process or a server that has failed, or whose last credentials were refused. */
         if (is_costly && (rv != DUST_OK || c->is_refused)) {
             begin_pause(c, now);
         } else {
@@ -170,7 +175,8 @@ static bool fetch(struct credential_cache *c, const atomic_bool *cancelled)
     return rv != DUST_INTERRUPTED;
 }
 
-/* Returns false if the thread was cancelled. */
+/* Fetches credentials if a renewal is due, or waits for the thread that is fetching them. Returns false if this thread
+ * was cancelled. */
 static bool renew_if_due(struct credential_cache *c, bool awaits_renewal, const atomic_bool *cancelled)
 {
     for (uint64_t now; (now = clock_boot_ms()) >= c->renew_ms;) {
@@ -182,6 +188,8 @@ static bool renew_if_due(struct credential_cache *c, bool awaits_renewal, const 
         if (!c->is_fetching) {
             return now < c->pause_end_ms || fetch(c, cancelled);
         }
+
+        /* Another thread is fetching. There is no need to wait for it while the old credentials are valid. */
         if (now < c->expires_ms && !awaits_renewal) {
             break;
         }
@@ -199,6 +207,7 @@ int credential_cache_get(struct credential_cache *c, bool awaits_renewal, const 
     if (!renew_if_due(c, awaits_renewal, cancelled)) {
         rv = err_set(e, DUST_INTERRUPTED, "interrupted");
     } else if (c->failure.code != DUST_OK && (awaits_renewal || clock_boot_ms() >= c->expires_ms)) {
+        /* A failed renewal counts only if the caller has asked for it, or if no valid credentials are left. */
         rv = err_set(e, c->failure.code, "%s", c->failure.text);
     } else {
         *out = c->keys;
@@ -220,6 +229,7 @@ void credential_cache_report(
             c->trouble_ms = c->pause_end_ms = 0;
         }
     } else if (verdict == CREDENTIALS_REFUSED || !c->is_costly || now >= c->doubt_end_ms) {
+        /* Make a renewal due. A mere doubt does that only once in DOUBT_MS if it would ask a process or a server. */
         c->doubt_end_ms = verdict == CREDENTIALS_DOUBTED ? now + DOUBT_MS : c->doubt_end_ms;
         c->is_refused = true;
         c->renew_ms = 0;

@@ -20,6 +20,7 @@ struct credential_cache *credential_cache_for(const struct aws_choice *choice);
 struct credential_cache *credential_cache_new(const struct aws_choice *choice);
 void credential_cache_free(struct credential_cache *c);
 
+/* Were the present credentials read from one of AWS's files? */
 bool credential_cache_is_from_file(struct credential_cache *c);
 
 /* With `awaits_renewal`, a renewal that is due is waited for and its failure is returned, even if the present
@@ -27,6 +28,7 @@ bool credential_cache_is_from_file(struct credential_cache *c);
 int credential_cache_get(struct credential_cache *c, bool awaits_renewal, const atomic_bool *cancelled,
     struct credentials *out, struct err *e);
 
+/* Records a server's verdict on the credentials that a request has used. A refusal makes a renewal due. */
 void credential_cache_report(
     struct credential_cache *c, const struct credentials *used, enum credential_verdict verdict);
 

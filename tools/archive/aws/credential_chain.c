@@ -45,6 +45,7 @@ static int from_keys(struct search *s, const char *profile, struct err *e)
         value(s, profile, "aws_secret_access_key"), value(s, profile, "aws_session_token"), NULL, e);
 }
 
+/* Runs the profile's credential_process, and reads the credentials from its output. */
 static int from_process(struct search *s, const char *profile, struct err *e)
 {
     struct buffer output = {.data = NULL};
@@ -56,6 +57,8 @@ static int from_process(struct search *s, const char *profile, struct err *e)
     if (rv == DUST_OK) {
         rv = credentials_from_json(s->out, &output, e);
     }
+
+    /* The output holds the secret key, so it is erased before it is freed. */
     if (output.data != NULL) {
         sodium_memzero(output.data, output.len);
     }
@@ -69,6 +72,7 @@ static int from_role(struct search *s, const struct aws_role *role, struct err *
     return credentials_of_role(&s->config, role, s->cancelled, s->out, e);
 }
 
+/* Gets the credentials from the source that a value of credential_source names. */
 static int from_named_source(struct search *s, const char *source, struct err *e)
 {
     if (strcmp(source, "Environment") == 0) {
@@ -97,7 +101,7 @@ static int from_web_identity_variables(struct search *s, struct err *e)
 
 /* ---- profiles ---- */
 
-/* What a profile has without assuming a role. DUST_NOTFOUND, without a message: nothing. */
+/* Gets the credentials that a profile has without assuming a role. DUST_NOTFOUND, without a message: it has none. */
 static int from_plain_profile(struct search *s, const char *profile, struct err *e)
 {
     static const char *const sign_ins[] = {"sso_session", "sso_start_url", "sso_account_id", "login_session"};
@@ -111,6 +115,9 @@ static int from_plain_profile(struct search *s, const char *profile, struct err 
     if (value(s, profile, "credential_source") != NULL) {
         return from_named_source(s, value(s, profile, "credential_source"), e);
     }
+
+    /* The remaining settings show that the profile is meant to give credentials. Fail, so that the search does not go
+     * on to another identity. */
     if (value(s, profile, "web_identity_token_file") != NULL || value(s, profile, "source_profile") != NULL) {
         return err_set(e, DUST_MISUSE, "the AWS profile \"%.100s\" names no role to assume. Add role_arn", profile);
     }
@@ -160,7 +167,8 @@ static int from_source_of_role(struct search *s, const char *profile, unsigned d
     return rv;
 }
 
-/* DUST_NOTFOUND, without a message: the profile says nothing about credentials. */
+/* Gets a profile's credentials, and assumes its role if it names one. DUST_NOTFOUND, without a message: the profile
+ * says nothing about credentials. */
 static int from_profile(struct search *s, const char *profile, unsigned depth, struct err *e)
 {
     struct aws_role role = {.arn = value(s, profile, "role_arn"),
@@ -179,6 +187,9 @@ static int from_profile(struct search *s, const char *profile, unsigned depth, s
             "a profile with credential_process",
             profile);
     }
+
+    /* Without a web identity, the request to STS is signed with the source's credentials, which this leaves in
+     * s->out. */
     rv = role.token_file == NULL ? from_source_of_role(s, profile, depth, e) : DUST_OK;
     return rv == DUST_OK ? from_role(s, &role, e) : rv;
 }
@@ -197,13 +208,16 @@ static int none_found(const struct aws_config *c, struct err *e)
         c->profile, c->credentials_path);
 }
 
-/* Such a profile comes before a web identity, whose variables Kubernetes may have added unasked. */
+/* Decides whether the profile names credentials of its own. Such a profile comes before a web identity, whose variables
+ * Kubernetes may have added unasked. */
 static bool has_identity(const struct search *s, const char *profile)
 {
     return value(s, profile, "aws_access_key_id") != NULL || value(s, profile, "source_profile") != NULL ||
            value(s, profile, "credential_source") != NULL;
 }
 
+/* Asks the first source that is set up: the one in the URL, the variables, a web identity, the profile, or the
+ * container's endpoint. */
 static int search(struct search *s, struct err *e)
 {
     const struct aws_config *c = &s->config;
@@ -213,6 +227,8 @@ static int search(struct search *s, struct err *e)
     if (c->choice.wants_instance_role) {
         return from_named_source(s, "Ec2InstanceMetadata", e);
     }
+
+    /* The variables count only if the URL names no profile. */
     if (uses_variables && aws_variable(c, "AWS_ACCESS_KEY_ID") != NULL) {
         return from_variables(s, e);
     }

@@ -50,7 +50,8 @@ static void close_end(int *fd)
     }
 }
 
-/* A descriptor of -1 stands for /dev/null, and a group of 0 for a new one. Returns 0 or an errno. */
+/* Starts /bin/sh on a script, with these standard descriptors and in this process group. A descriptor of -1 stands for
+ * /dev/null, and a group of 0 for a new one. Returns 0 or an errno. */
 static int start_shell(const char *script, const int descriptors[3], pid_t group, pid_t *pid)
 {
     char *const arguments[] = {(char *)"sh", (char *)"-c", (char *)script, NULL};
@@ -59,6 +60,7 @@ static int start_shell(const char *script, const int descriptors[3], pid_t group
     sigset_t none, all;
     int error = 0;
 
+    /* The child would otherwise inherit the signals that dust blocks or ignores. */
     sigemptyset(&none);
     sigfillset(&all);
     posix_spawnattr_init(&attributes);
@@ -82,7 +84,7 @@ static int start_shell(const char *script, const int descriptors[3], pid_t group
     return error;
 }
 
-/* Returns 0 or an errno. */
+/* Creates the pipes, and starts the guard and the command. Returns 0 or an errno. */
 static int start(struct child *c, const char *command)
 {
     int error;
@@ -93,10 +95,14 @@ static int start(struct child *c, const char *command)
             return errno;
         }
     }
+
+    /* The guard comes first, so that the command never runs without it, and can join its process group. */
     error = start_shell(GUARD, (int[]){c->pipes[LIFELINE][0], -1, -1}, 0, &c->guard);
     if (error == 0) {
         error = start_shell(command, (int[]){-1, c->pipes[OUTPUT][1], c->pipes[ERRORS][1]}, c->guard, &c->command);
     }
+
+    /* Only the command keeps the writing ends, so that the end of its output can be seen. */
     close_end(&c->pipes[OUTPUT][1]);
     close_end(&c->pipes[ERRORS][1]);
     return error;
@@ -120,6 +126,7 @@ static bool drain(int *fd, struct buffer *into)
     return true;
 }
 
+/* Collects the command's output until it exits, runs out of time or prints too much, or the request is cancelled. */
 static int wait_for_exit(struct child *c, const char *what, const atomic_bool *cancelled, struct err *e)
 {
     for (uint64_t end = clock_ms() + TIMEOUT_S * 1000; c->command != 0;) {
@@ -132,6 +139,9 @@ static int wait_for_exit(struct child *c, const char *what, const atomic_bool *c
             return err_set(
                 e, DUST_AGAIN, "%s has not ended within %d s. Check that it works without a terminal", what, TIMEOUT_S);
         }
+
+        /* Look for the exit before reading, so that the last round gets all that the command has printed. An error of
+         * waitpid counts as an exit too: with SIGCHLD ignored there is no status. */
         poll(ready, 2, POLL_MS);
         if (waitpid(c->command, &c->status, WNOHANG) != 0) {
             c->command = 0;
@@ -157,11 +167,14 @@ static void reap(pid_t pid)
     }
 }
 
+/* Kills and reaps both children, and closes the pipes. */
 static void finish(struct child *c)
 {
     if (c->command != 0) {
         kill(c->command, SIGKILL); /* it may have left the group */
     }
+
+    /* If the command has not ended by itself, its whole group is killed. Otherwise only the guard is. */
     if (c->guard != 0) {
         kill(c->command != 0 ? -c->guard : c->guard, SIGKILL);
     }
@@ -174,7 +187,7 @@ static void finish(struct child *c)
     buffer_free(&c->errors);
 }
 
-/* The last line of the standard error, unless that looks like credentials. */
+/* Gives ": " and the last line of the standard error, or "" if there is none or it looks like credentials. */
 static void find_complaint(const struct buffer *errors, char out[COMPLAINT_MAX])
 {
     static const char *const secrets[] = {"AccessKey", "ACCESS_KEY", "access_key", "SessionToken", "SESSION_TOKEN"};

@@ -17,6 +17,7 @@ bool is_one_line(const char *text)
     return *text == '\0';
 }
 
+/* Checks one part of the credentials, and copies it to `out`. `part` is its name for the error. */
 static int copy_part(
     const char *origin, const char *part, const char *text, bool is_needed, char *out, size_t size, struct err *e)
 {
@@ -26,6 +27,8 @@ static int copy_part(
     if (is_needed && text[0] == '\0') {
         return err_set(e, DUST_MISUSE, "the credentials from %s have no %s. Add it there", origin, part);
     }
+
+    /* The key's id and the token go into HTTP headers, where a line break would begin another header. */
     if (strlen(text) >= size || !is_one_line(text)) {
         return err_set(
             e, DUST_MISUSE, "the %s from %s must be one line of less than %zu bytes. Correct it", part, origin, size);
@@ -71,6 +74,7 @@ int credentials_from_json(struct credentials *out, const struct buffer *json, st
     sqlite3 *db = NULL;
     int rv;
 
+    /* SQLite is in the process anyway, so its JSON functions serve as the parser. */
     if (sqlite3_open(":memory:", &db) != SQLITE_OK || sqlite3_prepare_v2(db, sql, -1, &row, NULL) != SQLITE_OK ||
         sqlite3_bind_text(row, 1, text + mark, (int)(json->len - mark), SQLITE_STATIC) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "SQLite cannot read the JSON from %s: %s", out->origin, sqlite3_errmsg(db));

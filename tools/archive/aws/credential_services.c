@@ -30,7 +30,8 @@ static bool end_text(struct buffer *b)
     return append_texts(b, "", NULL);
 }
 
-/* The file is read for each request, because its owner replaces the token before it expires. */
+/* Reads a token from a file, and checks that it is a single line. The file is read for each request, because its owner
+ * replaces the token before it expires. */
 static int read_token(const struct aws_config *c, const char *name, struct buffer *out, struct err *e)
 {
     char path[PATH_MAX];
@@ -54,6 +55,8 @@ static int read_token(const struct aws_config *c, const char *name, struct buffe
     if (!end_text(out)) {
         return out_of_memory(e);
     }
+
+    /* A file that fills the buffer may have been read only in part. */
     if (out->len == 0 || (size_t)n == TOKEN_FILE_MAX || !is_one_line(text_of(out))) {
         return err_set(e, DUST_MISUSE, "the token file %.200s must hold one token, on one line", path);
     }
@@ -78,7 +81,8 @@ static bool make_form(const struct aws_role *role, const char *token, struct buf
                           : add_field(form, "ExternalId", role->external_id));
 }
 
-/* `secret` is the token that was sent, which a server may quote. */
+/* Describes a refusal by STS, and decides whether another attempt may succeed. `secret` is the token that was sent,
+ * which a server may quote. */
 static int sts_failure(
     const struct web_client *w, const struct exchange *x, const char *arn, const char *secret, struct err *e)
 {
@@ -118,6 +122,8 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
         rv = out_of_memory(e);
     }
     if (rv == DUST_OK) {
+        /* A web identity's token is its own proof. Any other request is signed with the source's credentials in
+         * *out. */
         exchange_add_header(&x, "content-type", "application/x-www-form-urlencoded");
         rv = has_token ? exchange_run(&w, &x, e) : exchange_run_signed(&w, &x, out, "sts", e);
     }
@@ -136,7 +142,8 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
 
 /* ---- services on this machine ---- */
 
-/* The reply to a failed request is not shown, because it may hold a secret. */
+/* Runs a request, and fails unless its status is 200. The reply to a failed request is not shown, because it may hold a
+ * secret. */
 static int ask(struct web_client *w, struct exchange *x, const char *origin, struct err *e)
 {
     int rv = exchange_run(w, x, e);
@@ -154,6 +161,7 @@ bool has_container_endpoint(const struct aws_config *c)
     return aws_variable(c, CONTAINER_RELATIVE) != NULL || aws_variable(c, CONTAINER_FULL) != NULL;
 }
 
+/* Finds the container's credentials endpoint in the variables, and refuses one that is not safe to ask. */
 static int find_container(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     static const char *const agents[] = {"169.254.170.2", "169.254.170.23", "fd00:ec2::23"}; /* of ECS and EKS */
@@ -169,6 +177,8 @@ static int find_container(const struct aws_config *c, struct aws_endpoint *p, st
     } else if (full == NULL || !aws_endpoint_parse(p, full)) {
         return err_set(e, DUST_MISUSE, CONTAINER_FULL " must be set to the URL of the container's credentials");
     }
+
+    /* Plain HTTP is allowed only for the agents and for loopback addresses, which are asked without a proxy. */
     for (size_t i = 0; i < sizeof agents / sizeof agents[0]; i++) {
         p->avoids_proxy = p->avoids_proxy || strcasecmp(p->host, agents[i]) == 0;
     }
@@ -198,6 +208,8 @@ int credentials_of_container(
     int rv = find_container(c, &container, e);
 
     snprintf(out->origin, sizeof out->origin, "the container's endpoint");
+
+    /* A token in a file takes precedence over one in the variable. */
     if (rv == DUST_OK && file != NULL) {
         rv = read_token(c, file, &token, e);
         authorization = text_of(&token);
@@ -219,6 +231,7 @@ int credentials_of_container(
     return rv;
 }
 
+/* Finds the endpoint of the instance metadata service, unless the settings forbid its use. */
 static int find_instance(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     const char *url = aws_setting(c, INSTANCE_ENDPOINT, "ec2_metadata_service_endpoint");
@@ -235,6 +248,8 @@ static int find_instance(const struct aws_config *c, struct aws_endpoint *p, str
         url = mode != NULL && strcasecmp(mode, "IPv6") == 0 ? "http://[fd00:ec2::254]" : "http://169.254.169.254";
     }
     rv = aws_endpoint_of_url(c, url, INSTANCE_ENDPOINT, p, e);
+
+    /* Through a proxy, the request would reach the service of the proxy's machine. */
     p->avoids_proxy = true;
     return rv;
 }
@@ -254,7 +269,7 @@ static int ask_for_line(struct web_client *w, struct exchange *x, const char *or
     return rv;
 }
 
-/* Version 2 of the service: a session's token, the role's name, and its credentials. */
+/* Version 2 of the service takes three requests: for a session's token, the role's name, and its credentials. */
 int credentials_of_instance(
     const struct aws_config *c, const atomic_bool *cancelled, struct credentials *out, struct err *e)
 {
@@ -283,6 +298,8 @@ int credentials_of_instance(
     if (rv == DUST_OK) {
         rv = ask_for_line(&w, &x, out->origin, &path, e);
     }
+
+    /* The role's name has been appended to the path, which now leads to its credentials. */
     x.path = text_of(&path);
     if (rv == DUST_OK) {
         rv = ask(&w, &x, out->origin, e);

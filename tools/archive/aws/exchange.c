@@ -85,6 +85,7 @@ static bool make_headers(const struct exchange *x, struct curl_slist **headers)
 
 /* ---- the bodies ---- */
 
+/* Takes a part of the reply's body from libcurl. Returning 0 ends the transfer. */
 static size_t on_data(char *data, size_t one, size_t len, void *ctx)
 {
     struct transfer *t = ctx;
@@ -92,10 +93,14 @@ static size_t on_data(char *data, size_t one, size_t len, void *ctx)
     long status = 0;
 
     (void)one;
+
+    /* The body of an error goes to the client's own buffer, so that it is never taken for the object. */
     curl_easy_getinfo(t->client->curl, CURLINFO_RESPONSE_CODE, &status);
     if (object == NULL || status / 100 != 2) {
         return t->client->reply.len + len <= REPLY_MAX && buffer_append(&t->client->reply, data, len) ? len : 0;
     }
+
+    /* Stop at the limit. libcurl reports that as a failure, so `is_cut` tells exchange_run that it is none. */
     if (len > t->request->limit - object->len) {
         t->is_cut = buffer_append(object, data, t->request->limit - object->len);
         return 0;
@@ -144,6 +149,7 @@ static void set_connection_options(CURL *curl, const struct aws_endpoint *p)
     authorities_set(curl, p->ca_bundle);
 }
 
+/* Gives libcurl the request's method, and the callbacks for its body and its reply. */
 static void set_request_options(CURL *curl, struct transfer *t)
 {
     const struct exchange *r = t->request;
@@ -161,6 +167,7 @@ static void set_request_options(CURL *curl, struct transfer *t)
         curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, on_rewind);
         curl_easy_setopt(curl, CURLOPT_SEEKDATA, t);
     } else if (r->object != NULL && r->limit < RANGE_MAX) {
+        /* Ask only for the bytes that are wanted, as for an object's header. */
         snprintf(range, sizeof range, "0-%zu", r->limit - 1);
         curl_easy_setopt(curl, CURLOPT_RANGE, range);
     }
@@ -180,9 +187,13 @@ CURLcode web_client_perform(struct web_client *c, bool (*is_cancelled)(const voi
     if (curl_multi_add_handle(c->multi, c->curl) != CURLM_OK) {
         return CURLE_OUT_OF_MEMORY;
     }
+
+    /* The multi interface returns at least every POLL_MS, which is what lets a cancellation be noticed. */
     while (!is_cancelled(user) && curl_multi_perform(c->multi, &running) == CURLM_OK && running != 0 &&
            curl_multi_poll(c->multi, NULL, 0, POLL_MS, NULL) == CURLM_OK) {
     }
+
+    /* A transfer that has not ended has no message, and counts as aborted. */
     done = curl_multi_info_read(c->multi, &left);
     if (done != NULL) {
         result = done->data.result;
@@ -191,6 +202,7 @@ CURLcode web_client_perform(struct web_client *c, bool (*is_cancelled)(const voi
     return result;
 }
 
+/* Describes a request that got no reply. A refused certificate is the only such failure that is not worth repeating. */
 static int no_answer(const struct transfer *t, CURLcode result, struct err *e)
 {
     bool is_certificate = result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE;
@@ -247,6 +259,8 @@ int exchange_run(struct web_client *c, struct exchange *x, struct err *e)
         if (result != CURLE_OK && !t.is_cut && (x->body == NULL || x->status < 400)) {
             rv = no_answer(&t, result, e);
         }
+
+        /* The options point to local variables. A reset clears them, and keeps the connection. */
         curl_easy_reset(c->curl);
     }
     curl_slist_free_all(headers);

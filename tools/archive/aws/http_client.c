@@ -24,7 +24,8 @@ struct upload {
 
 /* ---- the URL ---- */
 
-/* libcurl decides which part is the host, so that the server that is named is the one that is asked. */
+/* Finds the scheme, host and port of a URL. Returns false if it is malformed. libcurl decides which part is the host,
+ * so that the server that is named is the one that is asked. */
 static bool find_server(CURLU *parts, const char *url, struct aws_endpoint *server)
 {
     char *origin = NULL;
@@ -122,6 +123,7 @@ static size_t ignore_reply(const char *data, size_t one, size_t len, void *ctx)
     return one * len;
 }
 
+/* Prepares libcurl for a POST whose body is read through the request's callback. */
 static void set_options(const struct http_client *c, struct upload *u)
 {
     CURL *curl = c->web.curl;
@@ -156,6 +158,7 @@ static int refused(long status, struct err *e)
                                          : "");
 }
 
+/* Classifies a request that has failed without a status, for the feed's report. */
 static enum feed_cause cause_of(const struct upload *u, CURLcode result)
 {
     if (u->read_error.code != DUST_OK) {
@@ -167,12 +170,15 @@ static enum feed_cause cause_of(const struct upload *u, CURLcode result)
     if (result == CURLE_SEND_ERROR || result == CURLE_RECV_ERROR || result == CURLE_GOT_NOTHING) {
         return CAUSE_CUT;
     }
+
+    /* libcurl asks for the body only after it has connected. */
     if (u->sent == 0) {
         return CAUSE_UNREACHABLE;
     }
     return result == CURLE_OPERATION_TIMEDOUT ? CAUSE_TIMEOUT : CAUSE_CUT;
 }
 
+/* Describes a request that got no reply. A timeout gives DUST_BUSY only if some of the body was sent. */
 static int no_answer(const struct upload *u, CURLcode result, struct err *e)
 {
     bool is_certificate = cause_of(u, result) == CAUSE_CERTIFICATE;

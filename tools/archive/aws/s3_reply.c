@@ -25,6 +25,8 @@ static char decode_entity(const char **at, const char *end)
         return '&';
     }
     snprintf(name, sizeof name, "%.*s", (int)(semicolon - *at - 1), *at + 1);
+
+    /* Each of the names is a character, followed by the name of its entity. */
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         code = strcmp(name, names[i] + 1) == 0 ? names[i][0] : code;
     }
@@ -79,9 +81,13 @@ void s3_reply_problem(struct s3_reply r, const char *secret, char code[S3_CODE_M
     if (secret[0] != '\0' && memmem(message, strlen(message), secret, strnlen(secret, QUOTE_LEN)) != NULL) {
         n = 0;
     }
+
+    /* The caller adds its own full stop. */
     n -= n != 0 && message[n - 1] == '.';
     snprintf(
         problem, S3_PROBLEM_MAX, "%s%s%s%.*s", code[0] != '\0' ? ", " : "", code, n != 0 ? ": " : "", (int)n, message);
+
+    /* The server's text must not break the line. */
     for (char *c = problem; *c != '\0'; c++) {
         *c = (char)((unsigned char)*c < ' ' ? ' ' : *c);
     }

@@ -40,6 +40,7 @@ bool ages_is_due(const struct ages *g, uint64_t every_ms)
            g->taken_us > now_us + CLOCK_TOLERANCE_US;
 }
 
+/* Limits a step to the time that this process has seen pass, unless the two agree within the tolerance. */
 static uint64_t as_watched(uint64_t step_us, uint64_t watched_ms)
 {
     return step_us <= watched_ms * 1000 + CLOCK_TOLERANCE_US ? step_us : watched_ms * 1000;
@@ -75,7 +76,8 @@ static bool find_plausible(
     return true;
 }
 
-/* The third longest, because a clock that is slow once and fast once makes two long steps. */
+/* Estimates the usual time between snapshots. It takes the third longest step, because a clock that is slow once and
+ * fast once makes two long ones. */
 static uint64_t usual_step(const struct numbers *sorted, uint64_t keep_ms)
 {
     if (sorted->n >= 3) {
@@ -125,6 +127,8 @@ int ages_find_base(
     uint64_t age_us = 0;
 
     *out = (struct base){.id = NULL};
+
+    /* Go back from the newest snapshot, and add up the confirmed time until it reaches the retention. */
     for (size_t left = places.n; has_memory && left > 0; left--) {
         const struct snapshot_id *id = &snapshots->at[places.at[left - 1]].id;
         uint64_t step_us = step_after(id, next, now_us);

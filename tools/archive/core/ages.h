@@ -17,7 +17,8 @@ struct ages {
     uint64_t waited_ms; /* so long after the one before it */
 };
 
-/* `is_own`: this process has just taken it. */
+/* Records which snapshot is the newest, and when this process first saw it. `is_own`: this process has just taken
+ * it. */
 void ages_note_newest(struct ages *g, const struct snapshot_id *id, bool is_own);
 
 /* Is the newest snapshot as old as this by any clock, or is its age unknown? */
@@ -29,6 +30,7 @@ struct base {
     uint64_t doubted_us;          /* how much time that the clocks show has not been counted */
 };
 
+/* Finds the newest snapshot that is certainly older than `keep_ms`. DUST_NOMEM. */
 int ages_find_base(
     const struct ages *g, const struct snapshot_list *snapshots, uint64_t keep_ms, struct base *out, struct err *e);
 

@@ -122,7 +122,8 @@ static bool add_number(struct listing *l, uint64_t number)
     return !l->is_incomplete;
 }
 
-/* Returns the snapshot's place at the end of the list, or NULL. */
+/* Adds a snapshot to the list, unless it is the last one there already. Returns the snapshot's place at the end of the
+ * list, or NULL. */
 static struct listed_snapshot *add_snapshot(struct listing *l, const struct snapshot_id *id)
 {
     struct snapshot_list *list = l->snapshots;
@@ -165,6 +166,8 @@ static bool on_snapshot(void *ctx, const char *name, uint64_t size)
     return !name_read_snapshot(name, &id) || add_snapshot(ctx, &id) != NULL;
 }
 
+/* Counts a listed piece for its snapshot. The names are sorted, so the pieces of a snapshot come together and in
+ * order. */
 static bool on_piece(void *ctx, const char *name, uint64_t size)
 {
     struct listed_snapshot *snapshot;

@@ -4,7 +4,7 @@
 
 #include <inttypes.h>
 
-/* Damage is kept in *damage; any other failure is returned. */
+/* Reads `latest` or `oldest`. Damage is kept in *damage, and any other failure is returned. */
 static int get_marker(struct archive *a, const char *what, struct header *h, struct err *damage, struct err *e)
 {
     int rv = archive_get(a, name_in_generation(a->generation.number, what), h, NULL, damage);
@@ -17,6 +17,7 @@ static int get_marker(struct archive *a, const char *what, struct header *h, str
     return rv;
 }
 
+/* Removes from the catalog the log objects and snapshots that come before the oldest snapshot that is kept. */
 static void drop_expired(struct catalog *c)
 {
     size_t n = numbers_up_to(&c->log, c->oldest), kept = 0;
@@ -39,6 +40,8 @@ int catalog_read(struct archive *a, struct catalog *c, struct err *e)
     int rv;
 
     *c = (struct catalog){.has_expired = false};
+
+    /* The order of these four requests matters, as the top of this file explains. */
     rv = get_marker(a, "latest", &c->latest, &c->latest_error, e);
     if (rv == DUST_OK) {
         rv = archive_list_log(a, 0, UINT64_MAX, SIZE_MAX, &c->log, e);
@@ -60,6 +63,7 @@ int catalog_read(struct archive *a, struct catalog *c, struct err *e)
         }
         drop_expired(c);
     } else if (c->oldest_error.code == DUST_NOTFOUND) {
+        /* `oldest` does not exist until something has expired. */
         c->oldest_error.code = DUST_OK;
     }
     return DUST_OK;

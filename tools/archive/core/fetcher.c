@@ -24,7 +24,7 @@ struct fetcher {
     struct worker workers[WORKERS_MAX];
 };
 
-/* Returns false if the fetcher stops first. */
+/* Waits until the worker's slot is full, or empty. Returns false if the fetcher stops first. */
 static bool await_slot(struct worker *w, bool is_full)
 {
     struct fetcher *f = w->fetcher;
@@ -59,6 +59,7 @@ static void *work(void *arg)
     return NULL;
 }
 
+/* Starts a worker's thread, with a handle on the archive of its own, since a handle is for one thread at a time. */
 static int start_worker(struct fetcher *f, struct worker *w, const struct archive *a, struct err *e)
 {
     int rv = archive_open(&w->archive, a->url, a->keys, &f->stopping, a->target->retries, e);
@@ -89,6 +90,8 @@ int fetcher_start(const struct archive *a, uint64_t count, name_fn name_of, cons
     f->count = count;
     f->name_of = name_of;
     f->ctx = ctx;
+
+    /* There are no more workers than the array holds, than the archive allows, or than there are objects. */
     f->n = workers < WORKERS_MAX ? workers : WORKERS_MAX;
     f->n = a->workers_max != 0 && a->workers_max < f->n ? a->workers_max : f->n;
     f->n = count < f->n ? (unsigned)count : f->n;
@@ -112,6 +115,8 @@ const struct fetched *fetcher_next(struct fetcher *f)
     if (f->next == f->count) {
         return NULL;
     }
+
+    /* The reader is done with the previous object, so its worker may fetch another. */
     if (f->next != 0) {
         set_slot(&f->workers[(f->next - 1) % f->n], false);
     }
@@ -124,6 +129,7 @@ void fetcher_stop(struct fetcher *f)
 {
     atomic_store(&f->stopping, true);
     for (struct worker *w = f->workers; w < f->workers + f->started; w++) {
+        /* Signal under the mutex, or a worker that has just checked `stopping` could miss it. */
         pthread_mutex_lock(&f->mutex);
         pthread_cond_signal(&w->changed);
         pthread_mutex_unlock(&f->mutex);

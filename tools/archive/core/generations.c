@@ -6,6 +6,7 @@ int generations_list(struct archive *a, struct numbers *out, struct err *e)
     struct numbers log = {.at = NULL};
     int rv = archive_list_generations(a, out, e);
 
+    /* A log under the next number shows a generation whose object in clusters/ is missing. */
     a->generation.number = out->n != 0 ? (unsigned)out->at[out->n - 1] + 1 : 1;
     if (rv == DUST_OK) {
         rv = archive_list_log(a, 0, UINT64_MAX, 1, &log, e);

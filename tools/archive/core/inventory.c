@@ -8,6 +8,7 @@ void inventory_free(struct inventory *v)
     *v = (struct inventory){.at = NULL};
 }
 
+/* Adds a listed object to the inventory if it is a piece. Returns false, which ends the listing, if memory runs out. */
 static bool add_piece(void *ctx, const char *name, uint64_t size)
 {
     struct inventory *v = ctx;
@@ -110,6 +111,7 @@ uint32_t inventory_tally_all(const struct inventory *v, const struct manifest *m
     return tally;
 }
 
+/* Reads a piece's header, and marks the piece as damaged if that is unsound or gives another size than the listing. */
 static int examine_piece(struct archive *a, struct stored_piece *piece, struct err *e)
 {
     struct header h;

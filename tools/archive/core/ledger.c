@@ -10,7 +10,7 @@ void ledger_free(struct ledger *l)
     *l = (struct ledger){.cluster = l->cluster};
 }
 
-/* Of the first account whose id is not lower. */
+/* Returns the place of the first account whose id is not lower than this one. */
 static size_t place_of(const struct ledger *l, uint64_t id)
 {
     size_t low = 0, high = l->n;
@@ -78,10 +78,13 @@ static void learn_name(struct account *a, const char *name, size_t len)
     }
 }
 
+/* Applies the parent check to a chunk, and returns whether it commits, may still commit, or is rejected. */
 static enum effect follow_chunk(struct account *a, const struct entry *chunk)
 {
     uint32_t expected = a->stream.next_chunk;
 
+    /* Without a snapshot the head is unknown at first, so take it from each new transaction's parent. It is certain
+     * once a transaction follows from the head that was guessed. */
     if (a->is_guessed && chunk->part == 0 && !vid_equal(&chunk->id, &a->head)) {
         a->is_guessed = !vid_equal(&chunk->parent, &a->head);
         a->head = chunk->parent;
@@ -90,10 +93,13 @@ static enum effect follow_chunk(struct account *a, const struct entry *chunk)
         a->has_content = true;
         return EFFECT_COMMIT;
     }
+
+    /* The chunk counts if it has begun or continued the transaction that is still open. */
     return !vid_none(&a->stream.id) && (chunk->part == 0 || chunk->part == expected) ? EFFECT_CHUNK : EFFECT_NONE;
 }
 
-/* `known_until` does not count: a snapshot has the names that the databases had at its beginning. */
+/* Renames the account if the record applies to it. `known_until` does not count here, because a snapshot has the names
+ * that the databases had at its beginning. */
 static void follow_rename(struct account *a, const struct step *step)
 {
     char name[DATABASE_NAME_MAX + 1];
@@ -106,12 +112,15 @@ static void follow_rename(struct account *a, const struct step *step)
     }
 }
 
+/* Applies a record to the account of its database, and returns its effect. */
 static enum effect follow(struct account *a, const struct step *step)
 {
     if (step->kind == ENVELOPE_RENAME) {
         follow_rename(a, step);
         return EFFECT_RENAME;
     }
+
+    /* The snapshot's copy of the database has the records up to `known_until` already. */
     if (a->dropped_at != 0 || step->record.index <= a->known_until) {
         return EFFECT_NONE;
     }
@@ -133,6 +142,8 @@ int ledger_follow(
     struct account *a = ledger_find(l, step->database);
     bool is_new = a == NULL && (step->kind == ENVELOPE_CREATE || !l->is_complete);
 
+    /* Without a snapshot, a database can appear without its create. It then has content, at a head that has to be
+     * guessed. */
     if (is_new) {
         a = ledger_open_account(l, step->database);
         if (a == NULL) {
@@ -143,6 +154,8 @@ int ledger_follow(
     }
     learn_name(a, step->name, step->name_len);
     learn_name(ledger_find(l, 0), step->first_name, step->first_name_len);
+
+    /* The rename of a directory can concern any number of databases. */
     if (step->kind == ENVELOPE_RENAME && step->renaming.is_directory) {
         for (size_t i = 0; i < l->n; i++) {
             follow_rename(&l->at[i], step);

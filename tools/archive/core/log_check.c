@@ -34,6 +34,7 @@ static uint64_t total_before(const struct check *c, size_t place)
     return place != 0 ? c->totals.at[place - 1] : 0;
 }
 
+/* Takes one name of the listing, and keeps the log objects from the one that holds the index on. */
 static bool add_object(void *ctx, const char *text, uint64_t size)
 {
     struct check *c = ctx;
@@ -51,7 +52,8 @@ static bool add_object(void *ctx, const char *text, uint64_t size)
     return !c->is_incomplete;
 }
 
-/* A listing cannot go backwards, so it begins earlier and earlier until it finds the object that holds the index. */
+/* Lists the log from the object that holds the index on. A listing cannot go backwards, so it begins earlier and
+ * earlier until it finds the object that holds the index. */
 static int list_objects(struct check *c, struct err *e)
 {
     unsigned number = c->archive->generation.number;
@@ -76,6 +78,7 @@ static int list_objects(struct check *c, struct err *e)
     }
 }
 
+/* Reads the header of a listed object, and checks its size against the listing. */
 static int examine(struct check *c, size_t place, struct examined *out, struct err *e)
 {
     struct name name = name_of_log(c->archive->generation.number, c->names.at[place]);
@@ -85,6 +88,7 @@ static int examine(struct check *c, size_t place, struct examined *out, struct e
     return archive_get_listed_header(c->archive, name, c->totals.at[place] - total_before(c, place), &out->header, e);
 }
 
+/* Checks that the log has no hole between two objects, by bisection. */
 static int check_between(struct check *c, const struct examined *first, const struct examined *last, struct err *e)
 {
     uint32_t listed = (uint32_t)(total_before(c, last->place) - total_before(c, first->place));
@@ -95,9 +99,15 @@ static int check_between(struct check *c, const struct examined *first, const st
     if (first->header.to.at.index > c->reach) {
         c->reach = first->header.to.at.index;
     }
+
+    /* If the listed sizes add up to the difference of the tallies, nothing is missing. Without tallies the search would
+     * read every object, so it is limited. */
     if (last->header.tally - first->header.tally == listed || (is_untallied && c->n_reads > UNTALLIED_READS_MAX)) {
         return DUST_OK;
     }
+
+    /* Neighbours whose tallies disagree may only overlap. There is a hole only if nothing reaches the second one's
+     * beginning. */
     if (last->place - first->place <= 1) {
         uint64_t next = last->header.from.at.index;
 
@@ -114,6 +124,7 @@ static int check_between(struct check *c, const struct examined *first, const st
     return check_between(c, &middle, last, e);
 }
 
+/* Checks that the listed objects reach the index `end`, and have no hole between them. */
 static int check_objects(struct check *c, uint64_t end, struct err *e)
 {
     struct examined first, last;

@@ -5,12 +5,14 @@ static uint64_t next_name(const struct log_tail *tail)
     return tail->exists ? tail->header.to.at.index + 1 : 0;
 }
 
+/* Makes the log object with this name the tail. DUST_NOTFOUND: there is no such object. */
 static int move_to(struct archive *a, struct log_tail *tail, uint64_t index, struct err *e)
 {
     struct name name = name_of_log(a->generation.number, index);
     struct header h;
     int rv = archive_get_header(a, name, &h, e);
 
+    /* The next name follows from the object's end, so this would lead log_tail_follow in a circle. */
     if (rv == DUST_OK && h.to.at.index < index) {
         rv = err_set(e, DUST_CORRUPT, "%s is corrupt: it ends before it begins", name.text);
     }
@@ -54,10 +56,13 @@ int log_tail_refresh(struct archive *a, struct log_tail *tail, struct err *e)
     struct header latest;
     int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &latest, NULL, e);
 
+    /* Without a sound `latest`, only a listing finds the end for certain. */
     if (is_damage(rv)) {
         tail->is_marked = false;
         return log_tail_search(a, tail, NULL, e);
     }
+
+    /* `latest` is not written after each object, so more may follow it. */
     if (rv == DUST_OK && (!tail->exists || latest.to.at.index >= tail->header.to.at.index)) {
         *tail = (struct log_tail){.exists = true, .header = latest, .is_marked = true};
     }

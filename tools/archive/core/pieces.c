@@ -9,6 +9,7 @@ struct source_of_pieces {
     const struct copy *copy;
 };
 
+/* Fills in the databases of a snapshot: from the body of a manifest, or from the header if there is only one. */
 static int read_copies(const struct snapshot_id *id, const struct buffer *body, struct manifest *m, struct err *e)
 {
     const struct header *h = &m->header;
@@ -46,6 +47,7 @@ static struct name name_of(const void *ctx, uint64_t piece)
     return name_of_piece(source->generation, &source->copy->home, source->copy->first_piece + piece);
 }
 
+/* Checks that a fetched piece is sound, belongs to this version of the database, and has the size for its offset. */
 static int check_piece(const struct fetched *piece, const struct copy *copy, uint64_t offset, struct err *e)
 {
     const struct header *h = &piece->header;
@@ -70,7 +72,8 @@ static int hand_over(
     return rv == DUST_OK || is_damage(rv) ? take(ctx, offset, rv == DUST_OK ? &piece->body : NULL, e) : rv;
 }
 
-/* Thousands of small databases are not worth a thread and a connection each. */
+/* Reads a database of one piece without a fetcher. Thousands of small databases are not worth a thread and a connection
+ * each. */
 static int read_only_piece(
     struct archive *a, const struct source_of_pieces *source, piece_fn take, void *ctx, struct err *e)
 {

@@ -14,6 +14,7 @@ int retention_get(struct archive *a, unsigned generation, struct retention *out,
     struct header h;
     int rv;
 
+    /* The generation may be another cluster's, so accept an object of any cluster. */
     a->generation = (struct generation){.number = generation};
     rv = archive_get(a, name_in_generation(generation, "retention"), &h, NULL, e);
     a->generation = current;
@@ -41,7 +42,7 @@ static uint64_t span_ms(const struct snapshot_list *snapshots, size_t first)
     return to_us > from_us ? (to_us - from_us) / 1000 : 0;
 }
 
-/* Only the first snapshot is older than the retention. */
+/* Expiry leaves only the first snapshot older than the retention, so the others span less than the retention. */
 uint64_t retention_infer(const struct snapshot_list *snapshots)
 {
     uint64_t days;

@@ -11,6 +11,7 @@ struct retention {
     bool is_stopping; /* it was written by an archiver that was being stopped */
 };
 
+/* These read the object of any generation, and write that of the archive's own. */
 int retention_get(struct archive *a, unsigned generation, struct retention *out, struct err *e);
 int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, bool is_stopping, struct err *e);
 

@@ -45,6 +45,7 @@ struct life {
     uint64_t resumed_us;  /* when it wrote its first object after its successor had begun, or 0 */
 };
 
+/* Reads what a generation shows of its cluster. A damaged object leaves its fields at zero, and is no failure. */
 static int read_life(struct archive *a, unsigned number, struct life *out, struct err *e)
 {
     struct generation current = a->generation;
@@ -60,6 +61,8 @@ static int read_life(struct archive *a, unsigned number, struct life *out, struc
         rv = retention_get(a, number, &retention, e);
     }
     out->recorded_us = retention.written_us;
+
+    /* A recorded stop no longer counts if a transaction has followed it. */
     out->has_stopped = retention.is_stopping && retention.written_us >= out->tail.header.to.head_time_us;
     return is_damage(rv) ? DUST_OK : rv;
 }
@@ -104,6 +107,7 @@ static bool has_committed_since(const struct life *old, const struct generation 
     return time_us > next->created_us;
 }
 
+/* Notes when `old` wrote its first log object after `next` had begun, if it wrote any. */
 static int find_resumption(struct archive *a, const struct generation *next, struct life *old, struct err *e)
 {
     struct generation current = a->generation;
@@ -120,6 +124,8 @@ static int find_resumption(struct archive *a, const struct generation *next, str
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* Decides whether the earlier cluster stays the current one when both have committed, by the rules at the top of this
+ * file. */
 static bool outlasts(const struct life *old, const struct generation *next, const struct life *current)
 {
     uint64_t old_us = last_commit_us(old), current_us = last_commit_us(current);
@@ -135,6 +141,9 @@ static bool prevails(
     uint64_t begun_us = current->generation.created_us;
     bool is_direct = next->number == current->generation.number;
     bool has_grown = old->tail.exists && old->tail.header.to.at.index > next->earlier_end;
+
+    /* The earlier cluster has written its retention again if its time differs from the one that `next` noted. If
+     * `current` is later than `next`, only what happened after `current` began counts. */
     bool has_recorded = next->earlier_recorded != 0 && old->recorded_us != 0 &&
                         old->recorded_us + 1 != next->earlier_recorded && (is_direct || old->recorded_us > begun_us);
     bool has_committed =
@@ -145,6 +154,8 @@ static bool prevails(
         *out = (struct succession){.current = old->generation.number, .rival = current->generation.number};
         return true;
     }
+
+    /* The later generation stays the current one, but a dispute or late transactions have to be reported. */
     if (is_alive) {
         out->rival = old->generation.number;
         out->is_disputed = true;
@@ -162,6 +173,7 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
     bool is_used = false;
     int rv = DUST_OK;
 
+    /* The candidate is the last generation that has archived anything. */
     while (place != 0 && (rv = check_is_used(a, (unsigned)all->at[place], &is_used, e)) == DUST_OK && !is_used) {
         place--;
     }
@@ -169,6 +181,8 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
     if (rv != DUST_OK || place == 0) {
         return rv;
     }
+
+    /* Follow the chain of its predecessors. Each may displace the candidate if its cluster is still alive. */
     rv = read_life(a, out->current, &current, e);
     next = current.generation;
     for (unsigned i = 0; rv == DUST_OK && i < ANCESTORS_MAX && numbers_contain(all, next.earlier); i++) {
@@ -186,7 +200,8 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
 
 /* ---- a cluster's own generation ---- */
 
-/* If an archive is emptied under a running archiver, the log goes on without its object in clusters/. */
+/* Writes the generation's missing object in clusters/ again, if its log is this cluster's. That happens when an archive
+ * is emptied under a running archiver. */
 static int reclaim(struct archive *a, const struct vid *cluster, uint64_t member, struct err *e)
 {
     struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
@@ -220,6 +235,8 @@ static int find_own(struct archive *a, const struct numbers *all, const struct v
         if (rv != DUST_OK || vid_equal(&a->generation.cluster, cluster)) {
             return rv;
         }
+
+        /* A cluster whose data comes from any of the generations may begin the next one. */
         may_create = may_create || lineage_continues(cluster, &a->generation.cluster);
     }
     *is_foreign = !may_create;
@@ -230,7 +247,8 @@ static int find_own(struct archive *a, const struct numbers *all, const struct v
     return DUST_VOID;
 }
 
-/* A cluster that was restored from one side of a dispute follows that side. */
+/* Finds the generation that a new one follows: the current one or, in a dispute, the side from which the cluster was
+ * restored. */
 static int find_predecessor(
     struct archive *a, const struct numbers *all, const struct vid *cluster, struct life *out, struct err *e)
 {
@@ -245,6 +263,7 @@ static int find_predecessor(
                : rv;
 }
 
+/* Creates the next generation for this cluster, and enters it. DUST_EXISTS: another member was faster. */
 static int create_next(
     struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member, struct err *e)
 {
@@ -255,6 +274,8 @@ static int create_next(
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Record where the predecessor stands now, so that readers can tell whether its cluster goes on afterwards. */
     h.written_us = wall_clock_us();
     h.chain_start = old.tail.exists ? old.generation.number : 0;
     h.from = old.tail.header.to;
@@ -287,6 +308,8 @@ int succession_attach(struct archive *a, const struct vid *cluster, uint64_t mem
     int rv = DUST_EXISTS;
 
     *is_foreign = false;
+
+    /* A member that loses the race for a new generation looks again. */
     for (unsigned i = 0; i < ATTACH_ATTEMPTS && rv == DUST_EXISTS; i++) {
         rv = try_to_attach(a, cluster, member, is_foreign, e);
     }

@@ -44,6 +44,9 @@ static void reverse(struct numbers *list)
 int timeline_load(struct archive *a, const struct catalog *c, struct timeline *out, struct err *e)
 {
     *out = (struct timeline){.end_time_us = 0};
+
+    /* Go backwards. Each header names the last jump up to itself, and the object before that jump names the next
+     * one. */
     for (size_t end = c->log.n; end != 0 && out->jumps.n < JUMPS_MAX; end--) {
         struct header h;
         int rv = get_header(a, c, end - 1, &h, e);
@@ -57,6 +60,8 @@ int timeline_load(struct archive *a, const struct catalog *c, struct timeline *o
         }
         out->end_time_us = end == c->log.n ? h.to.newest_time_us : out->end_time_us;
         found = h.last_jump != 0 ? numbers_up_to(&c->log, h.last_jump) : 0;
+
+        /* Stop if there is no jump, or it has expired, or the header names a later object. */
         if (found == 0 || found > end) {
             break;
         }
@@ -76,6 +81,7 @@ void timeline_free(struct timeline *t)
 
 /* ---- between two jumps ---- */
 
+/* Advances *low, by bisection, to the first object before `high` that has a time after `time_us`. */
 static int search(struct archive *a, const struct catalog *c, size_t *low, size_t high, uint64_t time_us, struct err *e)
 {
     while (*low < high) {
@@ -117,6 +123,8 @@ struct scan {
     uint64_t best_width_us;
 };
 
+/* Moves the scan on to the next time in the log. If that step crosses the wanted time, and is the narrowest so far,
+ * `crossing` becomes the best one. */
 static void pass(struct scan *s, uint64_t time_us, struct crossing crossing)
 {
     if (s->has_last && s->last_us <= s->wanted_us && time_us > s->wanted_us &&
@@ -137,6 +145,7 @@ static int pass_step(struct walk *w, const struct step *step, struct err *e)
     return DUST_OK;
 }
 
+/* Fetches one log object, and passes each of its times to the scan. */
 static int scan_object(struct scan *s, size_t place, struct err *e)
 {
     struct fetched object = {.name = name_of_log(s->archive->generation.number, s->catalog->log.at[place])};
@@ -144,6 +153,7 @@ static int scan_object(struct scan *s, size_t place, struct err *e)
     const struct header *h = &object.header;
     int rv = archive_get(s->archive, object.name, &object.header, &object.body, e);
 
+    /* The scan begins here, so it takes the previous time from the header. */
     if (rv == DUST_OK && !s->has_last && h->kind != OBJECT_START) {
         pass(s, h->from.newest_time_us, s->best);
     }
@@ -156,7 +166,7 @@ static int scan_object(struct scan *s, size_t place, struct err *e)
     return rv;
 }
 
-/* Only the first of these objects can be a jump. */
+/* Looks for crossings in the objects from `first` up to `end`, of which only the first can be a jump. */
 static int scan_range(struct scan *s, size_t first, size_t end, struct err *e)
 {
     size_t place = first + 1;
@@ -166,11 +176,15 @@ static int scan_range(struct scan *s, size_t first, size_t end, struct err *e)
     if (rv != DUST_OK || place == end) {
         return rv;
     }
+
+    /* After the first object the times only grow, so at most one other object crosses the wanted time. */
     rv = search(s->archive, s->catalog, &place, end, s->wanted_us, e);
     if (rv == DUST_OK && place < end) {
         s->has_last = false;
         rv = scan_object(s, place, e);
     }
+
+    /* The next range goes on from the last time of this one. */
     if (rv == DUST_OK) {
         rv = get_header(s->archive, s->catalog, end - 1, &last, e);
     }
@@ -191,6 +205,8 @@ int timeline_cross(struct archive *a, const struct catalog *c, const struct time
         rv = first < end ? scan_range(&s, first, end, e) : DUST_OK;
         first = end;
     }
+
+    /* The step from the last transaction to the present can be the crossing too. */
     pass(&s, now_us > time_us ? now_us : time_us + 1, (struct crossing){.kind = CROSSING_END});
     *out = s.best;
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {

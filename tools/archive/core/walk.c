@@ -18,8 +18,9 @@ static int in_object(const struct fetched *object, int rv, struct err *e)
     return err_set(e, rv, "%s is %s: %s", object->name.text, rv == DUST_VERSION ? "too new" : "corrupt", why.text);
 }
 
-/* Only a transaction whose first chunk was seen can be hashed. In a shared log the chunks of several are interleaved, so
- * large ones are hashed only by a restore (replay.c). */
+/* Adds a chunk to the hash of its transaction, and compares that with the id at the last chunk. Only a transaction
+ * whose first chunk was seen can be hashed. In a shared log the chunks of several are interleaved, so large ones are
+ * hashed only by a restore (replay.c). */
 static int check_id(struct walk *w, const struct entry *chunk, struct err *e)
 {
     int rv = chunk->part == 0 ? entry_check_begin(&w->check, chunk, e) : DUST_OK;
@@ -31,6 +32,7 @@ static int check_id(struct walk *w, const struct entry *chunk, struct err *e)
     return rv == DUST_OK && chunk->last ? entry_check_end(&w->check, e) : rv;
 }
 
+/* Checks that a record follows the walk's point, gives it to the callback, and moves the point past it. */
 static int take_step(struct walk *w, const struct fetched *object, const struct step *step, struct err *e)
 {
     struct point next = w->point;
@@ -44,12 +46,15 @@ static int take_step(struct walk *w, const struct fetched *object, const struct 
         return in_object(object, DUST_CORRUPT, e);
     }
     rv = w->on_step != NULL ? w->on_step(w, step, e) : DUST_OK;
+
+    /* A callback that ends the walk leaves the point before this record. */
     if (rv == DUST_OK && !w->is_done) {
         w->point = next;
     }
     return rv;
 }
 
+/* Goes through the records of a log object, and checks that they lead from its `from` to its `to`. */
 static int walk_records(struct walk *w, const struct fetched *object, struct err *e)
 {
     struct point own = object->header.from;
@@ -61,6 +66,8 @@ static int walk_records(struct walk *w, const struct fetched *object, struct err
         if (rv != DUST_OK) {
             return in_object(object, rv, e);
         }
+
+        /* `own` follows every record of the object. The walk's point may be further on, and takes only the new ones. */
         if (!point_advance(&own, &step)) {
             return err_set(e, DUST_CORRUPT, "%s is corrupt: its hash chain is broken at index %" PRIu64,
                 object->name.text, step.record.index);
@@ -89,11 +96,15 @@ int walk_object(struct walk *w, const struct fetched *object, struct err *e)
     if (h->kind != OBJECT_START && h->kind != OBJECT_GAP && h->kind != OBJECT_LOG) {
         return err_set(e, DUST_CORRUPT, "%s is corrupt: it is not part of a log", object->name.text);
     }
+
+    /* The walk begins here, or begins again after damage. */
     if (!w->has_point) {
         w->point = h->kind == OBJECT_START ? h->to : h->from;
         w->has_point = true;
         entry_check_drop(&w->check);
     }
+
+    /* The object must join the walk: without a hole before it, and with the same history. */
     if (h->kind != OBJECT_START && h->from.at.index > w->point.at.index) {
         return missing_log_after(w->archive, w->point.at.index, h->from.at.index, e);
     }
@@ -108,6 +119,7 @@ int walk_object(struct walk *w, const struct fetched *object, struct err *e)
     if (rv == DUST_OK && h->kind == OBJECT_LOG) {
         rv = walk_records(w, object, e);
     } else if (rv == DUST_OK && h->to.at.index > w->point.at.index) {
+        /* A start or a gap has no records, so the point jumps to its end. */
         w->point = h->to;
         entry_check_drop(&w->check);
     }
@@ -126,7 +138,8 @@ static struct name name_in_range(const void *ctx, uint64_t i)
     return name_of_log(range->generation, range->names[i]);
 }
 
-/* `is_missing`: this object is, or the one before it. */
+/* Reports damage, unless the object has only expired since the listing, and lets the walk begin again at the next one.
+ * `is_missing`: this object is missing, or the one before it. */
 static void report(struct walk *w, uint64_t name, bool is_missing, const struct err *damage)
 {
     uint64_t oldest = is_missing ? catalog_oldest_now(w->archive) : 0;
@@ -137,7 +150,7 @@ static void report(struct walk *w, uint64_t name, bool is_missing, const struct 
     w->has_point = false;
 }
 
-/* An object that does not fit the one before it is still checked by itself. */
+/* Walks one fetched object. Damage goes to the walk's callback if it has one, and otherwise ends the walk. */
 static int walk_or_report(struct walk *w, const struct fetched *object, uint64_t name, struct err *e)
 {
     const struct header *h = &object->header;
@@ -149,6 +162,8 @@ static int walk_or_report(struct walk *w, const struct fetched *object, uint64_t
         bool fits = !w->has_point || (h->from.at.index <= w->point.at.index && !contradicts(&h->from, &w->point));
 
         rv = walk_object(w, object, e);
+
+        /* An object that does not fit the one before it is still checked by itself. */
         if (!fits && is_damage(rv) && w->on_damage != NULL) {
             report(w, name, h->from.at.index > w->point.at.index, e);
             rv = walk_object(w, object, e);

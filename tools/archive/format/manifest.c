@@ -81,6 +81,7 @@ static bool has_valid_size(const struct copy *c)
            (c->page_size & (c->page_size - 1)) == 0;
 }
 
+/* Decodes one database of the list from the `left` bytes at `p`. Returns false if it is cut short or invalid. */
 static bool read_copy(const uint8_t *p, size_t left, struct copy *c)
 {
     const char *name = (const char *)p + AT_NAME;
@@ -107,6 +108,7 @@ int manifest_decode(const struct buffer *body, struct manifest *m, struct err *e
     struct copy c;
 
     for (size_t at = 0; at < body->len; at += AT_NAME + strlen(c.name)) {
+        /* The ids have to begin with 0 and ascend, because manifest_find searches by bisection. */
         if (!read_copy(body->data + at, body->len - at, &c) || m->n > DATABASES_MAX ||
             (m->n == 0 ? c.database != 0 : c.database <= m->copies[m->n - 1].database)) {
             return err_set(e, DUST_CORRUPT, "its list of databases is malformed");

@@ -84,12 +84,15 @@ static void put_point(uint8_t *p, const struct point *point)
     put64(p + 56, point->newest_time_us);
 }
 
+/* Writes the fields of a header, but for those that depend on the body or the key. */
 static void put_fields(uint8_t *p, const char *name, const struct header *h)
 {
     memset(p, 0, OBJECT_HEADER_SIZE);
     memcpy(p, MAGIC, AT_FORMAT); /* NOLINT(bugprone-not-null-terminated-result): the format has no NUL here */
     p[AT_FORMAT] = h->to.at.is_shared ? OBJECT_FORMAT_SHARED : OBJECT_FORMAT;
     p[AT_KIND] = (uint8_t)h->kind;
+
+    /* These eight bytes hold either the pages' size and number, or the union of struct header. */
     if (h->page_size != 0) {
         put32(p + AT_PAGE_SIZE, h->page_size);
         put32(p + AT_N_PAGES, h->n_pages);
@@ -107,7 +110,7 @@ static void put_fields(uint8_t *p, const char *name, const struct header *h)
     snprintf((char *)p + AT_NAME, OBJECT_NAME_SIZE, "%s", name);
 }
 
-/* Writes the body after the header, and sets *len to its size there. */
+/* Compresses the body to the place after the header, encrypts it if there is a key, and sets *len to its size there. */
 static int put_body(struct codec *c, const struct buffer *body, uint8_t *p, size_t *len, struct err *e)
 {
     uint8_t *stored = p + OBJECT_HEADER_SIZE;
@@ -123,6 +126,8 @@ static int put_body(struct codec *c, const struct buffer *body, uint8_t *p, size
     if (ZSTD_isError(*len)) {
         return err_set(e, DUST_NOMEM, "cannot compress: %s", ZSTD_getErrorName(*len));
     }
+
+    /* The name is authenticated too, so that the body cannot be passed off as another object's. */
     if (c->n_keys != 0) {
         randombytes_buf(p + AT_NONCE, crypto_aead_xchacha20poly1305_ietf_NPUBBYTES);
         crypto_aead_xchacha20poly1305_ietf_encrypt(
@@ -152,6 +157,8 @@ int object_encode(struct codec *c, const char *name, const struct header *h, con
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Each of these covers the one before it: the body's hash, the keyed hash of the header, and the checksum. */
     crypto_generichash(p + AT_BODY_HASH, HASH_SIZE, p + OBJECT_HEADER_SIZE, stored_len, NULL, 0);
     if (c->n_keys != 0) {
         p[AT_ENCRYPTED] = 1;
@@ -189,11 +196,14 @@ static struct point get_point(const uint8_t *p)
     return point;
 }
 
+/* Finds the key with which the object was written, and authenticates the header with it. */
 static int check_key(const struct codec *c, const char *name, const uint8_t *p, unsigned *key, struct err *e)
 {
     uint8_t mac[HASH_SIZE];
 
     *key = 0;
+
+    /* With a key, a plain object is refused, because anybody could have written it. */
     if (p[AT_ENCRYPTED] == 0) {
         return c->n_keys == 0
                    ? DUST_OK
@@ -217,6 +227,7 @@ static int check_key(const struct codec *c, const char *name, const uint8_t *p, 
                                                            : corrupt(name, "its header was changed without the key", e);
 }
 
+/* Checks that the kind, the sizes and the indexes of a header are within their limits. */
 static bool is_plausible(const struct header *h, const uint8_t *p)
 {
     bool has_pages = h->kind == OBJECT_PAGES || h->kind == OBJECT_SNAPSHOT;
@@ -240,6 +251,9 @@ int object_decode_header(
     if (stored->len < OBJECT_HEADER_SIZE) {
         return truncated(name, stored->len, OBJECT_HEADER_SIZE, e);
     }
+
+    /* Every format has the magic and the checksum in these places. Check them first, so that damage is not taken for a
+     * newer format or a wrong key. */
     crypto_generichash(checksum, sizeof checksum, p, AT_CHECKSUM, NULL, 0);
     if (memcmp(p, MAGIC, AT_FORMAT) != 0 || memcmp(checksum, p + AT_CHECKSUM, sizeof checksum) != 0) {
         return corrupt(name, "its header has changed", e);
@@ -280,6 +294,7 @@ int object_decode_header(
     return is_plausible(h, p) ? DUST_OK : corrupt(name, "a field of its header is out of range", e);
 }
 
+/* Decrypts the stored body in place if there is a key, and decompresses it into *body. */
 static int get_body(struct codec *c, const char *name, uint8_t *p, unsigned key, struct buffer *body, struct err *e)
 {
     size_t body_len = get32(p + AT_BODY_LEN), len = get32(p + AT_STORED_LEN);

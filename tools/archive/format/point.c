@@ -36,6 +36,7 @@ static void describe_rename(struct step *out, const struct envelope *v)
         r->is_directory ? "RENAME DATABASES %s/ TO %s/" : "RENAME DATABASE %s TO %s", r->from, r->to);
 }
 
+/* Decodes the log entry in a shared record. A create, drop or rename gets a text that stands in for its SQL. */
 static int read_envelope(struct step *out, struct err *e)
 {
     struct envelope v;
@@ -45,6 +46,8 @@ static int read_envelope(struct step *out, struct err *e)
         return rv;
     }
     out->kind = v.kind;
+
+    /* A new database's id is the index of the entry that creates it. */
     out->database = v.kind == ENVELOPE_CREATE ? out->record.index : v.database;
     out->record.entry = v.body;
     out->record.len = (uint32_t)v.len;
@@ -59,6 +62,7 @@ static int read_envelope(struct step *out, struct err *e)
     return v.kind == ENVELOPE_CHUNK ? entry_decode(v.body, v.len, &out->entry, e) : DUST_OK;
 }
 
+/* Decodes a record of a shared log, and checks the name in it. */
 static int read_shared(struct step *out, struct err *e)
 {
     const struct shared_record *r = &out->shared;
@@ -74,7 +78,11 @@ static int read_shared(struct step *out, struct err *e)
     out->text[0] = '\0';
     out->name = r->name;
     out->name_len = r->name_len;
+
+    /* A record without an entry stands for one of Raft's own. */
     rv = r->len != 0 ? read_envelope(out, e) : DUST_OK;
+
+    /* A record that is not about an existing added database carries the name of the first one. */
     names_first = out->database == 0 || out->kind == ENVELOPE_CREATE;
     out->first_name = r->name;
     out->first_name_len = names_first ? r->name_len : 0;
@@ -98,17 +106,20 @@ int step_read(const uint8_t *body, size_t len, size_t *offset, uint64_t archived
     out->is_shared = log_record_is_shared(&out->record);
     rv = out->is_shared ? read_shared(out, e) : entry_decode(out->record.entry, out->record.len, &out->entry, e);
     if (rv == DUST_OK) {
+        /* An entry without a time gets that of its object. In a shared log, such a time does not order it. */
         out->time_us = out->entry.time_us != 0 ? out->entry.time_us : archived_us;
         out->is_dated = out->entry.part == 0 && (out->entry.time_us != 0 || !out->is_shared);
     }
     return rv;
 }
 
-/* The first shared record may come after entries of Raft's own that were compacted. */
+/* Does point_advance for a record of a shared log. */
 static bool advance_shared(struct point *p, const struct step *step)
 {
     uint64_t index = step->record.index;
 
+    /* A shared log has a record for every index. Only the first may skip some, after entries of Raft's own that were
+     * compacted, and it must not interrupt a transaction. */
     if (index <= p->at.index || index == UINT64_MAX ||
         (p->at.is_shared ? index != p->at.index + 1 : p->at.chunk != 0)) {
         return false;
@@ -130,6 +141,9 @@ bool point_advance(struct point *p, const struct step *step)
     if (step->is_shared) {
         return advance_shared(p, step);
     }
+
+    /* The record has to be the next chunk of a transaction whose parent is the point's head. A log that is shared stays
+     * so. */
     if (p->at.is_shared || r->index <= p->at.index || r->index > r->transaction_index || r->index == UINT64_MAX ||
         chunk->last != (r->index == r->transaction_index) || chunk->part != p->at.chunk ||
         (chunk->part != 0 && r->transaction_index != p->at.pending) || !vid_equal(&chunk->parent, &p->at.head)) {
@@ -138,6 +152,8 @@ bool point_advance(struct point *p, const struct step *step)
     if (chunk->part == 0 && step->time_us > p->newest_time_us) {
         p->newest_time_us = step->time_us;
     }
+
+    /* The head moves only at the last chunk. Until then the point records which chunk comes next. */
     if (chunk->last) {
         p->at = (struct log_cursor){.index = r->index, .head = chunk->id};
         p->head_index = r->index;

@@ -26,11 +26,13 @@ static bool has_text(const struct step *step, const char *text)
     return step->entry.sql_len == strlen(text) && memcmp(step->entry.sql, text, step->entry.sql_len) == 0;
 }
 
+/* Decides whether something that happens at this time belongs to the run. */
 static bool continues_at(const struct run *r, uint64_t time_us)
 {
     return r->index != 0 && (r->is_awaited || time_us <= r->last_us + PAUSE_US);
 }
 
+/* Adds a version of the files to the run, or begins a new run with it. */
 static void add_version(struct run *r, const struct point *before, const struct step *step)
 {
     if (r->is_overtaken || !continues_at(r, step->time_us)) {
@@ -43,16 +45,21 @@ static void add_version(struct run *r, const struct point *before, const struct 
     r->is_awaited = has_text(step, AWAITED_FILES_MARK);
 }
 
+/* Follows one record before the match: a version of the files extends the run, and another transaction ends it. */
 static int on_step(struct walk *w, const struct step *step, struct err *e)
 {
     struct run *r = w->ctx;
 
     (void)e;
     w->is_done = step->record.index >= r->match->index;
+
+    /* Raft's own entries and changes of locks do not interrupt a run. */
     if (w->is_done || step->kind == ENVELOPE_NONE || step->entry.locks_len != 0) {
         return DUST_OK;
     }
     if (!recorded_for_files(step)) {
+        /* After a transaction of the match's own database the run is forgotten. After another database's it is kept,
+         * for the warning that files have changed. */
         r->index = step->database != r->match->database ? r->index : 0;
         r->is_awaited = false; /* this may be the commit that waited */
         r->is_overtaken = r->has_boundary = true;
@@ -84,7 +91,8 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
     return DUST_OK;
 }
 
-/* The log can only be read forwards, so it is read again from further back until the run's beginning is certain. */
+/* Finds the run of versions that ends just before the match. The log can only be read forwards, so it is read again
+ * from further back until the run's beginning is certain. */
 static int find_run(struct archive *a, const struct catalog *c, const struct located *l, struct run *r, struct err *e)
 {
     size_t end = numbers_up_to(&c->log, l->index);
@@ -98,13 +106,15 @@ static int find_run(struct archive *a, const struct catalog *c, const struct loc
         if (rv != DUST_OK || end <= back || r->has_boundary) {
             return rv;
         }
+
+        /* A version that is older than the longest wait cannot belong to the run. */
         if (r->walk_start_us + LONGEST_WAIT_US < (r->index != 0 ? r->first_us : l->time_us)) {
             return DUST_OK;
         }
     }
 }
 
-/* DUST_NOTFOUND: no snapshot leads to that index. */
+/* Checks that a sound snapshot leads to an index. DUST_NOTFOUND: no snapshot leads to that index. */
 static int check_restorable(
     struct archive *a, const struct catalog *c, uint64_t chain_start, uint64_t index, struct err *e)
 {
@@ -135,6 +145,8 @@ int awaited_leave_out(struct archive *a, const struct catalog *c, struct located
         return rv;
     }
     l->files_index = r.index;
+
+    /* The point moves back only if that loses no other transaction, and the earlier point can be restored. */
     rv = r.is_overtaken ? DUST_NOTFOUND : check_restorable(a, c, l->chain_start, r.before.head_index, e);
     if (rv == DUST_NOTFOUND) {
         l->has_files_changed = true;

@@ -74,7 +74,8 @@ static int read_file(const struct new_file *f, uint64_t offset, uint8_t *out, si
 
 /* ---- the accounts ---- */
 
-/* A database that is not known yet is taken to be new, and so empty. NULL: out of memory. */
+/* Finds or opens the account of a database. A database that is not known yet is taken to be new, and so empty. NULL:
+ * out of memory. */
 static struct account *account_of(struct copies *c, uint64_t id)
 {
     struct account *a = ledger_find(&c->all, id);
@@ -145,6 +146,7 @@ static void show_nothing(const char *what, uint64_t done, uint64_t total)
     (void)total;
 }
 
+/* Makes a restored file the copy of a database, at the version `head`. */
 static int adopt(struct copies *c, const char *file, uint64_t id, const struct vid *head, struct err *e)
 {
     struct account *a = account_of(c, id);
@@ -165,7 +167,8 @@ static bool is_no_store(void *unused, const char *name, bool is_dropped)
     return !is_file_store(name);
 }
 
-/* All databases are restored together the first time, because each restore has to read the log of them all. */
+/* Restores copies at the index before the chunk `last`. The first time it takes all databases together, unless only
+ * some are wanted, because each restore has to read the log of them all. */
 static int restore_before(struct copies *c, const struct step *last, struct err *e)
 {
     char single[PATH_MAX], work[PATH_MAX], file[PATH_MAX + 32];
@@ -186,10 +189,13 @@ static int restore_before(struct copies *c, const struct step *last, struct err 
     struct restored restored;
     int rv = restore_run(&r, &restored, e);
 
+    /* DUST_VOID says that the database does not exist yet at that index, so there is nothing to copy. */
     if (rv != DUST_OK) {
         return rv == DUST_VOID ? DUST_OK : rv;
     }
     c->has_restored = true;
+
+    /* A log that is not shared gives a single file, and no work directory. */
     if (restored.n == 0) {
         return adopt(c, single, 0, &last->entry.parent, e);
     }
@@ -216,6 +222,8 @@ static int read_new(void *user, uint64_t offset, void *out, size_t len, struct e
     return read_file(&t->current, offset, out, len, e);
 }
 
+/* Reads the version before the transaction: the pages that it has replaced from the second file, and the others from
+ * the copy. */
 static int read_old(void *user, uint64_t offset, void *out, size_t len, struct err *e)
 {
     const struct change *t = user;
@@ -230,12 +238,14 @@ static int read_old(void *user, uint64_t offset, void *out, size_t len, struct e
     return rv;
 }
 
+/* Applies the change to one page of the copy. */
 static int apply_record(struct change *t, const struct entry_record *r, struct err *e)
 {
     uint64_t number = r->pgno - 1, offset = number * t->page_size;
     uint8_t page[ENTRY_PAGE_SIZE_MAX];
     int rv = read_file(&t->current, offset, page, t->page_size, e);
 
+    /* Set the old page aside when it is first changed, for read_old. */
     if (rv == DUST_OK && offset < t->old_size && !is_replaced(t, number)) {
         t->is_written[number / 8] |= (uint8_t)(1u << number % 8);
         rv = new_file_write(&t->replaced, page, t->page_size, offset, e);
@@ -282,6 +292,7 @@ static int apply_spooled(
     return rv == DUST_OK ? apply_chunk(t, &chunk, e) : rv;
 }
 
+/* Applies the chunks that copies_keep has put into the spool file, and deletes that file. */
 static int apply_kept(struct copies *c, const struct account *a, struct change *t, struct err *e)
 {
     const struct kept *k = a->data;
@@ -298,7 +309,7 @@ static int apply_kept(struct copies *c, const struct account *a, struct change *
     return rv;
 }
 
-/* The pages that are cut off stay until the counter has read them. */
+/* Applies a whole transaction to the open copy, and lets the counter compare the two versions. */
 static int apply_and_count(struct copies *c, const struct account *a, struct change *t, const struct entry *last,
     struct table_change *out, struct err *e)
 {
@@ -328,12 +339,15 @@ static int apply_and_count(struct copies *c, const struct account *a, struct cha
     pair = (struct version_pair){
         &k->state, t->old_size, new_size, read_old, read_new, t, t->pages.at, t->pages.n, t->page_size};
     rv = counter->count != NULL ? counter->count(counter->user, &pair, out, e) : DUST_OK;
+
+    /* Pages that are cut off stay until now, because the counter reads them as part of the old version. */
     if (rv == DUST_OK && new_size != t->old_size && ftruncate(t->current.fd, (off_t)new_size) != 0) {
         return err_sys(e, errno, "cannot write %s", t->current.path);
     }
     return rv;
 }
 
+/* Moves a database's copy on by the transaction whose last chunk is `last`, and counts its changes. */
 static int advance(
     struct copies *c, struct account *a, const struct entry *last, struct table_change *out, struct err *e)
 {
@@ -363,6 +377,7 @@ int copies_keep(struct copies *c, const struct step *step, struct err *e)
     struct new_file spool;
     int rv;
 
+    /* A first chunk discards what is left of a transaction that never committed. */
     if (k != NULL && step->entry.part == 0) {
         k->spooled = k->sizes.n = 0;
     }
@@ -378,6 +393,7 @@ int copies_keep(struct copies *c, const struct step *step, struct err *e)
     return rv;
 }
 
+/* Does the same as advance for a store of files, and shows the copy to the counter before and after. */
 static int advance_and_show(
     struct copies *c, struct account *a, const struct entry *last, struct store_version pair[2], struct err *e)
 {
@@ -412,8 +428,12 @@ int copies_commit(
         if (rv != DUST_OK) {
             return rv;
         }
+
+        /* The restore may have opened other accounts, which moves this one. */
         a = ledger_find(&c->all, last->database);
     }
+
+    /* If even a restored copy is not the parent, the cluster has rejected the transaction. */
     if (!vid_equal(&a->head, &last->entry.parent)) {
         return DUST_OK;
     }

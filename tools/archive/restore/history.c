@@ -50,6 +50,7 @@ static bool is_for_files(const struct history *h)
     return h->request->table != NULL && h->request->table->look != NULL;
 }
 
+/* Prints what comes before a row: the headings where they are due, or the opening of its JSON object. */
 static void begin_row(struct history *h, const char *kind)
 {
     unsigned generation = h->archive.generation.number;
@@ -86,6 +87,7 @@ static bool is_below(const char *name, const char *directory)
     return strncmp(name, directory, strlen(directory)) == 0 && name[strlen(directory)] == '/';
 }
 
+/* Decides whether a record concerns one of the databases that the request names. */
 static bool is_chosen(const struct history *h, const struct step *step)
 {
     if (h->request->end.databases == NULL) {
@@ -94,11 +96,15 @@ static bool is_chosen(const struct history *h, const struct step *step)
     if (step->kind != ENVELOPE_RENAME || !step->renaming.is_directory) {
         return step->is_shared && ledger_find(&h->chosen, step->database) != NULL;
     }
+
+    /* The rename of a directory counts if it has moved a chosen database. */
     for (const struct account *a = h->ledger.at; a < h->ledger.at + h->ledger.n; a++) {
         if (a->renamed_at == step->record.index && ledger_find(&h->chosen, a->id) != NULL) {
             return true;
         }
     }
+
+    /* The log need not have named the databases in that directory yet, so compare the names too. */
     for (unsigned i = 0; i < h->request->end.databases->n; i++) {
         const char *name = h->request->end.databases->items[i];
 
@@ -147,6 +153,7 @@ static void print_json_change(const struct table_change *c)
     }
 }
 
+/* Applies the request's filters to a transaction: the range, the databases, the table and the texts. */
 static bool is_listed(struct history *h, const struct step *first, uint64_t index)
 {
     const struct table_change *c = &h->change;
@@ -162,7 +169,8 @@ static bool is_listed(struct history *h, const struct step *first, uint64_t inde
     return has_wanted_text(h, &first->entry);
 }
 
-/* `first` is the transaction's first record, and `name` its database's, or NULL if the archive has only one. */
+/* Prints the row for a transaction, unless a filter leaves it out. `first` is the transaction's first record, and
+ * `name` its database's, or NULL if the archive has only one. */
 static int print_transaction(
     struct history *h, const struct step *first, uint64_t index, const char *name, struct err *e)
 {
@@ -196,6 +204,8 @@ static int print_transaction(
     if (sql == NULL) {
         return out_of_memory(e);
     }
+
+    /* The text of a create, drop or rename has the name already. */
     name = first->kind == ENVELOPE_CHUNK ? name : NULL;
     if (h->request->table != NULL) {
         snprintf(
@@ -221,7 +231,7 @@ static void clear_ledger(struct history *h)
     copies_clear(&h->copies);
 }
 
-/* The copy has its SQL behind it. */
+/* Keeps a copy of a large transaction's first record, with its SQL behind it, until the last chunk arrives. */
 static int keep_beginning(struct account *a, const struct step *step, struct err *e)
 {
     struct step *copy = realloc(a->data, sizeof *copy + step->entry.sql_len);
@@ -237,6 +247,8 @@ static int keep_beginning(struct account *a, const struct step *step, struct err
 
 /* ---- with a table ---- */
 
+/* Finds the first index to which a sound snapshot leads, in the unbroken part of the log that this object belongs to.
+ * Changes can be counted only after it. */
 static int find_restorable(struct history *h, const struct header *object, struct err *e)
 {
     const struct snapshot_list *all = &h->catalog->snapshots;
@@ -256,7 +268,8 @@ static int find_restorable(struct history *h, const struct header *object, struc
     return is_damage(rv) ? DUST_OK : rv;
 }
 
-/* Sets h->change for the last chunk of a transaction. `first` is its first one, or this one. */
+/* Gives a chunk to the copies, and sets h->change at the last chunk of a transaction. `first` is its first one, or this
+ * one. */
 static int count_change(
     const struct walk *w, const struct step *first, const struct step *step, const char *name, struct err *e)
 {
@@ -273,9 +286,13 @@ static int count_change(
     if (!step->entry.last) {
         return copies_keep(&h->copies, step, e);
     }
+
+    /* No copy is made until a transaction in the range needs one. After that, the copies follow every transaction. */
     if (!is_wanted && !h->copies.has_restored) {
         return DUST_OK;
     }
+
+    /* No snapshot leads to the version before this transaction, so its changes cannot be counted. */
     if (step->record.index <= h->restorable) {
         h->uncounted += is_wanted;
         h->last_uncounted = is_wanted ? step->record.index : h->last_uncounted;
@@ -284,7 +301,7 @@ static int count_change(
     return copies_commit(&h->copies, step, is_wanted && is_for_files(h) ? pair : NULL, &h->change, e);
 }
 
-/* For a chunk that takes effect. */
+/* Takes a chunk that is not rejected, and at the last one prints the transaction if it has changed the table. */
 static int follow_table(struct walk *w, struct account *a, const struct step *step, const char *name, struct err *e)
 {
     struct history *h = w->ctx;
@@ -294,9 +311,13 @@ static int follow_table(struct walk *w, struct account *a, const struct step *st
         return e->code;
     }
     first = step->entry.part == 0 ? step : a->data;
+
+    /* The transaction began before the part of the log that was read. */
     if (first == NULL) {
         return DUST_OK;
     }
+
+    /* The error is kept apart, because the walk would take it for damage to the log and go on. */
     if (count_change(w, first, step, name, &h->failure) != DUST_OK) {
         w->is_done = true;
         return DUST_OK;
@@ -320,7 +341,8 @@ static int follow_unshared_log(struct walk *w, const struct step *step, struct e
     return DUST_OK;
 }
 
-/* In a shared log a transaction is listed at its last chunk, when it is known to commit. */
+/* Takes a record that has an effect on one database. In a shared log a transaction is listed at its last chunk, when it
+ * is known to commit. */
 static int follow_database(
     struct walk *w, struct account *a, const struct step *step, enum effect effect, struct err *e)
 {
@@ -350,6 +372,7 @@ static int follow_database(
     return DUST_OK;
 }
 
+/* Takes the next record of the log, and passes it on if it is of a kind that is listed. */
 static int on_step(struct walk *w, const struct step *step, struct err *e)
 {
     struct history *h = w->ctx;
@@ -379,6 +402,7 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     return follow_database(w, a, step, effect, e);
 }
 
+/* Ends the walk after the range or when the output fails, and prints a row for a gap. */
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
 {
     struct history *h = w->ctx;
@@ -386,6 +410,8 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
     char from_time[TIME_TEXT_SIZE], to_time[TIME_TEXT_SIZE];
 
     w->is_done = ferror(stdout) != 0 || is_after_range(h, from->at.index + 1);
+
+    /* What is known of the databases does not hold across a start or a gap. */
     if (object->header.kind != OBJECT_LOG) {
         clear_ledger(h);
         h->chain = CHAIN_NEW;
@@ -452,7 +478,8 @@ static void warn_of_missing_sql(const struct history *h)
     r->warn(line);
 }
 
-/* Each part begins where a snapshot leads to, so that its copies need none of the log before it. */
+/* Reads the log in parts, the newest first, until the request has found what it looks for. Each part begins where a
+ * snapshot leads to, so that its copies need none of the log before it. */
 static int walk_newest_part_first(struct history *h, const struct walk *model, struct err *e)
 {
     const struct catalog *c = h->catalog;
@@ -474,6 +501,8 @@ static int walk_newest_part_first(struct history *h, const struct walk *model, s
         h->chain = CHAIN_NEW;
         h->part_start = manifest_first_point(&m.header);
         rv = walk_log(&w, &c->log, first != 0 ? first - 1 : 0, c->log.n, e);
+
+        /* The next, older part ends where this one began. */
         h->end = (struct archive_end){.generation = h->archive.generation.number, .index = h->part_start};
     }
     h->end = end;
@@ -481,6 +510,7 @@ static int walk_newest_part_first(struct history *h, const struct walk *model, s
     return rv;
 }
 
+/* Lists the transactions of one generation that are in the range. */
 static int list_generation(struct history *h, unsigned number, struct err *e)
 {
     struct walk w = {
@@ -489,6 +519,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     struct catalog c;
     size_t first = 0;
 
+    /* The log can be read without the generation's object in clusters/. */
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
         on_damage(&w, e);
     } else if (rv != DUST_OK) {
@@ -498,6 +529,8 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     h->chain = CHAIN_NEW;
     h->catalog = &c;
     rv = catalog_read(&h->archive, &c, e);
+
+    /* Skip the objects before the range. */
     if (rv == DUST_OK && h->request->since_us != 0) {
         struct timeline t;
 
@@ -511,6 +544,8 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         first = numbers_up_to(&c.log, *h->request->after_index);
         first = first > OBJECTS_BEFORE_INDEX ? first - OBJECTS_BEFORE_INDEX : 0;
     }
+
+    /* A first pass finds the databases that ever had the names, so that they are listed across their renames. */
     if (rv == DUST_OK && h->request->end.databases != NULL) {
         rv = name_history_find(&h->archive, &c, first, h->request->end.databases, h->is_known, &h->chosen, e);
     }
@@ -522,6 +557,8 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         rv = e->code;
     }
     warn_of_uncounted(h);
+
+    /* The walk cannot notice objects that are missing at the end, but `latest` shows them. */
     if (rv == DUST_OK && w.has_point && !w.is_done && c.latest_error.code == DUST_OK &&
         catalog_check_end(&h->archive, &c, &w.point, e) != DUST_OK) {
         on_damage(&w, e);
@@ -533,6 +570,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     return rv;
 }
 
+/* Finds the generation and the index at which the list ends, unless it covers the whole archive. */
 static int find_range(struct history *h, struct err *e)
 {
     const struct history_request *r = h->request;
@@ -551,7 +589,8 @@ static int find_range(struct history *h, struct err *e)
     return rv;
 }
 
-/* Each generation counts its own indexes. */
+/* Decides whether a generation is in the range. An index limits the list to one, because each generation counts its own
+ * indexes. */
 static bool is_generation_listed(const struct history *h, unsigned number)
 {
     if (h->request->end.generation != 0 || h->request->after_index != NULL) {
@@ -596,6 +635,8 @@ int history_run(const struct history_request *r, struct err *e)
         rv = generations_require(&h.archive, &all, e);
     }
     h.has_generations = all.n > 1;
+
+    /* A search that stops at its first result takes the newest generation first. */
     for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
         unsigned number = (unsigned)all.at[r->is_found != NULL ? all.n - 1 - i : i];
 
@@ -603,6 +644,8 @@ int history_run(const struct history_request *r, struct err *e)
             rv = list_generation(&h, number, e);
         }
     }
+
+    /* Close the array even after a failure, so that the output is valid JSON. */
     if (r->json) {
         puts(h.rows == 0 ? "[]" : "\n]");
     }

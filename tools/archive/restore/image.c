@@ -57,7 +57,8 @@ static int set_size(const struct image *image, uint64_t bytes, struct err *e)
                                                          : err_sys(e, errno, "cannot write %s", image->file->path);
 }
 
-/* The pages that are cut off must be zeros if the database grows again. */
+/* Cuts the database to `n_pages`, in the cache and in the file. The pages that are cut off must be zeros if the
+ * database grows again. */
 static int shrink(struct image *image, uint32_t n_pages, struct err *e)
 {
     for (uint32_t slot = 0; slot < image->n_slots; slot++) {
@@ -66,6 +67,7 @@ static int shrink(struct image *image, uint32_t n_pages, struct err *e)
     return set_size(image, (uint64_t)n_pages * image->page_size, e);
 }
 
+/* Applies the change to one page, in the cache. */
 static int apply_record(struct image *image, const struct entry_record *r, struct err *e)
 {
     uint32_t slot = r->pgno % image->n_slots;
@@ -74,6 +76,7 @@ static int apply_record(struct image *image, const struct entry_record *r, struc
     if (image->cached[slot] != r->pgno) {
         int rv = evict(image, slot, e);
 
+        /* Only a delta needs the page's old contents. */
         if (rv == DUST_OK && r->kind == ENTRY_DELTA) {
             rv = read_bytes(image, page, image->page_size, (uint64_t)(r->pgno - 1) * image->page_size, e);
         }

@@ -24,7 +24,7 @@ struct search {
 
 /* ---- errors ---- */
 
-/* Adds the way to a point before the log object with this name. */
+/* Turns a missing or damaged log object into DUST_CORRUPT, and adds to the error how to restore the point before it. */
 static int damaged_from(uint64_t name, int rv, struct err *e)
 {
     if (rv != DUST_CORRUPT && rv != DUST_NOTFOUND) {
@@ -42,6 +42,7 @@ static bool is_one_of_several_generations(const struct search *s)
     return s->request->generation != 0 && s->archive->generation.earlier != 0;
 }
 
+/* Says that the point is before the oldest one in the generation, and names that one. */
 static int too_early(const struct search *s, struct err *e)
 {
     const struct catalog *c = s->catalog;
@@ -52,6 +53,8 @@ static int too_early(const struct search *s, struct err *e)
     if (rv != DUST_OK) {
         return damaged_from(0, rv, e);
     }
+
+    /* The start of the log has expired, so the oldest point is the first snapshot's. */
     if (first.kind == OBJECT_LOG && c->snapshots.n != 0) {
         first.to.head_index = c->snapshots.at[0].id.index;
         first.to.head_time_us = c->snapshots.at[0].id.time_us;
@@ -127,6 +130,8 @@ static int find_within(struct search *s, size_t place, const struct fetched *obj
     return damaged_from(s->catalog->log.at[place], rv, e);
 }
 
+/* Explains why the wanted index lies after the object that should hold it: the next object is missing, or the archive
+ * ends there. */
 static int after_object(const struct search *s, size_t place, const struct header *h, struct err *e)
 {
     const struct catalog *c = s->catalog;
@@ -145,6 +150,7 @@ static int after_object(const struct search *s, size_t place, const struct heade
         h->to.head_index);
 }
 
+/* Finds the point at the wanted index, in the last object that begins at or before it. */
 static int find_index(struct search *s, struct fetched *object, struct err *e)
 {
     uint64_t index = s->request->value;
@@ -162,13 +168,16 @@ static int find_index(struct search *s, struct fetched *object, struct err *e)
     if (index > h->to.at.index) {
         return after_object(s, n - 1, h, e);
     }
+
+    /* A start or a gap has no points before its end. */
     if (h->kind != OBJECT_LOG && index < h->to.at.index) {
         return h->kind == OBJECT_START ? too_early(s, e) : in_gap(h, e);
     }
     return find_within(s, n - 1, object, e);
 }
 
-/* The time is in an object that should come before the one at `place`. */
+/* Explains a time that lies before the object at `place` and in no earlier one: it is too early, or an object is
+ * missing. */
 static int before_object(const struct search *s, size_t place, struct fetched *object, struct err *e)
 {
     uint64_t until = object->header.from.at.index;
@@ -185,6 +194,7 @@ static int before_object(const struct search *s, size_t place, struct fetched *o
         object->header.to.at.index + 1, missing_log_after(s->archive, object->header.to.at.index, until, e), e);
 }
 
+/* Finds the point at the wanted time, in a log whose times never go back. */
 static int find_in_order(struct search *s, const struct timeline *t, struct fetched *object, struct err *e)
 {
     const struct header *h = &object->header;
@@ -192,6 +202,7 @@ static int find_in_order(struct search *s, const struct timeline *t, struct fetc
     size_t place;
     int rv = timeline_first_after(s->archive, s->catalog, t, time_us, &place, e);
 
+    /* If no transaction is later than the time, the point is the end of the log. */
     if (rv != DUST_OK || place == s->catalog->log.n) {
         return rv == DUST_OK ? find_end(s, object, e) : rv;
     }
@@ -199,6 +210,8 @@ static int find_in_order(struct search *s, const struct timeline *t, struct fetc
     if (rv != DUST_OK || h->kind == OBJECT_START) {
         return rv == DUST_OK ? too_early(s, e) : rv;
     }
+
+    /* The object begins after that time, so the point is not in it. */
     if (h->from.newest_time_us > time_us) {
         return before_object(s, place, object, e);
     }
@@ -212,6 +225,8 @@ static int find_in_order(struct search *s, const struct timeline *t, struct fetc
     return rv == DUST_OK ? find_within(s, place, object, e) : rv;
 }
 
+/* Finds the point at the wanted time, in a log whose times go back somewhere. The timeline chooses a place, which is
+ * then found by its index. */
 static int find_across_jumps(struct search *s, const struct timeline *t, struct fetched *object, struct err *e)
 {
     struct restore_request by_index = {.wanted = WANTED_INDEX};
@@ -236,7 +251,8 @@ static int find_across_jumps(struct search *s, const struct timeline *t, struct 
     }
 }
 
-/* If a generation was begun with a slow clock, the times of the ones before it seem to lie within it. */
+/* Notes a doubt if the times go back in or after an earlier generation. If a generation was begun with a slow clock,
+ * the times of the ones before it seem to lie within it. */
 static int doubt_earlier_generations(struct search *s, struct err *e)
 {
     struct archive *a = s->archive;
@@ -260,13 +276,14 @@ static int doubt_earlier_generations(struct search *s, struct err *e)
     return is_damage(rv) ? DUST_OK : rv;
 }
 
-/* The same if the clock went back between the making of this generation and its first log object. */
+/* Notes a doubt if the clock went back between the creation of this generation and its first log object. */
 static int doubt_beginning(struct search *s, struct err *e)
 {
     const struct generation *g = &s->archive->generation;
     struct header first;
     int rv;
 
+    /* A time after both the predecessor's end and this generation's creation is not ambiguous. */
     if (g->earlier == 0 || (s->request->value >= g->earlier_end_us && s->request->value >= g->created_us)) {
         return DUST_OK;
     }
@@ -279,6 +296,7 @@ static int doubt_beginning(struct search *s, struct err *e)
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* Records why the times in the archive cannot be trusted, if a clock was wrong. */
 static int note_doubt(struct search *s, const struct timeline *t, struct err *e)
 {
     unsigned number = s->archive->generation.number;
@@ -321,7 +339,8 @@ void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX])
     text_mend(out);
 }
 
-/* An id also finds what a database did under an earlier name. */
+/* Decides whether a record is about a database that the request searches. An id also finds what a database did under an
+ * earlier name. */
 static bool is_of_chosen_database(const struct restore_request *r, const struct step *step)
 {
     if (r->databases == NULL) {
@@ -338,6 +357,7 @@ static bool is_of_chosen_database(const struct restore_request *r, const struct 
     return false;
 }
 
+/* Records a transaction whose SQL contains the text. The records come in order, so the last match in an object wins. */
 static int note_match(struct walk *w, const struct step *step, struct err *e)
 {
     struct search *s = w->ctx;
@@ -353,6 +373,8 @@ static int note_match(struct walk *w, const struct step *step, struct err *e)
         return DUST_OK;
     }
     s->has_match = true;
+
+    /* Only the incomplete texts after this match could hide a newer one. */
     s->incomplete_texts = s->missing_texts = 0;
     s->out->point = w->point;
     s->out->index = step->record.transaction_index;
@@ -374,7 +396,8 @@ static struct name name_from_end(const void *ctx, uint64_t i)
     return name_of_log(s->archive->generation.number, s->catalog->log.at[s->catalog->log.n - 1 - i]);
 }
 
-/* `later` is where the object after this one begins, or NULL for the last object. */
+/* Searches one log object for the text, and checks that nothing is missing after it. `later` is where the object after
+ * this one begins, or NULL for the last object. */
 static int search_object(struct search *s, const struct fetched *object, const struct point *later, struct err *e)
 {
     struct walk walk = {.archive = s->archive, .ctx = s, .on_step = note_match};
@@ -395,6 +418,8 @@ static int search_object(struct search *s, const struct fetched *object, const s
     if (rv == DUST_OK) {
         rv = walk_object(&walk, object, e);
     }
+
+    /* Do not search past damage: an older match would restore to an earlier point than was meant. */
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
         err_add(e, ". The statement may be in it. Find the point with `dust history`, and give it with --index");
         return DUST_CORRUPT;
@@ -408,6 +433,7 @@ static int search_object(struct search *s, const struct fetched *object, const s
     return rv;
 }
 
+/* Says that no transaction contains the text, and how many could not be searched in full. */
 static int no_match(const struct search *s, struct err *e)
 {
     uint64_t missing = s->out->missing_texts, cut = s->out->incomplete_texts - missing;
@@ -445,6 +471,7 @@ static int search_backwards(struct search *s, struct fetcher *fetcher, struct er
     return rv == DUST_OK && !s->has_match ? no_match(s, e) : rv;
 }
 
+/* Finds the point before the newest transaction whose SQL contains the text. */
 static int find_statement(struct search *s, struct err *e)
 {
     struct fetcher *fetcher;

@@ -31,7 +31,7 @@ static bool knows_all(const struct search *s)
     return true;
 }
 
-/* The log need not name the databases in a directory that is renamed. */
+/* Counts the names below a renamed directory as known, because the log need not name the databases in it. */
 static void note_directory(struct search *s, const char *directory)
 {
     size_t n = strlen(directory);
@@ -43,6 +43,7 @@ static void note_directory(struct search *s, const char *directory)
     }
 }
 
+/* Adds a database to the result if its name, or the one before its last rename, is among the names. */
 static int consider(struct search *s, const struct account *a, struct err *e)
 {
     bool has_name = a != NULL && note_name(s, a->name), had_name = a != NULL && note_name(s, a->old_name);
@@ -53,6 +54,7 @@ static int consider(struct search *s, const struct account *a, struct err *e)
     return ledger_open_account(s->found, a->id) != NULL ? DUST_OK : out_of_memory(e);
 }
 
+/* Follows one record, and considers each database that it may have named or renamed. */
 static int on_step(struct walk *w, const struct step *step, struct err *e)
 {
     struct search *s = w->ctx;
@@ -70,6 +72,8 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     if (rv != DUST_OK || effect != EFFECT_RENAME) {
         return rv == DUST_OK ? consider(s, a, e) : rv;
     }
+
+    /* One rename can move many databases, so all of them are considered. */
     note_directory(s, step->renaming.to);
     for (size_t i = 0; rv == DUST_OK && i < s->all.n; i++) {
         rv = consider(s, &s->all.at[i], e);
@@ -77,7 +81,7 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     return rv;
 }
 
-/* A rename may be among the records that are missing. */
+/* Forgets the names at a start or a gap, because a rename may be among the records that are missing. */
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
 {
     struct search *s = w->ctx;
@@ -130,6 +134,7 @@ int name_history_find(struct archive *a, const struct catalog *c, size_t first, 
     struct search s = {.names = names, .is_known = is_known, .all = {.cluster = a->generation.cluster}, .found = out};
     int rv = search_log(&s, a, &c->log, first, c->log.n, e);
 
+    /* A name that the range lacks may still be in a snapshot, or in the log before the range. */
     if (rv == DUST_OK) {
         rv = search_snapshots(&s, a, &c->snapshots, e);
     }

@@ -38,7 +38,8 @@ static const char *path_of(const struct replay *p, const struct account *a, char
     return out;
 }
 
-/* Of several names none is passed over on the way, because each rename would take another replay. */
+/* Returns the name of the database if exactly one is asked for. With several names no database is passed over on the
+ * way, because each rename would take another replay. */
 static const char *only_name(const struct replay *p)
 {
     const struct selection *names = p->request->databases;
@@ -46,7 +47,7 @@ static const char *only_name(const struct replay *p)
     return names != NULL && names->n == 1 ? names->items[0] : NULL;
 }
 
-/* The first database's name may not be known yet. */
+/* Decides whether a database's chunks are kept, by what is known of it so far. */
 static bool is_wanted(const struct replay *p, const struct account *a)
 {
     const struct restore_request *r = p->request;
@@ -61,6 +62,9 @@ static bool is_wanted(const struct replay *p, const struct account *a)
     if (r->databases != NULL && is_file_pack(a->name) && !selection_has(r->databases, a->name)) {
         return false; /* a pack never gets another name */
     }
+
+    /* The first database's name may not be known yet. A database that is renamed to the wanted name takes another
+     * replay. */
     return a->dropped_at == 0 &&
            (name == NULL || a->name[0] == '\0' || (a->renamed_at == 0 && strcmp(a->name, name) == 0));
 }
@@ -74,6 +78,7 @@ static struct backlog *backlog_of(struct account *a)
     return a->data;
 }
 
+/* Frees what is kept for a database, and deletes its file unless `keeps_file`. */
 static void forget(const struct replay *p, struct account *a, bool keeps_file)
 {
     struct backlog *b = a->data;
@@ -101,6 +106,8 @@ int replay_begin(struct replay *p, struct err *e)
     if (rv == DUST_OK) {
         rv = new_file_open(&p->spool, p->spool_path, 0600, e);
     }
+
+    /* replay_free closes the spool only if it has a path. */
     p->spool.path = rv == DUST_OK ? p->spool.path : NULL;
     return rv;
 }
@@ -113,6 +120,8 @@ void replay_free(struct replay *p, bool is_complete)
     if (p->spool.path != NULL) {
         new_file_close(&p->spool);
     }
+
+    /* This removes the directory only if it is empty, so a complete result stays. */
     if (p->spool_path[0] != '\0') {
         rmdir(p->request->work);
     }
@@ -138,6 +147,7 @@ static int write_piece(void *ctx, uint64_t offset, const struct buffer *pages, s
     return pages != NULL ? new_file_write(w->file, pages->data, pages->len, offset, e) : e->code;
 }
 
+/* Writes the snapshot's pages of a database to its new file, if the snapshot has any. */
 static int write_copy(struct replay *p, const struct account *a, struct new_file *file, struct err *e)
 {
     const struct copy *copy = manifest_find(p->snapshot, a->id);
@@ -151,6 +161,8 @@ static int write_copy(struct replay *p, const struct account *a, struct new_file
     b->n_pages = copy->n_pages;
     rv = pieces_read(p->archive, copy, write_piece,
         &(struct piece_writer){file, (uint64_t)copy->n_pages * copy->page_size, p->request->progress}, e);
+
+    /* The restore can then try again from an older snapshot. */
     p->is_snapshot_damaged = is_damage(rv);
     if (is_damage(rv) && a->name[0] != '\0') {
         err_add(e, " (it holds pages of %s)", a->name);
@@ -170,7 +182,7 @@ static int read_chunk(struct replay *p, const uint64_t place[2], struct entry *c
     return entry_decode(p->chunk.data, place[1], chunk, e);
 }
 
-/* A database that has no copy in the snapshot gets its page size from its first chunk. */
+/* Takes the page size from the first chunk, for a database that has no copy in the snapshot. */
 static int learn_page_size(struct replay *p, struct backlog *b, struct err *e)
 {
     struct entry chunk = {.page_size = 0};
@@ -190,6 +202,7 @@ static int learn_page_size(struct replay *p, struct backlog *b, struct err *e)
     return DUST_OK;
 }
 
+/* Adds a chunk to the hash of its transaction, and compares that with the id at the last chunk. */
 static int check_chunk(struct entry_check *check, const struct entry *chunk, struct err *e)
 {
     int rv;
@@ -210,6 +223,7 @@ static int check_chunk(struct entry_check *check, const struct entry *chunk, str
     return DUST_OK;
 }
 
+/* Reads the chunks of the committed transactions from the spool, checks them, and applies them to the image. */
 static int apply_committed_chunks(struct replay *p, const struct backlog *b, struct image *image, struct err *e)
 {
     struct entry_check check = {.begun = false};
@@ -243,6 +257,7 @@ static void drop_committed_chunks(struct backlog *b)
     b->committed = 0;
 }
 
+/* Applies a database's committed transactions to its open file, and removes them from its backlog. */
 static int apply_backlog(struct replay *p, struct backlog *b, struct new_file *file, struct err *e)
 {
     struct image image = {.file = NULL};
@@ -261,7 +276,8 @@ static int apply_backlog(struct replay *p, struct backlog *b, struct new_file *f
     return rv;
 }
 
-/* For a database with content. With `is_last` the file is completed and flushed. */
+/* Brings the file of a database with content up to date, and first creates it from the snapshot if need be. With
+ * `is_last` the file is completed and flushed. */
 static int catch_up(struct replay *p, struct account *a, bool is_last, struct err *e)
 {
     struct backlog *b = backlog_of(a);
@@ -295,6 +311,7 @@ static int catch_up(struct replay *p, struct account *a, bool is_last, struct er
 
 /* ---- the log ---- */
 
+/* Applies the committed transactions of every database, so that the spool can be used again. */
 static int empty_spool(struct replay *p, struct err *e)
 {
     bool is_needed = false;
@@ -303,16 +320,20 @@ static int empty_spool(struct replay *p, struct err *e)
     for (struct account *a = p->ledger.at; rv == DUST_OK && a < p->ledger.at + p->ledger.n; a++) {
         struct backlog *b = a->data;
 
+        /* If the database has no open transaction, its uncommitted chunks have been given up. */
         if (b != NULL && vid_none(&a->stream.id)) {
             b->chunks.n = b->committed;
         }
         rv = b != NULL && b->committed != 0 ? catch_up(p, a, false, e) : DUST_OK;
         is_needed = is_needed || (b != NULL && b->chunks.n != 0);
     }
+
+    /* The spool begins again only if no open transaction has chunks in it. */
     p->applied_bytes = p->spool_bytes = is_needed ? p->spool_bytes : 0;
     return rv;
 }
 
+/* Appends a chunk to the spool and to its database's backlog. The last chunk commits the ones before it. */
 static int spool_chunk(struct replay *p, struct account *a, const struct step *step, struct err *e)
 {
     struct backlog *b = backlog_of(a);
@@ -341,6 +362,8 @@ int replay_step(struct replay *p, const struct step *step, struct err *e)
     if (rv != DUST_OK || effect == EFFECT_NONE || effect == EFFECT_CREATE || effect == EFFECT_RENAME) {
         return rv;
     }
+
+    /* This also handles a drop, since a dropped database is never wanted. */
     if (!is_wanted(p, a)) {
         forget(p, a, false);
         return DUST_OK;
@@ -364,6 +387,7 @@ bool replay_find_renamed(const struct replay *p, uint64_t *id)
     return false;
 }
 
+/* Explains why there is no database of this name at the point: it was renamed or dropped, or it is unknown. */
 static int no_such_database(const struct replay *p, const char *name, struct err *e)
 {
     const struct account *renamed = NULL;
@@ -376,6 +400,8 @@ static int no_such_database(const struct replay *p, const char *name, struct err
         dropped_at = a->has_content && strcmp(a->name, name) == 0 ? a->dropped_at : dropped_at;
         renamed = a->renamed_at != 0 && strcmp(a->old_name, name) == 0 ? a : renamed;
     }
+
+    /* A name can be used several times, so report the later of the two events. */
     if (renamed != NULL && renamed->renamed_at > dropped_at) {
         return err_set(e, DUST_REFUSED,
             "%.200s was renamed to %.200s at index %" PRIu64 ". Give that name, or use --index %" PRIu64, name,
@@ -453,6 +479,7 @@ static int finish_database(struct replay *p, struct account *a, struct restored 
     return add_to_result(a, found, e);
 }
 
+/* Completes the files of the wanted databases, checks that none is missing, and flushes their directory. */
 static int finish_databases(struct replay *p, struct restored *found, struct err *e)
 {
     int rv;

@@ -74,6 +74,8 @@ static void tell(say_fn say, const char *fmt, ...)
 
 /* ---- choosing the point ---- */
 
+/* Enters a generation, reads its catalog, and finds the point in it. With `has_earlier`, an empty generation gives
+ * DUST_VOID, so that the caller tries the one before it. */
 static int locate_in(struct restore *s, unsigned generation, bool has_earlier, struct err *e)
 {
     const struct restore_request *r = s->request;
@@ -100,6 +102,8 @@ static int locate_in(struct restore *s, unsigned generation, bool has_earlier, s
     return rv == DUST_OK ? locate(&s->archive, &s->catalog, r, &s->located, e) : rv;
 }
 
+/* Finds the generation that a restore uses by default. It refuses to choose in a dispute, and warns of what its choice
+ * leaves out. */
 static int find_current(struct restore *s, const struct numbers *all, unsigned *number, struct err *e)
 {
     struct succession found;
@@ -136,6 +140,7 @@ static unsigned predecessor(const struct restore *s, const struct numbers *all)
     const struct generation *g = &s->archive.generation;
     size_t place = numbers_up_to(all, g->number - 1);
 
+    /* Version 0.2.0 did not record which generation was current. Without that record, take the previous number. */
     if (g->earlier_recorded != 0 && g->earlier != 0) {
         return numbers_contain(all, g->earlier) ? g->earlier : 0;
     }
@@ -152,6 +157,7 @@ static void warn_of_doubt(const struct restore_request *r, const struct located 
     }
 }
 
+/* Finds the requested point, and leaves the archive and the catalog in its generation. */
 static int choose_point(struct restore *s, struct err *e)
 {
     const struct restore_request *r = s->request;
@@ -167,6 +173,8 @@ static int choose_point(struct restore *s, struct err *e)
         rv = find_current(s, &all, &number, e);
     }
     if (rv == DUST_OK) {
+        /* A time or a text may lie in an earlier generation. An index cannot, because each generation counts its
+         * own. */
         do {
             rv = locate_in(s, number, may_go_back && number != all.at[0], e);
         } while (may_go_back && (rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, &all)) != 0);
@@ -192,6 +200,7 @@ static void warn_of_hidden_matches(const struct restore *s)
     }
 }
 
+/* Tells the user which point is being restored, and what that includes or leaves out. */
 static void tell_point(const struct restore *s)
 {
     const struct restore_request *r = s->request;
@@ -233,6 +242,7 @@ static bool leads_to_point(const struct restore *s, const struct snapshot_id *id
     return id->index >= s->located.chain_start && id->index <= s->located.point.head_index;
 }
 
+/* Says that no snapshot leads to the point, and suggests an earlier point where there is one. */
 static int no_snapshot(struct restore *s, struct err *e)
 {
     uint64_t start = s->located.chain_start;
@@ -243,6 +253,8 @@ static int no_snapshot(struct restore *s, struct err *e)
         "the snapshot that leads to index %" PRIu64
         " is missing from %s. If an archiver is still uploading it, try again later",
         s->located.point.head_index, folder.text);
+
+    /* If other objects come before the one with the chain's start, that one is a gap. */
     if (n > 1) {
         err_add(e, ". To restore the last point before the gap, use --index %" PRIu64, s->catalog.log.at[n - 1] - 1);
     } else if (s->archive.generation.earlier != 0) {
@@ -275,8 +287,7 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
                : err_set(e, DUST_CORRUPT, "%s records a gap between the snapshot and the point", object->name.text);
 }
 
-/* The object in which the snapshot's point lies shows that the snapshot is part of this history. If that object ends
- * there, it has no data that is needed. */
+/* Walks the log object in which the snapshot's point lies, which shows that the snapshot is part of this history. */
 static int check_snapshot_is_in_log(struct restore *s, struct walk *w, size_t place, struct err *e)
 {
     uint64_t index = s->snapshot.header.to.at.index;
@@ -284,6 +295,7 @@ static int check_snapshot_is_in_log(struct restore *s, struct walk *w, size_t pl
     int rv = place != 0 ? walk_log(w, &s->catalog.log, place - 1, place, e)
                         : err_set(e, DUST_CORRUPT, "the log's first object, such as %s, is missing", name.text);
 
+    /* If the next object begins right after the snapshot, the damaged one has no data that is needed. */
     if (rv == DUST_CORRUPT && place < s->catalog.log.n && s->catalog.log.at[place] == index + 1) {
         err_add(e, ". It holds no data that is needed: to restore without it, add --force");
         return s->request->force ? DUST_OK : DUST_REFUSED;
@@ -291,6 +303,7 @@ static int check_snapshot_is_in_log(struct restore *s, struct walk *w, size_t pl
     return rv;
 }
 
+/* Applies the log from the snapshot up to the point, and checks that it has arrived at that very version. */
 static int apply_log(struct restore *s, struct err *e)
 {
     const struct numbers *log = &s->catalog.log;
@@ -312,6 +325,8 @@ static int apply_log(struct restore *s, struct err *e)
     } else if (rv == DUST_OK && (w.point.at.chunk != 0 || !point_agrees(&w.point, goal))) {
         rv = err_set(e, DUST_CORRUPT, "the log forks before index %" PRIu64, goal->head_index);
     }
+
+    /* Unless the fault is the snapshot's, the last transaction that was reached can be restored. */
     if (rv == DUST_CORRUPT && !s->replay.is_snapshot_damaged && w.point.head_index < goal->head_index) {
         err_add(e, ". To restore what comes before it, use --index %" PRIu64, w.point.head_index);
     }
@@ -332,6 +347,7 @@ static int write_piece(void *ctx, uint64_t offset, const struct buffer *pages, s
     return new_file_write(&s->file, pages->data, pages->len, offset, e);
 }
 
+/* Records in the file's header which cluster it comes from, and gives the file its name. */
 static int publish(struct restore *s, struct err *e)
 {
     uint8_t origin[ORIGIN_SIZE];
@@ -342,11 +358,13 @@ static int publish(struct restore *s, struct err *e)
     return rv == DUST_OK ? new_file_publish(&s->file, false, e) : rv;
 }
 
+/* Builds the file of a single database from the chosen snapshot and the log, and publishes it. */
 static int build_file(struct restore *s, bool *is_snapshot_damaged, struct err *e)
 {
     const struct copy *copy = s->snapshot.copies;
     int rv = ftruncate(s->file.fd, 0) == 0 ? DUST_OK : err_sys(e, errno, "cannot write %s", s->file.path);
 
+    /* The file has just been emptied, because an attempt with a damaged snapshot may have left pages in it. */
     if (rv == DUST_OK) {
         rv = pieces_read(&s->archive, copy, write_piece, s, e);
     }
@@ -368,13 +386,15 @@ static int build_file(struct restore *s, bool *is_snapshot_damaged, struct err *
 
 /* ---- several ---- */
 
-/* A shared log also has the entries that were rejected, such as one that was sent twice. The point before such an entry
- * may be after the transaction that is meant. */
+/* For --before, checks that the matching entry took effect. A shared log also has the entries that were rejected, such
+ * as one that was sent twice. The point before such an entry may be after the transaction that is meant. */
 static int check_match(const struct restore *s, struct err *e)
 {
     const struct located *l = &s->located;
     const struct account *a = ledger_find(&s->replay.ledger, l->database);
 
+    /* It did if its database exists at the point and has its parent as the head, or if it is the create of that
+     * database. */
     if (s->request->wanted != WANTED_BEFORE ||
         (a != NULL ? a->dropped_at == 0 && (vid_none(&l->parent) || vid_equal(&a->head, &l->parent))
                    : l->database == l->index)) {
@@ -396,11 +416,13 @@ static int replay_log(struct restore *s, const uint64_t *only_id, struct err *e)
     return rv == DUST_OK ? apply_log(s, e) : rv;
 }
 
+/* Builds the files of several databases from the chosen snapshot and the shared log. */
 static int build_files(struct restore *s, bool *is_snapshot_damaged, struct err *e)
 {
     uint64_t renamed;
     int rv = replay_log(s, s->request->database_id, e);
 
+    /* The database got the wanted name only on the way, so it was passed over. Replay again, by its id. */
     if (rv == DUST_OK && replay_find_renamed(&s->replay, &renamed)) {
         replay_free(&s->replay, false);
         rv = replay_log(s, &renamed, e);
@@ -418,6 +440,8 @@ static int build_files(struct restore *s, bool *is_snapshot_damaged, struct err 
 
 /* ---- the whole ---- */
 
+/* Builds the result from the newest snapshot that leads to the point, and falls back on older ones while they are
+ * damaged. */
 static int build_from_newest_sound_snapshot(struct restore *s, struct err *e)
 {
     const struct snapshot_list *all = &s->catalog.snapshots;
@@ -433,6 +457,8 @@ static int build_from_newest_sound_snapshot(struct restore *s, struct err *e)
         }
         rv = snapshot_get(&s->archive, &all->at[i].id, &s->snapshot, e);
         is_damaged = is_damage(rv);
+
+        /* The databases were copied one after another, and some of these copies may be newer than the point. */
         if (rv == DUST_OK && manifest_first_point(&s->snapshot.header) > s->located.point.head_index) {
             later_point = manifest_first_point(&s->snapshot.header);
             continue;
@@ -443,6 +469,8 @@ static int build_from_newest_sound_snapshot(struct restore *s, struct err *e)
         if (rv == DUST_OK) {
             rv = s->located.point.at.is_shared ? build_files(s, &is_damaged, e) : build_file(s, &is_damaged, e);
         }
+
+        /* Only damage to the snapshot is worth another attempt. */
         if (!is_damaged) {
             return rv;
         }
@@ -462,6 +490,7 @@ static int build_from_newest_sound_snapshot(struct restore *s, struct err *e)
     return no_snapshot(s, e);
 }
 
+/* Chooses the point, checks that the request makes sense there, and builds the result. */
 static int build(struct restore *s, struct err *e)
 {
     const struct restore_request *r = s->request;
@@ -470,6 +499,8 @@ static int build(struct restore *s, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* A log that is not shared has one database, whose id is 0 and whose name is not recorded. */
     if (!s->located.point.at.is_shared && r->accepts != NULL && r->path == NULL) {
         return err_set(e, DUST_VOID, "at that point the archive has only one database");
     }
@@ -480,6 +511,8 @@ static int build(struct restore *s, struct err *e)
     if (!s->located.point.at.is_shared && r->database_id != NULL && *r->database_id != 0) {
         return err_set(e, DUST_VOID, "the database does not exist at that point");
     }
+
+    /* When everything is restored, the file changes that led up to the matching transaction are left out with it. */
     if (r->wanted == WANTED_BEFORE && r->databases == NULL && r->database_id == NULL) {
         rv = awaited_leave_out(&s->archive, &s->catalog, &s->located, e);
         if (rv != DUST_OK) {
@@ -503,6 +536,7 @@ int restore_run(const struct restore_request *r, struct restored *out, struct er
     if (r->path == NULL) {
         rv = build(&s, e);
     } else if ((rv = new_file_open(&s.file, r->path, r->mode, e)) == DUST_OK) {
+        /* restore_abandon can then delete the temporary file if the process is ended. */
         set_unfinished(s.file.temporary);
         rv = build(&s, e);
         set_unfinished(NULL);
@@ -530,6 +564,8 @@ int restore_find(const struct restore_request *r, bool is_exact, struct found_tr
     if (rv == DUST_OK) {
         rv = transaction_find(&s.archive, &s.catalog, r, &s.located, is_exact, out, e);
     }
+
+    /* The counts of what could hide a match are about the located transaction, and not about an earlier one. */
     if (rv == DUST_OK && out->transaction.index >= s.located.index) {
         warn_of_hidden_matches(&s);
     }
@@ -556,6 +592,7 @@ int restore_locate(const struct restore_request *r, struct archive_end *out, str
     return rv;
 }
 
+/* Finds both ends of a span: the request's point, and then its beginning in the same generation. */
 static int locate_span(struct restore *s, enum wanted since, uint64_t value, struct span *out, struct err *e)
 {
     struct restore_request start = *s->request;

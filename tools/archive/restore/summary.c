@@ -3,6 +3,7 @@
 #include "tools/archive/restore/readers.h"
 #include "vfs/format/lineage.h"
 
+/* Sets *admits if the cluster owns one of the generations, or continues one of them. */
 static int check_admits(
     struct archive *a, const struct numbers *all, const struct vid *cluster, bool *admits, struct err *e)
 {
@@ -16,6 +17,7 @@ static int check_admits(
     return rv;
 }
 
+/* Fills in the owner and the last transaction of the current generation. */
 static int find_end(struct archive *a, const struct numbers *all, struct summary *out, struct err *e)
 {
     struct succession s;
@@ -44,6 +46,8 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
     }
     *out = (struct summary){.admits = false};
     rv = generations_list(&a, &all, e);
+
+    /* The caller may start an empty database on this answer, so rule out a file system that is not mounted. */
     if (rv == DUST_MOVED || (rv == DUST_OK && all.n == 0)) {
         rv = target_check_absence(a.target, e);
         if (rv == DUST_OK) {
@@ -51,6 +55,8 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
         }
     } else if (rv == DUST_OK) {
         rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
+
+        /* A missing object must not be taken for a missing archive. */
         if (rv == DUST_NOTFOUND) {
             rv = DUST_CORRUPT;
         }

@@ -49,6 +49,7 @@ static void clear_ledger(struct lookup *l)
     l->alone.transaction.id = (struct vid){{0}};
 }
 
+/* Records what a transaction's first chunk says, for use when its last one arrives. */
 static void begin(struct lookup *l, const struct step *step, struct beginning *out)
 {
     const struct entry *chunk = &step->entry;
@@ -71,14 +72,18 @@ static void begin(struct lookup *l, const struct step *step, struct beginning *o
                    match_contains(&l->match, chunk->sql, chunk->sql_len);
 }
 
+/* Decides whether a committed transaction may be the one that is looked for. The last candidate wins. */
 static bool is_candidate(const struct lookup *l, const struct beginning *b)
 {
     const struct restore_request *r = l->request;
     const struct archived_transaction *t = &b->transaction;
 
+    /* An exact index needs no filter. check_result compares the last transaction with it. */
     if (l->is_exact) {
         return t->index <= l->limit;
     }
+
+    /* A store of files counts only if the request names it. */
     if (r->databases == NULL && is_file_store(t->name)) {
         return false;
     }
@@ -110,6 +115,7 @@ static int add_undo(struct span *s, const struct archived_transaction *t, struct
     return DUST_OK;
 }
 
+/* Counts a committed transaction if it lies in the span, and notes the undos from there on. */
 static int add_to_span(struct lookup *l, const struct beginning *b, struct err *e)
 {
     const struct archived_transaction *t = &b->transaction;
@@ -126,15 +132,19 @@ static int add_to_span(struct lookup *l, const struct beginning *b, struct err *
         s->batches += t->requests != 0;
         *(t->database == s->first.database ? &s->last : &s->stranger) = *t;
     }
+
+    /* Undos after the span's end are noted too, since they may have undone its transactions. */
     return b->is_undo && s->n != 0 && t->database == s->first.database ? add_undo(s, t, e) : DUST_OK;
 }
 
-/* For a chunk that takes effect. */
+/* Takes a chunk that is not rejected, and at the last one passes its transaction to the span or the search. */
 static int follow_chunk(struct lookup *l, const struct step *step, struct beginning *b, const char *name, struct err *e)
 {
     if (step->entry.part == 0) {
         begin(l, step, b);
     }
+
+    /* The ids differ if the transaction began before the part of the log that was read. */
     if (!step->entry.last || !vid_equal(&b->transaction.id, &step->entry.id)) {
         return DUST_OK;
     }
@@ -149,6 +159,7 @@ static int follow_chunk(struct lookup *l, const struct step *step, struct beginn
     return DUST_OK;
 }
 
+/* Takes a record of a shared log, and follows the chunks of each database separately. */
 static int follow_shared(struct lookup *l, const struct step *step, struct err *e)
 {
     struct account *a;
@@ -159,6 +170,7 @@ static int follow_shared(struct lookup *l, const struct step *step, struct err *
         return rv;
     }
     if (step->kind != ENVELOPE_CHUNK) {
+        /* Remember what is at the wanted index, so that the error can say why it is no transaction. */
         if (step->record.index == l->limit) {
             snprintf(l->event, sizeof l->event, "%s", step->text);
             l->is_rename = effect == EFFECT_RENAME;
@@ -177,6 +189,8 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     uint64_t index = step->record.index;
 
     w->is_done = index > l->limit;
+
+    /* Note a large transaction whose first chunk was not seen, so that the caller reads again from further back. */
     if (step->kind == ENVELOPE_CHUNK && step->entry.last && step->entry.part != 0 && index <= l->limit) {
         const struct account *a = ledger_find(&l->ledger, step->database);
         const struct beginning *b = !step->is_shared ? &l->alone : a != NULL ? a->data : NULL;
@@ -186,6 +200,7 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     return step->is_shared ? follow_shared(l, step, e) : follow_chunk(l, step, &l->alone, "", e);
 }
 
+/* Notes a gap or damage that ends within the span, and forgets the databases at a start or a gap. */
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
 {
     const struct header *h = &object->header;
@@ -228,6 +243,7 @@ static int read_from(struct lookup *l, struct archive *a, const struct catalog *
     return rv;
 }
 
+/* Checks that the search has found the transaction that was asked for, and otherwise says why not. */
 static int check_result(const struct lookup *l, const struct located *point, struct err *e)
 {
     const struct restore_request *r = l->request;
@@ -272,6 +288,8 @@ int transaction_find(struct archive *a, const struct catalog *c, const struct re
         first = first > back ? first - back : 0;
         *out = (struct found_transaction){.cluster = a->generation.cluster, .generation = a->generation.number};
         rv = read_from(&l, a, c, first, e);
+
+        /* The result stands unless a later transaction was missed because it began too early. */
         if (first == 0 || out->transaction.index > l.missed) {
             break;
         }

@@ -50,6 +50,7 @@ struct checked_snapshot {
     bool is_sound;
 };
 
+/* Marks a snapshot as unsound, and reports that unless it has only expired since the listing. */
 static void note_damage(struct checked_snapshot *s, const struct err *damage)
 {
     s->is_sound = false;
@@ -70,6 +71,8 @@ static int on_piece(void *ctx, uint64_t offset, const struct buffer *pages, stru
     return DUST_OK;
 }
 
+/* Decides whether the last sound snapshot has the same pieces for this database, so that they need not be read
+ * again. */
 static bool is_checked(const struct verification *v, const struct copy *copy)
 {
     const struct copy *before = manifest_find(&v->sound, copy->database);
@@ -78,6 +81,7 @@ static bool is_checked(const struct verification *v, const struct copy *copy)
            before->first_piece == copy->first_piece && vid_equal(&before->head, &copy->head);
 }
 
+/* Reads a snapshot with its pieces, and reports any damage. */
 static int check_snapshot(struct verification *v, size_t i, struct err *e)
 {
     const struct snapshot_id *id = &v->catalog.snapshots.at[i].id;
@@ -96,6 +100,8 @@ static int check_snapshot(struct verification *v, size_t i, struct err *e)
         s.copy = &m.copies[k];
         rv = is_checked(v, s.copy) ? DUST_OK : pieces_read(&v->archive, s.copy, on_piece, &s, e);
     }
+
+    /* Keep the header for the comparison with the log, and the manifest for is_checked. */
     if (rv == DUST_OK && s.is_sound) {
         v->heads[i] = m.header;
         manifest_free(&v->sound);
@@ -120,6 +126,7 @@ static int report_missing_snapshot(struct verification *v, uint64_t index, const
     return rv;
 }
 
+/* Checks that the snapshot which a header refers to exists, unless it has expired or was checked before. */
 static int check_reference(struct verification *v, const struct header *h, struct err *e)
 {
     const struct snapshot_list *all = &v->catalog.snapshots;
@@ -161,6 +168,7 @@ static void pass_snapshots(struct verification *v, const struct point *point, ui
 
 /* ---- the log ---- */
 
+/* Prints the range that can be restored in the unbroken part of the log that ends here. */
 static void end_chain(struct verification *v, const struct point *end)
 {
     char from[TIME_TEXT_SIZE], to[TIME_TEXT_SIZE];
@@ -174,6 +182,7 @@ static void end_chain(struct verification *v, const struct point *end)
     v->has_base = false;
 }
 
+/* Prints a gap that the archiver has recorded, and checks the snapshot that the object refers to. */
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
 {
     struct verification *v = w->ctx;
@@ -212,6 +221,7 @@ static void on_damage(struct walk *w, const struct err *damage)
     problem(w->ctx, "%s", damage->text);
 }
 
+/* Checks that the log begins with its start or, after an expiry, at the oldest snapshot that is kept. */
 static void check_beginning(struct verification *v)
 {
     const struct catalog *c = &v->catalog;
@@ -227,6 +237,7 @@ static void check_beginning(struct verification *v)
     }
 }
 
+/* Checks that the log reaches as far as `latest` says, and that its last part has a snapshot. */
 static int check_ending(struct verification *v, const struct walk *w, struct err *e)
 {
     const struct catalog *c = &v->catalog;
@@ -241,6 +252,8 @@ static int check_ending(struct verification *v, const struct walk *w, struct err
         catalog_check_end(&v->archive, c, &w->point, &why) != DUST_OK) {
         problem(v, "%s", why.text);
     }
+
+    /* If a header refers to that snapshot, check_reference has reported it already. */
     if (rv == DUST_OK && !has_snapshot && v->referred <= v->chain_start) {
         rv = report_missing_snapshot(
             v, v->chain_start, ", so the end of the log cannot be restored. An archiver may still be uploading it", e);
@@ -258,6 +271,7 @@ static void list_databases(const struct verification *v)
     }
 }
 
+/* Checks the snapshots and the log of the generation whose catalog has been read. */
 static int check_objects(struct verification *v, struct err *e)
 {
     struct walk w = {
@@ -270,7 +284,11 @@ static int check_objects(struct verification *v, struct err *e)
         return out_of_memory(e);
     }
     v->next_snapshot = v->referred = v->walked = v->chain_start = 0;
+
+    /* The 2 stands for the object in clusters/ and `latest`. An expiry adds `oldest`. */
     v->objects += 2 + c->has_expired + c->log.n;
+
+    /* The snapshots come first, because the walk compares their headers with the log. */
     for (size_t i = 0; rv == DUST_OK && i < c->snapshots.n; i++) {
         rv = check_snapshot(v, i, e);
     }
@@ -292,7 +310,7 @@ static int check_objects(struct verification *v, struct err *e)
     return rv;
 }
 
-/* Version 0.2.0 did not write it, so it may be missing. */
+/* Prints the generation's retention, or reports its damage. Version 0.2.0 did not write it, so it may be missing. */
 static int check_retention(struct verification *v, struct err *e)
 {
     unsigned number = v->archive.generation.number;
@@ -309,6 +327,7 @@ static int check_retention(struct verification *v, struct err *e)
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* Checks every object of one generation. It fails only if the check cannot go on. */
 static int check_generation(struct verification *v, unsigned number, bool is_last, struct err *e)
 {
     int rv = generation_enter(&v->archive, number, e);
@@ -319,6 +338,8 @@ static int check_generation(struct verification *v, unsigned number, bool is_las
         return rv;
     }
     rv = catalog_read(&v->archive, &v->catalog, e);
+
+    /* A cluster that ended before it had archived anything is no problem once another has followed it. */
     if (rv == DUST_OK && !is_last && catalog_is_unused(&v->catalog)) {
         print_line("generation %u is empty", number);
     } else if (rv == DUST_OK) {

@@ -50,6 +50,7 @@ static const struct known_error *known_error(const struct s3_client *c)
 
 /* ---- sending ---- */
 
+/* Signs and sends the request once, with the client's present credentials. */
 static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
 {
     struct exchange x = {.method = r->method,
@@ -87,7 +88,8 @@ static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
     return rv;
 }
 
-/* Some servers say no more than AccessDenied about a key that they do not know. */
+/* Decides what the last reply says about the credentials. Any denial raises a doubt, because some servers say no more
+ * than AccessDenied about a key that they do not know. */
 static enum credential_verdict verdict_of(const struct s3_client *c, const struct s3_request *r)
 {
     const struct known_error *known;
@@ -133,6 +135,8 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct err *e)
         rv = s3_settings_locate(&c->settings, e);
         c->is_located = rv == DUST_OK;
     }
+
+    /* The request is repeated only if it was refused and there are other credentials now. */
     for (unsigned i = 0; rv == DUST_OK && is_renewed && i <= RENEWALS_MAX; i++) {
         rv = send_once(c, r, e);
         if (rv == DUST_OK && i < RENEWALS_MAX) {
@@ -144,7 +148,7 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct err *e)
 
 /* ---- failures ---- */
 
-/* May use `text`. */
+/* Returns the advice for a failed request, which it may write to `text`. */
 static const char *remedy_for(const struct s3_client *c, long status, const char *code, char text[ERR_TEXT_MAX])
 {
     const struct known_error *known = known_error(c);
@@ -175,6 +179,9 @@ int s3_failure(const struct s3_client *c, const struct s3_request *r, struct err
 
     s3_reply_problem(s3_reply_of(&c->web.reply), c->keys.token, code, problem);
     is_full = r->status == 507 || strcasestr(code, "quota") != NULL;
+
+    /* A conflict with another request, a slow or garbled upload, and credentials that can be renewed are worth another
+     * attempt. */
     may_pass = status_may_pass(r->status) || r->status == 409 || strcmp(code, "RequestTimeout") == 0 ||
                strcmp(code, "BadDigest") == 0 || (known != NULL && known->blame == BLAMES_EXPIRY && c->keys.can_change);
     return err_set(e,

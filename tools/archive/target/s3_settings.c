@@ -12,6 +12,7 @@ static bool is_bucket_name(const char *text)
     return text[strspn(text, ".")] != '\0' && text[strspn(text, NAME_CHARACTERS)] == '\0';
 }
 
+/* Reads the parameters of an s3:// URL into the settings. `query` is empty, or begins at the question mark. */
 static int read_query(const char *query, struct s3_settings *s, struct err *e)
 {
     char source[S3_TEXT_MAX] = "";
@@ -36,6 +37,8 @@ static int read_query(const char *query, struct s3_settings *s, struct err *e)
             known = known || (strncmp(query, parameters[i].name, n) == 0 &&
                                  url_decode(query + n, len - n, parameters[i].value, parameters[i].size));
         }
+
+        /* The error shows only the parameter's name, because its value may be a secret. */
         if (!known) {
             return err_set(e, DUST_MISUSE,
                 "an s3:// URL cannot have the parameter \"%.*s\": it takes endpoint=URL, region=NAME, profile=NAME, "

@@ -77,7 +77,8 @@ struct attempts {
     uint32_t pause_ms;
 };
 
-/* A restore has several threads, which all fail together. */
+/* Warns that a request is being repeated. It does so once in WARN_AGAIN_MS for the whole process, because a restore has
+ * several threads, which all fail together. */
 static void warn_of_wait(const struct target *t, const struct err *e)
 {
     static _Atomic uint64_t quiet_until_ms;
@@ -107,9 +108,13 @@ static bool tries_again(const struct target *t, int rv, struct attempts *a, cons
     if (now - a->first_ms >= WARN_AFTER_MS) {
         warn_of_wait(t, e);
     }
+
+    /* The pause doubles up to a limit, and ends at the deadline at the latest. */
     a->pause_ms = a->pause_ms == 0 ? FIRST_PAUSE_MS : 2 * a->pause_ms;
     a->pause_ms = a->pause_ms < LONGEST_PAUSE_MS ? a->pause_ms : LONGEST_PAUSE_MS;
     end = now + a->pause_ms < end ? now + a->pause_ms : end;
+
+    /* Sleep in slices, to notice a cancellation. */
     while (clock_ms() < end && !target_is_cancelled(t)) {
         poll(NULL, 0, PAUSE_SLICE_MS);
     }
@@ -191,6 +196,7 @@ int target_list(struct target *t, const char *folder, const char *after, listed_
 
     strncpy(l.last, after, sizeof l.last - 1);
     do {
+        /* A repeated listing goes on after the last name, so that the callback gets none twice. */
         memcpy(from, l.last, sizeof from);
         rv = t->methods->list(t, folder, from, note_listed, &l, e);
         attempts.first_ms = strcmp(from, l.last) == 0 ? attempts.first_ms : 0; /* a later page has failed */

@@ -150,6 +150,8 @@ int directory_check_absence(struct target *t, struct err *e)
     if (rv != DUST_OK || stat(root, &st) == 0) {
         return rv;
     }
+
+    /* The root cannot be reached. Doubt that if it is a link, or if its parent looks like an unused mount point. */
     snprintf(parent, sizeof parent, "%.*s/", (int)(strrchr(root, '/') - root), root);
     return lstat(root, &st) == 0 || (is_missing_or_empty(parent) && !is_mount_point(parent))
                ? err_set(e, DUST_MOVED,
@@ -169,6 +171,7 @@ static int create(struct target *t, struct err *e)
     return rv == DUST_OK ? make_parents(path_of(t, "", path), 0, e) : rv;
 }
 
+/* Reads the first `limit` bytes of an open file into *out. */
 static int read_file(int fd, const char *path, size_t limit, struct buffer *out, struct err *e)
 {
     struct stat st;
@@ -203,6 +206,8 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
     if (fd < 0 && errno != ENOENT) {
         return err_sys(e, errno, "cannot read %s", path);
     }
+
+    /* The object counts as missing only if the directory itself is there. */
     if (fd < 0) {
         rv = check_root(t, e);
         return rv == DUST_OK ? DUST_NOTFOUND : rv;
@@ -212,7 +217,8 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
     return rv;
 }
 
-/* If a file system is mounted over the directory, the writer has to look at what is there now. */
+/* Fails once with DUST_MOVED if the root is another directory than at the last upload, as after a mount over it. The
+ * writer then looks at what is there now. */
 static int check_is_same(struct directory *d, struct err *e)
 {
     struct stat st;
@@ -229,6 +235,7 @@ static int check_is_same(struct directory *d, struct err *e)
                        : DUST_OK;
 }
 
+/* Stores an object as a file that gets its name only when it is complete and flushed. */
 static int put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e)
 {
     char path[PATH_MAX];
@@ -238,6 +245,8 @@ static int put(struct target *t, const char *name, const struct buffer *data, en
     if (rv == DUST_OK) {
         rv = new_file_open(&file, path_of(t, name, path), 0600, e);
     }
+
+    /* The object's folder does not exist yet. Create it, but never the root, which may have been unmounted. */
     if (rv == DUST_NOTFOUND) {
         rv = check_root(t, e);
         if (rv == DUST_OK) {
@@ -273,8 +282,9 @@ static int compare_names(const void *a, const void *b, void *names)
     return strcmp((const char *)names + *(const uint64_t *)a, (const char *)names + *(const uint64_t *)b);
 }
 
-/* readdir may miss a file that is added meanwhile, and yet return a later one. So a first pass finds the last name, and
- * the second takes only the names up to that. */
+/* Collects the names after `after` in one buffer, with the offset of each. readdir may miss a file that is added
+ * meanwhile, and yet return a later one. So a first pass finds the last name, and the second takes only the names up to
+ * that. */
 static int read_names(
     DIR *dir, const char *path, const char *after, struct buffer *names, struct numbers *offsets, struct err *e)
 {
@@ -299,6 +309,7 @@ static int read_names(
     return errno != 0 ? err_sys(e, errno, "cannot list %s", path) : DUST_OK;
 }
 
+/* Passes the files of a folder to the callback, sorted by name. */
 static int list(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e)
 {
     char path[PATH_MAX];
@@ -307,6 +318,7 @@ static int list(struct target *t, const char *folder, const char *after, listed_
     DIR *dir = opendir(path_of(t, folder, path));
     int rv;
 
+    /* A folder is created with its first object, so a missing one is empty, provided that the root exists. */
     if (dir == NULL) {
         return errno == ENOENT ? check_root(t, e) : err_sys(e, errno, "cannot list %s", path);
     }

@@ -10,7 +10,8 @@
 #define PAGE_TOKEN_MAX 4096
 #define IDLE_PAGES_MAX 100000 /* in a row without a new key; each may have passed a thousand deleted objects */
 
-/* A missing bucket has the same status, and so has any path on a server that is not S3. */
+/* Decides whether the reply says that the object does not exist. The status is not enough: a missing bucket has the
+ * same, and so has any path on a server that is not S3. */
 static bool object_is_missing(const struct s3_client *c, const struct s3_request *r)
 {
     return r->status == 404 && s3_error_is(c, "NoSuchKey");
@@ -28,7 +29,8 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
     return object_is_missing(c, &r) ? DUST_NOTFOUND : s3_failure(c, &r, e);
 }
 
-/* For a server without conditional writes. Two writers can still pass this check at the same moment. */
+/* Checks that an object does not exist, for a server without conditional writes. Two writers can still pass this check
+ * at the same moment. */
 static int check_is_new(struct target *t, const char *name, struct err *e)
 {
     struct buffer first = {.data = NULL};
@@ -47,6 +49,7 @@ static bool refuses_condition(const struct s3_client *c, const struct s3_request
            (r->status == 400 && (strcmp(code, "NotImplemented") == 0 || strcasestr(problem, "If-None-Match") != NULL));
 }
 
+/* Stores an object. For PUT_NEW it uses a conditional write, unless the server has refused one before. */
 static int put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e)
 {
     struct s3_client *c = (struct s3_client *)t;
@@ -58,6 +61,8 @@ static int put(struct target *t, const char *name, const struct buffer *data, en
         rv = s3_send(c, &r, e);
         c->lacks_conditions = rv == DUST_OK && refuses_condition(c, &r);
     }
+
+    /* This also repeats the request whose condition has just been refused. */
     if (mode != PUT_NEW || c->lacks_conditions) {
         r.only_if_new = false;
         rv = mode == PUT_NEW ? check_is_new(t, name, e) : DUST_OK;
@@ -93,6 +98,7 @@ struct pages {
     bool is_done;
 };
 
+/* Requests the next page of a listing, and leaves it in the client's reply. */
 static int ask_for_page(struct s3_client *c, const struct pages *p, struct err *e)
 {
     struct buffer query = {.data = NULL};
@@ -119,7 +125,7 @@ static int bad_listing(const struct pages *p, const char *fault, struct err *e)
         e, DUST_IO, "the server's listing of %.300s %s. Use a server that implements ListObjectsV2", p->prefix, fault);
 }
 
-/* `rest` is what follows the object's key in the listing. */
+/* Returns the size that a listing gives for an object, or SIZE_UNLISTED. `rest` is what follows the object's key. */
 static uint64_t listed_size(struct s3_reply rest)
 {
     char text[24];
@@ -131,7 +137,7 @@ static uint64_t listed_size(struct s3_reply rest)
     return strtoull(text, NULL, 10);
 }
 
-/* A key that does not fit the request is an error: to pass over it could make a full folder look empty. */
+/* Passes the new keys of one page to the callback. */
 static int read_keys(struct pages *p, struct s3_reply reply, listed_fn listed, void *ctx, struct err *e)
 {
     size_t prefix_len = strlen(p->prefix);
@@ -139,9 +145,12 @@ static int read_keys(struct pages *p, struct s3_reply reply, listed_fn listed, v
 
     p->idle++;
     while (!p->is_done && s3_reply_next(&reply, "Key", key, sizeof key)) {
+        /* A key that does not fit the request is an error: to pass over it could make a full folder look empty. */
         if (strncmp(key, p->prefix, prefix_len) != 0) {
             return bad_listing(p, "has keys from elsewhere", e);
         }
+
+        /* Skip the keys up to the start, a repeat of the last one, and the objects in subfolders. */
         if (strcmp(key, p->first) <= 0 || strcmp(key, p->last) == 0 || strchr(key + prefix_len, '/') != NULL) {
             continue;
         }
@@ -155,7 +164,8 @@ static int read_keys(struct pages *p, struct s3_reply reply, listed_fn listed, v
     return DUST_OK;
 }
 
-/* A page may be empty and yet not the last, as where a bucket with versions has many deleted objects. */
+/* Ends the listing, or prepares the request for its next page. It fails if the server makes no progress. A page may be
+ * empty and yet not the last, as where a bucket with versions has many deleted objects. */
 static int find_next_page(struct pages *p, struct s3_reply reply, struct err *e)
 {
     char truncated[8];
@@ -180,6 +190,7 @@ static int find_next_page(struct pages *p, struct s3_reply reply, struct err *e)
     return DUST_OK;
 }
 
+/* Passes the objects of a folder to the callback, page by page. */
 static int list(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e)
 {
     struct s3_client *c = (struct s3_client *)t;

@@ -45,10 +45,12 @@ static uint64_t end_of(const struct appender *p)
 
 /* ---- one object ---- */
 
+/* Sends the encoded object, and makes it the tail if its name was free. */
 static int send_object(struct appender *p, struct err *e)
 {
     int rv = target_put(p->archive->target, p->name.text, &p->stored, PUT_NEW, e);
 
+    /* After DUST_AGAIN the target may still store the object. That doubt lasts until the name is known to be taken. */
     p->is_unsettled = rv == DUST_AGAIN || (p->is_unsettled && rv != DUST_OK && rv != DUST_EXISTS);
     if (rv == DUST_OK) {
         *p->tail = (struct log_tail){.exists = true, .header = p->header};
@@ -56,6 +58,8 @@ static int send_object(struct appender *p, struct err *e)
     return rv;
 }
 
+/* Encodes and sends the object that follows the tail. It keeps the bytes, so that the request can be repeated
+ * exactly. */
 static int put_object(struct appender *p, struct header *h, const struct buffer *body, struct err *e)
 {
     int rv;
@@ -94,6 +98,8 @@ int appender_confirm_start(struct appender *p, struct err *e)
     if (rv == DUST_OK && found.to.at.index < p->start.to.at.index) {
         rv = archive_put(p->archive, name, &p->start, NULL, PUT_REPLACE, e);
     }
+
+    /* A start that is missing or damaged is left alone. Any other failure is tried again. */
     rv = is_damage(rv) ? DUST_OK : rv;
     p->must_confirm_start = rv != DUST_OK;
     return rv;
@@ -111,6 +117,7 @@ int appender_settle(struct appender *p, struct err *e)
     struct header found;
     int rv;
 
+    /* A request that was made for another cluster's generation is forgotten. */
     p->bridge_to = 0;
     p->is_unsettled = p->is_unsettled && vid_equal(&p->header.cluster, &p->archive->generation.cluster);
     if (!p->is_unsettled) {
@@ -120,8 +127,13 @@ int appender_settle(struct appender *p, struct err *e)
     if (rv != DUST_EXISTS) {
         return rv;
     }
+
+    /* The name is taken, or the log has gone on. See which object has it. */
     rv = archive_get_header(p->archive, p->name, &found, e);
     p->is_unsettled = rv != DUST_OK && !is_damage(rv);
+
+    /* The late request may still replace this longer object. Go back to the end of the shorter one, and bridge the
+     * difference. */
     if (rv == DUST_OK && found.kind == OBJECT_LOG && found.to.at.index > p->header.to.at.index) {
         *p->tail = (struct log_tail){.exists = true, .header = p->header};
         p->bridge_to = found.to.at.index;
@@ -132,6 +144,8 @@ int appender_settle(struct appender *p, struct err *e)
 
 /* ---- records ---- */
 
+/* Looks for another writer's object after the tail. One further on calls for a bridge, and one right after the tail
+ * gives DUST_EXISTS. */
 static int look_ahead(struct appender *p, struct err *e)
 {
     struct numbers later = {.at = NULL};
@@ -177,6 +191,9 @@ int appender_put_records(
     h.from = h.to = p->tail->header.to;
     h.chain_start = p->tail->header.chain_start;
     h.last_jump = p->tail->header.last_jump;
+
+    /* A bridge ends where the other writer's objects go on. A writer that does not lead yet takes a single record, so
+     * that a late request of its predecessor can only make the object longer. */
     if (rv == DUST_OK) {
         rv = take_records(&h, records, is_bridge ? p->bridge_to : UINT64_MAX, is_careful && !is_bridge, &body.len, e);
     }
@@ -200,6 +217,7 @@ int appender_mark(struct appender *p, uint64_t snapshot, struct err *e)
     struct header found;
     int rv;
 
+    /* A server that ignores conditional writes lets two writers both succeed. Here one of them notices the other. */
     if (p->has_marked && p->archive->target->may_replace) {
         rv = archive_get(p->archive, name_in_generation(p->archive->generation.number, "latest"), &found, NULL, e);
         if (rv != DUST_OK && !is_damage(rv)) {

@@ -39,6 +39,7 @@
 
 /* ---- the supervisor ---- */
 
+/* Asks the member for its head, records that as a sample and perhaps as the goal, and wakes the other threads. */
 static int take_sample(struct archiver *a, struct err *e)
 {
     struct sample sample = {.at_ms = clock_ms()};
@@ -46,6 +47,7 @@ static int take_sample(struct archiver *a, struct err *e)
     bool wants_goal, is_blank;
     int rv;
 
+    /* Read the wish for a goal before the head, so that the goal includes every commit before that wish. */
     pthread_mutex_lock(&a->mutex);
     wants_goal = a->wants_goal && !a->has_goal;
     pthread_mutex_unlock(&a->mutex);
@@ -63,6 +65,8 @@ static int take_sample(struct archiver *a, struct err *e)
         a->has_goal = true;
         a->is_goal_blank = is_blank;
     }
+
+    /* The tick is given even if the member does not answer, so that the other threads keep running. */
     a->ticks++;
     pthread_cond_broadcast(&a->ticked);
     pthread_mutex_unlock(&a->mutex);
@@ -79,6 +83,7 @@ static int report_all(struct archiver *a, bool is_closing, struct err *e)
     return rv;
 }
 
+/* During the last upload, asks the member whether another member goes on archiving to this target. */
 static void look_for_successor(struct destination *d)
 {
     const struct archiver *a = d->archiver;
@@ -93,6 +98,8 @@ static void look_for_successor(struct destination *d)
     destination_unlock(d);
 }
 
+/* Sleeps until the next tick or the stop. A request for a goal ends the sleep at once, unless the member has just
+ * failed to answer, which would make the supervisor spin. */
 static void await_next_tick(struct archiver *a, bool is_silent)
 {
     struct timespec until =
@@ -105,6 +112,7 @@ static void await_next_tick(struct archiver *a, bool is_silent)
     pthread_mutex_unlock(&a->mutex);
 }
 
+/* Runs the supervisor's thread, which samples the member's head at each tick until the archiver stops. */
 static void *supervise(void *arg)
 {
     struct archiver *a = arg;
@@ -115,6 +123,8 @@ static void *supervise(void *arg)
     for (await_next_tick(a, false); !atomic_load(&a->stopping); await_next_tick(a, rv != DUST_OK)) {
         rv = take_sample(a, &e);
         answered_ms = rv == DUST_OK ? clock_ms() : answered_ms;
+
+        /* A short silence, as during a takeover, is not reported as a failure. */
         for (unsigned i = 0; (rv == DUST_OK || clock_ms() - answered_ms >= SILENT_MS) && i < a->options->n_urls; i++) {
             destination_note_result(&a->destinations[i], JOB_MEMBER, rv, &e);
         }
@@ -170,6 +180,8 @@ int archiver_start(const struct archiver_options *options, struct archiver **out
             .shipped_ms = now,
             .restorable_ms = now};
     }
+
+    /* The threads and the reports rely on there being a sample, so the first one is taken here. */
     rv = source_open(options, &a->db, e);
     if (rv == DUST_OK) {
         rv = take_sample(a, e);
@@ -217,6 +229,7 @@ static bool is_complete(const struct destination *d)
     return destination_has_reached_goal(d) && destination_is_restorable(d);
 }
 
+/* Decides whether a thorough finish is done for a target (DUST_OK), has failed (DUST_IO), or goes on (DUST_AGAIN). */
 static int thorough_result(const struct destination *d)
 {
     if (is_complete(d) && d->is_settled && d->thorough_rounds != 0) {
@@ -238,7 +251,8 @@ static bool has_own_archive(const struct archiver *a)
     return any;
 }
 
-/* A restore needs neither `latest` nor the record of the stop, so a target that stalls is not waited for to take them. */
+/* Decides whether the last upload to a target counts as complete. A restore needs neither `latest` nor the record of
+ * the stop, so a target that stalls is not waited for to take them. */
 static bool needs_nothing_more(const struct destination *d, bool has_stalled)
 {
     const struct archiver *a = d->archiver;
@@ -248,12 +262,16 @@ static bool needs_nothing_more(const struct destination *d, bool has_stalled)
     if (is_complete(d) && (has_stalled || has_ended_cleanly)) {
         return true;
     }
+
+    /* The member has no data that the target could lack. */
     if (a->is_goal_blank && accepts_nothing) {
         return true;
     }
     return d->is_foreign && has_own_archive(a); /* these commits never belonged there */
 }
 
+/* Decides whether the last upload cannot succeed: the target refuses it and no other member takes over, or the member
+ * does not answer. */
 static bool is_hopeless(const struct destination *d, uint64_t elapsed_ms)
 {
     if (d->is_refused) {
@@ -265,6 +283,8 @@ static bool is_hopeless(const struct destination *d, uint64_t elapsed_ms)
     return !d->archiver->has_goal && elapsed_ms >= FINISH_NO_GOAL_MS;
 }
 
+/* Decides whether the last upload to a target is done (DUST_OK), is left to another member (DUST_MOVED), has failed
+ * (DUST_IO), or goes on (DUST_AGAIN). */
 static int last_upload_result(const struct destination *d)
 {
     const struct archiver *a = d->archiver;
@@ -304,6 +324,7 @@ int archiver_finish(struct archiver *a, bool is_thorough)
         for (unsigned i = 0; i < a->options->n_urls && rv != DUST_AGAIN; i++) {
             int one = is_thorough ? thorough_result(&a->destinations[i]) : last_upload_result(&a->destinations[i]);
 
+            /* The worst result counts: DUST_AGAIN, then DUST_IO, then DUST_MOVED. */
             rv = one == DUST_OK || (one == DUST_MOVED && rv == DUST_IO) ? rv : one;
         }
     } while (rv == DUST_AGAIN && pthread_cond_timedwait(&a->changed, &a->mutex, &until) == 0);
@@ -331,6 +352,8 @@ void archiver_stop(struct archiver *a)
     atomic_store(&a->stopping, true);
     pthread_cond_broadcast(&a->ticked);
     pthread_mutex_unlock(&a->mutex);
+
+    /* A thread that is stuck still uses the archiver, so nothing can be freed. */
     if (!join_threads(a)) {
         return;
     }

@@ -82,7 +82,8 @@ static bool read_records(const struct archiver_options *o, sqlite3 *db, const st
     return point.at.index == h->to.at.index && point_agrees(&point, &h->to);
 }
 
-/* `last` is the object's header, or the copy of it in `latest`. If the object is damaged and can be made again, this writes it. */
+/* Writes the last log object again if it is missing, damaged or too short, and can still be made. `last` is its header,
+ * or the copy of that in `latest`. */
 static int mend_last_object(struct checker *k, const struct header *last, struct err *e)
 {
     const struct archiver_options *o = k->d->archiver->options;
@@ -96,8 +97,12 @@ static int mend_last_object(struct checker *k, const struct header *last, struct
     if (found == DUST_OK ? h.to.at.index >= last->to.at.index : !is_damage(found)) {
         return found;
     }
+
+    /* The copy in `latest` has lost the object's kind, so work it out from the points. */
     h = *last;
     h.kind = is_start ? OBJECT_START : h.to.at.index == h.chain_start ? OBJECT_GAP : OBJECT_LOG;
+
+    /* A start or a gap has no body. Any other object needs its records from the member. */
     if (h.kind != OBJECT_LOG || (source_open(o, &db, e) == DUST_OK && read_records(o, db, &h, &body))) {
         rv = archive_put(k->archive, name, &h, &body, found == DUST_NOTFOUND ? PUT_NEW : PUT_REPLACE, e);
         if (rv == DUST_OK) {
@@ -131,7 +136,8 @@ static int check_latest(struct checker *k, struct header *last, struct err *e)
 
 /* ---- one check ---- */
 
-/* Sets *first_point, which the log has to reach. */
+/* Checks that the newest snapshot has all its pieces, with the right sizes. Sets *first_point, which the log has to
+ * reach. */
 static int check_snapshot(struct checker *k, uint64_t *first_point, struct err *e)
 {
     struct manifest m = {.copies = NULL};
@@ -140,6 +146,8 @@ static int check_snapshot(struct checker *k, uint64_t *first_point, struct err *
 
     if (rv == DUST_OK) {
         *first_point = manifest_first_point(&m.header);
+
+        /* An older version's snapshot has no tally. The one from the last check saves reading each piece's header. */
         if (m.header.tally == 0) {
             m.header.tally = k->tally;
         }
@@ -157,7 +165,8 @@ static int check_snapshot(struct checker *k, uint64_t *first_point, struct err *
     return rv;
 }
 
-/* Before damage is believed. DUST_STALE: the snapshot is not the newest any more, so what is missing may have expired. */
+/* Confirms that the checked snapshot is still the newest, before damage is believed. DUST_STALE: it is not, so what is
+ * missing may have expired. */
 static int check_is_still_newest(struct checker *k, struct err *e)
 {
     struct snapshot_list all = {.at = NULL};
@@ -170,6 +179,7 @@ static int check_is_still_newest(struct checker *k, struct err *e)
     return rv;
 }
 
+/* Checks that the log leads from the snapshot to its known end, and mends the last object if that is damaged. */
 static int check_log(struct checker *k, struct header last, uint64_t first_point, struct err *e)
 {
     uint64_t end;
@@ -187,6 +197,8 @@ static int check_log(struct checker *k, struct header last, uint64_t first_point
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Only the last object can be written again. The second check shows whether that was the fault. */
     rv = mend_last_object(k, &last, e);
     if (rv != DUST_OK) {
         return rv;
@@ -194,7 +206,8 @@ static int check_log(struct checker *k, struct header last, uint64_t first_point
     return log_check(k->archive, k->checked.index, end, &k->n_listed, e);
 }
 
-/* If the result is one for which is_damage holds, *where says what is damaged. */
+/* Checks the newest snapshot, and then the log after it. If the result is one for which is_damage holds, *where says
+ * what is damaged. */
 static int check_objects(
     struct checker *k, const struct header *tail, bool has_snapshot, enum damage *where, struct err *e)
 {
@@ -202,6 +215,8 @@ static int check_objects(
     int rv, newest;
 
     *where = DAMAGE_SNAPSHOT;
+
+    /* The log's header names the newest snapshot that its writer knew, which shows if that one has vanished. */
     if (!has_snapshot || k->checked.index + 1 < tail->snapshot) {
         return err_set(e, DUST_CORRUPT, "the snapshot at index %" PRIu64 " is missing", tail->snapshot - 1);
     }
@@ -217,11 +232,13 @@ static int check_objects(
     return check_log(k, *tail, first_point, e);
 }
 
+/* Checks that a new process would find working credentials, and records a problem if not. */
 static int check_credentials(struct checker *k, struct err *e)
 {
     struct err why, problem = {.code = DUST_OK};
     int rv = target_check_credentials(k->archive->target, name_of_cluster(k->archive->generation.number).text, &why);
 
+    /* An outage says nothing about the credentials. */
     if (rv == DUST_AGAIN || rv == DUST_INTERRUPTED) {
         return err_set(e, rv, "%s", why.text);
     }
@@ -233,6 +250,7 @@ static int check_credentials(struct checker *k, struct err *e)
     return DUST_OK;
 }
 
+/* Publishes the result of a check, and plans the next one. That comes later the more objects were listed. */
 static void record_result(struct checker *k, enum damage damage, bool is_new_snapshot, struct err *why)
 {
     uint64_t now_ms = clock_ms(), pause_ms = checker_pause_ms(k, true);

@@ -71,6 +71,8 @@ int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned
             note_progress(c);
         }
     }
+
+    /* Both buffers have the size of a piece, which is too much to keep until the next snapshot. */
     buffer_free(&pages);
     buffer_free(&c->archive->stored);
     if (rv == DUST_OK) {
@@ -98,7 +100,8 @@ static void raise_first_point(struct copier *c, uint64_t index)
     *first = index > *first ? index : *first;
 }
 
-/* What has been seen of the member's databases so far may be as new as its present index. */
+/* Raises the manifest's first point to the member's present index, because what has been seen of its databases so far
+ * may be as new as that. */
 static int note_present(struct round *r, struct err *e)
 {
     struct node_version head;
@@ -110,7 +113,8 @@ static int note_present(struct round *r, struct err *e)
     return rv;
 }
 
-/* Gives the entry for a database that needs no upload. */
+/* Gives the manifest's entry for a database that needs no upload: it has no content, or the previous snapshot has this
+ * version with all its pieces. */
 static bool find_unchanged(struct round *r, const struct source_database *db, struct copy *out)
 {
     const struct copy *before = manifest_find(&r->previous, db->id);
@@ -126,6 +130,8 @@ static bool find_unchanged(struct round *r, const struct source_database *db, st
     return true;
 }
 
+/* Opens a read snapshot of a listed database, and waits for a while if its file is not up to date yet. DUST_BUSY: it
+ * has not become ready. */
 static int pin(struct round *r, const struct source_database *wanted, sqlite3 **db, struct pinned *p, struct err *e)
 {
     uint64_t until = clock_ms() + CATCH_UP_MS;
@@ -138,6 +144,7 @@ static int pin(struct round *r, const struct source_database *wanted, sqlite3 **
     return rv == DUST_AGAIN ? DUST_BUSY : rv;
 }
 
+/* Uploads one database, and adds it to the manifest, unless it has been dropped meanwhile. */
 static int upload_database(struct round *r, const struct source_database *wanted, struct err *e)
 {
     struct pinned pinned;
@@ -149,6 +156,8 @@ static int upload_database(struct round *r, const struct source_database *wanted
         rv = copier_add_pinned(r->copier, db, &pinned, wanted->name, e);
         sqlite3_close(db);
     }
+
+    /* The snapshot then lacks the database, so it is valid only for points after the drop. */
     if (rv != DUST_OK && source_is_dropped(r->member, wanted->id)) {
         return note_present(r, e);
     }
@@ -158,7 +167,8 @@ static int upload_database(struct round *r, const struct source_database *wanted
     return rv;
 }
 
-/* Before anything is uploaded, so that the other members do not wait for this one. */
+/* Fails if this member cannot read a database that has changed. That is checked before anything is uploaded, so that
+ * the other members do not wait for this one. */
 static int check_are_readable(struct round *r, struct err *e)
 {
     struct copy unused;
@@ -172,10 +182,12 @@ static int check_are_readable(struct round *r, struct err *e)
     return DUST_OK;
 }
 
+/* Reads the previous snapshot's manifest, and finds out which of its pieces can be used again. */
 static int read_previous(struct round *r, const struct snapshot_id *id, struct err *e)
 {
     int rv = snapshot_get(r->copier->archive, id, &r->previous, e);
 
+    /* With an empty manifest, every database is uploaded anew. */
     if (is_damage(rv)) {
         manifest_free(&r->previous);
         return DUST_OK;

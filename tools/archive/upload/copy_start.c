@@ -8,6 +8,7 @@
 
 #define ATTEMPTS 20
 
+/* Sets *is_found if the member's log has a rename between the index `after` and its head. */
 static int find_rename(const struct archiver_options *o, sqlite3 *member, uint64_t after, bool *is_found, struct err *e)
 {
     struct point point = {.at = {.index = after, .is_shared = true}};
@@ -37,7 +38,7 @@ static int find_rename(const struct archiver_options *o, sqlite3 *member, uint64
     return rv;
 }
 
-/* *is_outdated: the names may be later ones. */
+/* Lists the member's databases. Sets *is_outdated if their names may be later ones than those at `index`. */
 static int list_after(
     const struct archiver_options *o, uint64_t index, struct source_list *list, bool *is_outdated, struct err *e)
 {
@@ -63,6 +64,7 @@ int copy_start_take(
         bool is_outdated = false;
         int rv = source_open_pinned(o, db, pinned, e);
 
+        /* An open connection means that the member has one database, which needs no list. */
         if (rv != DUST_OK || *db != NULL) {
             return rv;
         }

@@ -48,6 +48,7 @@ void destination_measure(struct destination *d)
 {
     const struct archiver *a = d->archiver;
 
+    /* Find the newest sample that the archive covers. */
     for (uint64_t age = 0; age < a->n_samples && age < SAMPLES_MAX; age++) {
         const struct sample *sample = &a->samples[(a->n_samples - 1 - age) % SAMPLES_MAX];
 
@@ -85,6 +86,7 @@ bool destination_await_tick(struct destination *d, uint64_t *last_tick)
     return !atomic_load(&a->stopping);
 }
 
+/* Returns the state that is reported to the member. A failure of the retention or of the expiry does not count. */
 static enum archiver_state state_of(const struct destination *d)
 {
     if (d->is_refused) {
@@ -110,6 +112,9 @@ int destination_report(struct destination *d, sqlite3 *db, bool is_closing, stru
     pthread_mutex_lock(&a->mutex);
     destination_measure(d);
     sampled_ms = a->samples[(a->n_samples - 1) % SAMPLES_MAX].at_ms;
+
+    /* `needs_after` tells the member which part of its log to keep. Until a place in the log is chosen, that is all of
+     * it. */
     r = (struct archiver_report){.state = is_closing || destination_is_closing(d) ? ARCHIVER_CLOSED : state_of(d),
         .needs_after = d->progress.has_tail && !d->is_looking ? d->progress.tail.to.at.index : 0,
         .is_moving = d->shipped_ms + MOVING_MS > now || d->log_moved_ms + MOVING_MS > now,
@@ -147,6 +152,8 @@ void destination_note_problem(struct destination *d, enum problem which, const c
     destination_lock(d);
     has_changed = strcmp(d->problems[which], text) != 0;
     snprintf(d->problems[which], sizeof d->problems[which], "%s", text);
+
+    /* Only damage to the archive counts as an error. The other problems are about this machine's files. */
     if (has_changed && which == PROBLEM_DAMAGE && text[0] != '\0') {
         d->errors++;
         d->error_us = wall_clock_us();
@@ -163,7 +170,8 @@ void destination_note_problem(struct destination *d, enum problem which, const c
     }
 }
 
-/* A failure that will not pass by itself, such as a full target, is tried again more slowly. */
+/* Returns the pause before the next attempt. It doubles with each failure, but is limited by how long the outage has
+ * lasted. A failure that will not pass by itself, such as a full target, is tried again more slowly. */
 static uint64_t pause_ms(unsigned failures, uint64_t outage_ms, int rv)
 {
     uint64_t part_ms = outage_ms / (rv == DUST_AGAIN || rv == DUST_BUSY ? 10 : 2);
@@ -175,6 +183,7 @@ static uint64_t pause_ms(unsigned failures, uint64_t outage_ms, int rv)
     return ms - randombytes_uniform((uint32_t)(ms / 4 + 1)); /* so that the members do not all come back at once */
 }
 
+/* Clears a job's failures, and logs the recovery if nothing else is failing. */
 static void note_success(struct destination *d, enum job job)
 {
     bool has_recovered;
@@ -190,13 +199,14 @@ static void note_success(struct destination *d, enum job job)
     }
 }
 
-/* No target returns these codes. */
+/* Decides whether a failure means that the member is not ready. No target returns these codes. */
 static bool waits_for_member(int rv)
 {
     return rv == DUST_BUSY || rv == DUST_NOLEADER;
 }
 
-/* An outage of the target is logged once, whichever jobs it fails, and again only if its cause changes. */
+/* Decides whether a failure is worth a line in the log. An outage of the target is logged once, whichever jobs it
+ * fails, and again only if its cause changes. */
 static bool is_new_failure(const struct destination *d, enum job job, int rv, uint64_t now)
 {
     bool is_target_failing = d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] != 0;
@@ -229,6 +239,8 @@ uint64_t destination_note_result(struct destination *d, enum job job, int rv, co
     if (rv == DUST_OK) {
         note_success(d, job);
     }
+
+    /* A stop cancels the requests, which is no failure. */
     if (rv == DUST_OK || atomic_load(&d->archiver->stopping)) {
         return 0;
     }

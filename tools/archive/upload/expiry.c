@@ -45,6 +45,7 @@ static void log_once(struct removal *r)
     r->is_logged = true;
 }
 
+/* Deletes one object of a series, unless the expiry has to pause. */
 static int remove_one(struct removal *r, struct name name, struct err *e)
 {
     int rv;
@@ -52,6 +53,9 @@ static int remove_one(struct removal *r, struct name name, struct err *e)
     if (r->expiry->must_pause(r->expiry->ctx)) {
         return err_set(e, DUST_INTERRUPTED, "interrupted");
     }
+
+    /* The series is logged before it begins. After a failed run it is logged only once a deletion works, so that a
+     * target which refuses does not fill the log. */
     if (!r->expiry->is_stuck) {
         log_once(r);
     }
@@ -110,7 +114,7 @@ static int remove_before(struct removal *r, uint64_t index, size_t spared, struc
 
 /* ---- within a generation ---- */
 
-/* Its pieces are marked as needed. */
+/* Reads a snapshot's header, and marks its pieces as needed. DUST_CORRUPT: it is damaged, or lacks pieces. */
 static int get_whole_snapshot(
     struct archive *a, const struct snapshot_id *id, struct inventory *pieces, struct header *h, struct err *e)
 {
@@ -130,7 +134,8 @@ static int get_whole_snapshot(
     return rv;
 }
 
-/* If two members took snapshots at once, a later one can use old pieces that the base does not. */
+/* Marks the pieces of the other snapshots that are kept as needed. If two members took snapshots at once, a later one
+ * can use old pieces that the base does not. */
 static int claim_for_later_snapshots(struct removal *r, const struct snapshot_id *base, struct err *e)
 {
     struct header unused;
@@ -141,6 +146,8 @@ static int claim_for_later_snapshots(struct removal *r, const struct snapshot_id
 
         if (id->index >= base->index && !snapshot_id_equal(id, base)) {
             rv = get_whole_snapshot(r->archive, id, &r->pieces, &unused, e);
+
+            /* A damaged later snapshot does not hold up the expiry, since the base leads to its points too. */
             if (rv == DUST_CORRUPT) {
                 rv = DUST_OK;
             }
@@ -149,6 +156,7 @@ static int claim_for_later_snapshots(struct removal *r, const struct snapshot_id
     return rv;
 }
 
+/* Writes `oldest` for the base, unless it names that snapshot or a later one already. */
 static int mark_oldest(struct archive *a, const struct header *base, struct err *e)
 {
     struct name name = name_in_generation(a->generation.number, "oldest");
@@ -163,6 +171,7 @@ static int mark_oldest(struct archive *a, const struct header *base, struct err 
     return archive_put(a, name, &h, NULL, PUT_REPLACE, e);
 }
 
+/* Deletes the snapshots, pieces and log objects of this generation that come before the base. */
 static int expire_before(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
     const struct snapshot_id *base = limits->base.id;
@@ -178,11 +187,14 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     snprintf(r.what, sizeof r.what,
         "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
         base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
+
+    /* The log object that holds the base stays, so there is work only if a second one was listed, or an older piece. */
     if (rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].index < base->index)) &&
         (rv = get_whole_snapshot(a, base, &r.pieces, &h, e)) == DUST_OK &&
         (rv = claim_for_later_snapshots(&r, base, e)) == DUST_OK) {
         int marked = mark_oldest(a, &h, e);
 
+        /* `oldest` is written before the deletions, unless the target is too full for it. */
         rv = marked == DUST_FULL ? DUST_OK : marked;
         if (rv == DUST_OK) {
             rv = remove_before(&r, base->index, 1, e);
@@ -222,6 +234,8 @@ struct ancestry {
     struct numbers follows; /* for each earlier one, the generation that was the current one when it began */
 };
 
+/* Lists when each earlier generation began and which one it followed, and then the archiver's own snapshots. A damaged
+ * generation is left out. */
 static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
 {
     const struct snapshot_list *snapshots = out->limits->snapshots;
@@ -370,7 +384,8 @@ static int expire_generation(
     return rv;
 }
 
-/* `latest` is the last object to go. */
+/* Deletes the rest of a generation whose deletion was interrupted. Its object in clusters/ was the first to go, and
+ * `latest` is the last. */
 static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
 {
     struct removal r = {.expiry = x, .archive = a};
@@ -388,6 +403,7 @@ static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* Deletes the earlier generations that have expired, oldest first, up to the first one that has to stay. */
 static int expire_ancestors(struct expiry *x, struct archive *a, const struct ancestry *y, struct err *e)
 {
     unsigned first = y->n_earlier != 0 ? (unsigned)y->times.at[0].id.index : y->own.number;
@@ -404,6 +420,8 @@ static int expire_ancestors(struct expiry *x, struct archive *a, const struct an
         a->generation = (struct generation){.number = (unsigned)y->times.at[i].id.index};
         rv = expire_generation(x, a, y, i, &is_kept, e);
     }
+
+    /* A generation whose deletion was interrupted is no longer listed. It is the one before the first that is. */
     if (rv == DUST_OK && first > 1 && base.id != NULL) {
         a->generation = (struct generation){.number = first - 1};
         rv = finish_generation(x, a, e);
@@ -411,6 +429,7 @@ static int expire_ancestors(struct expiry *x, struct archive *a, const struct an
     return rv;
 }
 
+/* Expires the earlier generations, and plans when to look at them again. */
 static int expire_predecessors(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
     const struct snapshot_id *newest = &limits->snapshots->at[limits->snapshots->n - 1].id;
@@ -419,6 +438,7 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
     struct header h;
     int rv = inventory_load(a, &pieces, e);
 
+    /* No generation is deleted unless this one has a whole snapshot to restore from. */
     if (rv == DUST_OK) {
         rv = get_whole_snapshot(a, newest, &pieces, &h, e);
     }
@@ -444,6 +464,7 @@ int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *
     const struct snapshot_id *base = limits->base.id;
     int rv = DUST_OK;
 
+    /* Within the generation there is nothing new to delete until the base changes. */
     if (base != NULL && (!x->has_base || !snapshot_id_equal(base, &x->base))) {
         rv = expire_before(x, a, limits, e);
         x->has_base = rv == DUST_OK;

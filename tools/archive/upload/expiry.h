@@ -28,6 +28,8 @@ struct expiry_limits {
     unsigned rival;           /* as in struct succession */
 };
 
+/* Deletes what comes before the base, and the earlier generations that have expired. DUST_CORRUPT: a snapshot that has
+ * to stay is damaged. */
 int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e);
 
 /* Deletes a snapshot's pieces before the number `end`. */

@@ -38,6 +38,7 @@ uint64_t maintenance_pause_ms(const struct maintenance *u, bool is_busy)
 
 /* ---- the retention ---- */
 
+/* Chooses the retention: from --keep or the record, or else from the generation before, or else from the snapshots. */
 static int choose_keep(struct maintenance *u, const struct snapshot_list *snapshots, uint64_t recorded_ms,
     uint64_t *keep_ms, struct err *e)
 {
@@ -47,6 +48,7 @@ static int choose_keep(struct maintenance *u, const struct snapshot_list *snapsh
     int rv = DUST_OK;
 
     if (given_ms != 0 || recorded_ms != 0) {
+        /* --keep may shorten the record only once, so that members with different values do not undo each other's. */
         *keep_ms = given_ms > recorded_ms || (given_ms != 0 && !u->has_applied_flag) ? given_ms : recorded_ms;
         return DUST_OK;
     }
@@ -65,13 +67,17 @@ static bool is_stopping(struct destination *d)
     return yes;
 }
 
-/* A survivor of a cluster that has lost its majority is no sign of life. */
+/* Writes the retention if it has changed. While a later generation exists, it is written each time, as a sign that this
+ * cluster is alive. */
 static int record_keep(struct maintenance *u, uint64_t recorded_ms, bool has_successor, struct err *e)
 {
     char now[RETENTION_TEXT_SIZE], before[RETENTION_TEXT_SIZE];
     int rv;
 
     u->owes_sign_of_life = has_successor;
+
+    /* An archiver that is being stopped gives no sign of life. Nor does a survivor of a cluster that has lost its
+     * majority. */
     if (has_successor ? is_stopping(u->d) || !source_has_leader(u->d->archiver->options) : u->keep_ms == recorded_ms) {
         u->has_applied_flag = u->has_applied_flag || u->keep_ms == recorded_ms;
         return DUST_OK;
@@ -92,6 +98,7 @@ static int record_keep(struct maintenance *u, uint64_t recorded_ms, bool has_suc
     return DUST_OK;
 }
 
+/* Works out the retention, gives it to the other threads, and keeps it on record. */
 static int review_retention(
     struct maintenance *u, const struct snapshot_list *snapshots, bool has_successor, struct err *e)
 {
@@ -108,12 +115,16 @@ static int review_retention(
     destination_lock(u->d);
     u->d->keep_ms = u->keep_ms;
     destination_unlock(u->d);
+
+    /* A record that cannot be written is reported by itself, and does not fail the review. */
     destination_note_result(u->d, JOB_RETENTION, record_keep(u, recorded.keep_ms, has_successor, &why), &why);
     return DUST_OK;
 }
 
 /* ---- the other generations ---- */
 
+/* Reports if another cluster uses this archive too. That is a failure if a restore would not simply choose this
+ * cluster's generation, and otherwise a warning, given once. */
 static void report_succession(struct maintenance *u)
 {
     const struct succession *s = &u->succession;
@@ -180,7 +191,8 @@ static void log_deletion(void *ctx, const char *text)
     destination_log(ctx, "%s", text);
 }
 
-/* An idle database and a jump of the clock look the same. */
+/* Logs once that more time than the retention has not been counted. An idle database and a jump of the clock look the
+ * same. */
 static void tell_doubt(struct maintenance *u, const struct base *base)
 {
     bool is_large = base->doubted_us / 1000 > u->keep_ms;
@@ -224,6 +236,8 @@ int maintenance_expire(struct maintenance *u, const struct snapshot_list *snapsh
     if (rv == DUST_CORRUPT) {
         return rv;
     }
+
+    /* A target that refuses to delete is asked again only after a pause, and the caller goes on with its snapshots. */
     if (rv != DUST_OK) {
         err_add(e, ". What has expired stays in the archive, and backups go on");
         u->expire_after_ms = clock_ms() + maintenance_pause_ms(u, rv == DUST_AGAIN);

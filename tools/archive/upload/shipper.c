@@ -2,7 +2,7 @@
  * it is written only if that name is free. Whoever wrote the last object uploads; the others watch.
  *
  *   detached ──the tail is this member's, or it writes the start──▶ uploader ◀──the archive falls behind──┐
- *      ▲  └──the tail is another member's──▶ standby ◀──the name is taken──┘                              │
+ *      ▲  └──the tail is another member's──▶ idle ◀─────the name is taken──┘                              │
  *      │                                       └─────────────────────────────────────────────────────────┘
  *      └──any failure, after a pause
  *
@@ -12,8 +12,8 @@
  *   - At most one object's worth of the log is in memory. The rest waits in the member's own log.
  *
  * Failure cases
- *   - The uploader or its member dies, or is cut off: a standby takes over within two intervals.
- *   - Two upload at once: one notices the other (appender.c), becomes a standby, and waits longer the next time.
+ *   - The uploader or its member dies, or is cut off: an idle archiver takes over within two intervals.
+ *   - Two upload at once: one notices the other (appender.c), becomes idle, and waits longer the next time.
  *   - A request fails, perhaps after the target has stored the object: the tail is looked up again, and the appender
  *     settles that request.
  *   - The member has compacted the entries after the tail: a gap is recorded, and the log goes on from a new snapshot.
@@ -33,7 +33,7 @@
 #define LOG_OBJECT_BYTES ((size_t)4 << 20) /* an object is uploaded at once when it has this much */
 #define MARK_EVERY_MS 10000u
 #define TAIL_LASTS_MS 10000u
-#define PATIENCE_MS 300u /* how long after the interval a standby takes over, at first */
+#define PATIENCE_MS 300u /* how long after the interval an idle archiver takes over, at first */
 #define PATIENCE_MAX_MS 10000u
 #define PATIENCE_LASTS_MS 600000u
 #define GAP_WAIT_MS 2000u /* for a member that still has the entries */
@@ -84,6 +84,7 @@ static bool has_finished(const struct destination *d)
     return destination_has_reached_goal(d) && d->progress.tail.to.head_index >= d->awaited;
 }
 
+/* Copies what the other threads share, so that the step can run without the mutex. */
 static void look_around(struct shipper *s)
 {
     struct destination *d = s->d;
@@ -98,12 +99,15 @@ static void look_around(struct shipper *s)
         .is_finishing = d->archiver->has_goal,
         .has_finished = has_finished(d),
         .must_sign_off = destination_has_reached_goal(d) && !d->archiver->is_thorough && !d->has_signed_off};
+
+    /* The snapshotter sets `must_attach` when the generation has vanished from the target. */
     s->is_attached = s->is_attached && !d->must_attach;
     s->was_deleted = s->was_deleted || d->must_attach;
     d->must_attach = false;
     destination_unlock(d);
 }
 
+/* Tells the other threads where the archived log stands, and updates this step's copy of what follows from that. */
 static void publish(struct shipper *s)
 {
     struct destination *d = s->d;
@@ -117,6 +121,8 @@ static void publish(struct shipper *s)
     p->tail = s->tail.header;
     p->generation = s->archive.generation;
     p->is_uploader = s->is_uploader;
+
+    /* An uploader is not done until `latest` names the tail and the newest snapshot. */
     d->is_settled =
         s->is_checked &&
         (!s->is_uploader || (s->tail.is_marked && (!d->has_snapshot || s->tail.header.snapshot > d->snapshot.index)));
@@ -155,6 +161,8 @@ static int refuse_history(struct shipper *s, struct err *e)
         s->tail.header.to.head_index);
 }
 
+/* Creates the target's directory if it is missing. With --restore-if-empty it refuses to do so where a file system may
+ * only be unmounted. */
 static int create_target(struct shipper *s, struct err *e)
 {
     int doubt = target_check_absence(s->archive.target, e);
@@ -167,6 +175,7 @@ static int create_target(struct shipper *s, struct err *e)
     return rv;
 }
 
+/* Forgets a tail that comes from a `latest` which has outlived the deletion of the log. */
 static int forget_tail_without_log(struct shipper *s, struct err *e)
 {
     struct numbers any = {.at = NULL};
@@ -180,6 +189,8 @@ static int forget_tail_without_log(struct shipper *s, struct err *e)
     return rv;
 }
 
+/* Enters this cluster's generation, finds the end of its log, and chooses between uploading and being idle. It runs at
+ * the start, and after every failure. */
 static int attach(struct shipper *s, struct err *e)
 {
     struct generation before = s->archive.generation;
@@ -208,9 +219,13 @@ static int attach(struct shipper *s, struct err *e)
     if (s->has_diverged && s->tail.exists && s->tail.header.to.at.index >= s->diverged.at.index) {
         return refuse_history(s, e); /* the proof may have been compacted since */
     }
+
+    /* No tail was known at the failure. has_worked measures the progress from this one. */
     if (s->failed_at == UINT64_MAX && s->tail.exists) {
         s->failed_at = s->tail.header.to.at.index;
     }
+
+    /* A request that failed may have been carried out all the same, so settle it before anything else is written. */
     appender_step_back(&s->appender);
     rv = appender_settle(&s->appender, e);
     if (rv != DUST_OK) {
@@ -232,7 +247,8 @@ static int attach(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
-/* A place in the log is of no use once the objects after it have expired, which matters with a very short retention. */
+/* Limits a time to half the retention. A place in the log is of no use once the objects after it have expired, which
+ * matters with a very short retention. */
 static uint64_t within_retention(const struct shipper *s, uint64_t ms)
 {
     return s->now.keep_ms != 0 && s->now.keep_ms / 2 < ms ? s->now.keep_ms / 2 : ms;
@@ -243,7 +259,7 @@ static bool tail_is_stale(const struct shipper *s)
     return clock_ms() - s->confirmed_ms > within_retention(s, TAIL_LASTS_MS);
 }
 
-/* If others have added to the log, this member stands by. */
+/* Looks for objects after the tail. If others have added to the log, this archiver becomes idle. */
 static int update_tail(struct shipper *s, struct err *e)
 {
     uint64_t begun_ms = clock_ms(), index = s->tail.header.to.at.index;
@@ -264,6 +280,7 @@ static int update_tail(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
+/* Yields to another uploader, and doubles the wait before the next takeover. */
 static int lose_race(struct shipper *s, struct err *e)
 {
     s->patience_ms = 2 * s->patience_ms < PATIENCE_MAX_MS ? 2 * s->patience_ms : PATIENCE_MAX_MS;
@@ -275,6 +292,7 @@ static int lose_race(struct shipper *s, struct err *e)
 
 /* ---- writing ---- */
 
+/* Writes `latest`. If that shows another uploader, this one yields for long enough to let it write two objects. */
 static int mark_tail(struct shipper *s, struct err *e)
 {
     int rv = appender_mark(&s->appender, s->now.snapshot, e);
@@ -296,6 +314,7 @@ static void note_upload(struct shipper *s, uint64_t begun_ms, bool is_uploader)
     set_role(s, is_uploader);
 }
 
+/* Uploads the records that have been read as one log object. Sets *has_more if only some of them were taken. */
 static int upload_records(struct shipper *s, bool *has_more, struct err *e)
 {
     struct header h = {.member = s->now.head.member, .snapshot = s->now.snapshot};
@@ -310,17 +329,22 @@ static int upload_records(struct shipper *s, bool *has_more, struct err *e)
     if (!s->is_uploader) { /* it was a bridge */
         return update_tail(s, e);
     }
+
+    /* The rest is due at once, without another interval. */
     if (!is_whole) {
         s->uploaded_ms = 0;
         *has_more = true;
     }
     publish(s);
+
+    /* To save requests, `latest` is written only after the first object and then now and then. */
     if (s->appender.has_marked && clock_ms() - s->marked_ms < within_retention(s, MARK_EVERY_MS)) {
         return DUST_OK;
     }
     return mark_tail(s, e);
 }
 
+/* Tells the member at once to keep its whole log while a new beginning is chosen, or that it need not any more. */
 static void set_looking(struct shipper *s, bool is_looking)
 {
     destination_lock(s->d);
@@ -329,6 +353,7 @@ static void set_looking(struct shipper *s, bool is_looking)
     destination_report(s->d, s->db, false, NULL);
 }
 
+/* Gives the snapshotter the read snapshot at which the log begins, in place of one that it has not taken yet. */
 static void hand_over_snapshot(struct shipper *s, sqlite3 *db, const struct pinned *pinned)
 {
     struct destination *d = s->d;
@@ -345,6 +370,7 @@ static void hand_over_snapshot(struct shipper *s, sqlite3 *db, const struct pinn
     sqlite3_close(unused);
 }
 
+/* Writes the start of the log, or a gap after its tail, so that the log goes on from the version `at`. */
 static int record_new_beginning(struct shipper *s, const struct node_version *at, struct err *e)
 {
     struct header h = {.kind = s->tail.exists ? OBJECT_GAP : OBJECT_START,
@@ -358,6 +384,8 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
     if (!vid_equal(&at->cluster, &s->archive.generation.cluster)) {
         return err_set(e, DUST_AGAIN, "the member belongs to another cluster now");
     }
+
+    /* A gap has to lead forwards. A member that cannot continue the tail, and is not past it, has another history. */
     if (s->tail.exists && at->index <= h.from.at.index) {
         return refuse_history(s, e);
     }
@@ -400,6 +428,8 @@ static int begin_from_snapshot(struct shipper *s, struct err *e)
         sqlite3_close(db);
     }
     set_looking(s, false);
+
+    /* Another archiver was faster. Attach again, to find what it has written. */
     if (rv == DUST_EXISTS) {
         s->is_attached = false;
         return DUST_OK;
@@ -407,6 +437,8 @@ static int begin_from_snapshot(struct shipper *s, struct err *e)
     return rv;
 }
 
+/* Handles a member that has compacted the entries after the tail. It records a gap, unless another archiver goes on
+ * with the log. */
 static int go_on_after_gap(struct shipper *s, struct err *e)
 {
     bool has_moved;
@@ -415,9 +447,13 @@ static int go_on_after_gap(struct shipper *s, struct err *e)
     if (s->entries_lost_ms == 0) {
         s->entries_lost_ms = clock_ms();
     }
+
+    /* The last uploader may still have the entries, so give it time. */
     if (s->tail.header.member != s->now.head.member && clock_ms() - s->entries_lost_ms < GAP_WAIT_MS) {
         return DUST_OK;
     }
+
+    /* A listing also finds objects that lie beyond a missing one. */
     rv = log_tail_search(&s->archive, &s->tail, &has_moved, e);
     if (rv == DUST_OK && has_moved) {
         s->entries_lost_ms = 0;
@@ -429,6 +465,7 @@ static int go_on_after_gap(struct shipper *s, struct err *e)
 
 /* ---- reading the member's log ---- */
 
+/* Moves the cursor past the records that the member has just returned. */
 static void advance_cursor(struct log_cursor *cursor, const uint8_t *records, size_t len)
 {
     struct log_record r;
@@ -446,7 +483,8 @@ static void advance_cursor(struct log_cursor *cursor, const uint8_t *records, si
     }
 }
 
-/* DUST_NOTFOUND: the entries are gone. */
+/* Reads the member's log into `records`, until there is enough for an object or no more. DUST_NOTFOUND: the entries are
+ * gone. */
 static int read_records(struct shipper *s, struct err *e)
 {
     size_t len = LOG_RECORDS_MAX;
@@ -467,7 +505,8 @@ static int read_records(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
-/* A standby notices another history at once, and not only when it takes over. */
+/* Compares the tail with the member's log, by reading from there. So an idle archiver notices another history at once,
+ * and not only when it takes over. */
 static int check_history(struct shipper *s, struct err *e)
 {
     int rv = read_records(s, e);
@@ -492,7 +531,7 @@ static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
     int rv = is_overdue(s) ? update_tail(s, e) : DUST_OK;
 
     if (clock_ms() - s->race_lost_ms > PATIENCE_LASTS_MS || s->race_lost_ms == 0) {
-        s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that the standbys do not all race */
+        s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that idle archivers do not all race */
     }
     /* An uploader that works off a backlog is late too, but its tail moves. */
     *takes_over = rv == DUST_OK && is_overdue(s) &&
@@ -515,6 +554,7 @@ static bool upload_is_due(const struct shipper *s)
     return interval_has_passed(s) || s->tail.header.to.head_index < s->now.urgent_index;
 }
 
+/* Reads the member's log, and uploads it if an object is due. */
 static int ship(struct shipper *s, bool *has_more, struct err *e)
 {
     int rv = read_records(s, e);
@@ -527,6 +567,8 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
     if (rv != DUST_OK && rv != DUST_NOTFOUND) {
         return rv;
     }
+
+    /* Wait for the interval, unless the object is full, the log breaks off after it, or this is a takeover. */
     if (s->records.len == 0 || !(is_full || is_due || rv == DUST_NOTFOUND || !s->is_uploader)) {
         return DUST_OK;
     }
@@ -534,7 +576,7 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
     return upload_records(s, has_more, e);
 }
 
-/* `latest` is brought up to date once the writes pause. */
+/* Brings `latest` up to date once the writes pause. */
 static int tidy_up(struct shipper *s, struct err *e)
 {
     bool is_current = s->tail.is_marked && s->tail.header.snapshot >= s->now.snapshot;
@@ -548,7 +590,8 @@ static int tidy_up(struct shipper *s, struct err *e)
     return rv == DUST_OK && s->is_uploader ? mark_tail(s, e) : rv;
 }
 
-/* A shared log has no version to compare, so its history has to be checked first. */
+/* Decides whether the archive has all that the member has. A shared log has no version to compare, so its history has
+ * to be checked first. */
 static bool is_at_head(const struct shipper *s)
 {
     const struct log_cursor *end = &s->tail.header.to.at;
@@ -557,6 +600,7 @@ static bool is_at_head(const struct shipper *s)
                           : end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
 }
 
+/* Opens the member and attaches to the archive, where that is still to be done. */
 static int prepare_step(struct shipper *s, struct err *e)
 {
     int rv;
@@ -573,19 +617,22 @@ static int prepare_step(struct shipper *s, struct err *e)
             return rv;
         }
     }
+
+    /* Another member's start may have replaced this one's. It is read back once there is a snapshot. */
     if (s->now.snapshot != 0) {
         return appender_confirm_start(&s->appender, e);
     }
     return DUST_OK;
 }
 
+/* Uploads if this archiver is the uploader, has a bridge to write, or takes over. Otherwise it stays idle. */
 static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
 {
     bool takes_over;
     int rv;
 
     if (s->is_uploader && tail_is_stale(s)) {
-        rv = update_tail(s, e); /* this may make the member a standby */
+        rv = update_tail(s, e); /* this may make this archiver idle */
         if (rv != DUST_OK) {
             return rv;
         }
@@ -603,6 +650,7 @@ static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
     return DUST_OK;
 }
 
+/* Does the shipper's work for one tick. Sets *has_more if the next step is not to wait for a tick. */
 static int step(struct shipper *s, bool *has_more, struct err *e)
 {
     int rv = prepare_step(s, e);
@@ -623,13 +671,16 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
             return rv;
         }
     }
+
+    /* The goal has been reached, so later commits are not uploaded. */
     if (s->is_checked && s->now.has_finished) {
         return tidy_up(s, e);
     }
     return ship_or_stand_by(s, has_more, e);
 }
 
-/* A step that has only attached, or only read, does not show that the target accepts objects again. */
+/* Decides whether a step without an error counts as a success. A step that has only attached, or only read, does not
+ * show that the target accepts objects again. */
 static bool has_worked(const struct shipper *s)
 {
     return s->is_attached && s->tail.exists &&
@@ -637,7 +688,8 @@ static bool has_worked(const struct shipper *s)
                ((is_at_head(s) || s->now.has_finished) && (!s->is_uploader || s->tail.is_marked)));
 }
 
-/* Returns the time of the next attempt. */
+/* Reports the result of a step, and remembers where the log ended at a failure. Returns the time of the next
+ * attempt. */
 static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
 {
     if (rv == DUST_OK && !has_worked(s)) {
@@ -655,7 +707,8 @@ static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
     return destination_note_result(s->d, JOB_LOG, rv, e);
 }
 
-/* The archive is complete without it, so a failure is not reported. */
+/* Records in the archive that this archiver is being stopped. The archive is complete without it, so a failure is not
+ * reported. */
 static void sign_off(struct shipper *s)
 {
     struct err ignored;
@@ -688,6 +741,8 @@ void *shipper_run(void *destination)
         }
         look_around(&s);
         rv = step(&s, &has_more, &e);
+
+        /* After any failure the tail is in doubt, so the next step attaches again, and then uploads at once. */
         if (rv != DUST_OK) {
             s.is_attached = has_more = false;
             s.uploaded_ms = 0;

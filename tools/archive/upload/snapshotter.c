@@ -56,8 +56,8 @@ struct snapshotter {
     struct snapshot_id failed;            /* its own last snapshot, if that was not finished */
 };
 
-/* While a target is full, no member can upload, so there might be no uploader. Any member whose uploads fail
- * therefore deletes what has expired, to make room. */
+/* Decides whether the shipper's uploads fail. While a target is full, no member can upload, so there might be no
+ * uploader. Any member whose uploads fail therefore deletes what has expired, to make room. */
 static bool log_is_failing(struct snapshotter *s)
 {
     bool yes;
@@ -68,6 +68,8 @@ static bool log_is_failing(struct snapshotter *s)
     return yes;
 }
 
+/* Publishes the newest complete snapshot, or NULL for none. An uploader is then not settled until its `latest` names
+ * it. */
 static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
 {
     destination_lock(s->d);
@@ -80,7 +82,8 @@ static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
 
 /* ---- uploading ---- */
 
-/* A failure is not reported here. The pieces expire with the snapshots around them. */
+/* Deletes the pieces of an unfinished snapshot. A failure is not reported, because the pieces expire with the snapshots
+ * around them. */
 static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *id, uint64_t end)
 {
     if (remove_pieces(&s->archive, id, end, NULL) == DUST_OK) {
@@ -88,7 +91,8 @@ static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *i
     }
 }
 
-/* Returns false if the log does not get there, or has a gap there. */
+/* Has the shipper upload the log up to a version without delay, and waits for that. Returns false if the log does not
+ * get there, or has a gap there. */
 static bool await_log(struct snapshotter *s, struct node_version *v)
 {
     uint64_t until = clock_ms() + LOG_WAIT_MS;
@@ -110,6 +114,7 @@ static bool await_log(struct snapshotter *s, struct node_version *v)
     return tail.to.head_index >= v->index && tail.chain_start <= v->index;
 }
 
+/* Writes the object that makes a snapshot visible, once its pieces and the log that it needs are in the archive. */
 static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err *e)
 {
     struct manifest *m = &c->manifest;
@@ -118,11 +123,15 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     struct buffer body = {.data = NULL};
     int rv = DUST_OK;
 
+    /* The databases were copied at different indexes, so the snapshot is of no use until the log reaches the last of
+     * them. */
     if (m->header.kind == OBJECT_MANIFEST && !await_log(s, &first)) {
         rv = err_set(e, DUST_BUSY, "the archive's log has not reached the end of the snapshot");
     } else if (m->header.kind == OBJECT_MANIFEST && !manifest_encode(m, &body)) {
         rv = out_of_memory(e);
     }
+
+    /* Something may have deleted pieces during the upload, so list them first. */
     if (rv == DUST_OK) {
         rv = inventory_load(&s->archive, &pieces, e);
     }
@@ -141,7 +150,7 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     return rv;
 }
 
-/* Takes what copy_start_take has given, and closes `db`. */
+/* Uploads a whole snapshot of what copy_start_take has given, and closes `db`. */
 static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct source_list *list,
     const struct snapshot_id *previous, struct err *e)
 {
@@ -165,6 +174,8 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
         destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", v->index,
             (uint64_t)pinned->n_pages * pinned->page_size);
     }
+
+    /* The snapshot counts as failed until it is complete, so that its pieces are deleted before the next attempt. */
     s->failed = c.id;
     s->is_upload_failing = true;
     s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
@@ -186,6 +197,7 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     return rv;
 }
 
+/* Takes a snapshot of the member, and uploads it once the archived log has reached its point. */
 static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previous, struct err *e)
 {
     struct source_list list = {.at = NULL};
@@ -193,6 +205,7 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
     sqlite3 *db;
     int rv = copy_start_take(s->options, &db, &pinned, &list, e);
 
+    /* DUST_BUSY says that the member is not ready, whereas DUST_AGAIN would count as an outage of the target. */
     if (rv == DUST_AGAIN) {
         rv = DUST_BUSY;
     }
@@ -207,6 +220,8 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
 
 /* ---- deciding ---- */
 
+/* Decides whether a new snapshot is needed: none leads to the end of the log, or the newest is old and the log has
+ * grown since. */
 static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest)
 {
     const struct header *tail = &s->progress.tail;
@@ -222,7 +237,7 @@ static bool is_unfinished(
     return snapshot_list_find(complete, id) == NULL && !snapshot_id_equal(id, &s->failed);
 }
 
-/* Has an unfinished snapshot grown lately? */
+/* Decides whether another archiver is uploading a snapshot, by whether an unfinished one has grown lately. */
 static bool another_is_uploading(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
@@ -242,7 +257,8 @@ static bool another_is_uploading(
     return count != 0 && clock_ms() - s->pieces_seen_ms < patience_ms;
 }
 
-/* With several databases, the pieces of an expired snapshot may still be in use. */
+/* Deletes the pieces of unfinished snapshots: this member's own, and other members' after a day. With several databases
+ * it spares older pieces, because those of an expired snapshot may still be in use. */
 static void remove_abandoned(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
@@ -259,13 +275,15 @@ static void remove_abandoned(
     }
 }
 
-/* The complete snapshots are listed again after the pieces, so that none is taken for an unfinished one. */
+/* Takes the snapshot that is due, unless another archiver is doing so, or has completed one since the survey. An idle
+ * archiver leaves it to the uploader for a while. */
 static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_complete, struct err *e)
 {
     struct snapshot_list pieces = {.at = NULL}, complete = {.at = NULL};
     bool is_ours = s->progress.is_uploader || s->is_last_round || clock_ms() - s->due_since_ms >= STALLED_MS;
     int rv = archive_list_pieces(&s->archive, 0, &pieces, e);
 
+    /* The complete snapshots are listed again after the pieces, so that none is taken for an unfinished one. */
     if (rv == DUST_OK) {
         rv = archive_list_snapshots(&s->archive, &complete, e);
     }
@@ -278,7 +296,7 @@ static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_com
     return rv;
 }
 
-/* DUST_NOTFOUND: the generation is gone. */
+/* Checks that the generation still exists. If not, it tells the shipper to attach again, and returns DUST_NOTFOUND. */
 static int check_generation(struct snapshotter *s, struct err *e)
 {
     struct header h;
@@ -294,6 +312,7 @@ static int check_generation(struct snapshotter *s, struct err *e)
     return rv;
 }
 
+/* Plans the next survey, after one that has found nothing to do. */
 static void rest(struct snapshotter *s)
 {
     s->due_since_ms = 0;
@@ -306,6 +325,7 @@ static void rest(struct snapshotter *s)
     destination_unlock(s->d);
 }
 
+/* Looks at the archive, and does what is due: the review of the retention, the check, the expiry and a new snapshot. */
 static int survey(struct snapshotter *s, struct err *e)
 {
     struct snapshot_list complete = {.at = NULL};
@@ -336,6 +356,7 @@ static int survey(struct snapshotter *s, struct err *e)
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
         int taken;
 
+        /* Look again soon while a snapshot is due, but less often the longer that lasts. */
         if (s->due_since_ms == 0) {
             s->due_since_ms = clock_ms();
         }
@@ -376,6 +397,8 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     *pinned = d->handed_snapshot;
     d->handed = NULL;
     destination_unlock(d);
+
+    /* What was learned about one generation does not hold for another. */
     if (s->archive.generation.number != s->progress.generation.number) {
         s->maintenance = (struct maintenance){.d = d, .archive = &s->archive, .member = s->member};
         s->checker = (struct checker){.d = d, .archive = &s->archive, .maintenance = &s->maintenance};
@@ -385,12 +408,15 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     if (has_changed || (is_wanted && s->due_since_ms == 0)) {
         s->next_survey_ms = s->idle_until_ms = 0;
     }
+
+    /* A survey is due after the short pause if the log has grown or is failing, and otherwise after the long one. */
     return *handed != NULL ||
            (is_possible && clock_ms() >= s->next_survey_ms &&
                (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tail.to.at.index != s->surveyed_index));
 }
 
-/* Each attempt repeats its requests. In an outage, the shipper's single ones are enough to notice the end. */
+/* Decides whether it is time for another attempt. Each attempt repeats its requests. In an outage, the shipper's single
+ * ones are enough to notice the end. */
 static bool may_retry(struct snapshotter *s, int last_result, uint64_t retry_ms)
 {
     bool is_outage = last_result == DUST_AGAIN && log_is_failing(s);

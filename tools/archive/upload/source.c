@@ -44,6 +44,7 @@ bool source_is_blank(sqlite3 *db, const struct node_version *head)
     return yes;
 }
 
+/* Opens a database, and begins a read transaction whose version the member can describe. */
 static int pin(const struct archiver_options *o, const char *path, sqlite3 **db, struct pinned *pinned, struct err *e)
 {
     int rv = open_path(path, db, e);
@@ -53,6 +54,7 @@ static int pin(const struct archiver_options *o, const char *path, sqlite3 **db,
     }
     rv = DUST_AGAIN;
     for (unsigned i = 0; i < PIN_ATTEMPTS && rv == DUST_AGAIN; i++) {
+        /* BEGIN alone takes no read snapshot, so the pragma reads the database. */
         if (sqlite3_exec(*db, i == 0 ? "BEGIN" : "ROLLBACK; BEGIN", NULL, NULL, NULL) != SQLITE_OK ||
             sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK) {
             return failed(db, e);
@@ -70,6 +72,7 @@ int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pi
 {
     int rv = pin(o, o->path, db, pinned, e);
 
+    /* Several databases are copied one by one later, so only the place in the shared log is kept. */
     if (rv == DUST_OK && pinned->version.is_shared) {
         *pinned = (struct pinned){.n_pages = 0};
         rv = o->api->shared_start(*db, &pinned->version, e);
@@ -96,7 +99,7 @@ static int cannot_list(sqlite3 *member, struct err *e)
     return err_set(e, DUST_IO, "cannot list the member's databases: %s", sqlite3_errmsg(member));
 }
 
-/* The first database is not in dust_databases if it only stands for a directory. */
+/* Begins the list with the first database. That one is not in dust_databases if it only stands for a directory. */
 static int list_first(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e)
 {
     struct source_database *first = &out->at[out->n++];
@@ -149,7 +152,7 @@ int source_list_load(const struct archiver_options *o, sqlite3 *member, struct s
     return rv;
 }
 
-/* Leaves `name` as it is if the member does not say. */
+/* Asks the member for a database's present name. Leaves `name` as it is if the member does not say. */
 static void look_up_name(sqlite3 *member, uint64_t id, char name[DATABASE_NAME_MAX + 1])
 {
     sqlite3_stmt *stmt = NULL;
@@ -163,7 +166,8 @@ static void look_up_name(sqlite3 *member, uint64_t id, char name[DATABASE_NAME_M
     sqlite3_finalize(stmt);
 }
 
-/* A file without a label is not opened, because that could add it to the member. */
+/* Opens a read snapshot of a listed database by its name, and checks that it is that database, at the listed version or
+ * later. */
 static int open_by_name(const struct archiver_options *o, const struct source_list *list,
     const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e)
 {
@@ -172,6 +176,8 @@ static int open_by_name(const struct archiver_options *o, const struct source_li
     int rv;
 
     snprintf(path, sizeof path, "%s/%s", list->root.dir, wanted->name);
+
+    /* A file without a label is not opened, because that could add it to the member. */
     if (wanted->id != 0 && access(DATA_FILE(path, DATA_LABEL), F_OK) != 0) {
         return err_set(e, DUST_AGAIN, "this member does not have the file yet");
     }

@@ -29,7 +29,8 @@ static size_t fold_wide(locale_t utf8, const char *text, size_t len, struct buff
     return n;
 }
 
-/* `out` has room for FOLDED_SIZE(len) bytes. */
+/* Copies text to `out` in lower case, with tabs and line breaks as spaces. `out` has room for FOLDED_SIZE(len)
+ * bytes. */
 static void fold(locale_t utf8, const char *text, size_t len, struct buffer *out)
 {
     out->len = 0;
@@ -78,7 +79,8 @@ static bool has_at(const struct buffer *text, size_t at, const char *word)
     return text->len - at >= strlen(word) && memcmp(text->data + at, word, strlen(word)) == 0;
 }
 
-/* Only a line break separates the recorded statements, and a statement may have several lines. */
+/* Decides whether a statement begins here, by its first word. Only a line break separates the recorded statements, and
+ * a statement may have several lines. */
 static bool begins_statement(const struct buffer *sql, size_t at)
 {
     static const char *const verbs[] = {"alter", "analyze", "begin", "commit", "create", "delete", "drop", "end",
@@ -99,6 +101,7 @@ static bool begins_statement(const struct buffer *sql, size_t at)
     return false;
 }
 
+/* Moves *at past the end of a statement, with or without a semicolon. Returns false if none ends there. */
 static bool skip_statement_end(const struct buffer *sql, size_t *at)
 {
     size_t next = skip_spaces(sql, *at);
@@ -112,6 +115,7 @@ static bool skip_statement_end(const struct buffer *sql, size_t *at)
     return next == sql->len || (has_space && begins_statement(sql, next));
 }
 
+/* Compares the wanted text with the SQL at this position, where a semicolon matches any end of a statement. */
 static bool matches_statements_at(const struct match *m, size_t at)
 {
     for (size_t i = 0; i < m->wanted.len;) {

@@ -14,6 +14,7 @@ static const uint32_t sines[64] = {0xd76aa478, 0xe8c7b756, 0x242070db, 0xc1bdcee
     0x655b59c3, 0x8f0ccc92, 0xffeff47d, 0x85845dd1, 0x6fa87e4f, 0xfe2ce6e0, 0xa3014314, 0x4e0811a1, 0xf7537e82,
     0xbd3af235, 0x2ad7d2bb, 0xeb86d391};
 
+/* Mixes one block of 64 bytes into the state, in the four rounds of RFC 1321, section 3.4. */
 static void add_block(uint32_t state[4], const uint8_t *block)
 {
     static const unsigned shifts[4][4] = {{7, 12, 17, 22}, {5, 9, 14, 20}, {4, 11, 16, 23}, {6, 10, 15, 21}};
@@ -50,6 +51,8 @@ void md5_digest(const uint8_t *data, size_t len, uint8_t out[MD5_SIZE])
     for (size_t at = 0; at < len - rest; at += BLOCK) {
         add_block(state, data + at);
     }
+
+    /* The padding is a 1 bit, zeros, and the length in bits. It takes a second block if it does not fit the first. */
     if (rest != 0) {
         memcpy(tail, data + len - rest, rest);
     }

@@ -32,6 +32,8 @@ int new_file_open(struct new_file *f, const char *path, mode_t mode, struct err 
 
     f->path = path;
     f->temporary[0] = '\0';
+
+    /* A file without a name can be linked only through /proc, so it gets a temporary name if that is missing. */
     directory_of(path, directory);
     f->fd = access("/proc/self/fd", F_OK) == 0 ? open(directory, O_TMPFILE | O_RDWR | O_CLOEXEC, mode) : -1;
     if (f->fd < 0) {
@@ -59,12 +61,14 @@ static int link_unnamed(const struct new_file *f, const char *name)
     return linkat(AT_FDCWD, self, AT_FDCWD, name, AT_SYMLINK_FOLLOW);
 }
 
-/* Returns 0, or -1 with errno. Some file systems have no links, and others no rename that replaces nothing. */
+/* Gives the file its final name. Returns 0, or -1 with errno. */
 static int give_name(struct new_file *f, bool replace)
 {
     if (f->temporary[0] == '\0' && !replace) {
         return link_unnamed(f, f->path);
     }
+
+    /* A link cannot replace a file, so an unnamed one needs a temporary name for the rename. */
     if (f->temporary[0] == '\0') {
         choose_temporary_name(f);
         if (link_unnamed(f, f->temporary) != 0) {
@@ -74,6 +78,8 @@ static int give_name(struct new_file *f, bool replace)
     if (replace) {
         return rename(f->temporary, f->path);
     }
+
+    /* Some file systems have no links, and others no rename that replaces nothing, so both are tried. */
     if (link(f->temporary, f->path) == 0) {
         return 0;
     }
