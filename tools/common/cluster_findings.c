@@ -43,7 +43,8 @@ static bool is_key_refused(const struct exam *x)
     return false;
 }
 
-/* A message that cannot be decrypted names no sender. So it is taken for that of a member that listens, but is not heard. */
+/* Decides whether a member seems to have a wrong key. A message that cannot be decrypted names no sender. So it is
+ * taken for that of a member that listens, but is not heard. */
 static bool may_have_other_key(const struct exam *x, const struct listed_member *m)
 {
     return !m->is_self && !m->is_up && is(reported(x, m, "is_connected"), "1") && is_key_refused(x);
@@ -71,7 +72,7 @@ static bool hears_other_member(const struct exam *x)
     return false;
 }
 
-/* Without a leader, followers do not talk to each other, so no member is suspected for its silence. */
+/* Reports messages that were refused for their key, and names the member that is probably wrong. */
 static void check_wrong_keys(struct exam *x)
 {
     bool has_leader = exam_has_leader(x);
@@ -80,12 +81,16 @@ static void check_wrong_keys(struct exam *x)
     if (!is_key_refused(x)) {
         return;
     }
+
+    /* If this member hears nobody at all, its own key is the odd one. */
     if (!has_leader && !hears_other_member(x)) {
         add_wrong_key(x, FINDING_CRITICAL, x->self,
             say("This member's key (%s) differs from that of the members that contact it",
                 text(x, FACTS_STATUS, 0, "key")));
         return;
     }
+
+    /* Without a leader, followers do not talk to each other, so no member is suspected for its silence. */
     for (size_t i = 0; i < x->n_members; i++) {
         struct listed_member m = exam_member_at(x, i);
 
@@ -94,6 +99,8 @@ static void check_wrong_keys(struct exam *x)
                 say("Member %lld at %s is running, but seems to have a wrong key", m.id, m.address));
         }
     }
+
+    /* No member fits, so the sender may not have joined yet. */
     if (x->out->n == before) {
         findings_add(x->out, (struct finding){has_leader ? FINDING_WARNING : FINDING_CRITICAL, CHECK_WRONG_KEY, 0,
                                  say("A process with a wrong key contacts the cluster"),
@@ -103,6 +110,7 @@ static void check_wrong_keys(struct exam *x)
     }
 }
 
+/* Returns the key fingerprints that most members report, or NULL if no report is current. */
 static const char *usual_keys(const struct exam *x)
 {
     const char *best = NULL;
@@ -124,6 +132,7 @@ static const char *usual_keys(const struct exam *x)
     return best;
 }
 
+/* Reports a member whose keys differ from the usual ones. */
 static void check_same_keys(struct exam *x, const struct listed_member *m, const char *usual)
 {
     size_t row = remedy_main_start(x, m->id);
@@ -137,6 +146,8 @@ static void check_same_keys(struct exam *x, const struct listed_member *m, const
         reported(x, m, "keys"), usual);
     f.advice =
         say("If a rotation is under way, finish this round on every member. Otherwise give it the others' key file");
+
+    /* `dust run` reads a changed key file by itself. Any other member needs a restart. */
     if (watches_file) {
         f.advice = say("%z, which its `dust run` then reads. To compare the fingerprints:", f.advice);
         f.command = say("dust sql 'SELECT id, keys FROM dust_reports' %s", x->db);
@@ -147,7 +158,8 @@ static void check_same_keys(struct exam *x, const struct listed_member *m, const
     findings_add(x->out, f);
 }
 
-/* In every round of a rotation, the file begins with a key that the member has already. */
+/* Reports a member that does not use the key in its key file. A rotation does not cause that, because in every round
+ * the file begins with a key that the member has already. */
 static void check_key_file(struct exam *x, const struct listed_member *m)
 {
     size_t row = remedy_main_start(x, m->id);
@@ -169,7 +181,7 @@ static void check_key_file(struct exam *x, const struct listed_member *m)
 
 /* ---- the leader, and members that are down ---- */
 
-/* NULL: it is not known. */
+/* Returns the reason why a member is down, or NULL if that is not known. */
 static const char *why_down(const struct exam *x, const struct listed_member *m)
 {
     if (is(reported(x, m, "condition"), "disk full")) {
@@ -197,11 +209,13 @@ static struct listed_member silent_voter(const struct exam *x)
     return found;
 }
 
+/* Fills in the finding about a missing leader, with the most specific cause and remedy that are known. */
 static void explain_no_leader(const struct exam *x, struct finding *f)
 {
     const char *error = text(x, FACTS_STATUS, 0, "last_error");
     struct listed_member silent = silent_voter(x);
 
+    /* A member that ignores the others' messages cannot tell whether they have a leader. */
     if (error != NULL && strstr(error, REPORT_IGNORED) != NULL) {
         f->problem = say("This member knows no leader");
         f->advice = say("It has refused messages from others: %s. " IF_LOST " To see its recent errors:", error);
@@ -227,6 +241,7 @@ static void explain_no_leader(const struct exam *x, struct finding *f)
     }
 }
 
+/* Reports that there is no leader, or that this member is cut off from it. */
 static void check_leader(struct exam *x)
 {
     struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_NO_LEADER};
@@ -246,6 +261,7 @@ static void check_leader(struct exam *x)
     findings_add(x->out, f);
 }
 
+/* Reports a member that is down, with the cause if that is known, and otherwise with the command that starts it. */
 static void check_down(struct exam *x, const struct listed_member *m)
 {
     unsigned majority = x->voters / 2 + 1;
@@ -277,7 +293,7 @@ static void check_down(struct exam *x, const struct listed_member *m)
 
 /* ---- voters and versions ---- */
 
-/* One that is down, or else the newest that does not lead. */
+/* Chooses a voter to demote: one that is down, or else the newest that does not lead. */
 static long long surplus_voter(const struct exam *x)
 {
     long long id = 0;
@@ -301,6 +317,7 @@ static bool is_on_loopback(const struct exam *x)
     return own != NULL && address_parse(own, &address, NULL) == DUST_OK && address_is_loopback(&address);
 }
 
+/* Reports a single voter or an even number of them, and advises the shortest way to a better number. */
 static void check_voters(struct exam *x)
 {
     long long standby = exam_sound_member(x, false, 0);
@@ -338,6 +355,7 @@ static void check_voters(struct exam *x)
     findings_add(x->out, f);
 }
 
+/* Reports that the members run different versions, and names the one to upgrade first. */
 static void check_versions(struct exam *x)
 {
     struct listed_member oldest = {.version = NULL};

@@ -45,7 +45,8 @@ const char *label_of_failure(int code)
     return labels[passes ? LOG_LEVEL_WARNING : LOG_LEVEL_ERROR];
 }
 
-/* For callers that put the level into their text: at its start, or after an archive's target. */
+/* Finds the level that a caller has put into its text: at the start, from where it is removed, or after an archive's
+ * target. */
 static enum log_level take_level(const char **text, enum log_level otherwise)
 {
     bool of_archive = strncmp(*text, "archive ", strlen("archive ")) == 0;
@@ -62,6 +63,7 @@ static enum log_level take_level(const char **text, enum log_level otherwise)
     return otherwise;
 }
 
+/* Prints one message to stderr, as JSON or as a line after `prefix`. */
 static __attribute__((format(printf, 3, 0))) void print_to_log(
     const char *prefix, enum log_level level, const char *fmt, va_list ap)
 {
@@ -77,6 +79,7 @@ static __attribute__((format(printf, 3, 0))) void print_to_log(
         level = take_level(&message, level);
         json_log_print(level, message);
     } else {
+        /* The text may come from a user or another member, and must not control the terminal. */
         printable = text != NULL ? text_printable(text, strlen(text), stderr) : NULL;
         fprintf(stderr, "%s%s\n", prefix, printable != NULL ? printable : "out of memory");
     }

@@ -32,6 +32,8 @@ bool container_layer_has(const char *database, char directory[REAL_PATH_SIZE])
         fs.f_type != OVERLAYFS_TYPE || stat("/", &root) != 0) {
         return false;
     }
+
+    /* The directory may not exist yet, so the nearest one above it that does is examined. */
     snprintf(directory, REAL_PATH_SIZE, "%s", path);
     cut_last_name(directory);
     snprintf(existing, sizeof existing, "%s", directory);

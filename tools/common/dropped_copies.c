@@ -50,6 +50,8 @@ static bool is_database(const char *path, struct stat *st)
     return is_read && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
 }
 
+/* Passes a file on if it is the copy of a dropped database. It skips data directories, and stops when the time is
+ * up. */
 static enum tree_step visit_name(void *ctx, const char *path, enum tree_kind kind)
 {
     const struct search *s = ctx;

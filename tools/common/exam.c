@@ -45,6 +45,7 @@ struct listed_member exam_member_at(const struct exam *x, size_t row)
         .is_self = number(x, FACTS_MEMBERS, row, "is_self") != 0,
         .is_leader = number(x, FACTS_MEMBERS, row, "is_leader") != 0};
 
+    /* A member that reports itself offline counts as down, whatever dust_members says. */
     m.report = exam_find(x, FACTS_REPORTS, "id", m.id);
     if (!m.is_self && (is(reported(x, &m, "condition"), "offline") || is(reported(x, &m, "condition"), "disk full"))) {
         m.is_up = false;

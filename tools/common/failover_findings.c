@@ -44,6 +44,7 @@ static size_t record_on(const struct exam *x, long long member, const char *name
     return NO_ROW;
 }
 
+/* Works out the part of a member without current start records, from dust_locks and dust_programs. */
 static enum part guess_part(const struct exam *x, const struct listed_member *m, const struct lock_facts *lock)
 {
     size_t row = exam_find(x, FACTS_PROGRAMS, "member", m->id);
@@ -56,10 +57,12 @@ static enum part guess_part(const struct exam *x, const struct listed_member *m,
     if (row == NO_ROW) {
         return PART_NONE;
     }
+
+    /* Only a member of an older release, which makes no reports, counts as ready on this evidence. */
     return is_older && waits && text(x, FACTS_PROGRAMS, row, "problem") == NULL ? PART_READY : PART_HINDERED;
 }
 
-/* It is a moment ahead of this member's records. */
+/* Decides whether dust_programs shows the program as started. That table is a moment ahead of this member's records. */
 static bool has_own_program(const struct exam *x, const char *name)
 {
     for (size_t i = 0; text(x, FACTS_PROGRAMS, i, "member") != NULL; i++) {
@@ -70,6 +73,7 @@ static bool has_own_program(const struct exam *x, const char *name)
     return false;
 }
 
+/* Works out what a member does for a lock, from its start record and its report. */
 static enum part part_of(const struct exam *x, const struct listed_member *m, const struct lock_facts *lock)
 {
     size_t row = record_on(x, m->id, lock->name);
@@ -96,6 +100,8 @@ static enum part part_of(const struct exam *x, const struct listed_member *m, co
     if (is(started(x, row, START_REHEARSAL), REHEARSAL_FAILED)) {
         return PART_FAILED;
     }
+
+    /* A waiting member is ready to take over only if it is also healthy. */
     return is(state, START_READY) && is(reported(x, m, "condition"), "sound") ? PART_READY : PART_HINDERED;
 }
 
@@ -109,6 +115,7 @@ static size_t first_record_of(const struct exam *x, const char *name)
     return NO_ROW;
 }
 
+/* Collects who holds a lock, and one member for each part. It prefers this member, where the user can act at once. */
 static struct lock_facts gather(const struct exam *x, const char *name)
 {
     struct lock_facts lock = {.name = name, .model = first_record_of(x, name)};
@@ -159,6 +166,7 @@ static void add_with_remedy(struct exam *x, const struct lock_facts *lock, struc
     enum part part = PART_READY;
     struct listed_member m;
 
+    /* Choose the member that lacks the least. */
     while (part != PART_NONE && lock->member[part] == 0) {
         part--;
     }
@@ -186,6 +194,7 @@ static void add_with_remedy(struct exam *x, const struct lock_facts *lock, struc
 
 /* ---- the checks ---- */
 
+/* Reports each waiting member on which the program has never passed its check, or failed at its last start. */
 static void check_rehearsals(struct exam *x, const struct lock_facts *lock)
 {
     for (size_t i = 0; i < x->n_members; i++) {
@@ -206,11 +215,12 @@ static void check_rehearsals(struct exam *x, const struct lock_facts *lock)
     }
 }
 
-/* A cluster of one is not meant to fail over, and gets advice about its voters. */
+/* Reports that no member could take over a running program. */
 static void check_standby(struct exam *x, const struct lock_facts *lock)
 {
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_NO_STANDBY, .member = lock->member[PART_READY]};
 
+    /* A cluster of one is not meant to fail over, and gets advice about its voters. */
     if (x->n_members == 1) {
         return;
     }
@@ -266,6 +276,7 @@ static void add_pause(struct exam *x, const struct lock_facts *lock)
                              say("dust resume --lock %z %s", shell_word(lock->name), x->db)});
 }
 
+/* Checks that the program of a lock runs, and that it would go on after a failover. */
 static void check_lock(struct exam *x, const char *name)
 {
     struct lock_facts lock = gather(x, name);
@@ -285,6 +296,7 @@ static void check_lock(struct exam *x, const char *name)
     check_rehearsals(x, &lock);
 }
 
+/* Reports a start record whose `dust run` has stopped although its member is up. */
 static void check_stopped(struct exam *x, size_t row)
 {
     const char *kind = started(x, row, START_KIND), *name = started(x, row, START_NAME);
@@ -304,7 +316,8 @@ static void check_stopped(struct exam *x, size_t row)
     }
 }
 
-/* A pattern that matches nothing stands for a directory, so that nothing is imported. */
+/* Makes a command that releases an abandoned lock, by taking it for a program that ends at once. A pattern that matches
+ * nothing stands for a directory, so that nothing is imported. */
 static char *release_command(const struct exam *x, const char *name)
 {
     if (names_directory(x->facts->path)) {
@@ -314,6 +327,7 @@ static char *release_command(const struct exam *x, const char *name)
     return say("dust run --db %s --lock %z --no-wait -- true", x->db, shell_word(name));
 }
 
+/* Checks a lock that is in dust_locks, but in no start record. */
 static void check_unrecorded_lock(struct exam *x, const char *name)
 {
     struct lock_facts lock = gather(x, name);
@@ -333,6 +347,7 @@ static void check_unrecorded_lock(struct exam *x, const char *name)
 void failover_check(struct exam *x)
 {
     for (size_t i = 0; i < x->n_starts; i++) {
+        /* Each lock is checked once, at its first record. */
         if (exam_has_leader(x) && first_record_of(x, started(x, i, START_NAME)) == i) {
             check_lock(x, started(x, i, START_NAME));
         }

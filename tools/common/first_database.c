@@ -65,6 +65,8 @@ struct census {
     char *first;
 };
 
+/* Counts the member of a database, unless it is the one seen before. Returns true at the second, which ends the
+ * visit. */
 static bool count_member(void *ctx, const char *path)
 {
     char dir[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
@@ -129,6 +131,8 @@ bool member_responsible_for(const char *path, char *out)
         first_database(path, out);
         return true;
     }
+
+    /* Go up to the nearest directory that has exactly one member, whose root holds the file. */
     snprintf(dir, sizeof dir, "%s", real_path(path, real));
     for (int depth = 0; depth < DATABASE_DEPTH_MAX && strchr(dir, '/') != NULL; depth++) {
         *strrchr(dir, '/') = '\0';

@@ -19,7 +19,8 @@ bool has_reserved_name(const char *path)
     return database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
 }
 
-/* An installer may leave a database empty, and its program then insists that the file exists. */
+/* Decides whether a file's name says that it is a database. An installer may leave a database empty, and its program
+ * then insists that the file exists. */
 static bool has_usual_suffix(const char *path)
 {
     const char *dot = strrchr(path, '.');

@@ -23,6 +23,7 @@ char *json_text(char *to, const uint8_t *text, size_t size, enum json_dialect di
         uint8_t c = text[i];
         size_t n;
 
+        /* Most bytes are plain ASCII, and need no decoding. */
         if (c >= ' ' && c < 0x7f && c != '"' && c != '\\') {
             *to++ = (char)c;
             continue;
@@ -31,6 +32,7 @@ char *json_text(char *to, const uint8_t *text, size_t size, enum json_dialect di
         if (n == 0) {
             to = dialect == JSON_FEED ? mempcpy(to, "\xef\xbf\xbd", 3) : mempcpy(to, "\\ufffd", 6);
         } else if (c < 0x7f || (dialect != JSON_HTTP && (c == 0x7f || (c == 0xc2 && text[i + 1] < 0xa0)))) {
+            /* A C1 control character has two bytes, of which the second is its code point. */
             i += n - 1;
             to = escape(to, text[i]);
         } else {
@@ -82,6 +84,7 @@ static int shortest_digits(double value, char digits[DBL_DECIMAL_DIG + 1])
     const char *p = text;
     size_t n = 0;
 
+    /* For a normal number, DBL_DIG digits give any shorter form with zeros after it, which are cut off below. */
     for (int precision = isnormal(value) ? DBL_DIG : 1; precision <= DBL_DECIMAL_DIG; precision++) {
         snprintf(text, sizeof text, "%.*e", precision - 1, value);
         if (strtod(text, NULL) == value) {
@@ -100,7 +103,7 @@ static int shortest_digits(double value, char digits[DBL_DECIMAL_DIG + 1])
     return (int)strtol(p + 1, NULL, 10);
 }
 
-/* As rqlite writes a number that is not negative. */
+/* Writes a number that is not negative as rqlite does: with an exponent only if it is very small or very large. */
 static int http_real(char *to, size_t room, double value)
 {
     static const char zeros[] = "00000000000000000000";
@@ -131,6 +134,8 @@ char *json_real(char *to, double value, enum json_dialect dialect)
     if (dialect == JSON_HTTP) {
         return to + http_real(to, JSON_NUMBER_MAX - 1, value);
     }
+
+    /* Add digits until the text reads back equal. The command's dialect tries only 15 and 17. */
     for (int digits = DBL_DIG; digits <= DBL_DECIMAL_DIG; digits += dialect == JSON_FEED ? 1 : 2) {
         n = snprintf(to, JSON_NUMBER_MAX - 1, "%.*g", digits, value);
         if (strtod(to, NULL) == value) {

@@ -48,6 +48,8 @@ const void *module_load(const struct module_file *file)
         complain(EXIT_FAILED, "%s (%s). %s", file->needs, dlerror(), file->remedy);
         return NULL;
     }
+
+    /* The command and its modules share structs, so their versions have to be the same. */
     version = dlsym(library, file->symbol);
     if (version == NULL || strcmp(*version, DUST_VERSION_TEXT) != 0) {
         complain(EXIT_FAILED, "%s belongs to another version of dust. Build or install dust again", path);

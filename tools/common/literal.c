@@ -20,7 +20,7 @@ static bool reads_back(sqlite3_stmt *parser, const char *text, double value)
     return same;
 }
 
-/* An integer that is multiplied or divided by powers of two. No step of that rounds. */
+/* Writes a real number as an integer that is multiplied or divided by powers of two. No step of that rounds. */
 static void append_product(sqlite3_str *out, double value)
 {
     int exponent;
@@ -41,6 +41,8 @@ void literal_append_real(sqlite3_str *out, double value, sqlite3_stmt *parser)
         sqlite3_str_appendall(out, value < 0 ? "-9e999" : "9e999");
         return;
     }
+
+    /* Use the first decimal form that this SQLite reads back exactly. A whole number needs ".0" to stay a real. */
     for (int digits = DBL_DIG; digits <= DBL_DECIMAL_DIG; digits++) {
         snprintf(text, sizeof text, "%.*g", digits, value);
         if (reads_back(parser, text, value)) {
@@ -99,8 +101,8 @@ static void append_escaped(sqlite3_str *out, const char *text, int n, const char
     }
 }
 
-/* A NUL would end the SQL text, and the sqlite3 shell drops a carriage return at the end of a line. Text that has
- * either is written with escapes, which replace() undoes. */
+/* Writes valid UTF-8 as a string literal. A NUL would end the SQL text, and the sqlite3 shell drops a carriage return
+ * at the end of a line. Text that has either is written with escapes, which replace() undoes. */
 static void append_text(sqlite3_str *out, const char *text, int n)
 {
     bool has_nul_or_return = strcspn(text, "\r") < (size_t)n;
@@ -134,6 +136,8 @@ int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt
         if (bytes == NULL) {
             return SQLITE_NOMEM;
         }
+
+        /* Text that is not UTF-8 goes through a blob, so that the output stays valid. */
         if (is_utf8(bytes, (size_t)n)) {
             append_text(out, (const char *)bytes, n);
         } else {

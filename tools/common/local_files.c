@@ -73,7 +73,8 @@ bool local_files_ignores_name(const char *path)
            strstr(path, DATA_SUFFIX "/") != NULL;
 }
 
-/* `rest` is the part of a path that it does not share with the database's, from a slash on. */
+/* Decides whether a path leads through a directory for logs, caches or temporary files. `rest` is the part of a path
+ * that it does not share with the database's, from a slash on. */
 static bool has_passing_directory(const char *rest)
 {
     static const char *const names[] = {
@@ -87,7 +88,7 @@ static bool has_passing_directory(const char *rest)
     return false;
 }
 
-/* If the database itself is below that directory, the application's other files may be too. */
+/* Decides whether a file counts as temporary because it is below `directory`, which may be NULL. */
 static bool is_temporary(const char *member, const char *path, const char *directory)
 {
     size_t n = directory != NULL ? strlen(directory) : 0;
@@ -96,11 +97,14 @@ static bool is_temporary(const char *member, const char *path, const char *direc
     if (n == 0 || !is_below(path, directory, n)) {
         return false;
     }
+
+    /* If the database itself is below that directory, the application's other files may be too. Then only a file
+     * directly in it is temporary, unless the database is there as well. */
     return !is_below(member, directory, n) ||
            (strchr(path + n + 1, '/') == NULL && strchr(member + n + 1, '/') != NULL);
 }
 
-/* Of the path without the suffix of a journal or the like. */
+/* Returns the length of the path without the suffix of a journal or the like. */
 static size_t database_length(const char *path)
 {
     static const char *const suffixes[] = {"-journal", "-wal", "-shm", "-restoring"};
@@ -112,6 +116,7 @@ static size_t database_length(const char *path)
     return n;
 }
 
+/* Decides whether a file belongs to a database that has a data directory, or matches the patterns. */
 static bool is_replicated(const char *patterns, const char *path)
 {
     char database[PATH_SIZE + sizeof DATA_SUFFIX];
@@ -154,7 +159,8 @@ static size_t common_length(const char *a, const char *b)
     return length;
 }
 
-/* One level below what it shares with the database, so that the many directories of a repository count as one. */
+/* Returns the length of the directory under which a file is listed. That is one level below what it shares with the
+ * database, so that the many directories of a repository count as one. */
 static size_t summary_length(const char *member, const char *path, size_t common)
 {
     bool is_beside = strchr(member + common + 1, '/') == NULL;
@@ -182,19 +188,23 @@ static uint64_t hash_of(const char *text, size_t length)
 
 /* ---- the file ---- */
 
-/* Not through open(), which the preloaded library has replaced. Root must not be led to a file elsewhere. */
+/* Opens the member's list of local files. Returns the descriptor, or -1. */
 static int open_list(const char *member, int flags)
 {
     char path[PATH_SIZE + sizeof FILE_NAME];
     struct stat st;
     int fd;
 
+    /* The preloaded library has replaced open(), so this makes the system call. Links are refused, because root must
+     * not be led to a file elsewhere. */
     snprintf(path, sizeof path, "%s" FILE_NAME, member);
     fd = (int)syscall(SYS_openat, AT_FDCWD, path, flags | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
     if (fd >= 0 && (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink != 1)) {
         close(fd);
         return -1;
     }
+
+    /* A new list gets the owner and the mode of the data directory, whichever user has created it. */
     *strrchr(path, '/') = '\0';
     if (fd >= 0 && (flags & O_EXCL) != 0 && syscall(SYS_newfstatat, AT_FDCWD, path, &st, 0) == 0) {
         (void)!fchown(fd, st.st_uid, st.st_gid);
@@ -212,7 +222,8 @@ static bool read_record(int fd, unsigned position, struct local_directory *out)
     return is_read;
 }
 
-/* False: the file cannot be opened yet. */
+/* Appends a record to the list, unless it is there already or the list is full. Returns false if the file cannot be
+ * opened yet. */
 static bool add_record(const char *member, const struct local_directory *new)
 {
     int fd = open_list(member, O_RDWR | O_APPEND | O_CREAT | O_EXCL);
@@ -224,6 +235,8 @@ static bool add_record(const char *member, const struct local_directory *new)
     if (fd < 0) {
         return false;
     }
+
+    /* An old record does not count if its example has become replicated since, because the reader leaves it out. */
     for (; !is_listed && read_record(fd, count, &old); count++) {
         is_listed =
             strcmp(old.path, new->path) == 0 && !is_replicated(NULL, old.example) &&
@@ -236,7 +249,8 @@ static bool add_record(const char *member, const struct local_directory *new)
     return true;
 }
 
-/* As SQLite opens a database since 3.31. An older one is known by its journal. */
+/* Decides whether a file is being opened as SQLite opens a database since 3.31. An older SQLite is known by its
+ * journal. */
 static bool may_be_database(const char *path, int flags)
 {
     const int sqlites = O_RDWR | O_NOFOLLOW;
@@ -253,6 +267,7 @@ void local_files_note(const char *member, const char *patterns, const char *path
     uint64_t hash = hash_of(path, length);
     struct local_directory record = {.path = ""};
 
+    /* --files replicates ordinary files properly, but not a database, which is therefore noted even there. */
     if (!is_database && local_files_is_covered(getenv(COVERED_VARIABLE), path)) {
         return;
     }
@@ -263,6 +278,8 @@ void local_files_note(const char *member, const char *patterns, const char *path
     }
     memcpy(record.path, path, length);
     snprintf(record.example, sizeof record.example, "%.*s", (int)(is_database ? length : strlen(path)), path);
+
+    /* The cache is set only once the directory has been dealt with, so a list that cannot be opened is tried again. */
     if ((!is_database && is_on_shared_storage(record.path)) || add_record(member, &record)) {
         noted[hash % CACHE_SIZE] = hash;
     }
@@ -319,7 +336,8 @@ static void list_database(struct local_files *out, const char path[LOCAL_PATH_SI
     memcpy(out->databases[out->n_databases++], path, LOCAL_PATH_SIZE);
 }
 
-/* For a file with a record of its own that is no database. False: it does not count. */
+/* Turns the record of a file that was taken for a database, but is none, into one for its directory. Returns false if
+ * the file does not count. */
 static bool widen_to_directory(const char *member, struct local_directory *record)
 {
     size_t common = common_length(member, record->path);
@@ -360,6 +378,7 @@ void local_files_list(const char *member, const char *covered, struct local_file
     close(fd);
 }
 
+/* Decides whether the file with this suffix exists, and was last changed no earlier than `other`. */
 static bool is_newer(const char *path, const char *suffix, const struct stat *other)
 {
     char name[LOCAL_PATH_SIZE + sizeof "-wal"];

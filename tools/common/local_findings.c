@@ -17,7 +17,8 @@
 #define DROPPED_SEARCH_MS 1000U
 #define USE_DATA "Use `dust run --data DIR` in place of --db and --files, which finds the databases with any SQLite"
 
-/* --files refuses the root, and a directory within another. */
+/* Decides whether a directory gets a --files in the advice. That flag refuses the root, and a directory within
+ * another. */
 static bool needs_own_flag(const char *path, const struct local_directory *list, unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
@@ -28,6 +29,8 @@ static bool needs_own_flag(const char *path, const struct local_directory *list,
     return !is(path, "/");
 }
 
+/* Reports the directories in which the program writes files that are not replicated, with the flags that would cover
+ * them. */
 static void check_local_directories(struct exam *x, const struct local_directory *list, unsigned n)
 {
     sqlite3_str *names = sqlite3_str_new(NULL), *words = sqlite3_str_new(NULL), *flags = sqlite3_str_new(NULL);
@@ -55,7 +58,7 @@ static void check_local_directories(struct exam *x, const struct local_directory
     sqlite3_free(sqlite3_str_finish(flags));
 }
 
-/* `names` is NULL if there are none, and is freed. */
+/* Reports SQLite databases that are not replicated. `names` is NULL if there are none, and is freed. */
 static void add_local_databases(struct exam *x, const struct local_member *m, enum finding_level level, char *names)
 {
     static const char data_remedy[] =
@@ -79,6 +82,8 @@ static void add_local_databases(struct exam *x, const struct local_member *m, en
             say("%s", has_flag ? data_remedy : pattern_remedy), say("dust databases %s", x->db)});
 }
 
+/* Reports the program's unreplicated databases: with a warning for those that seem to hold its data, and with advice
+ * for the others. */
 static void check_local_databases(
     struct exam *x, const struct local_member *m, const struct local_files *files, const char *covered)
 {
@@ -103,6 +108,7 @@ static void add_plain_file(void *out, struct plain_file file)
                           say(PLAIN_FILE_CAUSE ". %s", plain_files_remedy(file.path)), say("%s", file.command)});
 }
 
+/* Reports each kind of refused write that has been recorded in the member's data directory. */
 static void check_refusals(struct exam *x, const char *first)
 {
     static const struct {
@@ -145,6 +151,7 @@ static void add_dropped_copy(void *ctx, const struct dropped_copy *copy)
     sum->bytes += copy->st.st_size;
 }
 
+/* Reports that copies of dropped databases are piling up on this machine. */
 static void check_dropped_copies(struct exam *x, const char *first)
 {
     struct dropped_sum sum = {.count = 0};
@@ -165,7 +172,7 @@ static void check_dropped_copies(struct exam *x, const char *first)
     }
 }
 
-/* It is only advice, because tests run in such containers too. */
+/* Reports a member in a container's own layer. That is only advice, because tests run in such containers too. */
 static void check_volume(struct exam *x, const char *first)
 {
     char directory[REAL_PATH_SIZE];

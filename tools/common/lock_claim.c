@@ -44,14 +44,20 @@ static bool is_paused_elsewhere(const struct lock_claim *h, const struct lock_ro
     return row != NULL && row->state == LOCK_PAUSED && row->member != h->seen.member;
 }
 
+/* Decides whether this process may take the lock, whose row is NULL if it is free. */
 static bool may_take(const struct lock_claim *h, const struct lock_row *row)
 {
     if (is_paused_elsewhere(h, row)) {
         return false;
     }
+
+    /* It is free, or a majority has heard nothing of its holder for a whole lease. */
     if (row == NULL || (row->token == h->watched && h->silence_ms >= row->lease_ms)) {
         return true;
     }
+
+    /* Otherwise it has to be reserved for this member, or left from this process's own last run and not promised to
+     * another. */
     return row->state == LOCK_RESERVED ? h->waits && row->next == h->seen.member
                                        : row->token == h->former && row->state != LOCK_ACCEPTED;
 }
@@ -61,7 +67,8 @@ static bool is_offered_here(const struct lock_claim *h, const struct lock_row *r
     return h->waits && !h->declines_offers && row != NULL && row->state == LOCK_OFFERED && row->next == h->seen.member;
 }
 
-/* A process that does not wait gives up at the first sign that the holder is alive, such as its release. */
+/* Decides whether to stop trying. A process that does not wait gives up at the first sign that the holder is alive,
+ * such as its release. */
 static bool gives_up(const struct lock_claim *h, const struct lock_row *row)
 {
     if (!h->waits && is_paused_elsewhere(h, row)) {
@@ -70,23 +77,31 @@ static bool gives_up(const struct lock_claim *h, const struct lock_row *row)
     return !h->waits && h->watched != 0 && (row == NULL || row->token != h->watched);
 }
 
+/* Measures for how long the holder has been silent. Returns DUST_AGAIN, or DUST_EXISTS if it is alive and this process
+ * does not wait. */
 static int watch(struct lock_claim *h, const struct lock_row *row)
 {
     uint64_t now = clock_ms(), before = h->probed_ms;
 
+    /* What is known of the previous holder says nothing about a new one. */
     if (row->token != h->watched) {
         h->watched = row->token;
         h->watched_ms = now;
         h->silence_ms = h->probed_ms = before = 0;
     }
+
+    /* A holder that is heard is probed only now and then. */
     if (!h->waits || h->silence_ms >= SUSPECT_MS || now - before >= PROBE_MS) {
         h->silence_ms = member_api->probe(h->file.f, row->token);
         h->probed_ms = now;
     }
+
+    /* The holder is alive if its silence is clearly shorter than the time for which it has been watched. */
     return !h->waits && h->silence_ms != 0 && h->watched_ms + h->silence_ms + ALIVE_MARGIN_MS < before ? DUST_EXISTS
                                                                                                        : DUST_AGAIN;
 }
 
+/* Waits until a majority has confirmed the new token. Returns false if the program would have to stop by then. */
 static bool await_first_renewal(struct lock_claim *h, uint64_t granted_ms)
 {
     for (int pause_ms = FIRST_RENEWAL_MS;; pause_ms += pause_ms < CLAIM_LOOK_MS ? pause_ms : 0) {
@@ -101,6 +116,7 @@ static bool await_first_renewal(struct lock_claim *h, uint64_t granted_ms)
     }
 }
 
+/* Makes this member the holder, in the transaction that the caller has begun, and waits for the first renewal. */
 static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
 {
     uint64_t granted_ms = clock_boot_ms(), token = h->seen.index;
@@ -125,6 +141,8 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The commit alone gives no deadline, so the lock counts as held only after a renewal. */
     h->token = h->former = token;
     h->watched = h->free_since_ms = 0;
     if (!await_first_renewal(h, granted_ms)) {
@@ -134,7 +152,7 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
     return DUST_OK;
 }
 
-/* An attempt that times out loses its place among the writers. So the next one waits twice as long. */
+/* Does the same as begin_change, after waiting in the queue of writers for as long as earlier attempts call for. */
 static int begin_change_patiently(struct lock_claim *h, struct err *e)
 {
     uint64_t until = clock_ms() + h->queue_ms;
@@ -146,11 +164,15 @@ static int begin_change_patiently(struct lock_claim *h, struct err *e)
         rv = member_api->queue(h->file.f, QUEUE_SLICE_MS, e);
         poll(NULL, 0, clock_ms() == asked_ms ? 1 : 0);
     }
+
+    /* An attempt that times out loses its place among the writers. So the next one waits twice as long. */
     rv = begin_change(h, e);
     h->queue_ms = rv != DUST_BUSY ? 0 : h->queue_ms < QUEUE_MAX_MS / 2 ? 2 * h->queue_ms + WRITE_LOCK_MS : h->queue_ms;
     return rv;
 }
 
+/* Reads the table under the write lock, and then takes the lock, accepts an offer of it, or goes on watching its
+ * holder. */
 static int change(struct lock_claim *h, struct err *e)
 {
     int rv = begin_change_patiently(h, e);
@@ -162,19 +184,25 @@ static int change(struct lock_claim *h, struct err *e)
     if (rv == DUST_OK && may_take(h, row)) {
         return take(h, row, e);
     }
+
+    /* The acceptance tells the holder to stop its program and release the lock. */
     if (is_offered_here(h, row)) {
         row->state = LOCK_ACCEPTED;
         rv = end_change(h, DUST_OK, e);
     } else {
         member_api->release(h->file.f);
     }
+
+    /* To the caller, DUST_AGAIN means that the lock is held, so the member's own DUST_AGAIN becomes DUST_BUSY. */
     return rv == DUST_OK && row != NULL ? watch(h, row) : rv == DUST_AGAIN ? DUST_BUSY : rv;
 }
 
+/* Decides whether a process that is to give others the first chance leaves the lock alone for now. */
 static bool holds_back(struct lock_claim *h, const struct lock_row *row)
 {
     uint64_t now = clock_ms();
 
+    /* A move to this member was asked for, and is not delayed. */
     if (is_offered_here(h, row) || (row != NULL && row->next == h->seen.member && lock_is_moving(row))) {
         return false;
     }
@@ -206,6 +234,9 @@ int claim_try(struct lock_claim *h, struct err *e)
     if (is_reluctant && holds_back(h, row)) {
         return row != NULL ? watch(h, row) : DUST_AGAIN;
     }
+
+    /* The write lock is taken only for the first attempt, or when there is something to change. So waiting does not
+     * hold up writers. */
     h->free_since_ms = may_take(h, row) ? h->free_since_ms : 0;
     return h->watched == 0 || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch(h, row);
 }
@@ -218,6 +249,7 @@ enum claim_news claim_renew(struct lock_claim *h)
     const struct lock_row *row;
     struct err e;
 
+    /* A table that cannot be read proves nothing. The deadline ends the program if the renewals fail too. */
     h->confirmed_ms = confirmed_ms > h->confirmed_ms ? confirmed_ms : h->confirmed_ms;
     if (member_api->read_locks(h->file.f, false, &h->seen, &e) != DUST_OK) {
         return CLAIM_KEPT;
@@ -242,11 +274,14 @@ bool claim_release(struct lock_claim *h)
     int rv = begin_change(h, &e);
     struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
 
+    /* Nothing changes if the lock is no longer this process's, or is paused. */
     h->token = 0;
     if (row == NULL || row->token != h->former || row->state == LOCK_PAUSED) {
         member_api->release(h->file.f);
         return rv == DUST_OK;
     }
+
+    /* A lock that is moving is kept for its next holder, so that no other member takes it. */
     if (lock_is_moving(row)) {
         row->state = LOCK_RESERVED;
     } else {
@@ -280,6 +315,7 @@ int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct
 
 /* ---- pausing it ---- */
 
+/* Marks the lock as paused in the table. One that nobody holds gets a row for this member. */
 static int pause_row(struct lock_claim *h, struct err *e)
 {
     struct lock_row *row = own_row(h);

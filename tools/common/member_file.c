@@ -15,6 +15,8 @@ bool private_api_get(const char *type, const void **out)
     sqlite3_stmt *stmt = NULL;
     sqlite3 *db = NULL;
 
+    /* The library does not export these tables. A SQL function stores the address through the pointer that is bound
+     * here. */
     *out = NULL;
     if (dust_register() == SQLITE_OK && sqlite3_open(":memory:", &db) == SQLITE_OK &&
         sqlite3_prepare_v2(db, ARCHIVE_API_SQL, -1, &stmt, NULL) == SQLITE_OK &&
@@ -44,6 +46,8 @@ int member_file_open(struct member_file *m, const char *path, struct err *e)
     if (member_api == NULL || vfs == NULL) {
         return err_set(e, DUST_VERSION, OTHER_LIBRARY);
     }
+
+    /* xOpen needs a name in SQLite's own layout, with the journal's name and the URI parameters behind it. */
     journal = sqlite3_mprintf("%s-journal", path);
     *m = (struct member_file){.memory = calloc(1, (size_t)vfs->szOsFile),
         .name = journal != NULL ? sqlite3_create_filename(path, journal, "", 0, NULL) : NULL};

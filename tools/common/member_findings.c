@@ -36,7 +36,8 @@ static const char *where_of(const struct listed_member *m)
 
 /* ---- the data ---- */
 
-/* `row` is of FACTS_DATABASES, or NO_ROW if that does not list the database. */
+/* Reports a database that is blocked, has failed or is missing on a member. `row` is of FACTS_DATABASES, or NO_ROW if
+ * that does not list the database. */
 static void add_database(struct exam *x, const struct listed_member *m, size_t row, enum finding_check check)
 {
     const char *path = text(x, FACTS_DATABASES, row, "path"), *name = text(x, FACTS_DATABASES, row, "name");
@@ -65,6 +66,8 @@ static void add_database(struct exam *x, const struct listed_member *m, size_t r
                        "backup. To fetch it from another member%s:",
             where_of(m));
     }
+
+    /* Without the file's path there is no command to give, but the doctor on that machine has one. */
     if (path != NULL) {
         f.command =
             say("dust %s %z", check == CHECK_DATABASE_FAILED ? "status" : "refetch", remedy_file(x, m->id, path));
@@ -76,7 +79,8 @@ static void add_database(struct exam *x, const struct listed_member *m, size_t r
     findings_add(x->out, f);
 }
 
-/* A member that is catching up has a finding of its own, and gets its files meanwhile. */
+/* Decides whether this member lacks the file of an added database. A member that is catching up has a finding of its
+ * own, and gets its files meanwhile. */
 static bool lacks_copy(const struct exam *x, size_t row)
 {
     const char *path = text(x, FACTS_DATABASES, row, "path");
@@ -107,7 +111,7 @@ static void check_own_databases(struct exam *x, const struct listed_member *m)
     }
 }
 
-/* What this member lists of its own databases is newer than its report. */
+/* Reports the databases of a member that are blocked, have failed or are missing. */
 static void check_databases(struct exam *x, const struct listed_member *m)
 {
     const char *condition = m->is_current ? reported(x, m, "condition") : NULL;
@@ -116,6 +120,8 @@ static void check_databases(struct exam *x, const struct listed_member *m)
     if (m->is_self) {
         check_own_databases(x, m);
     }
+
+    /* What this member lists of its own databases is newer than its report. */
     if (m->is_self && (row != NO_ROW || !x->facts->is_public)) {
         return;
     }
@@ -145,6 +151,7 @@ static void check_progress(struct exam *x, const struct listed_member *m)
 
 /* ---- the machine ---- */
 
+/* Reports a member whose disk is slow, or that is far behind. */
 static void check_speed(struct exam *x, const struct listed_member *m)
 {
     long long flush_ms = health(x, m, "flush_ms"), lag = number(x, FACTS_MEMBERS, m->row, "lag");
@@ -159,6 +166,8 @@ static void check_speed(struct exam *x, const struct listed_member *m)
     } else {
         return;
     }
+
+    /* A change of roles helps only if the others are faster, and a demotion only if three voters remain. */
     if (is_outlier && m->is_leader && other != 0) {
         f.advice = say("Check its disk. It is the leader, so let another voter lead:");
         f.command = say("dust transfer %lld %s", other, x->db);
@@ -173,6 +182,7 @@ static void check_speed(struct exam *x, const struct listed_member *m)
     findings_add(x->out, f);
 }
 
+/* Reports a member that has no read lease because it is too slow. */
 static void check_read_lease(struct exam *x, const struct listed_member *m)
 {
     struct finding f = {.level = FINDING_ADVICE, .check = CHECK_NO_READ_LEASE, .member = m->id};
@@ -192,6 +202,7 @@ static void check_read_lease(struct exam *x, const struct listed_member *m)
     findings_add(x->out, f);
 }
 
+/* Reports a disk that is full or nearly so. A size of 0 means that it is not known. */
 static void judge_disk(struct exam *x, const struct listed_member *m, long long room, long long size)
 {
     bool is_low = room < DISK_LEAST_BYTES || (room < size / 100 * DISK_LOW_PERCENT && room < DISK_LOW_BYTES);
@@ -228,7 +239,8 @@ void members_check_own_disk(struct exam *x)
     }
 }
 
-/* The median, so that a leader with a wrong clock is named, and not all the others. Of two, it is the leader's. */
+/* Returns the median of the clocks' offsets, so that a leader with a wrong clock is named, and not all the others. Of
+ * two, it is the leader's. */
 static long long usual_clock_offset(const struct exam *x)
 {
     long long best = 0;
@@ -266,6 +278,7 @@ static void check_clock(struct exam *x, const struct listed_member *m, long long
     }
 }
 
+/* Reports a connection that has held the write lock for long. Its process is known only on this member. */
 static void check_write_lock(struct exam *x, const struct listed_member *m)
 {
     enum fact_table own = m->report != NO_ROW ? FACTS_REPORTS : FACTS_STATUS; /* which has only the first database */

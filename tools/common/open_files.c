@@ -61,7 +61,7 @@ static bool note_socket(void *ctx, const char *link, const char *target)
     return ++s->n_descriptors < DESCRIPTORS_MAX;
 }
 
-/* The kernel lists a child under the thread that has started it. */
+/* Adds the children of a process to the search. The kernel lists a child under the thread that has started it. */
 static void add_children(struct search *s, pid_t pid)
 {
     char path[64 + NAME_MAX], *word = NULL;
@@ -88,7 +88,7 @@ static void add_children(struct search *s, pid_t pid)
     }
 }
 
-/* The table has the listening sockets first, so the connections of a busy server are not read. */
+/* Notes the ports on which the search's sockets listen, from one of the kernel's TCP tables. */
 static void read_socket_table(struct search *s, const char *name)
 {
     char line[256], port[5], state[3], inode[21];
@@ -102,6 +102,8 @@ static void read_socket_table(struct search *s, const char *name)
         if (sscanf(line, "%*s %*[0-9A-F]:%4s %*s %2s %*s %*s %*s %*s %*s %20s", port, state, inode) != 3) {
             continue;
         }
+
+        /* The table has the listening sockets first, so the connections of a busy server are not read. */
         if (strcmp(state, STATE_LISTEN) != 0) {
             break;
         }
@@ -134,6 +136,8 @@ void ports_update(struct ports *ports, pid_t pid)
     if (s == NULL) {
         return;
     }
+
+    /* The list grows while it is walked, and so covers the descendants. */
     s->processes[s->n_processes++] = pid;
     for (unsigned i = 0; i < s->n_processes; i++) {
         open_files_visit(s->processes[i], note_socket, s);

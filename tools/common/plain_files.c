@@ -79,6 +79,8 @@ void plain_files_write(const char *first, const struct plain_file *list, unsigne
     if (c.n_read == n && c.n_equal == n) {
         return;
     }
+
+    /* Write a new file, so that two writers never mix their lists. */
     unlink(name);
     fd = ownership_open(name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC);
     if (fd < 0) {

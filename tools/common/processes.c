@@ -30,6 +30,8 @@ static const char *read_stat(pid_t pid, char text[STAT_SIZE])
         close(fd);
     }
     text[n > 0 ? n : 0] = '\0';
+
+    /* The name is in parentheses, and may contain some itself. */
     after_name = strrchr(text, ')');
     return after_name != NULL && strlen(after_name) > strlen(") S ") ? after_name + 2 : "";
 }
@@ -94,7 +96,8 @@ bool thread_is_active(pid_t thread)
     return state == 'R' || state == 'D';
 }
 
-/* The signals that a thread waits for do not show as blocked meanwhile. */
+/* Decides whether the process is in sigtimedwait. The signals that a thread waits for do not show as blocked
+ * meanwhile. */
 static bool waits_for_signals(pid_t pid)
 {
     char path[64], function[128] = "";
@@ -115,6 +118,7 @@ bool process_has_default_action(pid_t pid, int number)
     char text[STAT_SIZE];
     const char *field = read_stat(pid, text);
 
+    /* Each of the three fields is a mask with one bit for each signal. */
     for (int i = 1; i <= CAUGHT_FIELD; i++) {
         field = strchr(field, ' ');
         if (field == NULL) {
@@ -128,6 +132,7 @@ bool process_has_default_action(pid_t pid, int number)
     return !waits_for_signals(pid);
 }
 
+/* Reads the real user id of a process. Returns false if /proc does not say. */
 static bool read_user(pid_t pid, uid_t *out)
 {
     char path[64], line[256];

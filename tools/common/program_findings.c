@@ -7,6 +7,7 @@
 
 /* ---- health ---- */
 
+/* Reports a program that is failing, is still starting, or has needed restarts. `row` is of FACTS_PROGRAMS. */
 static void check_program(struct exam *x, const struct listed_member *m, size_t row)
 {
     const char *name = text(x, FACTS_PROGRAMS, row, "name"), *state = text(x, FACTS_PROGRAMS, row, "state");
@@ -41,7 +42,8 @@ static void check_program(struct exam *x, const struct listed_member *m, size_t 
     findings_add(x->out, f);
 }
 
-/* This member's own obstacles have findings of their own. */
+/* Reports another member that waits for a lock, but could not take over. This member's own obstacles have findings of
+ * their own. */
 static void check_successor(struct exam *x, const struct listed_member *m, size_t row)
 {
     const char *problem = text(x, FACTS_PROGRAMS, row, "problem");
@@ -110,8 +112,9 @@ static bool uses_lock(const struct exam *x, long long member, const char *lock)
     return false;
 }
 
-/* Members may run several programs, and need not all run each. So two with different locks are compared only if neither member has
- * the other's, and they are the same program or the members have no lock in common. */
+/* Decides whether two records should have the same flags. Members may run several programs, and need not all run each.
+ * So two with different locks are compared only if neither member has the other's, and they are the same program or the
+ * members have no lock in common. */
 static bool are_counterparts(const struct exam *x, size_t a, size_t b)
 {
     if (is(lock_of(x, a), lock_of(x, b))) {
@@ -147,6 +150,7 @@ static bool outweighs(const struct exam *x, size_t a, size_t b)
     return for_a != for_b ? for_a > for_b : started_on(x, a) < started_on(x, b);
 }
 
+/* Reports a `dust run` whose databases, lock or files differ from those of most of its counterparts. */
 static void check_flags(struct exam *x, size_t row)
 {
     struct listed_member m = exam_member(x, started_on(x, row));
@@ -174,7 +178,7 @@ static void check_flags(struct exam *x, size_t row)
 
 /* ---- crashes ---- */
 
-/* The finding is added for the first record of a program, if each member that could run it has failed to. */
+/* Reports a program that has failed on each member that could run it. */
 static void check_crashes(struct exam *x, size_t row)
 {
     long long n_failures = 0;
@@ -186,6 +190,9 @@ static void check_crashes(struct exam *x, size_t row)
         if (!are_equal(x, i, row, START_KIND) || !are_equal(x, i, row, START_NAME) || !is_live(x, i)) {
             continue;
         }
+
+        /* Only the program's first live record gives the finding. One member that has not failed, or is paused, rules
+         * it out. */
         if (i < row || n <= 0 || n > INT32_MAX || is(started(x, i, START_STATE), "paused")) {
             return;
         }

@@ -19,6 +19,7 @@ static long long unheard_by(const struct exam *x, const struct listed_member *m)
     return m->is_voter && m->is_up && m->is_current && has_lasted ? number(x, FACTS_REPORTS, m->report, "unheard") : 0;
 }
 
+/* Reports two voters that are up, but cannot reach each other. Each pair is reported once. */
 static void check_path(struct exam *x, const struct listed_member *m)
 {
     struct listed_member other = exam_member(x, unheard_by(x, m));
@@ -38,7 +39,8 @@ static void check_path(struct exam *x, const struct listed_member *m)
 
 /* ---- a lost disk ---- */
 
-/* A name is not looked up, so it may stand for any member but the one that advertises it. */
+/* Decides whether an address of --join may be another member's. A name is not looked up, so it may stand for any member
+ * but the one that advertises it. */
 static bool may_lead_to_other(const struct exam *x, const struct listed_member *m, const struct address *listed)
 {
     for (size_t i = 0; i < x->n_members && !is(m->address, listed->text); i++) {
@@ -52,7 +54,8 @@ static bool may_lead_to_other(const struct exam *x, const struct listed_member *
     return false;
 }
 
-/* `words` are those of a start record. A list that cannot be read gets the benefit of the doubt. */
+/* Decides whether a member's --join may name another member. `words` are those of a start record. A list that cannot be
+ * read gets the benefit of the doubt. */
 static bool lists_other_member(const struct exam *x, const struct listed_member *m, const char *words)
 {
     const char *flag = strstr(words, JOIN_FLAG);
@@ -91,6 +94,7 @@ static char *command_with_all_members(const struct exam *x, size_t row)
     return command;
 }
 
+/* Reports a voter that would not find its cluster again if it were started on an empty disk. */
 static void check_rejoin(struct exam *x, const struct listed_member *m)
 {
     size_t row = remedy_main_start(x, m->id);

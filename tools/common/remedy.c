@@ -115,6 +115,7 @@ char *remedy_place(const struct exam *x, long long member)
     bool is_other_user = user[0] != '\0' && (x->facts->is_public || strtoul(user, NULL, 10) != geteuid());
     char *place = say("%s", member != x->self ? ", on its machine" : "");
 
+    /* A systemd unit has its own directory and user. */
     if (started(x, row, START_UNIT)[0] != '\0') {
         return place;
     }
@@ -149,11 +150,13 @@ static struct start_record record_at(const struct exam *x, size_t row)
     return record;
 }
 
+/* Puts a start record together as a command line. */
 static char *format_command(const struct exam *x, struct start_record record)
 {
     bool is_serve = start_record_has(&record, START_KIND, START_SERVE);
     sqlite3_str *command = sqlite3_str_new(NULL);
 
+    /* A reader on another machine must not see the program's arguments or the private flags. */
     if (x->facts->is_public) {
         record.field[START_PRIVATE_FLAGS] = start_record_has(&record, START_PRIVATE_FLAGS, "") ? "" : " FLAGS";
         record.field[START_PROGRAM] = is_serve ? "" : " -- PROGRAM";
@@ -322,6 +325,7 @@ char *remedy_add_member(const struct exam *x, size_t model)
     char join[REAL_PATH_SIZE], path[REAL_PATH_SIZE];
     const char *given = record.field[START_PATH];
 
+    /* A cluster whose members run as systemd units is extended with `dust setup`. */
     if (record.field[START_UNIT][0] != '\0') {
         bool only_votes = is(record.field[START_KIND], "serve"); /* its unit is not the application's */
 
@@ -332,6 +336,8 @@ char *remedy_add_member(const struct exam *x, size_t model)
         snprintf(path, sizeof path, "%s/", given);
         record.field[START_PATH] = path;
     }
+
+    /* The new member needs an address of its own, and joins through this one. */
     record.field[START_ADDRESS_FLAGS] = " --bind HOST:PORT";
     record.field[START_JOIN_FLAGS] = started(x, model, START_JOIN_FLAGS);
     if (address != NULL) {

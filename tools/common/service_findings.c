@@ -44,7 +44,7 @@ static char *feed_command(const struct exam *x, long long member)
 
 /* ---- archives ---- */
 
-/* The copy of a directory must not be inside it. */
+/* Makes a `dust backup` command for this member. The copy of a directory must not be inside it. */
 static char *backup_command(const struct exam *x)
 {
     char home[REAL_PATH_SIZE], here[REAL_PATH_SIZE], way[REAL_PATH_SIZE];
@@ -69,6 +69,7 @@ static void add_unrestorable(struct exam *x, size_t row, const char *problem)
                              say("The cause: %s. Until that is mended, keep a copy:", problem), backup_command(x)});
 }
 
+/* Reports an archive of this member that could not be restored, has stopped, is failing or is behind. */
 static void check_own_archive(struct exam *x, size_t row)
 {
     const char *target = text(x, FACTS_ARCHIVES, row, "target"), *state = text(x, FACTS_ARCHIVES, row, "state");
@@ -106,6 +107,7 @@ static void check_own_archive(struct exam *x, size_t row)
     findings_add(x->out, f);
 }
 
+/* Checks this member's archives and the lag of the others', and advises an archive if no member has one. */
 static void check_archives(struct exam *x)
 {
     bool is_any = false;
@@ -129,6 +131,8 @@ static void check_archives(struct exam *x)
                             remedy_doctor(x, m.id)});
         }
     }
+
+    /* A member that does not report its health may have one, so the wording allows for that. */
     if (!is_any && x->n_members != 0) {
         findings_add(
             x->out, (struct finding){FINDING_ADVICE, CHECK_NO_ARCHIVE, 0,
@@ -141,6 +145,7 @@ static void check_archives(struct exam *x)
 
 /* ---- change feeds and the webhook ---- */
 
+/* Reports a change feed that has stopped, is failing or does not move. */
 static void check_feed(struct exam *x, size_t row)
 {
     const char *state = text(x, FACTS_FEEDS, row, "state");
@@ -175,12 +180,14 @@ struct webhook_facts {
     bool is_running;
 };
 
+/* Adds one member's webhook to the facts about all of them. */
 static void note_webhook(const struct exam *x, size_t row, struct webhook_facts *w)
 {
     const char *state = text(x, FACTS_FEEDS, row, "state");
     long long member = number(x, FACTS_FEEDS, row, "member"), lag_s = number(x, FACTS_FEEDS, row, "lag_s");
     long long loss_age_s = number(x, FACTS_FEEDS, row, "loss_age_s");
 
+    /* Prefer this member's own failure, and keep the most recent loss. */
     if (is(state, "failing") && (w->failing == NO_ROW || member == x->self)) {
         w->failing = row;
     }
@@ -193,6 +200,7 @@ static void note_webhook(const struct exam *x, size_t row, struct webhook_facts 
     w->lag_s = lag_s > w->lag_s ? lag_s : w->lag_s;
 }
 
+/* Reports the webhook's worst problem: it cannot deliver, it has stopped on every member, or it is behind. */
 static void check_delivery(struct exam *x, const struct webhook_facts *w)
 {
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_WEBHOOK_FAILING, .member = w->sender};
@@ -226,6 +234,7 @@ static void check_delivery(struct exam *x, const struct webhook_facts *w)
     findings_add(x->out, f);
 }
 
+/* Checks each change feed, and then the webhook as a whole, since only one member sends it at a time. */
 static void check_feeds(struct exam *x)
 {
     struct webhook_facts w = {.failing = NO_ROW, .stopped = NO_ROW, .lossy = NO_ROW};

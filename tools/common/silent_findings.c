@@ -10,7 +10,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/report.h"
 
-/* As hostlock_holder. */
+/* Returns the process that holds the member's host lock, as hostlock_holder does. */
 static long host_process(const char *first)
 {
     struct hostlock lock = {.fd = open(DATA_FILE(first, DATA_HOST), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)};
@@ -20,7 +20,7 @@ static long host_process(const char *first)
     return pid;
 }
 
-/* The records stand in for dust_starts. */
+/* Gives a value of dust_starts from the start records in the data directory. It has no other table. */
 static const char *value(void *records, enum fact_table table, size_t row, const char *column)
 {
     struct start_record record;
@@ -39,7 +39,7 @@ static const char *value(void *records, enum fact_table table, size_t row, const
     return NULL;
 }
 
-/* NULL: it does not wait. An application that hosts the member has no record. */
+/* Returns what the running member waits for, or NULL if it does not wait. */
 static const char *why_waiting(const char *first, const struct start_records *records)
 {
     struct start_record record;
@@ -52,6 +52,8 @@ static const char *why_waiting(const char *first, const struct start_records *re
             return record.field[START_WAITING];
         }
     }
+
+    /* An application that hosts the member has no start record, so its files have to tell. */
     if (access(DATA_FILE(first, "bootstrap"), F_OK) == 0) {
         return REPORT_BOOTSTRAPPING;
     }

@@ -32,6 +32,7 @@ struct listing {
     unsigned n;
 };
 
+/* Adds a file that was set aside to the list, up to LISTED_MAX of them. */
 static enum tree_step list_file(void *ctx, const char *path, enum tree_kind kind)
 {
     struct listing *files = ctx;
@@ -66,7 +67,7 @@ static void check_set_aside(const struct exam *x, const char *directory)
     sqlite3_free(sqlite3_str_finish(files.text));
 }
 
-/* The path below the directory is the same on every machine, so it is preferred where it can mean nothing else. */
+/* Makes a pattern for --files-exclude that matches the costliest file. */
 static char *exclusion_of(const struct sync_status *status)
 {
     size_t n = strcspn(status->directories, "\n");
@@ -74,6 +75,7 @@ static char *exclusion_of(const struct sync_status *status)
     bool has_one_directory = strlen(status->directories) == n + 1;
     char pattern[2 * SYNC_STATUS_PATH_SIZE] = "", *end = pattern;
 
+    /* The path below the directory is the same on every machine, so it is preferred where it can mean nothing else. */
     if (has_one_directory && !local_files_is_covered(status->directories, below)) {
         path = below;
     }
@@ -86,6 +88,7 @@ static char *exclusion_of(const struct sync_status *status)
     return shell_word(pattern);
 }
 
+/* Reports that the files keep this member from taking the lock, or the holder from committing. */
 static void check_wait(const struct exam *x, const struct sync_status *status)
 {
     bool can_choose =
@@ -94,6 +97,7 @@ static void check_wait(const struct exam *x, const struct sync_status *status)
         status->problem[0] != '\0' ? status->problem : "the members do not agree on the files or flags yet";
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_FILES_BLOCKED, .member = x->member};
 
+    /* Any other wait without a problem may still pass by itself. */
     if (status->problem[0] == '\0' && !can_choose) {
         return;
     }
@@ -115,6 +119,8 @@ static void check_wait(const struct exam *x, const struct sync_status *status)
     findings_add(x->out, f);
 }
 
+/* Makes the findings for one lock's status: a wait, a file that keeps changing, and files that were set aside
+ * elsewhere. */
 static void check_status(void *ctx, const struct sync_status *status)
 {
     const struct exam *x = ctx;

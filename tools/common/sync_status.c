@@ -23,6 +23,7 @@ void sync_status_write(struct sync_status_file *file, const char *first, const s
     char path[DATA_PATH_SIZE];
 
     if (!file->is_open) {
+        /* The lock lasts as long as the descriptor, and shows readers that the writer is alive. */
         file->fd = ownership_open(path_of(first, status->lock, path), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
         file->is_open = file->fd >= 0 && fcntl(file->fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) == 0;
         if (file->fd >= 0 && !file->is_open) {
@@ -44,6 +45,7 @@ void sync_status_remove(struct sync_status_file *file, const char *first, const 
     }
 }
 
+/* Reads a status file. Returns false unless it is whole, and its writer still holds the lock. */
 static bool read_status(int directory, const char *name, struct sync_status *out)
 {
     int fd = openat(directory, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -55,6 +57,8 @@ static bool read_status(int directory, const char *name, struct sync_status *out
     }
     is_read = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && read(fd, out, sizeof *out) == sizeof *out;
     close(fd);
+
+    /* The file is not trusted to end its strings. */
     out->lock[sizeof out->lock - 1] = out->problem[sizeof out->problem - 1] = '\0';
     out->costliest[sizeof out->costliest - 1] = out->set_aside[sizeof out->set_aside - 1] = '\0';
     out->directories[sizeof out->directories - 1] = '\0';

@@ -56,12 +56,14 @@ static bool read_zone(const char **text, int *seconds)
     return true;
 }
 
-/* The name that this machine's zone has at that time, such as CET or CEST. It also tells the repeated hour in autumn apart. */
+/* Finds the offset for a name that this machine's zone has at that time, such as CET or CEST. The name also tells the
+ * repeated hour in autumn apart. */
 static bool find_local_zone(const char *name, size_t n, const struct tm *given, int *seconds)
 {
     for (int is_summer = 0; is_summer <= 1; is_summer++) {
         struct tm tm = *given;
 
+        /* mktime moves the time of day if the guess about summer time is wrong. */
         tm.tm_isdst = is_summer;
         if (mktime(&tm) == -1 || tm.tm_hour != given->tm_hour || tm.tm_min != given->tm_min) {
             continue;
@@ -117,7 +119,8 @@ static bool read_year(const char **text, struct tm *tm)
     return rest != NULL;
 }
 
-/* `date` is a format for strptime, up to the time of day. If it has no year, that comes before or after the zone. */
+/* Parses a date, a time of day and a zone. `date` is a format for strptime, up to the time of day. If it has no year,
+ * that comes before or after the zone. */
 static bool parse_in_format(const char *text, const char *date, uint64_t *time_us)
 {
     bool has_year = strstr(date, "%Y") != NULL;
@@ -133,6 +136,8 @@ static bool parse_in_format(const char *text, const char *date, uint64_t *time_u
         return false;
     }
     has_year = has_year || read_year(&text, &tm);
+
+    /* Any other word may be the name of this machine's zone. That can be checked only when the year is known. */
     zone_name = text + strspn(text, SPACE);
     if (!read_zone(&text, &zone)) {
         while (isalpha((unsigned char)zone_name[name_len])) {

@@ -15,6 +15,8 @@ int open_unnamed(const char *dir)
     if (fd >= 0 || (errno != EOPNOTSUPP && errno != EISDIR)) {
         return fd;
     }
+
+    /* The file system or the kernel lacks O_TMPFILE, so create a file and remove its name at once. */
     if (snprintf(path, sizeof path, "%s/dust-XXXXXX", dir) >= (int)sizeof path) {
         errno = ENAMETOOLONG;
         return -1;
