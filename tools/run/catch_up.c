@@ -33,7 +33,7 @@ struct waiting {
     bool has_logged;
 };
 
-/* The host has logged why a member cannot be opened. */
+/* Opens the member without logging a failure, whose reason the host has logged already. */
 static bool open_quietly(struct member_file *m, const char *first)
 {
     char ignored[HOST_LOG_ERROR_SIZE];
@@ -46,14 +46,17 @@ static bool open_quietly(struct member_file *m, const char *first)
     return rv == DUST_OK;
 }
 
-/* A host process of an older release cannot be asked, and has caught up if it is ready. */
+/* Returns whether the member knows the names of all the cluster's databases, after a short wait for that. */
 static bool has_names(struct dfile *f, const char *first, bool asks_leader, struct name_status *status)
 {
     char why[READY_TEXT_MAX];
     struct err e;
     int rv = member_api->await_names(f, asks_leader, asks_leader ? ASK_MS : LOOK_MS, status, &e);
+
+    /* A host process of an older release cannot be asked, and has caught up if it is ready. */
     bool is_current = rv == DUST_VERSION ? ready_probe(first, ASK_MS, why) : rv == DUST_OK && status->is_current;
 
+    /* This gives a placeholder its real name if data has arrived, so that the program finds the file. */
     if (is_current) {
         (void)hosting_awaits_data(first);
     }
@@ -67,6 +70,7 @@ static bool may_get_leader(const struct waiting *w)
     return waited_ms < LEADER_MS || waited_ms < (uint64_t)LEADER_ELECTIONS * w->status.election_ms;
 }
 
+/* Looks at the member, and decides whether it may still catch up. catch_up.h lists the limits. */
 static bool is_worth_waiting(struct waiting *w)
 {
     member_state_look(&w->state, w->first, NULL);
@@ -76,6 +80,8 @@ static bool is_worth_waiting(struct waiting *w)
     if (w->state.leader[0] == '\0' || w->state.cut_off_ms != 0) {
         return may_get_leader(w);
     }
+
+    /* With a leader, the wait goes on for as long as the member makes progress. */
     w->leader_ms = clock_ms();
     if (!w->has_logged && clock_ms() - w->began_ms >= QUIET_MS) {
         w->has_logged = true;
@@ -84,7 +90,7 @@ static bool is_worth_waiting(struct waiting *w)
     return clock_ms() - w->moved_ms < STALLED_MS;
 }
 
-/* A quick failure concerns only this database, which may have been dropped. Returns false after a slow one. */
+/* Opens a database whose file is missing, so that the member fetches it. Returns whether to go on with the others. */
 static bool fetch(const char *path)
 {
     char ignored[HOST_LOG_ERROR_SIZE];
@@ -96,6 +102,8 @@ static bool fetch(const char *path)
     rc = open_to_hold(path, false, &db);
     sqlite3_close(db);
     host_log_divert(NULL);
+
+    /* A quick failure concerns only this database, which may have been dropped. A slow one would recur. */
     return rc == SQLITE_OK || clock_ms() - began_ms < LEADER_MS;
 }
 
@@ -109,6 +117,7 @@ void catch_up_fetch_deleted(const struct launch_plan *plan)
                    sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK &&
                    sqlite3_prepare_v2(db, sql, -1, &paths, NULL) == SQLITE_OK;
 
+    /* The query has no rows in a cluster of one, where no other member could send a file. */
     while (goes_on && stop_requested() == 0 && sqlite3_step(paths) == SQLITE_ROW) {
         const char *path = (const char *)sqlite3_column_text(paths, 0);
 
@@ -118,6 +127,7 @@ void catch_up_fetch_deleted(const struct launch_plan *plan)
     sqlite3_close(db);
 }
 
+/* Waits until the member knows the cluster's databases. Returns false if it gives up, or `goes_on` ends the wait. */
 static bool await_names(struct waiting *w, struct dfile *f, bool asks_leader, bool (*goes_on)(void *ctx), void *ctx)
 {
     for (uint64_t progress = 0; !has_names(f, w->first, asks_leader, &w->status); progress = w->status.progress) {
@@ -150,6 +160,8 @@ void catch_up_await(const struct launch_plan *plan, bool has_committed, bool (*g
         is_current = open_quietly(&m, w.first) && await_names(&w, m.f, !has_committed, goes_on, ctx);
         member_file_close(&m);
     }
+
+    /* Start each run afresh. If the member is still behind, the databases that arrive later need protection. */
     late_arrivals_remove(w.first, plan->pid);
     if (!is_current) {
         late_arrivals_set_behind(w.first, plan->pid);
@@ -173,12 +185,16 @@ bool catch_up_follow(const struct launch_plan *plan, const char *path, const str
     bool is_current;
 
     first_database(path, first);
+
+    /* A member that is cut off does not hear of the databases that the others create. */
     if (state->cut_off_ms != 0 && clock_ms() - state->cut_off_ms >= CUT_OFF_MS && launch_plan_needs_names(plan)) {
         late_arrivals_set_behind(first, plan->pid);
     }
     if (!late_arrivals_is_behind(first, plan->pid)) {
         return false;
     }
+
+    /* Only the leader can confirm that the member has caught up, so do not ask while it is out of reach. */
     if (!member_state_is_ready(state) || state->cut_off_ms != 0) {
         return true;
     }

@@ -56,7 +56,7 @@ static bool begins_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* Here and below, `name` may be followed by a value. */
+/* Returns whether the entry sets the variable `name`. Here and below, `name` may be followed by a value. */
 static bool has_name(const char *entry, const char *name)
 {
     size_t n = strcspn(name, "=");
@@ -64,7 +64,7 @@ static bool has_name(const char *entry, const char *name)
     return strncmp(entry, name, n) == 0 && entry[n] == '=';
 }
 
-/* Of several, the dynamic linker takes the last. */
+/* Returns the variable's value, or NULL. Of several it takes the last, as the dynamic linker does. */
 static const char *value_in(char *const entries[], const char *name)
 {
     const char *value = NULL;
@@ -89,13 +89,14 @@ static bool is_option(const char *entry)
     return false;
 }
 
-/* A path may begin with ~/, and the child may have another HOME. */
+/* Remembers an option for the children, together with its copy under COPY_PREFIX. */
 static void keep_option(const char *entry)
 {
     const char *value = strchr(entry, '=') + 1;
     int name_length = (int)(value - 1 - entry);
     char path[PATH_SIZE], *copy;
 
+    /* Expand ~/ now, because the child may have another HOME. */
     if (value[0] == '~' && typed_path(value, strlen(value), path)) {
         value = path;
     }
@@ -104,7 +105,8 @@ static void keep_option(const char *entry)
     }
 }
 
-/* LD_PRELOAD cannot hold a path with a space. */
+/* Remembers how a child is to preload this library. LD_PRELOAD cannot hold a path with a space, so such a directory
+ * goes into LD_LIBRARY_PATH. */
 static void keep_library(const char *path)
 {
     const char *name = patterns_file_name(path);
@@ -116,6 +118,7 @@ static void keep_library(const char *path)
     }
 }
 
+/* Saves the library's path and dust's variables before the program can change its environment. */
 __attribute__((constructor(AFTER_PROGRAM_FACTS))) static void remember(void)
 {
     Dl_info self;
@@ -140,6 +143,7 @@ static bool is_command(const char *file)
     return file != NULL && (strcmp(patterns_file_name(file), "dust") == 0 || strcmp(file, program.command) == 0);
 }
 
+/* Returns whether dust's item is missing from the child's value of this list. */
 static bool lacks_item(char *const given[], const struct list *list)
 {
     if (list->item == NULL) {
@@ -156,6 +160,7 @@ static bool lacks_item(char *const given[], const struct list *list)
     return true;
 }
 
+/* Decides whether the child gets this remembered variable. child_environment.h explains the exceptions. */
 static bool is_to_add(const struct changes *c, const struct variable *variable)
 {
     if (c->is_command && !has_name(variable->entry, FENCING_VARIABLE)) {
@@ -177,6 +182,8 @@ static bool has_copy(char *const given[], const char *entry)
     return false;
 }
 
+/* Decides whether an entry is left out: an added option that must not reach the `dust` command, or a list that is
+ * replaced by a longer one. */
 static bool is_to_remove(const struct changes *c, const char *entry)
 {
     if (c->is_command) {
@@ -190,12 +197,13 @@ static bool is_to_remove(const struct changes *c, const char *entry)
     return false;
 }
 
-/* Returns false if the environment stays as it is. */
+/* Fills in what has to change in the child's environment. Returns false if that stays as it is. */
 static bool find_changes(struct changes *c, const char *file)
 {
     const char *patterns = value_in(c->given, "DUST_DB");
     bool has_any = false;
 
+    /* dust itself passes program.environment to its helpers, and an empty DUST_DB asks for a child without dust. */
     if (n_kept == 0 || c->given == program.environment || (patterns != NULL && patterns[0] == '\0')) {
         return false;
     }
@@ -258,6 +266,8 @@ static char *write_list(char *text, const struct list *list, const char *own)
     return text + 1;
 }
 
+/* Writes the child's environment to `next`: the given entries that stay, the extended lists, and the added
+ * variables. */
 static void fill(struct child_environment *child, const struct changes *c, char **next)
 {
     char *text = (char *)(next + entries_needed(c));
@@ -280,6 +290,8 @@ static void fill(struct child_environment *child, const struct changes *c, char 
             continue;
         }
         *next++ = kept[i].entry;
+
+        /* The copy lets a later exec of the `dust` command recognise the option as added, and remove it. */
         if (kept[i].copy != NULL && !has_copy(c->given, kept[i].entry)) {
             *next++ = kept[i].copy;
         }
@@ -311,6 +323,8 @@ bool child_environment_init(struct child_environment *child, const char *file, c
         return true;
     }
     bytes = entries_needed(&c) * sizeof(char *) + text_needed(&c);
+
+    /* Use mmap, because malloc is not safe after vfork(). An earlier exec after vfork() may have left a mapping. */
     if (bytes > sizeof child->room) {
         unmap();
         room = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);

@@ -35,6 +35,7 @@ static char lock[LOCK_NAME_SIZE] = DEFAULT_LOCK; /* the request points here, unl
 
 /* ---- the flags ---- */
 
+/* Replaces the value of --data with its full path, and refuses one that cannot serve. Returns an exit code. */
 static int resolve_directory(struct request *r)
 {
     struct stat st;
@@ -42,6 +43,8 @@ static int resolve_directory(struct request *r)
     if (!sync_resolve_path(r->data, directory) || directory[0] == '\0') {
         return complain(EXIT_USAGE, "--data cannot take '%s'. Name the directory with the program's data", r->data);
     }
+
+    /* The path becomes a part of patterns, in which these characters have a meaning. */
     if (strpbrk(directory, PATTERN_CHARACTERS) != NULL) {
         return complain(EXIT_USAGE,
             "--data takes one directory, whose path has none of * ? [ \\ : , ; but it is %s. Name the directory that "
@@ -71,6 +74,8 @@ int data_directory_apply(struct request *r)
     if (r->data == NULL) {
         return EXIT_OK;
     }
+
+    /* --data implies a lock, --restart and the largest --files-max. data_directory_choose_lock may rename the lock. */
     if (r->lock == NULL) {
         r->lock = lock;
     }
@@ -85,7 +90,8 @@ int data_directory_apply(struct request *r)
 
 /* ---- the member ---- */
 
-/* A member's root cannot move up, because the names of its databases start there. */
+/* Refuses an existing member whose root does not contain the whole directory of --data. A root cannot move up, because
+ * the names of the member's databases start there. */
 static int check_root(const struct request *r, const char *member)
 {
     char inside[REAL_PATH_SIZE + 2], name[REAL_PATH_SIZE];
@@ -111,6 +117,8 @@ int data_directory_choose_member(const struct request *r, char member[REAL_PATH_
         first_database_named(r->named_member, member);
         return check_root(r, member);
     }
+
+    /* Prefer a member that a database in the directory has already. */
     snprintf(everything, sizeof everything, "%s/*", r->data);
     n_members = owning_member_of_patterns(r->data, &settings, member);
     if (member[0] != '\0') {
@@ -120,6 +128,8 @@ int data_directory_choose_member(const struct request *r, char member[REAL_PATH_
         return complain(EXIT_USAGE,
             "%s has members of several clusters. Run `dust leave` on all but one, or name that with --member", r->data);
     }
+
+    /* Otherwise plan one for the directory, unless a member further up is responsible for it. */
     snprintf(member, REAL_PATH_SIZE, "%s/" DIRECTORY_MEMBER, r->data);
     if (!is_member(member) && member_responsible_for(member, above)) {
         snprintf(member, REAL_PATH_SIZE, "%s", above);
@@ -145,6 +155,7 @@ static void await_leader(sqlite3 *db)
     uint64_t began_ms = clock_ms();
     bool has_logged = false;
 
+    /* A linearizable read is refused as busy until a leader has confirmed it. */
     sqlite3_exec(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL);
     while ((sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL) & 0xff) == SQLITE_BUSY) {
         if (!has_logged && clock_ms() - began_ms >= QUIET_MS) {
@@ -170,6 +181,7 @@ static char *names_of_locks(sqlite3 *db)
     return one_text(db, sql, NULL);
 }
 
+/* Gives the lock the name that the cluster uses, and refuses to choose among several. Returns an exit code. */
 static int ask_cluster_for_lock(const char *first)
 {
     sqlite3 *db = NULL;
@@ -197,9 +209,12 @@ int data_directory_choose_lock(const struct request *r, const char *member)
     char first[REAL_PATH_SIZE], home[PATH_SIZE];
     unsigned n_stores = 0;
 
+    /* The request points elsewhere if the user has named the lock. */
     if (r->lock != lock) {
         return EXIT_OK;
     }
+
+    /* A store is named after its lock, so a single one answers the question without a wait for a leader. */
     names_directory_of(first_database(member, first), home);
     saved_files_visit_stores(home, 1, note_store, &n_stores);
     return n_stores == 1 ? EXIT_OK : ask_cluster_for_lock(first);

@@ -19,6 +19,7 @@ enum field { DIRECTORY, LOCK, PATTERNS, TRAP, WAY, MAX_BYTES, NAMES, EXCLUSIONS,
 static const char *loaded[FIELDS + SYNC_LOCAL_PATHS_MAX];
 static unsigned n_loaded;
 
+/* Writes the plan's settings to the file, in the order of enum field, and makes them durable. */
 static bool write_fields(const struct launch_plan *plan, FILE *file)
 {
     const struct request *r = plan->host.request;
@@ -50,6 +51,7 @@ void data_record_save(const struct launch_plan *plan, const char *first)
     bool is_written;
     FILE *file;
 
+    /* Write under another name and rename, so that `dust exec` never reads half a record. */
     unlink(fresh);
     file = fopen(fresh, "wxe");
     is_written = file != NULL && write_fields(plan, file) && rename(fresh, DATA_FILE(first, DATA_SETTINGS)) == 0;
@@ -61,7 +63,7 @@ void data_record_save(const struct launch_plan *plan, const char *first)
     }
 }
 
-/* Returns whether the file has every field. */
+/* Reads the record into `loaded`, and the file's status into *owner. Returns whether the file has every field. */
 static bool read_fields(const char *first, struct stat *owner)
 {
     static char text[RECORD_BYTES + 1];

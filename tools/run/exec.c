@@ -59,6 +59,7 @@ static void hang_up(struct borrowing *b)
     b->socket = -1;
 }
 
+/* Waits a moment for news from the `dust run` on this machine, and connects to it first if need be. */
 static void hear_from_lender(struct borrowing *b, struct loan_news *news)
 {
     if (b->socket < 0) {
@@ -71,7 +72,8 @@ static void hear_from_lender(struct borrowing *b, struct loan_news *news)
     }
 }
 
-/* Returns an exit code. If that is EXIT_OK and *token is 0, a signal has ended the wait. */
+/* Waits until `dust run` lends its lock's token. Without --wait, it gives up if the program does not run here. Returns
+ * an exit code. If that is EXIT_OK and *token is 0, a signal has ended the wait. */
 static int await_token(struct borrowing *b, uint64_t *token)
 {
     bool waits = b->plan->host.request->waits;
@@ -100,6 +102,7 @@ static int await_token(struct borrowing *b, uint64_t *token)
 
 /* ---- one run ---- */
 
+/* Waits for the command to end, and stops it if the lender recalls the token or goes away. */
 static void await_end(struct borrowing *b, struct program_end *end)
 {
     uint64_t kill_ms = 0;
@@ -108,6 +111,7 @@ static void await_end(struct borrowing *b, struct program_end *end)
         struct loan_news news = {.is_recalled = false};
         enum loan_event event = lending_receive(b->socket, 0, &news);
 
+        /* Without the lender nobody renews the lock, so the command is killed at once. A recall gives it time. */
         if (event == LOAN_LENDER_GONE) {
             kill_ms = clock_ms();
         } else if (news.is_recalled && kill_ms == 0) {
@@ -129,7 +133,7 @@ static bool store_files(const char *first)
     return flush_request_send(&(struct flush_sender){.first = first}, &all) == 0;
 }
 
-/* Returns a status as from waitpid. */
+/* Runs the command once, and waits until its files are stored. Returns a status as from waitpid. */
 static int run_with_token(struct borrowing *b, uint64_t token)
 {
     const struct file_rules rules = {
@@ -137,6 +141,7 @@ static int run_with_token(struct borrowing *b, uint64_t token)
     struct program_view view = {.launcher = &b->launcher};
     struct program_end end;
 
+    /* The launcher gets no deadline, because it is the lender that renews the lock. */
     program_view_launch(&view, b->plan, rules, (struct deadline){0, 0});
     await_end(b, &end);
     signals_ended(end.status);
@@ -151,6 +156,8 @@ static int run_with_token(struct borrowing *b, uint64_t token)
     return view.has_stopped ? W_EXITCODE(EXIT_FAILED, 0) : end.status;
 }
 
+/* Runs the command, and with --wait runs it again whenever it was stopped because of the lock. Returns a status as from
+ * waitpid. */
 static int run_while_wanted(struct borrowing *b)
 {
     int status;
@@ -162,21 +169,28 @@ static int run_while_wanted(struct borrowing *b)
         if (rv != EXIT_OK) {
             return W_EXITCODE(rv, 0);
         }
+
+        /* This also covers a wait that a signal has ended without a token. */
         if (!signals_launching()) {
             return signals_stop_signal();
         }
         status = run_with_token(b, token);
+
+        /* Closing the socket returns the token to the lender. */
         hang_up(b);
     } while (b->is_cut && b->plan->host.request->waits);
     return status;
 }
 
+/* Runs the command under the lock of the `dust run` on this machine. Returns an exit code. */
 static int borrow(const struct launch_plan *plan, const char *first)
 {
     static struct borrowing b;
     int status;
 
     b = (struct borrowing){.plan = plan, .first = first, .socket = -1};
+
+    /* The launcher is forked first, while this process has one thread. */
     if (!launcher_start(&b.launcher, &plan->program) || !stop_init(STOP_NO_SIGNALS) || !signals_start(&b.launcher)) {
         return complain(EXIT_FAILED, "cannot start a process or a thread: %s", strerror(errno));
     }
@@ -191,7 +205,8 @@ static int borrow(const struct launch_plan *plan, const char *first)
 
 /* ---- the command line ---- */
 
-/* A process can have only one filter with a listener, and this one has the token already. */
+/* Returns whether the program of this member's `dust run --data` has started this process. Then it has the token
+ * already, and could not install a second seccomp filter with a listener. */
 static bool is_part_of_program(const char *first)
 {
     const char *fence = getenv(FENCING_VARIABLE);
@@ -200,6 +215,7 @@ static bool is_part_of_program(const char *first)
     return data_scope_is_set() && locked_path != NULL && strcmp(locked_path + 1, first) == 0;
 }
 
+/* Makes and exports the plan of a `dust run --no-wait` with the recorded settings. Returns an exit code. */
 static int make_plan(struct launch_plan *plan, struct request *r, const char *first)
 {
     int rv;
@@ -250,6 +266,8 @@ int run_exec(struct request *r)
     if (r->waits || lending_has_lender(first)) {
         return borrow(&plan, first);
     }
+
+    /* No `dust run` is here to lend the lock, so this process has to run the member and take the lock itself. */
     if (record.st_uid != geteuid()) {
         return complain(EXIT_FAILED, "`dust run` is stopped on this machine, so only its user %u can run a command",
             (unsigned)record.st_uid);

@@ -39,7 +39,8 @@ static int raw_execve(const char *path, char *const argv[], char *const envp[])
     return (int)real_syscall()(SYS_execve, path, argv, envp);
 }
 
-/* This and the next are not inlined, so that other system calls do not need their stack. */
+/* Calls an exec function with the environment that keeps dust in the new program. This and the next are not inlined, so
+ * that other system calls do not need their stack. */
 __attribute__((noinline)) static int execute(exec_fn next, const char *file, char *const argv[], char *const envp[])
 {
     struct child_environment child;
@@ -63,9 +64,10 @@ __attribute__((noinline)) static int execute_at(
     return -1;
 }
 
-/* Called by tools/database_file/system_calls.c. A ring would delete and rename files unseen. Without one, libuv calls the C library. */
+/* Stands in for syscall(), through tools/database_file/system_calls.c. */
 static long inner_syscall(long number, void *a, void *b, void *c, void *d, void *e, void *f)
 {
+    /* An io_uring would delete and rename files unseen. Without one, libuv calls the C library. */
     if (number == SYS_io_uring_setup && program.command != NULL) {
         errno = ENOSYS;
         return -1;
@@ -120,7 +122,7 @@ INTERPOSE(int, fexecve, (int fd, char *const argv[], char *const envp[]))
 
 /* ---- exec with a list ---- */
 
-/* The array is no larger than the list, which the caller has on the stack too. */
+/* Turns the arguments of execl() and its relatives into an array, and calls `next` with it. */
 static void execute_list(exec_fn next, const char *file, char *first, va_list rest, bool has_environment)
 {
     char **argv, **envp = environ;
@@ -132,6 +134,8 @@ static void execute_list(exec_fn next, const char *file, char *first, va_list re
         n++;
     }
     va_end(counted);
+
+    /* The array is no larger than the list, which the caller has on the stack too. */
     argv = (char **)alloca((n + 1) * sizeof *argv);
     argv[0] = first;
     for (size_t i = 1; i <= n; i++) {
@@ -218,6 +222,8 @@ static void put_word(FILE *script, const char *word)
     fputc('\'', script);
 }
 
+/* Returns a shell script that exports the `added` variables, and then runs the command in a new shell. The caller frees
+ * it. NULL: out of memory. */
 static char *script_for(const char *command, char *const added[])
 {
     char *text = NULL;
@@ -234,6 +240,8 @@ static char *script_for(const char *command, char *const added[])
     }
     fputs("; exec /bin/sh -c --", script);
     put_word(script, command);
+
+    /* This last word becomes $0, as under system(). */
     fputs(" sh", script);
     has_failed = ferror(script) != 0;
     if (fclose(script) != 0 || has_failed) {
@@ -243,8 +251,9 @@ static char *script_for(const char *command, char *const added[])
     return text;
 }
 
-/* These two calls use `environ`, which other threads may be reading. So their shell sets the variables, and becomes a second
- * shell that has the library. The caller frees the result. NULL: out of memory. */
+/* Returns the command for system() or popen(), wrapped if the environment lacks dust. These two calls use `environ`,
+ * which other threads may be reading. So their shell sets the variables, and becomes a second shell that has the
+ * library. The caller frees the result. NULL: out of memory. */
 static char *command_with_dust(const char *command)
 {
     struct child_environment child;

@@ -14,7 +14,8 @@
 
 #define LOCAL_ARCHIVE "file://"
 
-/* The variables may be meant for another `dust run` in the same container. */
+/* Refuses flags of --files that would have no effect. Their variables are not refused, because they may be meant for
+ * another `dust run` in the same container. */
 static int check_flags(const struct request *r)
 {
     const char *other = flags_given(r, "--files-exclude") != NULL ? "--files-exclude" : "--files-max";
@@ -33,7 +34,8 @@ static int check_flags(const struct request *r)
     return EXIT_OK;
 }
 
-/* Keys must not reach an archive, and an archive must not be stored in itself. */
+/* Excludes the files with secrets and the local archives from replication. Keys must not reach an archive, and an
+ * archive must not be stored in itself. */
 static void add_local_paths(struct sync_settings *settings, const struct plan *host)
 {
     const struct request *r = host->request;
@@ -61,13 +63,14 @@ static void name_member(struct sync_settings *settings, const char *member)
     sqlite3_free(word);
 }
 
-/* A container's DUST_FILES may still name the directory of --data. */
+/* Adds the directory of --data and those of --files to the settings. */
 static int add_directories(struct sync_settings *settings, const struct request *r, struct err *e)
 {
     int rv = r->data != NULL ? sync_settings_add_data_directory(settings, r->data, e) : DUST_OK;
     char path[PATH_MAX];
 
     for (unsigned i = 0; i < r->files.n && rv == DUST_OK; i++) {
+        /* Skip what --data covers already, because a container's DUST_FILES may still name it. */
         if (r->data == NULL || !sync_resolve_path(r->files.items[i], path) || path_below(r->data, path) == NULL) {
             rv = sync_settings_add_directory(settings, r->files.items[i], e);
         }
@@ -107,6 +110,8 @@ int file_settings_make(struct launch_plan *plan)
     settings = (struct sync_settings){.lock = r->lock, .patterns = plan->patterns, .max_bytes = r->files_max};
     name_member(&settings, plan->member);
     settings.is_ahead = getenv(AHEAD_VARIABLE) != NULL;
+
+    /* A failure here or in the loop is kept in `e`, and reported at the end. */
     add_directories(&settings, r, &e);
     for (unsigned i = 0; settings.names[0] != '\0' && i < r->files_exclude.n && e.code == DUST_OK; i++) {
         sync_settings_add_exclusion(&settings, r->files_exclude.items[i], &e);

@@ -45,7 +45,8 @@ struct foreground {
 
 /* ---- the members ---- */
 
-/* A second `dust run --data` fails before it can replace the first one's record. */
+/* Makes this process the only `dust run --data` of the member, chooses the lock, and records the settings for `dust
+ * exec`. A second one fails before it can replace the first one's record. */
 static int claim_data_directory(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
@@ -81,7 +82,7 @@ static void *run_host(void *ctx)
     return NULL;
 }
 
-/* Unless a flag needs it, a member that cannot be opened is the program's matter. Returns an exit code. */
+/* Opens the plan's member, if it has one to run, and starts its host on a thread. Returns an exit code. */
 static int start_host(struct foreground *s)
 {
     const struct launch_plan *plan = s->plan;
@@ -94,11 +95,17 @@ static int start_host(struct foreground *s)
         return EXIT_OK;
     }
     is_new = !is_member(plan->member);
+
+    /* This has to come first, because a running member fetches missing databases again. */
     paused_databases_mark_missing(first_database(plan->member, (char[REAL_PATH_SIZE]){0}));
     rv = host_start(&plan->host, plan->member, open_planned, s);
+
+    /* Unless a flag needs the member, one that cannot be opened is the program's matter. */
     if (rv != EXIT_OK) {
         return is_needed || (r->bind != NULL && !hosting_gives_way(plan)) ? rv : EXIT_OK;
     }
+
+    /* The program must find the cluster's databases, or it would create empty ones in their place. */
     if (is_new) {
         hosting_await_databases(plan);
     } else {
@@ -113,7 +120,7 @@ static int start_host(struct foreground *s)
     return EXIT_OK;
 }
 
-/* Returns EXIT_INCOMPLETE if an archive lacks commits. */
+/* Asks the host's thread to stop, and waits for a limited time. Returns EXIT_INCOMPLETE if an archive lacks commits. */
 static int stop_host(struct foreground *s)
 {
     uint64_t until_ms = clock_ms() + (plan_has_services(&s->plan->host) ? MONITOR_STOP_MS : HOST_STOP_MS);
@@ -122,10 +129,13 @@ static int stop_host(struct foreground *s)
     while (s->host_result == HOST_RUNNING && clock_ms() < until_ms) {
         poll(NULL, 0, 1);
     }
+
+    /* If that thread is stuck, make the last upload without it. */
     return s->host_result != HOST_RUNNING ? s->host_result : stop_rescue();
 }
 
-/* The members of a cluster for each file. One that is named literally is created before the program starts. */
+/* Opens a member other than the plan's, as when each file is a cluster of its own. One that is named literally is
+ * created before the program starts. */
 static void open_other(void *ctx, const char *path, bool may_create)
 {
     struct foreground *s = ctx;
@@ -135,6 +145,8 @@ static void open_other(void *ctx, const char *path, bool may_create)
     if (!s->has_failed && !is_planned && (may_create || is_member(path))) {
         s->has_failed = !hosting_open(path, may_create, false) && may_create;
     }
+
+    /* Remember it, so that tick() gives the file its real name once data has arrived. */
     if (placeholder_exists(path)) {
         snprintf(s->absent, sizeof s->absent, "%s", path);
     }
@@ -146,7 +158,8 @@ static void *reload_members(void *ctx)
     return NULL;
 }
 
-/* On another thread, because a slow disk must not delay the renewal of the lock. */
+/* Starts a reload after a SIGHUP or a change of dust's files. It runs on another thread, because a slow disk must not
+ * delay the renewal of the lock. */
 static void reload_if_due(struct foreground *s)
 {
     bool has_change = s->host_result != HOST_RUNNING && reload_watch_is_due(); /* a host watches by itself */
@@ -206,6 +219,7 @@ int foreground_run(const struct launch_plan *plan)
         .plan = plan, .launcher = &s.launcher, .tick = tick, .hosts_member = hosts_member, .ctx = &s};
     int rv, status;
 
+    /* The launcher is forked first, while this process has one thread. */
     s = (struct foreground){.plan = plan};
     if (!launcher_start(&s.launcher, &plan->program) || !stop_init(STOP_NO_SIGNALS) || !signals_start(&s.launcher) ||
         !health_check_start()) {
@@ -219,5 +233,7 @@ int foreground_run(const struct launch_plan *plan)
     launcher_stop(&s.launcher);
     rv = signals_finish(status);
     health_check_stop();
+
+    /* The program's own failure takes precedence over an incomplete archive. */
     return stop_host(&s) == EXIT_INCOMPLETE && rv == EXIT_OK ? EXIT_INCOMPLETE : rv;
 }

@@ -62,7 +62,7 @@ static bool ask_url(unsigned turn, char why[PROBLEM_SIZE])
 
 /* ---- a command ---- */
 
-/* Returns 0 or an errno value. */
+/* Starts the check's command, with its stdout and stderr on `output`. Returns 0 or an errno value. */
 static int spawn(int output, pid_t *child)
 {
     posix_spawn_file_actions_t actions;
@@ -77,6 +77,8 @@ static int spawn(int output, pid_t *child)
     posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
     posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+
+    /* The command must not inherit dust's blocked signals. It gets its own process group, to be killed as a whole. */
     posix_spawnattr_setsigmask(&attributes, &none);
     posix_spawnattr_setsigdefault(&attributes, &all);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
@@ -104,7 +106,8 @@ static bool has_exited(pid_t child)
     return waitid(P_PID, (id_t)child, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
 }
 
-/* False: it was killed, because it took too long. The child is reaped only after the kill, so its group is still its own. */
+/* Collects the command's output until it ends, and then kills its process group. Returns false if it took too long, or
+ * the check was cancelled. */
 static bool await_command(pid_t child, int output, unsigned turn, int *status, char said[OUTPUT_SIZE])
 {
     struct pollfd readable = {.fd = output, .events = POLLIN};
@@ -117,6 +120,8 @@ static bool await_command(pid_t child, int output, unsigned turn, int *status, c
             readable.fd = -1;
         }
     }
+
+    /* The child is reaped only after the kill, so that the id of its group cannot have been reused. */
     kill(-child, SIGKILL);
     for (until_ms = clock_ms() + STOP_MS; waitpid(child, status, WNOHANG) == 0 && clock_ms() < until_ms;) {
         poll(NULL, 0, 1);
@@ -124,6 +129,8 @@ static bool await_command(pid_t child, int output, unsigned turn, int *status, c
     return has_ended;
 }
 
+/* Runs the check's command once. Returns whether it has passed; `why` says how it ended, with its first line of
+ * output. */
 static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
 {
     char said[OUTPUT_SIZE] = "", ending[ENDING_SIZE];
@@ -155,18 +162,21 @@ static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
 
 /* ---- the thread ---- */
 
-/* With the mutex. */
+/* Runs one check, stores its result, and sleeps until the next is due. The caller holds the mutex. */
 static void check_once(unsigned turn)
 {
     struct check_result result = {.is_known = true};
     uint64_t began_ms = clock_ms();
     struct timespec next;
 
+    /* A check can take seconds, and the main thread reads the latest result meanwhile. */
     pthread_mutex_unlock(&check.mutex);
     result.passes = check.http != NULL ? ask_url(turn, result.why) : run_command(turn, result.why);
     result.took_ms = clock_ms() - began_ms;
     next = deadline_in_ms(result.passes ? PERIOD_MS : AFTER_FAILURE_MS);
     pthread_mutex_lock(&check.mutex);
+
+    /* Drop a result that belongs to an earlier run of the program. */
     if (!is_cancelled(&turn)) {
         check.latest = result;
     }
@@ -188,6 +198,7 @@ static void *keep_checking(void *unused)
     return unused;
 }
 
+/* Switches between checking and idling. That cancels the check under way, and discards the last result. */
 static void next_turn(void)
 {
     if (!check.has_thread) {
@@ -217,7 +228,8 @@ void health_check_latest(struct check_result *out)
     pthread_mutex_unlock(&check.mutex);
 }
 
-/* The command sees the databases as the program does, but what it writes is not the program's. */
+/* Returns the environment for the check's command, or NULL. The command sees the databases as the program does, but the
+ * files that it writes are not noted as the program's. */
 static char **copy_environment(void)
 {
     size_t n = 0, kept = 0;
@@ -270,6 +282,7 @@ static int configure_url(const char *url)
     return check.http->check_url(url, origin, &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "--health: %s", e.text);
 }
 
+/* Builds the arguments that run the check's command, through the shell if there is one. Returns an exit code. */
 static int configure_command(const char *text)
 {
     static char shell[] = SHELL, option[] = "-c";
@@ -287,6 +300,8 @@ static int configure_command(const char *text)
         argv[2] = copy;
         return EXIT_OK;
     }
+
+    /* A distroless image has no shell. Split the text into words, and refuse what only a shell could interpret. */
     for (char *word; n < WORDS_MAX && (word = strtok_r(n == 0 ? copy : NULL, " \t", &rest)) != NULL;) {
         argv[n++] = word;
     }
@@ -297,7 +312,8 @@ static int configure_command(const char *text)
                      EXIT_USAGE, "--health: there is no " SHELL ", so give a URL, or a program with plain arguments");
 }
 
-/* A check that can never pass would stop a healthy program, again and again. */
+/* Returns whether the text looks like a URL without its scheme, such as localhost:8000. As a command it could never
+ * pass, and would stop a healthy program again and again. */
 static bool lacks_scheme(const char *text)
 {
     size_t host = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-");

@@ -31,6 +31,7 @@ static void on_silence(int number)
     }
 }
 
+/* Gives the newly forked process its name, its signal handling and its log, or ends it. */
 static void set_up(const struct host_process *p)
 {
     prctl(PR_SET_NAME, "dust-member");
@@ -39,13 +40,18 @@ static void set_up(const struct host_process *p)
     signal(SIGINT, SIG_DFL);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     unsetenv(DEFERS_VARIABLE); /* the program defers to this process */
+
+    /* With services, it must outlast a SIGTERM to all processes, so that it can upload the program's last commits. */
     stop_only_from(plan_has_services(&p->plan->host) ? p->monitor : 0);
+
+    /* If the monitor has died before the prctl above, no parent-death signal will come. */
     if (getppid() != p->monitor || !stop_init(STOP_SIGHUP_RELOADS) || host_log_begin(&p->plan->host) != EXIT_OK) {
         _exit(EXIT_FAILED);
     }
 }
 
-/* Only the first report is sent. A failure ends this process. */
+/* Tells the waiting `dust run` whether the program may start. Only the first report is sent. A failure ends this
+ * process. */
 static void send_report(struct host_process *p, int code)
 {
     if (p->report_fd >= 0) {
@@ -58,6 +64,7 @@ static void send_report(struct host_process *p, int code)
     }
 }
 
+/* Opens the member, and tries again every second until that works or has become pointless. Returns an exit code. */
 static int open_until_done(void *ctx, sqlite3 **db)
 {
     struct host_process *p = ctx;
@@ -66,12 +73,15 @@ static int open_until_done(void *ctx, sqlite3 **db)
 
     (void)db;
     while (!hosting_open(p->path, p->may_create, tries_again && !p->plan->is_optional)) {
+        /* With --restore-if-empty, the program must not start after a failure. */
         if (!tries_again) {
             return EXIT_FAILED;
         }
         if (p->may_create && hosting_gives_way(p->plan)) {
             exit(EXIT_OK);
         }
+
+        /* Otherwise the program starts without its member. It must not take the database for a new one. */
         if (p->may_create && p->report_fd >= 0 && r->join != NULL && !r->may_bootstrap) {
             hosting_show_unjoined(p->path);
         }
@@ -80,6 +90,8 @@ static int open_until_done(void *ctx, sqlite3 **db)
         }
         send_report(p, EXIT_OK);
         poll(NULL, 0, RETRY_MS);
+
+        /* The member has left, or its file was deleted, so there is nothing to host any more. */
         if (!p->may_create && (!is_member(p->path) || placeholder_stat(p->path, &(struct stat){0}) != 0)) {
             exit(EXIT_OK);
         }
@@ -89,7 +101,8 @@ static int open_until_done(void *ctx, sqlite3 **db)
 
 static const struct host_process *self;
 
-/* Without its monitor, it follows the program's first process itself, and takes signals from anybody. */
+/* Returns whether both the monitor and the program are gone. Without its monitor, this process follows the program's
+ * first process itself, and takes signals from anybody. */
 static bool has_outlived_program(void)
 {
     if (getppid() == self->monitor) {
@@ -118,6 +131,8 @@ void host_process_run(struct host_process p)
         plan.patterns = NULL; /* the matching files are not for this member of another cluster */
     }
     rv = host_start(&plan, p.path, open_until_done, &p);
+
+    /* The program waits for the report, so first bring here the databases that it has to find. */
     if (rv == EXIT_OK && is_new && p.report_fd >= 0) {
         hosting_await_databases(p.plan);
     }

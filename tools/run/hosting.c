@@ -35,7 +35,6 @@
 #define BOOTSTRAPPING_MS 2000U /* in a new cluster, for the machine that has files to begin its next import */
 #define STALLED_MS 30000U
 
-/* The open does it (ext/member/first_use.h). */
 bool hosting_awaits_data(const char *path)
 {
     char real[REAL_PATH_SIZE];
@@ -45,6 +44,8 @@ bool hosting_awaits_data(const char *path)
     if (!placeholder_exists(path)) {
         return false;
     }
+
+    /* The open renames the placeholder if data has arrived (ext/member/first_use.h). */
     open_to_hold(path, false, &db);
     sqlite3_close(db);
     return placeholder_exists(path);
@@ -87,7 +88,11 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     if (may_create && is_directory_member(path) && !is_member(path)) {
         directory_create_for_owner(path);
     }
+
+    /* The library's error is held back, so that it is not logged again at each try. */
     host_log_divert(logged);
+
+    /* With --data, a file in the directory is added to that directory's member, and gets none of its own. */
     if (data_scope_has(path) && !is_directory_member(path) && !is_member(path)) {
         rc = open_in_member(data_scope_member(), path, &db);
     } else {
@@ -97,6 +102,8 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
     sqlite3_close(db);
     strip_extension_prefix(why);
+
+    /* Log the library's error if SQLite's message lacks it, and that message only when it changes. */
     if (rc != SQLITE_OK && strstr(why, logged) == NULL) {
         log_notice("%s", logged);
     }
@@ -136,6 +143,7 @@ void hosting_await_databases(const struct launch_plan *plan)
         return;
     }
     for (bool goes_on = open_to_hold(plan->member, false, &db) == SQLITE_OK; goes_on;) {
+        /* This sum grows when a database is listed, and again when it has a head. Each change restarts the wait. */
         int64_t now = one_int(db, "SELECT count(*) + count(head) FROM temp.dust_databases", 0);
         bool is_arriving =
             one_int(db, "SELECT count(*) FROM temp.dust_databases WHERE state IN ('importing', 'catching up')", 0) != 0;
@@ -176,7 +184,8 @@ void hosting_reload_keys(const struct launch_plan *plan)
     }
 }
 
-/* For files that the program has written and closed where dust could not see it. */
+/* Brings the cluster up to date with database files that the program has written and closed where dust could not see
+ * it. */
 static void settle_files(const char *path)
 {
     char first[REAL_PATH_SIZE];
@@ -185,7 +194,7 @@ static void settle_files(const char *path)
     settle_unwatched(&rules, first);
 }
 
-/* Says so once each time that they become frequent. */
+/* Warns that the program's transactions conflict, once each time that conflicts become frequent. */
 static void log_conflicts(const struct launch_plan *plan, const char *path)
 {
     static bool is_logged;
@@ -204,7 +213,8 @@ static void log_conflicts(const struct launch_plan *plan, const char *path)
     is_logged = remedy != NULL;
 }
 
-/* Returns whether a signal has asked this process to stop. */
+/* Sleeps until the next tick, which comes sooner while data is awaited. Returns whether a signal has asked this process
+ * to stop. */
 static bool await_next_tick(const char *path, bool is_behind)
 {
     bool awaits_data = hosting_awaits_data(path);
@@ -216,6 +226,8 @@ static bool await_next_tick(const char *path, bool is_behind)
     return stop_wait(pause_ms) != 0;
 }
 
+/* Does the periodic work of the host and of `dust run` for one member, and returns how the member is. *is_behind is set
+ * while it has to catch up. */
 static enum host_news tick(const struct launch_plan *plan, const char *path, pid_t program, bool *is_behind)
 {
     bool has_changed_file = reload_watch_is_due();
@@ -227,6 +239,8 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
     settle_files(path);
     log_conflicts(plan, path);
     news = host_tick();
+
+    /* A recovered cluster has replaced a retired member's, so its data is no longer the right one. */
     if (news == HOST_MEMBER_HAS_FAILED && is_retired_member(path)) {
         log_warning("stopping, because %s", host_member()->failure);
         news = HOST_MUST_NOT_RUN;
@@ -263,6 +277,8 @@ int hosting_run(const struct launch_plan *plan, const char *path, pid_t program,
         if (is_over != NULL && is_over()) {
             break;
         }
+
+        /* A member that must not run only waits for the end of the program, which tick() has signalled. */
         if (news != HOST_MUST_NOT_RUN) {
             news = tick(plan, path, program, &is_behind);
         }

@@ -1,7 +1,7 @@
 /* hosting - how `dust run` opens its members and runs a host (tools/dust/host.h), in a host process or on a thread of its own.
  *
  * A member is opened as the program would open it, and the connection is closed again. The member then runs on in this
- * process, or this process stands by to take it over. Without a connection of a service, the program's last close still makes a
+ * process, or this process waits to take it over. Without a connection of a service, the program's last close still makes a
  * checkpoint, and the program may still delete or replace the file. */
 #ifndef DUST_TOOLS_RUN_HOSTING_H
 #define DUST_TOOLS_RUN_HOSTING_H

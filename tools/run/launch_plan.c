@@ -47,7 +47,7 @@ static bool has_one_address(const struct request *r)
     return r->bind != NULL && (port == NULL || strtol(port + 1, NULL, 10) != 0 || r->join != NULL);
 }
 
-/* Stops at a wildcard, or at a second file. */
+/* Copies the first pattern's path to `single`, and stops the visit at a wildcard or at a second file. */
 static bool is_not_single(void *single, const char *pattern)
 {
     char real[REAL_PATH_SIZE];
@@ -69,6 +69,7 @@ struct visit {
     char last[REAL_PATH_SIZE];
 };
 
+/* Visits the member that has this database, unless that was the last one visited. */
 static bool visit_member(void *ctx, const char *path)
 {
     char first[REAL_PATH_SIZE];
@@ -81,7 +82,8 @@ static bool visit_member(void *ctx, const char *path)
     return false;
 }
 
-/* Skips a member that another process may still be creating: opening its file would add the file to this plan's member. */
+/* Visits a member that the patterns match. It skips one that another process may still be creating, because opening its
+ * file would add the file to this plan's member. */
 static bool visit_found(void *ctx, const char *path)
 {
     char first[REAL_PATH_SIZE];
@@ -91,7 +93,7 @@ static bool visit_found(void *ctx, const char *path)
            visit_member(ctx, path);
 }
 
-/* Files that share a member are created by the program. A comma or a semicolon may be part of a file's name. */
+/* Visits the file of a pattern without wildcards, and decides whether dust may create it as a member. */
 static bool visit_literal(void *ctx, const char *pattern)
 {
     struct visit *v = ctx;
@@ -105,6 +107,8 @@ static bool visit_literal(void *ctx, const char *pattern)
     if (label_exists(pattern)) {
         return visit_member(v, pattern);
     }
+
+    /* Files that share a member are created by the program. A comma or a semicolon may be part of a file's name. */
     v->visit(v->ctx, pattern,
         r->bind != NULL && v->plan->host.patterns == NULL &&
             (v->plan->member != NULL || (!has_one_address(r) && strpbrk(v->plan->patterns, ",;") == NULL)));
@@ -144,13 +148,15 @@ static bool is_writable(const char *root)
     return access(dir[0] != '\0' ? dir : "/", W_OK) == 0;
 }
 
-/* For patterns that match anywhere. With one name they mean one file, which is its own member. */
+/* Returns whether patterns that match anywhere have files to import here. With one name they mean one file, which is
+ * its own member. */
 static bool has_files_here(const char *patterns)
 {
     return !patterns_have_one_name(patterns) && matches_visit_files(patterns, REACH_EXPANSION, is_to_import, NULL);
 }
 
-/* `out` stays empty if there is none. */
+/* Finds or plans the member for patterns that can match several files. `out` stays empty if there is none. `is_needed`
+ * means that a flag needs the member to run from the start. */
 static void choose_for_several(struct launch_plan *plan, bool is_needed, char out[REAL_PATH_SIZE])
 {
     const struct request *r = plan->host.request;
@@ -160,10 +166,14 @@ static void choose_for_several(struct launch_plan *plan, bool is_needed, char ou
     bool is_anchored = patterns_own_root(plan->patterns, root);
 
     snprintf(directory_member, sizeof directory_member, "%s/" DIRECTORY_MEMBER, root);
+
+    /* With port 0 and nothing to join, each file is a cluster of its own, unless the directory has a member. */
     if (r->bind != NULL && settings.bind == NULL && !is_needed) {
         owning_member_by_directory(directory_member, out);
         return;
     }
+
+    /* Plan no new member if the files have one, or without an address, or if the root is / or no plain path. */
     if (owning_member_of_patterns(root, &settings, out) != 0 || r->bind == NULL || root[1] == '\0' ||
         strpbrk(root, WILDCARDS ":,;\n") != NULL) {
         return;
@@ -178,7 +188,8 @@ static void choose_for_several(struct launch_plan *plan, bool is_needed, char ou
     }
 }
 
-/* The member's options apply only to a file that the patterns match, so this adds its first database to them. */
+/* Makes `member` the plan's member for several files. Its options apply only to a file that the patterns match, so this
+ * adds its first database to them. */
 static int use_member_for_several(struct launch_plan *plan, const char *member)
 {
     const struct request *r = plan->host.request;
@@ -201,12 +212,13 @@ static int use_member_for_several(struct launch_plan *plan, const char *member)
     return EXIT_OK;
 }
 
-/* A relative pattern starts at the directory in which `dust run` was called, even if the program leaves it. */
+/* Sets the plan's patterns and its member, by the rules in launch_plan.h. Returns an exit code. */
 static int choose_member(struct launch_plan *plan, bool is_needed)
 {
     static char anchored[4 * PATH_MAX], member[REAL_PATH_SIZE];
     const struct request *r = plan->host.request;
 
+    /* A relative pattern starts at the directory in which `dust run` was called, even if the program leaves it. */
     if (!typed_is_blank(r->db)) {
         plan->patterns = patterns_add_absolute(r->db, anchored, sizeof anchored) ? anchored : r->db;
     }
@@ -227,6 +239,7 @@ static int choose_member(struct launch_plan *plan, bool is_needed)
     return member[0] != '\0' ? use_member_for_several(plan, member) : EXIT_OK;
 }
 
+/* Notes in the plan a database that is about to be created, or has no data yet. */
 static void note_if_new(void *ctx, const char *path, bool may_create)
 {
     static char copy[REAL_PATH_SIZE];
@@ -265,6 +278,7 @@ bool launch_plan_needs_names(const struct launch_plan *plan)
 
 /* ---- checking ---- */
 
+/* Returns a flag that makes `dust run` stay and supervise the program, or NULL. */
 static const char *supervising_flag(const struct request *r)
 {
     if (r->data != NULL) {
@@ -279,6 +293,7 @@ static const char *supervising_flag(const struct request *r)
     return r->restart ? "--restart" : NULL;
 }
 
+/* Refuses an invalid name for the lock, and flags for supervision that do not go together. Returns an exit code. */
 static int check_lock(const struct request *r)
 {
     if (r->no_wait && r->restart) {
@@ -320,6 +335,7 @@ static const char *flag_that_needs_member(const struct plan *host)
     return NULL;
 }
 
+/* Refuses the flags that need a member, for a plan that has none. `flag` is one that was given, or NULL. */
 static int check_without_member(struct plan *host, const char *flag)
 {
     if (flag != NULL) {
@@ -346,6 +362,7 @@ static bool can_start_member(const struct launch_plan *plan)
     return !plan->host.restores && directory_member_above(plan->member, first);
 }
 
+/* Refuses a plan whose flags need a member that is missing or cannot be started. Returns an exit code. */
 static int check_member(struct launch_plan *plan)
 {
     const char *flag = flag_that_needs_member(&plan->host);
@@ -361,7 +378,7 @@ static int check_member(struct launch_plan *plan)
     return complain(exit_code, "%s needs --bind HOST:PORT, because %s is not a member yet", flag, plan->member);
 }
 
-/* `counts` has the databases that are not members, and those that are. */
+/* Counts the databases that are not members in counts[false], and those that are in counts[true]. */
 static void count(void *counts, const char *path, bool may_create)
 {
     char first[REAL_PATH_SIZE];
@@ -370,7 +387,8 @@ static void count(void *counts, const char *path, bool may_create)
     ((unsigned *)counts)[is_member(path) || directory_member_above(path, first)]++;
 }
 
-/* These set-ups still run, because databases that are already members need no options. */
+/* Warns if --db or --bind is missing, so that no database can become a member. These set-ups still run, because
+ * databases that are already members need no options. */
 static void warn_of_mistakes(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
@@ -388,7 +406,8 @@ static void warn_of_mistakes(const struct launch_plan *plan)
     }
 }
 
-/* The program's SQLite tells the view of nothing but locks and pages. Other programs on the member still get the options. */
+/* Warns of options that cannot work for a program that has only the view. The program's SQLite tells the view of
+ * nothing but locks and pages. Other programs on the member still get the options. */
 static void warn_of_options_without_effect(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
@@ -403,7 +422,8 @@ static void warn_of_options_without_effect(const struct launch_plan *plan)
     member_options_warn_unless(r, "statements", "off", OWN_SQLITE "dust does not see its SQL, and records none");
 }
 
-/* The flushes of a second program wait for the files too, although it has no --files of its own. */
+/* Returns whether a `dust run` with --files has used this member. Then the flushes of a second program wait for the
+ * files too, although it has no --files of its own. */
 static bool has_had_files(const char *member)
 {
     char first[REAL_PATH_SIZE];
@@ -422,6 +442,7 @@ static enum program_way way_of(const struct request *r, const char *trap)
     return r->data != NULL ? WAY_BOTH : WAY_BY_PROGRAM;
 }
 
+/* Checks --trap, finds the program, and chooses how dust reaches its SQLite. Returns an exit code. */
 static int find_program(struct launch_plan *plan, const struct request *r)
 {
     const char *trap = r->trap != NULL ? r->trap : "all";
@@ -479,6 +500,8 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     plan->stays = plan->program.filter != NULL || plan->program.is_supervised;
     warn_of_mistakes(plan);
     warn_of_options_without_effect(plan);
+
+    /* Choose the member that must run before the program starts: a new one, or one that may bring it databases. */
     launch_plan_visit_members(plan, REACH_EXPANSION, note_if_new, plan);
     plan->awaited = plan->new_database;
     if (plan->awaited == NULL && !plan->stays && (launch_plan_needs_names(plan) || has_imports(plan))) {
@@ -509,7 +532,8 @@ static bool prepend(const char *name, const char *item)
     return is_set;
 }
 
-/* The segment lasts as long as this process or its monitor. A program that changes its user can still read it. */
+/* Creates the shared memory for the program's `struct departures`, and exports its id. The segment lasts as long as
+ * this process or its monitor. Returns false only without memory, because the program can run without it. */
 static bool share_departures(void)
 {
     int segment = shmget(IPC_PRIVATE, sizeof(struct departures), 0644);
@@ -520,6 +544,8 @@ static bool share_departures(void)
         return true;
     }
     all = shmat(segment, NULL, 0);
+
+    /* Mark it for removal at once, so that a crash cannot leak it. Linux still lets other processes attach it. */
     shmctl(segment, IPC_RMID, NULL);
     if ((intptr_t)all == -1) {
         return true;
@@ -539,6 +565,8 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
     for (size_t i = 0; i < option_count; i++) {
         is_set = is_set && set(option_spelling(&option_table[i], FORM_VARIABLE, name), r->values[i]);
     }
+
+    /* With --data, `transactions` defaults to auto. The user's own value has been exported above. */
     if (r->data != NULL && r->command->id == COMMAND_RUN && typed_is_blank(getenv("DUST_TRANSACTIONS"))) {
         is_set = is_set && set("DUST_TRANSACTIONS", "auto");
     }

@@ -43,7 +43,7 @@ union descriptor_room {
     char bytes[CMSG_SPACE(sizeof(int))];
 };
 
-/* `fd` goes with it, unless it is -1. */
+/* Sends a message, and with it the descriptor `fd` unless that is -1. */
 static void send_message(int socket, struct message m, int fd)
 {
     union descriptor_room room = {
@@ -58,7 +58,7 @@ static void send_message(int socket, struct message m, int fd)
     }
 }
 
-/* False: the other side has gone. */
+/* Receives a message, and into *fd any descriptor that comes with it. Returns false if the other side has gone. */
 static bool receive_message(int socket, struct message *m, int *fd)
 {
     union descriptor_room room = {.bytes = {0}};
@@ -105,10 +105,12 @@ static void pass_token(const char *locked_path, uint64_t token)
     }
 }
 
+/* Turns the launcher's new child into the program, with the lock's token and the seccomp filter. */
 static _Noreturn void become_program(const struct watch *w, const struct message *m, pid_t launcher)
 {
     int listener = -1;
 
+    /* The program must not outlive the launcher, which may have died before this call. */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != launcher) {
         _exit(EXIT_FAILED);
@@ -119,15 +121,20 @@ static _Noreturn void become_program(const struct watch *w, const struct message
     if (w->program->filter != NULL && (listener = filter_install(w->program->filter)) < 0) {
         _exit(complain(EXIT_FAILED, "cannot install the seccomp filter: %s", strerror(errno)));
     }
+
+    /* The filter's listener goes to `dust run`, which answers the trapped calls. The program must not keep it. */
     send_message(w->socket, (struct message){.kind = LAUNCHED, .first = getpid()}, listener);
     if (listener >= 0) {
         close(listener);
     }
+
+    /* Give the program the signal state that `dust run` was started with. */
     sigaction(SIGCHLD, &w->on_child, NULL);
     sigprocmask(SIG_SETMASK, &w->mask, NULL);
     _exit(program_execute(w->program));
 }
 
+/* Forks the program, and resets the state for its run. */
 static void launch(struct watch *w, const struct message *m)
 {
     pid_t launcher = getpid(), child = fork();
@@ -138,6 +145,8 @@ static void launch(struct watch *w, const struct message *m)
     if (child < 0) {
         complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
     }
+
+    /* Do this after a failed fork too: reap() then finds no child, and reports the run as failed. */
     w->is_running = true;
     w->first = child > 0 ? child : 0;
     w->deadline = m->deadline;
@@ -157,7 +166,8 @@ static void signal_program(const struct watch *w, int number)
     }
 }
 
-/* Many programs take a second SIGTERM as an order to quit at once. */
+/* Sends the program a SIGTERM unless it has had one, because many programs take a second as an order to quit at
+ * once. */
 static void ask_to_stop(struct watch *w)
 {
     w->was_asked_to_stop = true;
@@ -174,6 +184,7 @@ static void kill_by(struct watch *w, uint64_t ms)
     }
 }
 
+/* Asks the program to stop once its lock has lapsed, and kills it when its time to stop is over. */
 static void keep_deadline(struct watch *w)
 {
     if (w->deadline.stop_ms != 0 && !w->end.has_lapsed && clock_boot_ms() >= w->deadline.stop_ms) {
@@ -187,6 +198,8 @@ static void keep_deadline(struct watch *w)
     }
 }
 
+/* Collects the processes that have exited, and reports the end when none is left. Once the first process has gone, it
+ * stops the others if the program is supervised or stopping. */
 static void reap(struct watch *w)
 {
     bool first_has_exited = false;
@@ -200,6 +213,8 @@ static void reap(struct watch *w)
             first_has_exited = true;
         }
     }
+
+    /* Orphans become this process's children, so without a child the whole program has gone. */
     if (child < 0) {
         w->is_running = false;
         send_message(w->socket, (struct message){.kind = ENDED, .end = w->end}, -1);
@@ -209,6 +224,7 @@ static void reap(struct watch *w)
         bool all_have_sigterm = stop_signals_reached_all(&w->stops, clock_boot_ms());
         bool has_crashed = w->end.status != 0 && !w->was_asked_to_stop && !all_have_sigterm;
 
+        /* The others need no second SIGTERM. After a crash they get less time, so that the restart is not delayed. */
         w->end.left_processes = has_child_other_than(HELPER_WATCHER_NAME);
         w->stops_leftovers = !all_have_sigterm;
         w->stops.has_sigterm = true;
@@ -220,14 +236,17 @@ static void reap(struct watch *w)
     }
 }
 
+/* Carries out a message from `dust run`. */
 static void obey(struct watch *w, const struct message *m)
 {
     if (m->kind == LAUNCH) {
         launch(w, m);
     } else if (w->is_running && m->kind == DEADLINE) {
+        /* Apply the old deadline first, so that one which has passed is not extended. */
         keep_deadline(w);
         w->deadline = m->deadline;
     } else if (w->is_running && m->signal == SIGKILL) {
+        /* A time in the past makes keep_deadline() repeat the kill until no process is left. */
         kill_by(w, 1);
     } else if (w->is_running && m->kind == PASS_ON && stop_signals_ask(&w->stops, m->signal, clock_boot_ms())) {
         w->was_asked_to_stop = w->was_asked_to_stop || m->signal == SIGTERM;
@@ -238,7 +257,8 @@ static void obey(struct watch *w, const struct message *m)
     }
 }
 
-/* A signal to this process group misses a program that has left it. One from a service manager does not. */
+/* Decides whether the sender of a signal to the launcher has sent it to the program too. A signal to this process group
+ * misses a program that has left it. One from a service manager does not. */
 static bool reaches_program_too(const struct watch *w, const struct signalfd_siginfo *info)
 {
     return info->ssi_code == SI_USER &&
@@ -265,7 +285,8 @@ static void pass_due_signals_on(struct watch *w)
     }
 }
 
-/* So that `pkill -f` finds this process exactly when it finds the program. The flags of `dust run` are not read here. */
+/* Erases `dust run` and its flags from this process's command line, so that `pkill -f` finds this process exactly when
+ * it finds the program. The flags are not read here. */
 static void take_program_title(const struct program *program)
 {
     char *title = program_invocation_name;
@@ -278,6 +299,7 @@ static void take_program_title(const struct program *program)
     }
 }
 
+/* Returns the timeout for poll(): until the next deadline or kill, or -1 if only an event can bring work. */
 static int time_to_wait(const struct watch *w)
 {
     uint64_t now = clock_boot_ms(), next = w->end.has_lapsed ? 0 : w->deadline.stop_ms;
@@ -292,12 +314,14 @@ static int time_to_wait(const struct watch *w)
     return next <= now ? KILL_AGAIN_MS : next - now < LOOK_MS ? (int)(next - now) : LOOK_MS;
 }
 
+/* Runs the launcher's event loop until `dust run` goes away, and then kills what is left of the program. */
 static _Noreturn void watch_program(struct watch *w)
 {
     struct pollfd events[] = {{.fd = w->socket, .events = POLLIN}, {.events = POLLIN}};
     struct message m;
     sigset_t signals;
 
+    /* Block all signals, so that none for the process group ends the launcher. Save the state for the program. */
     sigfillset(&signals);
     sigprocmask(SIG_SETMASK, &signals, &w->mask);
     sigaction(SIGCHLD, &(struct sigaction){.sa_handler = SIG_DFL}, &w->on_child);
@@ -307,6 +331,8 @@ static _Noreturn void watch_program(struct watch *w)
     events[1].fd = fd_high(signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK));
     prctl(PR_SET_NAME, PROCESS_NAME);
     take_program_title(w->program);
+
+    /* As a subreaper it inherits the program's orphans, so that a daemon cannot escape it. */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     while (events[1].fd >= 0 && (poll(events, 2, time_to_wait(w)) >= 0 || errno == EINTR)) {
         if (events[0].revents != 0 && !receive_message(w->socket, &m, NULL)) {
@@ -344,6 +370,8 @@ bool launcher_start(struct launcher *g, const struct program *program)
     }
     pair[0] = fd_high(pair[0]);
     pair[1] = fd_high(pair[1]);
+
+    /* If the launcher dies, the program's processes come to this one, which can then kill them. */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     *g = (struct launcher){.pid = fork(), .socket = pair[0]};
     if (g->pid == 0) {
@@ -360,6 +388,8 @@ int launcher_run_program(const struct launcher *g, uint64_t token, struct deadli
     int listener = -1;
 
     send_message(g->socket, m, -1);
+
+    /* Peek first: if the start has failed, the answer is ENDED, which launcher_await_end has to get. */
     if (recv(g->socket, &m, sizeof m, MSG_PEEK) == sizeof m && m.kind == LAUNCHED) {
         receive_message(g->socket, &m, &listener);
     }

@@ -42,7 +42,7 @@ static struct flock byte_lock(off_t byte)
     return (struct flock){.l_type = F_WRLCK, .l_start = byte, .l_len = 1};
 }
 
-/* A socket's address is short, so it leads through a descriptor of the directory. Returns 0 or -1, as `call` does. */
+/* Calls bind or connect with the address of the lender's socket. Returns 0 or -1, as `call` does. */
 static int call_with_address(int (*call)(int, const struct sockaddr *, socklen_t), int socket, const char *first)
 {
     int directory = open(DATA_DIR(first), O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -52,6 +52,8 @@ static int call_with_address(int (*call)(int, const struct sockaddr *, socklen_t
     if (directory < 0) {
         return -1;
     }
+
+    /* A socket's address is short, so it leads through a descriptor of the directory. */
     snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d/" SOCKET_NAME, directory);
     result = call(socket, (const struct sockaddr *)&address, sizeof address);
     error = errno;
@@ -72,7 +74,7 @@ static int connect_to(int socket, const struct sockaddr *address, socklen_t size
 
 /* ---- the lender ---- */
 
-/* Returns an exit code. */
+/* Takes the file lock that makes this process the member's only lender. Returns an exit code. */
 static int become_only_lender(const char *first, bool is_service)
 {
     int fd = ownership_open(DATA_FILE(first, LOCK_NAME), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
@@ -81,6 +83,8 @@ static int become_only_lender(const char *first, bool is_service)
     if (fd < 0) {
         return complain(EXIT_FAILED, "cannot create %s: %s", DATA_FILE(first, LOCK_NAME), strerror(errno));
     }
+
+    /* A service locks a second byte, so that another service is refused instead of waiting. */
     if (is_service && fcntl(fd, F_OFD_SETLK, &service) != 0) {
         close(fd);
         return complain(EXIT_BUSY, IS_TAKEN);
@@ -93,6 +97,8 @@ static int become_only_lender(const char *first, bool is_service)
         close(fd);
         return complain(EXIT_BUSY, IS_TAKEN);
     }
+
+    /* The present lender is no service, so it is a single command, which will end. */
     log_notice("waiting for the command that runs in this directory to end");
     while (fcntl(fd, F_OFD_SETLKW, &own) != 0 && errno == EINTR) {
     }
@@ -108,8 +114,12 @@ int lending_open(const char *first, bool is_service)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* With the lock held, a socket that is there can only be a former lender's. */
     unlink(path);
     lender.listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+
+    /* Set the mode before the bind, so that no other user can ever connect and get the token. */
     if (lender.listener < 0 || fchmod(lender.listener, S_IRUSR | S_IWUSR) != 0 ||
         call_with_address(bind_to, lender.listener, first) != 0) {
         return complain(EXIT_FAILED, "cannot create the socket %s: %s", path, strerror(errno));
@@ -127,7 +137,7 @@ static void remove_borrower(struct borrower *b)
     *b = lender.borrowers[--lender.n];
 }
 
-/* A borrower sends nothing, so any event is its end. */
+/* Removes the borrowers that have hung up. A borrower sends nothing, so any event is its end. */
 static void forget_departed(void)
 {
     for (unsigned i = lender.n; i-- > 0;) {

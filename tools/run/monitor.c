@@ -85,7 +85,8 @@ static void point_at_null(int fd)
     }
 }
 
-/* Whoever reads the program's output, or passed it a socket, must not have to wait for the monitor. */
+/* Closes the descriptors that the monitor has inherited, except stderr and its own two. Whoever reads the program's
+ * output, or passed it a socket, must not have to wait for the monitor. */
 static void close_inherited_files(const struct monitor *m)
 {
     DIR *dir = opendir("/proc/self/fd");
@@ -114,7 +115,8 @@ static void signal_hosts(const struct monitor *m, int number)
     }
 }
 
-/* A SIGTERM that met the monitor's handler in the child would be lost. */
+/* Forks with SIGTERM blocked until the child has reset its handler. One that met the monitor's handler in the child
+ * would be lost. */
 static pid_t fork_host(void)
 {
     sigset_t terminate, before;
@@ -131,7 +133,8 @@ static pid_t fork_host(void)
     return pid;
 }
 
-/* A path turns into a link or an added database if the cluster that it joins has another first database. */
+/* Returns the entry for the member at `path`, or NULL. A path turns into a link or an added database if the cluster
+ * that it joins has another first database. */
 static struct child *find_host(struct monitor *m, const char *path)
 {
     char first[REAL_PATH_SIZE];
@@ -146,7 +149,7 @@ static struct child *find_host(struct monitor *m, const char *path)
     return NULL;
 }
 
-/* Returns NULL if the table is full, or if there is no memory. */
+/* Adds an entry for a member. Returns NULL if the table is full, or if there is no memory. */
 static struct child *add_host(struct monitor *m, const char *path, bool may_create)
 {
     unsigned limit = m->serves ? 1 : HOSTS_MAX;
@@ -174,7 +177,7 @@ static bool reap_host(const struct child *h, int *status)
     return waitpid(h->pid, status, WNOHANG) != 0;
 }
 
-/* Returns the pid, or 0 if the fork has failed. */
+/* Forks a host process. Returns its pid, or 0 if the fork has failed. */
 static pid_t start_host(struct host_process process)
 {
     pid_t pid = fork_host();
@@ -225,6 +228,8 @@ static void keep_hosted(void *ctx, const char *path, bool may_create)
         return;
     }
     h->pid = 0;
+
+    /* Create a member only once. Otherwise one that has left its cluster would be made a member again. */
     if (!h->was_member) {
         h->was_member = status == 0 || (is_member(path) && has_marks(path, false));
     }
@@ -244,7 +249,7 @@ static void restart_hosts(struct monitor *m)
     }
 }
 
-/* Returns the time for the next one. */
+/* Looks for members that match the patterns, and hosts them. Returns the earliest time for the next search. */
 static uint64_t search(struct monitor *m, bool deep)
 {
     uint64_t began_ms = clock_ms(), took_ms;
@@ -252,6 +257,8 @@ static uint64_t search(struct monitor *m, bool deep)
 
     launch_plan_visit_members(m->plan, deep ? REACH_NEAR : REACH_EXPANSION, keep_hosted, m);
     close_report(m);
+
+    /* The pause grows with the cost of a search. The deep one, and one that has started processes, are not typical. */
     took_ms = m->n_hosts != n_before || deep ? 0 : clock_ms() - began_ms;
     return clock_ms() + (took_ms * SEARCH_PAUSE < SEARCH_MAX_MS ? took_ms * SEARCH_PAUSE : SEARCH_MAX_MS);
 }
@@ -264,6 +271,7 @@ static bool first_process_runs(const struct monitor *m)
     return kill(shared->program, 0) == 0 || errno != ESRCH;
 }
 
+/* Returns whether any process of the program is left. When the first one has exited, it also lets go of stderr. */
 static bool program_runs(struct monitor *m)
 {
     struct shmid_ds info;
@@ -274,6 +282,8 @@ static bool program_runs(struct monitor *m)
         point_at_null(STDERR_FILENO); /* a daemon lets go of its caller's pipe or terminal */
         signal_hosts(m, HOST_PROCESS_SILENCE);
     }
+
+    /* Each process of the program has the segment attached, and so has the monitor. */
     if (!m->first_has_exited || (shmctl(segment, IPC_STAT, &info) == 0 && info.shm_nattch > 1)) {
         m->last_seen_ms = clock_ms();
         return true;
@@ -307,6 +317,8 @@ static bool is_search_due(const struct monitor *m, const struct schedule *schedu
     if (clock_ms() < schedule->search_ms) {
         return false;
     }
+
+    /* Once the plan's member exists, new files are added to it, so no other member can appear. */
     return m->plan->host.patterns == NULL || !is_member(m->plan->member);
 }
 
@@ -325,6 +337,7 @@ static void check_hosts_if_due(struct monitor *m, struct schedule *schedule)
     schedule->check_ms = clock_ms() + SEARCH_MS;
 }
 
+/* Passes a SIGHUP on to the host processes. Without any, the monitor itself reloads a changed key file. */
 static void handle_reloads(const struct monitor *m)
 {
     bool has_changed_file = false;
@@ -341,8 +354,9 @@ static void handle_reloads(const struct monitor *m)
     }
 }
 
-/* Two signals that arrive together count as one, and a host process that archives drops any but the monitor's. So the
- * monitor repeats its signal. Returns the status of the process, or 0 if there was none. */
+/* Waits for the host process with the services to exit. Two signals that arrive together count as one, and a host
+ * process that archives drops any but the monitor's. So the monitor repeats its signal. Returns the status of the
+ * process, or 0 if there was none. */
 static int await_serving_host(const struct monitor *m)
 {
     int status = 0;
@@ -358,6 +372,7 @@ static int await_serving_host(const struct monitor *m)
     }
 }
 
+/* Stops all host processes, and waits for them. */
 static void stop_hosts(const struct monitor *m)
 {
     int status = 0;
@@ -367,6 +382,8 @@ static void stop_hosts(const struct monitor *m)
     if (m->serves) {
         status = await_serving_host(m);
     }
+
+    /* The exiting program reads this flag, and reports an incomplete archive if it is still set. */
     if (status == 0) {
         atomic_store(&shared->is_upload_due, false);
     }
@@ -377,18 +394,21 @@ static void stop_hosts(const struct monitor *m)
 
 static bool is_asked_to_stop(const struct monitor *m)
 {
+    /* With services, a SIGTERM is ignored, because the host process has to outlast the program. */
     if (terminated && !m->serves) {
         return true;
     }
     return atomic_load(&shared->state) != MONITOR_RUNNING;
 }
 
+/* Keeps the members hosted until the program has ended or the monitor is asked to stop, and then stops them. */
 static void watch(struct monitor *m)
 {
     const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
     struct schedule schedule = {.check_ms = clock_ms()};
     bool program_waits = m->report_fd >= 0;
 
+    /* The delay lets a short command run without any host process. */
     if (!program_waits) {
         schedule.check_ms += START_DELAY_MS;
     }
@@ -403,6 +423,8 @@ static void watch(struct monitor *m)
         }
         plain_watch_tick_without_member(m->plan);
         handle_reloads(m);
+
+        /* Sleep on the state, so that the exiting program can wake the monitor at once. */
         syscall(SYS_futex, &shared->state, FUTEX_WAIT, MONITOR_RUNNING, &look, NULL, 0);
         monitor_name_other_databases();
     }
@@ -413,6 +435,7 @@ static void watch(struct monitor *m)
     }
 }
 
+/* Is the main function of the monitor's process, and does not return. */
 static void run_monitor(struct monitor *m)
 {
     const struct sigaction terminate = {.sa_handler = on_terminate};
@@ -434,7 +457,8 @@ static void run_monitor(struct monitor *m)
     _exit(EXIT_OK);
 }
 
-/* Forks twice, so that a program that waits for all its children does not wait for the monitor. */
+/* Starts the monitor in a session of its own, and returns whether that has worked. Forks twice, so that a program that
+ * waits for all its children does not wait for the monitor. */
 static bool fork_monitor(struct monitor *m)
 {
     pid_t child = fork();
@@ -465,7 +489,8 @@ static bool has_data_file(const char *path, const char *name)
     return access(DATA_FILE(first_database(path, first), name), F_OK) == 0;
 }
 
-/* A member that has been admitted is waited for, however long its copy takes. */
+/* Waits MONITOR_ADMISSION_MS for the host process's report. Returns true if the program is to start without it, because
+ * the member has not joined its cluster. */
 static bool starts_unjoined(int report_fd, const char *path)
 {
     uint64_t end_ms = clock_ms() + MONITOR_ADMISSION_MS;
@@ -475,6 +500,8 @@ static bool starts_unjoined(int report_fd, const char *path)
             return false;
         }
     }
+
+    /* A member that has been admitted is waited for, however long its copy takes. */
     if (!is_member(path) || has_data_file(path, "member")) {
         return false;
     }
@@ -485,13 +512,14 @@ static bool starts_unjoined(int report_fd, const char *path)
     return true;
 }
 
-/* As soon as the cluster forms, a program that is running would create the databases that another machine is about to import. */
+/* Returns whether the program has to wait for a new cluster, however long that takes. As soon as the cluster forms, a
+ * program that is running would create the databases that another machine is about to import. */
 static bool may_lose_race(const struct launch_plan *plan)
 {
     return plan->host.patterns != NULL && plan->host.request->may_bootstrap;
 }
 
-/* Process 1 of a container needs a handler to be stopped. The monitor then sees that the program has gone. */
+/* Waits until the first host process reports that the program may start. Returns an exit code. */
 static int await_report(int fd, const struct monitor *m)
 {
     const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
@@ -499,12 +527,15 @@ static int await_report(int fd, const struct monitor *m)
     unsigned char code;
     ssize_t n = 0;
 
+    /* Process 1 of a container needs a handler to be stopped. The monitor then sees that the program has gone. */
     sigaction(SIGTERM, &stop, &terminate);
     sigaction(SIGINT, &stop, &interrupt);
     if (m->serves || may_lose_race(m->plan) || !starts_unjoined(fd, m->plan->awaited)) {
         while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
         }
     }
+
+    /* Without a report the program starts all the same, but the member counts as behind. */
     if (n != 1) {
         catch_up_skip(m->plan);
     }
@@ -548,6 +579,7 @@ int monitor_start(const struct launch_plan *plan)
     }
     m.report_fd = fd_high(report[1]);
     if (shared != NULL) {
+        /* This process is about to become the program, and keeps its pid. */
         shared->program = getpid();
         shared->is_upload_due = plan->host.archives;
         m.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
@@ -568,6 +600,8 @@ int monitor_start(const struct launch_plan *plan)
     if (m.report_fd < 0) {
         return EXIT_OK;
     }
+
+    /* Close the writing end here, so that the wait ends if the other processes die without a report. */
     close(m.report_fd);
     return await_report(report[0], &m);
 }

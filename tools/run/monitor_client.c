@@ -23,7 +23,7 @@ static struct monitor_shared *shared;
 static int segment;
 static void (*next_exit)(int status);
 
-/* A child that is in the middle of exec() has no attachment, so the children are looked at too. */
+/* Returns whether other processes of the program will outlive this one. */
 static bool leaves_processes_behind(void)
 {
     struct shmid_ds info;
@@ -32,6 +32,9 @@ static bool leaves_processes_behind(void)
     if (getpid() == 1) {
         return false; /* the kernel is about to kill them all */
     }
+
+    /* This process and the monitor have two attachments. A child in the middle of exec() has none, so the children are
+     * looked at too. */
     return (shmctl(segment, IPC_STAT, &info) == 0 && info.shm_nattch > 2) ||
            (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) == 0 && child.si_pid == 0);
 }
@@ -49,6 +52,7 @@ static int await_monitor(int status)
     while (clock_ms() < until_ms && atomic_load(&shared->state) != MONITOR_STOPPED) {
         pid_t monitor = atomic_load(&shared->monitor);
 
+        /* Do not wait for a monitor that has died. It is a child of this process if that is process 1. */
         if (waitpid(monitor, NULL, WNOHANG) > 0 || (kill(monitor, 0) != 0 && errno == ESRCH)) {
             break;
         }
@@ -57,7 +61,8 @@ static int await_monitor(int status)
     return (status & 0xff) == EXIT_OK && atomic_load(&shared->is_upload_due) ? EXIT_INCOMPLETE : status;
 }
 
-/* Safe in a signal handler. */
+/* Stops the monitor if the program's first process exits as its last one. Returns the status to exit with. Safe in a
+ * signal handler. */
 static int stop_monitor(int status)
 {
     bool is_last = shared != NULL && shared->program == getpid() && !leaves_processes_behind();
@@ -96,6 +101,7 @@ void monitor_client_exit(int status)
     _Exit(status);
 }
 
+/* Attaches the monitor's shared memory, by which the monitor counts this process as a part of the program. */
 __attribute__((constructor)) static void attach(void)
 {
     const char *id = getenv(MONITOR_VARIABLE);
@@ -105,6 +111,8 @@ __attribute__((constructor)) static void attach(void)
 
     next_exit = (void (*)(int))dlsym(RTLD_NEXT, "_exit");
     segment = id != NULL ? (int)strtol(id, NULL, 10) : -1;
+
+    /* The id may be stale and name another program's segment, so check its size and its magic number. */
     if (segment >= 0 && shmctl(segment, IPC_STAT, &info) == 0 && info.shm_segsz == sizeof *found) {
         found = shmat(segment, NULL, 0);
         if ((intptr_t)found != -1 && found->magic == MONITOR_MAGIC) {

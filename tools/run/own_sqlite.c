@@ -9,11 +9,13 @@
 
 #define NOTES_BYTES 8192U
 
+/* Returns whether the ELF file names a dynamic linker, and copies its path to `loader` unless that is NULL. */
 static bool has_interpreter(const uint8_t *file, size_t size, const Elf64_Ehdr *h, char *loader)
 {
     Elf64_Phdr p;
 
     for (unsigned i = 0; i < h->e_phnum; i++) {
+        /* A file that is cut short is not called static. */
         if (h->e_phoff > size || size - h->e_phoff < (i + 1) * sizeof p) {
             return true;
         }
@@ -29,8 +31,8 @@ static bool has_interpreter(const uint8_t *file, size_t size, const Elf64_Ehdr *
     return false;
 }
 
-/* Texts that only the library itself has, also in Go or WebAssembly. They are reversed here, so that the command
- * does not find them in itself. */
+/* Returns whether SQLite is compiled into the file, by two texts that only the library itself has, also in Go or
+ * WebAssembly. They are reversed here, so that the command does not find them in itself. */
 static bool has_sqlite(const uint8_t *file, size_t size)
 {
     static const char *const reversed[] = {"demroflam si egami ksid esabatad", ")s%( amehcs esabatad demroflam"};
@@ -39,6 +41,7 @@ static bool has_sqlite(const uint8_t *file, size_t size)
     for (size_t i = 0; i < sizeof reversed / sizeof reversed[0]; i++) {
         size_t n = strlen(reversed[i]);
 
+        /* The volatile read keeps the compiler from storing the text the right way round. */
         for (size_t k = 0; k < n; k++) {
             text[k] = *(const volatile char *)&reversed[i][n - 1 - k];
         }
@@ -57,7 +60,8 @@ static bool has_go_note(const uint8_t *file, size_t size)
     return memmem(file, size < NOTES_BYTES ? size : NOTES_BYTES, type_and_owner, sizeof type_and_owner) != NULL;
 }
 
-/* With `loader`, it looks only for that. */
+/* Maps a program's file, and returns its traits. With `loader`, it copies the dynamic linker's path there, and skips
+ * the slow search for SQLite. */
 static struct program_traits inspect(const char *path, char *loader)
 {
     struct program_traits traits = {.is_static = false};

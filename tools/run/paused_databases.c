@@ -44,7 +44,8 @@ void paused_databases_mark_missing(const char *first)
     fclose(list);
 }
 
-/* A database that is blocked has a new file of the operator's by now, which `dust resume` adopts. */
+/* Drops the databases that the list marks as missing. It spares a blocked one, which has a new file of the operator's
+ * by now that `dust resume` adopts. */
 static void drop_marked(sqlite3 *db, FILE *list)
 {
     static const char drop[] = "SELECT dust_drop(name) FROM temp.dust_databases WHERE path = ? AND state != 'blocked'";
@@ -62,6 +63,7 @@ static void drop_marked(sqlite3 *db, FILE *list)
     free(entry);
 }
 
+/* Rewrites the list with the member's added databases whose files are here. */
 static void list_databases(sqlite3 *db, FILE *list)
 {
     sqlite3_stmt *row = NULL;

@@ -52,10 +52,12 @@ static struct {
 
 /* ---- the directories ---- */
 
+/* Watches a directory, to this depth. Returns false without memory. */
 static bool add_directory(const char *path, unsigned depth)
 {
     struct directory *d = (struct directory *)sweep_add(&watch.directories, path);
 
+    /* A greater depth makes more of its content count, so the directory has to be read again. */
     if (d != NULL && d->depth < depth) {
         d->depth = depth;
         sweep_forget(&d->entry);
@@ -68,7 +70,8 @@ static bool is_to_enter(const char *path)
     return !has_reserved_name(path) && strcmp(path, "/proc") != 0 && strcmp(path, "/sys") != 0;
 }
 
-/* Only a first database can be a placeholder. */
+/* Returns whether the file is a database of a member, and not in a placeholder's place. Only a first database can be a
+ * placeholder. */
 static bool is_replicated(const char *path)
 {
     bool may_be_first = watch.plan->member == NULL || strcmp(path, watch.first) == 0;
@@ -82,6 +85,7 @@ static bool is_to_watch(const char *path)
            !is_replicated(path);
 }
 
+/* Adds one entry of a directory to the sweep of directories or of files, if it is to be watched. */
 static enum tree_step visit_name(void *ctx, const char *path, enum tree_kind kind)
 {
     struct directory *d = ctx;
@@ -92,8 +96,11 @@ static enum tree_step visit_name(void *ctx, const char *path, enum tree_kind kin
     } else if (kind == TREE_FILE && is_to_watch(path)) {
         is_done = sweep_add(&watch.files, path) != NULL;
     } else if (kind == TREE_LINK) {
+        /* Links are not followed here. add_roots() watches those that a pattern leads through. */
         watch.has_met_link = true;
     }
+
+    /* After a failure, have the directory read again in the next round. */
     if (!is_done) {
         sweep_forget(&d->entry);
     }
@@ -122,7 +129,7 @@ static bool add_expansion(void *unused, const char *path)
     return false;
 }
 
-/* A wildcard may stand for a symbolic link to a directory. */
+/* Watches the directories that a pattern expands to. A wildcard may stand for a symbolic link to a directory. */
 static bool add_expansions(void *unused, const char *pattern)
 {
     char directories[PATH_SIZE];
@@ -132,6 +139,7 @@ static bool add_expansions(void *unused, const char *pattern)
     return wildcard_expand(directories, add_expansion, NULL);
 }
 
+/* Watches the directories and files at which the patterns begin. */
 static void add_roots(void)
 {
     const char *patterns = watch.plan->patterns;
@@ -147,11 +155,12 @@ static void add_roots(void)
     }
 }
 
-/* The first entry has an empty path and stands for the patterns, whose directories may come and go. */
+/* Reads a watched directory again if it has changed. Returns false if it is gone. */
 static bool visit_directory(struct sweep_entry *entry)
 {
     struct stat st;
 
+    /* The first entry has an empty path and stands for the patterns, whose directories may come and go. */
     if (entry->path[0] == '\0') {
         add_roots();
         return true;
@@ -169,6 +178,7 @@ static bool visit_directory(struct sweep_entry *entry)
 
 enum content { NO_DATABASE, PART_OF_DATABASE, WHOLE_DATABASE };
 
+/* Tells from the header whether the file is a SQLite database, and whether all of its pages are there. */
 static enum content content_of(const char *path)
 {
     int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -184,6 +194,8 @@ static enum content content_of(const char *path)
     if (!is_read || !header_valid(header)) {
         return NO_DATABASE;
     }
+
+    /* The header's page count is valid only if these two counters agree. */
     is_short = header_change_counter(header) == header_valid_for(header) &&
                st.st_size < (off_t)header_n_pages(header) * header_page_size(header);
     return is_short ? PART_OF_DATABASE : WHOLE_DATABASE;
@@ -220,17 +232,20 @@ static bool is_being_put_there(const char *path)
     return pending_has_note(watch.first[0] != '\0' ? watch.first : path, path);
 }
 
-/* A database is short for a moment in each commit that lengthens it, so that changes nothing. */
+/* Updates the state of a file that has changed. */
 static void examine(struct file *f)
 {
     const char *path = f->entry.path;
     enum content content;
 
+    /* Such a file may yet be imported. Look at it again in the next round. */
     if (awaits_first_open(path) || is_being_put_there(path)) {
         f->state = OTHER;
         sweep_forget(&f->entry);
         return;
     }
+
+    /* A database is short for a moment in each commit that lengthens it, so that changes nothing. */
     content = content_of(path);
     if (content == NO_DATABASE) {
         f->state = OTHER;
@@ -240,6 +255,7 @@ static void examine(struct file *f)
     }
 }
 
+/* Looks at one watched file. Returns false to forget it, because it is gone or replicated. */
 static bool visit_file(struct sweep_entry *entry)
 {
     struct file *f = (struct file *)entry;
@@ -254,6 +270,7 @@ static bool visit_file(struct sweep_entry *entry)
         return true;
     }
     if (is_replicated(entry->path)) {
+        /* It has just been imported, so the other plain files may be next. is_due() allows for that. */
         if (f->state == PLAIN) {
             watch.imported_ms = clock_ms();
         }
@@ -275,6 +292,7 @@ static bool is_due(const struct file *f)
     return f->state == PLAIN && age_ms >= GRACE_MS && !may_be_next_import;
 }
 
+/* Notes the time if the member is importing a database, which delays the reports. */
 static void look_for_import(void)
 {
     sqlite3 *db = NULL;
@@ -287,7 +305,8 @@ static void look_for_import(void)
     sqlite3_close(db);
 }
 
-/* A file in the place of a placeholder cannot be imported, so it is put back, once SQLite has merged its WAL or journal. */
+/* Returns the shell command that makes a plain file the content of its database. A file in the place of a placeholder
+ * cannot be imported, so it is put back, once SQLite has merged its WAL or journal. */
 static char *command_to_put_back(const char *path)
 {
     char *word = shell_word(path), *command;
@@ -299,7 +318,7 @@ static char *command_to_put_back(const char *path)
     return command;
 }
 
-/* The caller frees it with sqlite3_free. */
+/* Returns the shell command that makes dust replicate the file. The caller frees it with sqlite3_free. */
 static char *command_for(const char *path)
 {
     char here[PATH_SIZE], *member = NULL;
@@ -339,7 +358,8 @@ static void note_member(void *count, const char *path, bool may_create)
     }
 }
 
-/* The program may have created one. Of several, each is a cluster of its own, and the file is for none of them. */
+/* Sets watch.first for a plan without a member, because the program may have created one. Of several, each is a cluster
+ * of its own, and the file is for none of them. */
 static void look_for_member(void)
 {
     unsigned count = 0;
@@ -354,6 +374,7 @@ static void look_for_member(void)
     }
 }
 
+/* Logs the files that have been plain for long enough, up to LINES_MAX of them. */
 static void report_due_files(void)
 {
     struct sweep_entry *entry = watch.files.first;
@@ -365,6 +386,8 @@ static void report_due_files(void)
     if (entry == NULL) {
         return;
     }
+
+    /* These two are costly, so they run only if a file is due. The second can postpone it again. */
     look_for_member();
     look_for_import();
     for (; entry != NULL; entry = entry->next) {
@@ -383,7 +406,8 @@ static void report_due_files(void)
     }
 }
 
-/* An empty list is written only once, for what an earlier run has left. Another `dust run` may have wider patterns. */
+/* Writes the list of reported files for `dust doctor`. An empty list is written only once, for what an earlier run has
+ * left. Another `dust run` may have wider patterns. */
 static void tell_doctor(void)
 {
     struct plain_file list[PLAIN_FILES_MAX];
@@ -413,6 +437,7 @@ void plain_watch_init(const struct launch_plan *plan)
     clock_gettime(CLOCK_REALTIME_COARSE, &watch.started); /* the clock by which the kernel stamps files */
 }
 
+/* Advances both sweeps by a step, and reports when a round over the files has ended. */
 static void tick(void)
 {
     if (watch.began_ms == 0) {
@@ -421,6 +446,8 @@ static void tick(void)
     if (clock_ms() - watch.began_ms < START_DELAY_MS) {
         return;
     }
+
+    /* The empty path stands for the patterns (see visit_directory). Adding it again does nothing. */
     sweep_add(&watch.directories, "");
     sweep_step(&watch.directories);
     if (!sweep_step(&watch.files)) {
@@ -460,6 +487,8 @@ void plain_watch_finish(void)
     sweep_add(&watch.directories, "");
     sweep_step_now(&watch.directories);
     sweep_step_now(&watch.files);
+
+    /* A program can end before GRACE_MS is over, so report what it has written without that wait. */
     for (struct sweep_entry *entry = watch.files.first; entry != NULL && count < LINES_MAX; entry = entry->next) {
         struct file *f = (struct file *)entry;
 

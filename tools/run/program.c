@@ -45,6 +45,7 @@ static bool is_file(const char *path)
     return stat(path, &st) == 0 && !S_ISDIR(st.st_mode);
 }
 
+/* Finds the first executable file of this name in PATH. Returns an exit code, which is a shell's for a failure. */
 static int search_path(const char *name, char out[PATH_MAX])
 {
     const char *list = getenv("PATH");
@@ -86,6 +87,7 @@ static int find_program(const char *name, char out[PATH_MAX])
     return EXIT_OK;
 }
 
+/* Returns whether running the file gains rights, in which case the dynamic linker ignores LD_PRELOAD. */
 static bool is_privileged(const char *path)
 {
     struct stat st;
@@ -95,8 +97,9 @@ static bool is_privileged(const char *path)
                                        (geteuid() != 0 && getxattr(path, "security.capability", NULL, 0) > 0));
 }
 
-/* The dynamic linker splits LD_PRELOAD at spaces and colons, and LD_LIBRARY_PATH at colons and semicolons. It skips what it then
- * cannot find, and the program would run without dust. */
+/* Finds a library with `find`, and sets how the program is to preload it. The dynamic linker splits LD_PRELOAD at
+ * spaces and colons, and LD_LIBRARY_PATH at colons and semicolons. It skips what it then cannot find, and the program
+ * would run without dust. */
 static int choose_library(struct program *program, int (*find)(char path[PATH_MAX]))
 {
     static char folder[PATH_MAX], path[PATH_MAX];
@@ -111,11 +114,15 @@ static int choose_library(struct program *program, int (*find)(char path[PATH_MA
         return complain(EXIT_FAILED,
             "cannot preload %s, because its path contains a colon or a semicolon. Move dust to another folder", path);
     }
+
+    /* With a space in the path, preload the bare name, and let LD_LIBRARY_PATH lead to it. */
     program->library_folder = strchr(folder, ' ') != NULL ? folder : NULL;
     program->library = program->library_folder != NULL ? library + 1 : path;
     return EXIT_OK;
 }
 
+/* Arranges to load the extension into the program, or refuses one that would ignore LD_PRELOAD. Returns an exit
+ * code. */
 static int choose_preload(struct program *program, struct program_traits traits)
 {
     if (is_privileged(program->path)) {
@@ -165,7 +172,8 @@ static int refuse_own_sqlite(const char *why)
     return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s. " LINK_INSTEAD, why);
 }
 
-/* A program that was not said to need the view may also load dust itself, so it still runs where there is none. */
+/* Falls back to the preloaded library where the view does not work, for the reason `why`. A program that was not said
+ * to need the view may also load dust itself, so it still runs where there is none. */
 static int choose_without_view(struct program *program, struct program_traits traits, enum fit fit, const char *why)
 {
     bool can_preload = !traits.is_static && fit != FIT_NONE;
@@ -198,6 +206,7 @@ static int choose_only_library(struct program *program, struct program_traits tr
     return choose_preload(program, traits);
 }
 
+/* Chooses between the preloaded extension, the view, and both. Returns an exit code. */
 static int choose_way(struct program *program, enum program_way way, enum filter_scope scope)
 {
     struct program_traits traits = {0};
@@ -214,11 +223,14 @@ static int choose_way(struct program *program, enum program_way way, enum filter
         return choose_only_library(program, traits, fit);
     }
     is_preload_enough = way == WAY_BY_PROGRAM && fit == FIT_GOOD && !traits.has_own_sqlite;
+
+    /* choose_preload() refuses a privileged program, and says why. */
     if (is_preload_enough || is_privileged(program->path)) {
         return choose_preload(program, traits);
     }
     rv = prepare_view(program, scope, &e);
     if (rv == DUST_OK) {
+        /* A program in the view gets a library too: the one with the extension for --data, or else libdust-retry. */
         program->has_extension = way == WAY_BOTH && fit == FIT_GOOD;
         return choose_library(program, program->has_extension ? preloading_find_data : preloading_find_retry);
     }

@@ -53,6 +53,8 @@ void program_view_launch(
     int listener = launcher_run_program(v->launcher, rules.token, deadline, &v->first);
 
     v->server = listener >= 0 ? server_start(listener, settings) : NULL;
+
+    /* With nobody to answer its trapped calls, the program cannot run. */
     if (listener >= 0 && v->server == NULL) {
         complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
         launcher_signal(v->launcher, SIGKILL);

@@ -25,7 +25,7 @@ static struct {
     void (*log)(const char *line);
 } watch;
 
-/* Returns whether the stamp was out of date. */
+/* Sets the stamp from the file's status. Returns whether the stamp was out of date. */
 static bool update_stamp(const char *path, struct stamp *stamp)
 {
     struct stamp before = *stamp;
@@ -74,6 +74,8 @@ bool reload_watch_is_due(void)
         return false;
     }
     watch.looked_ms = clock_ms();
+
+    /* A file that has changed since the last look may be half written, so wait until it stays the same. */
     if (update_stamps(watch.seen) != NULL) {
         return false;
     }

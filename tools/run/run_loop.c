@@ -84,6 +84,7 @@ static bool is_paused(const struct loop *l)
     return l->claim.token != 0 && l->claim.is_paused && l->claim.waits;
 }
 
+/* Tells the member the program's state, and gets its advice in return. An unchanged state is sent only now and then. */
 static void report(struct loop *l, enum program_state state)
 {
     int rv;
@@ -96,11 +97,15 @@ static void report(struct loop *l, enum program_state state)
     }
     l->report.state = state;
     l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
+
+    /* This tells the other members whether they may pass the lock to this one. */
     l->report.is_candidate =
         l->claim.waits && sync_may_take_lock() && supervision_is_candidate(&l->supervision, l->report.restart_age_s);
     rv = member_api->report_program(l->claim.file.f, &l->report, &l->advice);
     l->reported_ms = clock_ms();
     l->has_left = l->has_left || (rv == DUST_CLOSED && keeps_serving(l) && !is_member(l->first));
+
+    /* The old advice is void. A member that is too busy to answer may be delaying the program's writes too. */
     if (rv != DUST_OK) {
         l->advice = (struct program_advice){.delays_writes = rv == DUST_AGAIN || rv == DUST_BUSY};
     }
@@ -123,12 +128,13 @@ static void *take_leadership(void *path)
     return NULL;
 }
 
-/* With other locks on other members, the holders would take it from each other. */
+/* Moves the leadership to this member, on a thread, so that the program's commits need not be forwarded. */
 static void lead_if_cheap(struct loop *l)
 {
     const struct locks_seen *seen = &l->claim.seen;
     pthread_t thread;
 
+    /* With other locks on other members, the holders would take the leadership from each other. */
     for (unsigned i = 0; i < seen->table.n; i++) {
         if (seen->table.rows[i].member != seen->member && strcmp(seen->table.rows[i].name, WEBHOOK_LOCK) != 0) {
             return;
@@ -141,6 +147,7 @@ static void lead_if_cheap(struct loop *l)
 
 /* ---- waiting ---- */
 
+/* Returns whether this error, after so long, means that the lock will never be granted. */
 static bool is_hopeless(int rv, uint64_t waited_ms)
 {
     return rv == DUST_TOOBIG || ((rv == DUST_CLOSED || rv == DUST_VERSION) && waited_ms >= QUIET_MS);
@@ -153,6 +160,7 @@ static uint64_t holder_of(struct lock_claim *h)
     return row != NULL ? row->member : 0;
 }
 
+/* Does the periodic work while no program runs. Returns false if this process is to end. */
 static bool tend_while_waiting(void *ctx)
 {
     struct loop *l = ctx;
@@ -163,6 +171,7 @@ static bool tend_while_waiting(void *ctx)
     if (l->claim.name != NULL) {
         uint64_t holder = holder_of(&l->claim);
 
+        /* A waiting `dust exec` gives up when it hears that another member holds the lock. */
         lending_tell((struct loan_news){.holder = holder != l->claim.seen.member && l->claim.token == 0 ? holder : 0});
     }
     return !is_to_end(l);
@@ -177,13 +186,17 @@ static unsigned reluctance_ms(const struct loop *l)
     return supervision_reluctance_ms(&l->supervision, &l->advice) + sync_reluctance_ms() + for_vote_ms;
 }
 
+/* Tries once to take the lock, as far as the member and its files are fit for it. Returns as claim_try. */
 static int try_lock(struct loop *l, struct err *e)
 {
     bool has_files = sync_may_take_lock();
 
+    /* Report first, so that the member knows of the program before it has the lock (see run_loop.h). */
     (void)tend_while_waiting(l);
     l->claim.keeps_waiting = tend_while_waiting;
     l->claim.ctx = l;
+
+    /* A member with an obstacle accepts no offer, and one without its files does not take the lock at all. */
     l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE || !has_files;
     l->claim.not_before_ms = has_files ? l->next_start_ms : UINT64_MAX;
     l->claim.reluctance_ms = l->claim.waits ? reluctance_ms(l) : 0;
@@ -202,7 +215,7 @@ struct lock_wait {
     int logged_error;          /* it is DUST_OK until the log has named an error */
 };
 
-/* The last try has failed with `rv`. Returns EXIT_OK if the wait goes on. */
+/* Decides whether to keep waiting for the lock after a try has failed with `rv`. Returns EXIT_OK if so. */
 static int check_may_wait(const struct loop *l, const struct lock_wait *w, int rv, const struct err *e)
 {
     const struct lock_claim *h = &l->claim;
@@ -239,6 +252,7 @@ static void log_new_holder(struct lock_claim *h, struct lock_wait *w)
     }
 }
 
+/* Logs who holds the lock, or an error that has lasted, unless the log has said so already. */
 static void log_reason_to_wait(struct lock_claim *h, struct lock_wait *w, int rv, const struct err *e)
 {
     bool is_new_error = rv != DUST_AGAIN && rv != w->logged_error;
@@ -252,7 +266,8 @@ static void log_reason_to_wait(struct lock_claim *h, struct lock_wait *w, int rv
     }
 }
 
-/* Returns an exit code. If that is EXIT_OK and the claim has no token, this process is to end. */
+/* Waits until this process has the lock. Returns an exit code. If that is EXIT_OK and the claim has no token, this
+ * process is to end. */
 static int await_lock(struct loop *l)
 {
     uint64_t began_ms = clock_ms();
@@ -272,6 +287,8 @@ static int await_lock(struct loop *l)
             w.logged_holder == 0) { /* a pause on this member is over */
             paused_databases_forget(l->first);
         }
+
+        /* DUST_AGAIN is the ordinary answer to a waiting member, so only other errors count as failing. */
         if (rv == DUST_AGAIN) {
             w.failing_since_ms = w.tried_ms;
         }
@@ -290,6 +307,8 @@ static int await_lock(struct loop *l)
     return EXIT_OK;
 }
 
+/* Renews the lock and does the periodic work, while the program's start is being prepared. Returns false if the lock
+ * was given up, or this process is to end. */
 static bool tend_with_lock(void *ctx)
 {
     struct loop *l = ctx;
@@ -301,7 +320,7 @@ static bool tend_with_lock(void *ctx)
     return tend_while_waiting(l) && l->claim.token != 0;
 }
 
-/* The lock is given up unless the files of --files are ready. */
+/* Waits until the files of --files are ready for the program, and gives the lock up if that fails. */
 static void settle_files(struct loop *l)
 {
     sync_take(l->claim.token);
@@ -316,7 +335,8 @@ static void settle_files(struct loop *l)
     }
 }
 
-/* Only the holder may import a file that --files has stored, so that had to wait at the start. */
+/* Repeats the imports that were refused at the start, because only the holder may import a file that --files has
+ * stored. */
 static void import_stored_files(struct loop *l)
 {
     host_import_again();
@@ -325,7 +345,7 @@ static void import_stored_files(struct loop *l)
     }
 }
 
-/* The member has applied the log up to the grant of the lock, but may not have all the files yet. */
+/* Takes the lock, and waits until the databases and files are ready for the program. Returns as await_lock. */
 static int await_lock_and_names(struct loop *l)
 {
     for (;;) {
@@ -334,6 +354,9 @@ static int await_lock_and_names(struct loop *l)
         if (rv != EXIT_OK || l->claim.token == 0) {
             return rv;
         }
+
+        /* The member has applied the log up to the grant of the lock, but may not have all the files yet. Each of the
+         * three steps clears the token if it loses the lock, and the wait then begins again. */
         catch_up_await(l->settings.plan, true, tend_with_lock, l);
         if (l->claim.token != 0) {
             settle_files(l);
@@ -348,6 +371,8 @@ static int await_lock_and_names(struct loop *l)
     }
 }
 
+/* Waits until the program may start: for the lock if there is one, or else for the end of the back-off. Returns an exit
+ * code. */
 static int await_turn(struct loop *l)
 {
     if (l->claim.name != NULL) {
@@ -381,6 +406,8 @@ static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
     run->grace_ms = grace_ms;
     run->kill_ms = clock_ms() + grace_ms;
     launcher_signal(l->settings.launcher, SIGTERM);
+
+    /* A stopped process could not act on the SIGTERM. */
     launcher_signal(l->settings.launcher, SIGCONT);
 }
 
@@ -437,6 +464,8 @@ static void log_slow_start(const struct loop *l, struct run *run, const struct c
     }
 }
 
+/* Logs why the program has to stop, and tells it to. A hung or stuck one gets less time, because it is unlikely to
+ * react. */
 static void act_on_verdict(struct loop *l, struct run *run)
 {
     static const char *const obstacles[OBSTACLES] = {[OBSTACLE_DATABASE] = "a database is blocked or has failed",
@@ -463,6 +492,7 @@ static void act_on_verdict(struct loop *l, struct run *run)
     }
 }
 
+/* Observes the running program, has supervision.h judge it, and reports and acts on the result. */
 static void judge(struct loop *l, struct run *run)
 {
     struct observation o = {.elapsed_ms = clock_ms() - run->looked_ms,
@@ -473,6 +503,7 @@ static void judge(struct loop *l, struct run *run)
     enum program_state before = l->supervision.state;
     enum stuck_cause stuck_before = run->stuck;
 
+    /* Advice from a member that did not answer has no count, which must not look like a commit. */
     if (l->advice.commits != 0) {
         o.has_committed = l->advice.commits != run->commits;
         run->commits = l->advice.commits;
@@ -480,9 +511,13 @@ static void judge(struct loop *l, struct run *run)
     run->stuck = find_stuck_cause(l, run);
     o.is_stuck = run->stuck != STUCK_NOT;
     run->looked_ms += o.elapsed_ms;
+
+    /* A single job is not started again, so it is never stopped to pass the lock on. */
     o.advice.has_successor = o.advice.has_successor && l->claim.waits;
     health_check_latest(&o.check);
     run->verdict = supervision_judge(&l->supervision, &o);
+
+    /* While the program is healthy, the report keeps saying why its last run ended. */
     if (l->supervision.state == PROGRAM_RUNNING) {
         set_problem(l, l->last_ending);
     } else if (o.is_stuck) {
@@ -500,18 +535,21 @@ static void judge(struct loop *l, struct run *run)
     act_on_verdict(l, run);
 }
 
-/* A transfer in the middle of a large transaction would have it sent again. */
+/* Decides whether to move the leadership here, once in a run. It waits while writes are delayed, because a transfer in
+ * the middle of a large transaction would have that sent again. */
 static bool is_time_to_lead(const struct loop *l, const struct run *run)
 {
     return !run->has_led && clock_ms() - run->began_ms >= LEAD_AFTER_MS && l->report.state == PROGRAM_RUNNING &&
            !l->advice.delays_writes && l->advice.obstacle != OBSTACLE_SLOW_DISK;
 }
 
+/* Renews the lock while the program runs, and stops the program if the lock is lost, is to move or is paused. */
 static void keep_lock(struct loop *l, struct run *run)
 {
     enum claim_news news = run->is_lost ? CLAIM_LOST : claim_renew(&l->claim);
     uint64_t now = clock_boot_ms();
 
+    /* The launcher enforces the deadline, even if this process gets stuck. A lost lock's deadline is now. */
     if (!run->is_lost) {
         launcher_set_deadline(l->settings.launcher,
             news == CLAIM_LOST ? (struct deadline){now, now + LOST_GRACE_MS} : claim_deadline(&l->claim));
@@ -529,7 +567,8 @@ static void keep_lock(struct loop *l, struct run *run)
     }
 }
 
-/* A program has usually opened its databases once it passes its check, or has run for a moment. */
+/* Logs once what --data has found. A program has usually opened its databases once it passes its check, or has run for
+ * a moment. */
 static void describe_data(struct loop *l)
 {
     bool is_setup = l->request->config != NULL && l->request->no_wait;
@@ -540,6 +579,7 @@ static void describe_data(struct loop *l)
     l->has_described = true;
 }
 
+/* Does the periodic work while the program runs: it supervises the program, reports its state, and renews the lock. */
 static void watch(struct loop *l, struct run *run)
 {
     bool is_stopping;
@@ -556,11 +596,15 @@ static void watch(struct loop *l, struct run *run)
     if (run->kill_ms == 0 && l->has_left) {
         stop_in_order(l, run);
     }
+
+    /* A program that has been told to stop may fail its check, so it is no longer judged. */
     if (run->kill_ms == 0 && signals_stop_signal() == 0) {
         judge(l, run);
     }
     is_stopping = run->kill_ms != 0 || signals_stop_signal() != 0;
     report(l, is_stopping ? PROGRAM_STOPPING : l->supervision.state);
+
+    /* The commands of `dust exec` may run for as long as the program does, and stop together with it. */
     lending_tell((struct loan_news){.token = is_stopping ? 0 : l->claim.token, .is_recalled = is_stopping});
     if (l->report.state == PROGRAM_RUNNING && clock_ms() - run->began_ms >= DESCRIBE_AFTER_MS) {
         describe_data(l);
@@ -581,12 +625,15 @@ static struct file_rules rules_of(struct loop *l)
         .run = plan->pid};
 }
 
+/* Starts the program, with the lock's token and deadline if there is a lock. */
 static void launch(struct loop *l, struct run *run)
 {
     struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};
 
     l->settings.tick(l->settings.ctx); /* the program has to find data that came while it waited for the lock */
     handover_if_changed();
+
+    /* The start of the service ends any pause. A single job may run within one. */
     if (l->claim.name != NULL && l->claim.waits) {
         kept_edits_end(l->first, l->claim.name);
         paused_databases_forget(l->first);
@@ -594,6 +641,7 @@ static void launch(struct loop *l, struct run *run)
     program_view_launch(&run->view, l->settings.plan, rules_of(l), deadline);
 }
 
+/* Records a failed run, and sets the earliest time for the next start on this member. */
 static void back_off(struct loop *l)
 {
     uint64_t ms = supervision_back_off_ms(&l->supervision, &l->advice);
@@ -627,6 +675,7 @@ static void log_kill(const struct loop *l, const struct run *run, const struct p
     }
 }
 
+/* Logs what dust has done to end the program, and hints at why it may have ended by itself. */
 static void log_end(const struct loop *l, const struct run *run, const struct program_end *end)
 {
     if (end->was_killed) {
@@ -659,7 +708,7 @@ static const char *explain_ending(int status)
     return status == W_EXITCODE(EXIT_NOT_EXECUTABLE, 0) ? ", which means that the program cannot be executed" : "";
 }
 
-/* Returns whether it is to run again. */
+/* Decides whether the program is to run again, and sets when it may. */
 static bool plan_next_run(struct loop *l, const struct run *run, const struct program_end *end)
 {
     bool is_unhealthy = run->verdict != VERDICT_KEEP && run->verdict != VERDICT_OBSTRUCTED;
@@ -668,10 +717,14 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     if (is_to_end(l) || !l->claim.waits || (run->view.has_stopped && !l->request->restart)) {
         return false;
     }
+
+    /* dust has stopped a healthy program for the sake of the lock, which does not count as a failure. */
     if (!is_unhealthy && (end->has_lapsed || run->kill_ms != 0)) {
         l->next_start_ms = run->verdict == VERDICT_OBSTRUCTED ? clock_ms() + QUIET_MS : 0;
         return true;
     }
+
+    /* The program has ended by itself. One that dust has stopped as unhealthy starts again even without --restart. */
     if (!is_unhealthy && !l->request->restart) {
         return false;
     }
@@ -684,7 +737,8 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     return true;
 }
 
-/* The commands of `dust exec` end before the last cut, so that it has their files. */
+/* Asks the commands of `dust exec` to end, and waits for them while it renews the lock. They end before the last cut,
+ * so that it has their files. */
 static void recall_borrowers(struct loop *l, const struct program_end *end)
 {
     uint64_t until_ms = clock_ms() + LOAN_GRACE_MS + CLAIM_RENEW_MS;
@@ -701,7 +755,8 @@ static void recall_borrowers(struct loop *l, const struct program_end *end)
     lending_end_loans();
 }
 
-/* What the program has written since its last commit, and its large files. */
+/* Waits until the files that the program has written since its last commit, and its large files, are stored. It gives
+ * up if the lock is lost, or a stop has waited too long. */
 static void store_last_files(struct loop *l)
 {
     uint64_t began_ms = clock_ms();
@@ -720,7 +775,7 @@ static void store_last_files(struct loop *l)
     }
 }
 
-/* Returns whether it is to run again. */
+/* Runs the program once, from its start until its last changes are stored. Returns whether it is to run again. */
 static bool run_program(struct loop *l, struct program_end *end)
 {
     struct run run = {.view.launcher = l->settings.launcher, .began_ms = clock_ms(), .looked_ms = clock_ms()};
@@ -748,6 +803,8 @@ static bool run_program(struct loop *l, struct program_end *end)
     rules = rules_of(l);
     settle_at_exit(&rules); /* while the lock is still held */
     recall_borrowers(l, end);
+
+    /* Files can be stored only under a valid lock. */
     if (!end->has_lapsed) {
         store_last_files(l);
         describe_data(l);
@@ -762,13 +819,15 @@ static bool run_program(struct loop *l, struct program_end *end)
 
 /* ---- a pause ---- */
 
-/* The lock may have lapsed meanwhile, which no other member could act on. The program must not start with such a lock. */
+/* Returns whether the lock's deadline has passed. No other member can act on that during a pause, but the program must
+ * not start with such a lock. */
 static bool has_lapsed(const struct loop *l)
 {
     return clock_boot_ms() >= claim_deadline(&l->claim).stop_ms;
 }
 
-/* Returns whether the program is to start. Otherwise the lock is to be released. */
+/* Holds the lock during a pause, until `dust resume`. Returns whether the program is to start. Otherwise the lock is to
+ * be released. */
 static bool await_resume(struct loop *l)
 {
     log_notice("the program is paused on this machine, until `dust resume`");
@@ -785,6 +844,8 @@ static bool await_resume(struct loop *l)
         lending_tell((struct loan_news){.token = l->claim.token, .is_paused = true});
         poll(NULL, 0, CLAIM_RENEW_MS);
     }
+
+    /* The pause goes on without this process, so store what the operator has changed so far. */
     recall_borrowers(l, &(struct program_end){.status = 0});
     store_last_files(l);
     return false;
@@ -800,7 +861,8 @@ static bool holder_is_stopping(struct loop *l)
            other_program_is_stopping(l->first, holder_of(&l->claim));
 }
 
-/* It does not count on the other voters, which may have had the signal too, and may go without a word. */
+/* Decides whether the member stays after a signal to stop, so that the lock's holder keeps a majority while it stops.
+ * It does not count on the other voters, which may have had the signal too, and may go without a word. */
 static bool is_needed_after_signal(struct loop *l)
 {
     uint64_t waited_ms = clock_ms() - signals_stop_ms();
@@ -809,6 +871,7 @@ static bool is_needed_after_signal(struct loop *l)
            (waited_ms < ANNOUNCE_MS || holder_is_stopping(l));
 }
 
+/* Decides whether the member has to keep running, because a program on another member may need its vote. */
 static bool is_needed(struct loop *l, uint64_t finished_ms)
 {
     const struct program_advice *a = &l->advice;
@@ -819,11 +882,15 @@ static bool is_needed(struct loop *l, uint64_t finished_ms)
     if (signals_stop_signal() != 0) {
         return is_needed_after_signal(l);
     }
+
+    /* First let the others learn that this member is leaving, so that two never leave on the strength of each other.
+     * Then stay unless they can spare it, while one of them uses the lock or may still come for it. */
     return clock_ms() - finished_ms < ANNOUNCE_MS ||
            (!a->is_spared && (a->others_use_lock || (a->others_may_come && clock_ms() - l->began_ms < LATECOMER_MS)));
 }
 
-/* The same job on another member probably fails as soon. A service manager must still get to start this process again. */
+/* Returns how long the member may stay after its job has failed. The same job on another member probably fails as soon.
+ * A service manager must still get to start this process again. */
 static uint64_t stay_after_failure_ms(const struct loop *l)
 {
     uint64_t ms = FAILED_STAY_MS + l->ran_ms;
@@ -831,12 +898,15 @@ static uint64_t stay_after_failure_ms(const struct loop *l)
     return ms < FAILED_STAY_MAX_MS ? ms : FAILED_STAY_MAX_MS;
 }
 
+/* Keeps the member running after the program has finished, while other members need it, and for `limit_ms` at most. */
 static void stay_while_needed(struct loop *l, uint64_t limit_ms)
 {
     uint64_t finished_ms = clock_ms();
     bool has_said = false;
 
     lending_close();
+
+    /* A member that another process hosts does not go away with this one. */
     if (!l->settings.hosts_member(l->settings.ctx) || l->request->command->id == COMMAND_EXEC) {
         return;
     }
@@ -866,7 +936,8 @@ static void stay_after_last_run(struct loop *l, const struct program_end *end)
     }
 }
 
-/* Returns whether the program is to run again. */
+/* Waits out a pause, and runs the program unless this process is to end. Returns whether the program is to run
+ * again. */
 static bool run_unless_ending(struct loop *l, struct program_end *end)
 {
     bool may_launch = false;
@@ -875,6 +946,8 @@ static bool run_unless_ending(struct loop *l, struct program_end *end)
         *end = (struct program_end){.status = signals_stop_signal()};
         return !is_to_end(l);
     }
+
+    /* signals_launching() holds back signals until the launch, so it may be called only if one follows. */
     if (!l->has_left) {
         may_launch = signals_launching();
     }
@@ -885,6 +958,7 @@ static bool run_unless_ending(struct loop *l, struct program_end *end)
     return run_program(l, end);
 }
 
+/* Releases the files and the lock. A process that is about to end does not wait to release a lock that has lapsed. */
 static void release_after_run(struct loop *l, const struct program_end *end, bool runs_again)
 {
     bool abandons_lock = end->has_lapsed && !runs_again;
@@ -897,6 +971,7 @@ static void release_after_run(struct loop *l, const struct program_end *end, boo
     l->claim.token = 0;
 }
 
+/* Runs the program as often as is due. Returns the status to end with, as from waitpid. */
 static int run_until_done(struct loop *l)
 {
     struct program_end end = {.status = 0};
@@ -905,6 +980,7 @@ static int run_until_done(struct loop *l)
     while (runs_again) {
         int rv = await_turn(l);
 
+        /* The job was left to another member, which may need this one's vote. */
         if (rv == EXIT_BUSY) {
             stay_while_needed(l, UINT64_MAX);
         }

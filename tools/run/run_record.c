@@ -26,7 +26,8 @@ void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint6
     own_start_note_run(&r->fields);
 }
 
-/* The program counts as up since it opened its last port. */
+/* Records the ports on which the program listens, less often as it gets older. The program counts as up since it opened
+ * its last port. */
 static void look_for_ports(struct run_record *r, uint64_t age_ms)
 {
     if (age_ms > LOOK_FOR_MS || clock_ms() < r->next_look_ms) {
@@ -51,6 +52,8 @@ void run_record_tick_running(struct run_record *r, const struct supervision *s, 
     if (!s->has_check) {
         look_for_ports(r, age_ms);
     }
+
+    /* A run that has clearly outlasted the failed one ends the series of failures. */
     if (s->short_runs == 0 || (is_running && age_ms >= RECOVERED_MS && age_ms >= 2 * r->failed_run_ms)) {
         r->fields.failures[0] = '\0';
     }

@@ -35,6 +35,7 @@ static struct {
     int fatal_signal;
 } state = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
+/* Ends this process by the signal, so that its parent sees the same ending as the program's. */
 static _Noreturn void die_of(int number)
 {
     sigset_t one;
@@ -48,13 +49,14 @@ static _Noreturn void die_of(int number)
     _exit(128 + number); /* process 1 does not die of its own signal */
 }
 
-/* The terminal sends its signals to the whole process group, except for a hang-up, which only a session's leader gets. */
+/* Returns whether the program has received this signal itself. The terminal sends its signals to the whole process
+ * group, except for a hang-up, which only a session's leader gets. */
 static bool program_has_it_too(const siginfo_t *info)
 {
     return info->si_code == SI_KERNEL && (info->si_signo != SIGHUP || getsid(0) != getpid());
 }
 
-/* The mutex is held. */
+/* Notes a request to stop, and whether it repeats an earlier one. The mutex is held. */
 static void note_stop(int number)
 {
     if (state.stop_signal == 0) {
@@ -73,7 +75,7 @@ static void note_sigwinch(void)
     state.sigwinch_ms = clock_ms();
 }
 
-/* The mutex is held. */
+/* Passes a signal on to the program, except a SIGHUP that is meant for dust and would kill it. The mutex is held. */
 static void pass_on(int number, bool asks_for_reload)
 {
     if (asks_for_reload && process_has_default_action(state.program, number)) {
@@ -84,6 +86,7 @@ static void pass_on(int number, bool asks_for_reload)
     launcher_pass_on(state.launcher, number);
 }
 
+/* Handles one signal: it notes a request to stop or to reload, and passes the signal on to a running program. */
 static void take(const siginfo_t *info)
 {
     int number = info->si_signo;
@@ -94,12 +97,18 @@ static void take(const siginfo_t *info)
         state.has_sighup = true;
     }
     pthread_mutex_lock(&state.mutex);
+
+    /* Without a program to decide, a SIGHUP from a terminal that has gone ends this process too. */
     if (ends || (number == SIGHUP && !state.is_running && (info->si_code == SI_KERNEL || state.hangs_up))) {
         note_stop(number);
+
+        /* No program has to stop first, so limit how long the main thread may take to end the process. */
         if (!state.is_running && state.give_up_ms == 0) {
             state.give_up_ms = clock_ms() + (state.is_opening ? 0 : PATIENCE_MS);
         }
     }
+
+    /* This may be a container's stop signal. signals_ended() decides that from the program's reaction. */
     if (number == SIGWINCH && getpid() == 1 && info->si_code != SI_KERNEL) {
         note_sigwinch();
     }
@@ -109,6 +118,7 @@ static void take(const siginfo_t *info)
     pthread_mutex_unlock(&state.mutex);
 }
 
+/* Ends the process without the main thread, after an archive's last upload. */
 static _Noreturn void give_up(void)
 {
     int saved = stop_rescue(), status = state.status;
@@ -148,6 +158,8 @@ bool signals_start(const struct launcher *launcher)
     state.is_opening = true;
     state.hangs_up = (isatty(STDIN_FILENO) || isatty(STDERR_FILENO)) && sigaction(SIGHUP, NULL, &inherited) == 0 &&
                      inherited.sa_handler != SIG_IGN;
+
+    /* Take all signals, except those of job control, of faults, and of children. */
     sigfillset(&state.signals);
     for (size_t i = 0; i < sizeof left_alone / sizeof left_alone[0]; i++) {
         sigdelset(&state.signals, left_alone[i]);
@@ -159,6 +171,8 @@ bool signals_start(const struct launcher *launcher)
     }
     signal(SIGCHLD, SIG_DFL);
     pthread_sigmask(SIG_BLOCK, &state.signals, NULL);
+
+    /* The view's signal stays blocked here, but the new thread must not take it. */
     sigdelset(&state.signals, SERVER_SIGNAL);
     return pthread_create(&thread, NULL, take_signals, NULL) == 0 && pthread_detach(thread) == 0;
 }
@@ -202,6 +216,8 @@ bool signals_launching(void)
         pthread_mutex_unlock(&state.mutex);
         return false;
     }
+
+    /* The mutex stays locked until signals_launched(), so that a signal waits for the program. */
     return true;
 }
 

@@ -73,8 +73,12 @@ int stop_signals_take_due(struct stop_signals *s, uint64_t now)
         if (one->due_ms == 0 || now < one->due_ms) {
             continue;
         }
+
+        /* A request that comes well after the first is meant as a second one, and is always passed on. */
         is_repeated = one->due_ms - PASS_ON_AFTER_MS >= one->first_asked_ms + TOGETHER_MS;
         has_it = was_witnessed(one, one->due_ms);
+
+        /* The program may also have had its SIGTERM from the launcher, for another reason. */
         if (numbers[i] == SIGTERM) {
             s->all_have_sigterm = s->all_have_sigterm || has_it;
             has_it = has_it || s->has_sigterm;

@@ -48,7 +48,8 @@ void supervision_begin_run(struct supervision *s)
         .state = s->has_check ? PROGRAM_STARTING : PROGRAM_RUNNING};
 }
 
-/* A migration that needs longer must not be cut short for ever, so the limit doubles. */
+/* Judges a program that has not passed its check yet. The limit doubles after each failed start, so that a long
+ * migration is not cut short for ever. */
 static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
 {
     s->state = PROGRAM_STARTING;
@@ -61,11 +62,13 @@ static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
     return VERDICT_NEVER_STARTED;
 }
 
+/* Updates the state from the health check, and decides whether the program has been failing for too long. */
 static enum verdict judge_health(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
     bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_kept_waiting || s->finishing_ms != 0);
     bool is_busy;
 
+    /* A program counts as busy for one health timeout after each commit, and then gets longer to recover. */
     s->busy_ms -= least(s->busy_ms, elapsed_ms);
     if (o->has_committed) {
         s->busy_ms = s->health_timeout_ms;
@@ -85,10 +88,13 @@ static enum verdict judge_health(struct supervision *s, const struct observation
         elapsed_ms = least(o->check.took_ms, supervision_check_timeout_ms(s->health_timeout_ms));
     }
     s->state = PROGRAM_FAILING;
+
+    /* Time in which the program may be waiting for dust does not count against it. */
     s->failing_ms += is_excused ? 0 : elapsed_ms;
     return s->failing_ms >= s->health_timeout_ms * (is_busy ? BUSY_FACTOR : 1) ? VERDICT_HUNG : VERDICT_KEEP;
 }
 
+/* Judges the program by its health check, if it has one, and by whether it can still write. */
 static enum verdict judge_program(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
     enum verdict verdict = VERDICT_KEEP;
@@ -102,16 +108,19 @@ static enum verdict judge_program(struct supervision *s, const struct observatio
         s->stuck_ms = 0;
         return verdict;
     }
+
+    /* A stuck program is failing even if it passes its check, which may only read. */
     s->state = PROGRAM_FAILING;
     s->stuck_ms += elapsed_ms;
     return s->restarts && s->stuck_ms >= STUCK_MS ? VERDICT_STUCK : verdict;
 }
 
-/* A large transaction makes any disk slow, also while it is checkpointed afterwards. */
+/* Decides whether an obstacle on this member has lasted long enough to pass the lock to another. */
 static enum verdict judge_member(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
     bool is_slow = o->advice.obstacle == OBSTACLE_SLOW_DISK;
 
+    /* A large transaction makes any disk slow, also while it is checkpointed afterwards. */
     if (o->advice.obstacle == OBSTACLE_NONE || (is_slow && s->settling_ms != 0)) {
         s->obstructed_ms = 0;
         return VERDICT_KEEP;
@@ -121,7 +130,8 @@ static enum verdict judge_member(struct supervision *s, const struct observation
                                                                                                    : VERDICT_KEEP;
 }
 
-/* It grows by `factor` times the time of a load, and then runs down. */
+/* Updates the allowance after a large transaction. It grows by `factor` times the time of the load, and then runs
+ * down. */
 static void follow_load(uint64_t *credit_ms, unsigned factor, const struct observation *o, uint64_t elapsed_ms)
 {
     if (o->advice.is_loaded) {

@@ -27,6 +27,8 @@ struct sweep_entry *sweep_add(struct sweep *s, const char *path)
     if (known != NULL) {
         return *(struct sweep_entry **)known;
     }
+
+    /* One allocation holds the user's structure, and then the path. */
     entry = calloc(1, s->entry_bytes + path_bytes);
     if (entry == NULL) {
         return NULL;
@@ -45,7 +47,7 @@ struct sweep_entry *sweep_add(struct sweep *s, const char *path)
     return entry;
 }
 
-/* Returns false if the round has no further entry. */
+/* Visits the round's next entry, and removes it if the visitor says so. Returns false if there is none. */
 static bool visit_next(struct sweep *s)
 {
     struct sweep_entry **link = s->visited != NULL ? &s->visited->next : &s->first;
@@ -91,6 +93,8 @@ bool sweep_step(struct sweep *s)
     do {
         s->is_in_round = visit_next(s);
     } while (s->is_in_round && clock_ms() - now_ms < STEP_MS);
+
+    /* Charge SHARE times the processor time that was used. Idle time is not saved up. */
     if (s->paid_us < now_us) {
         s->paid_us = now_us;
     }
@@ -112,6 +116,8 @@ bool sweep_has_changed(struct sweep_entry *entry, const struct stat *st)
 
     entry->inode = st->st_ino;
     entry->changed = st->st_ctim;
+
+    /* Another change this soon could leave the time as it is, so the next call reports a change too. */
     if (llabs((long long)(time(NULL) - st->st_ctime)) <= COARSEST_TIME_S) {
         sweep_forget(entry);
     }

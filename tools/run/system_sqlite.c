@@ -80,8 +80,8 @@ static void *take_function(void *handle, const char *name)
     return function;
 }
 
-/* The dynamic linker looks at the global libraries first, and then at those of the caller's module. After a tail call, the caller
- * is not that module. */
+/* Returns the function of this name that the caller would have reached without this library, or NULL. The dynamic
+ * linker looks at the global libraries first, and then at those of the caller's module. */
 static void *next_function(const char *name, void *caller)
 {
     void *function = dlsym(RTLD_NEXT, name);
@@ -90,6 +90,8 @@ static void *next_function(const char *name, void *caller)
     if (function == NULL) {
         function = take_function(open_library_at(caller, &info), name);
     }
+
+    /* After a tail call, the caller is not that module. Try the system's SQLite, if it is loaded. */
     if (function == NULL) {
         function = take_function(dlopen(SYSTEM_SQLITE ".0", RTLD_LAZY | RTLD_NOLOAD), name);
     }
@@ -97,7 +99,8 @@ static void *next_function(const char *name, void *caller)
     return function;
 }
 
-/* With the mutex. Returns NULL if the function is in no library, or there are too many. */
+/* Returns the entry of the library that has this function. NULL: it is in no library, or there are too many. The caller
+ * holds the mutex. */
 static struct library *find_or_add_library(void *function)
 {
     struct library *library = libraries;
@@ -114,9 +117,13 @@ static struct library *find_or_add_library(void *function)
         dlclose(handle);
         return library < libraries + n_libraries ? library : NULL;
     }
+
+    /* The handle stays open, so that the library is never unloaded. */
     library->handle = handle;
     library->base = info.dli_fbase;
     library->initialize = (plain_fn)dlsym(handle, "sqlite3_initialize");
+
+    /* Only the system's libsqlite3 gets dust. The view serves any other. */
     library->is_decided = strncmp(patterns_file_name(info.dli_fname), SYSTEM_SQLITE, strlen(SYSTEM_SQLITE)) != 0;
     n_libraries++;
     return library;
@@ -135,7 +142,7 @@ static struct library *library_with(void *function)
     return library;
 }
 
-/* Only SQLite's own calls are remembered, because any other caller may be unloaded. */
+/* Returns the SQLite that this caller's sqlite3_initialize() would reach, from the cache if possible. */
 static struct library *library_for(void *caller)
 {
     uintptr_t key = (uintptr_t)caller * LIBRARIES;
@@ -148,6 +155,8 @@ static struct library *library_for(void *caller)
         return &libraries[entry % LIBRARIES];
     }
     library = library_with(next_function("sqlite3_initialize", caller));
+
+    /* Only SQLite's own calls are remembered, because any other caller may be unloaded. */
     if (library != NULL && dladdr(caller, &info) != 0 && info.dli_fbase == library->base) {
         *known = key + (uintptr_t)(library - libraries);
     }
@@ -156,7 +165,8 @@ static struct library *library_for(void *caller)
 
 /* ---- registering dust ---- */
 
-/* PHP-FPM, for one, empties the environment of its workers, and libdust reads it. */
+/* Puts back those of dust's variables that the program has removed, because libdust reads them. PHP-FPM, for one,
+ * empties the environment of its workers. */
 static void restore_variables(void)
 {
     static const char *const names[] = {
@@ -186,7 +196,8 @@ static void *load_dust(void)
     return handle != NULL ? dlsym(handle, "sqlite3_dust_init") : NULL;
 }
 
-/* The first connection runs the entry point, which registers the VFS and an automatic extension of its own. */
+/* Runs libdust's entry point in this SQLite, as the automatic extension of one throwaway connection. The entry point
+ * registers the VFS and an automatic extension of its own. */
 static bool run_entry_point(void *sqlite, void *entry)
 {
     extension_fn add = (extension_fn)dlsym(sqlite, "sqlite3_auto_extension");
@@ -218,7 +229,8 @@ static bool can_take_dust(const struct library *library)
     return faccessat(AT_FDCWD, program.member, W_OK, AT_EACCESS) == 0;
 }
 
-/* With the mutex. */
+/* Loads libdust into this SQLite, if it can take it. After any failure the view serves it. The caller holds the
+ * mutex. */
 static void register_dust(const struct library *library)
 {
     void *entry;
@@ -239,7 +251,7 @@ static void register_dust(const struct library *library)
     }
 }
 
-/* A thread that comes while another is registering waits, or it would open a database without dust. */
+/* Initializes this SQLite, and registers dust in it at the first call that does not come from SQLite or dust. */
 static int initialize(struct library *library)
 {
     int rc;
@@ -247,6 +259,7 @@ static int initialize(struct library *library)
     depth++;
     rc = library->initialize();
     if (rc == SQLITE_OK && depth == 1 && !library->is_decided) {
+        /* A thread that comes while another is registering waits, or it would open a database without dust. */
         pthread_mutex_lock(&mutex);
         if (!library->is_decided) {
             register_dust(library);
@@ -273,7 +286,8 @@ EXPORT int sqlite3_initialize(void)
     return next != NULL ? next() : SQLITE_MISUSE;
 }
 
-/* Returns SQLite's own function of this name. If the open is to fail, it returns NULL, and clears *db. */
+/* Makes sure that dust is registered before an open. Returns SQLite's own function of this name. If the open is to
+ * fail, it returns NULL, and clears *db. */
 static void *before_open(const char *name, const char *file, void *caller, sqlite3 **db)
 {
     void *function = next_function(name, caller);

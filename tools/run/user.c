@@ -15,7 +15,8 @@
 
 #define GROUPS_MAX 256U
 
-/* The result lasts until the next call. NULL: the user has only a number, as is usual in a container. */
+/* Looks the user up in /etc/passwd. The result lasts until the next call. NULL: the user has only a number, as is usual
+ * in a container. */
 static const struct passwd *find_account(uid_t user)
 {
     FILE *file = fopen("/etc/passwd", "re");
@@ -41,6 +42,7 @@ static bool is_in_group(const char *name, const struct group *group)
     return false;
 }
 
+/* Lists the groups in /etc/group that have this user as a member, and returns their number. */
 static size_t find_groups(const char *name, gid_t out[GROUPS_MAX])
 {
     FILE *file = fopen("/etc/group", "re");
@@ -64,6 +66,7 @@ int user_become(uid_t user)
     gid_t groups[GROUPS_MAX], own_group = account != NULL ? account->pw_gid : user;
     size_t n_groups = account != NULL ? find_groups(account->pw_name, groups) : 0;
 
+    /* The user changes last, because only root may change the groups. */
     if (setgroups(n_groups, groups) != 0 || setgid(own_group) != 0 || setuid(user) != 0) {
         return complain(EXIT_FAILED,
             "cannot become the user %u, whose `dust run` has the directory: %s. Run this as that user", (unsigned)user,

@@ -84,7 +84,8 @@ static bool is_member(const char *path)
     return access(dir, F_OK) == 0;
 }
 
-/* This runs inside the program's own open(), where allocating may be unsafe, so it cannot use text.h. */
+/* Copies the path with its control characters replaced. This runs inside the program's own open(), where allocating may
+ * be unsafe, so it cannot use text.h. */
 static const char *printable(const char *path, char out[PATH_SIZE])
 {
     snprintf(out, PATH_SIZE, "%s", path);
@@ -98,6 +99,7 @@ static const char *printable(const char *path, char out[PATH_SIZE])
     return out;
 }
 
+/* Says once that the program uses this file without dust, unless the file has become a member meanwhile. */
 static void report(struct watched *w)
 {
     char shown[PATH_SIZE];
@@ -120,6 +122,7 @@ static bool has_stderr(void)
            !(S_ISCHR(own.st_mode) && stat("/dev/null", &null) == 0 && own.st_rdev == null.st_rdev);
 }
 
+/* Says that this database is not replicated, unless some process of the program has said so already. */
 static void name_once(const char *path)
 {
     struct monitor_shared *shared = monitor_client_shared();
@@ -130,11 +133,15 @@ static void name_once(const char *path)
     for (const char *c = path; *c != '\0'; c++) {
         hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
     }
+
+    /* Claim the first free slot for the path's hash. Give up if a slot has that hash, or none is free. */
     for (; shared != NULL && !atomic_compare_exchange_strong(&shared->named[i], &found, hash); found = 0) {
         if (found == hash || ++i == MONITOR_NAMED_MAX) {
             return;
         }
     }
+
+    /* A process without a stderr, such as a worker of PHP-FPM, leaves the message to the monitor. */
     if (shared != NULL && has_stderr()) {
         dprintf(STDERR_FILENO, data_scope_is_set() ? "dust: " OUTSIDE_DATA "\n" : "dust: " OTHER_DATABASE "\n",
             printable(path, shown));
@@ -144,7 +151,8 @@ static void name_once(const char *path)
     }
 }
 
-/* `journal` is the database's path with this suffix. */
+/* Names the database of a new journal or WAL, if it is no member and DUST_DB does not match it. `journal` is the
+ * database's path with this suffix. */
 static void name_if_not_replicated(const char *journal, const char *suffix)
 {
     const char *list = getenv("DUST_DB");
@@ -177,6 +185,7 @@ static bool has_suffix(const char *path, const char *suffix)
     return n >= m && strcmp(path + n - m, suffix) == 0;
 }
 
+/* Adds a file that has just been opened to the table, if it is a member or should become one. */
 static void start_watching(const char *path, int flags, int fd)
 {
     const char *list = getenv("DUST_DB");
@@ -188,11 +197,15 @@ static void start_watching(const char *path, int flags, int fd)
         find(path, "") != NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
         return;
     }
+
+    /* SQLite opens with O_NOFOLLOW, which tells it from other users of a member's file. */
     is_already_member = (flags & O_NOFOLLOW) != 0 && is_member(path);
     if (!is_already_member &&
         (list == NULL || getenv("DUST_BIND") == NULL || !patterns_match(list, path) || is_member(path))) {
         return;
     }
+
+    /* Claim an entry, fill it in, and only then publish it by its state. */
     i = atomic_fetch_add(&n_files, 1);
     if (i < FILES_MAX) {
         files[i].pid = getpid();
@@ -203,12 +216,13 @@ static void start_watching(const char *path, int flags, int fd)
     }
 }
 
-/* SQLite opens its files by short absolute paths, for reading and writing, and with O_CLOEXEC or O_NOFOLLOW. */
+/* Looks at a successful open for signs of a SQLite without dust. */
 static void opened(const char *path, int flags, int fd, void *caller)
 {
     const char *suffix;
     struct watched *w;
 
+    /* SQLite opens its files by short absolute paths, for reading and writing, and with O_CLOEXEC or O_NOFOLLOW. */
     if ((flags & O_ACCMODE) != O_RDWR || (flags & (O_CLOEXEC | O_NOFOLLOW)) == 0 || path[0] != '/' ||
         strlen(path) > DATABASE_PATH_MAX) {
         return;
@@ -217,6 +231,8 @@ static void opened(const char *path, int flags, int fd, void *caller)
     if (suffix != NULL && (flags & O_CREAT) != 0) {
         name_if_not_replicated(path, suffix);
     }
+
+    /* The opens of the SQLite that has dust need no watching. */
     if (atomic_load(&sqlite_with_dust) != NULL && library_of(caller) == atomic_load(&sqlite_with_dust)) {
         return;
     }
@@ -249,8 +265,9 @@ __attribute__((constructor)) static void resolve_early(void)
     next_fcntl64 = (fcntl_fn)dlsym(RTLD_NEXT, "fcntl64");
 }
 
-/* A SQLite without dust would create a plain file in place of the member's, and write to it in silence. It may also load dust
- * after the open. dust's VFS opens only a file that exists. */
+/* Gives a placeholder its real name if this open looks like SQLite creating that database. A SQLite without dust would
+ * create a plain file in place of the member's, and write to it in silence. It may also load dust after the open.
+ * dust's VFS opens only a file that exists. */
 static void use_if_placeholder(const char *path, int flags)
 {
     const int sqlites = O_RDWR | O_CREAT | O_NOFOLLOW;
@@ -294,7 +311,8 @@ int inner_open64(const char *path, int flags, int mode, void *caller)
     return open_and_watch(resolve(&next_open64, "open64"), path, flags, mode, caller);
 }
 
-/* A program may open a member and then load dust, which takes the connection over before it locks anything. */
+/* Reports a member whose descriptor a SQLite without dust is about to lock. The open alone proves nothing: a program
+ * may then load dust, which takes the connection over before it locks anything. */
 static void locking(int fd)
 {
     int saved = errno;
@@ -303,6 +321,7 @@ static void locking(int fd)
         if (atomic_load(&w->state) == WATCHED && w->member_fd == fd) {
             struct stat now;
 
+            /* The descriptor's number may belong to another file by now. */
             if (fstat(fd, &now) == 0 && now.st_ino == w->before.st_ino &&
                 dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
                 refusals_note(REFUSAL_OWN_SQLITE, w->path);
@@ -314,7 +333,8 @@ static void locking(int fd)
     errno = saved;
 }
 
-/* Every command has at most one argument, which fits into a pointer. */
+/* Calls the real fcntl(), after a look at each lock. Every command has at most one argument, which fits into a
+ * pointer. */
 static int lock_and_watch(fcntl_fn real, const char *name, int fd, int command, va_list args)
 {
     if (real == NULL) {
@@ -354,6 +374,7 @@ int inner_fcntl64(int fd, int command, ...)
     return result;
 }
 
+/* Reports at exit the watched files that have changed, which catches a SQLite that writes without a journal. */
 __attribute__((destructor)) static void report_changed_files(void)
 {
     for (unsigned i = 0; i < FILES_MAX; i++) {

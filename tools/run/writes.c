@@ -42,11 +42,11 @@ void writes_opened_stream(const char *path, const char *mode, FILE *stream)
     }
 }
 
-/* Closing a descriptor with O_PATH releases none of the program's locks. */
 void writes_renamed(int dirfd, const char *path, int result)
 {
     int saved = errno, fd = -1;
 
+    /* The descriptor gives the full path. With O_PATH, closing it releases none of the program's locks. */
     if (result == 0 && member[0] != '\0' && !local_files_ignores_name(path)) {
         fd = (int)syscall(SYS_openat, dirfd, path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     }
