@@ -35,6 +35,8 @@ static int open_socket(const struct address *a, int type, bool listens)
 {
     const struct addrinfo hints = {.ai_socktype = type};
     int n = (int)(strrchr(a->text, ':') - a->text), fd = -1, on = 1;
+
+    /* An IPv6 address loses its brackets. */
     const char *host = a->is_v6 ? formatted("%.*s", n - 2, a->text + 1) : formatted("%.*s", n, a->text);
     struct addrinfo *found = NULL;
 
@@ -67,6 +69,7 @@ static unsigned list_own(const struct ifaddrs *all, int family, const char **lis
                          (i->ifa_flags & (IFF_UP | IFF_RUNNING | IFF_LOOPBACK)) == (IFF_UP | IFF_RUNNING);
         const char *text = is_usable ? text_of(i->ifa_addr, USUAL_PORT) : NULL;
 
+        /* A link-local address works only together with the name of an interface. */
         if (text != NULL && strncmp(text, "[fe80:", strlen("[fe80:")) != 0) {
             *list = formatted("%s%s%s", *list, count++ != 0 ? ", " : "", text);
         }
@@ -82,6 +85,8 @@ int addresses_choose_first(const char **out)
     if (getifaddrs(&all) != 0) {
         return complain(EXIT_FAILED, "cannot list this machine's addresses: %s. Add --bind HOST:PORT", strerror(errno));
     }
+
+    /* IPv6 counts only without IPv4, because a machine with both would always have several addresses. */
     count = list_own(all, AF_INET, out);
     if (count == 0) {
         count = list_own(all, AF_INET6, out);
@@ -98,13 +103,14 @@ int addresses_choose_first(const char **out)
     return EXIT_OK;
 }
 
-/* Connecting a datagram socket only looks up the route. */
 int addresses_choose_towards(const char *members, const char **out)
 {
     struct address listed[ROSTER_MAX];
     unsigned n = 0;
 
     (void)address_read_list(members, listed, ROSTER_MAX, &n, NULL);
+
+    /* Connecting a datagram socket sends nothing. It only looks up the route, and with it this machine's address. */
     for (unsigned i = 0; i < n; i++) {
         struct sockaddr_storage own = {.ss_family = AF_UNSPEC};
         socklen_t size = sizeof own;
@@ -156,6 +162,8 @@ const char *addresses_add_callers(const char *members, const char *own)
         if (poll(&(struct pollfd){.fd = listener, .events = POLLIN}, 1, CALLER_LOOK_MS) <= 0) {
             continue;
         }
+
+        /* Only the caller's host is learnt. Its port is taken to be the same as this machine's. */
         close(accept4(listener, (struct sockaddr *)&from, &size, SOCK_CLOEXEC));
         caller = from.ss_family != AF_UNSPEC ? text_of((struct sockaddr *)&from, a.port) : own;
         if (strstr(formatted(",%s,", members), formatted(",%s,", caller)) == NULL) {

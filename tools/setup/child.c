@@ -16,6 +16,7 @@
 #include "tools/run/user.h"
 #include "tools/setup/dialog.h"
 
+/* Removes the DUST_ variables, which would override the file of flags, except the one that says where that file is. */
 static void unset_own_variables(void)
 {
     char name[256];
@@ -27,10 +28,13 @@ static void unset_own_variables(void)
         if (strncmp(name, "DUST_", strlen("DUST_")) == 0 && strcmp(name, CONFIG_DIRECTORY_VARIABLE) != 0) {
             unsetenv(name);
         }
+
+        /* unsetenv() moves the later entries up, so advance only if this one has stayed. */
         i += environ[i] == entry;
     }
 }
 
+/* Turns the forked process into the command, which runs as `user` with its stdout on `output`. */
 static _Noreturn void become_child(uid_t user, const char *const *words, int output, pid_t parent)
 {
     int input = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -46,6 +50,8 @@ static _Noreturn void become_child(uid_t user, const char *const *words, int out
         _exit(EXIT_FAILED);
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL); /* a change of the user would have cleared it */
+
+    /* If the parent has died before that call, no signal will come. */
     if (getppid() == parent) {
         execvp(words[0], (char *const *)words);
     }
@@ -79,6 +85,8 @@ bool child_run(uid_t user, const char *const *words, const char **output)
     if (child < 0) {
         complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
     }
+
+    /* Without a child, the read finds nothing, and the result is false. */
     close(ends[1]);
     text = read_to_end(ends[0]);
     close(ends[0]);

@@ -33,6 +33,8 @@ const char *formatted(const char *format, ...)
     }
     memcpy(kept->text, text, strlen(text) + 1);
     sqlite3_free(text);
+
+    /* The list keeps every text reachable, so that none counts as a leak. */
     kept->next = all;
     all = kept;
     return kept->text;
@@ -55,7 +57,8 @@ void print_indented(const char *text)
 
 enum answer { ANSWER_NONE, ANSWER_YES, ANSWER_NO };
 
-/* A pipe may still have the end of the mail that an invitation came in, so other lines are skipped there. */
+/* Reads lines until one answers the question. On a terminal, anything but yes means no. A pipe may still have the end
+ * of the mail that an invitation came in, so other lines are skipped there. */
 static enum answer read_answer(FILE *in)
 {
     char line[64];

@@ -11,7 +11,8 @@
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 
-/* Another process asks, because the member may be stopped, and would then run here until this command ends. -1: it has failed. */
+/* Returns the one number that the query gives, or -1 after a failure. Another process asks, because the member may be
+ * stopped, and would then run here until this command ends. */
 static long long ask_member(const struct installation *in, const char *query)
 {
     const char *output = "", *value;
@@ -21,7 +22,8 @@ static long long ask_member(const struct installation *in, const char *query)
     return value != NULL ? strtoll(value + 1, NULL, 10) : -1;
 }
 
-/* A voter that only stopped would leave the others without a majority if they are two. */
+/* Demotes this member if it is a voter. One that only stopped would leave the others without a majority if they are
+ * two. */
 static int give_up_vote(const struct installation *in)
 {
     long long id = ask_member(in, "SELECT max(is_self AND role = 'voter') * dust_id() FROM dust_members");
@@ -38,7 +40,8 @@ static int give_up_vote(const struct installation *in)
     return EXIT_OK;
 }
 
-/* The application needs a machine to go on with, and a machine that only votes has the files in no usable form. */
+/* Refuses to undo the machines in an order that would leave only those that vote. The application needs a machine to go
+ * on with, and a machine that only votes has the files in no usable form. */
 static int check_order(const struct installation *in, long long n_members)
 {
     /* A member that was stopped first has to hear from the others. The recursion waits up to 3 s for that. */
@@ -61,6 +64,8 @@ static int check_order(const struct installation *in, long long n_members)
     return EXIT_OK;
 }
 
+/* Checks that the machine may leave, asks the operator, gives up the vote, and saves which way back this is. Returns an
+ * exit code. */
 static int begin(struct installation *in, bool asks)
 {
     long long n_members = installation_has_member(in) ? ask_member(in, "SELECT count(*) FROM dust_members") : 0;
@@ -87,16 +92,20 @@ static int begin(struct installation *in, bool asks)
     if (rv != EXIT_OK || in->request->prints) {
         return rv;
     }
+
+    /* Give up the vote before the step is saved, so that nothing has changed if the others have no majority. */
     if (n_members > 1) {
         rv = give_up_vote(in);
     }
     return rv == EXIT_OK ? installation_save_step(in, is_last ? STEP_LEAVING_LAST : STEP_LEAVING) : rv;
 }
 
+/* Stops the service, and has the member leave its cluster. It can be repeated. Returns an exit code. */
 static int leave(const struct installation *in)
 {
     bool has_unit = in->unit.name != NULL && (!in->only_votes || access(in->unit_path, F_OK) == 0);
 
+    /* Only the last member's application may start at boot again, because any other's data goes out of date. */
     if (has_unit && (in->step == STEP_LEAVING || in->only_votes) && !unit_do(&in->unit, "disable")) {
         return EXIT_FAILED;
     }
@@ -113,6 +122,8 @@ static int leave(const struct installation *in)
     return EXIT_OK;
 }
 
+/* Deletes dust's files once the member has left, and on the last machine starts the former service. Returns an exit
+ * code. */
 static int finish(struct installation *in)
 {
     bool is_last = in->step == STEP_LEAVING_LAST;
@@ -133,6 +144,8 @@ static int finish(struct installation *in)
     } else {
         print_line("This machine has left the cluster. Do not start the application here: its data is out of date.");
     }
+
+    /* The step is cleared even if the service does not start, because nothing of dust is left to undo. */
     return installation_save_step(in, STEP_NONE) == EXIT_OK ? rv : EXIT_FAILED;
 }
 
@@ -141,6 +154,7 @@ int go_back(struct installation *in, bool asks)
     bool has_begun = in->step == STEP_LEAVING || in->step == STEP_LEAVING_LAST;
     int rv = EXIT_OK;
 
+    /* Without a unit, this command has no way to stop the member. */
     if (in->unit.name == NULL && in->has_flags && ready_host_pid(installation_member(in)) != 0) {
         return complain(EXIT_FAILED, "the member is running. Stop its `dust run` first, and run this again");
     }

@@ -28,7 +28,8 @@ struct survey {
     const char *stranger; /* a sentence about another process with a database inside, or NULL */
 };
 
-/* A process in a container may have the same path for another file. */
+/* Returns whether the descriptor `link` is the plain database at `path`. A process in a container may have the same
+ * path for another file. */
 static bool is_database(const char *link, const char *path)
 {
     struct stat opened, named;
@@ -52,6 +53,7 @@ static bool is_open_for_writing(const char *link)
     return lstat(link, &st) == 0 && (st.st_mode & S_IWUSR) != 0;
 }
 
+/* Adds one open file of the process to the survey, if it is a database of the service or lies in the data directory. */
 static bool note_file(void *ctx, const char *link, const char *path)
 {
     struct survey *s = ctx;
@@ -70,6 +72,7 @@ static bool note_file(void *ctx, const char *link, const char *path)
     return true;
 }
 
+/* Looks through the open files of all processes, to learn which databases the service and others use. */
 static struct survey survey_processes(const struct installation *in)
 {
     struct survey s = {.data = installation_data(in), .inside = "", .outside = ""};
@@ -137,6 +140,8 @@ int inspect_first_machine(const struct installation *in)
     if (stat(s.data, &st) != 0 || !S_ISDIR(st.st_mode)) {
         return complain(EXIT_FAILED, "%s is not a directory. Give --data the one with the application's data", s.data);
     }
+
+    /* If all of the service's databases lie outside, --data is wrong. If only some do, a warning is enough. */
     if (s.outside[0] != '\0' && s.inside[0] == '\0') {
         return complain(EXIT_FAILED, "the service uses %s, and no database in %s. Give --data the directory above that",
             without_last_comma(s.outside), s.data);
@@ -155,7 +160,6 @@ int inspect_first_machine(const struct installation *in)
     return check_no_member(s.data);
 }
 
-/* The directory itself stays, because it may be a mount point, and has the right owner. */
 int inspect_joining_machine(const struct installation *in)
 {
     const char *data = installation_data(in), *database = find_database(data);
@@ -171,6 +175,8 @@ int inspect_joining_machine(const struct installation *in)
         "this machine has a database of its own, %s, but is to get the cluster's data. Move its data aside, and run "
         "`dust setup` again:",
         database);
+
+    /* The command leaves the directory itself, because it may be a mount point, and has the right owner. */
     fprintf(stderr, "    %smkdir %s && find %s -mindepth 1 -maxdepth 1 -exec mv -t %s {} +\n", stop, aside,
         quoted(data), aside);
     return EXIT_FAILED;

@@ -33,6 +33,7 @@ static const char *const step_names[STEPS] = {"", "preparing", "starting", "join
 
 /* ---- files ---- */
 
+/* Replaces a file atomically and durably, with this text, mode and owner. Returns an exit code. */
 static int replace_file(const char *path, const char *text, mode_t mode, uid_t owner)
 {
     const char *fresh = formatted("%s.new", path);
@@ -41,6 +42,8 @@ static int replace_file(const char *path, const char *text, mode_t mode, uid_t o
 
     directory_make_parents(path);
     unlink(fresh);
+
+    /* The file is private until it has its owner, because it may hold the cluster key. */
     fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, PRIVATE_MODE);
     is_written = fd >= 0 && fd_write_all(fd, text, strlen(text), FD_POSITION) && fchown(fd, owner, (gid_t)-1) == 0 &&
                  fchmod(fd, mode) == 0 && fsync(fd) == 0 && rename(fresh, path) == 0;
@@ -62,7 +65,7 @@ static int delete_file(const char *path)
     return EXIT_OK;
 }
 
-/* The operator may have hidden a secret in the file, so it keeps its owner, group and mode. */
+/* Writes the file of flags. The operator may have hidden a secret in it, so it keeps its owner, group and mode. */
 static int write_flags(const char *path, const struct config *flags)
 {
     struct stat st = {.st_mode = PUBLIC_MODE, .st_uid = geteuid(), .st_gid = (gid_t)-1};
@@ -76,7 +79,8 @@ static int write_flags(const char *path, const struct config *flags)
 
 /* ---- opening ---- */
 
-/* The name is the lock's too, so an instance such as app@main becomes app-main. */
+/* Returns the set-up's name for a unit's. The name is the lock's too, so an instance such as app@main becomes
+ * app-main. */
 static const char *name_for(const char *given)
 {
     const char *suffix = strrchr(given, '.');
@@ -91,12 +95,16 @@ static const char *name_for(const char *given)
     return formatted("%s", name);
 }
 
+/* Sets the installation's name, its unit if there is one, and the path of dust's file for that unit. Returns an exit
+ * code. */
 static int find_unit(struct installation *in, const char *given)
 {
     bool names_unit = strlen(name_for(given)) != strlen(given);
     const char *voter = formatted("dust-%s" UNIT_SUFFIX, name_for(given));
 
     in->name = name_for(given);
+
+    /* A later run recognises a machine that only votes by dust's own unit. */
     in->only_votes = in->request->votes_only || access(formatted(UNIT_DIRECTORY "/%s", voter), F_OK) == 0;
     if (!systemd_is_running()) {
         return names_unit && !in->only_votes
@@ -107,6 +115,7 @@ static int find_unit(struct installation *in, const char *given)
         in->unit = (struct unit){.name = voter, .properties = "", .files = ""};
         in->unit_path = formatted(UNIT_DIRECTORY "/%s", voter);
     } else if (unit_find(names_unit ? given : formatted("%s" UNIT_SUFFIX, given), &in->unit)) {
+        /* The given name may be an alias. */
         in->name = name_for(in->unit.name);
         in->unit_path = formatted(UNIT_DIRECTORY "/%s.d/zz-dust.conf", in->unit.name);
     } else if (names_unit) {
@@ -119,7 +128,7 @@ static int find_unit(struct installation *in, const char *given)
     return EXIT_OK;
 }
 
-/* `id` also knows the users of a directory service, which the static command cannot look up. */
+/* Sets the user who runs the member: the unit's, or else this process's. Returns an exit code. */
 static int find_user(struct installation *in)
 {
     const char *name = unit_property(&in->unit, "User"), *number = NULL;
@@ -128,6 +137,8 @@ static int find_user(struct installation *in)
     if (name[0] == '\0' || strcmp(unit_property(&in->unit, "DynamicUser"), "yes") == 0) {
         return EXIT_OK;
     }
+
+    /* `id` also knows the users of a directory service, which the static command cannot look up. */
     if (name[strspn(name, "0123456789")] == '\0') {
         number = name;
     } else if (!child_run(geteuid(), WORDS("id", "-u", "--", name), &number)) {
@@ -137,6 +148,7 @@ static int find_user(struct installation *in)
     return EXIT_OK;
 }
 
+/* Reads the step that an earlier run has saved, and the ports that follow it on the line. */
 static void read_step(struct installation *in)
 {
     char text[sizeof "leaving-last " + PORTS_TEXT_SIZE] = "", *ports = text;
@@ -153,7 +165,8 @@ static void read_step(struct installation *in)
     }
 }
 
-/* The lock lasts as long as the process. */
+/* Locks the directory of the flags, and waits for another `dust setup` that has it. The lock lasts as long as the
+ * process. */
 static int take_turn(const char *directory)
 {
     int fd;
@@ -197,6 +210,8 @@ int installation_open(struct installation *in, const struct request *r, const ch
     in->key_path = formatted("%.*s.key", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path);
     in->step_path = formatted("%.*s.step", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path);
     read_step(in);
+
+    /* Without a unit, the owner of the key file says which user an earlier run has chosen. */
     if (in->unit.name == NULL && stat(in->key_path, &key) == 0) {
         in->user = key.st_uid;
     }

@@ -26,7 +26,8 @@
 
 /* ---- what travels ---- */
 
-/* Anything but a port or a path after the host could make the URL another machine's. */
+/* Returns whether this is an HTTP URL of the machine itself. Anything but a port or a path after the host could make it
+ * another machine's. */
 static bool is_loopback_url(const char *url)
 {
     static const char *const hosts[] = {"127.0.0.1", "localhost", "[::1]"};
@@ -81,12 +82,13 @@ const char *invitation_encode(const struct config *flags)
     return formatted(INVITATION_PREFIX VERSION "%04x%s", (unsigned)strlen(encoded), encoded);
 }
 
-/* A mail in quoted-printable has "=20" for a space, and the like. */
+/* Copies only the characters that an invitation can have, which undoes a mail program's wrapping and quoting. */
 static void keep_alphabet(const char *text, size_t size, char *out)
 {
     for (size_t i = 0; i < size; i++) {
         unsigned char c = (unsigned char)text[i];
 
+        /* A mail in quoted-printable has "=20" for a space, and the like. */
         if (c == '=' && i + 2 < size && isxdigit((unsigned char)text[i + 1]) && isxdigit((unsigned char)text[i + 2])) {
             i += 2;
         } else if (c < 0x80 && (isalnum(c) || c == '-' || c == '_')) {
@@ -96,6 +98,7 @@ static void keep_alphabet(const char *text, size_t size, char *out)
     *out = '\0';
 }
 
+/* Refuses an invitation that has a flag which may not travel, or lacks one that is needed. */
 static int check_flags(const struct config *flags, struct err *e)
 {
     for (const struct config_line *line = flags->lines; line < flags->lines + flags->n; line++) {
@@ -113,6 +116,7 @@ static int check_flags(const struct config *flags, struct err *e)
     return DUST_OK;
 }
 
+/* Decodes the base64 part of an invitation, verifies its hash, and parses and checks its flags. */
 static int decode_rest(const char *rest, size_t length, struct config *out, struct err *e)
 {
     static unsigned char bytes[CONFIG_BYTES_MAX + HASH_BYTES];
@@ -128,6 +132,8 @@ static int decode_rest(const char *rest, size_t length, struct config *out, stru
     if (memcmp(hash, bytes + n, sizeof hash) != 0) {
         return err_set(e, DUST_MISUSE, "the invitation is cut short or changed. " COPY_AGAIN);
     }
+
+    /* The hash is no longer needed, so the text's terminator takes its place. */
     bytes[n] = '\0';
     rv = config_parse((const char *)bytes, "the invitation", out, e);
     if (rv == DUST_OK) {
@@ -161,6 +167,8 @@ int invitation_decode(const char *text, size_t size, struct config *out, struct 
     at += strlen(VERSION);
     snprintf(digits, sizeof digits, "%.*s", LENGTH_DIGITS, at);
     length = strtoul(digits, NULL, 16);
+
+    /* The length tells where the invitation ends, because the text after it has lost its spaces too. */
     if (strlen(at + LENGTH_DIGITS) < length) {
         return err_set(e, DUST_AGAIN, "the invitation is cut short. " COPY_AGAIN);
     }
@@ -177,7 +185,8 @@ static void restore_terminal(void)
     fputc('\n', stderr);
 }
 
-/* Without line editing, because that limits a line to 4,096 characters. */
+/* Prompts for the invitation, and turns off the terminal's echo. It turns off line editing too, because that limits a
+ * line to 4,096 characters. */
 static void ask_without_echo(void)
 {
     struct termios silent;
@@ -196,7 +205,7 @@ static bool has_more(int fd, int ms)
     return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, ms) > 0;
 }
 
-/* It reads no further than the invitation's last line, because the answer to a question may follow. */
+/* Reads lines until they hold a whole invitation, and decodes it. */
 static int read_until_whole(int fd, struct config *out, struct err *e)
 {
     static char text[INPUT_MAX];
@@ -204,6 +213,7 @@ static int read_until_whole(int fd, struct config *out, struct err *e)
     int rv = DUST_AGAIN;
     size_t n = 0;
 
+    /* Read byte by byte and no further than the last line, because the answer to a question may follow. */
     while (rv == DUST_AGAIN && n < sizeof text && read(fd, text + n, 1) == 1) {
         if (text[n++] != '\n') {
             continue;
@@ -213,6 +223,8 @@ static int read_until_whole(int fd, struct config *out, struct err *e)
             break;
         }
     }
+
+    /* The input may have ended without a line break. */
     return rv == DUST_AGAIN ? invitation_decode(text, n, out, e) : rv;
 }
 

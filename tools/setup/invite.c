@@ -13,7 +13,8 @@
 #include "tools/setup/subcommands.h"
 #include "vfs/util/data_dir.h"
 
-/* The member's own keys are the cluster's, also while its key file is behind or ahead in a rotation. */
+/* Adds the keys that the member has stored to the invitation. The member's own keys are the cluster's, also while its
+ * key file is behind or ahead in a rotation. */
 static int add_keys(const char *first, struct config *out)
 {
     char digits[2 * KEY_BYTES + 1];
@@ -33,6 +34,7 @@ static int add_keys(const char *first, struct config *out)
     return EXIT_OK;
 }
 
+/* Copies the flags that may travel to the invitation, and warns of those that the operator has to repeat. */
 static void add_flags(const struct config *own, struct config *out)
 {
     const char *health = config_get(own, "--health");
@@ -42,6 +44,8 @@ static void add_flags(const struct config *own, struct config *out)
         if (line->name == NULL || !invitation_carries(line->name, line->value)) {
             continue;
         }
+
+        /* `dust setup` would refuse --health-timeout without --health. */
         if (has_check || strcmp(line->name, "--health-timeout") != 0) {
             config_add(out, line->name, line->value);
         }

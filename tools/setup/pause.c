@@ -55,6 +55,7 @@ static struct machine await_pause(struct program_lock *p, const struct request *
 
 /* ---- pausing ---- */
 
+/* Refuses a pause if no program uses the lock, or a member is too old to obey it. Returns an exit code. */
 static int check_may_pause(const struct program_lock *p)
 {
     static const char older[] = "SELECT group_concat(address, ', ') FROM temp.dust_members "
@@ -73,6 +74,7 @@ static int check_may_pause(const struct program_lock *p)
     return EXIT_OK;
 }
 
+/* Marks the lock as paused, and waits until its holder has stopped the program. Returns an exit code. */
 static int pause_program(struct program_lock *p, const struct request *r)
 {
     int rv = check_may_pause(p);
@@ -112,8 +114,9 @@ int run_pause(struct request *r)
 
 /* ---- resuming ---- */
 
-/* The files of databases are not watched. So one that the operator has deleted is dropped now, and one that was replaced is
- * adopted. The member looks at a file when it is opened. */
+/* Makes the cluster take over what the operator has done to one database's file. The files of databases are not
+ * watched. So one that the operator has deleted is dropped now, and one that was replaced is adopted. The member looks
+ * at a file when it is opened. */
 static int keep_database_change(const struct program_lock *p, const struct request *r, const char *path)
 {
     struct request one = {.command = r->command, .timeout_ms = r->timeout_ms, .n = 1, .args = (char *[]){(char *)path}};
@@ -141,6 +144,8 @@ static int keep_database_changes(const struct program_lock *p, const struct requ
     return rv == EXIT_OK ? rv : complain(rv, "the application stays paused");
 }
 
+/* Refuses to end the pause while changes on the paused machine `m` would be lost. On that machine itself, it keeps
+ * them. Returns an exit code. */
 static int check_may_resume(const struct program_lock *p, const struct request *r, const struct machine *m)
 {
     const char *is_sound = formatted(
@@ -162,6 +167,8 @@ static int check_may_resume(const struct program_lock *p, const struct request *
     if (m->id == p->self) {
         return keep_database_changes(p, r);
     }
+
+    /* Only that machine can drop or adopt a changed database, so from here its report has to show none. */
     if (one_int(p->db, is_sound, 1) == 0) {
         return complain(EXIT_FAILED,
             "a database was deleted or replaced on %s. Run `dust resume` there, which keeps that", machine_name(m));
@@ -169,7 +176,7 @@ static int check_may_resume(const struct program_lock *p, const struct request *
     return EXIT_OK;
 }
 
-/* It may start on any member, if it fails where it was paused. */
+/* Waits until the application is up. It may start on any member, if it fails where it was paused. */
 static int await_start(struct program_lock *p, const struct request *r, const struct machine *paused)
 {
     const char *lack = "no member has taken the lock";
@@ -178,10 +185,13 @@ static int await_start(struct program_lock *p, const struct request *r, const st
         struct lock_row row = program_lock_row(p);
         struct machine m = program_lock_machine(p, row.member);
 
+        /* The token tells the record of this run from that of an earlier one. */
         if (m.is_up && m.token == row.token && (lack = machine_lacks(&m, "")) == NULL) {
             print_line("The application runs on %s.", machine_name(&m));
             return EXIT_OK;
         }
+
+        /* A new failure on the paused machine ends the wait, because the operator's change may be its cause. */
         m = program_lock_machine(p, paused->id);
         if (m.n_failures > paused->n_failures && m.problem[0] != '\0') {
             lack = formatted("%s", m.problem);
@@ -191,6 +201,7 @@ static int await_start(struct program_lock *p, const struct request *r, const st
     return complain(EXIT_FAILED, "the pause is over, but the application has not come up: %s. See `dust doctor`", lack);
 }
 
+/* Ends the pause once that loses nothing, and waits until the application is up. Returns an exit code. */
 static int resume_program(struct program_lock *p, const struct request *r)
 {
     struct machine m;

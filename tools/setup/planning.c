@@ -46,7 +46,8 @@ static bool is_list(const char *name)
     return strcmp(name, "--files") == 0 || strcmp(name, "--files-exclude") == 0 || strcmp(name, "--db") == 0;
 }
 
-/* The command line outranks the invitation and the file. */
+/* Copies the flags of the command line into those of the file, and checks them. The command line outranks the
+ * invitation and the file. */
 static int take_given_flags(struct installation *in)
 {
     static const char *const names[] = {"--bind", "--advertise", "--health", "--health-timeout", "--stop-timeout"};
@@ -76,9 +77,13 @@ static int take_given_flags(struct installation *in)
     if (config_get(&in->flags, "--health-timeout") != NULL && config_get(&in->flags, "--health") == NULL) {
         return complain(EXIT_USAGE, "--health-timeout has no effect without --health. Add --health CHECK");
     }
+
+    /* This only validates the check, so that a bad one is refused before the service is touched. */
     return health_check_configure(config_get(&in->flags, "--health"), FAILING_MS);
 }
 
+/* Merges the invitation into the flags. Keys, lists and members add up; for any other flag, an existing file keeps its
+ * value. */
 static void take_invitation(struct installation *in, const struct config *invitation)
 {
     for (const struct config_line *line = invitation->lines; line < invitation->lines + invitation->n; line++) {
@@ -94,7 +99,7 @@ static void take_invitation(struct installation *in, const struct config *invita
     }
 }
 
-/* A service that is moved gets as long to stop as systemd would give it. */
+/* Adds the flags that dust chooses itself: the key file, and as long to stop as systemd would give the service. */
 static void add_own_flags(struct installation *in)
 {
     uint64_t stop_ms = unit_stop_timeout_ms(&in->unit);
@@ -125,7 +130,8 @@ static const char *own_address(const struct installation *in)
     return advertised != NULL ? advertised : config_get(&in->flags, "--bind");
 }
 
-/* `members` is NULL on the first machine. */
+/* Sets --bind, and checks that this machine can listen there and has an address for the others. `members` is NULL on
+ * the first machine. */
 static int choose_address(struct installation *in, const char *members)
 {
     const char *address = config_get(&in->flags, "--bind");
@@ -155,6 +161,8 @@ static int choose_address(struct installation *in, const char *members)
 
 /* ---- showing it ---- */
 
+/* Prints the plan and the files that are to be written, and asks unless it is only to print them. Returns an exit
+ * code. */
 static int show_and_ask(const struct installation *in, const char *plan)
 {
     const char *others = unit_other_commands(&in->unit);
@@ -175,7 +183,8 @@ static int show_and_ask(const struct installation *in, const char *plan)
     return in->request->prints ? EXIT_OK : confirm(in->request, "Go on?");
 }
 
-/* On a machine that only votes, the application's own service would answer clients from data that is not the cluster's. */
+/* Refuses a machine that only votes while the application's own service runs there. That would answer clients from data
+ * that is not the cluster's. */
 static int check_application_is_off(const struct installation *in)
 {
     struct unit application = {.name = NULL};
@@ -236,6 +245,7 @@ int plan_first_machine(struct installation *in)
                                 installation_data(in), in->unit.name != NULL ? " The service restarts once." : ""));
 }
 
+/* Chooses this machine's address, and sets --join to the members that it can ask. Returns an exit code. */
 static int choose_members(struct installation *in)
 {
     const char *members = formatted("%s", config_get(&in->flags, "--join")), *more = flags_given(in->request, "--join");
@@ -248,6 +258,8 @@ static int choose_members(struct installation *in)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* A machine that replaces the first one may know only its own address. The other members still call that. */
     if (strcmp(members, own_address(in)) == 0) {
         members = addresses_add_callers(members, config_get(&in->flags, "--bind"));
     }
@@ -297,6 +309,8 @@ int plan_update(struct installation *in)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* The member lives in that directory, so it cannot change. */
     if (strcmp(data, installation_data(in)) != 0) {
         return complain(EXIT_FAILED,
             "%s is set up with the data in %s. To change that, first run `dust setup %s --undo`", in->name, data,

@@ -15,6 +15,7 @@
 
 #define SERVICE_START_MS 2000U
 
+/* Takes the name of the lock from the cluster, and refuses to choose among several. Returns an exit code. */
 static int choose_name(struct program_lock *p)
 {
     /* The records of jobs that were interrupted stay, so those that run count first. */
@@ -33,7 +34,7 @@ static int choose_name(struct program_lock *p)
     return EXIT_OK;
 }
 
-/* `systemctl start` returns before the member runs. */
+/* Waits a moment for the member's host process, because `systemctl start` returns before the member runs. */
 static bool await_host(const char *first)
 {
     uint64_t until_ms = clock_ms() + SERVICE_START_MS;
@@ -51,6 +52,8 @@ int program_lock_open(struct program_lock *p, const struct request *r, const cha
     int rv;
 
     *p = (struct program_lock){.claim.name = name};
+
+    /* Opening a stopped member would start it in this process. */
     if (is_member(first_database_named(path, first)) && !await_host(first)) {
         return complain(EXIT_FAILED,
             "the member in %s is not running, or this user may not use it. Start its service first, and use sudo",

@@ -55,7 +55,8 @@ static bool is_interrupted(const struct rehearsal *h)
 
 /* ---- before ---- */
 
-/* The other warnings do not keep a failover from working, or are what a rehearsal is meant to settle. */
+/* Returns whether this finding of the doctor forbids a rehearsal. The other warnings do not keep a failover from
+ * working, or are what a rehearsal is meant to settle. */
 static bool stands_in_the_way(const struct finding *f)
 {
     return f->level == FINDING_CRITICAL || f->check == CHECK_MEMBER_DOWN || f->check == CHECK_VOTERS_UNREACHABLE ||
@@ -79,7 +80,7 @@ static int consult_doctor(const struct rehearsal *h)
     return n_obstacles != 0 ? complain(EXIT_FAILED, "nothing was moved. Mend that first") : rv;
 }
 
-/* NULL: the cluster could elect another leader. */
+/* Says why the cluster could not elect another leader, or returns NULL if it could. */
 static const char *find_cluster_fault(const struct rehearsal *h)
 {
     static const char down[] =
@@ -91,6 +92,7 @@ static const char *find_cluster_fault(const struct rehearsal *h)
     return text != NULL ? formatted("%z", text) : program_lock_closed_path(&h->lock);
 }
 
+/* Checks that a failover is possible, lists the machines to visit, and asks the operator. Returns an exit code. */
 static int make_plan(struct rehearsal *h)
 {
     static const char others[] =
@@ -107,6 +109,8 @@ static int make_plan(struct rehearsal *h)
             "nothing was moved, because a failover needs three voters. `dust doctor` says what is missing");
     }
     h->home = program_lock_machine(&h->lock, program_lock_row(&h->lock).member);
+
+    /* Fetch the waiting members one at a time, by ascending id. No row gives the id 0. */
     do {
         id = strtoull(
             formatted("%z", one_text(h->lock.db, formatted(others, id, h->home.id), h->lock.claim.name)), NULL, 10);
@@ -123,6 +127,7 @@ static int make_plan(struct rehearsal *h)
 
 /* ---- one visit; the functions return the cause of a failure, or NULL ---- */
 
+/* Offers the lock to the machine, and waits until that holds it. */
 static const char *await_lock(struct rehearsal *h, struct visit *v)
 {
     uint64_t offered_ms = 0, until_ms = clock_ms() + timeout_ms_of(h->request) + ACCEPT_MS;
@@ -155,17 +160,18 @@ static const char *await_lock(struct rehearsal *h, struct visit *v)
     return is_interrupted(h) ? INTERRUPTED : "the lock has not arrived in time";
 }
 
-/* Members that share a host cannot have the same ports. Their program then only has to listen at all. */
+/* Says what the program on this machine lacks, compared with the one at home, or returns NULL. */
 static const char *find_lack(const struct rehearsal *h, const struct machine *m)
 {
     size_t n = (size_t)(strrchr(h->home.address, ':') - h->home.address);
     bool shares_host =
         strncmp(m->address, h->home.address, n + 1) == 0 || strncmp(m->address, "127.", strlen("127.")) == 0;
 
+    /* Members that share a host cannot have the same ports. Their program then only has to listen at all. */
     return machine_lacks(m, shares_host && m->ports[0] != '\0' ? "" : h->home.ports);
 }
 
-/* The lock has been released. The reason follows in the member's record. */
+/* Waits a moment for the member's record to say why it has released the lock, and returns that reason. */
 static const char *await_cause(const struct rehearsal *h, const struct visit *v)
 {
     for (uint64_t until_ms = clock_ms() + REPORT_MS; clock_ms() < until_ms; poll(NULL, 0, LOOK_MS)) {
@@ -186,7 +192,8 @@ static bool has_lost_lock(struct rehearsal *h, const struct visit *v)
     return program_lock_row(&h->lock).token != v->token;
 }
 
-/* The application has to come up, and stay so for a while. */
+/* Waits until the application is up on the machine, and has stayed so for a while. The cause is empty if the machine
+ * has lost the lock. */
 static const char *watch(struct rehearsal *h, struct visit *v)
 {
     uint64_t up_since_ms = 0;
@@ -196,6 +203,8 @@ static const char *watch(struct rehearsal *h, struct visit *v)
 
         v->machine = program_lock_machine(&h->lock, v->machine.id);
         lack = v->machine.token == v->token ? find_lack(h, &v->machine) : "it has not started";
+
+        /* A lack is a failure once the application has been up, or its time to start is over. */
         if (lack != NULL && (up_since_ms != 0 || clock_ms() - v->arrived_ms >= timeout_ms_of(h->request))) {
             return lack;
         }
@@ -209,6 +218,7 @@ static const char *watch(struct rehearsal *h, struct visit *v)
     return is_interrupted(h) ? INTERRUPTED : "";
 }
 
+/* Moves the application to this member, watches it there, and prints how long it was away. */
 static const char *pay_visit(struct rehearsal *h, struct visit *v, uint64_t member)
 {
     const char *cause;
@@ -229,7 +239,7 @@ static const char *pay_visit(struct rehearsal *h, struct visit *v, uint64_t memb
 
 /* ---- the whole ---- */
 
-/* It offers the lock first, and only then asks for a cause that is empty. */
+/* Moves the application home after a failure or a signal, and reports the cause. Returns EXIT_FAILED. */
 static int give_up(struct rehearsal *h, const struct visit *failed, const char *cause)
 {
     const char *fault = NULL;
@@ -240,6 +250,8 @@ static int give_up(struct rehearsal *h, const struct visit *failed, const char *
         (void)claim_offer(&h->lock.claim, h->home.id, false, &(struct err){0}); /* this withdraws any other offer */
         fault = await_lock(h, &v);
     }
+
+    /* Look for an unknown cause only now, so that the wait for it does not delay the way home. */
     if (cause[0] == '\0') {
         cause = await_cause(h, failed);
     }
@@ -257,6 +269,7 @@ static int give_up(struct rehearsal *h, const struct visit *failed, const char *
     return EXIT_FAILED;
 }
 
+/* Moves the application to each of the other machines, and then home. Returns an exit code. */
 static int tour(struct rehearsal *h)
 {
     for (unsigned i = 0; i <= h->n_others; i++) {

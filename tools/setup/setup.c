@@ -90,7 +90,8 @@ static bool store_files_ahead(const struct installation *in)
     return true;
 }
 
-/* It names the first database. With the directory, it would import every file that looks like a database. */
+/* Creates the member of a new cluster. It names the first database. With the directory, it would import every file that
+ * looks like a database. */
 static bool create_member(const struct installation *in)
 {
     return child_run(in->user,
@@ -99,6 +100,8 @@ static bool create_member(const struct installation *in)
         NULL);
 }
 
+/* Creates the member and stores the files while the former service still runs. A failure deletes all of that again.
+ * Returns an exit code. */
 static int prepare_first_machine(struct installation *in)
 {
     struct ports ports = {.text = ""};
@@ -111,6 +114,8 @@ static int prepare_first_machine(struct installation *in)
         discard(in);
         return complain(EXIT_FAILED, "the set-up has failed. The application and its data are as they were");
     }
+
+    /* Without --health, listening on the same ports is the sign that the application has come up under dust. */
     if (unit_main_process(&in->unit) != 0) {
         ports_update(&ports, unit_main_process(&in->unit));
     }
@@ -132,9 +137,10 @@ static bool create_data_directory(const struct installation *in)
     return true;
 }
 
-/* A service that is running may have created a database since the first look. */
+/* Stops the service, and joins the cluster as a standby. Returns an exit code. */
 static int join(struct installation *in)
 {
+    /* Inspect the directory again, because the running service may have created a database since the first look. */
     if ((!in->only_votes && !unit_do(&in->unit, "stop")) || installation_delete_member(in) != EXIT_OK ||
         inspect_joining_machine(in) != EXIT_OK || !create_data_directory(in)) {
         return EXIT_FAILED;
@@ -154,6 +160,7 @@ static int join(struct installation *in)
     return EXIT_OK;
 }
 
+/* Saves the step and the flags, and joins the cluster. Returns an exit code. */
 static int prepare_joining_machine(struct installation *in, bool was_set_up)
 {
     int rv = installation_save_step(in, STEP_JOINING);
@@ -164,6 +171,8 @@ static int prepare_joining_machine(struct installation *in, bool was_set_up)
     if (rv == EXIT_OK) {
         rv = join(in);
     }
+
+    /* A machine that was set up before keeps its flags and its key for the next try. */
     if (rv != EXIT_OK && !was_set_up && !installation_has_member(in)) {
         discard(in);
     }
@@ -183,17 +192,22 @@ static void print_command_line(const struct installation *in)
     print_line("A failover needs three machines. `dust invite` prints what the others need to join.");
 }
 
+/* Starts the service under dust, gives the member its place in the cluster, and clears the saved step. Returns an exit
+ * code. */
 static int finish(struct installation *in)
 {
     bool has_joined = in->step == STEP_JOINING;
     int rv = EXIT_OK;
 
+    /* The member's own host promotes it later, when three can vote (tools/dust/promotion.h). */
     if (has_joined && !promotion_request(installation_member(in))) {
         return complain(EXIT_FAILED, "cannot write to %s: %s", DATA_DIR(installation_member(in)), strerror(errno));
     }
     if (in->unit.name != NULL) {
         rv = start_service(in);
     }
+
+    /* On the first machine the application is down now, so the former service has to return. */
     if (rv != EXIT_OK && in->step == STEP_STARTING) {
         print_line("Going back to the former service.");
         go_back(in, false);
@@ -216,7 +230,8 @@ static int finish(struct installation *in)
     return rv == EXIT_OK && in->unit.name != NULL ? report_voters(in) : rv;
 }
 
-/* A member that is being prepared has no such record, unless the operator has started the program by hand. */
+/* Returns whether the program has run under dust here, by its start record. A member that is being prepared has no such
+ * record, unless the operator has started the program by hand. */
 static bool has_run_program(const struct installation *in)
 {
     return in->has_flags &&
@@ -224,11 +239,12 @@ static bool has_run_program(const struct installation *in)
                0;
 }
 
-/* An interrupted first step is discarded, and an interrupted way back is finished. */
+/* Deals with an interrupted run: its first step is discarded, and its way back is finished. Returns an exit code. */
 static int settle_earlier_run(struct installation *in)
 {
     int rv = EXIT_OK;
 
+    /* Once the program has run, the member may have the only copy of its commits, and must be kept. */
     if (in->step == STEP_PREPARING && has_run_program(in)) {
         return installation_save_step(in, STEP_NONE);
     }
@@ -240,12 +256,16 @@ static int settle_earlier_run(struct installation *in)
         rv = go_back(in, false);
         config_free(&in->flags);
     }
+
+    /* Going back has changed the unit's files, so read them again. */
     if (rv == EXIT_OK && in->unit.name != NULL && !in->only_votes) {
         unit_find(in->unit.name, &in->unit);
     }
     return rv;
 }
 
+/* Plans and carries out the case that applies: an update, a machine that joins, or the first machine. Returns an exit
+ * code. */
 static int set_up(struct installation *in, const struct config *invitation)
 {
     bool was_set_up = in->has_flags && in->step == STEP_NONE, prints = in->request->prints;
@@ -257,6 +277,7 @@ static int set_up(struct installation *in, const struct config *invitation)
             rv = installation_save_flags(in);
         }
     } else if (in->has_flags || invitation->n != 0) {
+        /* Flags without a member mean an interrupted join, or a machine that has lost its data. */
         rv = plan_joining_machine(in, invitation);
         if (rv == EXIT_OK && !prints) {
             rv = prepare_joining_machine(in, was_set_up);
@@ -275,6 +296,7 @@ static bool is_invitation(const char *word)
     return word != NULL && strstr(word, INVITATION_PREFIX "1") != NULL && access(word, F_OK) != 0;
 }
 
+/* Reads the invitation, if there is one, and finds the name of the set-up. Returns an exit code. */
 static int read_arguments(const struct request *r, struct config *invitation, const char **name)
 {
     static char only[PATH_MAX];
@@ -288,6 +310,8 @@ static int read_arguments(const struct request *r, struct config *invitation, co
     if (r->invitation != NULL) {
         rv = invitation_read(r->invitation, invitation);
     }
+
+    /* Without an argument, take the invitation's name, or that of the machine's only set-up. --undo never guesses. */
     *name = r->n != 0 ? r->args[0] : config_get(invitation, "--lock");
     if (*name == NULL && config_list(only) == 1 && !r->undo) {
         *name = only;

@@ -31,7 +31,7 @@ static bool runs_under_dust(const struct installation *in)
     return pid != 0 && ready_host_pid(installation_member(in)) == pid;
 }
 
-/* 0: it is not known. */
+/* Returns how many bytes the process has written, or 0 if that is not known. */
 static uint64_t bytes_written_by(pid_t pid)
 {
     char path[32], text[512] = "";
@@ -50,7 +50,8 @@ struct outlook {
     bool has_own_writes; /* the program runs, and no import does: the member's writes are no sign of progress */
 };
 
-/* The member is opened only for each look. Otherwise this process would host it if the service failed. */
+/* Says what the member or its program still lacks. The member is opened only for each look, because this process would
+ * otherwise host it if the service failed. */
 static struct outlook look_at_member(const struct installation *in)
 {
     static struct program_lock lock;
@@ -66,6 +67,9 @@ static struct outlook look_at_member(const struct installation *in)
     }
     if (program_lock_open(&lock, in->request, installation_data(in), config_get(&in->flags, "--lock")) == EXIT_OK) {
         m = program_lock_machine(&lock, lock.self);
+
+        /* On the first machine, one failure is final, and the program has to listen on its former ports. On another, it
+         * is enough to be ready to take over. */
         if (m.n_failures != 0 && in->step == STEP_STARTING) {
             o = (struct outlook){
                 .lack = formatted("%s", m.problem[0] != '\0' ? m.problem : "it has exited"), .is_final = true};
@@ -86,6 +90,7 @@ static struct outlook look_at_member(const struct installation *in)
     return o;
 }
 
+/* Waits until the service is up under dust, and on the first machine until it has stayed so. Returns an exit code. */
 static int await_service(struct installation *in)
 {
     uint64_t until_ms = clock_ms() + timeout_ms_of(in->request), up_since_ms = 0, written = 0;
@@ -97,10 +102,14 @@ static int await_service(struct installation *in)
         struct outlook o;
 
         unit_look(&in->unit);
+
+        /* Another main process means that dust has exited, and systemd has restarted it. */
         o = pid != 0 && unit_main_process(&in->unit) == pid
                 ? look_at_member(in)
                 : (struct outlook){.lack = "dust has exited", .is_final = true};
         written = bytes_written_by(pid);
+
+        /* Copying or importing a large database may take any time, so the timeout restarts while the member writes. */
         if (!o.has_own_writes && written >= written_before + WORK_BYTES) {
             until_ms = clock_ms() + timeout_ms_of(in->request);
         }
@@ -128,6 +137,8 @@ int start_service(struct installation *in)
         log_warning("%s does not start at boot. Give it an [Install] section, and enable it", in->unit.name);
     }
     unit_look(&in->unit);
+
+    /* A set-up that is complete and running is not restarted. Its new flags apply from the next start. */
     if (!runs_under_dust(in) || (in->has_new_flags && in->step != STEP_NONE)) {
         print_line("Starting %s under dust.", in->unit.name);
         unit_do(&in->unit, "restart"); /* the wait reports a failure, with the log */
@@ -198,6 +209,7 @@ int report_voters(const struct installation *in)
     const char *closed = NULL;
     int64_t n;
 
+    /* Wait only if a promotion is coming: this member has asked for its vote, and three members could have one. */
     while (rv == EXIT_OK && count_voters(lock.db) < PROMOTION_VOTERS && closed == NULL && clock_ms() < until_ms &&
            promotion_is_requested(installation_member(in)) && one_int(lock.db, candidates, 0) >= PROMOTION_VOTERS) {
         poll(NULL, 0, SERVICE_LOOK_MS);

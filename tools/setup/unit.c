@@ -36,6 +36,8 @@ static bool run_systemctl(const char *verb, const char *name, const char **outpu
 void unit_look(struct unit *u)
 {
     run_systemctl("show", u->name, &u->properties);
+
+    /* With a line break before the first property too, unit_property() can match whole names. */
     u->properties = formatted("\n%s", u->properties);
 }
 
@@ -91,6 +93,8 @@ static const char *next_setting(const char **text)
         const char *line = *text + strspn(*text, " \t");
         int n = (int)strcspn(line, "\r\n");
         bool is_comment = n == 0 || line[0] == '#' || line[0] == ';';
+
+        /* A comment does not end a setting that is being continued. */
         bool goes_on = is_comment || line[n - 1] == '\\';
 
         *text = line + n + strspn(line + n, "\r\n");
@@ -121,6 +125,7 @@ static const char *own_command(const struct unit *u)
     for (const char *text = u->files; *text != '\0';) {
         const char *value = value_of(next_setting(&text), "ExecStart");
 
+        /* The last command counts, except for the two lines of dust's own drop-in. */
         if (value != NULL && value[0] != '\0' && strstr(value, OWN_COMMAND) == NULL) {
             command = value;
         }
@@ -167,7 +172,7 @@ static bool allows_only_loopback(const struct unit *u)
     return true;
 }
 
-/* `program` is the first word of its command. NULL: there is none. */
+/* Says why the unit cannot run under dust, or returns NULL. `program` is the first word of its command. */
 static const char *find_obstacle(const struct unit *u, const char *program)
 {
     const char *command = own_command(u), *type = unit_property(u, "Type");
@@ -210,6 +215,8 @@ int unit_check(const struct unit *u)
     if (obstacle != NULL) {
         return complain(EXIT_FAILED, "%s cannot run under dust, because %s", u->name, obstacle);
     }
+
+    /* A path with a specifier or an escape cannot be checked, because only systemd can expand it. */
     if (program[0] == '/' && strpbrk(program, "%\\") == NULL && access(program, X_OK) != 0) {
         return complain(EXIT_FAILED, "%s runs %s, which is missing on this machine. Install the application first",
             u->name, program);
@@ -242,7 +249,7 @@ uint64_t unit_stop_timeout_ms(const struct unit *u)
 
 /* ---- dust's files ---- */
 
-/* One word of a command in a unit. */
+/* Returns the word, quoted and escaped for a command in a unit. */
 static const char *escaped(const char *word)
 {
     sqlite3_str *text = sqlite3_str_new(NULL);
@@ -256,7 +263,8 @@ static const char *escaped(const char *word)
     return formatted(strpbrk(word, " \t'\"\\") != NULL ? "\"%z\"" : "%z", sqlite3_str_finish(text));
 }
 
-/* Each of these settings would begin a restriction in a unit that has none, so it is added only to one that exists. */
+/* Returns the settings that widen the unit's sandbox for dust. Each would begin a restriction in a unit that has none,
+ * so it is added only to one that exists. */
 static const char *sandbox_settings(const struct unit *u)
 {
     const char *families = unit_property(u, "RestrictAddressFamilies"), *settings = "";
