@@ -51,12 +51,14 @@ static int close_with_eintr(int fd)
     return shortcut_may_be_views(fd) ? (int)next_syscall(SYS_close, fd) : next_close(fd);
 }
 
-/* A program may find a function in this library that its C library lacks. musl has none of the names that end in 64. */
+/* Returns a replacement for a function that the program's C library lacks, or NULL. A program may call such a function
+ * because it finds it in this library. */
 static void *find_substitute(const char *name)
 {
     size_t n = strlen(name);
     char shorter[NAME_SIZE];
 
+    /* musl has none of the names that end in 64. */
     if (n > 2 && n < sizeof shorter && interpose_is_named(name + n - 2, "64")) {
         memcpy(shorter, name, n - 2);
         shorter[n - 2] = '\0';
@@ -77,6 +79,7 @@ static void *find_substitute(const char *name)
                                                          : NULL;
 }
 
+/* Stands in for dlsym(), and makes up for the differences of the C library when the next function is looked up. */
 void *any_dlsym(void *library, const char *name)
 {
     void *found = real_dlsym(library, name);
@@ -88,17 +91,20 @@ void *any_dlsym(void *library, const char *name)
         next_syscall = (long (*)(long, ...))real_dlsym(RTLD_NEXT, "syscall");
     }
     if (found == NULL) {
+        /* dlerror() clears the error of the failed lookup, which the program must not see. */
         found = find_substitute(name);
         dlerror();
     } else if (interpose_is_named(name, "close") && real_dlsym(RTLD_NEXT, "gnu_get_libc_version") == NULL) {
         dlerror();
+
+        /* Only glibc has gnu_get_libc_version, so this is musl. */
         next_close = (int (*)(int))found;
         found = (void *)close_with_eintr;
     }
     return found;
 }
 
-/* The oldest version in glibc does not allocate the result. */
+/* Stands in for realpath(), whose oldest version in glibc does not allocate the result. */
 char *any_realpath(const char *path, char *out)
 {
     char *room = out != NULL ? out : malloc(PATH_MAX);
@@ -112,7 +118,7 @@ char *any_realpath(const char *path, char *out)
     return result;
 }
 
-/* musl's returns a number. */
+/* Stands in for glibc's strerror_r(), because musl's returns a number. */
 char *any_strerror_r(int error, char *text, size_t size)
 {
     snprintf(text, size, "%s", strerror(error));

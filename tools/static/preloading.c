@@ -20,6 +20,7 @@
 #define CORE_LIBRARY "libdust.so"
 #define FIRST_LINE_SIZE 256
 
+/* Returns whether the library has this command's version, without loading it. */
 static bool has_this_version(const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -37,6 +38,7 @@ static bool has_this_version(const char *path)
     return has_mark;
 }
 
+/* Finds libdust-run.so and libdust.so of this version, together beside the command or in ../lib. */
 static bool find_libraries(char run[PATH_MAX], char core[PATH_MAX])
 {
     static const char *const places[] = {"", "/../lib"};
@@ -57,8 +59,9 @@ static bool find_libraries(char run[PATH_MAX], char core[PATH_MAX])
     return false;
 }
 
-/* With --list, a loader fails if something that the library needs is missing. For a missing symbol version,
- * glibc's may only print a line, so any complaint counts. Nothing of the library is run. */
+/* Asks the program's dynamic linker whether it can load the library. With --list, a loader fails if something that the
+ * library needs is missing. For a missing symbol version, glibc's may only print a line, so any complaint counts.
+ * Nothing of the library is run. */
 static bool can_load(const char *loader, const char *library)
 {
     char *const args[] = {(char *)loader, (char *)"--list", (char *)library, NULL};
@@ -82,7 +85,8 @@ static bool can_load(const char *loader, const char *library)
     return has_run;
 }
 
-/* musl's loader accepts some libraries that were built for glibc, although they do not work with it. */
+/* Returns whether both libraries can be preloaded into this program. Its loader must be glibc's, because musl's accepts
+ * some libraries that were built for glibc, although they do not work with it. */
 static bool fits_binary(const char *program)
 {
     char run[PATH_MAX], core[PATH_MAX], loader[PATH_MAX];
@@ -103,7 +107,8 @@ static bool read_interpreter(const char *script, char out[FIRST_LINE_SIZE])
     return is_script;
 }
 
-/* These only start the real program, which may be static or have its own SQLite. */
+/* Returns whether this is a shell or a wrapper. Those only start the real program, which may be static or have its own
+ * SQLite. */
 static bool is_launcher(const char *program)
 {
     static const char *const names[] = {"sh", "ash", "bash", "dash", "zsh", "busybox", "env", "tini", "dumb-init",

@@ -52,12 +52,14 @@ static bool fill(int fd)
            fchmod(fd, READ_BY_ALL) == 0 && is_usable(fd);
 }
 
-/* The descriptor stays open in this process, which outlives the program. */
+/* Puts the library into a file in memory, and gives its path in /proc. The descriptor stays open in this process, which
+ * outlives the program. */
 static bool place_in_memory(char path[PATH_MAX])
 {
     int fd = memfd_create(RETRY_LIBRARY, MFD_CLOEXEC);
     char process[16] = "";
 
+    /* The program can follow that path only if this process is dumpable, and only by the pid that /proc knows. */
     if (fd >= 0 && fill(fd) && prctl(PR_GET_DUMPABLE) == 1 && readlink("/proc/self", process, sizeof process - 1) > 0) {
         snprintf(path, PATH_MAX, "/proc/%s/fd/%d", process, fd);
         return true;
@@ -77,7 +79,8 @@ static bool is_safe(const char *dir)
            ((st.st_mode & (S_IWGRP | S_IWOTH)) == 0 || (st.st_mode & S_ISVTX) != 0);
 }
 
-/* The lock lasts as long as this process, and keeps systemd-tmpfiles from removing the file. */
+/* Returns whether the file has the library, and then locks it. The lock lasts as long as this process, and keeps
+ * systemd-tmpfiles from removing the file. */
 static bool keep(const char *path)
 {
     int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -93,6 +96,7 @@ static bool keep(const char *path)
     return false;
 }
 
+/* Writes the library to `path`. It uses a temporary name first, so that another run never loads half a file. */
 static bool create(const char *path)
 {
     char draft[PATH_MAX + 8];
@@ -112,8 +116,8 @@ static bool create(const char *path)
     return is_made;
 }
 
-/* In a container with a read-only root, only /dev may be left. The dot hides the file from an entrypoint that empties a
- * directory. */
+/* Finds or creates a file with the library, in the first safe directory that takes it. In a container with a read-only
+ * root, only /dev may be left. The dot hides the file from an entrypoint that empties a directory. */
 static bool place_in_file(char path[PATH_MAX])
 {
     static const char *const places[] = {"/run", "/var/tmp", "/tmp", "/dev/shm", "/dev"};
@@ -128,7 +132,8 @@ static bool place_in_file(char path[PATH_MAX])
     return false;
 }
 
-/* /proc also refuses a process that has given up a capability which this one has. */
+/* Returns whether the program could change its user, and so lose its access to this process's files in /proc. /proc
+ * also refuses a process that has given up a capability which this one has. */
 static bool may_change_identity(void)
 {
     struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
