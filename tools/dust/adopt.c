@@ -36,7 +36,7 @@ struct adoption {
     char aside[ASIDE_SIZE];
 };
 
-/* dust leaves files with such names plain. */
+/* Finds an unused name beside `path` that ends in -replaced. dust leaves files with such names plain. */
 static void choose_free_name(const char *path, const char *infix, char out[ASIDE_SIZE])
 {
     snprintf(out, ASIDE_SIZE, "%s%s-replaced", path, infix);
@@ -73,13 +73,14 @@ static bool has_companion(const char *file, const char *suffix)
     return access(name, F_OK) == 0;
 }
 
-/* SQLite merges a WAL, or plays a journal back. */
+/* Makes the file that was set aside a single sound database, or refuses it. Returns an exit code. */
 static int make_whole(const struct adoption *a)
 {
     char why[CONTENT_FINDING_SIZE];
     sqlite3 *db = NULL;
     int rv = EXIT_OK;
 
+    /* Changing the journal mode makes SQLite merge a WAL, or play a journal back. */
     if (has_companion(a->aside, "-wal") || has_companion(a->aside, "-journal")) {
         content_unmark_copy(a->aside);
         if (sqlite3_open_v2(a->aside, &db, SQLITE_OPEN_READWRITE, "unix") != SQLITE_OK ||
@@ -106,7 +107,7 @@ static bool is_listed(const struct adoption *a, const char *condition)
     return is_so;
 }
 
-/* `former` gets every commit that is replaced. */
+/* Saves the cluster's content as `former`, and replaces it in one transaction with the file that was set aside. */
 static bool save_and_replace(const struct adoption *a, const char *former)
 {
     int fd = open(a->aside, O_RDONLY | O_CLOEXEC), error;
@@ -119,6 +120,7 @@ static bool save_and_replace(const struct adoption *a, const char *former)
     }
     error = content_open(&database, &a->rules, a->path);
     if (error == 0) {
+        /* Take the write lock before the copy, so that `former` gets every commit that is replaced. */
         content_lock(&database, CONTENT_LOCK_WAIT_MS);
         error = content_export(&database, former);
     }
@@ -143,7 +145,8 @@ static int replace_content(const struct adoption *a)
     return EXIT_OK;
 }
 
-/* A transaction needs the former content. If a member has it after all, the drop sets it aside there. */
+/* Drops the database, and imports the file under its name. This is for when no member has sent the former content,
+ * which a transaction would need. If a member has it after all, the drop sets it aside there. */
 static int drop_and_import(const struct adoption *a)
 {
     sqlite3 *db = NULL;
@@ -162,6 +165,7 @@ static int drop_and_import(const struct adoption *a)
     return rv;
 }
 
+/* Makes the file that was set aside the content of the database. Returns an exit code. */
 static int take_from_aside(const struct adoption *a)
 {
     sqlite3 *db = NULL;
@@ -170,6 +174,8 @@ static int take_from_aside(const struct adoption *a)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* With the path free, the open fetches the cluster's copy, unless no member has one. */
     if (open_in_member(a->first, a->path, &db) == SQLITE_OK) {
         rv = replace_content(a);
     } else if (is_listed(a, "state = 'catching up' AND error IS NOT NULL")) {
@@ -181,6 +187,7 @@ static int take_from_aside(const struct adoption *a)
     return rv;
 }
 
+/* Sets the blocking file aside and adopts it. After a failure it moves the file back, if its path is still free. */
 static int adopt_blocking_file(struct adoption *a)
 {
     int rv;
@@ -201,7 +208,7 @@ static int adopt_blocking_file(struct adoption *a)
     return rv;
 }
 
-/* The member looks at the file only when it wakes the database. A cluster of one then takes it by itself. */
+/* Adopts the file at a->path if it blocks a database of the cluster. Returns an exit code. */
 static int adopt(struct adoption *a)
 {
     sqlite3 *db = NULL;
@@ -213,6 +220,8 @@ static int adopt(struct adoption *a)
     if (!is_listed(a, "1")) {
         return complain(EXIT_NO_MEMBER, "the cluster has no database at %s. `dust databases` lists them", a->path);
     }
+
+    /* The member looks at the file only when it wakes the database. A cluster of one then takes it by itself. */
     if (open_in_member(a->first, a->path, &db) == SQLITE_OK) {
         print_line("%s is the cluster's database.", a->path);
     } else if (is_listed(a, "state = 'blocked'")) {

@@ -56,6 +56,7 @@ void archive_show_progress(const char *what, uint64_t done, uint64_t total)
     unsigned percent = done < total ? (unsigned)(100.0 * (double)done / (double)total) : 100;
     char text[128];
 
+    /* Without a terminal, a line stays in the log, so work that ends quickly prints none. */
     if (progress.next_ms == 0 && !progress_has_terminal()) {
         progress.next_ms = clock_ms() + FIRST_LINE_MS;
     }

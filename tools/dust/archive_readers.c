@@ -75,7 +75,8 @@ bool is_archive_url(const char *text)
     return n != 0 && strncmp(text + n, "://", 3) == 0 && stat(text, &st) != 0;
 }
 
-/* A restore can take long, so the usual reasons for which the cluster would then not start are found first. */
+/* Refuses a missing or bad key for the new cluster. A restore can take long, so these usual reasons for which the
+ * cluster would not start are found first. */
 static int check_new_cluster(const struct request *r)
 {
     struct address address;
@@ -103,6 +104,8 @@ static void abandon(void)
     restored_discard(work);
 }
 
+/* Moves the restored databases from the work directory to `path`: as a file if one was chosen, or else as a directory.
+ * Returns an exit code. */
 static int place(const struct request *r, const struct restore_request *request, const struct restored *restored,
     const char *path, struct restore_outcome *out)
 {
@@ -114,6 +117,8 @@ static int place(const struct request *r, const struct restore_request *request,
     restored_discard(work);
     if (rv == DUST_OK && !is_one) {
         out->is_directory = true;
+
+        /* The count for the user leaves out a directory's first database and the packs of --files. */
         out->databases = restored->n - (strcmp(restored->files[0].name, DIRECTORY_MEMBER) == 0);
         for (size_t i = 0; i < restored->n; i++) {
             out->databases -= is_file_pack(restored->files[i].name);
@@ -134,6 +139,8 @@ static bool is_one_with_files(const struct restored *restored)
     return n_stores != 0 && n_stores + 1 == restored->n && !is_directory_member(restored->files[0].name);
 }
 
+/* Puts the only database at `path`, and its stores and their files into its companion (saved_files.h). Returns an exit
+ * code. */
 static int place_with_companion(const struct restored *restored, const char *path)
 {
     char companion[RESTORED_PATH_SIZE];
@@ -148,7 +155,8 @@ static int place_with_companion(const struct restored *restored, const char *pat
     return rv == EXIT_OK ? saved_files_export(companion) : rv;
 }
 
-/* The directory may have had other stores before. */
+/* Writes out the files of the restored stores. It goes by the list, because the directory may have had other stores
+ * before. */
 static int export_stores(const struct restored *restored, const char *dir)
 {
     char store[RESTORED_PATH_SIZE], real[REAL_PATH_SIZE];
@@ -205,6 +213,8 @@ int restore_from_archive(const struct request *r, const char *path, const char *
         return complain(EXIT_USAGE, "--bind (DUST_BIND) begins a cluster with one database or with all. Restore "
                                     "without it, and run `dust start` on the directory");
     }
+
+    /* A single database can be written straight to `path`, unless that is an existing directory. */
     request.path = strcmp(path, beside) == 0 ? path : NULL;
     if ((request.path != NULL || settings->databases.n == 1) && folder_check_new(path, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
@@ -216,6 +226,8 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     restored_choose_work(beside, work);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
     stop_before_ending(abandon);
+
+    /* Answer at the new member's address meanwhile, so that a liveness probe does not kill a long restore. */
     port_keeper_start(r->bind);
     rv = restoring->restore(&request, &restored, &e);
     port_keeper_stop();
@@ -226,6 +238,8 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     if (request.databases != NULL) {
         restored.cluster = (struct vid){{0}}; /* a part must not go on in the archive of the whole */
     }
+
+    /* Without files in the list, the library has written the only database to `path` itself. */
     if (request.databases == NULL && is_one_with_files(&restored) && !names_directory(r->args[1])) {
         rv = place_with_companion(&restored, path);
     } else {
@@ -280,6 +294,8 @@ int run_history(struct request *r)
         bool is_database = false;
 
         rv = one_file_history(r, &request, &is_database);
+
+        /* A path that turns out to be a database is listed below, as with --database. */
         if (!is_database) {
             return rv;
         }

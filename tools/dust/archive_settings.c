@@ -22,6 +22,7 @@ static int choose_point(const struct request *r, struct archive_settings *s)
     return EXIT_OK;
 }
 
+/* Parses --since as an index or a time, and checks that it is not after the end of the range. Returns an exit code. */
 static int read_since(struct archive_settings *s)
 {
     bool is_index = s->since == NULL || quantity_number(s->since, &s->since_value);
@@ -53,7 +54,8 @@ static int read_key(const struct request *r, struct archive_settings *s)
     return EXIT_OK;
 }
 
-/* Other variables are ignored without an archive. With this one ignored, a lost database would come up empty. */
+/* Refuses DUST_RESTORE_IF_EMPTY without an archive. Other variables are ignored without an archive. With this one
+ * ignored, a lost database would come up empty. */
 static int check_restore_variable(const struct request *r, const struct archive_settings *s)
 {
     const char *text = getenv("DUST_RESTORE_IF_EMPTY");

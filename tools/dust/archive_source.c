@@ -34,7 +34,8 @@ struct candidate {
 
 /* ---- the archive ---- */
 
-/* DUST_REFUSED: it is of no use for this member. */
+/* Finds where a known archive ends for this cluster, with its recorded key unless one was given. DUST_REFUSED: it is of
+ * no use for this member. */
 static int examine(const struct archive_module *module, const struct archive_settings *s, const struct vid *cluster,
     const struct known_archive *archive, struct candidate *c)
 {
@@ -49,6 +50,8 @@ static int examine(const struct archive_module *module, const struct archive_set
     return module->find_end(&reader, cluster, &c->end, &c->failure);
 }
 
+/* Puts the known archive that has most of the member's log into the request, and its keys into the settings. Returns an
+ * exit code. */
 static int choose_among_known(struct request *r, const struct vid *cluster, struct archive_settings *s)
 {
     struct candidate best = {.url = NULL}, c;
@@ -65,6 +68,7 @@ static int choose_among_known(struct request *r, const struct vid *cluster, stru
             best = c;
             has_readable = true;
         } else if (rv != DUST_REFUSED && best.url == NULL) {
+            /* Keep an unreadable one as the last resort, so that the subcommand reports why it fails. */
             best = c;
         }
         if (rv == DUST_REFUSED || (rv != DUST_OK && known.n > 1)) {
@@ -83,6 +87,8 @@ static int choose_among_known(struct request *r, const struct vid *cluster, stru
     return EXIT_OK;
 }
 
+/* Chooses the archive of the member whose first database is `first`, unless the request has named one. Returns an exit
+ * code. */
 static int find_archive(struct request *r, const char *first, struct archive_settings *s)
 {
     struct member member;
@@ -94,6 +100,8 @@ static int find_archive(struct request *r, const char *first, struct archive_set
     if (known_archives_read(first, &known, &e) != DUST_OK || member_load(DATA_DIR(first), &member, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "cannot find the archive of %s: %s. Add --archive URL", r->args[0], e.text);
     }
+
+    /* DUST_ARCHIVE counts only for a member without a record, because it may be meant for another. */
     if (known.n == 0 && r->n_urls != 0) {
         known.at[known.n++] = (struct known_archive){r->urls[0], ""};
     }
@@ -106,7 +114,7 @@ static int find_archive(struct request *r, const char *first, struct archive_set
 
 /* ---- the databases ---- */
 
-/* An archive does not name such a database. */
+/* Returns whether this is the member's only database, which an archive does not name. */
 static bool is_only_database(const char *first, const char *name)
 {
     char own[REAL_PATH_SIZE];
@@ -129,7 +137,8 @@ static bool was_archived_to(const char *first, const char *url)
     return false;
 }
 
-/* `member` is the first database of the member that the argument names, or NULL. */
+/* Turns the paths among the values of --database into the names that the archive has, and drops duplicates. `member` is
+ * the first database of the member that the argument names, or NULL. */
 static void name_databases(const char *argument, const char *member, struct selection *databases)
 {
     static char names[SELECTION_MAX][REAL_PATH_SIZE];
@@ -161,7 +170,8 @@ static const char *name_file(const char *text)
     return database_path_is_certain(text, first, name) ? name : text;
 }
 
-/* The first database and the directory stand for the whole member, and an added database for itself. */
+/* Selects the database at `path` if it is an added one. The first database and the directory stand for the whole
+ * member. */
 static void select_if_added(const char *path, const char *first, struct selection *databases)
 {
     static char name[REAL_PATH_SIZE];
@@ -188,6 +198,9 @@ bool archive_source_is_restored(const struct request *r)
     if (flags_any_given(r, GROUP_ARCHIVE) != NULL || r->force || names_directory(r->args[0])) {
         return true;
     }
+
+    /* Nothing on the command line asks for an archive. Read one if there is any, unless --bind asks for a new
+     * cluster. */
     known_archives_read(first, &known, &e);
     return flags_given(r, "--bind") == NULL && known.n + r->n_urls != 0;
 }
@@ -215,6 +228,8 @@ int archive_source_choose(struct request *r)
         return EXIT_OK;
     }
     rv = find_archive(r, first, s);
+
+    /* `dust undo` keeps its argument, because it also opens the live database. */
     if (rv == EXIT_OK && r->command->id != COMMAND_UNDO) {
         if (s->file == NULL) {
             select_if_added(argument, first, &s->databases);

@@ -108,6 +108,8 @@ static int report_missing(void)
     return EXIT_INCOMPLETE;
 }
 
+/* Uploads the remaining transactions until the deadline, and logs if any are left. Returns an exit code. The caller
+ * holds the mutex. */
 static int upload_rest(uint64_t until_ms)
 {
     int rv = archiver != NULL ? DUST_AGAIN : DUST_IO;
@@ -121,6 +123,8 @@ static int upload_rest(uint64_t until_ms)
     if (rv == DUST_OK || rv == DUST_MOVED) {
         return EXIT_OK;
     }
+
+    /* A removed member gets other advice, because starting it again would not help. */
     if (!ready_was_removed(settings->archiver.path)) {
         return report_missing();
     }
@@ -128,11 +132,12 @@ static int upload_rest(uint64_t until_ms)
     return EXIT_INCOMPLETE;
 }
 
-/* Any thread. */
+/* Makes the last upload once, or waits for the thread that is making it. Returns its exit code. Any thread. */
 static int make_last_upload(void)
 {
     uint64_t until_ms = last_upload_deadline_ms();
 
+    /* Do not block on the mutex, because the main thread may hang with it. */
     while (pthread_mutex_trylock(&mutex) != 0) {
         if (last_upload != NOT_ENDED) {
             return last_upload;
@@ -187,6 +192,8 @@ int archiving_tick(const char *path)
     if (module == NULL || archiver != NULL) {
         return EXIT_OK;
     }
+
+    /* The member is open by now, so other programs need no longer be kept away. */
     restore_if_empty_done();
     if (start_archiver(path, &e) != DUST_OK && strcmp(e.text, logged.text) != 0) {
         logged = e;
@@ -211,7 +218,8 @@ void archiving_abandon(void)
     stop_archiver();
 }
 
-/* The question whether an archive admits some cluster reads the first object of each generation, which needs its key. */
+/* Checks that the new keys open every target. It asks whether each admits an arbitrary cluster, because that reads the
+ * first object of each generation, which needs its key. */
 static int check_keys_fit(const struct keys *keys, struct err *e)
 {
     for (unsigned i = 0; i < settings->archiver.n_urls; i++) {
@@ -252,6 +260,8 @@ void archiving_reload(void)
         log_error("keeping the old archive keys", &e);
         return;
     }
+
+    /* The archiver's threads use the keys, so it has to stop before they change. */
     stop_archiver();
     settings->archiver.keys = keys;
     if (settings->archiver.path != NULL) {
@@ -260,7 +270,8 @@ void archiving_reload(void)
     settings->archiver.log("reloaded the archive keys");
 }
 
-/* Its files are plain databases then, or gone if it stood for a directory. `dust leave` has waited for the archives. */
+/* Returns whether the member has left its cluster. Its files are plain databases then, or gone if it stood for a
+ * directory. `dust leave` has waited for the archives. */
 static bool has_left(const char *path)
 {
     return !is_member(path) && !has_marks(path, false);
@@ -278,6 +289,8 @@ int archiving_stop(void)
         archiving_abandon();
         return EXIT_OK;
     }
+
+    /* An archiver that could not start earlier gets one more try, because an upload is still owed. */
     if (archiver == NULL && start_archiver(settings->archiver.path, &e) != DUST_OK) {
         log_error("cannot archive", &e);
     }
@@ -288,7 +301,8 @@ int archiving_stop(void)
 
 /* ---- dust archive ---- */
 
-/* The member may be restarting its Raft instance, or changing its host process. */
+/* Starts the archiver, and retries until the timeout while the member restarts its Raft instance or changes its host
+ * process. */
 static int start_when_possible(const struct request *r, const char *path)
 {
     uint64_t until = clock_ms() + (uint64_t)r->timeout_ms;
@@ -327,6 +341,8 @@ static void reload(void)
     archiving_reload();
 }
 
+/* Keeps the archiver running until a signal comes, every target refuses it, or the member is gone. Returns an exit
+ * code. */
 static int archive_until_stopped(sqlite3 *db, const char *path)
 {
     unsigned failed_looks = 0;
@@ -338,6 +354,8 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
             stop_archiver();
             return complain(EXIT_FAILED, "stopping, because no target accepts this member: see the errors above");
         }
+
+        /* Give up only when the member has been failed or missing for a second without a break. */
         failed_looks = has_failed(db) || !is_member(path) ? failed_looks + 1 : 0;
         if (failed_looks > 1000 / LOOK_MS) {
             archiving_abandon();
@@ -379,10 +397,14 @@ int run_archive(struct request *r)
         sqlite3_close(db);
         return complain(EXIT_FAILED, "cannot archive %s: run this as a user who may write to it", r->args[0]);
     }
+
+    /* The archive is of the whole member, so find its first database. A stale read needs no leader. */
     sqlite3_exec(db, "PRAGMA dust_consistency = stale", NULL, NULL, NULL);
     first = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'first_database'", NULL);
     path = first != NULL ? first : sqlite3_db_filename(db, "main");
     stop_orderly(path);
+
+    /* An interrupted restore is finished first, so that the archive does not get only some of the databases. */
     rv = restored_complete(path, log_line) ? start_when_possible(r, path) : EXIT_FAILED;
     if (rv == EXIT_OK) {
         rv = settings->once ? archive_once(db, r->args[0]) : archive_until_stopped(db, path);

@@ -54,6 +54,8 @@ static void copy_owner(const char *path, const char *dest)
     saved_owners_copy(path, real_path(dest, real));
 }
 
+/* Copies one database to `dest`. `say` is set if that is the whole backup. Returns EXIT_INCOMPLETE if the copy may lack
+ * commits. */
 static int back_up_one(const struct request *r, const char *path, const char *dest, bool say)
 {
     sqlite3 *db;
@@ -78,12 +80,15 @@ static bool is_copied(int rv)
     return rv == EXIT_OK || rv == EXIT_INCOMPLETE;
 }
 
+/* Returns whether row `n` of the list is a store of --files. The stores come last, so the last row tells whether there
+ * is any. */
 static bool has_store(char **cells, int n)
 {
     return n != 0 && is_file_store(cells[(size_t)n * 3]);
 }
 
-/* Holds the rows of the list from `first` to `n`. After a failure it holds none. */
+/* Opens the databases in the rows from `first` to `n`, and holds them at one point (backup_point.h). After a failure it
+ * holds none. */
 static int hold_rows(const struct request *r, char **cells, int first, int n, struct backup_point *point)
 {
     int rv = EXIT_OK;
@@ -116,7 +121,8 @@ static int back_up_held(sqlite3 *db, const char *path, const char *dest)
     return rv == EXIT_OK ? behind_log_warn(db, path) : rv;
 }
 
-/* `row` has the name, the path and the state. `held` may be NULL. */
+/* Copies one listed database into the directory `partial`. `row` has the name, the path and the state. `held` may be
+ * NULL. */
 static int back_up_row(const struct request *r, char **row, sqlite3 *held, const char *partial)
 {
     char dest[REAL_PATH_SIZE];
@@ -132,6 +138,8 @@ static int back_up_row(const struct request *r, char **row, sqlite3 *held, const
     }
     directory_make_parents(dest);
     rv = held != NULL ? back_up_held(held, row[1], dest) : back_up_one(r, row[1], dest, false);
+
+    /* Make the new directories between `partial` and the copy durable too. */
     for (char *slash; is_copied(rv) && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
         *slash = '\0';
         rv = folder_flush_parent(dest, &e) == DUST_OK ? rv : complain(EXIT_FAILED, "%s", e.text);
@@ -139,7 +147,8 @@ static int back_up_row(const struct request *r, char **row, sqlite3 *held, const
     return rv;
 }
 
-/* The packs come last, because copying them is long, and needs no transaction to stay open. */
+/* Copies the packs of each store beside the copy of its index. The packs come last, because copying them is long, and
+ * needs no transaction to stay open. */
 static int copy_packs(const struct request *r, char **cells, int n, const char *dir, bool keeps_folders)
 {
     char copy[2 * RESTORED_PATH_SIZE];
@@ -154,7 +163,8 @@ static int copy_packs(const struct request *r, char **cells, int n, const char *
     return rv;
 }
 
-/* The databases that a point has no room for are copied before it. */
+/* Copies all listed databases and packs into `partial`, and counts the complete copies. Returns an exit code. The
+ * databases that a point has no room for are copied before it. */
 static int copy_rows(const struct request *r, char **cells, int n, const char *partial, int *copied)
 {
     int first_held = n > BACKUP_POINT_MAX ? n - BACKUP_POINT_MAX + 1 : 1;
@@ -170,11 +180,14 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
     for (int i = 1; i <= n && rv != EXIT_BUSY; i++) {
         int one;
 
+        /* Only a member with stores needs a common point, so that its files match its databases. */
         if (i == first_held && has_store(cells, n) && (one = hold_rows(r, cells, i, n, &point)) != EXIT_OK) {
             rv = one;
         }
         one = back_up_row(r, cells + (size_t)i * 3, point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
         *copied += is_copied(one);
+
+        /* A failure outranks an incomplete copy, and that outranks success. */
         rv = !is_copied(one) || rv == EXIT_OK ? one : rv;
     }
     backup_point_close_databases(&point);
@@ -186,7 +199,8 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
     return rv;
 }
 
-/* It comes last, so that no other user can change a directory while root writes in it. */
+/* Gives the copies and their directories the owners of the originals. It comes last, so that no other user can change a
+ * directory while root writes in it. */
 static void copy_owners(char **cells, int n, const char *dest)
 {
     char real[REAL_PATH_SIZE], original[REAL_PATH_SIZE], copy[2 * REAL_PATH_SIZE];
@@ -205,6 +219,8 @@ static void copy_owners(char **cells, int n, const char *dest)
     }
 }
 
+/* Makes the backup in DEST.partial, renames that when it is complete, and writes out the files of --files. Returns an
+ * exit code. */
 static int copy_listed(const struct request *r, char **cells, int n, const char *dest)
 {
     char partial[REAL_PATH_SIZE + 16];
@@ -212,11 +228,15 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     struct err e;
 
     snprintf(partial, sizeof partial, "%s.partial", dest);
+
+    /* A store has all of the program's files, whatever their modes, so a backup with one is private. */
     if (mkdir(partial, has_store(cells, n) ? 0700 : 0777) != 0) {
         return complain(EXIT_FAILED, "cannot create %s: %s. %s", partial, strerror(errno),
             errno == EEXIST ? "Remove it, if it is left from an earlier backup" : "Choose another destination");
     }
     rv = copy_rows(r, cells, n, partial, &copied);
+
+    /* rmdir() succeeds only if nothing was copied. Otherwise the copies are kept. */
     if (!is_copied(rv) && rmdir(partial) == 0) {
         return rv;
     }
@@ -236,6 +256,7 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     return exported != EXIT_OK ? exported : rv;
 }
 
+/* Backs up all databases of the member in `dir` to the new directory `given`. Returns an exit code. */
 static int back_up_all(const struct request *r, const char *dir, const char *given)
 {
     char dest[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
@@ -244,6 +265,8 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     int rv, completeness, n = 0;
 
     snprintf(dest, sizeof dest, "%s", given);
+
+    /* Remove trailing slashes, because ".partial" is appended to the name. */
     for (size_t end = strlen(dest); end > 1 && dest[end - 1] == '/'; end--) {
         dest[end - 1] = '\0';
     }
@@ -267,7 +290,8 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     return rv == EXIT_OK ? completeness : rv;
 }
 
-/* The first row is the database, and the others are stores. It gets its name last. */
+/* Backs up a member's only database to `dest`, and its stores and their files to the companion (saved_files.h). The
+ * first row is the database, and the others are stores. */
 static int copy_with_files(const struct request *r, char **cells, int n, const char *dest)
 {
     char companion[RESTORED_PATH_SIZE], copy[2 * RESTORED_PATH_SIZE];
@@ -282,6 +306,8 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
     if (rv == EXIT_OK) {
         rv = saved_files_create_companion(dest, companion);
     }
+
+    /* Go backwards, so that `copy` is the database's afterwards. It gets its name last, when all else is complete. */
     for (int i = n; i >= 1 && rv == EXIT_OK; i--) {
         snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
         rv = backup_point_copy(point.dbs[i - 1], copy);
@@ -314,7 +340,8 @@ static int is_live_store(const char *store, void *unused)
     return is_member(store);
 }
 
-/* A member's only database takes the files along. */
+/* Backs up one database of a member that has --files. A member's only database takes the files along; any other is
+ * copied alone, with a warning. */
 static int back_up_beside_store(const struct request *r, const char *path, const char *dest)
 {
     char **cells = NULL;

@@ -11,7 +11,7 @@
 
 #define LOOK_MS 50
 
-/* `db` is to be closed after a failure too. Returns SQLite's code. */
+/* Opens a pack, or the file that its drop has left. `db` is to be closed after a failure too. Returns SQLite's code. */
 static int open_pack(const struct request *r, const char *pack, sqlite3 **db)
 {
     char dropped[PATH_MAX];
@@ -30,7 +30,8 @@ static int open_pack(const struct request *r, const char *pack, sqlite3 **db)
         *db, r->stale ? "PRAGMA dust_consistency = stale" : "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL);
 }
 
-/* A pack that is just being dropped is in neither place for a moment. */
+/* Copies a pack once this member has it up to `last_row`, and tries again until the timeout. A pack that is just being
+ * dropped is in neither place for a moment. */
 static int copy_pack(const struct request *r, const char *pack, int64_t last_row, const char *dest)
 {
     uint64_t until_ms = clock_ms() + (uint64_t)r->timeout_ms;
@@ -65,6 +66,8 @@ int backup_packs(const struct request *r, const char *index, const char *copy)
         sqlite3_close(db);
         return EXIT_OK; /* it has format 1 */
     }
+
+    /* Ask the copy of the index, not the live one, which packs it needs and up to which row. */
     if (rc == SQLITE_OK) {
         rc = sqlite3_prepare_v2(db, sql, -1, &used, NULL);
     }

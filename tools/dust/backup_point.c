@@ -28,7 +28,8 @@ static uint64_t sum_of_store_versions(const struct backup_point *p)
     return sum;
 }
 
-/* An unfinished statement holds the version. BEGIN might take the write lock. */
+/* Begins a read transaction on each connection. An unfinished statement holds the version, whereas BEGIN might take the
+ * write lock. */
 static int begin_reads(struct backup_point *p)
 {
     for (int i = 0; i < p->n; i++) {
@@ -69,6 +70,8 @@ int backup_point_hold(struct backup_point *p)
         end_reads(p);
         before = sum_of_store_versions(p);
         rv = begin_reads(p);
+
+        /* A store's version only grows, so an equal sum means that none has changed while the reads began. */
         if (rv != EXIT_OK || sum_of_store_versions(p) == before) {
             return rv;
         }
@@ -77,6 +80,7 @@ int backup_point_hold(struct backup_point *p)
     return EXIT_OK;
 }
 
+/* Copies the connection's database into the existing file `dest`, with SQLite's backup API. */
 static int copy_pages(sqlite3 *db, const char *dest, struct err *e)
 {
     sqlite3_backup *backup = NULL;
@@ -84,6 +88,7 @@ static int copy_pages(sqlite3 *db, const char *dest, struct err *e)
     bool is_done;
     int rv = DUST_OK;
 
+    /* The "unix" VFS bypasses dust, so that the copy is a plain database. */
     if (sqlite3_open_v2(dest, &to, SQLITE_OPEN_READWRITE, "unix") == SQLITE_OK) {
         backup = sqlite3_backup_init(to, "main", db, "main");
     }

@@ -13,7 +13,8 @@
 #define NEXT_BLOCKED NEXT_PATH "state = 'blocked'"
 #define NEXT_STORE NEXT_PATH "path GLOB '*/" FILE_STORE_PREFIX "*" FILE_STORE_SUFFIX "'"
 
-/* It frees `path`. No statement stays open, because that would be a reader of the first database. */
+/* Returns the query's next path after `path`, which it frees. No statement stays open, because that would be a reader
+ * of the first database. */
 static char *next_path(sqlite3 *db, const char *query, char *path)
 {
     char *next = one_text(db, query, path);
@@ -22,7 +23,7 @@ static char *next_path(sqlite3 *db, const char *query, char *path)
     return next;
 }
 
-/* The last member's own `dust run` soon takes the lock, and has all files then. */
+/* Brings the files on this machine up to date with the store. Returns an exit code. */
 static int write_files(const struct request *r, sqlite3 *db, const char *store)
 {
     const char *first = sqlite3_db_filename(db, "main");
@@ -31,6 +32,8 @@ static int write_files(const struct request *r, sqlite3 *db, const char *store)
     struct err e;
 
     dust_opener = OPENER_READER; /* or a directory's member would try to import the manifest */
+
+    /* Only the last member waits. Its own `dust run` soon takes the lock, and has all files then. */
     while (last_write_out(first, store, &e) == DUST_AGAIN && is_last && clock_ms() < until_ms) {
         sqlite3_sleep(LOOK_MS);
     }
@@ -38,6 +41,8 @@ static int write_files(const struct request *r, sqlite3 *db, const char *store)
     if (e.code == DUST_OK || (e.code == DUST_AGAIN && !is_last)) {
         return EXIT_OK;
     }
+
+    /* The cluster still has the files, so they need not keep this member from leaving. */
     if (!is_last) {
         log_warning("the files of --files may be out of date here: %s", e.text);
         return EXIT_OK;
@@ -72,7 +77,8 @@ static bool is_catching_up(sqlite3 *db)
     return one_int(db, "SELECT count(*) FROM temp.dust_all_databases WHERE state = 'catching up'", 0) != 0;
 }
 
-/* The command may have started the member just now. It then has to learn which databases it has, and which are blocked. */
+/* Waits a moment until the member knows which databases it has, and which are blocked. The command may have started it
+ * just now. */
 static void await_databases(const struct request *r, sqlite3 *db)
 {
     int limit_ms = r->timeout_ms < CATCH_UP_MS ? r->timeout_ms : CATCH_UP_MS;

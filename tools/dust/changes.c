@@ -65,6 +65,7 @@ static int open_reader(struct printer *p, struct err *e)
     return rv;
 }
 
+/* Sets the index up to which the events are printed: the member's head, or the cursor if that is further. */
 static int find_end(struct printer *p, struct err *e)
 {
     struct node_version head;
@@ -105,6 +106,7 @@ static int await_end(struct printer *p, bool waits_if_stopped, struct err *e)
     uint64_t index = 0;
     int rv;
 
+    /* A second reader follows the feed's progress, so that the printing one keeps its position. */
     query.after = &end;
     p->since_ms = clock_ms();
     rv = feed_reader_open(&query, &probe, e);
@@ -123,6 +125,8 @@ static int await_end(struct printer *p, bool waits_if_stopped, struct err *e)
             rv = DUST_OK;
             break;
         }
+
+        /* DUST_AGAIN means that the feed runs, but is behind. Any other result here means that it cannot go on now. */
         if (rv == DUST_AGAIN) {
             rv = explain_lag(p, index, e);
         } else if (!waits_if_stopped) {
@@ -146,7 +150,8 @@ static int reopen_at_oldest(struct printer *p, struct err *e)
     return open_reader(p, e);
 }
 
-/* Output is flushed between events, so that a signal does not cut a line short. Returns true at the end. */
+/* Prints one piece of an event. Output is flushed between events, so that a signal does not cut a line short. Returns
+ * true at the end. */
 static bool print_piece(struct printer *p, const struct feed_piece *piece)
 {
     fwrite(piece->text, 1, piece->len, stdout);
@@ -169,7 +174,8 @@ static bool is_output_closed(void)
     return fflush(stdout) != 0 || (poll(&out, 1, 0) == 1 && (out.revents & POLLERR) != 0);
 }
 
-/* There is nothing to print. Returns DUST_AGAIN to go on. */
+/* Waits a moment when there is nothing to print. Returns DUST_AGAIN to go on, DUST_OK at the end, or DUST_CLOSED if it
+ * gives up. */
 static int await_more(struct printer *p, int reason, struct err *e)
 {
     uint64_t index = feed_reader_index(p->reader);
@@ -181,6 +187,7 @@ static int await_more(struct printer *p, int reason, struct err *e)
     if (reason == DUST_AGAIN && (index < p->after.index || !p->request->follow)) {
         explain_lag(p, index, e);
     } else if (reason == DUST_AGAIN) {
+        /* With --follow, a feed that has no news is not late, so the timeout begins again. */
         p->since_ms = clock_ms();
         p->has_warned = false;
         err_set(e, reason, "nothing has changed");
@@ -192,6 +199,7 @@ static int await_more(struct printer *p, int reason, struct err *e)
     return DUST_AGAIN;
 }
 
+/* Prints events until the end is reached, the output is closed, or the feed fails. */
 static int print_events(struct printer *p, struct err *e)
 {
     int rv = DUST_AGAIN;
@@ -211,7 +219,7 @@ static int print_events(struct printer *p, struct err *e)
     return rv;
 }
 
-/* A directory stands for all databases of its member. */
+/* Limits the query to the database that the argument names. A directory stands for all databases of its member. */
 static int choose_database(struct printer *p, const char *argument, struct err *e)
 {
     static char real[REAL_PATH_SIZE];
@@ -229,7 +237,8 @@ static int choose_database(struct printer *p, const char *argument, struct err *
                : rv;
 }
 
-/* A database of a directory may have been dropped, or be created later. */
+/* Finds the first database of the argument's member. A database of a directory need not exist: it may have been
+ * dropped, or be created later. */
 static bool find_member(const char *argument, char *first)
 {
     return is_member(first_database_named(argument, first)) ||
@@ -257,8 +266,9 @@ static void note_absent_name(void *user, const char *text)
     *has_absent_name = true;
 }
 
-/* A name that was dropped or renamed is only in the events, and the feed may be behind the databases. So a name is refused only
- * after all events up to the end have been searched. */
+/* Reports the tables and databases of the query that do not exist. A name that was dropped or renamed is only in the
+ * events, and the feed may be behind the databases. So a name is refused only after all events up to the end have been
+ * searched. */
 static int check_names(struct printer *p, struct err *e)
 {
     bool has_absent_name = false;
@@ -299,6 +309,8 @@ int run_changes(struct request *r)
         return rv;
     }
     setvbuf(stdout, buffer, _IOFBF, sizeof buffer);
+
+    /* --follow without --after begins at the present. Otherwise an empty cursor stands for the oldest event. */
     p.query.after = r->after != NULL || !r->follow ? &p.after : NULL;
     rv = choose_database(&p, r->args[0], &e);
     if (rv == DUST_OK) {

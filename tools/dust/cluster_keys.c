@@ -36,6 +36,8 @@ static bool has_first_key_of(const struct keys *keys, const struct keys *other)
     return false;
 }
 
+/* Accepts the given keys only if they are one round of a rotation away from the member's own. The first key encrypts,
+ * so each list must have the other's first. */
 static int check_round(const struct keys *own, const struct keys *given, const char *keyfile, struct err *e)
 {
     char hint[KEY_HINT_TEXT];
@@ -57,6 +59,7 @@ static int check_round(const struct keys *own, const struct keys *given, const c
     return DUST_OK;
 }
 
+/* Replaces the keys in the data directory with those of the key file, if they differ and pass check_round(). */
 static int store(const char *dir, const char *keyfile, struct err *e)
 {
     struct keys given = {.n = 0}, own = {.n = 0};
@@ -87,6 +90,8 @@ void cluster_keys_reload(const char *path, const char *keyfile, void (*log)(cons
     }
     data_dir(dir, sizeof dir, real_path(path, real));
     snprintf(stored, sizeof stored, "%s/key", dir);
+
+    /* Several processes of one member may get the signal. The lock lets them go one at a time. */
     fd = open(stored, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
         flock(fd, LOCK_EX);

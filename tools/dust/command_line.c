@@ -19,7 +19,8 @@
 
 static char directory[REAL_PATH_SIZE];
 
-/* Not in SQLite's memory, because that is shut down once more. */
+/* Stores the text as a field of the record, and frees the builder. The copy is not in SQLite's memory, because SQLite
+ * is shut down once more. */
 static bool finish(sqlite3_str *text, enum start_field field, struct start_record *out)
 {
     static char *texts[START_FIELDS];
@@ -36,6 +37,7 @@ static bool finish(sqlite3_str *text, enum start_field field, struct start_recor
 
 /* ---- the flags ---- */
 
+/* Returns the field of the start record that shows this flag, or LEFT_OUT. */
 static enum start_field part_of(const struct flag *flag)
 {
     static const struct {
@@ -56,7 +58,8 @@ static enum start_field part_of(const struct flag *flag)
     return flag->group == GROUP_HTTP ? START_HTTP_FLAGS : START_OTHER_FLAGS;
 }
 
-/* A variable may be meant for another command, while the same flag would be refused. */
+/* Decides whether the flag's variable belongs in the recorded command line. A variable may be meant for another
+ * command, while the same flag would be refused. */
 static bool takes_variable(const struct plan *plan, const struct flag *flag)
 {
     const struct request *r = plan->request;
@@ -103,6 +106,8 @@ static void append_each(sqlite3_str *words, const struct flag *flag, const char 
     }
 }
 
+/* Appends the flag with its value or values, quoted for a shell. It appends nothing if the flag has no value or is
+ * off. */
 static void append_flag(sqlite3_str *words, const struct request *r, const struct flag *flag)
 {
     const char *value = value_of(r, flag);
@@ -117,6 +122,7 @@ static void append_flag(sqlite3_str *words, const struct request *r, const struc
     } else if (typed_is_blank(value)) {
         return;
     } else if (part_of(flag) == START_PRIVATE_FLAGS && r->given[flag_number(flag)] == NULL) {
+        /* The value came from a variable and may be a secret, so the command only refers to that variable. */
         sqlite3_str_appendf(words, " %s \"${%s:?}\"", flag->name, flag->variable);
     } else if (flag->argument != NULL) {
         append_each(words, flag, &value, 1);
@@ -132,6 +138,7 @@ static bool is_in_effect(const struct plan *plan, const struct flag *flag)
     return flag_belongs_to(flag, r->command) && (r->given[flag_number(flag)] != NULL || takes_variable(plan, flag));
 }
 
+/* Returns whether the command depends on the current directory, because it has a program or a relative path. */
 static bool needs_directory(const struct plan *plan)
 {
     const struct flag *flag;
@@ -187,6 +194,7 @@ struct pattern_search {
     char last[REAL_PATH_SIZE], next[REAL_PATH_SIZE];
 };
 
+/* Keeps the pattern, relative to `home`, in `next` if it is the smallest one so far after `last`. */
 static bool consider_pattern(void *ctx, const char *pattern)
 {
     char absolute[2 * REAL_PATH_SIZE], real[REAL_PATH_SIZE], relative[REAL_PATH_SIZE];
@@ -200,6 +208,7 @@ static bool consider_pattern(void *ctx, const char *pattern)
     return false;
 }
 
+/* Returns the patterns relative to `home`, one on each line. They are sorted, so that members can compare them. */
 static sqlite3_str *patterns_from(const char *home, const char *list)
 {
     struct pattern_search s = {.home = home};
@@ -226,6 +235,8 @@ bool command_line_locate(const struct request *r, const char *first, struct star
         snprintf(path, sizeof path, "%s", r->args[0]);
         return true;
     }
+
+    /* The path is absolute or relative, as the user's own was. */
     if (r->data != NULL || r->db[0] == '/') {
         snprintf(path, sizeof path, "%s", is_directory_member(first) ? home : first);
     } else {

@@ -53,6 +53,7 @@ bool config_find(const char *name, char out[PATH_MAX])
            (looks_in_system_directory() && is_in(SYSTEM_DIRECTORY, name, out));
 }
 
+/* Writes the names of the directory's files of flags to `out`, with ", " between them, and returns their number. */
 static unsigned list_directory(const char *directory, char out[PATH_MAX])
 {
     DIR *stream = opendir(directory);
@@ -114,6 +115,8 @@ bool config_set(struct config *c, const char *name, const char *value)
     if (before != NULL && strcmp(before, value != NULL ? value : "") == 0) {
         return true; /* the line keeps its place */
     }
+
+    /* Add the new line before the old ones are removed, so that a failure changes nothing. */
     if (!config_add(c, name, value)) {
         return false;
     }
@@ -162,7 +165,8 @@ char *config_text(const struct config *c)
 
 /* ---- reading it ---- */
 
-/* A line that was copied from a command may end in a backslash. */
+/* Trims the line in place. That includes a backslash at its end, which a line that was copied from a command may
+ * have. */
 static char *without_blanks(char *line)
 {
     size_t n = strlen(line);
@@ -214,7 +218,8 @@ int config_parse(const char *text, const char *source, struct config *out, struc
     return rv;
 }
 
-/* Whoever can write the file can have dust run a command, through --health. */
+/* Reads the file's text, unless another user could have written it. Whoever can write it can have dust run a command,
+ * through --health. */
 static int read_trusted(int fd, const char *path, char text[CONFIG_BYTES_MAX + 1], struct err *e)
 {
     struct stat st;

@@ -39,6 +39,8 @@ static bool is_relative_path(const struct flag *flag, const char *value)
     return is_path && pasted_trim(value, flag->syntax, &n)[0] != '/';
 }
 
+/* Refuses a line that is not one well-formed flag of `dust run`, with an absolute path if it takes one. Returns an exit
+ * code. */
 static int check_line(const struct config_line *line, unsigned number)
 {
     const struct flag *flag = flag_of(command_named("run"), line->name);
@@ -64,11 +66,14 @@ static bool is_wanted(const struct request *r, const char *name)
            (command_is_among(r->command, TAKE_LOCK) && strcmp(name, "--lock") == 0);
 }
 
+/* Checks all lines, and takes the flags that this subcommand wants and that neither the command line nor a variable has
+ * set. Returns an exit code. */
 static int take_lines(struct request *r, take_value_fn take)
 {
     const char *on_command_line[FLAGS_MAX];
     int rv = EXIT_OK;
 
+    /* Taking a flag marks it as given. Work from a copy, so that the file can repeat a flag. */
     memcpy((void *)on_command_line, (void *)r->given, sizeof on_command_line);
     for (unsigned i = 0; rv == EXIT_OK && i < config.n; i++) {
         const struct config_line *line = &config.lines[i];
@@ -89,6 +94,7 @@ static int take_lines(struct request *r, take_value_fn take)
 
 /* ---- the member ---- */
 
+/* Returns whether the command line has left out the argument that names the member. */
 static bool lacks_member(const struct request *r)
 {
     if (r->command->id == COMMAND_RUN) {
@@ -104,7 +110,7 @@ static bool lacks_member(const struct request *r)
     return r->n == r->command->min - 1;
 }
 
-/* A directory gets a slash, because it may not exist yet. */
+/* Supplies the missing argument from the file's --data, --member or --db. Returns an exit code. */
 static int add_member(struct request *r)
 {
     static char member[PATH_MAX + 1];
@@ -117,7 +123,11 @@ static int add_member(struct request *r)
         return complain(EXIT_USAGE, "%s has neither --data nor --db. Add one, or give the member's path", path);
     }
     text = pasted_trim(text, SYNTAX_PLAIN, &n);
+
+    /* A directory gets a slash, because it may not exist yet. */
     snprintf(member, sizeof member, "%.*s%s", (int)n, text, data != NULL && r->command->id == COMMAND_SERVE ? "/" : "");
+
+    /* Patterns stand for the directory before their first wildcard or separator. */
     wildcard = strpbrk(member, "*?[:");
     if (wildcard != NULL) {
         *wildcard = '\0';
@@ -135,7 +145,8 @@ static int add_member(struct request *r)
 
 /* ---- choosing the file ---- */
 
-/* *name stays NULL if there is no file, and the missing argument is reported as ever. */
+/* Chooses the machine's only file of flags, if the subcommand needs one. *name stays NULL if there is no file, and the
+ * missing argument is reported as ever. */
 static int guess_name(const struct request *r, const char **name)
 {
     static char names[PATH_MAX];
@@ -149,7 +160,7 @@ static int guess_name(const struct request *r, const char **name)
     return EXIT_OK;
 }
 
-/* `dust setup` has the name of a unit, so users give that here too. */
+/* Sets `path` to the file of this name. It accepts NAME.service too, because `dust setup` takes the name of a unit. */
 static bool find_file(const char *name)
 {
     const char *suffix = strrchr(name, '.');

@@ -40,6 +40,8 @@ static void wait_one_period(void)
     }
 }
 
+/* Is the timer's thread. It ends the process when a whole period passes in which the database's files have not grown,
+ * unless it is cancelled. */
 static void *expire(void *unused)
 {
     int64_t bytes;
@@ -118,6 +120,7 @@ void deadline_begin_statement(const struct request *r, sqlite3 *db, sqlite3_stmt
     }
     leader = one_text(db, "SELECT dust_leader()", NULL);
     if (leader == NULL) {
+        /* Either hook stops the timer, so that it cannot end the process during a long query or a commit. */
         sqlite3_commit_hook(db, on_progress, NULL);
         sqlite3_progress_handler(db, PROGRESS_STEPS, on_progress, NULL);
         deadline_begin(r, sqlite3_db_filename(db, "main"), "no leader is known, and the statement has changed nothing");

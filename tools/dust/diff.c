@@ -30,7 +30,8 @@ static int read_flags(struct diff *d)
     return EXIT_OK;
 }
 
-/* The store of --files does not count, so a single database needs no name beside it. */
+/* Returns whether the range has only transactions of the member's first database. The store of --files does not count,
+ * so a single database needs no name beside it. */
 static bool is_range_of_first(const struct versions *v)
 {
     struct span span;
@@ -42,7 +43,8 @@ static bool is_range_of_first(const struct versions *v)
     return is_read && v->found.transaction.database == 0 && span.first.database == 0 && span.stranger.index == 0;
 }
 
-/* The newest transaction of several databases would hide that one of the names is wrong. */
+/* Checks that the archive has each database of --database. The newest transaction of several databases would hide that
+ * one of the names is wrong. */
 static int check_databases(const struct versions *v)
 {
     const struct selection *all = &v->settings->databases;
@@ -62,6 +64,8 @@ static int check_databases(const struct versions *v)
     return EXIT_OK;
 }
 
+/* Finds the transaction or the end of the range, and restores the versions before and after it. Returns an exit
+ * code. */
 static int restore_versions(struct diff *d)
 {
     struct versions *v = &d->versions;
@@ -79,22 +83,28 @@ static int restore_versions(struct diff *d)
         return complain(
             EXIT_FAILED, "transaction %" PRIu64 " is of the database %s. Leave out --database", t->index, t->name);
     }
+
+    /* --before ends a range just before the transaction that it has found. */
     d->last = t->index - (d->is_range && d->flags->wanted == WANTED_BEFORE);
     if (!d->is_range) {
         return versions_restore(v, WANTED_INDEX, t->index - 1, t->index);
     }
+
+    /* An empty range compares the last version with itself. */
     if (v->settings->since_value >= (v->settings->since_kind == WANTED_INDEX ? d->last : t->time_us)) {
         return versions_restore(v, WANTED_INDEX, d->last, d->last);
     }
     return versions_restore(v, v->settings->since_kind, v->settings->since_value, d->last);
 }
 
+/* Prints the difference as one JSON event, in the form of the change feed's. */
 static int print_event(const struct diff *d, const struct listing_request *listing, struct err *e)
 {
     const struct archived_transaction *t = &d->versions.found.transaction;
     struct buffer time = {.data = NULL};
     int rv;
 
+    /* The time is known only if the range ends with the transaction that was found. */
     if (!json_append_time(&time, d->last == t->index ? t->time_us : 0)) {
         return out_of_memory(e);
     }
@@ -133,6 +143,7 @@ static int print_sql(const struct diff *d, struct err *e)
     return rv;
 }
 
+/* Prints the difference between the two restored versions, in the form that the flags ask for. */
 static int print_diff(const struct diff *d, struct err *e)
 {
     const struct archive_settings *s = d->flags;
@@ -157,6 +168,7 @@ static int print_diff(const struct diff *d, struct err *e)
     return s->prints_sql ? print_sql(d, e) : listing_print(&listing, e);
 }
 
+/* Runs `dust diff` for the database that the settings select. Returns an exit code. */
 static int diff_one_database(void *request)
 {
     const struct request *r = request;

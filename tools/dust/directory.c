@@ -52,6 +52,7 @@ void directory_explain_access(const char *path)
     unsigned user = (unsigned)geteuid();
     char dir[REAL_PATH_SIZE];
 
+    /* The directory is the path without its last slash and name; it is "/" or "." if that leaves nothing. */
     snprintf(dir, sizeof dir, "%.*s", n > 1 ? n - 1 : 1, n > 0 ? path : ".");
     if (faccessat(AT_FDCWD, dir, W_OK, AT_EACCESS) == 0) {
         return;
@@ -74,7 +75,8 @@ static int refuse_part(const char *dir, const char *first)
         (int)(patterns_file_name(first) - first), first);
 }
 
-/* `path` is DIR/.member, and `first` is the first database of the only member in DIR. */
+/* Makes the only member in `dir` that directory's member, with a symbolic link. `path` is DIR/.member, and `first` is
+ * that member's first database. */
 static int adopt(const char *dir, const char *path, const char *first)
 {
     char real[REAL_PATH_SIZE];
@@ -85,6 +87,8 @@ static int adopt(const char *dir, const char *path, const char *first)
     if (strncmp(first, link, n) != 0) {
         return refuse_part(dir, first);
     }
+
+    /* The link is relative, so that the directory can be moved. Another process may have just made it. */
     if (symlink(first + n, path) != 0 && !is_member(path)) {
         return complain(EXIT_FAILED,
             "cannot create the link %s: %s. Check the directory's permissions, and what has "

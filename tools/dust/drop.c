@@ -19,7 +19,8 @@ struct store_use {
     bool is_used;
 };
 
-/* A store that fails may be dropped, because it is then filled again. */
+/* Notes whether a running `dust run` uses the store. A store that fails may be dropped, because it is then filled
+ * again. */
 static void note_use(void *ctx, const struct sync_status *status)
 {
     struct store_use *use = ctx;
@@ -40,7 +41,7 @@ static bool is_store_in_use(const char *member, const char *name)
     return use.is_used;
 }
 
-/* Each has the index's name up to the end of the lock's, and then the sign. */
+/* Drops all packs of a store. Each has the index's name up to the end of the lock's, and then FILE_PACK_SIGN. */
 static void drop_packs(sqlite3 *db, const char *index)
 {
     static const char sql[] =
@@ -53,6 +54,8 @@ static void drop_packs(sqlite3 *db, const char *index)
     }
 }
 
+/* Drops the database `name` on all members, and says where its file is kept. It refuses a pack, and a store that is in
+ * use. Returns an exit code. */
 static int drop(const struct request *r, const char *member, const char *name)
 {
     char *id = NULL;
@@ -70,6 +73,8 @@ static int drop(const struct request *r, const char *member, const char *name)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* The kept file is named after the id, which cannot be looked up after the drop. */
     id = one_text(db, "SELECT id FROM temp.dust_databases WHERE name = ?", name);
     deadline_begin(r, member, "the cluster has not confirmed the drop, which may still take effect");
     sqlite3_free(one_text(db, "SELECT dust_drop(?)", name));
@@ -90,7 +95,8 @@ static int drop(const struct request *r, const char *member, const char *name)
     return rv;
 }
 
-/* After a file, a path would look like a second file to drop. */
+/* Returns the name that the second argument stands for. It may be a path only after a directory, because after a file
+ * it would look like a second file to drop. */
 static const char *name_of_argument(const struct request *r, char name[REAL_PATH_SIZE])
 {
     char first[REAL_PATH_SIZE], member[REAL_PATH_SIZE];

@@ -39,10 +39,12 @@ struct table {
     int rows, columns;
 };
 
+/* Returns a cell of a fetched table by its row and the name of its column, or NULL. */
 static const char *value(void *tables, enum fact_table which, size_t row, const char *column)
 {
     const struct table *t = (const struct table *)tables + which;
 
+    /* dust_status has a row for each name, so there the name chooses the row. */
     for (int i = 1; which == FACTS_STATUS && i <= t->rows; i++) {
         char **pair = t->cells + (size_t)i * 2;
 
@@ -50,6 +52,8 @@ static const char *value(void *tables, enum fact_table which, size_t row, const 
             return pair[1];
         }
     }
+
+    /* The first row from sqlite3_get_table() has the names of the columns. */
     for (int i = 0; which != FACTS_STATUS && row < (size_t)t->rows && i < t->columns; i++) {
         if (strcmp(t->cells[i], column) == 0) {
             return t->cells[(row + 1) * (size_t)t->columns + (size_t)i];
@@ -70,7 +74,8 @@ static void examine_store(const char *path, const char *store, struct findings *
     sqlite3_close(db);
 }
 
-/* A store with an error has a finding as a database. `db` is the member's first database. */
+/* Adds the findings about the files on this machine and about each store. A store with an error is left out, because it
+ * has a finding as a database. `db` is the member's first database. */
 static void examine_files(const char *path, const char *first, sqlite3 *db, int64_t member, struct findings *found)
 {
     struct local_member local = {first, one_int(db, HAS_DATA, 1) != 0, excluded_path_is};
@@ -106,6 +111,8 @@ void examine_files_often(const char *path, const char *first, int64_t member, st
         sqlite3_close(db);
         due_ms = clock_ms() + (clock_ms() - began_ms) * REST_FACTOR;
     }
+
+    /* The caller frees its findings, so it gets copies of the texts. */
     for (size_t i = 0; i < last.n; i++) {
         struct finding copy = last.list[i];
 
@@ -132,7 +139,7 @@ static void print_archive_checks(struct table *tables)
     }
 }
 
-/* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
+/* Reads the running member's tables, and adds the findings about them and about its files. Returns an exit code. */
 static int examine(const struct request *r, const char *path, bool prints_checks, struct findings *found)
 {
     static const char *const queries[FACT_TABLES] = {[FACTS_STATUS] = "SELECT name, value FROM temp.dust_status",
@@ -159,6 +166,7 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     for (int i = 0; rv == EXIT_OK && i < FACT_TABLES; i++) {
         struct table *t = &tables[i];
 
+        /* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
         if (sqlite3_get_table(db, queries[i], &t->cells, &t->rows, &t->columns, NULL) != SQLITE_OK &&
             i == FACTS_STATUS) {
             rv = complain_sql(db, path);
@@ -203,6 +211,8 @@ int examine_member(const struct request *r, const char *path, bool prints_checks
     if (findings_of_retired_member(path, first, found)) {
         return EXIT_OK;
     }
+
+    /* Try the host process's socket first, because opening a stopped member would start it. */
     rv = link_connect(&link.fd, data_dir(dir, sizeof dir, first), &e);
     if (rv == DUST_OK) {
         rv = attachment_hello(&link, 0, 0, false, &welcome, until, &e);

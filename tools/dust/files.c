@@ -28,6 +28,7 @@ static const struct action actions[] = {
         "The files that were never stored are no longer reported.", "no file is reported as never stored"},
 };
 
+/* Runs the action's SQL on one store, and sets *has_acted if that changes a row. Returns an exit code. */
 static int act_on_store(const struct request *r, const struct action *action, const char *path, bool *has_acted)
 {
     sqlite3 *db;
@@ -45,6 +46,7 @@ static int act_on_store(const struct request *r, const struct action *action, co
     return rv;
 }
 
+/* Carries out the action on each of the member's stores, and fails if it has changed none. Returns an exit code. */
 static int act(const struct request *r, const struct action *action, const char *member)
 {
     bool has_store = false, has_acted = false;

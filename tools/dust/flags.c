@@ -94,6 +94,7 @@ static int read_time(const char *name, const char *text, uint64_t *time_us)
     return EXIT_OK;
 }
 
+/* Parses a duration within the flag's limits. Returns an exit code. */
 static int read_duration(const struct flag *flag, const char *name, const char *text, uint64_t *ms)
 {
     char min[DURATION_TEXT_SIZE], max[DURATION_TEXT_SIZE];
@@ -140,7 +141,7 @@ static int add_item(const struct flag *flag, const char *name, const char *item)
     return EXIT_OK;
 }
 
-/* The command line's items have been added already, and a variable's have not. */
+/* Gives *out the items of a list. The command line's items have been added already, and a variable's have not. */
 static int read_selection(const struct flag *flag, const char *name, const char *text, struct selection *out)
 {
     const struct selection *s = &selections[flag_number(flag)];
@@ -154,7 +155,7 @@ static int read_selection(const struct flag *flag, const char *name, const char 
     return rv;
 }
 
-/* A URL may hold a secret, so the error does not repeat it. */
+/* Takes a text, and refuses two likely mistakes. A URL may hold a secret, so the error does not repeat it. */
 static int read_text(const struct flag *flag, const char *name, const char *text, const char **out)
 {
     if (flag->separator == NULL && flag->syntax != SYNTAX_SQL && pasted_has_two_urls(text)) {
@@ -168,6 +169,7 @@ static int read_text(const struct flag *flag, const char *name, const char *text
     return EXIT_OK;
 }
 
+/* Parses the text by the flag's kind, and stores it in the flag's field of `fields`. Returns an exit code. */
 static int read_value(const struct flag *flag, const char *name, const char *text, void *fields)
 {
     void *field = (char *)fields + flag->offset;
@@ -201,7 +203,8 @@ static const char *variable_of(const struct flag *flag)
     return typed_is_blank(text) ? NULL : text;
 }
 
-/* The library and the program of `dust run` read some of the variables too. */
+/* Trims the flags' variables in the environment itself, because the library and the program of `dust run` read some of
+ * them too. */
 static int trim_variables(void)
 {
     const struct flag *flag;
@@ -235,6 +238,8 @@ int flags_read_group(const struct request *r, enum flag_group group, void *field
         if (flag->group != group || !flag_belongs_to(flag, r->command)) {
             continue;
         }
+
+        /* The command line comes first, then the variable, and then the default. */
         if (r->given[i] != NULL && missing != NULL) {
             rv = complain(EXIT_USAGE, "%s has no effect without %s. Add %s %s", flag->name, missing->name,
                 missing->name, missing->argument);
@@ -295,7 +300,7 @@ static int add_url(struct request *r, const char *url)
     return EXIT_OK;
 }
 
-/* The variable may hold several URLs, with white space between them. */
+/* Adds the URLs of DUST_ARCHIVE, which has white space between them. */
 static int read_url_variable(struct request *r, const char *list)
 {
     char *rest = NULL, *url = strtok_r(trimmed(list, SYNTAX_PLAIN), SPACE, &rest);
@@ -304,6 +309,7 @@ static int read_url_variable(struct request *r, const char *list)
     while (rv == EXIT_OK && url != NULL) {
         char *next = strtok_r(NULL, SPACE, &rest);
 
+        /* A comma or a semicolon before the next URL was meant as a separator, and would become a part of this one. */
         if (next != NULL && strchr(",;", url[strlen(url) - 1]) != NULL) {
             return refuse_two_urls(r);
         }
@@ -313,7 +319,8 @@ static int read_url_variable(struct request *r, const char *list)
     return rv;
 }
 
-/* Where the first argument is an archive or its member, the flag or the variable can stand in for that. */
+/* Completes the archives from DUST_ARCHIVE. Where the first argument is an archive or its member, the flag or the
+ * variable can stand in for that. */
 static int read_urls(struct request *r)
 {
     const struct flag *flag = flag_find(r->command, "--archive", strlen("--archive"));
@@ -324,6 +331,8 @@ static int read_urls(struct request *r)
     if (is_argument && has_argument && pasted_has_two_urls(r->args[0])) {
         return refuse_two_urls(r);
     }
+
+    /* The argument is a member's path, so the URLs are that member's archives, and do not replace it. */
     if (is_argument && has_argument && is_member(database_named(r->args[0], named))) {
         is_argument = false;
     }
@@ -344,7 +353,7 @@ static int read_urls(struct request *r)
 
 /* ---- the command line ---- */
 
-/* SQL is searched for comments too, so there only the subcommand's own flags count. */
+/* Returns whether the word after the flag `taker` is a flag itself, so that the value is missing. */
 static bool is_another_flag(const struct command *c, const struct flag *taker, const char *word)
 {
     size_t n = strcspn(word, "=");
@@ -353,6 +362,9 @@ static bool is_another_flag(const struct command *c, const struct flag *taker, c
     if (strcmp(word, "--help") == 0) {
         return true;
     }
+
+    /* SQL is searched for comments too, which begin with two hyphens. So there only the subcommand's own flags
+     * count. */
     if (taker->syntax == SYNTAX_SQL) {
         return flag_find(c, word, n) != NULL;
     }
@@ -364,6 +376,7 @@ static bool is_another_flag(const struct command *c, const struct flag *taker, c
     return strcmp(word, "--") == 0 || strcmp(word, "-h") == 0;
 }
 
+/* Records a value for the flag, from the command line or the file of flags. Returns an exit code. */
 static int take_value(struct request *r, const struct flag *flag, const char *value)
 {
     size_t number = flag_number(flag);
@@ -373,6 +386,8 @@ static int take_value(struct request *r, const struct flag *flag, const char *va
         return complain(EXIT_USAGE, "the value of %s is empty: use %s %s", flag->name, flag->name,
             flag->argument != NULL ? flag->argument : "alone");
     }
+
+    /* A repeated flag either adds to its value, or replaces it. check_repeats() judges a replacement later. */
     if (is_another && flag->separator != NULL) {
         value = joined(r->given[number], flag->separator, value);
     } else if (is_another && !flag_adds(flag)) {
@@ -393,6 +408,7 @@ static int take_untrimmed_value(struct request *r, const struct flag *flag, cons
     return take_value(r, flag, trimmed(value, flag->syntax));
 }
 
+/* Refuses, or warns of, each flag whose value a later one has replaced. Returns an exit code. */
 static int check_repeats(const struct request *r)
 {
     bool is_range = flags_given(r, "--since") != NULL;
@@ -444,6 +460,8 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
             "the value of %s is missing before %.*s: use %s %s. If that is the value, join the two with '='", word,
             (int)strcspn(argv[*i + 1], "="), argv[*i + 1], word, flag->argument);
     }
+
+    /* The value follows the '=', or is the next argument. A switch alone means 1. */
     value = value != NULL ? value + 1 : flag->argument == NULL ? "1" : argv[++*i];
     return take_untrimmed_value(r, flag, value);
 }
@@ -468,6 +486,8 @@ static bool is_flag(const struct command *c, const char *word)
            !(c->id == COMMAND_SQL && (strchr(word, '\n') != NULL || isspace((unsigned char)word[2])));
 }
 
+/* Sorts the words after the subcommand into flags and arguments. With --help it prints the help and exits. Returns an
+ * exit code. */
 static int take_words(struct request *r, int argc, char **argv)
 {
     bool flags_have_ended = false;
@@ -485,6 +505,8 @@ static int take_words(struct request *r, int argc, char **argv)
             r->args[r->n] = trimmed_argument(r, argv[i]);
             r->n++;
             r->n_before_end_of_flags += !flags_have_ended;
+
+            /* Whatever follows the name of a program is that program's, even without "--". */
             flags_have_ended = flags_have_ended || (command_runs_program(r->command) && r->n >= r->command->min);
         }
     }
@@ -533,6 +555,7 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
         rv = read_urls(r);
     }
     if (rv == EXIT_OK) {
+        /* Count only now, because the file of flags or an archive's URL may have supplied an argument. */
         rv = count_arguments(r);
     }
     if (rv == EXIT_OK) {

@@ -68,7 +68,7 @@ static bool is_stopped(void)
     return stop_requested() != 0;
 }
 
-/* A program has to find its files replicated. Without one, the other services need not wait for the import. */
+/* Imports the files that the plan names: once, and again after host_import_again(). Returns an exit code. */
 static int tick_import(void)
 {
     const struct plan *plan = host.plan;
@@ -78,6 +78,9 @@ static int tick_import(void)
     if (host.is_starting && !restored_complete(host.first, plan->log)) {
         return EXIT_FAILED;
     }
+
+    /* A program has to find its files replicated. Without one, the other services need not wait for the import, which
+     * then begins when the member is ready. */
     if ((host.has_imported && !is_repeated) ||
         !(host.is_starting ? plan->has_program : member_state_is_ready(&host.now))) {
         return EXIT_OK;
@@ -240,8 +243,9 @@ static void *transfer(void *db)
     return NULL;
 }
 
-/* If the other voters stop at the same time, dust_transfer waits for a new leader that never comes. So it runs in a
- * thread, which is given up once the member is not ready any more. Returns false if that thread still uses the connection. */
+/* Gives the leadership away before a stop, if this member has it. If the other voters stop at the same time,
+ * dust_transfer waits for a new leader that never comes. So it runs in a thread, which is given up once the member is
+ * not ready any more. Returns false if that thread still uses the connection. */
 static bool hand_over(void)
 {
     char why[READY_TEXT_MAX];
@@ -270,6 +274,7 @@ static bool hand_over(void)
 
 /* ---- the host ---- */
 
+/* Opens the member, begins to follow its log and the signals, and starts the services. Returns an exit code. */
 static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
 {
     int rv = open_it(ctx, &host.db);
@@ -277,6 +282,8 @@ static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* Only now is the first database certain, because a join can make the path an added database. */
     first_database(path, host.first);
     member_state_init(&host.now, host.first);
     own_start_opened(host.first);
@@ -298,6 +305,8 @@ int host_start(const struct plan *plan, const char *path, host_open_fn open_it, 
     host.is_starting = true;
     snprintf(host.first, sizeof host.first, "%s", real_path(path, real));
     own_start_opening(host.first);
+
+    /* The services come first, so that a restore precedes the open, and a bad flag creates nothing. */
     rv = prepare_services();
     if (rv == EXIT_OK) {
         rv = open_and_attach(path, open_it, ctx);
@@ -329,6 +338,8 @@ enum host_news host_tick(void)
     if (!host.now.is_leaving) {
         own_start_tick(host.now.host_pid == getpid());
     }
+
+    /* Changes are compared with what was last logged, so that those of a quiet time are logged afterwards. */
     if (logs_events()) {
         member_state_log_changes(
             &host.logged, &host.now, host.plan->has_program ? host.first : host.plan->request->args[0]);
@@ -350,6 +361,7 @@ int host_stop(void)
 {
     int rv;
 
+    /* A member that has left has no log, so there is no last upload to make. */
     if (host.now.has_left && host.db != NULL) {
         stop_finishing();
         archiving_abandon();

@@ -93,8 +93,9 @@ static bool is_worth_logging(int kind)
     return !plan->has_program && kind != SQLITE_SCHEMA && (is_grave || plan->http.listen == NULL);
 }
 
-/* Some failures show no fault: what has to be tried again, as during an election; what was stopped on request; a commit
- * whose outcome is left open, as when all members stop; and whatever a removed member can no longer do. */
+/* Returns the prefix for a line with this code. Some failures show no fault, and are only warnings: what has to be
+ * tried again, as during an election; what was stopped on request; a commit whose outcome is left open, as when all
+ * members stop; and whatever a removed member can no longer do. */
 static const char *label_of(int code, bool is_own)
 {
     int kind = code & 0xff;
@@ -111,6 +112,8 @@ static const char *label_of(int code, bool is_own)
     return code == SQLITE_IOERR_COMMIT_ATOMIC ? "warning: " : "error: ";
 }
 
+/* Is SQLite's log callback. It logs what the library and SQLite report, unless that is diverted or of no use to the
+ * user. */
 static void on_log(void *ctx, int code, const char *text)
 {
     static __thread struct log_line line;
@@ -121,11 +124,15 @@ static void on_log(void *ctx, int code, const char *text)
 
     (void)ctx;
     host_log_set_removed(is_removed);
+
+    /* A long message comes in pieces, and is handled once it is whole. */
     text = log_join_pieces(text, &line);
     if (text == NULL) {
         return;
     }
     is_own = strncmp(text, OWN_PREFIX, strlen(OWN_PREFIX)) == 0;
+
+    /* The start record tells other commands what the member is waiting for. */
     if (strstr(text, OWN_PREFIX REPORT_BOOTSTRAPPING) == text || strstr(text, OWN_PREFIX REPORT_JOINING) == text) {
         own_start_waiting(text + strlen(OWN_PREFIX));
     }
@@ -135,6 +142,8 @@ static void on_log(void *ctx, int code, const char *text)
         }
         return;
     }
+
+    /* Leave out the complaints that follow from leaving the cluster, and SQLite's own minor errors. */
     if (is_own ? (is_closed || is_removed || code == SQLITE_READONLY) && is_leaving()
                : !is_worth_logging(kind) || is_leaving()) {
         return;

@@ -48,6 +48,7 @@ static bool has_leader(const char *first)
     return is_known;
 }
 
+/* Adds a plain SQLite file to the member by opening it, and counts and logs the result. */
 static void import_file(struct import *im, const char *path)
 {
     char why[2 * ERR_TEXT_MAX], ignored[HOST_LOG_ERROR_SIZE];
@@ -67,6 +68,7 @@ static void import_file(struct import *im, const char *path)
         im->n_imported++;
         say(im, "imported %s", path);
     } else if (!has_leader(im->first)) {
+        /* The failure says nothing about this file, and the others would fail too. */
         im->is_postponed = true;
     } else {
         im->n_refused++;
@@ -90,6 +92,7 @@ static bool is_directory(const char *path)
     return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
+/* Decides whether the import enters a directory. It skips dust's own, and those of another cluster's member. */
 static enum tree_step visit_directory(struct import *im, const char *path)
 {
     char first[REAL_PATH_SIZE], inside[REAL_PATH_SIZE + 16];
@@ -112,6 +115,7 @@ static enum tree_step visit_directory(struct import *im, const char *path)
     return TREE_ENTER;
 }
 
+/* Imports one entry of the directory tree, or warns of why the databases there are not replicated. */
 static enum tree_step visit(void *ctx, const char *path, enum tree_kind kind)
 {
     char first[REAL_PATH_SIZE];
@@ -151,7 +155,8 @@ void import_matches(struct import *im, const char *patterns, enum reach reach)
     matches_visit_files(patterns, reach, import_match, im);
 }
 
-/* A member writes the checksums after the file. This only saves waking every database: the member judges the file. */
+/* Returns whether the file has changed since its checksums did, which a member writes after the file. This only saves
+ * waking every database: the member judges the file. */
 static bool may_be_replaced(const char *path)
 {
     struct stat file, sums;

@@ -46,7 +46,8 @@ static void add(struct known_archives *all, struct known_archive entry)
     }
 }
 
-/* Links stay in it, because Kubernetes moves a secret behind its link. */
+/* Prefixes a relative path with the current directory. Links stay in it, because Kubernetes moves a secret behind its
+ * link. */
 static void make_absolute(const char *path, char out[2 * PATH_MAX])
 {
     char dir[PATH_MAX] = "";
@@ -67,6 +68,8 @@ void known_archives_note(const struct archiver_options *archiver, const char *ke
     known_archives_read(first_database(archiver->path, first), &old, &e);
     merged.n = 0;
     merged.text[0] = '\0';
+
+    /* The list is limited, and the first entries stay. A single upload must not displace a continuous archiver's. */
     for (unsigned i = 0; !is_continuous && i < old.n && i < ARCHIVE_TARGETS_MAX; i++) {
         add(&merged, old.at[i]);
     }

@@ -83,6 +83,8 @@ int member_id_find(sqlite3 *db, const char *text, uint64_t *id)
     }
     member_search_begin(&search, text);
     rv = visit_members(db, member_search_consider, &search);
+
+    /* The user may have given a name for a member that is listed by its IP address, or the reverse. */
     if (rv == EXIT_OK && search.id == 0) {
         rv = search_by_ip_address(db, &search);
     }

@@ -51,7 +51,8 @@ void member_options_set_timeout(struct request *r, uint64_t ms)
     }
 }
 
-/* The library would log the same warning again, so this process forgets the variable unless it runs a program. */
+/* Warns of each variable that looks like a misspelled one of dust's. The library would log the same warning again, so
+ * this process forgets the variable unless it runs a program. */
 static void warn_of_misspelled_variables(const struct request *r)
 {
     char name[256];
@@ -67,10 +68,13 @@ static void warn_of_misspelled_variables(const struct request *r)
                 unsetenv(name);
             }
         }
+
+        /* unsetenv() moves the later entries up, so advance only if this one has stayed. */
         i += environ[i] == entry;
     }
 }
 
+/* Checks the option's variable, and takes its value unless a flag has set the option. Returns an exit code. */
 static int read_variable(struct request *r, const struct member_option *opt)
 {
     const char *value = option_variable(opt);
@@ -99,7 +103,8 @@ static bool goes_into_uri(const struct command *c, const struct member_option *o
     return c->id != COMMAND_RUN && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
 }
 
-/* Afterwards r->values has the option only if it goes into the URI, or to a program. */
+/* Moves the option to where the library is to find it, as member_options.h lists. Afterwards r->values has the option
+ * only if it goes into the URI, or to a program. */
 static int pass_on(struct request *r, const struct member_option *opt)
 {
     const char **value = &r->values[opt - option_table];
@@ -152,7 +157,8 @@ static void default_join_timeout(struct request *r)
     }
 }
 
-/* tools/run/launch_plan.c warns if `bind` or `join` is among them. */
+/* Warns of a member's options that `dust run` gets without --db. tools/run/launch_plan.c warns if `bind` or `join` is
+ * among them. */
 static void warn_without_patterns(const struct request *r)
 {
     char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
@@ -189,6 +195,7 @@ int member_options_finish(struct request *r)
     const struct command *c = r->command;
     int rv = EXIT_OK;
 
+    /* The variables have not been added yet, so a value can only be a flag's. */
     r->join_is_flag = value_of(r, "join") != NULL;
     if (makes_members(c)) {
         warn_of_misspelled_variables(r);

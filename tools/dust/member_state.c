@@ -24,6 +24,7 @@ static const char *text_of(const struct cell *c)
     return c->type == CELL_TEXT ? c->text : "";
 }
 
+/* Reads one of dust's tables through a connection, into rows like those of ready_fetch(). */
 static bool select_table(sqlite3 *db, const char *table, struct rows *out)
 {
     char sql[64];
@@ -77,6 +78,8 @@ static bool read_status(struct member_state *s, const char *first, sqlite3 *db)
     return is_read;
 }
 
+/* Adds one row of dust_members to the state's list, and notes whether it is the leader, this member or another
+ * voter. */
 static void note_member(struct member_state *s, const struct cell *row)
 {
     const char *address = text_of(&row[ADDRESS]);
@@ -121,7 +124,8 @@ void member_state_init(struct member_state *s, const char *first)
     *s = (struct member_state){.data_directory = inode_of(DATA_DIR(first))};
 }
 
-/* The function answers even when the tables cannot be read. SQLITE_ERROR has no other cause than a database that is no member. */
+/* Updates the role, and returns whether the database is still a member. The function answers even when the tables
+ * cannot be read. SQLITE_ERROR has no other cause than a database that is no member. */
 static bool read_role(struct member_state *s, sqlite3 *db)
 {
     char *role = one_text(db, "SELECT dust_role()", NULL);
@@ -140,6 +144,8 @@ void member_state_look(struct member_state *s, const char *first, sqlite3 *db)
     host_log_divert(ignored);
     has_status = read_status(s, first, db);
     read_members(s, first, db);
+
+    /* Without a connection, a leave shows only in that the data directory is gone or is another one. */
     s->has_left = db != NULL ? !read_role(s, db) : s->data_directory == 0 || inode_of(dir) != s->data_directory;
     host_log_divert(NULL);
     is_stopped = strcmp(s->role, "stopped") == 0;
@@ -170,6 +176,7 @@ static void log_host_process(int64_t pid)
     }
 }
 
+/* Logs the changes of the role, the leader and the list of members, and a lasting loss of contact. */
 static void log_cluster_changes(const struct member_state *was, const struct member_state *now)
 {
     bool has_leader = now->leader[0] != '\0';
@@ -199,6 +206,8 @@ void member_state_log_changes(const struct member_state *was, const struct membe
     if (now->is_leaving && !was->is_leaving) {
         host_log("the member is leaving its cluster");
     }
+
+    /* The other changes only follow from the leave. */
     if (now->is_leaving) {
         return;
     }

@@ -26,6 +26,7 @@ static int offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, uint6
     return rv;
 }
 
+/* Waits until the member holds the lock that it was offered. Returns an exit code. */
 static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
 {
     uint64_t offered_ms = clock_ms();
@@ -45,6 +46,8 @@ static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
         if (row == NULL || row->next != member) {
             return complain(EXIT_FAILED, "the lock %s was released or has gone to another member meanwhile", h->name);
         }
+
+        /* Withdraw an offer that nobody accepts, so that the lock does not move at some later time. */
         if (row->state == LOCK_OFFERED && clock_ms() - offered_ms >= ACCEPT_MS &&
             offer(h, member, true, until, &e) == DUST_OK) {
             return complain(EXIT_FAILED,

@@ -52,6 +52,7 @@ struct job {
 
 static char staging[RESTORED_PATH_SIZE];
 
+/* Opens the archive and a temporary directory, and sets up the job from the flags. Returns an exit code. */
 static int begin(const struct request *r, struct job *j)
 {
     int rv = versions_begin(r, r->args[0], &j->v);
@@ -96,6 +97,8 @@ static const char *as_name(const char *path)
     return strncmp(path, "./", 2) == 0 ? path + 2 : path;
 }
 
+/* Tells the restore to fetch only the indexes of the chosen stores. It also notes whether the path is, or contains, a
+ * database. */
 static bool accepts_store(void *job, const char *name, bool is_dropped)
 {
     struct job *j = job;
@@ -125,6 +128,8 @@ static int fetch(
     return rv;
 }
 
+/* Looks the path up in one restored store, and adds the result to j->found. It fails if two stores have had the
+ * path. */
 static int search_store(struct job *j, const char *work, const struct restored_file *store, struct err *e)
 {
     struct finding *f = &j->found;
@@ -134,6 +139,8 @@ static int search_store(struct job *j, const char *work, const struct restored_f
     snprintf(file, sizeof file, "%s/%" PRIu64, work, store->id);
     saved_path_open(&p, file, store->name, j->path);
     f->may_have_existed = f->may_have_existed || p.key[0] != '\0' || p.has_forgotten;
+
+    /* Look for a file of the same name elsewhere, to suggest it in the error. */
     if (p.key[0] == '\0' && f->namesake[0] == '\0') {
         saved_path_namesake(&p, j->path, f->namesake);
     }
@@ -172,6 +179,8 @@ static int look_up(struct job *j, struct restore_request request)
         rv = search_store(j, work, &stores.files[i], &e);
     }
     free(stores.files);
+
+    /* DUST_VOID means that the archive has no store at that point, which is a finding and no error. */
     return rv == DUST_OK || rv == DUST_VOID ? EXIT_OK : fail(j, &e);
 }
 
@@ -196,6 +205,7 @@ static bool select_if_database(struct job *j)
     return false;
 }
 
+/* Explains why the path was not found, as exactly as the lookup allows. Returns EXIT_FAILED. */
 static int not_found(const struct job *j)
 {
     const struct finding *f = &j->found;
@@ -228,6 +238,8 @@ static int not_found(const struct job *j)
 
 /* ---- the last version of a path that is gone ---- */
 
+/* Looks at one version of a store during the search, and keeps in j->last the newest point at which the path
+ * existed. */
 static int note_last_version(void *job, const struct store_version *version, bool is_after, struct err *e)
 {
     struct job *j = job;
@@ -235,6 +247,8 @@ static int note_last_version(void *job, const struct store_version *version, boo
     struct saved_path p;
 
     saved_path_open(&p, version->file, version->name, j->path);
+
+    /* A changed entry has the mode 0 if it was deleted. */
     if (is_after && is_chosen_store(j, version->name)) {
         for (sqlite3_stmt *row = saved_path_changes(&p, j->seq); row != NULL; row = sql_next(&p.store, row)) {
             *(sqlite3_column_int64(row, 1) != 0 ? &has_stored : &has_deleted) = true;
@@ -297,6 +311,8 @@ static int fetch_packs(struct job *j, struct saved_path *p, struct err *e)
     } else if (request.user != NULL) {
         rv = fetch(j, request, work, &packs, e);
     }
+
+    /* The restore has named the files by their ids. */
     for (size_t i = 0; rv == DUST_OK && i < packs.n; i++) {
         snprintf(from, sizeof from, "%s/%" PRIu64, work, packs.files[i].id);
         snprintf(to, sizeof to, "%s/%s", j->v.dir, patterns_file_name(packs.files[i].name));
@@ -313,7 +329,8 @@ static void abandon(void)
     versions_end();
 }
 
-/* A directory has to be writable to get another parent. */
+/* Renames the result to its destination. A directory has to be writable to get another parent, so a read-only one is
+ * made so for the move. */
 static int move_into_place(const char *from, const char *to, struct err *e)
 {
     struct stat st;
@@ -330,7 +347,8 @@ static int move_into_place(const char *from, const char *to, struct err *e)
     return rv;
 }
 
-/* The result is written in a private directory beside its place. */
+/* Writes the path's content from the store to `to`. It works in a private directory beside that, so that the result
+ * appears whole or not at all. */
 static int write_result(const struct saved_path *p, const char *store, const char *to, struct err *e)
 {
     char real[REAL_PATH_SIZE], parent[REAL_PATH_SIZE], top[RESTORED_PATH_SIZE + 8], from[2 * RESTORED_PATH_SIZE];
@@ -352,7 +370,8 @@ static int write_result(const struct saved_path *p, const char *store, const cha
     return rv;
 }
 
-/* As with cp, a directory gets the result under its own name. Returns an exit code. */
+/* Chooses the path of the result, and refuses one that exists. As with cp, a directory gets the result under its own
+ * name. Returns an exit code. */
 static int choose_destination(const char *given, const char *path, char out[REAL_PATH_SIZE])
 {
     bool ends_with_slash = given[0] != '\0' && given[strlen(given) - 1] == '/';
@@ -372,6 +391,8 @@ static int choose_destination(const char *given, const char *path, char out[REAL
     return EXIT_OK;
 }
 
+/* Fetches the packs of the path that was found, writes it to the destination `given`, and says which version that is.
+ * Returns an exit code. */
 static int restore_found(struct job *j, const char *given)
 {
     const struct finding *f = &j->found;
@@ -381,6 +402,7 @@ static int restore_found(struct job *j, const char *given)
     struct err e;
     int rv;
 
+    /* The store finds its packs by its own name, so it needs that instead of its id. */
     snprintf(store, sizeof store, "%s/%s", real_path(j->v.dir, other), patterns_file_name(f->name));
     if (restored_move(f->file, store, &e) != DUST_OK) {
         return fail(j, &e);
@@ -421,12 +443,14 @@ static void say(const char *line)
     print_line("%s", line);
 }
 
+/* Restores the path as it was at the chosen point or, without one, in its last version. Returns an exit code. */
 static int restore(const struct request *r, struct job *j, bool *is_database)
 {
     const struct archive_settings *settings = j->v.settings;
     struct restore_request first;
     int rv;
 
+    /* For a range, restore the state at its beginning. */
     if (settings->since != NULL) {
         j->v.request.wanted = settings->since_kind;
         j->v.request.value = settings->since_value;
@@ -472,6 +496,8 @@ int one_file_restore(const struct request *r, bool *is_database)
 
 /* ---- the history ---- */
 
+/* Prints one change of a path as JSON or as a line of the table, and before the first one the opening bracket or the
+ * heading. */
 static void print_row(
     struct job *j, const struct store_version *at, const char *change, const char *path, int64_t mode, int64_t size)
 {
@@ -504,7 +530,8 @@ static void print_row(
     print_line("%-10" PRIu64 "  %s  %-7s  %12s  %s%s", at->index, time, change, bytes, path, S_ISDIR(mode) ? "/" : "");
 }
 
-/* Before the first transaction it lists what is there already, unless the range has a beginning of its own. */
+/* Prints what one version of a store has changed at or below the path. Before the first transaction it lists what is
+ * there already, unless the range has a beginning of its own. */
 static int list_version(void *job, const struct store_version *version, bool is_after, struct err *e)
 {
     struct job *j = job;
@@ -533,6 +560,7 @@ static int list_version(void *job, const struct store_version *version, bool is_
     return saved_path_close(&p, e);
 }
 
+/* Prints the path's history or, if it has not changed in the range, its present state. Returns an exit code. */
 static int list(struct job *j, const struct history_request *plain, bool *is_database)
 {
     const struct table_counter counter = {.look = list_version, .user = j, .dir = j->v.dir};

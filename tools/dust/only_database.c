@@ -24,6 +24,8 @@ int only_database_choose(const struct request *r, bool only_reads, const char **
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* The query gives NULL unless the program has exactly one database. */
     only = one_text(db, "SELECT CASE count(*) WHEN 1 THEN min(path) END " PROGRAMS_DATABASES, NULL);
     if (only != NULL) {
         snprintf(room, REAL_PATH_SIZE, "%s", only);

@@ -68,15 +68,18 @@ static bool is_short_run(void)
     return start_record_has(&own.record, START_KIND, START_RUN) && clock_ms() - own.began_ms < SHORT_RUN_MS;
 }
 
-/* Returns whether this process may replace the record, which is in its file. */
+/* Decides whether this process may replace the former record in its file, and takes over what still holds of that. */
 static bool succeed(const struct start_record *former)
 {
     bool is_same_program = is_as_own(former, START_PROGRAM);
 
+    /* A live process keeps its record, and a short command must not displace another program's. */
     if (start_record_has(former, START_STATE, START_ALIVE) || (is_short_run() && !is_same_program)) {
         return false;
     }
     own.had_record = true;
+
+    /* A passed rehearsal stays valid while the program and its check are the same. */
     if (is_same_program && is_as_own(former, START_PRIVATE_FLAGS) &&
         start_record_has(former, START_REHEARSAL, REHEARSAL_PASSED)) {
         own.record.field[START_REHEARSAL] = REHEARSAL_PASSED;
@@ -91,6 +94,8 @@ static bool is_superseded(const struct start_record *record)
     return names_file && start_record_has(record, START_STATE, START_STOPPED) && is_as_own(record, START_PROGRAM);
 }
 
+/* Returns whether this process may write its record. It also deletes the stopped records of the same program under
+ * other names. */
 static bool take_place(void)
 {
     static struct start_records stored;
@@ -108,6 +113,7 @@ static bool take_place(void)
     return is_free;
 }
 
+/* Encodes the record, without the program's arguments if it is too long with them. */
 static bool encode(struct start_records *out)
 {
     struct start_record shortened = own.record;
@@ -117,6 +123,8 @@ static bool encode(struct start_records *out)
     return start_records_add(out, &own.record) || start_records_add(out, &shortened);
 }
 
+/* Writes the record under a temporary name, and renames it. After a failure the old file stays, and the next tick tries
+ * again. */
 static void replace_file(void)
 {
     static struct start_records encoded;
@@ -128,6 +136,8 @@ static void replace_file(void)
     if (fd < 0) {
         return;
     }
+
+    /* The lock shows that this process is alive, so the file must have it before it gets its name. */
     if (!fd_write_all(fd, encoded.bytes, encoded.size, FD_POSITION) ||
         fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) != 0 ||
         rename(fresh, path_of(&own.record, (char[DATA_PATH_SIZE]){0})) != 0) {
@@ -155,7 +165,8 @@ static void look_at_key_file(void)
     sodium_memzero(&keys, sizeof keys);
 }
 
-/* The list in the file is the one that the next start gets. `dust setup` and `dust rehearse` add members to it. */
+/* Updates the record's --join from the file of flags. The list in the file is the one that the next start gets. `dust
+ * setup` and `dust rehearse` add members to it. */
 static void look_at_join_list(void)
 {
     char flags[sizeof own.join_flags], *word;
@@ -199,11 +210,13 @@ static void take_noted_run(void)
     pthread_mutex_unlock(&noted.mutex);
 }
 
+/* Brings the record up to date, and writes it if it has changed. */
 static void store(bool hosts_member)
 {
     const char *rehearsal = own.rehearsal;
     int turn;
 
+    /* A `dust run` without supervision is recorded only if it hosts the member. */
     if (own.request == NULL || (own.fd < 0 && !hosts_member && start_record_has(&own.record, START_KIND, START_RUN))) {
         return;
     }
@@ -216,6 +229,9 @@ static void store(bool hosts_member)
     if (!own.is_outdated) {
         return;
     }
+
+    /* Writers share the temporary name, so they take turns. One that finds the lock taken tries again at its next
+     * tick. */
     turn = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
     if (turn < 0) {
         return;
@@ -352,6 +368,8 @@ void own_start_note_run(const struct run_fields *run)
     pthread_mutex_unlock(&noted.mutex);
 }
 
+/* Decides whether a program that has ended with this status was a job, and not a server that is expected to run
+ * again. */
 static bool was_job(int status)
 {
     bool has_failed_at_once = WIFEXITED(status) && !own.had_record && clock_ms() - own.began_ms < FAILED_JOB_MS;

@@ -44,6 +44,8 @@ const char *pasted_trim(const char *text, enum flag_syntax syntax, size_t *n)
         *n = inner_len;
         return inner;
     }
+
+    /* Quotes and spaces may belong to SQL or to a command, so remove only a byte order mark and the line ending. */
     text = utf8_after_mark(text);
     *n = strlen(text);
     while (*n > 0 && (text[*n - 1] == '\r' || text[*n - 1] == '\n')) {
@@ -66,6 +68,8 @@ bool pasted_has_two_urls(const char *text)
         if (!begins_with(at, "http://") && !begins_with(at, "https://")) {
             continue;
         }
+
+        /* After a space it is a second URL. After a comma it is too, unless it goes on with a list in a parameter. */
         if (isspace((unsigned char)at[-1]) || (!has_inner_url && strchr(",;|", at[-1]) != NULL)) {
             return true;
         }

@@ -11,7 +11,8 @@
 #include "tools/dust/member_options.h"
 #include "vfs/util/typed.h"
 
-/* Beside a program, DUST_HTTP may be meant for a `dust serve`. */
+/* Reads the settings of the HTTP server, which `dust run` starts only for the flag --http. Beside a program, DUST_HTTP
+ * may be meant for a `dust serve`. */
 static int read_http(struct plan *plan, const struct request *r)
 {
     const char *flag = flags_any_given(r, GROUP_HTTP);

@@ -18,7 +18,7 @@
 static int listener = -1;
 static pthread_t thread;
 
-/* Ends when the socket is shut down. */
+/* Accepts and closes connections, until the socket is shut down. */
 static void *answer(void *unused)
 {
     (void)unused;
@@ -35,6 +35,7 @@ static void *answer(void *unused)
     }
 }
 
+/* Returns a socket that listens at this IP address, or -1. */
 static int listen_at(const struct address *a)
 {
     struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons(a->port)};

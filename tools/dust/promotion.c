@@ -105,6 +105,8 @@ void promotion_tick(const char *first, void (*log)(const char *line))
         other = one_int(db, plan_sql, -1);
     }
     sqlite3_close(db);
+
+    /* Promote only when that has been due for STEADY_MS, so that the reports have had time to show a closed path. */
     if (other < 0) {
         promotion.due_since_ms = 0;
     } else if (promotion.due_since_ms == 0) {

@@ -54,6 +54,7 @@ int complain_sql(sqlite3 *db, const char *what)
     int rc = sqlite3_extended_errcode(db);
     char *said = sqlite3_mprintf("%s", sqlite3_errmsg(db)), *why = NULL;
 
+    /* SQLite has only a fixed text for these errors, so ask dust for the cause. */
     if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_IOERR_COMMIT_ATOMIC) {
         why = reason(db);
     }

@@ -64,6 +64,8 @@ const struct cell *status_value(const struct rows *status, const char *name)
     return &none;
 }
 
+/* Returns DUST_OK if the rows of dust_status show no reason why the member is not ready, and otherwise sets that
+ * reason. */
 static int judge(const struct rows *status, struct err *e)
 {
     const struct cell *role = status_value(status, "role"), *failure = status_value(status, "failure");
@@ -116,7 +118,7 @@ static bool is_text(const struct cell *c, const char *text)
     return c->type == CELL_TEXT && strcmp(c->text, text) == 0;
 }
 
-/* What such a member knows of another holder may be out of date. Leaves `e` alone otherwise. */
+/* Replaces the error if the member is cut off, because what it knows of another holder may then be out of date. */
 static void explain_if_cut_off(struct link *link, const char *name, uint64_t until, struct err *e)
 {
     struct rows status = {.columns = 2};
@@ -129,7 +131,8 @@ static void explain_if_cut_off(struct link *link, const char *name, uint64_t unt
     rows_free(&status);
 }
 
-/* The lock does not depend on a leader, so an election does not take its holder out of a load balancer. */
+/* Checks that this member holds the lock, and that the lock is neither paused nor moving. The lock does not depend on a
+ * leader, so an election does not take its holder out of a load balancer. */
 static int check_lock(struct link *link, const char *name, uint64_t until, struct err *e)
 {
     enum { NAME, MEMBER, IS_SELF = 3, STATE };
@@ -155,7 +158,7 @@ static int check_lock(struct link *link, const char *name, uint64_t until, struc
     return rv;
 }
 
-/* An older host process has no such table, and takes no reports. */
+/* Checks that the lock's program runs, if it has a health check or is failing. */
 static int check_program(struct link *link, const char *name, uint64_t until, struct err *e)
 {
     enum { NAME = 2, STATE, HAS_CHECK, PROBLEM = 7 };
@@ -174,17 +177,22 @@ static int check_program(struct link *link, const char *name, uint64_t until, st
             }
         }
     }
+
+    /* Several processes may report the same name, and one that runs is enough. */
     if (unhealthy != NULL && !is_running) {
         rv = err_set(e, DUST_BUSY, "its program is %s%s%s", unhealthy[STATE].text,
             unhealthy[PROBLEM].type == CELL_TEXT ? ": " : "",
             unhealthy[PROBLEM].type == CELL_TEXT ? unhealthy[PROBLEM].text : "");
     }
     rows_free(&programs);
+
+    /* An older host process has no such table, and takes no reports. */
     return rv == DUST_VERSION ? DUST_OK : rv;
 }
 
-/* A holder that can use any of its databases stays ready, so that one bad file among many does not take it out of a load
- * balancer. An older host process has no such table. */
+/* Fails if all of the member's databases are blocked or have failed. A holder that can use any of its databases stays
+ * ready, so that one bad file among many does not take it out of a load balancer. An older host process has no such
+ * table. */
 static int check_databases(struct link *link, uint64_t until, struct err *e)
 {
     enum { NAME = 1, STATE = 3 };
@@ -206,6 +214,7 @@ static int check_databases(struct link *link, uint64_t until, struct err *e)
     return rv;
 }
 
+/* Has the host process confirm a linearizable read, which proves that the member has a leader and is up to date. */
 static int confirm_read(struct link *link, uint64_t until, struct err *e)
 {
     uint64_t now = clock_ms();
@@ -266,6 +275,8 @@ int64_t ready_host_pid(const char *path)
     return pid;
 }
 
+/* Returns whether the member can serve or, with `lock`, whether it runs that lock's program. If not, `why` has the
+ * reason. */
 static bool probe(const char *path, const char *lock, int timeout_ms, char why[READY_TEXT_MAX])
 {
     uint64_t until = clock_ms() + (uint64_t)timeout_ms;

@@ -127,6 +127,7 @@ static const char *place_of(const struct in_place *p, const char *staged, char o
     return out;
 }
 
+/* Checks that a recovered entry can be renamed to its place, and resets a store for the new cluster. */
 static enum tree_step prepare_staged(void *ctx, const char *path, enum tree_kind kind)
 {
     struct in_place *p = ctx;
@@ -176,11 +177,14 @@ static int keep_staged(struct in_place *p)
     return rv == EXIT_INCOMPLETE ? EXIT_OK : rv; /* the export has named the files that were never stored */
 }
 
+/* Recovers the databases into new/, without changing the member. *report is as for recover_to_staging(). Returns an
+ * exit code. */
 static int stage(struct in_place *p, bool force, char **report)
 {
     char name[NAME_SIZE];
     int rv;
 
+    /* What an earlier run has staged may be out of date. It is moved away, because nothing is ever deleted. */
     if (exists(p->work) && !move_to_numbered(p, p->work, "unfinished", name)) {
         return complain(EXIT_FAILED, "%s", p->error.text);
     }
@@ -194,6 +198,8 @@ static int stage(struct in_place *p, bool force, char **report)
     if (p->self.retired) {
         return keep_staged(p);
     }
+
+    /* The copies must be on disk before the switch begins to move the originals. */
     if (tree_walk(p->staged, DATABASE_DEPTH_MAX, prepare_staged, p) || !flush(p)) {
         return complain(EXIT_FAILED, "%s", p->error.text);
     }
@@ -202,7 +208,8 @@ static int stage(struct in_place *p, bool force, char **report)
 
 /* ---- switching ---- */
 
-/* It also finds the files of a database that the log has dropped or renamed. */
+/* Moves one of the member's added databases to old/. It goes by the data directories, so it also finds the files of a
+ * database that the log has dropped or renamed. */
 static enum tree_step set_added_aside(void *ctx, const char *path, enum tree_kind kind)
 {
     char database[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
@@ -221,6 +228,7 @@ static enum tree_step set_added_aside(void *ctx, const char *path, enum tree_kin
     return set_database_aside(p, database) && set_aside(p, database, DATA_SUFFIX) ? TREE_NEXT : TREE_STOP;
 }
 
+/* Moves one recovered file to its place, and whatever is there to old/. */
 static enum tree_step put_in_place(void *ctx, const char *path, enum tree_kind kind)
 {
     struct in_place *p = ctx;
@@ -237,7 +245,8 @@ static enum tree_step put_in_place(void *ctx, const char *path, enum tree_kind k
     return set_database_aside(p, place) && move(p, path, place) ? TREE_NEXT : TREE_STOP;
 }
 
-/* The directory is private, because some of the databases may have been in private ones. */
+/* Creates old/, and moves the first database into it. The directory is private, because some of the databases may have
+ * been in private ones. */
 static bool begin_switch(struct in_place *p)
 {
     char inside[NAME_SIZE];
@@ -248,6 +257,7 @@ static bool begin_switch(struct in_place *p)
     return set_database_aside(p, p->first) && flush(p);
 }
 
+/* Moves the added databases to old/, and the recovered ones to their places. It can be repeated. */
 static bool finish_switch(struct in_place *p)
 {
     char path[REAL_PATH_SIZE];
@@ -262,6 +272,8 @@ static bool finish_switch(struct in_place *p)
     if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode) && !set_aside(p, path, "")) {
         return false;
     }
+
+    /* The first data directory moves last, so that no new cluster can begin with only some of the databases. */
     return flush(p) && set_aside(p, p->first, DATA_SUFFIX) && flush(p);
 }
 
@@ -272,6 +284,8 @@ static int remove_if_empty(const char *path, const struct stat *st, int kind, st
     return 0;
 }
 
+/* Replaces the member's files with the staged ones, under the lock that keeps it from starting. `kept` gets the
+ * directory with the old files. Returns an exit code. */
 static int switch_files(struct in_place *p, bool has_begun, char kept[NAME_SIZE])
 {
     struct hostlock lock;
@@ -325,6 +339,8 @@ int recover_in_place(const struct request *r)
     if (strcmp(real_path(p.staged, real), p.staged) != 0 || strcmp(real_path(p.old, real), p.old) != 0) {
         return complain(EXIT_FAILED, "%s leads through a symbolic link. Remove that", p.work);
     }
+
+    /* An earlier run was interrupted while switching if old/ exists, and the member's first database has gone. */
     has_begun = exists(p.old) && !has_marks(p.first, false);
     (void)member_load(DATA_DIR(p.first), &p.self, NULL); /* the recovery explains a failure */
     if (!has_begun && (!p.self.retired || p.self.has_later_commits)) {

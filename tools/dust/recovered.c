@@ -106,6 +106,8 @@ static bool choose_root(struct search *s)
     bool is_part = false;
 
     restored_read_origin(s->first, origin);
+
+    /* A part's origin depends on its name, so try each tail of the path. The root is what comes before the match. */
     for (const char *slash = strchr(s->first, '/'); slash != NULL && !is_part; slash = strchr(slash + 1, '/')) {
         is_part = is_part_named(origin, slash + 1);
         name = is_part ? slash + 1 : name;
@@ -120,6 +122,7 @@ static bool choose_root(struct search *s)
 
 /* ---- the others ---- */
 
+/* Adds a database to those that were found, and takes the cluster from its origin if it is the first or a part. */
 static void add(struct search *s, const char *name, const uint8_t origin[ORIGIN_SIZE])
 {
     struct restored_file *files = realloc(s->found.files, (s->found.n + 1) * sizeof *files);
@@ -145,6 +148,7 @@ static bool is_saved_data(const struct search *s, const char *path)
     return s->store[0] == '\0' || !export_has_file(s->store, path);
 }
 
+/* Adds a file that has an origin and belongs to the new member, or notes that there are other databases. */
 static void consider_file(struct search *s, const char *path, const char *name)
 {
     bool is_wanted = s->takes_all || (s->patterns != NULL && patterns_match(s->patterns, path));
@@ -185,7 +189,8 @@ static bool has_origin(void *unused, const char *path)
     return is_importable(path) && restored_read_origin(path, origin);
 }
 
-/* The root may hold any number of other files, so it is searched only if there is a sign of saved databases. */
+/* Searches the root for databases that have an origin. The root may hold any number of other files, so it is searched
+ * only if there is a sign of saved databases. */
 static int find(struct search *s, bool is_likely, struct err *e)
 {
     if (!is_likely && (s->patterns == NULL || !matches_visit_files(s->patterns, REACH_NEAR, has_origin, NULL))) {
@@ -239,7 +244,8 @@ static int note_store(const char *path, void *ctx)
     return 0;
 }
 
-/* The holder of the lock would set such a file aside, because the store does not have it. */
+/* Adds a plain database beside a saved store, even without an origin. The holder of the lock would set such a file
+ * aside, because the store does not have it. */
 static enum tree_step add_if_saved_data(void *ctx, const char *path, enum tree_kind kind)
 {
     static const uint8_t no_origin[ORIGIN_SIZE];
@@ -255,8 +261,9 @@ static enum tree_step add_if_saved_data(void *ctx, const char *path, enum tree_k
 
 /* ---- deciding ---- */
 
-/* A directory member's first database only stands for the others. It must not count as data once they are gone, and it is
- * in the way of a member with another first database. A blank one without an origin is replaced. */
+/* Deletes a blank DIR/.member that a restore or an earlier start has left, if it is of no use. A directory member's
+ * first database only stands for the others. It must not count as data once they are gone, and it is in the way of a
+ * member with another first database. A blank one without an origin is replaced. */
 static int remove_if_useless(const struct search *s, bool was_listed, struct err *e)
 {
     char path[NAME_SIZE];
@@ -278,6 +285,7 @@ static int remove_if_useless(const struct search *s, bool was_listed, struct err
     return !is_useless || unlink(path) == 0 ? DUST_OK : err_sys(e, errno, "cannot delete %s", path);
 }
 
+/* Finds the saved databases and stores of a member that has not begun, and lists them for restored_import(). */
 static int prepare(struct search *s, bool only_joins, void (*log)(const char *line), struct err *e)
 {
     bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
@@ -294,6 +302,8 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Each start makes the list anew. A member that only joins gets its data from the cluster, and needs none. */
     rv = restored_forget_found(s->first, e);
     if (rv != DUST_OK || only_joins) {
         return rv;

@@ -26,6 +26,7 @@
 
 #define LOOK_MS 50
 
+/* Renames the database and its companions to PATH-replaced. It overwrites nothing. Returns an exit code. */
 static int set_aside(const char *path)
 {
     static const char *const suffixes[] = {"", "-journal", "-wal", "-shm"};
@@ -62,7 +63,8 @@ static off_t size_of(const char *path)
     return stat(path, &st) == 0 ? st.st_size : 0;
 }
 
-/* The stand-in (raft/databases/placement.h) is empty until all its pages have come, and has a journal while they are written. */
+/* Waits until the member has fetched the cluster's database as a stand-in (raft/databases/placement.h). Returns false
+ * if nothing arrives for the length of the timeout. */
 static bool await_stand_in(const struct request *r, sqlite3 *member, const char *first, const char *name)
 {
     char file[REAL_PATH_SIZE + 64], journal[sizeof file + 32], incoming[sizeof file + 32];
@@ -74,6 +76,8 @@ static bool await_stand_in(const struct request *r, sqlite3 *member, const char 
     snprintf(journal, sizeof journal, "%s-journal", file);
     snprintf(incoming, sizeof incoming, "%s" DATA_SUFFIX "/" DATA_INCOMING, file);
     sqlite3_free(id);
+
+    /* The stand-in is empty until all its pages have come, and has a journal while they are written. */
     while (size_of(file) == 0 || size_of(journal) != 0) {
         off_t arrived = size_of(file) + size_of(incoming);
 
@@ -100,6 +104,7 @@ static int refuse_failed(sqlite3 *member, const char *name, const char *path)
     return EXIT_FAILED;
 }
 
+/* Sets aside the file that blocks an added database, once the cluster's copy has arrived. Returns an exit code. */
 static int make_room(const struct request *r, sqlite3 *member, const char *first, const char *path)
 {
     char name[REAL_PATH_SIZE], wal[REAL_PATH_SIZE + 8];
@@ -122,6 +127,8 @@ static int make_room(const struct request *r, sqlite3 *member, const char *first
     if (!has_state(member, name, "blocked") || (access(path, F_OK) != 0 && access(wal, F_OK) != 0)) {
         return EXIT_OK;
     }
+
+    /* Until the cluster's copy is here, the file may be the last one. */
     if (!await_stand_in(r, member, first, name)) {
         return complain(EXIT_FAILED,
             "no other member has sent %s, so the file stays as it is. Run `dust doctor` on each member, and try again",
@@ -139,6 +146,7 @@ int run_refetch(struct request *r)
     struct progress *progress;
     int rv = EXIT_OK;
 
+    /* An added database is fetched as soon as its path is free. Only the first one needs refetch=1. */
     if (!names_directory(path) && member_responsible_for(file, first) && strcmp(first, file) != 0) {
         rv = connect_member(r, first, &member);
         if (rv == EXIT_OK) {

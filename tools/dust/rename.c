@@ -12,6 +12,7 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/util/patterns.h"
 
+/* Renames a database or a directory of databases on all members, and prints the result. Returns an exit code. */
 static int rename_in(const struct request *r, const char *member, const char *from, const char *to)
 {
     char *sql = sqlite3_mprintf("SELECT dust_rename(%Q, %Q)", from, to);
@@ -38,7 +39,8 @@ static int rename_in(const struct request *r, const char *member, const char *fr
     return rv;
 }
 
-/* A database moves into a directory. A directory gets the target's name, unless that is the root. */
+/* Works out the new name, below the member's root. A database moves into a directory. A directory gets the target's
+ * name, unless that is the root. */
 static bool name_target(const struct request *r, const char *first, const char *from, char to[REAL_PATH_SIZE])
 {
     char path[2 * REAL_PATH_SIZE];

@@ -90,6 +90,8 @@ struct candidate {
     struct summary summary;
 };
 
+/* Returns whether archive `a` is further than `b`: by the index within one cluster, then by descent, and else by the
+ * time. */
 static bool is_newer(const struct summary *a, const struct summary *b)
 {
     if (vid_equal(&a->cluster, &b->cluster)) {
@@ -126,6 +128,8 @@ static int find_archives(struct candidate found[ARCHIVE_TARGETS_MAX], unsigned *
             }
         }
     }
+
+    /* A target that cannot be read may have the data, so the cluster must not begin empty. */
     return *n != 0 ? DUST_OK : failure;
 }
 
@@ -166,7 +170,7 @@ static void *find_foreign(void *cluster)
     return (void *)foreign;
 }
 
-/* A target that hangs must not keep a member from starting, so the thread may be left behind with its argument. */
+/* Refuses the cluster if every archive is another's. It accepts the cluster if the targets do not answer in time. */
 static int check_briefly(const struct vid *cluster, struct err *e)
 {
     struct vid *copy = malloc(sizeof *copy);
@@ -176,6 +180,8 @@ static int check_briefly(const struct vid *cluster, struct err *e)
     if (copy == NULL) {
         return out_of_memory(e);
     }
+
+    /* A target that hangs must not keep a member from starting, so the thread may be left behind with its argument. */
     *copy = *cluster;
     if (pthread_create(&thread, NULL, find_foreign, copy) == 0 &&
         !thread_join_until(thread, &foreign, clock_ms() + BRIEF_CHECK_MS)) {
@@ -211,8 +217,8 @@ static bool has_empty_schema(void)
     return is_read && page[HEADER_SIZE] == 13 && page[HEADER_SIZE + 3] == 0 && page[HEADER_SIZE + 4] == 0; /* a leaf */
 }
 
-/* A program may have begun a cluster just by opening the missing file. Without that file, the library sets the data
- * directory aside and begins again (ext/member/replaced.c). */
+/* Checks an existing member against the archives. If it is refused, but is alone, stopped and empty, its file is set
+ * aside so that the archive is restored. */
 static int check_member(const struct member *self, const char *directory, struct err *e)
 {
     char aside[NAME_SIZE];
@@ -221,6 +227,9 @@ static int check_member(const struct member *self, const char *directory, struct
     if (rv != DUST_EXISTS || !member_is_alone(self) || folder_in_use(directory) || !has_empty_schema()) {
         return rv;
     }
+
+    /* A program may have begun this cluster just by opening the missing file. Without that file, the library sets the
+     * data directory aside and begins again (ext/member/replaced.c). */
     snprintf(aside, sizeof aside, "%s-replaced", database);
     return options->api->restoring_begin(database, true, NULL) == DUST_OK && rename(database, aside) == 0 ? DUST_OK
                                                                                                           : rv;
@@ -237,6 +246,7 @@ static int place(struct restored *restored, const char *to, struct err *e)
     return rv == DUST_OK ? DUST_OK : DUST_REFUSED;
 }
 
+/* Restores the newest usable archive into the file `to`, for a new cluster. DUST_NOTFOUND: there is no archive yet. */
 static int restore(const char *to, struct err *e)
 {
     struct restore_request r = {.path = to,
@@ -272,6 +282,8 @@ static int restore(const char *to, struct err *e)
         if (rv == DUST_OK) {
             return place(&restored, to, e);
         }
+
+        /* An archive that is not damaged may work again later, so fall back only to one that is about as new. */
         if (rv != DUST_CORRUPT && c->summary.time_us > least_us + ABOUT_AS_NEW_US) {
             least_us = c->summary.time_us - ABOUT_AS_NEW_US;
         }
@@ -319,6 +331,8 @@ int restore_if_empty_arrange(
     data_dir(directory, sizeof directory, database);
     o->api->set_new_cluster_hooks(&hooks);
     stop_before_ending(m->abandon_restore);
+
+    /* An existing member is checked now. For a new one, the library calls the hooks if it begins a cluster. */
     if (member_load(directory, &self, NULL) == DUST_OK && !abandoned_is_marked(directory) &&
         (has_marks(database, false) || !member_is_alone(&self))) {
         rv = vid_none(&self.cluster) ? DUST_OK : check_member(&self, directory, &e);

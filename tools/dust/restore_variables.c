@@ -44,6 +44,7 @@ static bool finds_owner(const struct request *r, struct address *bind)
     return matches_visit_members(typed_is_blank(patterns) ? "*" : patterns, REACH_NEAR, may_have_address, bind);
 }
 
+/* Decides whether the restored path is meant to replace the member that the variables describe. */
 static bool takes_place_of_member(const struct request *r, struct address *bind)
 {
     char real[REAL_PATH_SIZE], root[PATH_SIZE];
@@ -82,6 +83,7 @@ int restore_variables_choose(const struct request *r)
     }
     is_taken = bind.port != 0 && !port_keeper_is_free(text);
     if (flags_given(r, "--bind") != NULL) {
+        /* The variables are those of a member that is running, so its advertised address is not the new one's. */
         if (is_taken) {
             unsetenv("DUST_ADVERTISE");
         }

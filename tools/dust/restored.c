@@ -128,11 +128,13 @@ int restored_move(const char *from, const char *to, struct err *e)
     return folder_flush_parent(to, e);
 }
 
+/* Moves a file to its name below the root, and creates the directories between them. It replaces nothing. */
 static int put_in_place(const char *from, const char *root, const char *name, struct err *e)
 {
     char path[SIZE];
     int rv = check_is_free(root, name, e);
 
+    /* A store has all of the program's files, whatever their modes, so it is private. */
     if (is_file_store(name)) {
         (void)chmod(from, S_IRUSR | S_IWUSR);
     }
@@ -142,6 +144,7 @@ static int put_in_place(const char *from, const char *root, const char *name, st
     return rv == DUST_OK ? restored_move(from, join(root, name, path), e) : rv;
 }
 
+/* Writes into the database's header which cluster it comes from (vfs/format/lineage.h). */
 static int record_origin(const char *path, const struct vid *cluster, const char *part_name, struct err *e)
 {
     uint8_t origin[ORIGIN_SIZE];
@@ -186,6 +189,7 @@ static bool is_added(const struct restored_file *file, const struct restored_fil
     return file != first && strcmp(file->name, DIRECTORY_MEMBER) != 0;
 }
 
+/* Writes the file `names` into `dir`, durably, with every database that has to be added after `first`. */
 static int write_list(
     const struct restored *r, const struct restored_file *first, unsigned levels, const char *dir, struct err *e)
 {
@@ -223,7 +227,8 @@ static void unlock_directory(void)
     waiting_fd = -1;
 }
 
-/* The directory loses its name at once, so that no part of it is ever taken for the whole. */
+/* Deletes the directory of waiting databases. It loses its name at once, so that no part of it is ever taken for the
+ * whole. */
 static int remove_waiting(const char *path, struct err *e)
 {
     char waiting[SIZE], work[SIZE];
@@ -264,7 +269,8 @@ int restored_to_companion(const struct restored *r, const char *work, const char
     return rv;
 }
 
-/* The owner may be the one who starts the member, and could not take them then. */
+/* Gives the restored databases, their directories and the list to their owner. The owner may be the one who starts the
+ * member, and could not take them then. */
 static void give_directory(const struct restored *r, const char *dir, bool is_new)
 {
     char real[REAL_PATH_SIZE], first[SIZE], waiting[SIZE], names[SIZE];
@@ -282,12 +288,15 @@ static void give_directory(const struct restored *r, const char *dir, bool is_ne
     saved_owners_give(&owners, join(waiting, "names", names));
 }
 
+/* Moves all databases from the work directory to their names below `dir`. With `for_member`, it lists them for
+ * restored_import(). */
 static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
 {
     char from[SIZE], first[SIZE], waiting[SIZE];
     bool has_origin = !vid_none(&r->cluster);
     int rv = DUST_OK;
 
+    /* Check all names before anything moves, so that a file in the way leaves no partial restore. */
     for (size_t i = 0; rv == DUST_OK && i < r->n; i++) {
         rv = check_is_free(dir, r->files[i].name, e);
     }
@@ -310,6 +319,8 @@ static int fill_directory(const struct restored *r, const char *work, const char
             rv = restored_move(join(work, "names", from), join(waiting, "names", first), e);
         }
     }
+
+    /* The first database comes last, so that no member can begin before the others and the list are there. */
     return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
 }
 
@@ -325,6 +336,8 @@ int restored_to_directory(const struct restored *r, const char *work, const char
         }
         return rv;
     }
+
+    /* A new directory is filled under another name, so that it appears whole or not at all. */
     rv = mkdir(join(work, "root", tree), 0700) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", tree);
     if (rv == DUST_OK) {
         rv = fill_directory(r, work, tree, for_member, e);
@@ -357,6 +370,8 @@ static const struct restored_file *choose_first(const struct restored *r, const 
     if (has_name(path, r->files[0].name)) {
         return r->files;
     }
+
+    /* Take the database with the longest name that the path ends with. */
     for (const struct restored_file *f = r->files; f < r->files + r->n; f++) {
         found = has_name(path, f->name) && (found == NULL || strlen(f->name) > strlen(found->name)) ? f : found;
     }
@@ -413,6 +428,8 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Lock the directory before it gets its name, so that no other process deletes it as stale. */
     unlock_directory();
     lock_directory(work, 0);
     restored_discard(waiting_of(path, waiting));
@@ -467,7 +484,8 @@ int restored_forget_found(const char *path, struct err *e)
     return restored_were_found(path) ? remove_waiting(path, e) : DUST_OK;
 }
 
-/* Under root it gets the owner of its directory, as a file that `dust run` creates does. */
+/* Creates an empty first database for a directory member, with the origin of the others. Under root it gets the owner
+ * of its directory, as a file that `dust run` creates does. */
 static int create_first(const struct restored *r, const char *work, const char *path, struct err *e)
 {
     char file[SIZE], dir[SIZE];
@@ -516,6 +534,7 @@ int restored_list_found(const struct restored *r, const char *path, const char *
 
 /* ---- importing ---- */
 
+/* Adds the database at `path` to the member whose first database is `first`, by opening and reading it. */
 static int import_file(const char *path, const char *first, struct err *e)
 {
     char *uri = file_uri_in_member(path, first, "");
@@ -530,6 +549,7 @@ static int import_file(const char *path, const char *first, struct err *e)
         sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot add %s to the member: %s", path, sqlite3_errmsg(db));
     } else if (!label_exists(path)) {
+        /* The open has succeeded without making the file an added database. */
         rv = err_set(e, DUST_REFUSED, "%s belongs to another member. Move it away", path);
     }
     sqlite3_close(db);
@@ -553,8 +573,8 @@ static bool read_line(FILE *list, char line[SIZE], uint64_t *id, const char **na
 
 enum pass { PASS_PLACE, PASS_GIVE, PASS_IMPORT };
 
-/* One pass over the list. All files are put in place first, because that is quick, and a program that finds a file
- * does not create one. */
+/* Makes one pass over the list: it puts the files in place, gives them their owners, or imports them. All files are put
+ * in place first, because that is quick, and a program that finds a file does not create one. */
 static int go_through(FILE *list, const char *first, enum pass pass, struct err *e)
 {
     char line[SIZE], root[SIZE], waiting[SIZE], path[SIZE];
@@ -574,6 +594,8 @@ static int go_through(FILE *list, const char *first, enum pass pass, struct err 
     if (pass == PASS_GIVE) {
         saved_owners_init(&owners, first);
     }
+
+    /* The names start at the root, which may be above the first database's directory. */
     rv = root_raise(first, root, e);
     while (rv == DUST_OK && read_line(list, line, &number, &name)) {
         rv = database_name_check(name, strlen(name), e);
@@ -585,6 +607,7 @@ static int go_through(FILE *list, const char *first, enum pass pass, struct err 
         } else if (rv == DUST_OK && pass == PASS_GIVE) {
             saved_owners_give_below(&owners, root, name, false);
         } else if (rv == DUST_OK && access(file_of(waiting_of(first, waiting), number, path), F_OK) == 0) {
+            /* A file that is no longer in the waiting directory is in place already. */
             rv = put_in_place(path, root, name, e);
         }
     }
@@ -597,6 +620,7 @@ int restored_import(const char *path, say_fn say, struct err *e)
     FILE *list;
     int rv;
 
+    /* Look again once the lock is held, because its former holder may have finished the import. */
     if (!lock_directory(waiting_of(path, waiting), 0) || access(waiting, F_OK) != 0) {
         unlock_directory();
         return DUST_OK;

@@ -112,7 +112,7 @@ int saved_files_export(const char *dir)
     return saved_files_visit_stores(top, DATABASE_DEPTH_MAX, export_store, (void *)top);
 }
 
-/* One of the same name is a former cluster's copy of it. */
+/* Moves a pack into the member's directory, unless a former cluster's copy of the same name is there. */
 static int take_pack(const char *pack, void *dir)
 {
     char path[RESTORED_PATH_SIZE];
@@ -125,7 +125,8 @@ static int take_pack(const char *pack, void *dir)
     return move(pack, path);
 }
 
-/* The index goes last, so that an interrupted move is repeated. */
+/* Moves a store with its packs into the member's directory. The index goes last, so that an interrupted move is
+ * repeated. */
 static int take_store(const char *store, void *dir)
 {
     char path[RESTORED_PATH_SIZE];

@@ -16,7 +16,8 @@
 
 #define LINK_SIZE sizeof "/proc/self/fd/-2147483648"
 
-/* Returns a descriptor, and its name in `link`; or -1 if the invariant forbids a change. With O_PATH, its close ends no lock. */
+/* Opens a file or directory whose owner is to change. Returns a descriptor, and its name in `link`; or -1 if the
+ * invariant forbids a change. With O_PATH, its close ends no lock. */
 static int open_to_change(const char *path, char link[LINK_SIZE], struct stat *st)
 {
     int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
@@ -26,6 +27,8 @@ static int open_to_change(const char *path, char link[LINK_SIZE], struct stat *s
         return -1;
     }
     snprintf(link, LINK_SIZE, "/proc/self/fd/%d", fd);
+
+    /* The descriptor's real path differs from `path` if any directory on the way is a link. */
     if (readlink(link, real, sizeof real - 1) > 0 && strcmp(real, path) == 0 && fstat(fd, st) == 0 &&
         (S_ISDIR(st->st_mode) || (S_ISREG(st->st_mode) && st->st_nlink == 1))) {
         return fd;
@@ -34,6 +37,7 @@ static int open_to_change(const char *path, char link[LINK_SIZE], struct stat *s
     return -1;
 }
 
+/* Gives the copy the original's group and, under root, its owner. Those who may write the original get access to it. */
 static void copy_to_one(const char *original, const char *copy)
 {
     char link[LINK_SIZE];
@@ -46,6 +50,7 @@ static void copy_to_one(const char *original, const char *copy)
     }
     has_group = chown(link, geteuid() == 0 ? from.st_uid : (uid_t)-1, from.st_gid) == 0;
     if (has_group && S_ISREG(st.st_mode)) {
+        /* Each read bit is one above its write bit, so a group or others may read only if they may also write. */
         mode_t writers = from.st_mode & (S_IWGRP | S_IWOTH), readers = from.st_mode & writers << 1;
 
         (void)chmod(link, S_IRUSR | S_IWUSR | writers | readers);

@@ -39,6 +39,7 @@ static bool is_in_word(unsigned char c)
     return isalnum(c) || c == '_' || c == '$' || c >= 0x80;
 }
 
+/* Returns the token after `before`: a quoted name or string, a word, or a single character. */
 static struct token next(struct token before)
 {
     const char *at = skip_space(before.text + before.len), *end = at;
@@ -68,7 +69,8 @@ static bool is_among(struct token t, const char *words)
     return false;
 }
 
-/* `verb` is the first token of the statement that `t` is in. */
+/* Returns whether the token `t` shows that its statement writes. `verb` is the first token of the statement that `t` is
+ * in. */
 static bool shows_write(struct token verb, struct token t)
 {
     if (is_among(verb, "explain vacuum") || (is_among(verb, "create") && is_among(next(verb), "temp temporary"))) {

@@ -43,6 +43,8 @@ static void clean_up(void)
     }
 }
 
+/* Ends the process from the signal thread, after the clean-up step. `saved` is the exit code of the last upload, or
+ * NOTHING_TO_SAVE. */
 static void end_process(int number, int saved)
 {
     clean_up();
@@ -56,6 +58,8 @@ static void end_process(int number, int saved)
     if (saved != NOTHING_TO_SAVE) {
         _exit(saved);
     }
+
+    /* Any other command dies of the signal, so that its shell sees why it has ended. */
     pthread_sigmask(SIG_UNBLOCK, &stop.signals, NULL);
     raise(number);
     _exit(128 + number); /* process 1 does not die of its own signal */
@@ -97,7 +101,7 @@ static int await_stop_signal(void)
     }
 }
 
-/* The main thread may have been waiting for the same, so it gets its time once more. */
+/* Makes the last upload, if there is one, and returns its exit code or NOTHING_TO_SAVE. */
 static int save_before_ending(void)
 {
     int (*save)(void) = atomic_load(&stop.save);
@@ -107,10 +111,13 @@ static int save_before_ending(void)
         return NOTHING_TO_SAVE;
     }
     saved = save();
+
+    /* The main thread may have been waiting for the same, so it gets its time once more. */
     poll(NULL, 0, SAVED_PATIENCE_MS);
     return saved;
 }
 
+/* Is the signal thread. It waits for a signal to stop, and ends the process unless the main thread does so in order. */
 static void *take_signal(void *unused)
 {
     char why[READY_TEXT_MAX];
@@ -121,6 +128,8 @@ static void *take_signal(void *unused)
     path = atomic_load(&stop.path);
     if (path != NULL) {
         stop_request(number);
+
+        /* Leave the stop to the main thread while the member is ready. Otherwise that thread might wait for ever. */
         do {
             poll(NULL, 0, STOP_PATIENCE_MS);
         } while (!atomic_load(&stop.finishing) && ready_probe(path, PROBE_MS, why));
@@ -213,6 +222,7 @@ int stop_wait(int ms)
 {
     uint64_t until = clock_ms() + (uint64_t)ms;
 
+    /* Process 1 of a container inherits all orphans, which would stay as zombies. */
     if (gettid() == 1) {
         stop_reap_orphans();
     }

@@ -59,6 +59,7 @@ static const struct wanted_table *first_unseen(const struct search *s)
     return NULL;
 }
 
+/* Marks the wanted tables that have this name as seen, and keeps it as a suggestion for those that it resembles. */
 static void note_name(struct search *s, const char *name)
 {
     for (struct wanted_table *t = s->tables; t < s->tables + s->n; t++) {
@@ -155,6 +156,7 @@ static int on_row(void *user, const struct row_change *change, struct err *e)
     return DUST_OK;
 }
 
+/* Adds one table's tally to the transaction's result. `parts` says what a virtual table of that name owns. */
 static void sum_up(const struct tally *t, unsigned parts, struct table_change *out)
 {
     const struct row_counts none = {0}, *content = (parts & OWNS_CONTENT) != 0 ? &t->content : &none;
@@ -172,6 +174,7 @@ static void sum_up(const struct tally *t, unsigned parts, struct table_change *o
     }
 }
 
+/* Lists the decoder's blocks that the transaction's pages cover. */
 static int list_blocks(const struct version_pair *pair, struct numbers *blocks, struct err *e)
 {
     blocks->n = 0;
@@ -187,6 +190,7 @@ static int list_blocks(const struct version_pair *pair, struct numbers *blocks, 
     return DUST_OK;
 }
 
+/* Creates the decoder's state for a database, from the first version of it that is seen. */
 static int begin_database(struct search *s, const struct db_version *first, void **out, struct err *e)
 {
     struct state *state = calloc(1, sizeof *state);
@@ -195,6 +199,8 @@ static int begin_database(struct search *s, const struct db_version *first, void
     if (state == NULL) {
         return out_of_memory(e);
     }
+
+    /* From here on the caller frees the state, also after a failure. */
     *out = state;
     state->tracked = (struct tracked_db){
         .parents = memory_parents(&state->parents), .shows_internal = true, .pairs_by_declared_key = true};
@@ -214,6 +220,7 @@ static void free_state(void *user)
     free(state);
 }
 
+/* Counts what one transaction has done to the chosen tables, by comparing its two versions. */
 static int count(void *user, const struct version_pair *pair, struct table_change *out, struct err *e)
 {
     const struct db_version old = {pair->old_size, pair->read_old, pair->user};
@@ -238,6 +245,8 @@ static int count(void *user, const struct version_pair *pair, struct table_chang
         return rv;
     }
     note_names(s, db->schema);
+
+    /* The transaction may have created or dropped a virtual table, so its parts before and after both count. */
     for (const struct wanted_table *t = s->tables; t < s->tables + s->n; t++) {
         sum_up(&t->tally, t->tally.old_parts | parts_of(db->schema, t->name), out);
     }
@@ -267,7 +276,8 @@ static bool is_no_pack(void *unused, const char *name, bool is_dropped)
     return !is_file_pack(name);
 }
 
-/* It may be in a database that nobody has written to meanwhile. */
+/* Restores the end of the archive, and notes the names of its tables. A table may be in a database that nobody has
+ * written to meanwhile. */
 static int look_at_end(struct search *s, const struct versions *v, struct err *e)
 {
     char single[RESTORED_PATH_SIZE], work[PATH_MAX + 16];
@@ -282,6 +292,8 @@ static int look_at_end(struct search *s, const struct versions *v, struct err *e
     request.accepts = is_no_pack;
     rv = v->module->restore(&request, &restored, e);
     archive_clear_progress();
+
+    /* Without a list of files, the archive has one database, which is at `single`. */
     if (rv != DUST_OK || restored.n == 0) {
         return rv == DUST_OK ? note_names_in(s, single, e) : rv;
     }
@@ -293,6 +305,7 @@ static int look_at_end(struct search *s, const struct versions *v, struct err *e
     return rv;
 }
 
+/* Fails if a chosen table was in no version, and suggests a similar name. Returns an exit code. */
 static int check_name(struct search *s, const struct versions *v)
 {
     const struct wanted_table *t = first_unseen(s);
@@ -315,6 +328,7 @@ static int check_name(struct search *s, const struct versions *v)
         t->name);
 }
 
+/* Prints the history with the counts for the chosen tables, and then checks their names. Returns an exit code. */
 static int list(struct versions *v, const struct history_request *plain)
 {
     struct search s = {.n = v->settings->tables.n, .decoder = decoder_new(v->dir)};

@@ -55,6 +55,8 @@ void temporary_choose(const struct request *r)
             return;
         }
     }
+
+    /* None of the usual directories can be written to, so look beside the database, and tell SQLite the result. */
     for (size_t i = 0; !is_found && !command_runs_program(r->command) && r->args[i] != NULL; i++) {
         is_found = choose_near(r->args[i]);
     }

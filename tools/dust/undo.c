@@ -102,7 +102,8 @@ static int check_table_not_undone(const struct session *s, const char *table, st
     return earlier != NULL ? refuse_second_undo(&own, earlier, e) : DUST_OK;
 }
 
-/* DUST_EXISTS: a part of the plan has been carried out already. */
+/* Looks for earlier undos of the same transactions, in the archive and in the member's log. DUST_EXISTS: a part of the
+ * plan has been carried out already. */
 static int check_not_undone(const struct session *s, struct err *e)
 {
     const struct selection *tables = &s->versions.settings->tables;
@@ -127,6 +128,7 @@ static int check_not_undone(const struct session *s, struct err *e)
 
 /* ---- the plan ---- */
 
+/* Prints what the undo will drop, create and set, and how many rows it changes in each table. */
 static void print_plan(const struct changeset *c)
 {
     if (c->only_tables != NULL) {
@@ -158,6 +160,8 @@ static void print_plan(const struct changeset *c)
     fflush(stdout);
 }
 
+/* Restores the versions before and after the transactions, and works out the changes that reverse them. Returns an exit
+ * code. */
 static int make_plan(struct session *s)
 {
     struct versions *v = &s->versions;
@@ -175,6 +179,8 @@ static int make_plan(struct session *s)
     if (tables != NULL && versions_check_tables(v, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
+
+    /* The changeset leads from the later version back to the earlier one. */
     s->undo.set =
         (struct changeset){.from_path = v->after, .to_path = v->before, .temp_dir = v->dir, .only_tables = tables};
     undo_mark_write(s->span.first.index, s->span.last.index, &v->settings->tables, s->mark);
@@ -231,6 +237,7 @@ static void print_extra_steps(const struct undo_outcome *o)
     }
 }
 
+/* Prints which transactions have been undone, and in which tables. */
 static void report_applied(const struct session *s)
 {
     const struct selection *tables = &s->versions.settings->tables;
@@ -252,6 +259,7 @@ static void report_applied(const struct session *s)
     }
 }
 
+/* Prints that the undo would work, and the flags that apply exactly this one. */
 static void report_dry_run(const struct session *s)
 {
     uint64_t last = s->span.last.index;
@@ -281,6 +289,7 @@ static void report_success(const struct session *s)
     }
 }
 
+/* Writes the undo in one transaction, and commits it only with --apply and without a conflict. Returns an exit code. */
 static int write_undo(struct session *s)
 {
     struct err e;
@@ -292,6 +301,8 @@ static int write_undo(struct session *s)
     if (rv == DUST_OK) {
         rv = undo_write(&s->undo, s->db, s->mark, &s->outcome, &e);
     }
+
+    /* A row that gets a new rowid is no conflict, so only the marks can show that it was inserted again already. */
     if (rv == DUST_OK && s->outcome.new_rowids != 0) {
         rv = check_not_undone(s, &e); /* by another command, meanwhile */
     }
@@ -300,6 +311,8 @@ static int write_undo(struct session *s)
     } else if (sqlite3_exec(s->db, "COMMIT", NULL, NULL, NULL) != SQLITE_OK) {
         return complain_sql(s->db, s->path);
     }
+
+    /* Print only now that the write lock is released, because a pager could stall the output. */
     if (rv != DUST_OK) {
         return complain(rv == DUST_BUSY ? EXIT_BUSY : EXIT_FAILED, "%s: %s. Nothing was changed", s->path, e.text);
     }
@@ -310,7 +323,8 @@ static int write_undo(struct session *s)
     return EXIT_OK;
 }
 
-/* Without --apply and --sql it only warns, so that the plan can be looked at. */
+/* Refuses to undo a transaction that several HTTP requests share, unless --all-requests is given. Without --apply and
+ * --sql it only warns, so that the plan can be looked at. */
 static int check_batch(const struct session *s)
 {
     const struct archive_settings *flags = s->versions.settings;
@@ -334,6 +348,7 @@ static int check_batch(const struct session *s)
     return complain(EXIT_FAILED, "%s. Nothing was changed", text);
 }
 
+/* Checks that the plan may be carried out, and then prints it as SQL, or tries or applies it. Returns an exit code. */
 static int carry_out(struct session *s)
 {
     const struct archive_settings *flags = s->versions.settings;
@@ -359,6 +374,8 @@ static int carry_out(struct session *s)
     return write_undo(s);
 }
 
+/* Plans and carries out the undo of the chosen transactions. An empty range is an error unless other databases
+ * follow. */
 static int undo_chosen(struct session *s)
 {
     int rv;
@@ -394,11 +411,13 @@ static int undo_in_one_database(void *blank_session)
     return rv;
 }
 
+/* Undoes a range with one transaction in each database. Returns an exit code. */
 static int undo_in_several_databases(struct session *blank, struct archive_settings *flags)
 {
     bool applies = flags->applies;
     int rv;
 
+    /* The commits cannot be atomic together, so try all databases first, and apply only if none fails. */
     flags->applies = false;
     rv = versions_for_each_database(flags, undo_in_one_database, blank);
     if (rv != EXIT_OK) {

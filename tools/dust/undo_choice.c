@@ -25,6 +25,8 @@
 
 /* ---- the command line ---- */
 
+/* Checks that the command line chooses one transaction or one range, and passes a text on to the search. Returns an
+ * exit code. */
 static int read_flags(struct session *s)
 {
     const struct request *r = s->request;
@@ -70,7 +72,7 @@ static int refuse_store(const char *name)
         name);
 }
 
-/* A linearizable read makes sure that the member has the transaction, wherever that was written. */
+/* Reads the live database's version and name, and refuses a database that cannot be undone. Returns an exit code. */
 static int read_head(struct session *s)
 {
     const struct archive_api *api;
@@ -83,6 +85,8 @@ static int read_head(struct session *s)
     if (is_checkpoint_only(s->db)) {
         return complain(EXIT_FAILED, "%s: run `dust undo` as a user who may write to the database", s->path);
     }
+
+    /* A linearizable read makes sure that the member has the transaction, wherever that was written. */
     if (sqlite3_exec(s->db,
             "PRAGMA dust_consistency = linearizable; PRAGMA user_version; "
             "PRAGMA dust_consistency = local",
@@ -97,7 +101,8 @@ static int read_head(struct session *s)
     return s->name != NULL && is_file_store(s->name) ? refuse_store(s->name) : EXIT_OK;
 }
 
-/* The previous connection is closed afterwards, because it may be the one that keeps the member running. */
+/* Opens the database at s->path, and reads its version. The previous connection is closed afterwards, because it may be
+ * the one that keeps the member running. */
 static int open_live(struct session *s)
 {
     sqlite3 *previous = s->db;
@@ -126,6 +131,8 @@ static int open_by_name(struct session *s, const char *name)
     return switch_to(s, path);
 }
 
+/* Switches to the live database that the transaction belongs to. It goes by the id, because the name may have
+ * changed. */
 static int open_database_of(struct session *s, const struct archived_transaction *t)
 {
     char id[24], *path;
@@ -146,6 +153,8 @@ static int open_database_of(struct session *s, const struct archived_transaction
     return rv;
 }
 
+/* Opens the databases that the command line names, and limits the search in the archive to them. Returns an exit
+ * code. */
 static int open_named(struct session *s)
 {
     const struct selection *names = &s->versions.settings->databases;
@@ -172,6 +181,8 @@ static uint64_t newest_index(const struct session *s)
     return index > s->live.index ? index : s->live.index;
 }
 
+/* Waits until the archive has all that the undo could mean, so that a text cannot match an older transaction instead.
+ * Returns an exit code. */
 static int await_archive(struct session *s)
 {
     struct restore_request *wanted = &s->versions.request;
@@ -185,6 +196,8 @@ static int await_archive(struct session *s)
         if (s->versions.module->find_end(&wanted->from, &s->live.cluster, &end, &e) != DUST_OK) {
             return archive_complain(wanted->from.url, &e);
         }
+
+        /* The archive is also far enough if it ends with the live database's version. */
         if (end.index >= needed || (!s->is_any && vid_equal(&end.head, &s->live.id))) {
             wanted->generation = end.generation;
             return EXIT_OK;
@@ -214,6 +227,7 @@ static int survey(struct session *s, const struct restore_request *r, enum wante
 
 /* ---- one transaction ---- */
 
+/* Finds the one transaction in the archive, opens its database, and prints it. Returns an exit code. */
 static int find_one(struct session *s)
 {
     const struct archived_transaction *t = &s->versions.found.transaction;
@@ -240,6 +254,8 @@ static int find_one(struct session *s)
     versions_print_transaction(
         &s->versions, s->versions.settings->prints_sql ? "-- Undo of transaction" : "Transaction");
     fflush(stdout);
+
+    /* Survey it as a range of one, which also collects the later undos. */
     exact.wanted = WANTED_INDEX;
     exact.value = t->index;
     exact.database_id = &t->database;
@@ -259,6 +275,7 @@ static void print_bound(const char *prefix, const char *which, const struct arch
         time_text(t->time_us, time), t->member, t->sql[0] != '\0' ? ": " : "", t->sql);
 }
 
+/* Prints how many transactions the range has, its first and last one, and how many are batches or undos. */
 static void print_range(const struct session *s)
 {
     const char *prefix = s->versions.settings->prints_sql ? "-- " : "", *name = s->span.last.name;

@@ -49,6 +49,8 @@ bool undo_marks_read(const char *sql, uint64_t index, struct buffer *all)
     if (strncmp(end, TABLE, strlen(TABLE)) == 0) {
         m.table = strtoull(end + strlen(TABLE), &end, 16);
     }
+
+    /* An undo of several tables gets one entry for each. */
     while (buffer_append(all, &m, sizeof m)) {
         if (*end != ',') {
             return true;
@@ -63,7 +65,8 @@ static bool may_share_a_table(uint64_t a, uint64_t b)
     return a == 0 || b == 0 || a == b;
 }
 
-/* Only `table` matters, unless it is 0. The later undos have been judged. */
+/* Works out whether later undos have reversed none or all of the undo `m`. They must have been judged already. Only
+ * `table` matters, unless it is 0. */
 static void judge(struct undo_mark *m, const struct undo_mark *end, uint64_t table)
 {
     m->is_whole = true;

@@ -121,6 +121,8 @@ int versions_make_directory(struct versions *v)
     const char *parent = temporary_directory();
 
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
+
+    /* A closed pipe must not end the process before the directory is removed. versions_end() lets the signal in. */
     mask_sigpipe(SIG_BLOCK);
     snprintf(directory, sizeof directory, "%s%s/dust-XXXXXX", parent[0] == '/' ? "" : "./", parent);
     stop_before_ending(remove_directory);
@@ -133,6 +135,8 @@ int versions_make_directory(struct versions *v)
     return EXIT_OK;
 }
 
+/* Restores the transaction's database at one point, as version `which`. *out gets its file, or NULL if it did not exist
+ * there. Returns an exit code. */
 static int restore_one(struct versions *v, int which, enum wanted wanted, uint64_t value, const char **out)
 {
     struct restore_request request = v->request;
@@ -152,6 +156,8 @@ static int restore_one(struct versions *v, int which, enum wanted wanted, uint64
     request.work = work;
     rv = v->module->restore(&request, &restored, &e);
     archive_clear_progress();
+
+    /* From an archive of several databases, the file is in the work directory, under its id. */
     if (rv == DUST_OK && restored.n != 0) {
         snprintf(path, RESTORED_PATH_SIZE, "%s/%" PRIu64, work, restored.files[0].id);
         free(restored.files);
