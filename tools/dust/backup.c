@@ -32,6 +32,13 @@
 #define LISTED "FROM temp.dust_databases WHERE state != 'importing'"
 
 static const char list[] = "SELECT name, path, state " LISTED " ORDER BY " IS_STORE ", 1";
+enum { NAME, PATH, STATE, COLUMNS };
+
+/* Returns a row of that list. They count from 1, because sqlite3_get_table() puts the names of the columns first. */
+static char **row_at(char **cells, int i)
+{
+    return cells + (size_t)i * COLUMNS;
+}
 
 /* Opens it, and waits until it is up to date. */
 static int open_current(const struct request *r, const char *path, sqlite3 **db)
@@ -84,7 +91,7 @@ static bool is_copied(int rv)
  * is any. */
 static bool has_store(char **cells, int n)
 {
-    return n != 0 && is_file_store(cells[(size_t)n * 3]);
+    return n != 0 && is_file_store(row_at(cells, n)[NAME]);
 }
 
 /* Opens the databases in the rows from `first` to `n`, and holds them at one point (backup_point.h). After a failure it
@@ -94,15 +101,15 @@ static int hold_rows(const struct request *r, char **cells, int first, int n, st
     int rv = EXIT_OK;
 
     for (int i = first; i <= n && rv == EXIT_OK; i++) {
-        char **row = cells + (size_t)i * 3;
+        char **row = row_at(cells, i);
 
-        if (strcmp(row[2], "blocked") == 0) {
-            rv = complain(EXIT_FAILED, "%s is blocked here. Make the backup on another member", row[0]);
+        if (strcmp(row[STATE], "blocked") == 0) {
+            rv = complain(EXIT_FAILED, "%s is blocked here. Make the backup on another member", row[NAME]);
         } else {
-            rv = open_current(r, row[1], &point->dbs[point->n++]);
+            rv = open_current(r, row[PATH], &point->dbs[point->n++]);
         }
-        if (rv == EXIT_OK && is_file_index(row[1])) {
-            rv = backup_point_keep_packs(point, row[1]);
+        if (rv == EXIT_OK && is_file_index(row[PATH])) {
+            rv = backup_point_keep_packs(point, row[PATH]);
         }
     }
     if (rv == EXIT_OK) {
@@ -129,15 +136,16 @@ static int back_up_row(const struct request *r, char **row, sqlite3 *held, const
     struct err e;
     int rv;
 
-    if (strcmp(row[2], "blocked") == 0) {
+    if (strcmp(row[STATE], "blocked") == 0) {
         return complain(
-            EXIT_FAILED, "%s is blocked: another file has its path here. Back it up on another member", row[0]);
+            EXIT_FAILED, "%s is blocked: another file has its path here. Back it up on another member", row[NAME]);
     }
-    if (snprintf(dest, sizeof dest, "%s/%s", partial, row[0]) >= (int)sizeof dest) {
-        return complain(EXIT_FAILED, "the path for the copy of %s is too long. Choose a shorter destination", row[0]);
+    if (snprintf(dest, sizeof dest, "%s/%s", partial, row[NAME]) >= (int)sizeof dest) {
+        return complain(
+            EXIT_FAILED, "the path for the copy of %s is too long. Choose a shorter destination", row[NAME]);
     }
     directory_make_parents(dest);
-    rv = held != NULL ? back_up_held(held, row[1], dest) : back_up_one(r, row[1], dest, false);
+    rv = held != NULL ? back_up_held(held, row[PATH], dest) : back_up_one(r, row[PATH], dest, false);
 
     /* Make the new directories between `partial` and the copy durable too. */
     for (char *slash; is_copied(rv) && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
@@ -155,10 +163,10 @@ static int copy_packs(const struct request *r, char **cells, int n, const char *
     int rv = EXIT_OK;
 
     for (int i = n; i >= 1 && has_store(cells, i) && rv == EXIT_OK; i--) {
-        char **row = cells + (size_t)i * 3;
+        char **row = row_at(cells, i);
 
-        snprintf(copy, sizeof copy, "%s/%s", dir, keeps_folders ? row[0] : patterns_file_name(row[0]));
-        rv = backup_packs(r, row[1], copy);
+        snprintf(copy, sizeof copy, "%s/%s", dir, keeps_folders ? row[NAME] : patterns_file_name(row[NAME]));
+        rv = backup_packs(r, row[PATH], copy);
     }
     return rv;
 }
@@ -184,7 +192,7 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
         if (i == first_held && has_store(cells, n) && (one = hold_rows(r, cells, i, n, &point)) != EXIT_OK) {
             rv = one;
         }
-        one = back_up_row(r, cells + (size_t)i * 3, point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
+        one = back_up_row(r, row_at(cells, i), point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
         *copied += is_copied(one);
 
         /* A failure outranks an incomplete copy, and that outranks success. */
@@ -209,8 +217,8 @@ static void copy_owners(char **cells, int n, const char *dest)
     for (int i = 1; i <= n; i++) {
         char *end, *original_end;
 
-        snprintf(copy, sizeof copy, "%s/%s", top, cells[(size_t)i * 3]);
-        snprintf(original, sizeof original, "%s", cells[(size_t)i * 3 + 1]);
+        snprintf(copy, sizeof copy, "%s/%s", top, row_at(cells, i)[NAME]);
+        snprintf(original, sizeof original, "%s", row_at(cells, i)[PATH]);
         saved_owners_copy(original, copy);
         while ((end = strrchr(copy + strlen(top), '/')) != NULL && (original_end = strrchr(original, '/')) != NULL) {
             *end = *original_end = '\0';
@@ -309,7 +317,7 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
 
     /* Go backwards, so that `copy` is the database's afterwards. It gets its name last, when all else is complete. */
     for (int i = n; i >= 1 && rv == EXIT_OK; i--) {
-        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
+        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(row_at(cells, i)[NAME]));
         rv = backup_point_copy(point.dbs[i - 1], copy);
     }
     backup_point_close_databases(&point);
@@ -326,11 +334,11 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
     print_line("%s: 1 database", dest);
     rv = saved_files_export(companion);
     for (int i = 2; i <= n; i++) {
-        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
-        copy_owner(cells[(size_t)i * 3 + 1], copy);
+        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(row_at(cells, i)[NAME]));
+        copy_owner(row_at(cells, i)[PATH], copy);
     }
-    copy_owner(cells[4], companion);
-    copy_owner(cells[4], dest);
+    copy_owner(row_at(cells, 1)[PATH], companion);
+    copy_owner(row_at(cells, 1)[PATH], dest);
     return rv;
 }
 
@@ -350,7 +358,7 @@ static int back_up_beside_store(const struct request *r, const char *path, const
     bool is_listed = rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) == SQLITE_OK;
     bool is_alone = is_listed && n >= 2 && n <= BACKUP_POINT_MAX && has_store(cells, 2);
 
-    if (is_alone && access(cells[(size_t)n * 3 + 1], W_OK) == 0) {
+    if (is_alone && access(row_at(cells, n)[PATH], W_OK) == 0) {
         rv = copy_with_files(r, cells, n, dest);
         if (rv == EXIT_OK) {
             rv = behind_log_warn(db, path);

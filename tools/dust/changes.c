@@ -13,7 +13,7 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 
-#define PATIENCE_MS 3000u /* for a feed that does not run, unless --timeout is given */
+#define NO_FEED_MS 3000u /* for a feed that does not run, unless --timeout is given */
 #define LOOK_MS 100u
 #define FLUSH_SIZE ((size_t)64 << 10)
 
@@ -44,9 +44,9 @@ static bool gives_up(struct printer *p, const struct err *e)
     uint64_t waited_ms = clock_ms() - p->since_ms;
 
     if (e->code == DUST_NOTFOUND || !r->follow) {
-        return waited_ms >= (r->timeout_given || e->code == DUST_AGAIN ? (uint64_t)r->timeout_ms : PATIENCE_MS);
+        return waited_ms >= (r->timeout_given || e->code == DUST_AGAIN ? (uint64_t)r->timeout_ms : NO_FEED_MS);
     }
-    if (waited_ms >= PATIENCE_MS && !p->has_warned) {
+    if (waited_ms >= NO_FEED_MS && !p->has_warned) {
         p->has_warned = true;
         log_notice("waiting: %s", e->text);
     }

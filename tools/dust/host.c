@@ -31,7 +31,7 @@
 #include "vfs/util/data_dir.h"
 
 #define QUIET_MS 3000U /* a program that ends sooner has its stderr to itself */
-#define HTTP_PATIENCE_MS 3000U
+#define HTTP_PORT_WAIT_MS 3000U
 #define HAND_OVER_MS 1000
 #define HAND_OVER_MIN_MS 300
 #define HAND_OVER_MAX_MS 2000
@@ -139,7 +139,7 @@ static int prepare_http(void)
 
     options.log = host_log_of_service;
     options.has_feed = host.plan->has_feed;
-    options.patience_ms = is_member(host.first) ? HTTP_PATIENCE_MS : 0;
+    options.patience_ms = is_member(host.first) ? HTTP_PORT_WAIT_MS : 0;
     return http_start(options);
 }
 
@@ -251,9 +251,13 @@ static bool hand_over(void)
     char why[READY_TEXT_MAX];
     pthread_t thread;
 
-    if (strcmp(host.now.role, "leader") != 0 || !host.now.has_other_voters ||
-        (host.db == NULL && open_to_hold(host.first, false, &host.db) != SQLITE_OK) ||
-        pthread_create(&thread, NULL, transfer, host.db) != 0) {
+    if (strcmp(host.now.role, "leader") != 0 || !host.now.has_other_voters) {
+        return true;
+    }
+    if (host.db == NULL && open_to_hold(host.first, false, &host.db) != SQLITE_OK) {
+        return true;
+    }
+    if (pthread_create(&thread, NULL, transfer, host.db) != 0) {
         return true;
     }
     for (int waited = 0; waited < HAND_OVER_MAX_MS; waited += HAND_OVER_LOOK_MS) {

@@ -69,7 +69,7 @@ static bool is_short_run(void)
 }
 
 /* Decides whether this process may replace the former record in its file, and takes over what still holds of that. */
-static bool succeed(const struct start_record *former)
+static bool take_over_record(const struct start_record *former)
 {
     bool is_same_program = is_as_own(former, START_PROGRAM);
 
@@ -96,7 +96,7 @@ static bool is_superseded(const struct start_record *record)
 
 /* Returns whether this process may write its record. It also deletes the stopped records of the same program under
  * other names. */
-static bool take_place(void)
+static bool claim_record(void)
 {
     static struct start_records stored;
     struct start_record record;
@@ -105,7 +105,7 @@ static bool take_place(void)
     start_records_load(DATA_DIR(own.first), &stored);
     for (size_t offset = 0; start_records_next(&stored, &offset, &record);) {
         if (is_as_own(&record, START_KIND) && is_as_own(&record, START_NAME)) {
-            is_free = succeed(&record);
+            is_free = take_over_record(&record);
         } else if (is_superseded(&record)) {
             unlink(path_of(&record, (char[DATA_PATH_SIZE]){0}));
         }
@@ -214,7 +214,7 @@ static void take_noted_run(void)
 static void store(bool hosts_member)
 {
     const char *rehearsal = own.rehearsal;
-    int turn;
+    int lock_fd;
 
     /* A `dust run` without supervision is recorded only if it hosts the member. */
     if (own.request == NULL || (own.fd < 0 && !hosts_member && start_record_has(&own.record, START_KIND, START_RUN))) {
@@ -232,15 +232,15 @@ static void store(bool hosts_member)
 
     /* Writers share the temporary name, so they take turns. One that finds the lock taken tries again at its next
      * tick. */
-    turn = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
-    if (turn < 0) {
+    lock_fd = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+    if (lock_fd < 0) {
         return;
     }
-    if (flock(turn, LOCK_EX | LOCK_NB) == 0 && (own.fd >= 0 || take_place())) {
+    if (flock(lock_fd, LOCK_EX | LOCK_NB) == 0 && (own.fd >= 0 || claim_record())) {
         replace_file();
     }
-    flock(turn, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
-    close(turn);
+    flock(lock_fd, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
+    close(lock_fd);
 }
 
 static void forget(void)

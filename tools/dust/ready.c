@@ -232,7 +232,7 @@ static int confirm_read(struct link *link, uint64_t until, struct err *e)
     return DUST_OK;
 }
 
-static int greet(struct link *link, const char *path, uint64_t until, struct err *e)
+static int connect_to_host(struct link *link, const char *path, uint64_t until, struct err *e)
 {
     char dir[REAL_PATH_SIZE + 8], first[REAL_PATH_SIZE];
     struct welcome welcome;
@@ -251,7 +251,8 @@ bool ready_fetch(const char *path, const char *table, struct rows *out)
     uint64_t until = clock_ms() + READY_TIMEOUT_MS;
     struct link link = {.fd = -1};
     struct err e;
-    bool is_fetched = greet(&link, path, until, &e) == DUST_OK && fetch_table(&link, table, out, until, &e) == DUST_OK;
+    bool is_fetched =
+        connect_to_host(&link, path, until, &e) == DUST_OK && fetch_table(&link, table, out, until, &e) == DUST_OK;
 
     link_close(&link);
     return is_fetched;
@@ -282,7 +283,7 @@ static bool probe(const char *path, const char *lock, int timeout_ms, char why[R
     uint64_t until = clock_ms() + (uint64_t)timeout_ms;
     struct link link = {.fd = -1};
     struct err e;
-    int rv = greet(&link, path, until, &e);
+    int rv = connect_to_host(&link, path, until, &e);
 
     if (rv == DUST_OK && lock != NULL) {
         rv = check_lock(&link, lock, until, &e);

@@ -46,6 +46,7 @@
 #include "vfs/util/sync_names.h"
 
 #define NAME_SIZE (REAL_PATH_SIZE + 32)
+#define AT_CELL_COUNT (HEADER_SIZE + 3) /* two bytes in page 1: the number of cells in the schema's root */
 
 struct search {
     char first[REAL_PATH_SIZE];
@@ -81,7 +82,7 @@ static bool has_begun(const char *first)
 /* Is it an empty file, or a plain database of one page with an empty schema? */
 static bool is_blank(const char *path)
 {
-    uint8_t page[HEADER_SIZE + 5];
+    uint8_t page[AT_CELL_COUNT + 2];
     int fd = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     struct stat st;
     bool yes;
@@ -92,7 +93,7 @@ static bool is_blank(const char *path)
     yes = fstat(fd, &st) == 0 &&
           (st.st_size == 0 ||
               (read(fd, page, sizeof page) == sizeof page && header_valid(page) && mark_read(page, NULL) == MARK_NONE &&
-                  st.st_size == header_page_size(page) && page[HEADER_SIZE + 3] == 0 && page[HEADER_SIZE + 4] == 0));
+                  st.st_size == header_page_size(page) && page[AT_CELL_COUNT] == 0 && page[AT_CELL_COUNT + 1] == 0));
     close(fd);
     return yes;
 }

@@ -49,7 +49,9 @@
 #define BRIEF_CHECK_MS 3000
 #define ABOUT_AS_NEW_US ((uint64_t)10 * 1000000)
 #define WAIT_MS 100
+#define TABLE_LEAF 13 /* the type of a b-tree page */
 #define NAME_SIZE (REAL_PATH_SIZE + 16)
+#define AT_CELL_COUNT (HEADER_SIZE + 3) /* two bytes in page 1: the number of cells in the schema's root */
 
 static const struct request *request;
 static const struct archive_module *module;
@@ -78,7 +80,7 @@ static void warn(const char *text)
     options->log(line);
 }
 
-static struct reader patient_reader(const char *url)
+static struct reader retrying_reader(const char *url)
 {
     return (struct reader){url, &options->keys, {.for_ms = (uint32_t)request->timeout_ms, .warn = warn}};
 }
@@ -110,7 +112,7 @@ static int find_archives(struct candidate found[ARCHIVE_TARGETS_MAX], unsigned *
     *n = 0;
     for (unsigned i = 0; i < options->n_urls; i++) {
         struct candidate c = {.url = options->urls[i]};
-        struct reader reader = patient_reader(c.url);
+        struct reader reader = retrying_reader(c.url);
         struct err why;
         int rv = module->summarize(&reader, &none, &c.summary, &why);
 
@@ -207,14 +209,14 @@ static int check(const struct vid *cluster, struct err *e)
 
 static bool has_empty_schema(void)
 {
-    uint8_t page[HEADER_SIZE + 5];
+    uint8_t page[AT_CELL_COUNT + 2];
     FILE *file = fopen(database, "re");
     bool is_read = file != NULL && fread(page, sizeof page, 1, file) == 1;
 
     if (file != NULL) {
         fclose(file);
     }
-    return is_read && page[HEADER_SIZE] == 13 && page[HEADER_SIZE + 3] == 0 && page[HEADER_SIZE + 4] == 0; /* a leaf */
+    return is_read && page[HEADER_SIZE] == TABLE_LEAF && page[AT_CELL_COUNT] == 0 && page[AT_CELL_COUNT + 1] == 0;
 }
 
 /* Checks an existing member against the archives. If it is refused, but is alone, stopped and empty, its file is set
@@ -231,8 +233,10 @@ static int check_member(const struct member *self, const char *directory, struct
     /* A program may have begun this cluster just by opening the missing file. Without that file, the library sets the
      * data directory aside and begins again (ext/member/replaced.c). */
     snprintf(aside, sizeof aside, "%s-replaced", database);
-    return options->api->restoring_begin(database, true, NULL) == DUST_OK && rename(database, aside) == 0 ? DUST_OK
-                                                                                                          : rv;
+    if (options->api->restoring_begin(database, true, NULL) != DUST_OK) {
+        return rv;
+    }
+    return rename(database, aside) == 0 ? DUST_OK : rv;
 }
 
 /* ---- a database without data ---- */
@@ -275,7 +279,7 @@ static int restore(const char *to, struct err *e)
             is_newer(&found[0].summary, &c->summary)
                 ? "warning: the cluster begins from this archive, which lacks the other one's last transactions"
                 : "there is no local data and no cluster to join, so the cluster begins from this archive");
-        r.from = patient_reader(c->url);
+        r.from = retrying_reader(c->url);
         restored_choose_work(database, work);
         rv = module->restore(&r, &restored, &why);
         archive_clear_progress();

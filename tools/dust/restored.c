@@ -462,8 +462,13 @@ void restored_drop_if_stale(const char *path)
     uint8_t origin[ORIGIN_SIZE];
     char waiting[SIZE];
 
-    if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !restored_read_origin(path, origin) &&
-        !(restored_were_found(path) && access(path, F_OK) == 0) &&
+    if (!lock_directory(waiting_of(path, waiting), LOCK_NB)) {
+        unlock_directory();
+        return;
+    }
+
+    /* The first database was put in place if it has an origin, was found there, or has become a member. */
+    if (!restored_read_origin(path, origin) && !(restored_were_found(path) && access(path, F_OK) == 0) &&
         !(is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0)) {
         remove_waiting(path, NULL);
     }
@@ -575,7 +580,7 @@ enum pass { PASS_PLACE, PASS_GIVE, PASS_IMPORT };
 
 /* Makes one pass over the list: it puts the files in place, gives them their owners, or imports them. All files are put
  * in place first, because that is quick, and a program that finds a file does not create one. */
-static int go_through(FILE *list, const char *first, enum pass pass, struct err *e)
+static int run_pass(FILE *list, const char *first, enum pass pass, struct err *e)
 {
     char line[SIZE], root[SIZE], waiting[SIZE], path[SIZE];
     struct saved_owners owners;
@@ -630,14 +635,14 @@ int restored_import(const char *path, say_fn say, struct err *e)
         return err_sys(e, errno, "cannot read %s", names);
     }
     say("adding the restored databases to the member");
-    rv = go_through(list, path, PASS_PLACE, e);
+    rv = run_pass(list, path, PASS_PLACE, e);
     /* Those that were found may come from a backup or a recovery, and be root's by right. */
     if (rv == DUST_OK && (!restored_were_found(path) || saved_owners_are_missing(path))) {
-        rv = go_through(list, path, PASS_GIVE, e);
+        rv = run_pass(list, path, PASS_GIVE, e);
         saved_owners_give_one(path); /* last, so that an interrupted start does this again */
     }
     if (rv == DUST_OK) {
-        rv = go_through(list, path, PASS_IMPORT, e);
+        rv = run_pass(list, path, PASS_IMPORT, e);
     }
     fclose(list);
     if (rv == DUST_OK) {

@@ -14,8 +14,8 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
-#define STOP_PATIENCE_MS 500
-#define SAVED_PATIENCE_MS 200
+#define STOP_CHECK_MS 500
+#define AFTER_SAVE_MS 200
 #define NOTHING_TO_SAVE (-1)
 #define PROBE_MS 300
 
@@ -113,7 +113,7 @@ static int save_before_ending(void)
     saved = save();
 
     /* The main thread may have been waiting for the same, so it gets its time once more. */
-    poll(NULL, 0, SAVED_PATIENCE_MS);
+    poll(NULL, 0, AFTER_SAVE_MS);
     return saved;
 }
 
@@ -131,7 +131,7 @@ static void *take_signal(void *unused)
 
         /* Leave the stop to the main thread while the member is ready. Otherwise that thread might wait for ever. */
         do {
-            poll(NULL, 0, STOP_PATIENCE_MS);
+            poll(NULL, 0, STOP_CHECK_MS);
         } while (!atomic_load(&stop.finishing) && ready_probe(path, PROBE_MS, why));
         saved = save_before_ending();
     }

@@ -5,7 +5,7 @@
  *
  *   at once     The initial state. The process ends. A member survives that at any point, as it survives a crash.
  *   orderly     The main thread is told, and cleans up. That may need the cluster, so the process ends anyway as soon
- *               as the member is found not to be ready, which is first checked STOP_PATIENCE_MS after the signal.
+ *               as the member is found not to be ready, which is first checked STOP_CHECK_MS after the signal.
  *               An archiver's last upload needs no cluster, and is waited for even then.
  *   finishing   The main thread has only local work left, such as a checkpoint, and is left to finish it.
  *

@@ -113,9 +113,12 @@ void catch_up_fetch_deleted(const struct launch_plan *plan)
                               "(SELECT count(*) FROM temp.dust_members) > 1";
     sqlite3_stmt *paths = NULL;
     sqlite3 *db = NULL;
-    bool goes_on = plan->host.patterns != NULL && open_to_hold(plan->member, false, &db) == SQLITE_OK &&
-                   sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK &&
-                   sqlite3_prepare_v2(db, sql, -1, &paths, NULL) == SQLITE_OK;
+    bool goes_on = false;
+
+    if (plan->host.patterns != NULL && open_to_hold(plan->member, false, &db) == SQLITE_OK &&
+        sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK) {
+        goes_on = sqlite3_prepare_v2(db, sql, -1, &paths, NULL) == SQLITE_OK;
+    }
 
     /* The query has no rows in a cluster of one, where no other member could send a file. */
     while (goes_on && stop_requested() == 0 && sqlite3_step(paths) == SQLITE_ROW) {

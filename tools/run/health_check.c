@@ -39,22 +39,22 @@ static struct {
     pthread_t thread;
     pthread_mutex_t mutex;
     pthread_cond_t changed;
-    atomic_uint turn; /* grows at each begin and end, under the mutex; odd while the program runs */
+    atomic_uint epoch; /* grows at each begin and end, under the mutex; odd while the program runs */
     atomic_bool is_over;
     struct check_result latest;
 } check = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
-static bool is_cancelled(const void *turn)
+static bool is_cancelled(const void *epoch)
 {
-    return check.turn != *(const unsigned *)turn || check.is_over;
+    return check.epoch != *(const unsigned *)epoch || check.is_over;
 }
 
 /* ---- a URL ---- */
 
-static bool ask_url(unsigned turn, char why[PROBLEM_SIZE])
+static bool ask_url(unsigned epoch, char why[PROBLEM_SIZE])
 {
     struct err e;
-    int rv = check.http->get(check.text, (unsigned)check.timeout_ms, is_cancelled, &turn, &e);
+    int rv = check.http->get(check.text, (unsigned)check.timeout_ms, is_cancelled, &epoch, &e);
 
     snprintf(why, PROBLEM_SIZE, "%.*s", (int)PROBLEM_SIZE - 1, rv != DUST_OK ? e.text : "");
     return rv == DUST_OK;
@@ -108,13 +108,13 @@ static bool has_exited(pid_t child)
 
 /* Collects the command's output until it ends, and then kills its process group. Returns false if it took too long, or
  * the check was cancelled. */
-static bool await_command(pid_t child, int output, unsigned turn, int *status, char said[OUTPUT_SIZE])
+static bool await_command(pid_t child, int output, unsigned epoch, int *status, char said[OUTPUT_SIZE])
 {
     struct pollfd readable = {.fd = output, .events = POLLIN};
     uint64_t until_ms = clock_ms() + check.timeout_ms;
     bool has_ended = false;
 
-    while (!has_ended && clock_ms() < until_ms && !is_cancelled(&turn)) {
+    while (!has_ended && clock_ms() < until_ms && !is_cancelled(&epoch)) {
         has_ended = has_exited(child);
         if (poll(&readable, 1, has_ended ? 0 : LOOK_MS) > 0 && !read_output(output, said)) {
             readable.fd = -1;
@@ -131,7 +131,7 @@ static bool await_command(pid_t child, int output, unsigned turn, int *status, c
 
 /* Runs the check's command once. Returns whether it has passed; `why` says how it ended, with its first line of
  * output. */
-static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
+static bool run_command(unsigned epoch, char why[PROBLEM_SIZE])
 {
     char said[OUTPUT_SIZE] = "", ending[ENDING_SIZE];
     int output[2], status = W_EXITCODE(EXIT_FAILED, 0), error;
@@ -146,7 +146,7 @@ static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
     }
     error = spawn(output[1], &child);
     close(output[1]);
-    has_ended = error == 0 && await_command(child, output[0], turn, &status, said);
+    has_ended = error == 0 && await_command(child, output[0], epoch, &status, said);
     close(output[0]);
     said[strcspn(said, "\r\n")] = '\0';
     if (error != 0) {
@@ -163,7 +163,7 @@ static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
 /* ---- the thread ---- */
 
 /* Runs one check, stores its result, and sleeps until the next is due. The caller holds the mutex. */
-static void check_once(unsigned turn)
+static void check_once(unsigned epoch)
 {
     struct check_result result = {.is_known = true};
     uint64_t began_ms = clock_ms();
@@ -171,16 +171,16 @@ static void check_once(unsigned turn)
 
     /* A check can take seconds, and the main thread reads the latest result meanwhile. */
     pthread_mutex_unlock(&check.mutex);
-    result.passes = check.http != NULL ? ask_url(turn, result.why) : run_command(turn, result.why);
+    result.passes = check.http != NULL ? ask_url(epoch, result.why) : run_command(epoch, result.why);
     result.took_ms = clock_ms() - began_ms;
     next = deadline_in_ms(result.passes ? PERIOD_MS : AFTER_FAILURE_MS);
     pthread_mutex_lock(&check.mutex);
 
     /* Drop a result that belongs to an earlier run of the program. */
-    if (!is_cancelled(&turn)) {
+    if (!is_cancelled(&epoch)) {
         check.latest = result;
     }
-    while (!is_cancelled(&turn) && pthread_cond_timedwait(&check.changed, &check.mutex, &next) == 0) {
+    while (!is_cancelled(&epoch) && pthread_cond_timedwait(&check.changed, &check.mutex, &next) == 0) {
     }
 }
 
@@ -188,8 +188,8 @@ static void *keep_checking(void *unused)
 {
     pthread_mutex_lock(&check.mutex);
     while (!check.is_over) {
-        if (check.turn % 2 == 1) {
-            check_once(check.turn);
+        if (check.epoch % 2 == 1) {
+            check_once(check.epoch);
         } else {
             pthread_cond_wait(&check.changed, &check.mutex);
         }
@@ -199,13 +199,13 @@ static void *keep_checking(void *unused)
 }
 
 /* Switches between checking and idling. That cancels the check under way, and discards the last result. */
-static void next_turn(void)
+static void next_epoch(void)
 {
     if (!check.has_thread) {
         return;
     }
     pthread_mutex_lock(&check.mutex);
-    check.turn++;
+    check.epoch++;
     check.latest = (struct check_result){.is_known = false};
     pthread_cond_signal(&check.changed);
     pthread_mutex_unlock(&check.mutex);
@@ -213,12 +213,12 @@ static void next_turn(void)
 
 void health_check_begin(void)
 {
-    next_turn();
+    next_epoch();
 }
 
 void health_check_end(void)
 {
-    next_turn();
+    next_epoch();
 }
 
 void health_check_latest(struct check_result *out)
@@ -262,7 +262,7 @@ void health_check_stop(void)
 {
     if (check.has_thread) {
         check.is_over = true;
-        next_turn();
+        next_epoch();
         thread_join_until(check.thread, NULL, clock_ms() + STOP_MS);
     }
 }

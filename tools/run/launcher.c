@@ -311,7 +311,10 @@ static int time_to_wait(const struct watch *w)
     if (!w->is_running || next == 0) {
         return -1;
     }
-    return next <= now ? KILL_AGAIN_MS : next - now < LOOK_MS ? (int)(next - now) : LOOK_MS;
+    if (next <= now) {
+        return KILL_AGAIN_MS;
+    }
+    return next - now < LOOK_MS ? (int)(next - now) : LOOK_MS;
 }
 
 /* Runs the launcher's event loop until `dust run` goes away, and then kills what is left of the program. */

@@ -15,7 +15,6 @@
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
 
-#define PID_BITS 22
 #define LINK_INSTEAD                                                                                                   \
     "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
 

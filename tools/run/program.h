@@ -13,6 +13,7 @@
 
 #include "tools/view/filter.h"
 
+#define PID_BITS 22 /* every pid on Linux fits into so many */
 #define EXIT_NOT_EXECUTABLE 126
 #define EXIT_NOT_FOUND 127
 #define STOP_TIMEOUT_MS 10000U /* the default of --stop-timeout */

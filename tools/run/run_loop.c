@@ -60,10 +60,10 @@ struct loop {
     struct program_advice advice;
     char last_ending[PROGRAM_TEXT_SIZE];
     uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
-    uint64_t turn_ms;   /* when the lock was taken, or the pause ended */
-    uint64_t ran_ms;    /* the length of the last run */
-    bool has_left;      /* the member has left its cluster, so a server is not to run here any more */
-    bool has_described; /* the log has said what --data has found */
+    uint64_t may_start_ms; /* when the lock was taken, or the pause ended */
+    uint64_t ran_ms;       /* the length of the last run */
+    bool has_left;         /* the member has left its cluster, so a server is not to run here any more */
+    bool has_described;    /* the log has said what --data has found */
 };
 
 /* ---- the member ---- */
@@ -161,7 +161,7 @@ static uint64_t holder_of(struct lock_claim *h)
 }
 
 /* Does the periodic work while no program runs. Returns false if this process is to end. */
-static bool tend_while_waiting(void *ctx)
+static bool tick_while_waiting(void *ctx)
 {
     struct loop *l = ctx;
 
@@ -192,8 +192,8 @@ static int try_lock(struct loop *l, struct err *e)
     bool has_files = sync_may_take_lock();
 
     /* Report first, so that the member knows of the program before it has the lock (see run_loop.h). */
-    (void)tend_while_waiting(l);
-    l->claim.keeps_waiting = tend_while_waiting;
+    (void)tick_while_waiting(l);
+    l->claim.keeps_waiting = tick_while_waiting;
     l->claim.ctx = l;
 
     /* A member with an obstacle accepts no offer, and one without its files does not take the lock at all. */
@@ -300,7 +300,7 @@ static int await_lock(struct loop *l)
         poll(NULL, 0, CLAIM_LOOK_MS);
     }
     has_logged_wait = w.logged_holder != 0 || w.logged_error != DUST_OK;
-    l->turn_ms = clock_ms();
+    l->may_start_ms = clock_ms();
     if (l->claim.token != 0 && has_logged_wait && !l->claim.is_paused) {
         log_notice("took the lock %s; starting the program", l->claim.name);
     }
@@ -309,7 +309,7 @@ static int await_lock(struct loop *l)
 
 /* Renews the lock and does the periodic work, while the program's start is being prepared. Returns false if the lock
  * was given up, or this process is to end. */
-static bool tend_with_lock(void *ctx)
+static bool tick_with_lock(void *ctx)
 {
     struct loop *l = ctx;
 
@@ -317,14 +317,14 @@ static bool tend_with_lock(void *ctx)
         claim_release(&l->claim);
         l->claim.token = 0;
     }
-    return tend_while_waiting(l) && l->claim.token != 0;
+    return tick_while_waiting(l) && l->claim.token != 0;
 }
 
 /* Waits until the files of --files are ready for the program, and gives the lock up if that fails. */
 static void settle_files(struct loop *l)
 {
     sync_take(l->claim.token);
-    while (sync_await(SYNC_SETTLING, CLAIM_RENEW_MS) && tend_with_lock(l)) {
+    while (sync_await(SYNC_SETTLING, CLAIM_RENEW_MS) && tick_with_lock(l)) {
     }
     if (l->claim.token != 0 && sync_phase() == SYNC_FAILED) {
         claim_release(&l->claim);
@@ -340,7 +340,7 @@ static void settle_files(struct loop *l)
 static void import_stored_files(struct loop *l)
 {
     host_import_again();
-    while (host_is_importing_again() && tend_with_lock(l)) {
+    while (host_is_importing_again() && tick_with_lock(l)) {
         poll(NULL, 0, CLAIM_LOOK_MS);
     }
 }
@@ -357,7 +357,7 @@ static int await_lock_and_names(struct loop *l)
 
         /* The member has applied the log up to the grant of the lock, but may not have all the files yet. Each of the
          * three steps clears the token if it loses the lock, and the wait then begins again. */
-        catch_up_await(l->settings.plan, true, tend_with_lock, l);
+        catch_up_await(l->settings.plan, true, tick_with_lock, l);
         if (l->claim.token != 0) {
             settle_files(l);
         }
@@ -373,7 +373,7 @@ static int await_lock_and_names(struct loop *l)
 
 /* Waits until the program may start: for the lock if there is one, or else for the end of the back-off. Returns an exit
  * code. */
-static int await_turn(struct loop *l)
+static int await_start(struct loop *l)
 {
     if (l->claim.name != NULL) {
         return await_lock_and_names(l);
@@ -383,7 +383,7 @@ static int await_turn(struct loop *l)
         report(l, PROGRAM_WAITING);
     }
     if (!is_to_end(l)) {
-        catch_up_await(l->settings.plan, false, tend_while_waiting, l);
+        catch_up_await(l->settings.plan, false, tick_while_waiting, l);
     }
     return EXIT_OK;
 }
@@ -763,9 +763,9 @@ static void store_last_files(struct loop *l)
 
     sync_finish();
     while (sync_await(SYNC_WATCHING, CLAIM_RENEW_MS)) {
-        bool is_hurried = signals_stop_is_repeated() || (is_to_end(l) && clock_ms() - began_ms >= LAST_FILES_MS);
+        bool is_out_of_time = signals_stop_is_repeated() || (is_to_end(l) && clock_ms() - began_ms >= LAST_FILES_MS);
 
-        if (is_hurried || claim_renew(&l->claim) == CLAIM_LOST ||
+        if (is_out_of_time || claim_renew(&l->claim) == CLAIM_LOST ||
             clock_boot_ms() >= claim_deadline(&l->claim).stop_ms) {
             log_warning("the program's last changes to its files may not be stored");
             return;
@@ -785,7 +785,8 @@ static bool run_program(struct loop *l, struct program_end *end)
     supervision_begin_run(&l->supervision);
     run.commits = l->advice.commits;
     launch(l, &run);
-    run_record_begin(&l->record, run.view.first, l->claim.token, l->claim.name != NULL ? l->turn_ms : run.began_ms);
+    run_record_begin(
+        &l->record, run.view.first, l->claim.token, l->claim.name != NULL ? l->may_start_ms : run.began_ms);
     health_check_begin();
     report(l, l->supervision.state);
     while (!launcher_await_end(l->settings.launcher, CLAIM_RENEW_MS, end)) {
@@ -836,7 +837,7 @@ static bool await_resume(struct loop *l)
     while (!is_to_end(l) && sync_phase() != SYNC_FAILED && claim_renew(&l->claim) != CLAIM_LOST) {
         if (!is_paused(l) && !has_lapsed(l)) {
             log_notice("starting the program, because of `dust resume`");
-            l->turn_ms = clock_ms();
+            l->may_start_ms = clock_ms();
             return true;
         }
         l->settings.tick(l->settings.ctx);
@@ -978,7 +979,7 @@ static int run_until_done(struct loop *l)
     bool runs_again = true;
 
     while (runs_again) {
-        int rv = await_turn(l);
+        int rv = await_start(l);
 
         /* The job was left to another member, which may need this one's vote. */
         if (rv == EXIT_BUSY) {
@@ -1015,7 +1016,7 @@ int run_loop(struct run_loop_settings settings)
         .supervision = {.has_check = r->health != NULL,
             .restarts = r->restart,
             .health_timeout_ms = r->health_timeout_ms},
-        .report = {.id = clock_us() << 22 | (uint64_t)getpid(),
+        .report = {.id = clock_us() << PID_BITS | (uint64_t)getpid(),
             .has_lock = r->lock != NULL,
             .has_check = r->health != NULL},
         .began_ms = clock_ms()};

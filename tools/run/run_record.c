@@ -15,13 +15,13 @@ static void set_startup_time(struct run_record *r)
     snprintf(r->fields.startup_ms, sizeof r->fields.startup_ms, "%llu", (unsigned long long)(clock_ms() - r->began_ms));
 }
 
-void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint64_t turn_ms)
+void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint64_t may_start_ms)
 {
     snprintf(r->fields.token, sizeof r->fields.token, "%llu", (unsigned long long)token);
     r->fields.startup_ms[0] = r->fields.ports[0] = r->fields.problem[0] = '\0';
     r->ports = (struct ports){.sockets = 0};
     r->program = program;
-    r->began_ms = turn_ms;
+    r->began_ms = may_start_ms;
     r->next_look_ms = 0;
     own_start_note_run(&r->fields);
 }

@@ -17,8 +17,8 @@ struct run_record {
     uint64_t failed_ms, failed_run_ms; /* when the last failed run ended, and how long it was */
 };
 
-/* The program has started. `turn_ms` is when it might have, had its files been ready. */
-void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint64_t turn_ms);
+/* The program has started. `may_start_ms` is when it might have, had its files been ready. */
+void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint64_t may_start_ms);
 
 /* Call one of these several times a second. `problem` is why the health check fails. */
 void run_record_tick_running(struct run_record *r, const struct supervision *s, const char *problem);

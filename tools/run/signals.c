@@ -15,7 +15,7 @@
 #include "tools/view/server.h"
 #include "vfs/util/clock.h"
 
-#define PATIENCE_MS 2000U
+#define GIVE_UP_MS 2000U
 #define LOOK_MS 50
 #define ECHO_MS 250U       /* a wrapper may pass on a signal that this process has had too */
 #define SIGWINCH_MS 30000U /* for the program to exit upon it */
@@ -104,7 +104,7 @@ static void take(const siginfo_t *info)
 
         /* No program has to stop first, so limit how long the main thread may take to end the process. */
         if (!state.is_running && state.give_up_ms == 0) {
-            state.give_up_ms = clock_ms() + (state.is_opening ? 0 : PATIENCE_MS);
+            state.give_up_ms = clock_ms() + (state.is_opening ? 0 : GIVE_UP_MS);
         }
     }
 
@@ -200,7 +200,7 @@ bool signals_stop_is_repeated(void)
 void signals_limit_next_step(void)
 {
     if (state.stop_signal != 0) {
-        state.give_up_ms = clock_ms() + PATIENCE_MS;
+        state.give_up_ms = clock_ms() + GIVE_UP_MS;
     }
 }
 

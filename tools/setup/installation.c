@@ -167,7 +167,7 @@ static void read_step(struct installation *in)
 
 /* Locks the directory of the flags, and waits for another `dust setup` that has it. The lock lasts as long as the
  * process. */
-static int take_turn(const char *directory)
+static int lock_directory(const char *directory)
 {
     int fd;
 
@@ -200,7 +200,7 @@ int installation_open(struct installation *in, const struct request *r, const ch
         rv = find_user(in);
     }
     if (rv == EXIT_OK && !r->prints) {
-        rv = take_turn(config_directory(directory));
+        rv = lock_directory(config_directory(directory));
     }
     if (rv != EXIT_OK) {
         return rv;

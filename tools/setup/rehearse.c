@@ -219,7 +219,7 @@ static const char *watch(struct rehearsal *h, struct visit *v)
 }
 
 /* Moves the application to this member, watches it there, and prints how long it was away. */
-static const char *pay_visit(struct rehearsal *h, struct visit *v, uint64_t member)
+static const char *visit_machine(struct rehearsal *h, struct visit *v, uint64_t member)
 {
     const char *cause;
 
@@ -274,7 +274,7 @@ static int tour(struct rehearsal *h)
 {
     for (unsigned i = 0; i <= h->n_others; i++) {
         struct visit v;
-        const char *cause = pay_visit(h, &v, i < h->n_others ? h->others[i] : h->home.id);
+        const char *cause = visit_machine(h, &v, i < h->n_others ? h->others[i] : h->home.id);
 
         if (cause != NULL) {
             return give_up(h, &v, cause);

@@ -140,9 +140,17 @@ static bool create_data_directory(const struct installation *in)
 /* Stops the service, and joins the cluster as a standby. Returns an exit code. */
 static int join(struct installation *in)
 {
+    if (!in->only_votes && !unit_do(&in->unit, "stop")) {
+        return EXIT_FAILED;
+    }
+
+    /* An interrupted join may have left a part of a member. */
+    if (installation_delete_member(in) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+
     /* Inspect the directory again, because the running service may have created a database since the first look. */
-    if ((!in->only_votes && !unit_do(&in->unit, "stop")) || installation_delete_member(in) != EXIT_OK ||
-        inspect_joining_machine(in) != EXIT_OK || !create_data_directory(in)) {
+    if (inspect_joining_machine(in) != EXIT_OK || !create_data_directory(in)) {
         return EXIT_FAILED;
     }
     print_line("Joining the cluster, and copying its data.");

@@ -44,7 +44,7 @@ static uint64_t bytes_written_by(pid_t pid)
     return line != NULL ? strtoull(line + strlen("wchar:"), NULL, 10) : 0;
 }
 
-struct outlook {
+struct service_status {
     const char *lack; /* NULL: the service is as it should be */
     bool is_final;
     bool has_own_writes; /* the program runs, and no import does: the member's writes are no sign of progress */
@@ -52,18 +52,18 @@ struct outlook {
 
 /* Says what the member or its program still lacks. The member is opened only for each look, because this process would
  * otherwise host it if the service failed. */
-static struct outlook look_at_member(const struct installation *in)
+static struct service_status look_at_member(const struct installation *in)
 {
     static struct program_lock lock;
-    struct outlook o = {.lack = "its member has not started"};
+    struct service_status o = {.lack = "its member has not started"};
     char why[READY_TEXT_MAX];
     struct machine m;
 
     if (!ready_probe(installation_member(in), SERVICE_LOOK_MS * 4, why)) {
-        return (struct outlook){.lack = formatted("its member is not ready: %s", why)};
+        return (struct service_status){.lack = formatted("its member is not ready: %s", why)};
     }
     if (in->only_votes) {
-        return (struct outlook){.lack = NULL};
+        return (struct service_status){.lack = NULL};
     }
     if (program_lock_open(&lock, in->request, installation_data(in), config_get(&in->flags, "--lock")) == EXIT_OK) {
         m = program_lock_machine(&lock, lock.self);
@@ -71,7 +71,7 @@ static struct outlook look_at_member(const struct installation *in)
         /* On the first machine, one failure is final, and the program has to listen on its former ports. On another, it
          * is enough to be ready to take over. */
         if (m.n_failures != 0 && in->step == STEP_STARTING) {
-            o = (struct outlook){
+            o = (struct service_status){
                 .lack = formatted("%s", m.problem[0] != '\0' ? m.problem : "it has exited"), .is_final = true};
         } else if (in->step == STEP_STARTING && one_int(lock.db, "SELECT count(*) FROM temp.dust_members", 1) == 1) {
             o.lack = machine_lacks(&m, in->ports);
@@ -99,14 +99,14 @@ static int await_service(struct installation *in)
 
     for (;; poll(NULL, 0, SERVICE_LOOK_MS)) {
         uint64_t written_before = written;
-        struct outlook o;
+        struct service_status o;
 
         unit_look(&in->unit);
 
         /* Another main process means that dust has exited, and systemd has restarted it. */
         o = pid != 0 && unit_main_process(&in->unit) == pid
                 ? look_at_member(in)
-                : (struct outlook){.lack = "dust has exited", .is_final = true};
+                : (struct service_status){.lack = "dust has exited", .is_final = true};
         written = bytes_written_by(pid);
 
         /* Copying or importing a large database may take any time, so the timeout restarts while the member writes. */
