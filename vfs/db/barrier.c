@@ -25,7 +25,7 @@ void barrier_init(struct barrier *b)
     pthread_mutex_init(&b->mutex, NULL);
 }
 
-/* `signs` may be NULL. */
+/* Records a holder's token and its signs, which may be NULL, and closes the signs that were there before. */
 static void remember(struct barrier *b, struct barrier_holder *h, uint64_t token, const void *signs)
 {
     pthread_mutex_lock(&b->mutex);
@@ -56,6 +56,8 @@ int barrier_address(const char *dir, uint64_t token, struct sockaddr_un *out)
     return fd;
 }
 
+/* Decides whether a commit can go on without asking: this holder is known to have no socket, or neither of its signs
+ * can be read. */
 static bool is_open(struct barrier *b, const struct barrier_holder *h, uint64_t token, bool *has_signs)
 {
     bool is_quiet;
@@ -70,7 +72,8 @@ static bool is_open(struct barrier *b, const struct barrier_holder *h, uint64_t 
     return is_quiet;
 }
 
-/* Returns the socket, or -1 with errno. ENOENT only if it has no name, and not if /proc is missing. */
+/* Connects to the socket of the holder with this token. Returns the socket, or -1 with errno. ENOENT only if it has no
+ * name, and not if /proc is missing. */
 static int connect_to(const char *dir, uint64_t token)
 {
     struct sockaddr_un address;
@@ -80,6 +83,8 @@ static int connect_to(const char *dir, uint64_t token)
     if (directory < 0) {
         return -1;
     }
+
+    /* Look for the name directly first, because the address leads through /proc, whose absence gives ENOENT too. */
     if (fstatat(directory, patterns_file_name(address.sun_path), &st, 0) == 0) {
         fd = fd_high(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     }
@@ -94,13 +99,15 @@ static int connect_to(const char *dir, uint64_t token)
     return fd;
 }
 
-/* The signs are dropped if `h` is NULL. */
+/* Reads one answer, and keeps the signs that come with it unless `h` is NULL. Returns false if no whole answer has
+ * come. */
 static bool receive(int fd, struct barrier *b, struct barrier_holder *h, uint64_t token, struct err *answer)
 {
     union barrier_control control = {.bytes = {0}};
     struct msghdr message = {.msg_iov = &(struct iovec){answer, sizeof *answer}, .msg_iovlen = 1};
     bool is_received;
 
+    /* Without a control buffer the kernel discards the descriptors, and the next commit asks again. */
     if (h != NULL && fd_left(BARRIER_SIGNS)) {
         fd_reserve();
         message.msg_control = &control;
@@ -114,7 +121,7 @@ static bool receive(int fd, struct barrier *b, struct barrier_holder *h, uint64_
     return is_received;
 }
 
-/* It closes the socket. */
+/* Waits for the holder's final answer, and closes the socket. Each report of progress begins the timeout again. */
 static int await_answer(
     const struct barrier_wait *wait, int fd, struct barrier_holder *h, uint64_t token, struct err *e)
 {
@@ -130,6 +137,8 @@ static int await_answer(
         } else if (clock_ms() - heard_ms >= wait->timeout_ms) {
             err_set(&answer, DUST_IO, "that is taking too long. Try again, and see `dust doctor`");
         }
+
+        /* The commit holds the write lock, and must not lose it for being idle. */
         if (wait->store != NULL) {
             lock_info_note_work(wait->store);
         }
@@ -151,6 +160,8 @@ int barrier_await(const struct barrier_wait *wait, uint64_t token, struct err *e
         return DUST_OK;
     }
     fd = connect_to(wait->dir, token);
+
+    /* `dust run` listens before it starts the program. So without a socket, this token has no files to wait for. */
     if (fd < 0 && errno == ENOENT && !has_signs) {
         remember(wait->barrier, h, token, NULL);
         return DUST_OK;
@@ -161,7 +172,8 @@ int barrier_await(const struct barrier_wait *wait, uint64_t token, struct err *e
     return await_answer(wait, fd, has_signs ? NULL : h, token, e);
 }
 
-/* Most locks have no socket on this machine, so that has to be cheap to find out. */
+/* Decides whether the token has a socket here. Most locks have no socket on this machine, so that has to be cheap to
+ * find out. */
 static bool has_socket(const char *dir, uint64_t token)
 {
     char path[DATA_PATH_SIZE];
@@ -170,6 +182,7 @@ static bool has_socket(const char *dir, uint64_t token)
     return access(path, F_OK) == 0;
 }
 
+/* Decides whether the holder was first found dead less than a timeout ago. */
 static bool has_just_died(const struct barrier_wait *wait, struct barrier_holder *h)
 {
     uint64_t now_ms = clock_ms();
@@ -207,7 +220,8 @@ int barrier_await_other(const struct barrier_wait *wait, unsigned place, uint64_
     return DUST_OK;
 }
 
-/* A cluster without locks never has tokens, so its commits come here too, and must not pay for it. */
+/* Decides whether this member has ever run with --files, and remembers a "no" for a second. A cluster without locks
+ * never has tokens, so its commits come here too, and must not pay for it. */
 static bool has_had_files(const struct barrier_wait *wait)
 {
     char path[DATA_PATH_SIZE];

@@ -8,7 +8,8 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/place.h"
 
-/* dust itself moves the files of a database that was dropped or renamed, while connections may still have them open. */
+/* Says that a file or directory is no longer in its place, or else that the database has left the member. dust itself
+ * moves the files of a database that was dropped or renamed, while connections may still have them open. */
 static int moved_error(const struct database *db, const char *name, const char *kind, struct err *e)
 {
     if (db->id != 0 && atomic_load(&db->left)) {

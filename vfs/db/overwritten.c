@@ -10,6 +10,8 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/own_fds.h"
 
+/* Decides whether each page of the file has the checksum that was recorded for the checkpointed version. A checksum of
+ * 0 is unknown, and matches any page. */
 static bool has_same_pages(struct database *db, sqlite3_file *file, const struct stamped_file *left)
 {
     uint8_t *page = malloc(left->page_size);
@@ -28,7 +30,8 @@ static bool has_same_pages(struct database *db, sqlite3_file *file, const struct
     return is_same;
 }
 
-/* The file is opened through the base VFS, so that this process keeps its locks on it. */
+/* Decides whether the file has exactly the content of the last checkpoint. The file is opened through the base VFS, so
+ * that this process keeps its locks on it. */
 static bool is_copy_of_checkpoint(struct database *db, const struct stamped_file *left)
 {
     struct file_facts facts = unmark_inspect(db->base, db->path);
@@ -72,6 +75,7 @@ int overwritten_check(struct database *db, struct err *e)
 {
     struct stamped_file left;
 
+    /* Without a stamp, no commit is known to be missing from the file. */
     if (!file_stamp_find(db->path, &left)) {
         return DUST_OK;
     }

@@ -10,7 +10,8 @@ static double seconds(uint64_t from_ms, uint64_t to_ms)
     return (double)(to_ms - from_ms) / 1000;
 }
 
-/* SQLite cuts a line of its log at about 200 bytes, so the statement comes last. */
+/* Logs which process keeps the other writers waiting. SQLite cuts a line of its log at about 200 bytes, so the
+ * statement comes last. */
 static void name_holder(struct database *db, const struct turn_holder *holder, uint64_t now_ms)
 {
     char statement[LOCK_STATEMENT_SIZE];
@@ -36,6 +37,8 @@ void slow_writer_tick(struct database *db, bool contested)
             loser.process, seconds(loser.since_ms, now_ms),
             atomic_load(&lock_info_of(db->store)->lost_idle) ? "idle_timeout" : "lock_timeout");
     }
+
+    /* A holder is named once for each grant. While the member is cut off, the wait is not the holder's fault. */
     if (holder.wanted_since_ms != 0 && now_ms - holder.wanted_since_ms >= NAMED_AFTER_MS && holder.is_wanted &&
         holder.grant != db->logged_holder && !lock_info_is_cut_off(db->store)) {
         db->logged_holder = holder.grant;

@@ -66,6 +66,8 @@ void users_forked(struct users *u)
 void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const char *dir)
 {
     pthread_mutex_lock(&u->mutex);
+
+    /* If the process has had no connection, or only bystanders, it now takes the locks in full. */
     if (u->connections++ == u->bystanders) {
         if (u->dir_fd < 0) {
             u->dir_fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
@@ -94,6 +96,8 @@ bool users_remove(struct users *u, bool is_bystander)
 
     pthread_mutex_lock(&u->mutex);
     u->bystanders -= is_bystander;
+
+    /* Unlock before testing, so that of two processes that close at once, at least one finds itself the last. */
     if (--u->connections == 0) {
         lock_directory(u->dir_fd, F_UNLCK, 0);
         applock_set_used(&u->file, false);

@@ -22,7 +22,8 @@ void writing_prepare(struct database *db)
     (void)lock_of(db, placeholder_name(db->path, (char[DATA_PATH_SIZE]){0}));
 }
 
-/* A source that fails here fails in the fold too. */
+/* Decides whether a checkpoint would write more than the first page of a new database. A source that fails here fails
+ * in the fold too. */
 static bool brings_data(const struct fold_source *src)
 {
     const uint8_t *page = NULL;
@@ -52,6 +53,8 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
         return rv;
     }
     src->lock = is_reserved ? NULL : lock_of(db, hold.name);
+
+    /* This checkpoint will not pause the lengthening by itself, so that is paused for the whole of it. */
     if (src->lengthening == NULL) {
         lengthening_pause(&db->lengthening);
     }
@@ -75,8 +78,9 @@ static uint64_t nanoseconds(struct timespec time)
     return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
 }
 
-/* A file that lacks the last commit is dated up to a second before it. Otherwise the checkpoint would change neither its size nor its
- * time, and a tool such as rsync that has copied it meanwhile, outside `dust run`, would never copy it again. */
+/* Returns the modification time for a file that lacks the last commit. A file that lacks the last commit is dated up to
+ * a second before it. Otherwise the checkpoint would change neither its size nor its time, and a tool such as rsync
+ * that has copied it meanwhile, outside `dust run`, would never copy it again. */
 static struct timespec provisional(struct database *db, struct timespec commit)
 {
     uint64_t time_ns = nanoseconds(commit) - LAST_CHANGE_NS_PER_S, last_ns = db->stamp_ns;
@@ -102,6 +106,8 @@ int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_
     if (time.tv_nsec == UTIME_OMIT) {
         return rv;
     }
+
+    /* The file gets the time of the last commit only if it really holds that version. */
     if (rv == DUST_OK && vid_equal(&newest.id, &src->id)) {
         db->stamp_ns = nanoseconds(time);
     } else {
@@ -111,7 +117,8 @@ int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_
     return rv;
 }
 
-/* Returns whether it may have changed the file. */
+/* Gives the file the new version's length and, at a limited rate, another time. Returns whether it may have changed the
+ * file. */
 static bool lengthen_and_stamp(struct database *db, uint32_t n_pages)
 {
     bool has_grown = lengthening_commit(&db->lengthening, db->file, (int64_t)n_pages * db->page_size);
@@ -119,9 +126,12 @@ static bool lengthen_and_stamp(struct database *db, uint32_t n_pages)
     bool is_due = db->stamped_ms <= now_ms + STAMP_BURST_MS;
     struct timespec now;
 
+    /* Each change of the time spends STAMP_MS of a budget, which allows bursts of STAMP_BURST_MS. */
     if (is_due) {
         db->stamped_ms = (db->stamped_ms > now_ms ? db->stamped_ms : now_ms) + STAMP_MS;
     }
+
+    /* The time is set by path, so make sure that the path still leads to the member's file. */
     if ((has_grown || is_due) && place_is(&db->app_place, db->path)) {
         clock_gettime(CLOCK_REALTIME, &now);
         (void)utimensat(AT_FDCWD, db->path, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, provisional(db, now)}, 0);
@@ -152,6 +162,8 @@ int writing_marker(struct database *db, struct fold_source *src, struct err *e)
         return rv;
     }
     src->lock = lock_of(db, hold.name);
+
+    /* A new marker changes no data, so the file gets its old time back afterwards. */
     (void)stat(hold.name, &before);
     file_stamp_begin(db->store);
     rv = checkpoint_marker(db->base, db->file, hold.name, *src, e);

@@ -13,6 +13,8 @@ void lengthening_deinit(struct lengthening *l)
     pthread_mutex_destroy(&l->mutex);
 }
 
+/* Decides whether the file is a member's, with a valid page count in its header. Only then does SQLite ignore what is
+ * added to its end. */
 static bool has_page_count(sqlite3_file *file)
 {
     uint8_t header[HEADER_SIZE];
@@ -23,7 +25,8 @@ static bool has_page_count(sqlite3_file *file)
     return header_n_pages(header) != 0 && header_change_counter(header) == header_valid_for(header);
 }
 
-/* With the mutex. */
+/* Extends the file to the wanted length if it is shorter, and returns whether it has done so. The caller holds the
+ * mutex. */
 static bool lengthen(struct lengthening *l, sqlite3_file *file)
 {
     int64_t bytes = l->wanted_bytes;
@@ -36,6 +39,8 @@ static bool lengthen(struct lengthening *l, sqlite3_file *file)
     if (bytes <= size || !has_page_count(file)) {
         return false;
     }
+
+    /* A checkpoint may be extending the file right now, and a smaller length would cut off its pages. */
     if (bytes < l->checkpoint_bytes) {
         bytes = l->checkpoint_bytes;
     }

@@ -56,6 +56,8 @@ struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
                                                                  : FILE_OTHER;
         facts.alone = mark == MARK_DUST && mark_is_alone(header);
         facts.is_cut_short = facts.kind != FILE_OTHER && is_cut_short(header, (uint64_t)st.st_size);
+
+        /* This changes only the local copy of the header, to ask whether it could be a placeholder. */
         mark_clear(header);
         facts.is_blank =
             facts.kind != FILE_OTHER && st.st_size == header_page_size(header) && header_make_placeholder(header);
@@ -64,6 +66,8 @@ struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
     return facts;
 }
 
+/* Removes the header marker from a file that has one. Unless `may_be_open`, it refuses a file that a member is
+ * using. */
 static int unmark(sqlite3_vfs *base, const char *path, bool may_be_open, struct err *e)
 {
     struct fold_source src = {.marked = false};
@@ -76,6 +80,8 @@ static int unmark(sqlite3_vfs *base, const char *path, bool may_be_open, struct 
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The header is read only now, after any hot journal has been played back. */
     file = open_file(base, path, SQLITE_OPEN_READWRITE, header);
     if (file == NULL || file->pMethods->xFileSize(file, &size) != SQLITE_OK) {
         close_file(file);

@@ -40,6 +40,9 @@ int cksumvfs_check_file(sqlite3_file *file, const char *path, struct err *e)
     if (page == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
+
+    /* The 8 reserved bytes may have another purpose, so test page 1. SQLITE_IOERR_DATA comes from the checksum VFS
+     * itself. */
     rc = file->pMethods->xRead(file, page, (int)size, 0);
     found = rc == SQLITE_IOERR_DATA || (rc == SQLITE_OK && ends_with_checksum(page, size));
     free(page);
@@ -64,6 +67,7 @@ int cksumvfs_check_connection(struct sqlite_lib *lib, sqlite3 *db, struct err *e
     return cksumvfs_check_file(file, lib->api->db_filename(db, "main"), e);
 }
 
+/* Decides whether the checksum VFS is among those below dust's. */
 static bool is_below(struct dfile *f)
 {
     char *names = NULL;
@@ -74,7 +78,8 @@ static bool is_below(struct dfile *f)
     return found;
 }
 
-/* If it is above dust, the page arrives with its checksum. */
+/* Decides whether the checksum VFS is above dust's, in which case page 1 arrives with its checksum. `size` is SQLite's
+ * page size. */
 static bool is_above(struct dfile *f, uint32_t size)
 {
     uint8_t *page = calloc(1, size);

@@ -61,6 +61,8 @@ int direct_queue(struct dfile *f, uint32_t timeout_ms, struct err *e)
         rv = file_take_place(f, timeout_ms, 0);
         f->has_turn = f->by_hook = rv == DUST_OK;
     }
+
+    /* The newest version may not be committed yet. Wait for it here, so that direct_begin need not. */
     store_head(f->store, &head);
     store_agreed(f->store, &committed);
     if (rv == DUST_OK && head.seq != committed.seq) {
@@ -74,6 +76,7 @@ bool direct_ping_host(struct dfile *f, uint32_t timeout_ms)
     return store_attached(f->store) && remote_ping(f, timeout_ms);
 }
 
+/* Makes one attempt to take the write lock, and to pin a committed version to write on. */
 static int try_to_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
 {
     uint64_t since_us = clock_us();
@@ -98,6 +101,8 @@ int direct_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
     if (f->lock != SQLITE_LOCK_NONE) {
         direct_release(f);
     }
+
+    /* The version may turn out to be stale or aborted. Nothing has been written yet, so simply try again. */
     do {
         rv = try_to_begin(f, (uint32_t)(until - now), e);
         if (rv != DUST_OK) {
@@ -211,6 +216,7 @@ int direct_commit(struct dfile *f, struct err *e)
     uint64_t since_us = clock_us();
     int rv = outcome(f, file_commit(f), since_us, e);
 
+    /* file_commit can succeed without committing, if page 1 does not show a new version. */
     if (rv == DUST_OK && !write_is_committed(f->write_state)) {
         rv = err_set(e, DUST_MISUSE, "cannot commit: the transaction has not advanced the change counter");
     }
@@ -229,7 +235,7 @@ int direct_commit_through(struct dfile *f, const struct dfile *mirror, struct er
     return rv;
 }
 
-/* Every version has a first page of its own. */
+/* Every version has a first page of its own, so this writes that page back unchanged. */
 int direct_commit_locks(struct dfile *f, const uint8_t *table, size_t len, struct err *e)
 {
     uint8_t *page = malloc(f->db->page_size);
@@ -267,7 +273,8 @@ static void tell_page(void *ctx, uint32_t pgno)
     l->changed(l->ctx, (uint64_t)(pgno - 1) * l->page_size, l->page_size);
 }
 
-/* After another process has become the host. A page that cannot be read counts as changed. */
+/* Finds the changed pages by reading both versions, as is needed after another process has become the host. A page that
+ * cannot be read counts as changed. */
 static void compare_pages(struct dfile *older, struct dfile *newer, struct listener *l)
 {
     uint8_t *then = malloc(2 * (size_t)l->page_size);
@@ -287,6 +294,7 @@ void direct_changes(struct dfile *older, struct dfile *newer, direct_changed_fn 
 {
     struct listener l = {.changed = changed, .ctx = ctx, .page_size = newer->db->page_size};
 
+    /* The page store can list the changes only if it still has both versions. Otherwise the pages are compared. */
     if (older->store != newer->store || !is_readable(older) || older->snap.seq > newer->snap.seq ||
         (older->snap.seq != newer->snap.seq &&
             !changed_pages(newer->store, &older->snap, &newer->snap, tell_page, &l))) {

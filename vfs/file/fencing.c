@@ -20,6 +20,7 @@ uint64_t fencing_token_for(const char *path)
     return token != 0 && *end == ':' && strcmp(end + 1, path) == 0 ? token : 0;
 }
 
+/* Waits briefly until the page store has the tokens of the file's snapshot. Returns false if they do not come. */
 static bool await_tokens(struct dfile *f)
 {
     uint64_t until = clock_ms() + KNOWN_WAIT_MS;
@@ -33,7 +34,8 @@ static bool await_tokens(struct dfile *f)
     return true;
 }
 
-/* Another program on the holder's machine may have written files too, such as a worker or an admin command. */
+/* Waits for the files of each lock that is held on this machine, other than the program's own. Another program on the
+ * holder's machine may have written files too, such as a worker or an admin command. */
 static int await_files_of_others(struct dfile *f, struct barrier_wait wait, struct err *e)
 {
     if (lock_tokens_are_missing(f->store)) {
@@ -75,6 +77,8 @@ int fencing_check(struct dfile *f, struct err *e)
     if (f->token == 0 || BUG(FENCE)) {
         return DUST_OK;
     }
+
+    /* A change of the locks before the parent may not be committed yet. The tokens count only once it is applied. */
     if ((lock_tokens_may_change(f->store, f->snap.seq) && file_wait_agreed(f, f->snap.seq, &f->snap_id) != DUST_OK) ||
         !await_tokens(f)) {
         return err_set(e, DUST_STALE,

@@ -12,6 +12,7 @@ struct dfile *layered_file_of(struct sqlite_lib *lib, sqlite3 *conn, const char 
     return lib->api->file_control(conn, schema, LAYERED_FCNTL_FILE, (void *)&f) == SQLITE_OK ? f : NULL;
 }
 
+/* Decides whether SQLite itself holds this file for one of the connection's schemas, with no other VFS in between. */
 static bool is_called_directly(const struct dfile *f)
 {
     const sqlite3_api_routines *api = f->lib->api;
@@ -42,7 +43,8 @@ static bool has_layer(struct dfile *f)
     return f->layered.kind == LAYER_ABOVE;
 }
 
-/* The PRAGMA takes effect when it is prepared. It is not run, so no trace hook sees it. */
+/* Sets a schema's locking mode to NORMAL, so that xUnlock will be called. The PRAGMA takes effect when it is prepared.
+ * It is not run, so no trace hook sees it. */
 static bool reset_locking_mode(struct dfile *f, const char *schema)
 {
     const sqlite3_api_routines *api = f->lib->api;
@@ -58,7 +60,8 @@ static bool reset_locking_mode(struct dfile *f, const char *schema)
     return rc == SQLITE_OK;
 }
 
-/* Without a super-journal, SQLite commits and unlocks the files of a transaction in the order of their schemas. */
+/* Decides whether this file's xUnlock comes before any other file of the transaction is committed. Without a
+ * super-journal, SQLite commits and unlocks them in the order of their schemas. */
 static bool is_unlocked_first(struct dfile *f)
 {
     const sqlite3_api_routines *api = f->lib->api;
@@ -113,8 +116,8 @@ static int refuse(struct dfile *f)
     return SQLITE_IOERR_WRITE;
 }
 
-/* Only an I/O error makes SQLite drop its cache while another statement is using it. A plain SQLITE_BUSY would say that
- * the transaction is still open. */
+/* Turns the error of a commit into one that xUnlock may return. Only an I/O error makes SQLite drop its cache while
+ * another statement is using it. A plain SQLITE_BUSY would say that the transaction is still open. */
 static int fit_to_unlock(struct dfile *f, int rc)
 {
     if (rc == SQLITE_FULL || (rc & 0xff) == SQLITE_IOERR) {
@@ -141,10 +144,13 @@ int layered_unlock(struct dfile *f, int level)
             rc = refuse(f);
         }
     } else {
+        /* Pages that hold a commit which never became due mean that the layer has hidden SQLite's file controls. */
         rc =
             f->write_state == WRITE_OPEN && f->txn.n != 0 && has_layer(f) && file_has_commit(f) ? refuse(f) : SQLITE_OK;
     }
     write_state_accept(f);
+
+    /* After a failure, SQLite's cache has pages that were never committed. */
     f->pager_differs = f->pager_differs || rc != SQLITE_OK;
     return rc == SQLITE_OK ? rc : fit_to_unlock(f, rc);
 }

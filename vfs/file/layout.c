@@ -40,6 +40,8 @@ uint32_t layout_visible_pages(struct dfile *f)
     return f->snap.n_pages == 1 && read_header(f, header) && header_is_placeholder(header) ? 0 : f->snap.n_pages;
 }
 
+/* Decides whether SQLite may use this page size. For another one than dust's, it waits briefly to hear that every
+ * member supports that. */
 static bool cluster_supports(struct dfile *f, uint32_t size)
 {
     uint64_t until = clock_ms() + FEATURE_WAIT_MS;
@@ -82,6 +84,7 @@ bool layout_accepts_page_size(struct dfile *f, uint32_t size)
     bool no_tables = peek_at_header(f, header) && header_n_pages(header) == 1;
     struct err e;
 
+    /* The size can change only while the database has no more than its first page. */
     if (!no_tables || size == header_page_size(header) || cluster_supports(f, size)) {
         return no_tables;
     }
@@ -135,9 +138,14 @@ int layout_finish(struct dfile *f, const uint8_t *parent_header, uint32_t *n_pag
     }
     *n_pages = (uint32_t)((bytes + own_size - 1) / own_size);
     rv = cksumvfs_check_commit(f, parent_header, header, e);
+
+    /* If the database has shrunk to the middle of one of dust's pages, zero the old bytes after its end. */
     if (rv == DUST_OK && bytes % own_size != 0 && bytes < (uint64_t)header_n_pages(parent_header) * old_size) {
         rv = write_bytes(f, zeros, own_size - (uint32_t)(bytes % own_size), bytes, e);
     }
+
+    /* SQLite's smaller pages put data into dust's lock page. Tag it when the database grows there, or the size
+     * changes. */
     if (rv == DUST_OK && size < own_size && *n_pages >= lock_page(own_size) &&
         (f->snap.n_pages < lock_page(own_size) || size != old_size)) {
         rv = write_bytes(f, LOCK_PAGE_TAG, sizeof LOCK_PAGE_TAG, LOCK_BYTE, e);

@@ -39,9 +39,10 @@ static bool skip_parameter(const char **p)
     return has_key && skip_string(p);
 }
 
-/* SQLite begins an allocation with four NULs, the name and its URI parameters. Other callers pass ordinary strings, and
- * nothing says which kind this is. So the four bytes are read only if they share an aligned word with the name, which
- * they do in SQLite's, and the parameters count only if they can be read to their end. */
+/* Decides whether a name can be given to sqlite3_uri_parameter. SQLite begins an allocation with four NULs, the name
+ * and its URI parameters. Other callers pass ordinary strings, and nothing says which kind this is. So the four bytes
+ * are read only if they share an aligned word with the name, which they do in SQLite's, and the parameters count only
+ * if they can be read to their end. */
 static bool has_parameters(const char *name)
 {
     const char *p = name;
@@ -81,6 +82,8 @@ void private_cache_respell(struct sqlite_lib *lib, const char *name, char *path,
 
     asked.name = name;
     asked.hash = hash;
+
+    /* The same question twice in a row means that SQLite is naming a cache that could be shared. */
     if (is_second) {
         if (lib->host->expects_member != NULL &&
             lib->host->expects_member(lib, path, has_parameters(name) ? name : NULL)) {
@@ -117,6 +120,9 @@ int private_cache_check(struct sqlite_lib *lib, sqlite3 *db, struct err *e)
     if (!asks_for_shared_cache(lib, lib->api->db_filename(db, "main"))) {
         return DUST_OK;
     }
+
+    /* SQLite divides a shared cache's memory among its connections, so the two numbers differ only if there are
+     * several. */
     lib->api->db_status(db, SQLITE_DBSTATUS_CACHE_USED, &whole, &highest, 0);
     lib->api->db_status(db, SQLITE_DBSTATUS_CACHE_USED_SHARED, &own_share, &highest, 0);
     return whole == own_share

@@ -16,8 +16,9 @@ void speculation_note(struct dfile *f, uint64_t seq)
     }
 }
 
-/* Versions are numbered in order, but an aborted one has a number too. The snapshot is marked as aborted before any
- * later version commits, so the mark is looked at last. */
+/* Decides whether a version of the file's snapshot has committed. Versions are numbered in order, but an aborted one
+ * has a number too. The snapshot is marked as aborted before any later version commits, so the mark is looked at
+ * last. */
 static bool is_committed(struct dfile *f, uint64_t seq)
 {
     struct head_info head;
@@ -27,6 +28,7 @@ static bool is_committed(struct dfile *f, uint64_t seq)
            !store_snap_void(f->store, &f->snap);
 }
 
+/* Waits until the newest version that SQLite has read from is committed. */
 static int wait_for_what_was_read(struct dfile *f)
 {
     static const struct vid no_id;
@@ -35,6 +37,9 @@ static int wait_for_what_was_read(struct dfile *f)
     if (is_committed(f, seq)) {
         return DUST_OK;
     }
+
+    /* That version may commit sooner than the whole snapshot. It is known only by its number, which is valid only in
+     * this page store. */
     if (seq != f->snap.seq && store_state(f->store) == STORE_LIVE) {
         int rv = file_wait_agreed(f, seq, &no_id);
 
@@ -66,6 +71,7 @@ bool speculation_may_wait(const struct dfile *f)
     return f->snap_ahead || is_unconfirmed(f);
 }
 
+/* Gets the linearizable confirmation that was put off when the snapshot was taken. */
 static int confirm(struct dfile *f)
 {
     int rv = file_confirm_snapshot(f);
@@ -84,6 +90,7 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
     struct speculation *s = &f->speculation;
     int rv;
 
+    /* Nothing has to wait while what is read cannot reach the application as rows, or the option allows that. */
     if (BUG(ROW) || f->upgrade.is_comparing ||
         (write_is_active(f->write_state) && (s->in_write || f->options.speculative_reads))) {
         return DUST_OK;
@@ -115,6 +122,7 @@ void speculation_begin_write(struct dfile *f)
     struct speculation *s = &f->speculation;
     bool may_matter = s->had_query && is_speculative(f);
 
+    /* An unfinished query would find the write's pages in the cache, so the write stays guarded while there is one. */
     if (may_matter) {
         s->had_query = statements_query_is_running(f->lib, f->conn);
     }

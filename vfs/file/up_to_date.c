@@ -23,7 +23,8 @@ bool file_is_behind(struct dfile *f)
     return !vid_equal(&base.id, &head.id);
 }
 
-/* The member's checkpoint would wait for seconds, and keep new readers out meanwhile. */
+/* Waits for the plain readers of the file to finish, and returns whether they have. The member's checkpoint would wait
+ * for seconds, and keep new readers out meanwhile. */
 static bool readers_have_left(struct dfile *f, bool uses_busy_handler)
 {
     for (int waited_ms = 0; applock_has_plain_reader(&f->db->users.file); waited_ms++) {

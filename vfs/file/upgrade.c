@@ -65,6 +65,7 @@ bool upgrade_park(struct dfile *f, void (*commit)(void *ctx), void *ctx)
 {
     struct upgrade *u = &f->upgrade;
 
+    /* If SQLite has not read page 1 again, its cache was not emptied, and the recording may lack pages. */
     u->is_recording = u->is_recording && u->saw_first_page;
     u->keeps_snapshot = u->is_parking = true;
     commit(ctx);
@@ -99,6 +100,9 @@ int upgrade_resume(struct dfile *f)
     if (f->upgrade.is_announced || !statements_sql_is_running(f->lib, f->conn)) {
         return SQLITE_OK;
     }
+
+    /* The hook has not seen this statement begin, so it may belong to a new transaction. That must not read an old
+     * snapshot. */
     store_agreed(f->store, &newest);
     f->upgrade.is_recording = false;
     if (newest.seq == f->snap.seq && f->consistency != CONSISTENCY_LINEARIZABLE) {
@@ -121,7 +125,7 @@ static void swap_slots(struct dfile *f)
     f->slot[1] = slot;
 }
 
-/* `buffer` has room for two pages. */
+/* Decides whether a page is the same in the old snapshot and in the new one. `buffer` has room for two pages. */
 static bool page_holds(struct dfile *f, uint32_t pgno, uint8_t *buffer)
 {
     uint32_t size = f->db->page_size;
@@ -132,6 +136,8 @@ static bool page_holds(struct dfile *f, uint32_t pgno, uint8_t *buffer)
         store_read(f->store, &f->snap, pgno, 0, size, now, file_read_base, f) != DUST_OK) {
         return false;
     }
+
+    /* Ignore the fields of the header that any commit may change. */
     if (pgno == 1) {
         memcpy(then + COUNTER_AND_SIZES, now + COUNTER_AND_SIZES, COUNTER_AND_SIZES_BYTES);
         memcpy(then + VALID_FOR_AND_VERSION, now + VALID_FOR_AND_VERSION, VALID_FOR_AND_VERSION_BYTES);
@@ -139,6 +145,7 @@ static bool page_holds(struct dfile *f, uint32_t pgno, uint8_t *buffer)
     return memcmp(then, now, size) == 0;
 }
 
+/* Decides whether all these pages are the same in both snapshots. Without memory they count as changed. */
 static bool all_hold(struct dfile *f, const uint32_t *pages, uint32_t count)
 {
     uint8_t *buffer;
@@ -164,6 +171,8 @@ bool upgrade_try(struct dfile *f)
         file_take_slot(f, 1) != SQLITE_OK) {
         return false;
     }
+
+    /* The old snapshot stays pinned in the other slot, for the comparison and for upgrade_cancel. */
     f->upgrade.old = f->snap;
     swap_slots(f);
     file_pin_to_write(f);

@@ -63,11 +63,12 @@ uint32_t waiting_allowed_ms(const struct dfile *f, uint32_t ms)
 
 /* ---- the program's busy handler ---- */
 
-/* The lock is on a short lease when it comes, and may have gone to the next already. */
+/* Waits for the write lock for up to `ms`, and keeps the file's place in the queue if it does not come. */
 static int look(struct dfile *f, uint32_t ms)
 {
     int rv = file_take_place(f, waiting_allowed_ms(f, ms), WAITING_LEASE_MS);
 
+    /* The lock is on a short lease when it comes, and may have gone to the next already. */
     if (rv == DUST_OK && !file_keep_turn(f, true)) {
         waiting_ended(f);
         return DUST_BUSY;
@@ -76,7 +77,7 @@ static int look(struct dfile *f, uint32_t ms)
     return rv;
 }
 
-/* A handler that sleeps for long would often leave the lock unused, so dust looks about as long as it has slept. */
+/* Waits for the write lock by calling the program's busy handler, until the lock comes or the handler gives up. */
 static int wait_in_handler(struct dfile *f)
 {
     int rv = look(f, ANSWER_MS);
@@ -85,10 +86,14 @@ static int wait_in_handler(struct dfile *f)
         uint64_t slept_ms = clock_ms();
         bool goes_on = f->busy(f->busy_arg) != 0;
 
+        /* Zero at the first call is also what a connection without a handler returns. */
         f->waits = goes_on || !is_first;
         if (!goes_on) {
             break;
         }
+
+        /* A handler that sleeps for long would often leave the lock unused, so dust looks about as long as it has
+         * slept. */
         slept_ms = clock_ms() - slept_ms;
         rv = look(f, slept_ms < LOOK_MAX_MS ? (uint32_t)slept_ms : LOOK_MAX_MS);
     }
@@ -100,6 +105,7 @@ int waiting_without_timeout(struct dfile *f)
     bool sqlite_would_wait = !file_in_transaction(f);
     int rv;
 
+    /* dust cannot call this connection's handler. Look briefly, and leave the waiting to SQLite. */
     if (sqlite_would_wait && f->busy == NULL && f->waits) {
         rv = look(f, ANSWER_MS);
         f->in_vain = rv == DUST_BUSY;
@@ -111,6 +117,9 @@ int waiting_without_timeout(struct dfile *f)
             return rv;
         }
         file_leave_queue(f);
+
+        /* A handler that has given up is obeyed only if some member holds the write lease. Otherwise an election may be
+         * under way, and the wait goes on. */
         if (f->waits && atomic_load(&lock_info_of(f->store)->member) != 0) {
             f->in_vain = true;
             return DUST_BUSY;

@@ -158,6 +158,8 @@ static inline bool lineage_continues(const struct vid *cluster, const struct vid
     if (memcmp(cluster->b + 8, ancestor->b + 8, 6) == 0) {
         return distance != 0 && distance <= INT16_MAX;
     }
+
+    /* Version 0.2.0 derived the id by a hash, which shows only the direct predecessor. */
     memcpy(input, cluster->b, 8);
     memcpy(input + 8, ancestor->b, 16);
     crypto_generichash(hash, sizeof hash, input, sizeof input, NULL, 0);

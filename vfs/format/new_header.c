@@ -74,6 +74,8 @@ bool header_make_placeholder(uint8_t *header)
     bool is_new =
         counter == 1 ? header_page_size(header) == DEFAULT_PAGE_SIZE : counter == 0 || counter == COUNTER_DEFAULT_SIZE;
 
+    /* A first page with another size than the default counts as the program's choice, unless it was noted as SQLite's
+     * own default. */
     if (!is_new || !has_only_defaults(header)) {
         return false;
     }

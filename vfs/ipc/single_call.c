@@ -15,6 +15,7 @@ struct exchange {
     bool may_repeat; /* it becomes false once the caller has seen rows */
 };
 
+/* Connects to the host process and greets it, and tries again until `until_ms` while that may be changing. */
 static int connect_to_host(struct database *db, uint64_t until_ms, struct link *l, struct err *e)
 {
     for (;;) {
@@ -33,17 +34,21 @@ static int connect_to_host(struct database *db, uint64_t until_ms, struct link *
             return DUST_OK;
         }
         link_close(l);
+
+        /* Another attempt cannot mend these. */
         if (rv == DUST_VERSION || rv == DUST_NOMEM || rv == DUST_IO) {
             return rv;
         }
         if (clock_ms() >= until_ms) {
             return err_set(e, DUST_BUSY, "this member's host process is not responding");
         }
+
+        /* The host process may have ended. Wait a moment for that to become known, and try again. */
         attachment_lost(db, generation);
     }
 }
 
-/* A call may take any time, as long as the host process greets new connections. */
+/* Waits for the next message. A call may take any time, as long as the host process greets new connections. */
 static int receive(struct database *db, struct link *l, struct link_msg *m, struct err *e)
 {
     int rv;
@@ -78,7 +83,8 @@ static int receive_rows(struct database *db, struct link *l, struct exchange *x,
     }
 }
 
-/* Returns DUST_OK if the host process has replied. Its reply, which may be an error, is then in *e. */
+/* Sends the call, and receives its rows and its reply. Returns DUST_OK if the host process has replied. Its reply,
+ * which may be an error, is then in *e. */
 static int call_once(struct database *db, struct link *l, struct exchange *x, struct err *e)
 {
     struct link_msg m = {.type = LINK_ROWS};
@@ -124,6 +130,9 @@ int single_call(struct database *db, const void *body, size_t n, bool repeat,
         if (rv == DUST_NOMEM) {
             return err_set(e, rv, "out of memory");
         }
+
+        /* Only the end of the host process is a reason to repeat the call, and only before any row has been passed
+         * on. */
         if (rv != DUST_CLOSED) {
             return rv;
         }

@@ -13,6 +13,8 @@
 #define PERIOD_MS 10U
 #define CALL_BYTES_MAX 1024U
 
+/* Serves the next message of a client connection if it is a whole call. It only peeks at first, so that anything else
+ * stays in the socket. */
 static void take_call(struct guest *g)
 {
     uint8_t bytes[CALL_BYTES_MAX];

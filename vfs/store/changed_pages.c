@@ -9,6 +9,7 @@ bool changed_pages(
 {
     uint32_t count = atomic_load(&s->head->n_chunks) * CHUNK_NODES;
 
+    /* Look at every page version in the store. After each chunk, stop if the host process has gone. */
     for (uint32_t n = 1; n <= count && (n % CHUNK_NODES != 1 || store_state(s) == STORE_LIVE); n++) {
         struct store_node room;
         const struct store_node *node = n <= n_chunks(s) * CHUNK_NODES ? node_at(s, n) : store_node_beyond(s, n, &room);

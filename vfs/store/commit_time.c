@@ -15,6 +15,7 @@ bool commit_time_enabled(const struct store *s)
     return s->head != NULL && atomic_load(&s->head->records_times) != 0;
 }
 
+/* Raises the newest known time to `time_us`, unless that is too far ahead of the clock. */
 static void note_at(struct store *s, uint64_t time_us, uint64_t now_us)
 {
     uint64_t newest = commit_time_newest(s), limit = now_us + CLOCK_TOLERANCE_US;
@@ -22,6 +23,8 @@ static void note_at(struct store *s, uint64_t time_us, uint64_t now_us)
     if (time_us > limit || newest > limit) {
         atomic_store(&s->time_ahead_us, (time_us > limit ? time_us : newest) - now_us);
     }
+
+    /* A newest time that is too far ahead is replaced even by an earlier one. */
     while (s->head != NULL && time_us <= limit && (newest < time_us || newest > limit) &&
            !atomic_compare_exchange_weak(&s->head->newest_time_us, &newest, time_us)) {
     }

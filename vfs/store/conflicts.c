@@ -23,6 +23,7 @@ bool conflicts_expected(const struct store *s, uint32_t query)
     return c->query == query && c->locked != 0;
 }
 
+/* Records that a query's transaction was refused, and decides how many of its next ones take the write lock first. */
 static void note_refusal(struct conflict *c, uint32_t query)
 {
     bool is_known = c->query == query;
@@ -32,12 +33,16 @@ static void note_refusal(struct conflict *c, uint32_t query)
     if (is_known && c->locked != 0) {
         return; /* this transaction began before the last refusal was known */
     }
+
+    /* A rare refusal is charged to the writes that have succeeded, and causes no locking. */
     if (is_known && c->calm != 0 && credit >= WRITES_PER_REFUSAL) {
         c->credit = credit - WRITES_PER_REFUSAL;
         c->period = c->calm < CALM_ENOUGH ? c->period : 0;
         c->calm = 0;
         return;
     }
+
+    /* Otherwise the query locks first for a while, and for longer if the last refusal was recent. */
     c->query = query;
     c->credit = is_known ? credit : 0;
     c->period = c->locked = (uint16_t)(period < LOCKED_LEAST  ? LOCKED_LEAST

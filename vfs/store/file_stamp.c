@@ -26,7 +26,7 @@ static void read_boot_id(void)
     }
 }
 
-/* Returns 0 if the file is missing, or has a journal. */
+/* Returns the file's modification time. Returns 0 if the file is missing, or has a journal. */
 static uint64_t settled_time(const char *path)
 {
     char journal[DATA_PATH_SIZE];
@@ -94,6 +94,7 @@ static int open_old_store(const char *path, const char *name, int flags)
     return fd_high(open(DATA_FILE(path, name), flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
 }
 
+/* Decides whether the stamp was written since this boot, and into this very file rather than the original of a copy. */
 static bool is_valid(const struct file_stamp *stamp, const struct stat *store)
 {
     pthread_once(&boot_id_once, read_boot_id);
@@ -108,6 +109,8 @@ static bool has_other_time(const struct file_stamp *stamp, const char *path)
     return stamp->changes % ONE_ENDED == 0 && stamp->time_ns != 0 && settled_time(path) != stamp->time_ns;
 }
 
+/* Reads the stamp of the page store with this name. Returns false unless it is valid, and the database's file lacks
+ * commits. */
 static bool find_in(const char *path, const char *name, struct stamped_file *out)
 {
     int fd = open_old_store(path, name, O_RDONLY);

@@ -19,11 +19,13 @@ static int open_to_read(int dirfd, const char *path)
     return (int)syscall(SYS_openat, untrapped_directory(dirfd), path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 }
 
-/* What was told stays as it is until the host has told the next. */
+/* Reads the head of a page store, and returns whether it has this release's format. */
 static bool read_head(int fd, struct store_head *head)
 {
     uint32_t after = 0;
 
+    /* There is no lock. The published versions stay as they are until the host process publishes the next, so read
+     * again if it has. */
     for (int i = 0; i < ATTEMPTS; i++) {
         if (pread(fd, head, HEAD_BYTES, 0) != HEAD_BYTES ||
             pread(fd, &after, sizeof after, offsetof(struct store_head, told_gen)) != sizeof after) {
@@ -114,6 +116,8 @@ void head_facts_adjust(int dirfd, const char *path, struct stat *st)
         st->st_size = (off_t)facts.n_pages * facts.page_size;
         adjust_time(dirfd, path, &facts, st);
     }
+
+    /* The page store does not say whether the database is empty, so its file has to. */
     if (facts.changed_ns == 0) {
         facts.is_empty = facts.is_in_file && is_empty_file(dirfd, path, st->st_size);
     }

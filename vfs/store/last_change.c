@@ -14,7 +14,8 @@ static uint64_t to_ns(struct timespec time)
     return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
 }
 
-/* The kernel stamps files with the coarse clock. With the precise one, a file that is written after a commit could seem older. */
+/* Returns the present time, or a moment after `last_ns` if the clock has not ticked since. The kernel stamps files with
+ * the coarse clock. With the precise one, a file that is written after a commit could seem older. */
 static uint64_t time_after(uint64_t last_ns)
 {
     struct timespec now;
@@ -69,6 +70,8 @@ void last_change_note(struct store *s, const struct version *v)
             has_other_pages = true;
         }
     }
+
+    /* A change of the named locks writes only page 1, with the same header, and does not count. */
     if (has_other_pages || last->time_ns == 0 || has_new_header(last, header)) {
         record(last, header, s->late_commit_ns != 0 ? s->late_commit_ns : time_after(last->time_ns));
     }

@@ -109,6 +109,7 @@ static uint64_t index_shown_by(const struct store *s, uint64_t seq, uint64_t own
 {
     uint64_t index = UINT64_MAX;
 
+    /* Go back from the head to the mirror's version. Its own commit counts as shown, and so does all before it. */
     for (const struct version *v = s->agreed; v != NULL && v->seq > seq; v = v->prev) {
         if (short_id(&v->id) == own_commit) {
             return index;
@@ -121,6 +122,7 @@ static uint64_t index_shown_by(const struct store *s, uint64_t seq, uint64_t own
     return index;
 }
 
+/* Makes one pass over the mirrors that commits wait for, and lowers `least` to the index that the slowest one shows. */
 static uint64_t least_shown_index(struct store *s, uint64_t least)
 {
     for (uint32_t slot = 0; slot < n_slots(s); slot++) {

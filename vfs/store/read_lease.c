@@ -34,6 +34,8 @@ bool read_lease_is_held(const struct store *s)
     return state_of(word) == READ_LEASE_HELD && !read_lease_has_expired(word);
 }
 
+/* Decides whether a reader has to wait for another word: this one has expired, and the readers have not given up on
+ * it. */
 static bool must_wait(struct store *s, uint64_t word)
 {
     if (!read_lease_has_expired(word) || store_state(s) != STORE_LIVE) {
@@ -64,6 +66,7 @@ void read_lease_await(struct store *s)
     while (must_wait(s, word) && word >> READ_LEASE_STATE_BITS <= began_ms) {
         uint64_t before = word;
 
+        /* Give this word up. If several new ones came and all seemed expired, this process's clock is ahead. */
         if (clock_ms() >= until_ms) {
             atomic_store(&s->readers->given_up_lease, word);
             atomic_store(&s->has_other_clock, changes > 1);

@@ -65,6 +65,8 @@ bool acl_read(const char *path, mode_t mode, struct acl *out)
     put(out, ACL_TAG_OWNER, NO_ID, (mode >> 6) & ALL_RIGHTS);
     put(out, ACL_TAG_GROUP, NO_ID, mask);
     put(out, ACL_TAG_OTHER, NO_ID, mode & ALL_RIGHTS);
+
+    /* Without a list, the mode says everything. ERANGE means a list that is too long to be read. */
     if (size < (ssize_t)sizeof stored.version) {
         return size >= 0 || errno != ERANGE;
     }

@@ -7,7 +7,8 @@
 #define MARK '='
 #define ANY_DIRECTORIES "**/"
 
-/* A `*` at the end may as well match slashes, because all that is below a match is left out too. */
+/* Decides whether the pattern has a `*` before its end. A `*` at the end may as well match slashes, because all that is
+ * below a match is left out too. */
 static bool has_inner_star(const char *pattern)
 {
     for (const char *c = pattern; *c != '\0'; c++) {
@@ -20,7 +21,7 @@ static bool has_inner_star(const char *pattern)
     return false;
 }
 
-/* So may one at the beginning of a name, because that matches at any depth. */
+/* A `*` at the beginning of a name may match slashes too, because the name matches at any depth. */
 void exclusion_for_name(const char *name, char out[EXCLUSION_SIZE])
 {
     if (has_inner_star(name + strspn(name, "*"))) {
@@ -57,7 +58,8 @@ static const char *after_first_name(const char *path)
     return slash != NULL ? slash + 1 : NULL;
 }
 
-/* After a mismatch, the last ANY_DIRECTORIES takes one more name, and the rest is tried again. */
+/* Matches a marked pattern name by name, so that a single `*` does not match a slash. After a mismatch, the last
+ * ANY_DIRECTORIES takes one more name, and the rest is tried again. */
 static bool matches_by_names(const char *pattern, const char *key)
 {
     const char *retry_pattern = NULL, *retry_key = NULL;

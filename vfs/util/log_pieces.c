@@ -32,6 +32,7 @@ void log_in_pieces(void (*log)(int code, const char *format, ...), int code, con
 {
     const char *lead = PREFIX, *tail = announces_more(text) ? " " : "";
 
+    /* `tail` keeps a text that itself ends in LOG_MORE from announcing another piece. */
     while (strlen(lead) + strlen(text) + strlen(tail) > MESSAGE_MAX) {
         size_t n = piece_size(text, MESSAGE_MAX - strlen(lead) - strlen(LOG_MORE));
 

@@ -113,6 +113,8 @@ enum fd_owner own_fds_owner(int fd)
     for (;;) {
         uint64_t n_left = own.n_left;
 
+        /* An unmarked descriptor may be one that another thread of dust's has just opened. Wait until no such open is
+         * under way, but not for long. */
         owner = owner_by_mark(fd);
         if (owner != FD_OWNER_PROGRAM || own.n_entered == n_left || own_fds_is_inside()) {
             break;
@@ -159,6 +161,8 @@ static bool prepare_sqlite(sqlite3_vfs *base)
         }
         base->xSetSystemCall(base, "close", own.real_close);
     }
+
+    /* Wrap SQLite's opening of a directory, once, so that those descriptors are marked too. */
     current = base->xGetSystemCall(base, "openDirectory");
     if (current != NULL && atomic_compare_exchange_strong(&own.open_directory, &none, current)) {
         base->xSetSystemCall(base, "openDirectory", (sqlite3_syscall_ptr)open_directory);

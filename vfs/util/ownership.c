@@ -88,13 +88,15 @@ static bool is_up_to_date(const struct model *m, const char *name, const struct 
            (st->st_mode & ACCESSPERMS) == acl_narrowest_mode(&wanted);
 }
 
-/* It takes a descriptor, which may be O_PATH, so that the file that was examined is the one that is changed. */
+/* Gives a file the owner, group and rights that follow from the model. It takes a descriptor, which may be O_PATH, so
+ * that the file that was examined is the one that is changed. */
 static void update_open_file(const struct model *m, const char *name, int fd)
 {
     char path[sizeof "/proc/self/fd/" + 12];
     struct acl wanted;
     struct stat st;
 
+    /* A link may lead to a file elsewhere, which root must not give away. */
     if (fstatat(fd, "", &st, AT_EMPTY_PATH) != 0 || S_ISLNK(st.st_mode) || (!S_ISDIR(st.st_mode) && st.st_nlink != 1)) {
         return;
     }
@@ -105,6 +107,8 @@ static void update_open_file(const struct model *m, const char *name, int fd)
     if (st.st_gid != m->st.st_gid && fchownat(fd, "", (uid_t)-1, m->st.st_gid, AT_EMPTY_PATH) == 0) {
         st.st_gid = m->st.st_gid;
     }
+
+    /* An owner or a group that could not be set is named in the access control list instead. */
     wanted_acl(m, kind_of(m, name, st.st_mode), &wanted);
     if (st.st_uid != m->st.st_uid) {
         acl_name_owner(&wanted, m->st.st_uid);
@@ -115,7 +119,8 @@ static void update_open_file(const struct model *m, const char *name, int fd)
     acl_write(path, &wanted);
 }
 
-/* `name` is relative to `dir`, or is a whole path; `base` is its last component. */
+/* Brings one file up to date, unless it belongs to another user or is the database itself. `name` is relative to `dir`,
+ * or is a whole path; `base` is its last component. */
 static void update(const struct model *m, int dir, const char *name, const char *base)
 {
     struct stat st;
@@ -132,7 +137,7 @@ static void update(const struct model *m, int dir, const char *name, const char 
     }
 }
 
-/* Returns the directory, still open, or NULL. */
+/* Brings the entries of a directory up to date. Returns the directory, still open, or NULL. */
 static DIR *update_entries(const struct model *m, int parent, const char *name)
 {
     // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): dirfd() of an open directory cannot fail
@@ -154,7 +159,8 @@ static DIR *update_entries(const struct model *m, int parent, const char *name)
     return dir;
 }
 
-/* The directory itself comes last: while it is out of date, ownership_follow_directory tries again. */
+/* Brings a data directory, its files and its log up to date. The directory itself comes last: while it is out of date,
+ * ownership_follow_directory tries again. */
 static void update_all(const struct model *m, const char *path)
 {
     DIR *dir = update_entries(m, AT_FDCWD, path);

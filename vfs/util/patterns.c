@@ -97,6 +97,8 @@ static bool leads_to(const char *name, const char *path)
     for (int i = 0; i < LINKS_MAX && followed > 0; i++) {
         followed = follow_link(at);
     }
+
+    /* Only the directory has to exist, so it alone is resolved, and the file names are compared as text. */
     file = patterns_file_name(at);
     if (followed != 0 || strcmp(file, patterns_file_name(path)) != 0) {
         return false;
@@ -112,7 +114,8 @@ static bool holds_directly(void *path, const char *dir)
     return rest != NULL && strchr(rest, '/') == NULL;
 }
 
-/* For a symbolic link to a directory at or after a wildcard. */
+/* Decides whether the pattern's directories expand to the one that holds `path`. That finds a symbolic link to a
+ * directory at or after a wildcard. */
 static bool matches_in_expansion(const char *pattern, const char *path)
 {
     char dirs[PATH_SIZE];
@@ -121,6 +124,7 @@ static bool matches_in_expansion(const char *pattern, const char *path)
     return dirs[0] != '*' && has_wildcard(dirs) && wildcard_expand(dirs, holds_directly, (void *)path);
 }
 
+/* Decides whether one pattern matches a resolved path: as it is written, or with its own symbolic links resolved. */
 static bool matches(const char *pattern, const char *path)
 {
     size_t dir = strcspn(pattern, WILDCARDS);
@@ -136,6 +140,9 @@ static bool matches(const char *pattern, const char *path)
     if (leads_to(pattern, path)) {
         return true;
     }
+
+    /* Resolve the directory before the first wildcard, and match the rest. The last resort, which reads directories, is
+     * tried only if the file name fits. */
     while (dir > 0 && pattern[dir - 1] != '/') {
         dir--;
     }
@@ -157,7 +164,7 @@ static bool any_matches(const char *list, const char *separators, const char *pa
     return false;
 }
 
-/* A file name may really end in a space. */
+/* Matches the patterns without trimming them. A file name may really end in a space. */
 static bool matches_verbatim(const char *list, const char *path)
 {
     char pattern[PATH_SIZE];
@@ -178,6 +185,8 @@ bool patterns_match(const char *list, const char *path)
     if (data_dir_holds(path)) {
         return false;
     }
+
+    /* A comma or a semicolon may be part of a name, so they are taken for separators last. */
     return matches_verbatim(list, path) || any_matches(list, ":", path) ||
            (strpbrk(list, ",;\n") != NULL && any_matches(list, SEPARATORS, path));
 }
@@ -307,7 +316,8 @@ static bool resolve(const char *text, size_t n, char out[PATH_SIZE])
     }
 }
 
-/* patterns_add_absolute has added that form, because the current directory may have changed. */
+/* Decides whether the list also has this relative pattern in an absolute form. patterns_add_absolute adds that, because
+ * the current directory may change. */
 static bool has_absolute_form(const char *list, const char *pattern)
 {
     size_t len = strlen(pattern);

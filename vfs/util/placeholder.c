@@ -76,7 +76,8 @@ int placeholder_stat(const char *path, struct stat *st)
     return means_none(errno) ? stat(path, st) : -1;
 }
 
-/* In a directory such as /tmp anybody can make the file, and must not get the member by that. */
+/* Decides whether the file at app.db was made by an unrelated user. In a directory such as /tmp anybody can make the
+ * file, and must not get the member by that. */
 static bool is_strangers(const char *path, const struct stat *file, const struct stat *own)
 {
     char name[DATA_PATH_SIZE];
@@ -124,6 +125,7 @@ static int find(const char *path, char name[DATA_PATH_SIZE], struct err *e)
     return DUST_NOTFOUND;
 }
 
+/* Opens a directory and takes an exclusive flock on it, for which it waits up to WAIT_MS. */
 static int lock_directory(const char *dir, int *out, struct err *e)
 {
     uint64_t until_ms = clock_ms() + WAIT_MS;
@@ -158,6 +160,8 @@ int placeholder_hold(const char *path, struct placeholder_hold *out, struct err 
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The placeholder may have got its real name while this waited for the lock. */
     rv = find(path, out->name, e);
     if (rv != DUST_OK) {
         placeholder_release(out);
@@ -223,7 +227,8 @@ int placeholder_take_back(const char *path, struct err *e)
     return flush_names(path, e);
 }
 
-/* SQLite also deletes these beside a missing or empty file. Beside the member's file, they would be played into it. */
+/* Deletes a journal or a WAL that another database has left beside app.db. SQLite also deletes these beside a missing
+ * or empty file. Beside the member's file, they would be played into it. */
 static int remove_stale_journals(const char *path, struct err *e)
 {
     static const char *const suffixes[] = {"-journal", "-wal"};
@@ -267,7 +272,8 @@ static int move(const char *placeholder, const char *path, enum occupant occupan
     return occupant == OCCUPANT_EMPTY ? move_over_empty_file(placeholder, path) : move_to_free_name(placeholder, path);
 }
 
-/* Under a hold. DUST_AGAIN: it may work in a moment. */
+/* Renames the placeholder to app.db, and flushes both directories. Under a hold. DUST_AGAIN: it may work in a
+ * moment. */
 static int give_real_name(const char *placeholder, const char *path, struct err *e)
 {
     enum occupant occupant = occupant_of(path, placeholder);
@@ -282,6 +288,8 @@ static int give_real_name(const char *placeholder, const char *path, struct err 
             "restore`",
             path);
     }
+
+    /* The journal is found by the file's name, so a rename would keep it from being played back. */
     if (lstat(with_suffix(placeholder, "-journal", journal), &st) == 0 || errno != ENOENT) {
         return err_set(
             e, DUST_AGAIN, "a checkpoint of %s was interrupted, and has not been undone yet; try again", path);
@@ -297,6 +305,7 @@ static int give_real_name(const char *placeholder, const char *path, struct err 
     return flush_names(path, e);
 }
 
+/* Gives the file its real name, and tries again for up to `wait_ms` while that may work in a moment. */
 static int use_within(const char *path, uint64_t wait_ms, struct err *e)
 {
     uint64_t until_ms = clock_ms() + wait_ms;
@@ -309,6 +318,8 @@ static int use_within(const char *path, uint64_t wait_ms, struct err *e)
             return rv;
         }
         rv = give_real_name(hold.name, path, e);
+
+        /* Release the hold between attempts, since the host process needs it to play a journal back. */
         placeholder_release(&hold);
         if (rv != DUST_AGAIN) {
             return rv;

@@ -67,7 +67,8 @@ static const void *dynamic_table(const struct dl_phdr_info *object, long tag)
     return (const void *)value;
 }
 
-/* Readers are the dynamic linker and call instructions, which ThreadSanitizer cannot pair with this store. */
+/* Writes one word into a loaded object, and makes its page writable for that moment. Readers are the dynamic linker and
+ * call instructions, which ThreadSanitizer cannot pair with this store. */
 __attribute__((no_sanitize("thread"))) static void store(
     const struct dl_phdr_info *object, uintptr_t address, uintptr_t value)
 {
@@ -79,6 +80,8 @@ __attribute__((no_sanitize("thread"))) static void store(
     if (segment == NULL) {
         return;
     }
+
+    /* Work out the page's present protection, to restore it. The dynamic linker has made a RELRO page read-only. */
     if ((segment->p_flags & PF_X) != 0) {
         protection |= PROT_EXEC;
     }
@@ -101,8 +104,8 @@ static uint32_t gnu_hash(const char *name)
     return hash;
 }
 
-/* The hash table has a header, a Bloom filter, the first symbol of each bucket, and a word for each symbol, whose lowest
- * bit ends its bucket. */
+/* Looks up a function in an object's GNU hash table. The hash table has a header, a Bloom filter, the first symbol of
+ * each bucket, and a word for each symbol, whose lowest bit ends its bucket. */
 static const ElfW(Sym) * definition_in(const struct dl_phdr_info *object, const char *name)
 {
     const struct {
@@ -146,7 +149,8 @@ static int visit_definition(struct dl_phdr_info *object, size_t size, void *ctx)
     return 1;
 }
 
-/* A slot that has not been used yet points into its own object. It will be filled from the symbol table. */
+/* Decides whether a slot with this target may be changed, which it may not if another tool has redirected it. A slot
+ * that has not been used yet points into its own object. It will be filled from the symbol table. */
 static bool is_to_replace(const struct dl_phdr_info *object, const struct search *s, uintptr_t target)
 {
     if (target == s->original) {
@@ -155,6 +159,7 @@ static bool is_to_replace(const struct dl_phdr_info *object, const struct search
     return s->address != 0 && (target == s->stub || segment_at(object, PT_LOAD, target) != NULL);
 }
 
+/* Redirects the slots for the function in one of an object's relocation tables, from the entry `first` on. */
 static void replace_slots(
     const struct dl_phdr_info *object, const struct search *s, long table_tag, long size_tag, size_t first)
 {

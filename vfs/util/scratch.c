@@ -42,7 +42,8 @@ static int disk_is_full(const char *dir, struct err *e)
         dir);
 }
 
-/* Processes that do this at once may unlink each other's files, which is what each of them wants anyway. */
+/* Creates a file and removes its name, for a file system without O_TMPFILE. Processes that do this at once may unlink
+ * each other's files, which is what each of them wants anyway. */
 static int open_and_unlink(const char *dir)
 {
     char path[PATH_SIZE];
@@ -61,7 +62,7 @@ static int open_and_unlink(const char *dir)
     return fd;
 }
 
-/* Returns 0 or an errno. */
+/* Backs an extent with a new unnamed file. Returns 0 or an errno. */
 static int map_file(struct scratch_extent *x, const char *dir)
 {
     int fd = open(dir, O_RDWR | O_TMPFILE | O_EXCL | O_CLOEXEC, 0600), error;
@@ -73,6 +74,8 @@ static int map_file(struct scratch_extent *x, const char *dir)
     if (fd < 0) {
         return errno;
     }
+
+    /* Allocate the blocks now, so that a full disk is an error here, and no SIGBUS later. */
     do {
         error = posix_fallocate(fd, 0, (off_t)x->size);
     } while (error == EINTR);
@@ -84,7 +87,8 @@ static int map_file(struct scratch_extent *x, const char *dir)
     return error;
 }
 
-/* What was written to the extent before it stops counting as resident. The data stays. */
+/* Makes an extent the newest, and keeps it out of forked children and core dumps. The previous one stops counting as
+ * resident, but its data stays. */
 static void push_extent(struct scratch *s, struct scratch_extent *x)
 {
     madvise(x->base, x->size, MADV_DONTFORK);
@@ -96,6 +100,7 @@ static void push_extent(struct scratch *s, struct scratch_extent *x)
     s->newest = x;
 }
 
+/* Adds an extent of at least n bytes: a mapped file if possible, and otherwise anonymous memory. */
 static int add_extent(struct scratch *s, const char *dir, size_t n, struct err *e)
 {
     struct scratch_extent *x = malloc(sizeof *x);
@@ -106,6 +111,8 @@ static int add_extent(struct scratch *s, const char *dir, size_t n, struct err *
     }
     *x = (struct scratch_extent){.size = round_up(n, SCRATCH_EXTENT_BYTES), .pid = getpid()};
     error = map_file(x, dir);
+
+    /* A full disk is reported. Only other failures, such as a read-only directory, fall back on memory. */
     if (error == ENOSPC || error == EDQUOT) {
         free(x);
         return disk_is_full(dir, e);
@@ -136,9 +143,9 @@ const void *scratch_map(struct scratch *s, int fd, size_t n)
     return base;
 }
 
-/* One call is cheaper than a fault for each page. It also returns EFAULT where a write would raise SIGBUS, as on a full
- * copy-on-write file system that ignores the allocation. Older kernels refuse the call, and the pages fault one by one.
- */
+/* Maps the pages of an extent up to `end`. Returns false if the disk has no room for them. One call is cheaper than a
+ * fault for each page. It also returns EFAULT where a write would raise SIGBUS, as on a full copy-on-write file system
+ * that ignores the allocation. Older kernels refuse the call, and the pages fault one by one. */
 static bool populate(struct scratch_extent *x, size_t end)
 {
     if (!x->is_file || end <= x->populated) {

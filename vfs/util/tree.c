@@ -36,7 +36,8 @@ static enum tree_step visit_entry(const char *path, unsigned type, tree_visit_fn
     return TREE_NEXT;
 }
 
-/* All levels share the buffer `path`. */
+/* Visits the entries of the directory at `path`, and enters those that the visitor asks for. Returns true if it has
+ * stopped the walk. All levels share the buffer `path`. */
 // NOLINTNEXTLINE(misc-no-recursion): at most `depth` deep
 static bool walk(char path[PATH_MAX], unsigned depth, tree_visit_fn visit, void *ctx)
 {
@@ -45,6 +46,7 @@ static bool walk(char path[PATH_MAX], unsigned depth, tree_visit_fn visit, void 
     int n = scandir(path, &entries, is_entry, by_name);
     bool is_stopped = n < 0 && errno != ENOENT && visit(ctx, path, TREE_UNREADABLE) == TREE_STOP;
 
+    /* The loop goes on after a stop, to free the remaining entries. */
     for (int i = 0; i < n; i++) {
         if (!is_stopped && len + (size_t)snprintf(path + len, PATH_MAX - len, "/%s", entries[i]->d_name) < PATH_MAX) {
             enum tree_step step = visit_entry(path, entries[i]->d_type, visit, ctx);

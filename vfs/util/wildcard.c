@@ -61,7 +61,8 @@ static bool take_class(struct reader *pattern, wint_t c, bool *has)
     return true;
 }
 
-/* What follows a '['. Without a ']', that is an ordinary character. */
+/* Passes over a set, from after its '[', and returns whether it matches `c`. Without a ']', the '[' is an ordinary
+ * character. */
 static bool take_set(struct reader *pattern, wint_t c)
 {
     struct reader set = *pattern;
@@ -93,7 +94,8 @@ static bool take_one(struct reader *pattern, wint_t c)
     return take(pattern, '[') ? take_set(pattern, c) : next_literal(pattern) == c;
 }
 
-/* After a mismatch it is enough to let the last '*' take one more character. */
+/* Matches a whole text against a pattern, without recursion. After a mismatch it is enough to let the last '*' take one
+ * more character. */
 static bool match_all(struct reader pattern, struct reader text)
 {
     struct reader after_star = {0}, not_taken = {0};
@@ -165,6 +167,7 @@ static const char *append_literal(struct expansion *x, size_t *len, const char *
     return NULL;
 }
 
+/* Visits each path that the pattern expands to after the first `len` bytes of x->path, until a visit returns true. */
 // NOLINTNEXTLINE(misc-no-recursion): once for each component that has a wildcard, with one buffer for all
 static bool expand(struct expansion *x, size_t len, const char *pattern)
 {
@@ -184,6 +187,8 @@ static bool expand(struct expansion *x, size_t len, const char *pattern)
     if (dir == NULL) {
         return false;
     }
+
+    /* A wildcard matches a hidden name only in the last component, or if the pattern itself begins with a dot. */
     n = strcspn(pattern, "/");
     shows_hidden = pattern[n] == '\0' || pattern[pattern[0] == '\\'] == '.';
     for (const struct dirent *d = readdir(dir); d != NULL && !found; d = readdir(dir)) {
