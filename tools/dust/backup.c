@@ -2,6 +2,7 @@
  *
  * Those are copied one at a time into DEST.partial, which gets its name only when every copy is complete. A database that
  * cannot be copied does not keep the others from being saved there. */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -100,6 +101,7 @@ static int hold_rows(const struct request *r, char **cells, int first, int n, st
 {
     int rv = EXIT_OK;
 
+    assert(point->n == 0 && n - first < BACKUP_POINT_MAX);
     for (int i = first; i <= n && rv == EXIT_OK; i++) {
         char **row = row_at(cells, i);
 

@@ -1,5 +1,6 @@
 #include "tools/dust/host.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -335,6 +336,7 @@ enum host_news host_tick(void)
 {
     bool had_failed = member_state_has_failed(&host.now);
 
+    assert(host.plan != NULL && !host.is_starting);
     member_state_look(&host.now, host.first, host.db);
     if (host.now.has_left) {
         return HOST_MEMBER_HAS_LEFT;

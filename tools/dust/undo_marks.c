@@ -1,5 +1,6 @@
 #include "tools/dust/undo_marks.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +28,7 @@ void undo_mark_write(uint64_t first, uint64_t last, const struct selection *tabl
 {
     size_t n = (size_t)snprintf(out, UNDO_MARK_SIZE, UNDO_MARK "%" PRIu64, first);
 
+    assert(tables->n <= UNDO_TABLES_MAX);
     if (last != first) {
         n += (size_t)snprintf(out + n, UNDO_MARK_SIZE - n, "..%" PRIu64, last);
     }

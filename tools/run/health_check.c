@@ -1,5 +1,6 @@
 #include "tools/run/health_check.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -213,11 +214,13 @@ static void next_epoch(void)
 
 void health_check_begin(void)
 {
+    assert(check.epoch % 2 == 0);
     next_epoch();
 }
 
 void health_check_end(void)
 {
+    assert(!check.has_thread || check.epoch % 2 == 1);
     next_epoch();
 }
 

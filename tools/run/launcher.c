@@ -1,5 +1,6 @@
 #include "tools/run/launcher.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
@@ -240,6 +241,7 @@ static void reap(struct watch *w)
 static void obey(struct watch *w, const struct message *m)
 {
     if (m->kind == LAUNCH) {
+        assert(!w->is_running);
         launch(w, m);
     } else if (w->is_running && m->kind == DEADLINE) {
         /* Apply the old deadline first, so that one which has passed is not extended. */

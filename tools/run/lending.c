@@ -1,5 +1,6 @@
 #include "tools/run/lending.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -161,6 +162,7 @@ static void accept_borrowers(void)
 
 void lending_tell(struct loan_news news)
 {
+    assert(news.token == 0 || !news.is_recalled);
     forget_departed();
     accept_borrowers();
     for (struct borrower *b = lender.borrowers; b < lender.borrowers + lender.n; b++) {

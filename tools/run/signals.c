@@ -1,5 +1,6 @@
 #include "tools/run/signals.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -199,6 +200,7 @@ bool signals_stop_is_repeated(void)
 
 void signals_limit_next_step(void)
 {
+    assert(!state.is_running);
     if (state.stop_signal != 0) {
         state.give_up_ms = clock_ms() + GIVE_UP_MS;
     }

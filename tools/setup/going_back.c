@@ -1,5 +1,6 @@
 #include "tools/setup/going_back.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -164,6 +165,7 @@ int go_back(struct installation *in, bool asks)
     if (rv != EXIT_OK || in->request->prints) {
         return rv;
     }
+    assert(in->step == STEP_LEAVING || in->step == STEP_LEAVING_LAST);
     rv = leave(in);
     return rv == EXIT_OK ? finish(in) : rv;
 }

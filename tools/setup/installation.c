@@ -1,5 +1,6 @@
 #include "tools/setup/installation.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -260,6 +261,7 @@ const char *installation_unit_text(const struct installation *in)
 
 int installation_save_step(struct installation *in, enum step step)
 {
+    assert(!in->request->prints);
     in->step = step;
     if (step == STEP_NONE) {
         return delete_file(in->step_path);
@@ -269,6 +271,7 @@ int installation_save_step(struct installation *in, enum step step)
 
 int installation_save_flags(struct installation *in)
 {
+    assert(!in->request->prints);
     if (in->keys != NULL && replace_file(in->key_path, in->keys, PRIVATE_MODE, in->user) != EXIT_OK) {
         return EXIT_FAILED;
     }
