@@ -30,6 +30,7 @@ struct backup_point {
 /* From now until the point is closed, this machine does not delete the store's dropped packs. */
 int backup_point_keep_packs(struct backup_point *p, const char *index);
 
+/* Begins a read transaction on each connection, at versions that belong together. */
 int backup_point_hold(struct backup_point *p);
 
 /* Copies one of them to a new, private file. */
@@ -38,6 +39,7 @@ int backup_point_copy(sqlite3 *db, const char *dest);
 /* The same for any connection. It prints no error, and returns dust's codes. */
 int backup_point_try_copy(sqlite3 *db, const char *dest, struct err *e);
 
+/* The first closes the connections. The second also lets the dropped packs be deleted. */
 void backup_point_close_databases(struct backup_point *p);
 void backup_point_close(struct backup_point *p);
 

@@ -21,7 +21,8 @@ struct member_state {
 
 void member_state_init(struct member_state *s, const char *first);
 
-/* Without a connection it asks as `dust ready` does, so it neither delays the checkpoint at a program's last close, nor keeps
+/* Updates the state from the member's tables.
+ * Without a connection it asks as `dust ready` does, so it neither delays the checkpoint at a program's last close, nor keeps
  * the program from replacing the file. */
 void member_state_look(struct member_state *s, const char *first, sqlite3 *db);
 

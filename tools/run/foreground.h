@@ -17,7 +17,8 @@
 
 #include "tools/run/launch_plan.h"
 
-/* The calling process must have one thread. Returns an exit code, unless the program died of a signal. */
+/* Opens the members, and runs the program until it is not to run again.
+ * The calling process must have one thread. Returns an exit code, unless the program died of a signal. */
 int foreground_run(const struct launch_plan *plan);
 
 #endif

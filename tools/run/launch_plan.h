@@ -28,7 +28,8 @@ struct launch_plan {
     const char *awaited; /* a member that has to run before the program starts, besides one with services; or NULL */
 };
 
-/* The process must have one thread. It creates nothing. Returns an exit code. */
+/* Checks the flags, and chooses the member and how to run the program.
+ * The process must have one thread. It creates nothing. Returns an exit code. */
 int launch_plan_make(struct launch_plan *plan, const struct request *r);
 
 /* Can the cluster have files for the program that are missing here, or the reverse? */

@@ -60,6 +60,7 @@ struct supervision {
 /* The time for one check. */
 uint64_t supervision_check_timeout_ms(uint64_t health_timeout_ms);
 
+/* The first resets the state of a run. The second takes in an observation, and says whether to stop the program. */
 void supervision_begin_run(struct supervision *s);
 enum verdict supervision_judge(struct supervision *s, const struct observation *o);
 
