@@ -216,7 +216,7 @@ static void check_rehearsals(struct exam *x, const struct lock_facts *lock)
 }
 
 /* Reports that no member could take over a running program. */
-static void check_standby(struct exam *x, const struct lock_facts *lock)
+static void check_takeover(struct exam *x, const struct lock_facts *lock)
 {
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_NO_STANDBY, .member = lock->member[PART_READY]};
 
@@ -292,7 +292,7 @@ static void check_lock(struct exam *x, const char *name)
                 .problem = say("The program of the lock %s runs nowhere", name)});
         return;
     }
-    check_standby(x, &lock);
+    check_takeover(x, &lock);
     check_rehearsals(x, &lock);
 }
 

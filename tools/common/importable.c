@@ -37,8 +37,11 @@ bool is_importable(const char *path)
     int fd;
 
     if (has_reserved_name(path) || strstr(path, DATA_SUFFIX "/") != NULL || lstat(path, &st) != 0 ||
-        !S_ISREG(st.st_mode) || is_member(path) ||
-        (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
+        !S_ISREG(st.st_mode) || is_member(path)) {
+        return false;
+    }
+    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
         return false;
     }
     is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;

@@ -75,7 +75,7 @@ bool local_files_ignores_name(const char *path)
 
 /* Decides whether a path leads through a directory for logs, caches or temporary files. `rest` is the part of a path
  * that it does not share with the database's, from a slash on. */
-static bool has_passing_directory(const char *rest)
+static bool has_transient_directory(const char *rest)
 {
     static const char *const names[] = {
         "/tmp/", "/temp/", "/log/", "/logs/", "/cache/", "/.cache/", "/__pycache__/", "/run/"};
@@ -272,7 +272,7 @@ void local_files_note(const char *member, const char *patterns, const char *path
         return;
     }
     if (noted[hash % CACHE_SIZE] == hash || length >= LOCAL_PATH_SIZE || local_files_ignores_name(path) ||
-        (!is_database && has_passing_directory(path + common)) || is_temporary(member, path, "/tmp") ||
+        (!is_database && has_transient_directory(path + common)) || is_temporary(member, path, "/tmp") ||
         is_temporary(member, path, getenv("TMPDIR")) || is_replicated(patterns, path)) {
         return;
     }
@@ -344,7 +344,7 @@ static bool widen_to_directory(const char *member, struct local_directory *recor
     struct stat st;
 
     if (record->path[0] != '/' || stat(record->path, &st) != 0 || st.st_size == 0 ||
-        has_passing_directory(record->path + common)) {
+        has_transient_directory(record->path + common)) {
         return false;
     }
     record->path[summary_length(member, record->path, common)] = '\0';
@@ -399,7 +399,7 @@ bool local_files_is_in_use_for_data(const char *member, const char *covered, con
     struct stat host_start = {.st_mtime = 0};
 
     if (!local_files_is_covered(covered, database) &&
-        has_passing_directory(database + common_length(member, database))) {
+        has_transient_directory(database + common_length(member, database))) {
         return false;
     }
     (void)stat(DATA_FILE(member, DATA_SOCKET), &host_start); /* the host process makes it when it starts */

@@ -6,6 +6,7 @@
 #include "vfs/util/wall_clock.h"
 
 #define LEASE_MIN_MS 3500U
+#define LEASE_HALF_ELECTIONS 7 /* a lease lasts three and a half election timeouts */
 #define WRITE_LOCK_MS 1000U
 #define QUEUE_MAX_MS 32000U
 #define QUEUE_SLICE_MS 100U
@@ -79,7 +80,7 @@ static bool gives_up(const struct lock_claim *h, const struct lock_row *row)
 
 /* Measures for how long the holder has been silent. Returns DUST_AGAIN, or DUST_EXISTS if it is alive and this process
  * does not wait. */
-static int watch(struct lock_claim *h, const struct lock_row *row)
+static int watch_holder(struct lock_claim *h, const struct lock_row *row)
 {
     uint64_t now = clock_ms(), before = h->probed_ms;
 
@@ -122,7 +123,10 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
     uint64_t granted_ms = clock_boot_ms(), token = h->seen.index;
     int rv = DUST_OK;
 
-    h->lease_ms = h->seen.election_ms / 2 * 7 > LEASE_MIN_MS ? h->seen.election_ms / 2 * 7 : LEASE_MIN_MS;
+    h->lease_ms = h->seen.election_ms / 2 * LEASE_HALF_ELECTIONS;
+    if (h->lease_ms < LEASE_MIN_MS) {
+        h->lease_ms = LEASE_MIN_MS;
+    }
     if (row == NULL) {
         row = lock_table_add(&h->seen.table, h->name);
     }
@@ -153,7 +157,7 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
 }
 
 /* Does the same as begin_change, after waiting in the queue of writers for as long as earlier attempts call for. */
-static int begin_change_patiently(struct lock_claim *h, struct err *e)
+static int queue_and_begin_change(struct lock_claim *h, struct err *e)
 {
     uint64_t until = clock_ms() + h->queue_ms;
     int rv = DUST_BUSY;
@@ -175,7 +179,7 @@ static int begin_change_patiently(struct lock_claim *h, struct err *e)
  * holder. */
 static int change(struct lock_claim *h, struct err *e)
 {
-    int rv = begin_change_patiently(h, e);
+    int rv = queue_and_begin_change(h, e);
     struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
 
     if (rv == DUST_OK && gives_up(h, row)) {
@@ -194,7 +198,7 @@ static int change(struct lock_claim *h, struct err *e)
     }
 
     /* To the caller, DUST_AGAIN means that the lock is held, so the member's own DUST_AGAIN becomes DUST_BUSY. */
-    return rv == DUST_OK && row != NULL ? watch(h, row) : rv == DUST_AGAIN ? DUST_BUSY : rv;
+    return rv == DUST_OK && row != NULL ? watch_holder(h, row) : rv == DUST_AGAIN ? DUST_BUSY : rv;
 }
 
 /* Decides whether a process that is to give others the first chance leaves the lock alone for now. */
@@ -232,13 +236,13 @@ int claim_try(struct lock_claim *h, struct err *e)
         return DUST_EXISTS;
     }
     if (is_reluctant && holds_back(h, row)) {
-        return row != NULL ? watch(h, row) : DUST_AGAIN;
+        return row != NULL ? watch_holder(h, row) : DUST_AGAIN;
     }
 
     /* The write lock is taken only for the first attempt, or when there is something to change. So waiting does not
      * hold up writers. */
     h->free_since_ms = may_take(h, row) ? h->free_since_ms : 0;
-    return h->watched == 0 || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch(h, row);
+    return h->watched == 0 || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch_holder(h, row);
 }
 
 /* ---- holding ---- */

@@ -58,7 +58,7 @@ int barrier_address(const char *dir, uint64_t token, struct sockaddr_un *out)
 
 /* Decides whether a commit can go on without asking: this holder is known to have no socket, or neither of its signs
  * can be read. */
-static bool is_open(struct barrier *b, const struct barrier_holder *h, uint64_t token, bool *has_signs)
+static bool need_not_ask(struct barrier *b, const struct barrier_holder *h, uint64_t token, bool *has_signs)
 {
     bool is_quiet;
 
@@ -156,7 +156,7 @@ int barrier_await(const struct barrier_wait *wait, uint64_t token, struct err *e
     bool has_signs;
     int fd;
 
-    if (is_open(wait->barrier, h, token, &has_signs)) {
+    if (need_not_ask(wait->barrier, h, token, &has_signs)) {
         return DUST_OK;
     }
     fd = connect_to(wait->dir, token);
@@ -203,7 +203,7 @@ int barrier_await_other(const struct barrier_wait *wait, unsigned place, uint64_
     bool has_signs;
     int fd;
 
-    if (is_open(wait->barrier, h, token, &has_signs) || !(has_signs || has_socket(wait->dir, token))) {
+    if (need_not_ask(wait->barrier, h, token, &has_signs) || !(has_signs || has_socket(wait->dir, token))) {
         return DUST_OK;
     }
     fd = connect_to(wait->dir, token);

@@ -64,7 +64,7 @@ uint32_t waiting_allowed_ms(const struct dfile *f, uint32_t ms)
 /* ---- the program's busy handler ---- */
 
 /* Waits for the write lock for up to `ms`, and keeps the file's place in the queue if it does not come. */
-static int look(struct dfile *f, uint32_t ms)
+static int poll_for_lock(struct dfile *f, uint32_t ms)
 {
     int rv = file_take_place(f, waiting_allowed_ms(f, ms), WAITING_LEASE_MS);
 
@@ -80,7 +80,7 @@ static int look(struct dfile *f, uint32_t ms)
 /* Waits for the write lock by calling the program's busy handler, until the lock comes or the handler gives up. */
 static int wait_in_handler(struct dfile *f)
 {
-    int rv = look(f, ANSWER_MS);
+    int rv = poll_for_lock(f, ANSWER_MS);
 
     for (bool is_first = true; rv == DUST_BUSY; is_first = false) {
         uint64_t slept_ms = clock_ms();
@@ -95,7 +95,7 @@ static int wait_in_handler(struct dfile *f)
         /* A handler that sleeps for long would often leave the lock unused, so dust looks about as long as it has
          * slept. */
         slept_ms = clock_ms() - slept_ms;
-        rv = look(f, slept_ms < LOOK_MAX_MS ? (uint32_t)slept_ms : LOOK_MAX_MS);
+        rv = poll_for_lock(f, slept_ms < LOOK_MAX_MS ? (uint32_t)slept_ms : LOOK_MAX_MS);
     }
     return rv;
 }
@@ -107,7 +107,7 @@ int waiting_without_timeout(struct dfile *f)
 
     /* dust cannot call this connection's handler. Look briefly, and leave the waiting to SQLite. */
     if (sqlite_would_wait && f->busy == NULL && f->waits) {
-        rv = look(f, ANSWER_MS);
+        rv = poll_for_lock(f, ANSWER_MS);
         f->in_vain = rv == DUST_BUSY;
         return rv;
     }

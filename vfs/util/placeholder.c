@@ -78,7 +78,7 @@ int placeholder_stat(const char *path, struct stat *st)
 
 /* Decides whether the file at app.db was made by an unrelated user. In a directory such as /tmp anybody can make the
  * file, and must not get the member by that. */
-static bool is_strangers(const char *path, const struct stat *file, const struct stat *own)
+static bool belongs_to_stranger(const char *path, const struct stat *file, const struct stat *own)
 {
     char name[DATA_PATH_SIZE];
     struct stat parent;
@@ -97,8 +97,8 @@ static enum occupant occupant_of(const char *path, const char *placeholder)
     if (lstat(placeholder, &own) != 0 || (file.st_dev == own.st_dev && file.st_ino == own.st_ino)) {
         return OCCUPANT_ITSELF;
     }
-    return S_ISREG(file.st_mode) && file.st_size == 0 && !is_strangers(path, &file, &own) ? OCCUPANT_EMPTY
-                                                                                          : OCCUPANT_OTHER;
+    return S_ISREG(file.st_mode) && file.st_size == 0 && !belongs_to_stranger(path, &file, &own) ? OCCUPANT_EMPTY
+                                                                                                 : OCCUPANT_OTHER;
 }
 
 const char *placeholder_model(const char *path, char out[DATA_PATH_SIZE])

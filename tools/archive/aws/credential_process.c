@@ -33,6 +33,11 @@
 #define OUTPUT_MAX ((size_t)64 << 10)
 #define COMPLAINT_MAX 200
 
+/* The exit statuses that a shell gives. */
+#define SHELL_NOT_EXECUTABLE 126
+#define SHELL_NOT_FOUND 127
+#define SHELL_SIGNAL_BASE 128
+
 enum { LIFELINE, OUTPUT, ERRORS, N_PIPES };
 
 struct child {
@@ -209,8 +214,8 @@ static void find_complaint(const struct buffer *errors, char out[COMPLAINT_MAX])
 
 static int check_status(const struct child *c, const char *what, struct err *e)
 {
-    int code = WIFEXITED(c->status) ? WEXITSTATUS(c->status) : 128 + WTERMSIG(c->status);
-    bool cannot_run = code == 126 || code == 127; /* the shell's codes */
+    int code = WIFEXITED(c->status) ? WEXITSTATUS(c->status) : SHELL_SIGNAL_BASE + WTERMSIG(c->status);
+    bool cannot_run = code == SHELL_NOT_EXECUTABLE || code == SHELL_NOT_FOUND;
     char complaint[COMPLAINT_MAX];
 
     if (code == 0) {

@@ -87,15 +87,15 @@ static int sts_failure(
     const struct web_client *w, const struct exchange *x, const char *arn, const char *secret, struct err *e)
 {
     char problem[S3_PROBLEM_MAX], code[S3_CODE_MAX];
-    bool may_pass;
+    bool is_transient;
 
     s3_reply_problem(s3_reply_of(&w->reply), secret, code, problem);
     /* An expired web identity is replaced in its file. */
-    may_pass = status_may_pass(x->status) || strcmp(code, "Throttling") == 0 ||
-               strcmp(code, "IDPCommunicationError") == 0 || strcmp(code, "ExpiredTokenException") == 0;
-    return err_set(e, may_pass ? DUST_AGAIN : DUST_MISUSE,
+    is_transient = status_is_transient(x->status) || strcmp(code, "Throttling") == 0 ||
+                   strcmp(code, "IDPCommunicationError") == 0 || strcmp(code, "ExpiredTokenException") == 0;
+    return err_set(e, is_transient ? DUST_AGAIN : DUST_MISUSE,
         "assuming the role %.120s at %.100s failed with status %ld%s. %s", arn, x->endpoint->origin, x->status, problem,
-        may_pass          ? "Try again later"
+        is_transient      ? "Try again later"
         : code[0] != '\0' ? "Check the role's name, and that it trusts this identity"
                           : "Check that AWS_ENDPOINT_URL_STS names an STS server");
 }
@@ -149,7 +149,7 @@ static int ask(struct web_client *w, struct exchange *x, const char *origin, str
     int rv = exchange_run(w, x, e);
 
     if (rv == DUST_OK && x->status != 200) {
-        return err_set(e, status_may_pass(x->status) ? DUST_AGAIN : DUST_MISUSE,
+        return err_set(e, status_is_transient(x->status) ? DUST_AGAIN : DUST_MISUSE,
             "%s at %.200s answered the request for credentials with status %ld. %s", origin, x->endpoint->origin,
             x->status, x->remedy);
     }

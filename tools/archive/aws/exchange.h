@@ -42,7 +42,7 @@ void exchange_add_header(struct exchange *x, const char *name, const char *value
  * certificate that is not trusted. */
 int exchange_run(struct web_client *c, struct exchange *x, struct err *e);
 
-static inline bool status_may_pass(long status)
+static inline bool status_is_transient(long status)
 {
     return status >= 500 || status == 408 || status == 429;
 }

@@ -8,6 +8,8 @@ enum offset {
     AT_PAGE_SIZE = 32,
     AT_N_PAGES = 36,
     AT_HOME = 40,
+    AT_HOME_TIME = 48,
+    AT_HOME_MEMBER = 56,
     AT_FIRST_PIECE = 64,
     AT_NAME_LEN = 68,
     AT_NAME = 69,
@@ -61,8 +63,8 @@ bool manifest_encode(const struct manifest *m, struct buffer *body)
         put32(p + AT_PAGE_SIZE, c->page_size);
         put32(p + AT_N_PAGES, c->n_pages);
         put64(p + AT_HOME, c->home.index);
-        put64(p + AT_HOME + 8, c->home.time_us);
-        put64(p + AT_HOME + 16, c->home.member);
+        put64(p + AT_HOME_TIME, c->home.time_us);
+        put64(p + AT_HOME_MEMBER, c->home.member);
         put32(p + AT_FIRST_PIECE, (uint32_t)c->first_piece);
         p[AT_NAME_LEN] = (uint8_t)strlen(c->name);
         if (!buffer_append(body, p, sizeof p) || !buffer_append(body, c->name, p[AT_NAME_LEN])) {
@@ -93,7 +95,7 @@ static bool read_copy(const uint8_t *p, size_t left, struct copy *c)
         .index = get64(p + AT_INDEX),
         .page_size = get32(p + AT_PAGE_SIZE),
         .n_pages = get32(p + AT_N_PAGES),
-        .home = {get64(p + AT_HOME), get64(p + AT_HOME + 8), get64(p + AT_HOME + 16)},
+        .home = {get64(p + AT_HOME), get64(p + AT_HOME_TIME), get64(p + AT_HOME_MEMBER)},
         .first_piece = get32(p + AT_FIRST_PIECE)};
     if (!step_name_is_valid(c->database, name, p[AT_NAME_LEN])) {
         return false;

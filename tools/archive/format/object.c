@@ -34,6 +34,17 @@ enum offset {
     AT_CHECKSUM = 400,
 };
 
+/* Within `from` and `to`, which begin with the index. */
+enum point_offset {
+    POINT_HEAD = 8,
+    POINT_CHUNK = 24,
+    POINT_IS_SHARED = 28,
+    POINT_PENDING = 32,
+    POINT_HEAD_INDEX = 40,
+    POINT_HEAD_TIME = 48,
+    POINT_NEWEST_TIME = 56,
+};
+
 _Static_assert(AT_CHECKSUM + CHECKSUM_SIZE == OBJECT_HEADER_SIZE, "the header's size");
 _Static_assert(OBJECT_HEADER_SIZE + ZSTD_COMPRESSBOUND(OBJECT_BODY_MAX) + TAG_SIZE <= OBJECT_SIZE_MAX, "the limit");
 
@@ -75,13 +86,13 @@ static void header_mac(const struct codec_key *key, const uint8_t *header, uint8
 static void put_point(uint8_t *p, const struct point *point)
 {
     put64(p, point->at.index);
-    memcpy(p + 8, point->at.head.b, 16);
-    put32(p + 24, point->at.chunk);
-    p[28] = point->at.is_shared;
-    put64(p + 32, point->at.pending);
-    put64(p + 40, point->head_index);
-    put64(p + 48, point->head_time_us);
-    put64(p + 56, point->newest_time_us);
+    memcpy(p + POINT_HEAD, point->at.head.b, 16);
+    put32(p + POINT_CHUNK, point->at.chunk);
+    p[POINT_IS_SHARED] = point->at.is_shared;
+    put64(p + POINT_PENDING, point->at.pending);
+    put64(p + POINT_HEAD_INDEX, point->head_index);
+    put64(p + POINT_HEAD_TIME, point->head_time_us);
+    put64(p + POINT_NEWEST_TIME, point->newest_time_us);
 }
 
 /* Writes the fields of a header, but for those that depend on the body or the key. */
@@ -186,13 +197,15 @@ static int truncated(const char *name, size_t len, size_t expected, struct err *
 
 static struct point get_point(const uint8_t *p)
 {
-    struct point point = {
-        .at = {.index = get64(p), .chunk = get32(p + 24), .pending = get64(p + 32), .is_shared = p[28] != 0},
-        .head_index = get64(p + 40),
-        .head_time_us = get64(p + 48),
-        .newest_time_us = get64(p + 56)};
+    struct point point = {.at = {.index = get64(p),
+                              .chunk = get32(p + POINT_CHUNK),
+                              .pending = get64(p + POINT_PENDING),
+                              .is_shared = p[POINT_IS_SHARED] != 0},
+        .head_index = get64(p + POINT_HEAD_INDEX),
+        .head_time_us = get64(p + POINT_HEAD_TIME),
+        .newest_time_us = get64(p + POINT_NEWEST_TIME)};
 
-    memcpy(point.at.head.b, p + 8, 16);
+    memcpy(point.at.head.b, p + POINT_HEAD, 16);
     return point;
 }
 

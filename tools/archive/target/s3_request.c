@@ -6,6 +6,8 @@
 #include "tools/archive/aws/s3_reply.h"
 #include "tools/archive/util/md5.h"
 
+#define STATUS_CONFLICT 409
+#define STATUS_INSUFFICIENT_STORAGE 507
 #define RENEWALS_MAX 3 /* for one request */
 
 enum blame { BLAMES_OTHER, BLAMES_CREDENTIALS, BLAMES_EXPIRY };
@@ -175,19 +177,20 @@ int s3_failure(const struct s3_client *c, const struct s3_request *r, struct err
 {
     const struct known_error *known = known_error(c);
     char code[S3_CODE_MAX], problem[S3_PROBLEM_MAX], remedy[ERR_TEXT_MAX];
-    bool is_full, may_pass;
+    bool is_full, is_transient;
 
     s3_reply_problem(s3_reply_of(&c->web.reply), c->keys.token, code, problem);
-    is_full = r->status == 507 || strcasestr(code, "quota") != NULL;
+    is_full = r->status == STATUS_INSUFFICIENT_STORAGE || strcasestr(code, "quota") != NULL;
 
     /* A conflict with another request, a slow or garbled upload, and credentials that can be renewed are worth another
      * attempt. */
-    may_pass = status_may_pass(r->status) || r->status == 409 || strcmp(code, "RequestTimeout") == 0 ||
-               strcmp(code, "BadDigest") == 0 || (known != NULL && known->blame == BLAMES_EXPIRY && c->keys.can_change);
+    is_transient = status_is_transient(r->status) || r->status == STATUS_CONFLICT ||
+                   strcmp(code, "RequestTimeout") == 0 || strcmp(code, "BadDigest") == 0 ||
+                   (known != NULL && known->blame == BLAMES_EXPIRY && c->keys.can_change);
     return err_set(e,
-        is_full    ? DUST_FULL
-        : may_pass ? DUST_AGAIN
-                   : DUST_IO,
+        is_full        ? DUST_FULL
+        : is_transient ? DUST_AGAIN
+                       : DUST_IO,
         "%s %s failed with status %ld%s. %s", r->name != NULL ? r->method : "listing the bucket",
         r->name != NULL ? r->name : c->settings.bucket, r->status, problem,
         is_full ? "Make room there, or lower --keep" : remedy_for(c, r->status, code, remedy));

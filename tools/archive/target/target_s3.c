@@ -10,6 +10,11 @@
 #define PAGE_TOKEN_MAX 4096
 #define IDLE_PAGES_MAX 100000 /* in a row without a new key; each may have passed a thousand deleted objects */
 
+#define STATUS_PARTIAL_CONTENT 206
+#define STATUS_PRECONDITION_FAILED 412
+#define STATUS_BAD_RANGE 416 /* for a range from 0: the object is empty */
+#define STATUS_NOT_IMPLEMENTED 501
+
 /* Decides whether the reply says that the object does not exist. The status is not enough: a missing bucket has the
  * same, and so has any path on a server that is not S3. */
 static bool object_is_missing(const struct s3_client *c, const struct s3_request *r)
@@ -23,7 +28,7 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
     struct s3_request r = {.method = "GET", .name = name, .object = out, .limit = limit};
     int rv = buffer_reserve(out, 0) ? s3_send(c, &r, e) : out_of_memory(e);
 
-    if (rv != DUST_OK || r.status == 200 || r.status == 206 || r.status == 416) { /* 416: the object is empty */
+    if (rv != DUST_OK || r.status == 200 || r.status == STATUS_PARTIAL_CONTENT || r.status == STATUS_BAD_RANGE) {
         return rv;
     }
     return object_is_missing(c, &r) ? DUST_NOTFOUND : s3_failure(c, &r, e);
@@ -45,7 +50,7 @@ static bool refuses_condition(const struct s3_client *c, const struct s3_request
     char code[S3_CODE_MAX], problem[S3_PROBLEM_MAX];
 
     s3_reply_problem(s3_reply_of(&c->web.reply), "", code, problem);
-    return r->status == 501 ||
+    return r->status == STATUS_NOT_IMPLEMENTED ||
            (r->status == 400 && (strcmp(code, "NotImplemented") == 0 || strcasestr(problem, "If-None-Match") != NULL));
 }
 
@@ -73,7 +78,7 @@ static int put(struct target *t, const char *name, const struct buffer *data, en
     if (rv != DUST_OK || r.status / 100 == 2) {
         return rv;
     }
-    return r.status == 412 ? err_set(e, DUST_EXISTS, "%s exists", name) : s3_failure(c, &r, e);
+    return r.status == STATUS_PRECONDITION_FAILED ? err_set(e, DUST_EXISTS, "%s exists", name) : s3_failure(c, &r, e);
 }
 
 static int remove_object(struct target *t, const char *name, struct err *e)
@@ -103,12 +108,20 @@ static int ask_for_page(struct s3_client *c, const struct pages *p, struct err *
 {
     struct buffer query = {.data = NULL};
     struct s3_request r = {.method = "GET"};
-    bool ok = (p->token[0] == '\0' || (append_texts(&query, "continuation-token=", NULL) &&
-                                          url_encode(&query, p->token, false) && append_texts(&query, "&", NULL))) &&
-              append_texts(&query, "list-type=2&prefix=", NULL) && url_encode(&query, p->prefix, false) &&
-              (strcmp(p->start, p->prefix) == 0 ||
-                  (append_texts(&query, "&start-after=", NULL) && url_encode(&query, p->start, false)));
+    bool ok = true;
     int rv;
+
+    /* The signature needs the parameters in alphabetical order. */
+    if (p->token[0] != '\0') {
+        ok = append_texts(&query, "continuation-token=", NULL) && url_encode(&query, p->token, false) &&
+             append_texts(&query, "&", NULL);
+    }
+    if (ok) {
+        ok = append_texts(&query, "list-type=2&prefix=", NULL) && url_encode(&query, p->prefix, false);
+    }
+    if (ok && strcmp(p->start, p->prefix) != 0) {
+        ok = append_texts(&query, "&start-after=", NULL) && url_encode(&query, p->start, false);
+    }
 
     r.query = (const char *)query.data;
     rv = ok ? s3_send(c, &r, e) : out_of_memory(e);

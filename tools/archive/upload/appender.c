@@ -181,9 +181,9 @@ static int take_records(
 int appender_put_records(
     struct appender *p, struct header h, const struct buffer *records, bool *is_whole, struct err *e)
 {
-    bool is_careful = !p->leads && p->archive->target->may_replace, is_bridge;
+    bool may_race = !p->leads && p->archive->target->may_replace, is_bridge;
     struct buffer body = {.data = records->data};
-    int rv = is_careful && !appender_must_bridge(p) ? look_ahead(p, e) : DUST_OK;
+    int rv = may_race && !appender_must_bridge(p) ? look_ahead(p, e) : DUST_OK;
 
     is_bridge = appender_must_bridge(p);
     h.kind = OBJECT_LOG;
@@ -195,7 +195,7 @@ int appender_put_records(
     /* A bridge ends where the other writer's objects go on. A writer that does not lead yet takes a single record, so
      * that a late request of its predecessor can only make the object longer. */
     if (rv == DUST_OK) {
-        rv = take_records(&h, records, is_bridge ? p->bridge_to : UINT64_MAX, is_careful && !is_bridge, &body.len, e);
+        rv = take_records(&h, records, is_bridge ? p->bridge_to : UINT64_MAX, may_race && !is_bridge, &body.len, e);
     }
     if (rv == DUST_OK && body.len == 0) { /* no record lies before the other writer's object */
         p->bridge_to = 0;

@@ -179,6 +179,7 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     struct numbers log = {.at = NULL};
     char time[TIME_TEXT_SIZE], keep[RETENTION_TEXT_SIZE];
     struct header h;
+    bool has_work;
     int rv = list_snapshots(&r, e);
 
     if (rv == DUST_OK) {
@@ -189,9 +190,16 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
         base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
 
     /* The log object that holds the base stays, so there is work only if a second one was listed, or an older piece. */
-    if (rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].index < base->index)) &&
-        (rv = get_whole_snapshot(a, base, &r.pieces, &h, e)) == DUST_OK &&
-        (rv = claim_for_later_snapshots(&r, base, e)) == DUST_OK) {
+    has_work = rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].index < base->index));
+
+    /* Make sure that the base is whole, and mark the pieces that have to stay. */
+    if (has_work) {
+        rv = get_whole_snapshot(a, base, &r.pieces, &h, e);
+    }
+    if (has_work && rv == DUST_OK) {
+        rv = claim_for_later_snapshots(&r, base, e);
+    }
+    if (has_work && rv == DUST_OK) {
         int marked = mark_oldest(a, &h, e);
 
         /* `oldest` is written before the deletions, unless the target is too full for it. */

@@ -33,9 +33,11 @@
 #define LOG_OBJECT_BYTES ((size_t)4 << 20) /* an object is uploaded at once when it has this much */
 #define MARK_EVERY_MS 10000u
 #define TAIL_LASTS_MS 10000u
-#define PATIENCE_MS 300u /* how long after the interval an idle archiver takes over, at first */
-#define PATIENCE_MAX_MS 10000u
-#define PATIENCE_LASTS_MS 600000u
+#define TAKEOVER_DELAY_MS 300u /* how long after the interval an idle archiver takes over, at first */
+#define TAKEOVER_DELAY_MAX_MS 10000u
+#define TAKEOVER_DELAY_LASTS_MS 600000u
+#define STAGGER_STEPS 4
+#define STAGGER_MS 50
 #define GAP_WAIT_MS 2000u /* for a member that still has the entries */
 
 _Static_assert(LOG_OBJECT_BYTES + LOG_RECORDS_MAX <= OBJECT_BODY_MAX, "a log object has to fit");
@@ -70,7 +72,7 @@ struct shipper {
     struct log_cursor read;
 
     uint64_t uploaded_ms, marked_ms, tail_seen_ms, entries_lost_ms;
-    uint64_t patience_ms, race_lost_ms;
+    uint64_t takeover_delay_ms, race_lost_ms;
     uint64_t yields_until_ms; /* the other uploader needs two objects to get past this one's last */
 
     bool is_failing;
@@ -85,7 +87,7 @@ static bool has_finished(const struct destination *d)
 }
 
 /* Copies what the other threads share, so that the step can run without the mutex. */
-static void look_around(struct shipper *s)
+static void copy_shared_state(struct shipper *s)
 {
     struct destination *d = s->d;
 
@@ -283,7 +285,8 @@ static int update_tail(struct shipper *s, struct err *e)
 /* Yields to another uploader, and doubles the wait before the next takeover. */
 static int lose_race(struct shipper *s, struct err *e)
 {
-    s->patience_ms = 2 * s->patience_ms < PATIENCE_MAX_MS ? 2 * s->patience_ms : PATIENCE_MAX_MS;
+    s->takeover_delay_ms =
+        2 * s->takeover_delay_ms < TAKEOVER_DELAY_MAX_MS ? 2 * s->takeover_delay_ms : TAKEOVER_DELAY_MAX_MS;
     s->race_lost_ms = clock_ms();
     drop_records(s);
     set_role(s, false);
@@ -299,7 +302,7 @@ static int mark_tail(struct shipper *s, struct err *e)
 
     s->marked_ms = clock_ms();
     if (rv == DUST_EXISTS) {
-        s->yields_until_ms = clock_ms() + 2 * (s->options->interval_ms + s->patience_ms);
+        s->yields_until_ms = clock_ms() + 2 * (s->options->interval_ms + s->takeover_delay_ms);
         return lose_race(s, e);
     }
     return rv;
@@ -522,21 +525,22 @@ static int check_history(struct shipper *s, struct err *e)
 static bool is_overdue(const struct shipper *s)
 {
     return s->now.is_finishing ? !s->now.has_finished
-                               : clock_ms() - s->now.shipped_ms >= s->options->interval_ms + s->patience_ms;
+                               : clock_ms() - s->now.shipped_ms >= s->options->interval_ms + s->takeover_delay_ms;
 }
 
 /* Sets *takes_over if the archive is behind, and nobody else adds to it. */
-static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
+static int check_takeover(struct shipper *s, bool *takes_over, struct err *e)
 {
     int rv = is_overdue(s) ? update_tail(s, e) : DUST_OK;
 
-    if (clock_ms() - s->race_lost_ms > PATIENCE_LASTS_MS || s->race_lost_ms == 0) {
-        s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that idle archivers do not all race */
+    if (clock_ms() - s->race_lost_ms > TAKEOVER_DELAY_LASTS_MS || s->race_lost_ms == 0) {
+        s->takeover_delay_ms = TAKEOVER_DELAY_MS + s->now.head.member % STAGGER_STEPS *
+                                                       STAGGER_MS; /* so that idle archivers do not all race */
     }
     /* An uploader that works off a backlog is late too, but its tail moves. */
     *takes_over = rv == DUST_OK && is_overdue(s) &&
                   (s->now.is_finishing ||
-                      (clock_ms() - s->tail_seen_ms >= s->patience_ms / 2 && clock_ms() >= s->yields_until_ms));
+                      (clock_ms() - s->tail_seen_ms >= s->takeover_delay_ms / 2 && clock_ms() >= s->yields_until_ms));
     return rv;
 }
 
@@ -577,7 +581,7 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
 }
 
 /* Brings `latest` up to date once the writes pause. */
-static int tidy_up(struct shipper *s, struct err *e)
+static int mark_when_paused(struct shipper *s, struct err *e)
 {
     bool is_current = s->tail.is_marked && s->tail.header.snapshot >= s->now.snapshot;
     bool has_paused = s->now.is_finishing || interval_has_passed(s);
@@ -626,7 +630,7 @@ static int prepare_step(struct shipper *s, struct err *e)
 }
 
 /* Uploads if this archiver is the uploader, has a bridge to write, or takes over. Otherwise it stays idle. */
-static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
+static int ship_unless_idle(struct shipper *s, bool *has_more, struct err *e)
 {
     bool takes_over;
     int rv;
@@ -639,7 +643,7 @@ static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
     }
     takes_over = appender_must_bridge(&s->appender);
     if (!s->is_uploader && !takes_over) {
-        rv = stand_by(s, &takes_over, e);
+        rv = check_takeover(s, &takes_over, e);
         if (rv != DUST_OK) {
             return rv;
         }
@@ -663,7 +667,7 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
     }
     if (is_at_head(s)) {
         s->is_checked = true;
-        return tidy_up(s, e);
+        return mark_when_paused(s, e);
     }
     if (!s->is_checked) {
         rv = check_history(s, e);
@@ -674,9 +678,9 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
 
     /* The goal has been reached, so later commits are not uploaded. */
     if (s->is_checked && s->now.has_finished) {
-        return tidy_up(s, e);
+        return mark_when_paused(s, e);
     }
-    return ship_or_stand_by(s, has_more, e);
+    return ship_unless_idle(s, has_more, e);
 }
 
 /* Decides whether a step without an error counts as a success. A step that has only attached, or only read, does not
@@ -722,7 +726,7 @@ static void sign_off(struct shipper *s)
 void *shipper_run(void *destination)
 {
     struct destination *d = destination;
-    struct shipper s = {.d = d, .options = d->archiver->options, .patience_ms = PATIENCE_MS};
+    struct shipper s = {.d = d, .options = d->archiver->options, .takeover_delay_ms = TAKEOVER_DELAY_MS};
     uint64_t tick = 0, retry_ms = 0;
     bool has_more = false;
     struct err e;
@@ -739,7 +743,7 @@ void *shipper_run(void *destination)
         if (!destination_may_retry(d, JOB_LOG, retry_ms)) {
             continue;
         }
-        look_around(&s);
+        copy_shared_state(&s);
         rv = step(&s, &has_more, &e);
 
         /* After any failure the tail is in doubt, so the next step attaches again, and then uploads at once. */

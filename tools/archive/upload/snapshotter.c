@@ -241,20 +241,20 @@ static bool is_unfinished(
 static bool another_is_uploading(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
-    uint64_t count = 0, patience_ms = OWN_STALLED_MS;
+    uint64_t count = 0, stalled_after_ms = OWN_STALLED_MS;
     uint64_t least_index = complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
 
     for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
         if (is_unfinished(s, complete, &p->id) && p->id.index >= least_index) {
             count += p->pieces;
-            patience_ms = p->id.member != s->member ? STALLED_MS : patience_ms;
+            stalled_after_ms = p->id.member != s->member ? STALLED_MS : stalled_after_ms;
         }
     }
     if (count != s->pieces_seen) {
         s->pieces_seen = count;
         s->pieces_seen_ms = clock_ms();
     }
-    return count != 0 && clock_ms() - s->pieces_seen_ms < patience_ms;
+    return count != 0 && clock_ms() - s->pieces_seen_ms < stalled_after_ms;
 }
 
 /* Deletes the pieces of unfinished snapshots: this member's own, and other members' after a day. With several databases
@@ -313,7 +313,7 @@ static int check_generation(struct snapshotter *s, struct err *e)
 }
 
 /* Plans the next survey, after one that has found nothing to do. */
-static void rest(struct snapshotter *s)
+static void plan_next_survey(struct snapshotter *s)
 {
     s->due_since_ms = 0;
     s->is_upload_failing = false;
@@ -369,7 +369,7 @@ static int survey(struct snapshotter *s, struct err *e)
     } else if (rv == DUST_OK && checked != DUST_OK) {
         rv = err_set(e, checked, "%s", check_error.text);
     } else if (rv == DUST_OK) {
-        rest(s);
+        plan_next_survey(s);
     }
     snapshot_list_free(&complete);
     return rv;
@@ -378,7 +378,7 @@ static int survey(struct snapshotter *s, struct err *e)
 /* ---- the thread ---- */
 
 /* Copies the shared state, and takes a snapshot that was handed over. Returns whether there is anything to do. */
-static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *pinned)
+static bool copy_shared_state(struct snapshotter *s, sqlite3 **handed, struct pinned *pinned)
 {
     struct destination *d = s->d;
     const struct progress *now = &d->progress;
@@ -444,7 +444,7 @@ void *snapshotter_run(void *destination)
         struct pinned pinned;
         sqlite3 *handed;
 
-        if (look_around(&s, &handed, &pinned) && (handed != NULL || may_retry(&s, rv, retry_ms))) {
+        if (copy_shared_state(&s, &handed, &pinned) && (handed != NULL || may_retry(&s, rv, retry_ms))) {
             rv = handed != NULL ? upload(&s, handed, &pinned, NULL, NULL, &e) : survey(&s, &e);
             /* A survey that only waits does not show that snapshots work again. */
             retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;
