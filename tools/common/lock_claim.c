@@ -1,5 +1,6 @@
 #include "tools/common/lock_claim.h"
 
+#include <assert.h>
 #include <poll.h>
 
 #include "vfs/util/clock.h"
@@ -123,6 +124,7 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
     uint64_t granted_ms = clock_boot_ms(), token = h->seen.index;
     int rv = DUST_OK;
 
+    assert(may_take(h, row));
     h->lease_ms = h->seen.election_ms / 2 * LEASE_HALF_ELECTIONS;
     if (h->lease_ms < LEASE_MIN_MS) {
         h->lease_ms = LEASE_MIN_MS;

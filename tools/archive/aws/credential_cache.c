@@ -18,6 +18,7 @@
  * - A kind of request is always denied, such as DELETE: that causes one renewal in DOUBT_MS. */
 #include "tools/archive/aws/credential_cache.h"
 
+#include <assert.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
@@ -148,6 +149,7 @@ static bool fetch(struct credential_cache *c, const atomic_bool *cancelled)
     uint64_t now;
     int rv;
 
+    assert(!c->is_fetching);
     c->is_fetching = true;
     pthread_mutex_unlock(&mutex);
     rv = credentials_find(&c->choice, cancelled, &keys, &is_costly, &failure);

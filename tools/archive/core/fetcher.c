@@ -1,5 +1,6 @@
 #include "tools/archive/core/fetcher.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -40,6 +41,7 @@ static bool await_slot(struct worker *w, bool is_full)
 static void set_slot(struct worker *w, bool is_full)
 {
     pthread_mutex_lock(&w->fetcher->mutex);
+    assert(w->is_full != is_full); /* only the slot's present owner hands it over */
     w->is_full = is_full;
     pthread_cond_signal(&w->changed);
     pthread_mutex_unlock(&w->fetcher->mutex);

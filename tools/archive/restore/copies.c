@@ -10,6 +10,7 @@
  * Failure cases: after an error only copies_clear may follow. */
 #include "tools/archive/restore/copies.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -355,6 +356,7 @@ static int advance(
     char current[PATH_MAX], replaced[PATH_MAX];
     int rv = open_file(&t.current, path_of(c, "copy", a->id, current), e);
 
+    assert(vid_equal(&a->head, &last->parent));
     if (rv == DUST_OK) {
         rv = open_file(&t.replaced, path_of(c, "replaced", 0, replaced), e);
     }

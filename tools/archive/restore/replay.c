@@ -11,6 +11,7 @@
  * Failure cases: after any error the files are deleted. */
 #include "tools/archive/restore/replay.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -252,6 +253,7 @@ static void drop_committed_chunks(struct backlog *b)
     if (b->committed == 0) {
         return;
     }
+    assert(b->committed <= b->chunks.n);
     b->chunks.n -= b->committed;
     memmove(b->chunks.at, b->chunks.at + b->committed, b->chunks.n * sizeof *b->chunks.at);
     b->committed = 0;
