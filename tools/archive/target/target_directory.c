@@ -198,6 +198,7 @@ static int read_file(int fd, const char *path, size_t limit, struct buffer *out,
     return DUST_OK;
 }
 
+/* Reads the first `limit` bytes of an object's file. */
 static int get(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e)
 {
     char path[PATH_MAX];
