@@ -116,6 +116,9 @@ static bool save_and_replace(const struct adoption *a, const char *former)
 
     if (fd < 0 || fstat(fd, &st) != 0) {
         complain(EXIT_FAILED, "cannot read %s: %s", a->aside, strerror(errno));
+        if (fd >= 0) {
+            close(fd);
+        }
         return false;
     }
     error = content_open(&database, &a->rules, a->path);

@@ -22,6 +22,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/directory.h"
+#include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
@@ -29,7 +30,6 @@
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
-#define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
 #define LISTED "FROM temp.dust_databases WHERE state != 'importing'"
 
 static const char list[] = "SELECT name, path, state " LISTED " ORDER BY " IS_STORE ", 1";

@@ -65,7 +65,6 @@ static void import_file(struct import *im, const char *path)
     strip_extension_prefix(why);
     sqlite3_close(db);
     if (rc == SQLITE_OK) {
-        im->n_imported++;
         say(im, "imported %s", path);
     } else if (!has_leader(im->first)) {
         /* The failure says nothing about this file, and the others would fail too. */

@@ -13,7 +13,7 @@ struct import {
     const char *first; /* the real path of the member's first database */
     void (*log)(const char *line);
     bool (*is_stopped)(void); /* may be NULL */
-    unsigned n_imported, n_refused;
+    unsigned n_refused;
     bool is_postponed; /* the cluster has not answered, so the remaining files were left for another try */
 };
 

@@ -632,7 +632,9 @@ int restored_import(const char *path, say_fn say, struct err *e)
     }
     list = fopen(join(waiting, "names", names), "re");
     if (list == NULL) {
-        return err_sys(e, errno, "cannot read %s", names);
+        rv = err_sys(e, errno, "cannot read %s", names);
+        unlock_directory();
+        return rv;
     }
     say("adding the restored databases to the member");
     rv = run_pass(list, path, PASS_PLACE, e);

@@ -163,7 +163,8 @@ static const char *await_lock(struct rehearsal *h, struct visit *v)
 /* Says what the program on this machine lacks, compared with the one at home, or returns NULL. */
 static const char *find_lack(const struct rehearsal *h, const struct machine *m)
 {
-    size_t n = (size_t)(strrchr(h->home.address, ':') - h->home.address);
+    const char *colon = strrchr(h->home.address, ':');
+    size_t n = colon != NULL ? (size_t)(colon - h->home.address) : 0;
     bool shares_host =
         strncmp(m->address, h->home.address, n + 1) == 0 || strncmp(m->address, "127.", strlen("127.")) == 0;
 
