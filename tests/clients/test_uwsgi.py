@@ -17,7 +17,7 @@ from page import BLOCKS
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="cannot make namespaces")
 
 NAMES = ["one", "two", "three"]
-LINE = next(block.text for block in blocks((ROOT / "docs/applications.md").read_text()) if block.heading == "uWSGI")
+LINE = next(block.text for block in blocks((ROOT / "docs/recipes.md").read_text()) if block.heading == "uWSGI")
 EXAMPLES = {block.heading: block.text for block in BLOCKS if block.language == "python"}
 
 PLAIN = """

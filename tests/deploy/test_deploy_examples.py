@@ -147,8 +147,8 @@ def test_the_proxies_of_gitea_hand_the_floating_address_on(box, network):
     pytest.param(MANIFEST.objects["ConfigMap", "gitea-proxy"]["data"]["haproxy.cfg"], id="statefulset")])
 def test_the_proxy_follows_the_manual(tmp_path, settings):
     """test_proxy_recipe.py shows what the recipe does. MediaWiki's lines must fit it too."""
-    page = list(blocks((ROOT / "docs/applications.md").read_text()))
-    recipe, check = [block.text for block in page if block.language == "haproxy"]
+    pages = "".join((ROOT / "docs" / name).read_text() for name in ("production.md", "recipes.md"))
+    recipe, check = [block.text for block in blocks(pages) if block.language == "haproxy"]
     for line in recipe.splitlines():
         assert line.strip() in settings or re.match(r"listen| +bind| +server \w 10\.", line)
     for text in (settings, recipe + check):

@@ -27,7 +27,7 @@ from manual import ROOT, blocks
 from process_tree import children, kill_tree, signal_all
 from tool import run
 
-HAPROXY, KEEPALIVED = [block.text for block in blocks((ROOT / "docs/applications.md").read_text())
+HAPROXY, KEEPALIVED = [block.text for block in blocks((ROOT / "docs/production.md").read_text())
                        if block.heading == "HAProxy"]
 ADDRESSES = re.findall(r"server \w+ ([\d.]+):8000 check", HAPROXY)
 FLOATING = re.search(r"virtual_ipaddress \{\s*(\S+)", KEEPALIVED)[1]

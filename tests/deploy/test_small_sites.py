@@ -1,4 +1,4 @@
-"""Runs the commands of production.md for two machines with a small third, and for a second site."""
+"""Runs the commands of operations.md for two machines with a small third, and for a second site."""
 import json
 import os
 from pathlib import Path
@@ -7,7 +7,7 @@ from cluster import DUST, PYTHON, wait_until
 from machines import Site
 from manual import ROOT, blocks
 
-BLOCKS = list(blocks((ROOT / "docs/production.md").read_text()))
+BLOCKS = list(blocks((ROOT / "docs/operations.md").read_text()))
 
 # At each start, it adds a file and a row that are named after its machine. Then it writes down all that it has found.
 SERVER = f"""#!{PYTHON} -I

@@ -1,10 +1,10 @@
-"""Runs the commands of the README and of getting-started.md as they are written.
+"""Runs the commands of the README and of the tutorials as they are written.
 
 The `sh` blocks of a page go to one bash on its standard input, as if they were pasted. A `text` block is the exact
 output of the `sh` block before it, where a line "..." stands for any lines. An `sh` block without one must print
 nothing. A `python` block is saved under the file name in its first line.
 
-The README's examples for three machines are in tests/run/test_readme.py.
+The README's Dockerfile is in tests/run/test_readme.py.
 """
 import contextlib
 import os
@@ -16,11 +16,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster import LIB, SLOW, child_env
-from manual import README, ROOT, blocks, prose
+from cluster import LIB, PYTHON, SLOW, child_env
+from manual import README, ROOT, blocks, links, prose
 
 GETTING_STARTED = ROOT / "docs" / "getting-started.md"
-THREE_MACHINES = "Three machines and a key"  # its last section
+THREE_MACHINES = "Three machines and a key"  # its last section with commands
+EXTENSION = ROOT / "docs" / "extension.md"
+CHANGES = ROOT / "docs" / "changes.md"
 END_OF_STEP = "--- end of step ---\n"
 
 
@@ -149,34 +151,68 @@ def check_steps(box, steps, least_outputs):
 
 def test_getting_started_prints_what_the_page_shows(box):
     on_three_machines = steps_of(GETTING_STARTED, THREE_MACHINES)
-    check_steps(box, [step for step in steps_of(GETTING_STARTED) if step not in on_three_machines], 7)
+    check_steps(box, [step for step in steps_of(GETTING_STARTED) if step not in on_three_machines], 4)
 
 
 def test_getting_started_ends_on_three_machines(box):
     """Each machine is a directory and a loopback address."""
-    (key, _), (start, _), (write, _), read = steps_of(GETTING_STARTED, THREE_MACHINES)
-    script = f'export PATH="$PWD/build:$PATH"\ncd "$TMPDIR"\nmkdir 1 2 3\ncd 1\n{key.strip()} >/dev/null\n'
-    script += "cp -p cluster.key ../2\ncp -p cluster.key ../3\n"
-    for commands in (start.removeprefix("IP=10.0.0.1\n"), write):
+    (application, _), = steps_of(GETTING_STARTED, "An application")
+    (key, _), (start, _), (read, shown) = steps_of(GETTING_STARTED, THREE_MACHINES)
+    script = f'export PATH="$PWD/build:$PATH"\ncd "$TMPDIR"\nmkdir 1 2 3\ncd 1\n{application}{key.strip()} >/dev/null\n'
+    script += "cp -p cluster.key app.py ../2\ncp -p cluster.key app.py ../3\n"
+    for commands in (start.removeprefix("IP=10.0.0.1\n"), read):
         script += "".join(f"cd ../{machine}\nIP=10.0.0.{machine}\n{commands}" for machine in (1, 2, 3))
-    steps = [[script, ""], read, ["kill $(jobs -p); wait\n", ""]]
-    check_steps(box, [[text.replace("10.0.0.", "127.0.0.") for text in step] for step in steps], 1)
+    check_steps(box, [[script.replace("10.0.0.", "127.0.0."), shown * 3], ["kill $(jobs -p); wait\n", ""]], 1)
+
+
+def test_the_extension_prints_what_the_page_shows(box):
+    check_steps(box, steps_of(EXTENSION), 7)
 
 
 def test_the_readme_undoes_a_mistake(box):
-    check_steps(box, steps_of(README, "Undo a mistake"), 1)
+    """By the script that it links to."""
+    assert (CHANGES, "try-it") in links(README)
+    check_steps(box, steps_of(CHANGES, "Try it"), 1)
 
 
 def test_the_readme_uses_the_extension(box):
-    check_steps(box, steps_of(README, "As a SQLite extension"), 1)
+    """The shell makes the member. The lines of C and Python get a program around them, which adds a row."""
+    shell, c, python = [block.text for block in blocks(README.read_text()) if block.heading == "As a SQLite extension"]
+    output = paste(f"""export PATH="$PWD/build:$PATH" LD_LIBRARY_PATH="$PWD/build"
+cd "$(mktemp -d)"
+{shell}cc -x c - -o from-c -I '{ROOT}/ext' -L "$LD_LIBRARY_PATH" -ldust -lsqlite3 <<'END'
+#include <dust.h>
+#include <sqlite3.h>
+int main(void) {{
+sqlite3 *db;
+{c}return sqlite3_exec(db, "INSERT INTO notes VALUES('C on ' || dust_id())", 0, 0, 0) || sqlite3_close(db);
+}}
+END
+./from-c
+{PYTHON} - <<'END'
+import sqlite3
+{python}db.executescript("INSERT INTO notes VALUES('Python on ' || dust_id())")
+END
+dust sql "SELECT body FROM notes" app.db
+""", Path(box.dir))
+    assert output == "127.0.0.1:4001\nbody\nC on 1\nPython on 1\n"
 
 
 def test_the_readme_has_no_example_without_a_test():
-    assert [(block.heading, block.language) for block in blocks(README.read_text()) if block.language != "text"] == [
-        ("dust", "sh"), ("In a container", "dockerfile"), ("Undo a mistake", "sh"), ("As a SQLite extension", "sh")]
+    found = list(blocks(README.read_text()))
+    assert [(block.heading, block.language) for block in found] == [
+        ("dust", "sh"), ("dust", "sh"), ("As a SQLite extension", "sh"), ("As a SQLite extension", "c"),
+        ("As a SQLite extension", "python"), ("In a container", "dockerfile")]
+    assert found[0].text == "./tools/demo\n"
+
+    # tests/packages/test_setup_systemd.py runs the lines of this page, which names the health check below them.
+    setup = (ROOT / "docs" / "setup.md").read_text()
+    health = re.search(r" --health (\S+)", found[1].text)
+    assert found[1].text.replace(health[0], "") == next(blocks(setup)).text
+    assert f"`{health[1]}`" in setup
 
 
-@pytest.mark.parametrize("page", [README, GETTING_STARTED], ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [GETTING_STARTED, EXTENSION, CHANGES], ids=lambda page: page.name)
 def test_every_loop_that_waits_has_a_time_limit(page):
     loops = [line for block in blocks(page.read_text()) for line in block.text.splitlines()
              if re.search(r"\b(?:until|while) .*; do\b", line)]

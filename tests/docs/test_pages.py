@@ -7,13 +7,12 @@ import pytest
 from manual import PAGES, README, ROOT, broken_links, faults_of_installed_manual, links, prose
 
 # The manual links to these for the design of each part, and they link back.
-FOLDER_READMES = sorted(path for top in ("vfs", "raft", "ext", "tools", "tests")
-                        for path in (ROOT / top).rglob("README.md"))
+FOLDER_PAGES = sorted(path for top in ("vfs", "raft", "ext", "tools", "tests") for path in (ROOT / top).rglob("*.md"))
+# These hold what the manual leaves to the source folders.
+DETAILS = [page for page in FOLDER_PAGES if page.name not in ("README.md", "KNOWN-DEFECTS.md")]
 
-each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
-
-@pytest.mark.parametrize("page", PAGES + FOLDER_READMES, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize("page", PAGES + FOLDER_PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_resolve(page):
     assert broken_links(page) == []
 
@@ -24,7 +23,7 @@ def test_links_resolve_in_the_installed_manual(tmp_path):
     assert faults_of_installed_manual(tmp_path) == []
 
 
-@each_page
+@pytest.mark.parametrize("page", PAGES + DETAILS, ids=lambda page: str(page.relative_to(ROOT)))
 def test_cited_source_paths_exist(page):
     cited = re.findall(r"`(?:\./)?((?:vfs|raft|ext|tools|tests|docs)/[^`\s:]*)", prose(page.read_text()))
     in_data_directory = {"raft/log-N", "raft/term", "raft/snapshot"}

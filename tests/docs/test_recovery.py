@@ -1,4 +1,4 @@
-"""Runs the membership, backup and recovery steps of operations.md, each in the situation that it is for.
+"""Runs the membership, backup and recovery steps of operations.md and recovery.md, each in its situation.
 
 The machines db1 to db4 of the page are directories, and their addresses are free loopback ports. A test is tied to a
 heading by `@follows`, and fails unless it has run every code block under that heading.
@@ -17,7 +17,7 @@ from manual import blocks
 from test_examples import inline_commands, read_unindented
 
 PAGE = read_unindented("operations.md")
-STEPS = PAGE[PAGE.index("## Changing the membership"):]  # to the end of the page
+STEPS = PAGE[PAGE.index("## Changing the membership"):] + read_unindented("recovery.md")
 ENVIRONMENT = {"DUST_ELECTION": f"{int(300 * SLOW)}ms"}
 FOLLOWED = {"Going back to plain SQLite", "Recovering a directory"}  # by tests/run/test_operator_tasks.py
 

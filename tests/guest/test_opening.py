@@ -1,4 +1,4 @@
-"""Walks the table "Opening a database" of docs/architecture.md: each state of a path, with each kind of open."""
+"""Walks the table "Opening a database" of ext/member/OPENING.md: each state of a path, with each kind of open."""
 import os
 import re
 import shutil
@@ -10,7 +10,7 @@ import pytest
 
 from cluster import PYTHON, Box, SqlError, address, plain
 
-PAGE = (manual.ROOT / "docs/architecture.md").read_text()
+PAGE = (manual.ROOT / "ext/member/OPENING.md").read_text()
 TABLE = list(manual.table_rows(manual.section(PAGE, "Opening a database")))
 REQUESTS = ["Read-only", "No `bind`", "`bind`", "`bind` and `join`"]
 CELLS = [(row[0], request, action) for row in TABLE[2:] for request, action in zip(REQUESTS, row[2:])]

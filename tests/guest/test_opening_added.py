@@ -1,4 +1,4 @@
-"""Walks the table "Opening an added database" of docs/architecture.md."""
+"""Walks the table "Opening an added database" of ext/member/OPENING.md."""
 import os
 import shutil
 import sqlite3

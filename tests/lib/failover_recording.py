@@ -1,4 +1,4 @@
-"""For tools/dev/record-failover: runs the README's first example, kills Gitea's machine, and records what happens.
+"""For tools/dev/record-failover: runs the line of docs/setup.md, kills Gitea's machine, and records what happens.
 
 The recording begins when Gitea has a user and a repository. Of each machine's log, it keeps dust's lines about the
 lock. Its times are those of the run."""

@@ -1,7 +1,7 @@
-"""Three machines that run the README's first example as it is written, and a client. Needs root.
+"""Three machines that run the `dust run` line of docs/setup.md as it is written, and a client. Needs root.
 
 Each has its own host name, address, processes and /srv/app, on a network with no route out. Gitea has the settings of
-docs/applications.md."""
+docs/recipes.md."""
 import configparser
 import contextlib
 import json
@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from containers import Container, Mount, Network, Spec
-from manual import README, ROOT, blocks
+from manual import ROOT, blocks
 
 T = TypeVar("T")
 
@@ -38,8 +38,9 @@ class _CaseSensitiveSettings(configparser.ConfigParser):
         return optionstr
 
 
-def readme_command() -> str:
-    return next(blocks(README.read_text())).text
+def gitea_command() -> str:
+    page = (ROOT / "docs" / "setup.md").read_text()
+    return next(block.text for block in blocks(page) if block.heading == "Without systemd")
 
 
 def wait_for(what: str, look: Callable[[], T | None]) -> T:
@@ -52,7 +53,7 @@ def wait_for(what: str, look: Callable[[], T | None]) -> T:
 
 
 def _write_gitea_settings(path: Path) -> None:
-    recipe = next(block.text for block in blocks((ROOT / "docs" / "applications.md").read_text())
+    recipe = next(block.text for block in blocks((ROOT / "docs" / "recipes.md").read_text())
                   if block.heading == "Gitea" and block.language == "ini")
     settings = _CaseSensitiveSettings()
     settings.read_string(recipe)
@@ -96,7 +97,7 @@ class Machines:
         env = {"HOME": "/srv/app", "TMPDIR": "/srv/app", "USER": "git", "LD_LIBRARY_PATH": str(self.network.programs)}
         mounts = [Mount(self.folder / name, "/srv/app"),
                   Mount(self.gitea, f"{self.network.programs}/gitea", read_only=True)]
-        return self.network.start(name, Spec([*named, *AS_NOBODY, "sh", "-c", readme_command()], env, mounts))
+        return self.network.start(name, Spec([*named, *AS_NOBODY, "sh", "-c", gitea_command()], env, mounts))
 
     def await_gitea(self) -> str:
         """The name of the one machine on which it answers."""

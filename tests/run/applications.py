@@ -1,6 +1,6 @@
 """Real servers: how to start each, send it a write, and find that write in its database.
 
-The settings are those of docs/applications.md, with update checks switched off. A server runs in the folder of its
+The settings are those of docs/recipes.md, with update checks switched off. A server runs in the folder of its
 machine. Its data is in the directory of `main`, and `databases` matches its databases. `stored` is a query on
 the file `main`."""
 import json

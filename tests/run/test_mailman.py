@@ -1,4 +1,4 @@
-"""Mailman 3 runs by the lines of docs/applications.md. Its master gives each runner an environment of its own.
+"""Mailman 3 runs by the lines of docs/recipes.md. Its master gives each runner an environment of its own.
 
 A write is a post by a stranger, which the runner `in` holds for the moderator. Only the runners that this needs are
 started."""

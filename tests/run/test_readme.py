@@ -1,4 +1,4 @@
-"""The README's examples for three machines, as they are written, and the script that records the first."""
+"""The README's Dockerfile on three machines, and the script that makes its recording from the line in docs/setup.md."""
 import contextlib
 import json
 import os
@@ -14,7 +14,7 @@ import pytest
 import tool
 from cluster import PYTHON, wait_until
 from containers import Mount, Network, Spec
-from gitea_machines import NAMES, readme_command
+from gitea_machines import NAMES, gitea_command
 from manual import README, ROOT, blocks
 
 BUILD = Path(tool.DUST).resolve().parent
@@ -77,8 +77,8 @@ def test_the_recording_in_the_manual_is_whole_and_short():
 
 
 def variables(name):
-    """The flags of the first example that the ENTRYPOINT lacks."""
-    flags = re.findall(r'--([\w-]+) "?([^\s"]+)', readme_command().partition(" -- ")[0])
+    """The flags of Gitea's line that the ENTRYPOINT lacks."""
+    flags = re.findall(r'--([\w-]+) "?([^\s"]+)', gitea_command().partition(" -- ")[0])
     return {"DUST_" + flag.upper().replace("-", "_"): value.replace("$(hostname)", name)
             for flag, value in flags if flag != "data"}
 

@@ -1,4 +1,4 @@
-"""The recipes of docs/applications.md, as they are written, on three machines that run nothing else."""
+"""The recipes of docs/recipes.md, as they are written, on three machines that run nothing else."""
 import configparser
 import os
 import re
@@ -17,7 +17,7 @@ from manual import ROOT, blocks, section, table_rows
 from process_tree import signal_all, tree
 from programs import said
 
-PAGE = (ROOT / "docs" / "applications.md").read_text()
+PAGE = "".join((ROOT / "docs" / name).read_text() for name in ("applications.md", "recipes.md"))
 
 
 def recipe(heading):

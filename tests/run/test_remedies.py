@@ -861,7 +861,7 @@ def row_too_large(site):
 
 def test_every_finding_has_a_row_here_and_in_the_manual():
     checks = set(re.findall(r'X\(CHECK_\w+, "(\w+)"\)', Path(ROOT, "tools/common/finding_list.h").read_text()))
-    manual = Path(ROOT, "docs/operations.md").read_text().partition("| Check | Level |")[2].partition("\n\n")[0]
+    manual = Path(ROOT, "docs/doctor.md").read_text().partition("| Check | Level |")[2].partition("\n\n")[0]
     assert checks == {check for check, _, _ in TABLE.values()}
     assert checks == set(re.findall(r"\w+", " ".join(re.findall(r"^\| (`.*?) \|", manual, re.MULTILINE))))
 

@@ -1,4 +1,4 @@
-"""Debian's Roundcube under Apache, by the line in docs/applications.md. Each visit of its login page stores a session.
+"""Debian's Roundcube under Apache, by the line in docs/recipes.md. Each visit of its login page stores a session.
 
 As in its image, the entrypoint is root and gives only the directory away, and Apache's workers change their user."""
 import http.client
