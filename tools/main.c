@@ -68,6 +68,7 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_REHEARSE] = run_rehearse,
     [COMMAND_PAUSE] = run_pause,
     [COMMAND_RESUME] = run_resume,
+    [COMMAND_COMPLETION] = run_completion,
 };
 
 static unsigned manner_of_stopping(const struct request *r)

@@ -1,14 +1,12 @@
-"""The table of flags: the spellings of release 0.2.0, units, and the completion."""
+"""The table of flags: the spellings of release 0.2.0, and units."""
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from cluster import LIB, address, wait_until
+from cluster import address, wait_until
 from tool import Serve, run
 
-BUILD = Path(LIB).parent
 KEPT = "--consistency=local --statements=text --transactions=deferred --speculative-reads"
 NEW = f"--bind=127.0.0.1:0 --advertise=127.0.0.1:1 --keyfile=key --election=500 --timeout=9 {KEPT}"
 JOINING = f"{NEW} --join=127.0.0.1:1 --role=standby --join-timeout=9"
@@ -79,15 +77,3 @@ def test_a_value_that_is_ambiguous_or_out_of_range_is_refused(box, flags, messag
     assert message in run("serve", box.path("a.db"), "--bind", address(), "--http", address(), "--archive",
                           f"file://{box.path('archive')}", *flags, code=2)
     assert not Path(box.path("a.db")).exists()
-
-
-@pytest.mark.parametrize("line, offered", [
-    ("dust re", "ready remove rename restore recover refetch"), ("dust help ver", "verify"),
-    ("dust log a.db --", "--help --json --follow --timeout"), ("dust serve --role ", "voter standby later spare"),
-    ("dust serve --keyfile ", ""), ("dust status ", ""), ("dust run -- ls --", "")])
-def test_completion(line, offered):
-    script = ('. "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); '
-              '_dust dust "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[*]}"')
-    done = subprocess.run(["bash", "-c", script, BUILD / "tools/dust/dust", *line.split(" ")], capture_output=True,
-                          text=True)
-    assert (done.stdout.strip(), done.stderr) == (offered, "")

@@ -36,6 +36,12 @@ def test_version_is_in_the_package_and_the_man_page(deb, root):
     assert f"\n## {VERSION}\n" in (root / "usr/share/doc/dust/CHANGELOG.md").read_text()
 
 
+def test_has_the_completion_where_each_shell_looks(root):
+    for shell, path in (("bash", "bash-completion/completions/dust"), ("zsh", "zsh/vendor-completions/_dust"),
+                        ("fish", "fish/vendor_completions.d/dust.fish")):
+        assert f"# Completion for dust(1) in {shell}." in (root / "usr/share" / path).read_text()
+
+
 def test_unit_starts_the_installed_command(root):
     unit = (root / "usr/lib/systemd/system/dust@.service").read_text()
     assert re.findall(r"^ExecStart=(\S+)", unit, re.MULTILINE) == ["/usr/bin/dust"]

@@ -85,6 +85,7 @@ enum command_id {
     COMMAND_REHEARSE,
     COMMAND_PAUSE,
     COMMAND_RESUME,
+    COMMAND_COMPLETION,
     COMMANDS
 };
 

@@ -178,6 +178,13 @@ const struct command command_table[COMMANDS] = {
         "decide about the files of `dust run --files`",
         "`use` chooses this machine's files and flags if the members differ. `forget` ends\n"
         "the reports of large files that a former holder of the lock never stored."},
+    {COMMAND_COMPLETION, "completion", "bash|zsh|fish", 1, 1, "Set up your shell",
+        "print a script that completes dust's subcommands and flags",
+        "To load it, add one of these lines to your shell's startup file:\n"
+        "\n"
+        "    source <(dust completion bash)\n"
+        "    source <(dust completion zsh)     # after compinit\n"
+        "    dust completion fish | source"},
 };
 /* clang-format on */
 

@@ -1,14 +1,15 @@
 /* flag-documents - writes what is generated from the table of flags. The build runs it; it is not installed.
  *
- *     flag-documents man PAGE    the man page, with its line .\" FLAGS replaced
- *     flag-documents markdown    the tables in docs/reference.md
- *     flag-documents bash        the completion
+ *     flag-documents man PAGE            the man page, with its line .\" FLAGS replaced
+ *     flag-documents markdown            the tables in docs/reference.md
+ *     flag-documents completion SHELL    what `dust completion` prints, without the libraries that the command needs
  */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "tools/dust/command_table.h"
+#include "tools/dust/completion.h"
 #include "tools/dust/flag_table.h"
 
 #define MEANING_MAX 1024
@@ -185,48 +186,6 @@ static void print_markdown(void)
     }
 }
 
-/* ---- bash ---- */
-
-static void print_values_case(const struct flag *flag)
-{
-    if (flag->argument == NULL || strcmp(flag->argument, "FILE") == 0 || strcmp(flag->argument, "PATTERN") == 0) {
-        return;
-    }
-    printf("    %s) compopt +o default 2>/dev/null; words='", flag->name);
-    for (const char *at = flag->argument; strchr(flag->argument, '|') != NULL && *at != '\0'; at++) {
-        putchar(*at == '|' ? ' ' : *at);
-    }
-    fputs("' ;;\n", stdout);
-}
-
-static void print_bash(void)
-{
-    const struct flag *flag;
-
-    fputs("# Completion for dust(1). Where it has no answer, bash offers file names.\n_dust() {\n", stdout);
-    fputs("    local word=$2 previous=$3 words=\n    case ${COMP_WORDS[1]} in\n", stdout);
-    for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
-        printf("    %s) words='--help", c->name);
-        for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
-            if (flag_belongs_to(flag, c)) {
-                printf(" %s", flag->name);
-            }
-        }
-        fputs("' ;;\n", stdout);
-    }
-    fputs("    esac\n    [[ $word == -* && \" ${COMP_WORDS[*]:0:COMP_CWORD} \" != *' -- '* ]] || words=\n", stdout);
-    fputs("    case $previous in\n    \"${COMP_WORDS[0]}\" | help) words='help --version", stdout);
-    for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
-        printf(" %s", c->name);
-    }
-    fputs("' ;;\n", stdout);
-    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
-        print_values_case(flag);
-    }
-    fputs("    esac\n    mapfile -t COMPREPLY < <(compgen -W \"$words\" -- \"$word\")\n}\n", stdout);
-    fputs("complete -o default -F _dust dust\n", stdout);
-}
-
 int main(int argc, char **argv)
 {
     bool is_done = true;
@@ -235,10 +194,10 @@ int main(int argc, char **argv)
         is_done = print_man_page(argv[2]);
     } else if (argc == 2 && strcmp(argv[1], "markdown") == 0) {
         print_markdown();
-    } else if (argc == 2 && strcmp(argv[1], "bash") == 0) {
-        print_bash();
+    } else if (argc == 3 && strcmp(argv[1], "completion") == 0) {
+        is_done = completion_print(argv[2]);
     } else {
-        fputs("usage: flag-documents man PAGE | markdown | bash\n", stderr);
+        fputs("usage: flag-documents man PAGE | markdown | completion SHELL\n", stderr);
         is_done = false;
     }
     return is_done && fflush(stdout) == 0 ? 0 : 1;

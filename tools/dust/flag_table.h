@@ -1,6 +1,6 @@
 /* flag_table - every flag of the command.
  *
- * The parser (flags.c), --help, the man page, the reference's tables and the bash completion (flag_documents.c) all
+ * The parser (flags.c), --help, the completion, the man page and the reference's tables (flag_documents.c) all
  * come from this table. To add a flag, add a row that points at its field, and run tests/docs, which says how to bring
  * the reference up to date. Main thread only. */
 #ifndef DUST_TOOLS_DUST_FLAG_TABLE_H

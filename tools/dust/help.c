@@ -3,8 +3,11 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "tools/common/complain.h"
 #include "tools/dust/command_table.h"
+#include "tools/dust/completion.h"
 #include "tools/dust/flag_table.h"
+#include "tools/dust/subcommands.h"
 
 #define NAME_COLUMNS 22
 
@@ -16,7 +19,7 @@ void help_all(FILE *out)
         if (c->heading != NULL) {
             fprintf(out, "\n%s:\n", c->heading);
         }
-        fprintf(out, "  %-9s %s\n", c->name, c->summary);
+        fprintf(out, "  %-10s %s\n", c->name, c->summary);
     }
     fputs("\nWhere a member is meant, any of its databases or its directory will do.\n", out);
     fputs("After `dust setup`, it can be left out.\n", out);
@@ -88,4 +91,12 @@ void help_one(const struct command *c, FILE *out)
         fprintf(
             out, "\nA flag such as %s can also be set by a variable, such as %s.\n", example->name, example->variable);
     }
+}
+
+int run_completion(struct request *r)
+{
+    if (!completion_print(r->args[0])) {
+        return complain(EXIT_USAGE, "there is no completion for '%s'. Choose bash, zsh or fish", r->args[0]);
+    }
+    return EXIT_OK;
 }

@@ -2,7 +2,7 @@
 option_table = files('../../ext/member/option_table.c')
 ext_copies = option_table + files('../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c',
   '../../ext/util/rows.c')
-tables = files('command_table.c', 'flag_table.c')
+tables = files('command_table.c', 'completion.c', 'flag_table.c')
 dust_command_sources = files_sources + run_sources + setup_sources + sync_sources + view_sources + webhook_sources + tables + files('../main.c', 'adopt.c',
   'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'backup.c', 'behind_log.c', 'bench.c',
   'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'diff.c',
@@ -35,11 +35,19 @@ if get_option('b_sanitize') == 'none' and not static
     install_dir: get_option('mandir') / 'man1',
     install_tag: 'man',
   )
-  custom_target('bash_completion',
-    output: 'dust',
-    command: [flag_documents, 'bash'],
-    capture: true,
-    install: true,
-    install_dir: get_option('datadir') / 'bash-completion' / 'completions',
-  )
+  # For each shell, the name of its script and the folder in which it looks for that.
+  completions = {
+    'bash': ['dust', 'bash-completion/completions'],
+    'zsh': ['_dust', 'zsh/site-functions'],
+    'fish': ['dust.fish', 'fish/vendor_completions.d'],
+  }
+  foreach shell, place : completions
+    custom_target(shell + '_completion',
+      output: place[0],
+      command: [flag_documents, 'completion', shell],
+      capture: true,
+      install: true,
+      install_dir: get_option('datadir') / place[1],
+    )
+  endforeach
 endif

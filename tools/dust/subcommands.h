@@ -38,6 +38,7 @@ int run_log(struct request *r);
 int run_key(struct request *r);
 int run_sql(struct request *r);
 int run_bench(struct request *r);
+int run_completion(struct request *r);
 
 /* Copies the database of this connection to a new file. `what` is for the progress line. */
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say);
