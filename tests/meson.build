@@ -109,9 +109,29 @@ test('data_dir',
   timeout: 300,
 )
 
+# The decoders of settings, with the sources that each needs.
+fuzz_settings = {
+  'config_file': files('../tools/dust/config_file.c'),
+  'invitation': files('../tools/dust/config_file.c', '../tools/setup/dialog.c', '../tools/setup/invitation.c'),
+  'option': option_table,
+}
+foreach name, parts : fuzz_settings
+  test(name,
+    executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', parts,
+      include_directories: root,
+      link_with: [dustcommon, dustraft, dustvfs],
+      dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
+    ),
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
+    protocol: 'tap',
+    suite: 'fuzz',
+    timeout: 300,
+  )
+endforeach
+
 # The HTTP server's decoders, with the sources that each needs.
 fuzz_http = {'body': ['sql/body', 'util/dates', 'util/json_input', 'util/keywords', 'util/output'],
-  'duration': ['util/duration']}
+  'duration': ['util/duration'], 'endpoint': ['util/endpoint']}
 foreach name, parts : http_found ? fuzz_http : {}
   fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']
   foreach part : parts
@@ -164,7 +184,7 @@ foreach name : ['decoder', 'sorter']
     timeout: 300,
   )
 endforeach
-foreach name : ['cursor', 'rows']
+foreach name : ['cursor', 'rows', 'virtual_table']
   test(name, executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', dependencies: decoder),
     args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
     protocol: 'tap',

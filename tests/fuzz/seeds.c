@@ -5,6 +5,7 @@
  * The folders must exist. How each target reads its input stands at the top of its file. */
 #include <sqlite3.h>
 
+#include "ext/member/option_table.h"
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
@@ -1239,6 +1240,52 @@ static void data_dir_seeds(void)
     save_data_text(INPUT_SYNC_STATUS, "/srv/app/uploads\n/srv/app/media\n");
 }
 
+/* ---- settings and other texts ---- */
+
+static void settings_seeds(void)
+{
+    static const char *const files[] = {"# Gitea\n\n--data /srv/app\n--join=m1:4001,m2:4001\n--builtin-sqlite\n",
+        "\xef\xbb\xbf  --health\ttest -e 'a b' \\\r\n--lock=\r\n--files-exclude *.tmp", "--db a\nb\n", NULL};
+    /* The first character chooses between a pasted text and one of flags. */
+    static const char *const invitations[] = {
+        ("0Run this:\n> dust-invitation-1-0058=\n> LS1rZXkgawotLWpvaW4gbTE6NDAwMQotLWxvY2sgYXBw=20\n"
+         "> Ci0tZGF0YSAvc3J2L2FwcArCBT-Iat7wWzyLO7b2Quav\n"),
+        "1--key k\n--join m1:4001\n--lock app\n--data /srv/app\n--health http://127.0.0.1:8000/up\n--builtin-sqlite\n",
+        "1--key=k\n--key l\n--join m1\n--lock a\n--data /d\n--health https://[::1]\n--files-exclude *.tmp\n",
+        "1--key k\n--join m1\n--lock a\n--data /d\n--health true\n", "0dust-invitation-2-0000", NULL};
+    static const char *const endpoints[] = {
+        "localhost", "127.0.0.1:8001", "[::1]:65535", "HTTPS://db-1.example:443/a/b%20c/", "http://:80", NULL};
+
+    text_seeds("config_file", files);
+    text_seeds("invitation", invitations);
+    text_seeds("endpoint", endpoints);
+}
+
+static void option_seeds(void)
+{
+    static const char *const options[][2] = {{"election", "2000"}, {"checkpoint_age", "1m30s"}, {"timeout", "0.5h"},
+        {"scrub_rate", "64MB"}, {"bootstrap_expect", "3"}, {"role", " Spare "}, {"consistency", "linearizable"},
+        {"refetch", "off"}};
+
+    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
+        begin((unsigned)(option_named(options[i][0]) - option_table));
+        add(options[i][1], strlen(options[i][1]));
+        save("option");
+    }
+}
+
+static void virtual_table_seeds(void)
+{
+    static const char *const definitions[] = {
+        "CREATE VIRTUAL TABLE docs USING fts5(a, columnsize=0)\nCREATE TABLE 'docs_content'(id INTEGER PRIMARY KEY, c0)",
+        ("CREATE VIRTUAL TABLE docs USING \"fts4\"(a, /* b */ compress=z)\n"
+         "CREATE TABLE 'docs_docsize'(docid INTEGER PRIMARY KEY, size BLOB)"),
+        "CREATE VIRTUAL TABLE [docs] USING fts5(a, cont = 'it''s') -- c\nCREATE TABLE docs_content(a)",
+        "CREATE VIRTUAL TABLE `docs` USING other\nCREATE TABLE \"docs_content\"(a)", NULL};
+
+    text_seeds("virtual_table", definitions);
+}
+
 /* Keys and nonces that are the same each time. */
 static const char *no_name(void)
 {
@@ -1305,5 +1352,8 @@ int main(int argc, char **argv)
     view_seeds();
     messages_seeds();
     data_dir_seeds();
+    settings_seeds();
+    option_seeds();
+    virtual_table_seeds();
     return 0;
 }

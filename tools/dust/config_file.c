@@ -156,9 +156,13 @@ char *config_text(const struct config *c)
     sqlite3_str *text = sqlite3_str_new(NULL);
 
     for (const struct config_line *line = c->lines; line < c->lines + c->n; line++) {
-        bool has_both = line->name != NULL && line->value != NULL;
+        const char *separator = "";
 
-        sqlite3_str_appendf(text, "%s%s%s\n", line->name, has_both ? " " : "", line->value); /* NULL prints nothing */
+        if (line->name != NULL && line->value != NULL) {
+            /* After a space, a lone backslash would be read as the end of a line that was copied from a command. */
+            separator = strcmp(line->value, "\\") == 0 ? "=" : " ";
+        }
+        sqlite3_str_appendf(text, "%s%s%s\n", line->name, separator, line->value); /* NULL prints nothing */
     }
     return sqlite3_str_finish(text);
 }
