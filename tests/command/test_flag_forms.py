@@ -42,7 +42,8 @@ def test_without_its_value_a_flag_takes_no_other():
     for name in subcommands():
         for flag in flags_of(name):
             if not flag.argument:
-                assert "too few arguments" in run(name, flag.name, flag.name, code=2)
+                missing = "name the service" if name == "setup" else "too few arguments"
+                assert missing in run(name, flag.name, flag.name, code=2)
                 continue
             for after in [], [flags_of(name)[-1].name]:
                 assert f"the value of {flag.name} is missing" in run(name, flag.name, *after, code=2)
@@ -58,7 +59,7 @@ ARGUMENTS = {"run": "-- printenv DUST_DB DUST_MEMBER", "restore": "app.db new.db
 # The library's options are checked as they come, so the value that is replaced has to be valid.
 VALID = {"HOST:PORT": "127.0.0.1:1", "N": "1", "DURATION": "1s", "SIZE": "1M"}
 ONLY_ONCE = {("history", "--archive"), ("ready", "--lock"), ("transfer", "--lock"), ("diff", "--index"),
-             ("diff", "--at"), ("diff", "--before")}
+             ("diff", "--at"), ("diff", "--before"), ("rehearse", "--lock")}
 # No value of these is refused. The tests below watch what they do.
 WATCHED = {"--files", "--files-exclude", "--http-allow-origin", "--grep"}
 
@@ -80,6 +81,8 @@ def test_each_value_twice_and_as_it_is_pasted(box):
         rest += ARGUMENTS.get(name, "app.db").split() if (name, flag.name) != ("history", "--archive") else []
 
         def said(*values, env=None, name=name, flag=flag, rest=rest):
+            if name == "setup":
+                env = {"DUST_CONFIG_DIR": box.path("settings")}  # instead of this machine's
             has_failed, text = outcome(box, name, [f"{flag.name}={value}" for value in values] + rest, env)
             assert has_failed, (name, flag, values, text)
             return text
