@@ -101,6 +101,21 @@ def test_a_third_machine_only_votes(site):
     assert (b.data / "upload").read_text() == "kept"
 
 
+def test_a_restored_directory_starts_with_the_flags_of_the_set_up(site):
+    url = f"file://{site[0].folder}/archive"
+    a = site.begin()[0]
+    a.stop()
+    with open(a.settings / "shop.flags", "a") as flags:
+        flags.write(f"--archive {url}\n")
+    a.start().says("is complete")
+    a.stop()
+    a.data.rename(a.folder / "lost")
+    a.dust("restore", url, "data/")
+    a.start().says("the server is up")
+    assert (a.data / "upload").read_text() == "kept"
+    assert a.rows("SELECT x FROM t LIMIT 1") == [["kept"]]
+
+
 def test_the_last_machine_with_the_application_is_not_undone_before_one_that_only_votes(site):
     a, b, _ = site.begin()
     b.join(site.invitation, "--vote-only")

@@ -169,6 +169,7 @@ static void look_at_key_file(void)
  * setup` and `dust rehearse` add members to it. */
 static void look_at_join_list(void)
 {
+    const char *bootstrap = strstr(own.record.field[START_JOIN_FLAGS], " --bootstrap-expect"); /* it comes last */
     char flags[sizeof own.join_flags], *word;
     struct config config;
 
@@ -176,7 +177,8 @@ static void look_at_join_list(void)
         return;
     }
     word = config_get(&config, "--join") != NULL ? shell_word(config_get(&config, "--join")) : NULL;
-    if (word != NULL && snprintf(flags, sizeof flags, " --join %s", word) < (int)sizeof flags &&
+    if (word != NULL &&
+        snprintf(flags, sizeof flags, " --join %s%s", word, bootstrap != NULL ? bootstrap : "") < (int)sizeof flags &&
         !start_record_has(&own.record, START_JOIN_FLAGS, flags)) {
         memcpy(own.join_flags, flags, sizeof flags);
         own.record.field[START_JOIN_FLAGS] = own.join_flags;
@@ -195,7 +197,7 @@ static void look_at_files(void)
     if (own.request->keyfile != NULL) {
         look_at_key_file();
     }
-    if (own.request->join_is_from_config && !own.request->may_bootstrap) {
+    if (own.request->join_is_from_config) {
         look_at_join_list();
     }
 }

@@ -111,6 +111,9 @@ static void add_own_flags(struct installation *in)
     if (in->keys != NULL) {
         config_set(&in->flags, "--keyfile", in->key_path);
     }
+
+    /* Without this flag, --join refuses a directory with data, so a restored or recovered one could not start. */
+    config_set(&in->flags, "--bootstrap-expect", "3");
 }
 
 /* Without a unit, the application is taken to run as the owner of its data. */
