@@ -1,5 +1,5 @@
 /* The state of the path (classify.h) and what the connection asks for select one action from the table `actions`.
- * docs/architecture.md has the same table in words, and tests/guest/test_opening.py walks it.
+ * OPENING.md has the same table in words, and tests/guest/test_opening.py walks it.
  *
  *   classify ──▶ read the options ──▶ act ──▶ a plain database, a pinned member, or an error
  *      ▲                               ├─DUST_REPLACED──▶ classify_replaced ──▶ act

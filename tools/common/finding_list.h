@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Each needs a row in docs/operations.md, and one in tests/run/test_remedies.py. */
+/* Each needs a row in docs/doctor.md, and one in tests/run/test_remedies.py. */
 #define CHECK_LIST(X)                                                                                                  \
     X(CHECK_OFFLINE, "offline")                                                                                        \
     X(CHECK_WAITING, "waiting")                                                                                        \

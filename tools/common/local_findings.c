@@ -13,7 +13,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/refusals.h"
 
-#define DROPPED_SEVERAL 3 /* docs/operations.md lists it */
+#define DROPPED_SEVERAL 3 /* docs/doctor.md lists it */
 #define DROPPED_SEARCH_MS 1000U
 #define USE_DATA "Use `dust run --data DIR` in place of --db and --files, which finds the databases with any SQLite"
 

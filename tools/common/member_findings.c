@@ -7,7 +7,7 @@
 #include "tools/common/remedy.h"
 #include "vfs/util/data_dir.h"
 
-/* docs/operations.md lists these limits. */
+/* docs/doctor.md lists these limits. */
 #define SLOW_FLUSH_MS 1000
 #define BEHIND_ENTRIES 10000
 #define CLOCKS_APART_MS 2000

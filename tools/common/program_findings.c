@@ -2,7 +2,7 @@
 
 #include "tools/common/remedy.h"
 
-#define RECENT_RESTART_S 600 /* docs/operations.md lists it */
+#define RECENT_RESTART_S 600 /* docs/doctor.md lists it */
 #define CRASHES_MIN 3
 
 /* ---- health ---- */

@@ -5,7 +5,7 @@
 #include "tools/common/remedy.h"
 #include "tools/common/shell_word.h"
 
-/* docs/operations.md lists these limits. */
+/* docs/doctor.md lists these limits. */
 #define ARCHIVE_BEHIND_MS 60000
 #define WEBHOOK_BEHIND_S 10
 #define RECENT_LOSS_S 600

@@ -197,7 +197,8 @@ static const struct store_check {
     {FINDING_WARNING, CHECK_FILES_SKIPPED,
         "SELECT member, printf('Member %d runs the program, and does not replicate these paths: %s', member, " SKIPPED(
             "kind = 0 AND " OF_HOLDER),
-        "A failover would lose their changes, and flushing them fails. If stored files were moved there, the standbys "
+        "A failover would lose their changes, and flushing them fails. If stored files were moved there, the other "
+        "members "
         "have set their copies aside. Remove the cause, or move the paths. If the program can do without them, leave "
         "them out with --files-exclude. To check, on that machine:",
         "doctor"},
@@ -227,7 +228,7 @@ static const struct store_check {
         "SELECT member, printf('The program flushes files that --files-exclude leaves out: %s', " SKIPPED(
             "kind = 3 AND " OF_HOLDER),
         "A program flushes what it needs after a crash, and the next copy will not find these. If it needs them, "
-        "remove the exclusion on the standbys first, and on the holder last. To see the members:",
+        "remove the exclusion on the waiting members first, and on the holder last. To see the members:",
         "members"},
     {FINDING_ADVICE, CHECK_FILES_UNFLUSHED,
         "SELECT member, printf('These files have changed in a way that commits do not wait for: %s', " SKIPPED(

@@ -1,7 +1,7 @@
 /* dust run -- PROGRAM …: a program that cannot be told to load an extension, with its databases going through dust.
  *
  * The command replaces itself with the program, and leaves a monitor behind (monitor.h), unless a view or the program's supervision
- * needs it to stay (foreground.h). docs/architecture.md draws the processes. */
+ * needs it to stay (foreground.h). PROCESSES.md draws the processes. */
 #include "tools/common/retired_member.h"
 #include "tools/run/run.h"
 

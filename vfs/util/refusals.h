@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* docs/operations.md lists these. */
+/* docs/doctor.md lists these. */
 #define REFUSALS_FREQUENT 10U /* so many conflicts in a minute */
 #define REFUSALS_RECENT_S 600 /* they count for this long afterwards */
 
