@@ -20,7 +20,7 @@
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/temporary.h"
-#include "tools/files/helper.h"
+#include "tools/database_file/helper.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/run.h"
 #include "tools/setup/subcommands.h"
@@ -68,6 +68,7 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_REHEARSE] = run_rehearse,
     [COMMAND_PAUSE] = run_pause,
     [COMMAND_RESUME] = run_resume,
+    [COMMAND_COMPLETION] = run_completion,
 };
 
 static unsigned manner_of_stopping(const struct request *r)

@@ -27,6 +27,7 @@ static bool take_number(char **p, uint64_t *out)
     return true;
 }
 
+/* Reads the file's line into *f, and changes `text` in doing so. False: it is malformed. */
 static bool parse(char *text, size_t n, struct bootstrap_file *f)
 {
     char *p = text + strlen(MAGIC);
@@ -52,7 +53,9 @@ int bootstrap_file_load(const char *dir, struct bootstrap_file *out, struct err 
     size_t n = 0;
     int rv = smallfile_path(path, dir, "bootstrap", e);
 
-    rv = rv == DUST_OK ? smallfile_read(path, text, FILE_MAX, &n, e) : rv;
+    if (rv == DUST_OK) {
+        rv = smallfile_read(path, text, FILE_MAX, &n, e);
+    }
     if (rv == DUST_TOOBIG || (rv == DUST_OK && !parse(text, n, &f))) {
         return err_set(e, DUST_CORRUPT,
             "%s is corrupt. This member has never been up: delete its data directory, and start it again",

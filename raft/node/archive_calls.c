@@ -16,19 +16,27 @@
 #define CATCH_UP_MS 500u
 #define CHUNK_BITS 24 /* of an argument that also holds the distance to the transaction's last chunk */
 
+/* Reads a version's commit time from its log entry. 0: the log does not have that entry. */
 static uint64_t commit_time_of(const struct node *n, const struct node_version *version)
 {
     const struct raft_entry *found = inside_entry(&n->raft, version->index);
     struct envelope v;
     struct entry entry;
 
-    return found != NULL && found->type == RAFT_COMMAND &&
-                   envelope_read(found->buf.base, found->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_CHUNK &&
-                   entry_decode(v.body, v.len, &entry, NULL) == DUST_OK && vid_equal(&entry.id, &version->id)
-               ? entry.time_us
-               : 0;
+    if (found == NULL || found->type != RAFT_COMMAND) {
+        return 0;
+    }
+    if (envelope_read(found->buf.base, found->buf.len, &v, NULL) != DUST_OK || v.kind != ENVELOPE_CHUNK) {
+        return 0;
+    }
+    if (entry_decode(v.body, v.len, &entry, NULL) != DUST_OK) {
+        return 0;
+    }
+    return vid_equal(&entry.id, &version->id) ? entry.time_us : 0;
 }
 
+/* Finds the id, the index and the time of the committed version with this number, or of the head for 0. False: it is
+ * not known. */
 static bool find_version(const struct replica *r, uint64_t seq, struct node_version *found)
 {
     struct node *n = r->node;
@@ -36,8 +44,15 @@ static bool find_version(const struct replica *r, uint64_t seq, struct node_vers
 
     store_agreed(r->db->store, &head);
     found->id = head.id;
-    if (vid_none(&head.id) || seq > head.seq || (seq != 0 && !store_id_of(r->db->store, seq, &found->id)) ||
-        (!heads_index_of(applier_history(r), &found->id, &found->index) && !vid_equal(&found->id, &n->self.cluster))) {
+    if (vid_none(&head.id) || seq > head.seq) {
+        return false;
+    }
+    if (seq != 0 && !store_id_of(r->db->store, seq, &found->id)) {
+        return false;
+    }
+
+    /* The cluster's first version has the cluster's id, and needs no index from the history. */
+    if (!heads_index_of(applier_history(r), &found->id, &found->index) && !vid_equal(&found->id, &n->self.cluster)) {
         return false;
     }
     found->time_us = n->running ? commit_time_of(n, found) : 0;
@@ -56,6 +71,7 @@ static bool answer_question(const struct replica *r, uint64_t question, uint64_t
     return find_version(r, seq, found);
 }
 
+/* Answers node_version. The arguments are the question, the database and the version's number. */
 static void version_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -94,6 +110,8 @@ int node_version(struct node *n, enum node_question question, uint64_t database,
     return rv;
 }
 
+/* Answers with the log's records from the cursor that node_read_log has packed into the arguments. The call's bytes are
+ * the first database's name. */
 static void read_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -142,6 +160,9 @@ int node_read_log(struct node *n, const struct log_cursor *from, uint8_t **recor
         return rv;
     }
     rv = jobs_call_bytes(n, read_run, args, root.first, name_len, CALL_TIMEOUT_MS, &r, e);
+
+    /* The cursor is beyond this member's log. Only after catching up is it certain that it is beyond the cluster's
+     * too. */
     if (rv == DUST_VOID && node_catch_up(n, CATCH_UP_MS, NULL) != DUST_OK) {
         *records = NULL;
         *len = 0;

@@ -47,6 +47,7 @@
 
 #define WAIT_FIRST_MS 300u
 #define WAIT_MAX_MS 5000u
+#define DOUBLINGS_MAX 5               /* enough to reach WAIT_MAX_MS */
 #define PROBE_BYTES ((off_t)10 << 20) /* more than a log segment */
 
 /* Whether the member is waiting is node.restart_pending. */
@@ -70,6 +71,8 @@ bool restart_recovering(const struct node *n)
 
 /* ---- closing ---- */
 
+/* Closes the instance and every handle, so that the event loop ends and node.c starts the next. Transactions stay in
+ * flight, and other waiters are told to try again. */
 static void restart_now(struct node *n)
 {
     n->restarting = true;
@@ -118,7 +121,7 @@ static void set_failure(struct node *n, const struct err *e)
 static void schedule_probe(struct node *n)
 {
     struct restart *r = n->restart;
-    uint64_t wait_ms = (uint64_t)WAIT_FIRST_MS << (r->failures < 5 ? r->failures : 5);
+    uint64_t wait_ms = (uint64_t)WAIT_FIRST_MS << (r->failures < DOUBLINGS_MAX ? r->failures : DOUBLINGS_MAX);
 
     r->failures++;
     r->next_probe_ms = node_now(n) + (wait_ms < WAIT_MAX_MS ? wait_ms : WAIT_MAX_MS);
@@ -155,7 +158,8 @@ void restart_forget_instance(struct node *n)
 
 /* ---- waiting ---- */
 
-/* In the thread pool. */
+/* In the thread pool: checks that the member's files are in place, and that the disk has room for a log segment and can
+ * flush it. */
 static void probe_run(struct work *work)
 {
     struct node *n = work->data;
@@ -185,6 +189,7 @@ static void probe_run(struct work *work)
     }
 }
 
+/* Restarts the member if the probe has succeeded, and otherwise schedules the next one. */
 static void probe_done(struct work *work)
 {
     struct node *n = work->data;
@@ -206,7 +211,8 @@ static void probe_done(struct work *work)
     schedule_probe(n);
 }
 
-/* A member that has failed meanwhile, for example because it was removed, stays failed. */
+/* Clears the failure, and accepts writes again. A member that has failed meanwhile, for example because it was removed,
+ * stays failed. */
 static void declare_healthy(struct node *n)
 {
     bool failed;

@@ -20,7 +20,8 @@
 #include "raft/replication/submit.h"
 #include "vfs/db/assembly.h"
 
-/* `slot` is for reading the parent. */
+/* Decodes a transaction of one chunk on top of the speculative head, and stages it as *v. `slot` is for reading the
+ * parent. */
 static int stage_pages(struct database *db, uint32_t slot, const struct entry *entry, struct version *v)
 {
     struct assembly a = {.begun = false};
@@ -35,7 +36,9 @@ static int stage_pages(struct database *db, uint32_t slot, const struct entry *e
         return rv;
     }
     rv = assembly_add(&a, entry, &e);
-    rv = rv == DUST_OK ? assembly_stage(&a, &entry->id, &entry->parent, NULL, v, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = assembly_stage(&a, &entry->id, &entry->parent, NULL, v, &e);
+    }
     if (rv == DUST_OK) {
         store_set_hosts_own(db->store, v->seq); /* no client process could send it again */
     }
@@ -44,6 +47,8 @@ static int stage_pages(struct database *db, uint32_t slot, const struct entry *e
     return rv;
 }
 
+/* Stages another member's transaction, and adds it to this member's transactions in flight. False: that is not
+ * possible. */
 static bool take_in(struct replica *r, uint32_t slot, const struct envelope *chunk)
 {
     struct sealed *sealed = calloc(1, sizeof *sealed + sizeof *sealed->parts);
@@ -56,16 +61,21 @@ static bool take_in(struct replica *r, uint32_t slot, const struct envelope *chu
               entry.page_size == r->db->page_size;
 
     if (ok) {
+        /* Keep a copy of the chunk, because this member has to send it again if the leader changes. */
         *sealed = (struct sealed){.id = entry.id, .parent = entry.parent, .parts = (struct entry_part *)(sealed + 1)};
-        ok = sealed_add_copy(sealed, r->db->dir, chunk->body, chunk->len, &e) == DUST_OK &&
-             stage_pages(r->db, slot, &entry, &v) == DUST_OK;
+        ok = sealed_add_copy(sealed, r->db->dir, chunk->body, chunk->len, &e) == DUST_OK;
+    }
+    if (ok) {
+        ok = stage_pages(r->db, slot, &entry, &v) == DUST_OK;
     }
     if (ok) {
         submit_take_over(r, sealed, &v, commit);
     } else {
         sealed_free(sealed);
     }
-    for (int unused = ok ? 1 : 2; commit != NULL && unused > 0; unused--) { /* of its references: nobody waits */
+
+    /* A commit has two references. No writer waits for this one, and only submit.c has any use for the other. */
+    for (int unused = ok ? 1 : 2; commit != NULL && unused > 0; unused--) {
         commit_unref(commit);
     }
     return ok;
@@ -90,6 +100,8 @@ void uncommitted_stage(struct replica *r)
             !entry_peek(chunk.body, chunk.len, &entry) || !vid_equal(&entry.parent, &head.id)) {
             continue;
         }
+
+        /* The later transactions are based on this one, so none of them can be staged without it. */
         if (!entry.last || !take_in(r, slot, &chunk)) {
             break;
         }

@@ -32,6 +32,7 @@ struct listing {
     unsigned n;
 };
 
+/* Adds a file that was set aside to the list, up to LISTED_MAX of them. */
 static enum tree_step list_file(void *ctx, const char *path, enum tree_kind kind)
 {
     struct listing *files = ctx;
@@ -66,7 +67,7 @@ static void check_set_aside(const struct exam *x, const char *directory)
     sqlite3_free(sqlite3_str_finish(files.text));
 }
 
-/* The path below the directory is the same on every machine, so it is preferred where it can mean nothing else. */
+/* Makes a pattern for --files-exclude that matches the costliest file. */
 static char *exclusion_of(const struct sync_status *status)
 {
     size_t n = strcspn(status->directories, "\n");
@@ -74,6 +75,7 @@ static char *exclusion_of(const struct sync_status *status)
     bool has_one_directory = strlen(status->directories) == n + 1;
     char pattern[2 * SYNC_STATUS_PATH_SIZE] = "", *end = pattern;
 
+    /* The path below the directory is the same on every machine, so it is preferred where it can mean nothing else. */
     if (has_one_directory && !local_files_is_covered(status->directories, below)) {
         path = below;
     }
@@ -86,6 +88,7 @@ static char *exclusion_of(const struct sync_status *status)
     return shell_word(pattern);
 }
 
+/* Reports that the files keep this member from taking the lock, or the holder from committing. */
 static void check_wait(const struct exam *x, const struct sync_status *status)
 {
     bool can_choose =
@@ -94,6 +97,7 @@ static void check_wait(const struct exam *x, const struct sync_status *status)
         status->problem[0] != '\0' ? status->problem : "the members do not agree on the files or flags yet";
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_FILES_BLOCKED, .member = x->member};
 
+    /* Any other wait without a problem may still pass by itself. */
     if (status->problem[0] == '\0' && !can_choose) {
         return;
     }
@@ -115,6 +119,8 @@ static void check_wait(const struct exam *x, const struct sync_status *status)
     findings_add(x->out, f);
 }
 
+/* Makes the findings for one lock's status: a wait, a file that keeps changing, and files that were set aside
+ * elsewhere. */
 static void check_status(void *ctx, const struct sync_status *status)
 {
     const struct exam *x = ctx;
@@ -191,7 +197,8 @@ static const struct store_check {
     {FINDING_WARNING, CHECK_FILES_SKIPPED,
         "SELECT member, printf('Member %d runs the program, and does not replicate these paths: %s', member, " SKIPPED(
             "kind = 0 AND " OF_HOLDER),
-        "A failover would lose their changes, and flushing them fails. If stored files were moved there, the standbys "
+        "A failover would lose their changes, and flushing them fails. If stored files were moved there, the other "
+        "members "
         "have set their copies aside. Remove the cause, or move the paths. If the program can do without them, leave "
         "them out with --files-exclude. To check, on that machine:",
         "doctor"},
@@ -221,7 +228,7 @@ static const struct store_check {
         "SELECT member, printf('The program flushes files that --files-exclude leaves out: %s', " SKIPPED(
             "kind = 3 AND " OF_HOLDER),
         "A program flushes what it needs after a crash, and the next copy will not find these. If it needs them, "
-        "remove the exclusion on the standbys first, and on the holder last. To see the members:",
+        "remove the exclusion on the waiting members first, and on the holder last. To see the members:",
         "members"},
     {FINDING_ADVICE, CHECK_FILES_UNFLUSHED,
         "SELECT member, printf('These files have changed in a way that commits do not wait for: %s', " SKIPPED(

@@ -2,6 +2,7 @@
  *
  * Those are copied one at a time into DEST.partial, which gets its name only when every copy is complete. A database that
  * cannot be copied does not keep the others from being saved there. */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -14,24 +15,31 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/database_file/names.h"
 #include "tools/dust/backup_packs.h"
 #include "tools/dust/backup_point.h"
 #include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/directory.h"
+#include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/dust/subcommands.h"
-#include "tools/files/names.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
-#define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
 #define LISTED "FROM temp.dust_databases WHERE state != 'importing'"
 
 static const char list[] = "SELECT name, path, state " LISTED " ORDER BY " IS_STORE ", 1";
+enum { NAME, PATH, STATE, COLUMNS };
+
+/* Returns a row of that list. They count from 1, because sqlite3_get_table() puts the names of the columns first. */
+static char **row_at(char **cells, int i)
+{
+    return cells + (size_t)i * COLUMNS;
+}
 
 /* Opens it, and waits until it is up to date. */
 static int open_current(const struct request *r, const char *path, sqlite3 **db)
@@ -54,13 +62,17 @@ static void copy_owner(const char *path, const char *dest)
     saved_owners_copy(path, real_path(dest, real));
 }
 
+/* Copies one database to `dest`. `say` is set if that is the whole backup. Returns EXIT_INCOMPLETE if the copy may lack
+ * commits. */
 static int back_up_one(const struct request *r, const char *path, const char *dest, bool say)
 {
     sqlite3 *db;
     int rv = open_current(r, path, &db);
     int completeness = rv == EXIT_OK ? behind_log_warn(db, path) : EXIT_OK;
 
-    rv = rv == EXIT_OK ? copy_to(db, "backing up", dest, say) : rv;
+    if (rv == EXIT_OK) {
+        rv = copy_to(db, "backing up", dest, say);
+    }
     if (rv == EXIT_OK && say) { /* otherwise it is one of several */
         copy_owner(sqlite3_db_filename(db, "main"), dest);
     }
@@ -76,26 +88,30 @@ static bool is_copied(int rv)
     return rv == EXIT_OK || rv == EXIT_INCOMPLETE;
 }
 
+/* Returns whether row `n` of the list is a store of --files. The stores come last, so the last row tells whether there
+ * is any. */
 static bool has_store(char **cells, int n)
 {
-    return n != 0 && is_file_store(cells[(size_t)n * 3]);
+    return n != 0 && is_file_store(row_at(cells, n)[NAME]);
 }
 
-/* Holds the rows of the list from `first` to `n`. After a failure it holds none. */
+/* Opens the databases in the rows from `first` to `n`, and holds them at one point (backup_point.h). After a failure it
+ * holds none. */
 static int hold_rows(const struct request *r, char **cells, int first, int n, struct backup_point *point)
 {
     int rv = EXIT_OK;
 
+    assert(point->n == 0 && n - first < BACKUP_POINT_MAX);
     for (int i = first; i <= n && rv == EXIT_OK; i++) {
-        char **row = cells + (size_t)i * 3;
+        char **row = row_at(cells, i);
 
-        if (strcmp(row[2], "blocked") == 0) {
-            rv = complain(EXIT_FAILED, "%s is blocked here. Make the backup on another member", row[0]);
+        if (strcmp(row[STATE], "blocked") == 0) {
+            rv = complain(EXIT_FAILED, "%s is blocked here. Make the backup on another member", row[NAME]);
         } else {
-            rv = open_current(r, row[1], &point->dbs[point->n++]);
+            rv = open_current(r, row[PATH], &point->dbs[point->n++]);
         }
-        if (rv == EXIT_OK && is_file_index(row[1])) {
-            rv = backup_point_keep_packs(point, row[1]);
+        if (rv == EXIT_OK && is_file_index(row[PATH])) {
+            rv = backup_point_keep_packs(point, row[PATH]);
         }
     }
     if (rv == EXIT_OK) {
@@ -114,22 +130,26 @@ static int back_up_held(sqlite3 *db, const char *path, const char *dest)
     return rv == EXIT_OK ? behind_log_warn(db, path) : rv;
 }
 
-/* `row` has the name, the path and the state. `held` may be NULL. */
+/* Copies one listed database into the directory `partial`. `row` has the name, the path and the state. `held` may be
+ * NULL. */
 static int back_up_row(const struct request *r, char **row, sqlite3 *held, const char *partial)
 {
     char dest[REAL_PATH_SIZE];
     struct err e;
     int rv;
 
-    if (strcmp(row[2], "blocked") == 0) {
+    if (strcmp(row[STATE], "blocked") == 0) {
         return complain(
-            EXIT_FAILED, "%s is blocked: another file has its path here. Back it up on another member", row[0]);
+            EXIT_FAILED, "%s is blocked: another file has its path here. Back it up on another member", row[NAME]);
     }
-    if (snprintf(dest, sizeof dest, "%s/%s", partial, row[0]) >= (int)sizeof dest) {
-        return complain(EXIT_FAILED, "the path for the copy of %s is too long. Choose a shorter destination", row[0]);
+    if (snprintf(dest, sizeof dest, "%s/%s", partial, row[NAME]) >= (int)sizeof dest) {
+        return complain(
+            EXIT_FAILED, "the path for the copy of %s is too long. Choose a shorter destination", row[NAME]);
     }
     directory_make_parents(dest);
-    rv = held != NULL ? back_up_held(held, row[1], dest) : back_up_one(r, row[1], dest, false);
+    rv = held != NULL ? back_up_held(held, row[PATH], dest) : back_up_one(r, row[PATH], dest, false);
+
+    /* Make the new directories between `partial` and the copy durable too. */
     for (char *slash; is_copied(rv) && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
         *slash = '\0';
         rv = folder_flush_parent(dest, &e) == DUST_OK ? rv : complain(EXIT_FAILED, "%s", e.text);
@@ -137,22 +157,24 @@ static int back_up_row(const struct request *r, char **row, sqlite3 *held, const
     return rv;
 }
 
-/* The packs come last, because copying them is long, and needs no transaction to stay open. */
+/* Copies the packs of each store beside the copy of its index. The packs come last, because copying them is long, and
+ * needs no transaction to stay open. */
 static int copy_packs(const struct request *r, char **cells, int n, const char *dir, bool keeps_folders)
 {
     char copy[2 * RESTORED_PATH_SIZE];
     int rv = EXIT_OK;
 
     for (int i = n; i >= 1 && has_store(cells, i) && rv == EXIT_OK; i--) {
-        char **row = cells + (size_t)i * 3;
+        char **row = row_at(cells, i);
 
-        snprintf(copy, sizeof copy, "%s/%s", dir, keeps_folders ? row[0] : patterns_file_name(row[0]));
-        rv = backup_packs(r, row[1], copy);
+        snprintf(copy, sizeof copy, "%s/%s", dir, keeps_folders ? row[NAME] : patterns_file_name(row[NAME]));
+        rv = backup_packs(r, row[PATH], copy);
     }
     return rv;
 }
 
-/* The databases that a point has no room for are copied before it. */
+/* Copies all listed databases and packs into `partial`, and counts the complete copies. Returns an exit code. The
+ * databases that a point has no room for are copied before it. */
 static int copy_rows(const struct request *r, char **cells, int n, const char *partial, int *copied)
 {
     int first_held = n > BACKUP_POINT_MAX ? n - BACKUP_POINT_MAX + 1 : 1;
@@ -168,11 +190,14 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
     for (int i = 1; i <= n && rv != EXIT_BUSY; i++) {
         int one;
 
+        /* Only a member with stores needs a common point, so that its files match its databases. */
         if (i == first_held && has_store(cells, n) && (one = hold_rows(r, cells, i, n, &point)) != EXIT_OK) {
             rv = one;
         }
-        one = back_up_row(r, cells + (size_t)i * 3, point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
+        one = back_up_row(r, row_at(cells, i), point.n != 0 ? point.dbs[i - first_held] : NULL, partial);
         *copied += is_copied(one);
+
+        /* A failure outranks an incomplete copy, and that outranks success. */
         rv = !is_copied(one) || rv == EXIT_OK ? one : rv;
     }
     backup_point_close_databases(&point);
@@ -184,7 +209,8 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
     return rv;
 }
 
-/* It comes last, so that no other user can change a directory while root writes in it. */
+/* Gives the copies and their directories the owners of the originals. It comes last, so that no other user can change a
+ * directory while root writes in it. */
 static void copy_owners(char **cells, int n, const char *dest)
 {
     char real[REAL_PATH_SIZE], original[REAL_PATH_SIZE], copy[2 * REAL_PATH_SIZE];
@@ -193,8 +219,8 @@ static void copy_owners(char **cells, int n, const char *dest)
     for (int i = 1; i <= n; i++) {
         char *end, *original_end;
 
-        snprintf(copy, sizeof copy, "%s/%s", top, cells[(size_t)i * 3]);
-        snprintf(original, sizeof original, "%s", cells[(size_t)i * 3 + 1]);
+        snprintf(copy, sizeof copy, "%s/%s", top, row_at(cells, i)[NAME]);
+        snprintf(original, sizeof original, "%s", row_at(cells, i)[PATH]);
         saved_owners_copy(original, copy);
         while ((end = strrchr(copy + strlen(top), '/')) != NULL && (original_end = strrchr(original, '/')) != NULL) {
             *end = *original_end = '\0';
@@ -203,6 +229,8 @@ static void copy_owners(char **cells, int n, const char *dest)
     }
 }
 
+/* Makes the backup in DEST.partial, renames that when it is complete, and writes out the files of --files. Returns an
+ * exit code. */
 static int copy_listed(const struct request *r, char **cells, int n, const char *dest)
 {
     char partial[REAL_PATH_SIZE + 16];
@@ -210,11 +238,15 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     struct err e;
 
     snprintf(partial, sizeof partial, "%s.partial", dest);
+
+    /* A store has all of the program's files, whatever their modes, so a backup with one is private. */
     if (mkdir(partial, has_store(cells, n) ? 0700 : 0777) != 0) {
         return complain(EXIT_FAILED, "cannot create %s: %s. %s", partial, strerror(errno),
             errno == EEXIST ? "Remove it, if it is left from an earlier backup" : "Choose another destination");
     }
     rv = copy_rows(r, cells, n, partial, &copied);
+
+    /* rmdir() succeeds only if nothing was copied. Otherwise the copies are kept. */
     if (!is_copied(rv) && rmdir(partial) == 0) {
         return rv;
     }
@@ -234,6 +266,7 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     return exported != EXIT_OK ? exported : rv;
 }
 
+/* Backs up all databases of the member in `dir` to the new directory `given`. Returns an exit code. */
 static int back_up_all(const struct request *r, const char *dir, const char *given)
 {
     char dest[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
@@ -242,6 +275,8 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     int rv, completeness, n = 0;
 
     snprintf(dest, sizeof dest, "%s", given);
+
+    /* Remove trailing slashes, because ".partial" is appended to the name. */
     for (size_t end = strlen(dest); end > 1 && dest[end - 1] == '/'; end--) {
         dest[end - 1] = '\0';
     }
@@ -257,13 +292,16 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     if (rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) != SQLITE_OK) {
         rv = complain_sql(db, dir);
     }
-    rv = rv == EXIT_OK ? copy_listed(r, cells, n, dest) : rv;
+    if (rv == EXIT_OK) {
+        rv = copy_listed(r, cells, n, dest);
+    }
     sqlite3_free_table(cells);
     sqlite3_close(db);
     return rv == EXIT_OK ? completeness : rv;
 }
 
-/* The first row is the database, and the others are stores. It gets its name last. */
+/* Backs up a member's only database to `dest`, and its stores and their files to the companion (saved_files.h). The
+ * first row is the database, and the others are stores. */
 static int copy_with_files(const struct request *r, char **cells, int n, const char *dest)
 {
     char companion[RESTORED_PATH_SIZE], copy[2 * RESTORED_PATH_SIZE];
@@ -278,8 +316,10 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
     if (rv == EXIT_OK) {
         rv = saved_files_create_companion(dest, companion);
     }
+
+    /* Go backwards, so that `copy` is the database's afterwards. It gets its name last, when all else is complete. */
     for (int i = n; i >= 1 && rv == EXIT_OK; i--) {
-        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
+        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(row_at(cells, i)[NAME]));
         rv = backup_point_copy(point.dbs[i - 1], copy);
     }
     backup_point_close_databases(&point);
@@ -296,11 +336,11 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
     print_line("%s: 1 database", dest);
     rv = saved_files_export(companion);
     for (int i = 2; i <= n; i++) {
-        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(cells[(size_t)i * 3]));
-        copy_owner(cells[(size_t)i * 3 + 1], copy);
+        snprintf(copy, sizeof copy, "%s/%s", companion, patterns_file_name(row_at(cells, i)[NAME]));
+        copy_owner(row_at(cells, i)[PATH], copy);
     }
-    copy_owner(cells[4], companion);
-    copy_owner(cells[4], dest);
+    copy_owner(row_at(cells, 1)[PATH], companion);
+    copy_owner(row_at(cells, 1)[PATH], dest);
     return rv;
 }
 
@@ -310,7 +350,8 @@ static int is_live_store(const char *store, void *unused)
     return is_member(store);
 }
 
-/* A member's only database takes the files along. */
+/* Backs up one database of a member that has --files. A member's only database takes the files along; any other is
+ * copied alone, with a warning. */
 static int back_up_beside_store(const struct request *r, const char *path, const char *dest)
 {
     char **cells = NULL;
@@ -319,9 +360,11 @@ static int back_up_beside_store(const struct request *r, const char *path, const
     bool is_listed = rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) == SQLITE_OK;
     bool is_alone = is_listed && n >= 2 && n <= BACKUP_POINT_MAX && has_store(cells, 2);
 
-    if (is_alone && access(cells[(size_t)n * 3 + 1], W_OK) == 0) {
+    if (is_alone && access(row_at(cells, n)[PATH], W_OK) == 0) {
         rv = copy_with_files(r, cells, n, dest);
-        rv = rv == EXIT_OK ? behind_log_warn(db, path) : rv;
+        if (rv == EXIT_OK) {
+            rv = behind_log_warn(db, path);
+        }
     } else if (rv == EXIT_OK) {
         log_warning("this copy lacks the files of --files. Back up the member's directory as its owner");
         rv = back_up_one(r, path, dest, true);

@@ -53,6 +53,7 @@ bool config_find(const char *name, char out[PATH_MAX])
            (looks_in_system_directory() && is_in(SYSTEM_DIRECTORY, name, out));
 }
 
+/* Writes the names of the directory's files of flags to `out`, with ", " between them, and returns their number. */
 static unsigned list_directory(const char *directory, char out[PATH_MAX])
 {
     DIR *stream = opendir(directory);
@@ -114,6 +115,8 @@ bool config_set(struct config *c, const char *name, const char *value)
     if (before != NULL && strcmp(before, value != NULL ? value : "") == 0) {
         return true; /* the line keeps its place */
     }
+
+    /* Add the new line before the old ones are removed, so that a failure changes nothing. */
     if (!config_add(c, name, value)) {
         return false;
     }
@@ -153,16 +156,21 @@ char *config_text(const struct config *c)
     sqlite3_str *text = sqlite3_str_new(NULL);
 
     for (const struct config_line *line = c->lines; line < c->lines + c->n; line++) {
-        bool has_both = line->name != NULL && line->value != NULL;
+        const char *separator = "";
 
-        sqlite3_str_appendf(text, "%s%s%s\n", line->name, has_both ? " " : "", line->value); /* NULL prints nothing */
+        if (line->name != NULL && line->value != NULL) {
+            /* After a space, a lone backslash would be read as the end of a line that was copied from a command. */
+            separator = strcmp(line->value, "\\") == 0 ? "=" : " ";
+        }
+        sqlite3_str_appendf(text, "%s%s%s\n", line->name, separator, line->value); /* NULL prints nothing */
     }
     return sqlite3_str_finish(text);
 }
 
 /* ---- reading it ---- */
 
-/* A line that was copied from a command may end in a backslash. */
+/* Trims the line in place. That includes a backslash at its end, which a line that was copied from a command may
+ * have. */
 static char *without_blanks(char *line)
 {
     size_t n = strlen(line);
@@ -214,7 +222,8 @@ int config_parse(const char *text, const char *source, struct config *out, struc
     return rv;
 }
 
-/* Whoever can write the file can have dust run a command, through --health. */
+/* Reads the file's text, unless another user could have written it. Whoever can write it can have dust run a command,
+ * through --health. */
 static int read_trusted(int fd, const char *path, char text[CONFIG_BYTES_MAX + 1], struct err *e)
 {
     struct stat st;

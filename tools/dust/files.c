@@ -1,4 +1,4 @@
-/* dust files. It changes a row of the store, on which each `dust run --files` then acts (tools/sync/README.md). */
+/* dust files. It changes a row of the store, on which each `dust run --files` then acts (tools/file_replication/README.md). */
 #include <string.h>
 
 #include "tools/common/complain.h"
@@ -6,7 +6,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "tools/sync/skipped.h"
+#include "tools/file_replication/skipped.h"
 #include "vfs/util/sync_names.h"
 
 struct action {
@@ -28,6 +28,7 @@ static const struct action actions[] = {
         "The files that were never stored are no longer reported.", "no file is reported as never stored"},
 };
 
+/* Runs the action's SQL on one store, and sets *has_acted if that changes a row. Returns an exit code. */
 static int act_on_store(const struct request *r, const struct action *action, const char *path, bool *has_acted)
 {
     sqlite3 *db;
@@ -45,6 +46,7 @@ static int act_on_store(const struct request *r, const struct action *action, co
     return rv;
 }
 
+/* Carries out the action on each of the member's stores, and fails if it has changed none. Returns an exit code. */
 static int act(const struct request *r, const struct action *action, const char *member)
 {
     bool has_store = false, has_acted = false;

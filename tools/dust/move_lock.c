@@ -26,6 +26,7 @@ static int offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, uint6
     return rv;
 }
 
+/* Waits until the member holds the lock that it was offered. Returns an exit code. */
 static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
 {
     uint64_t offered_ms = clock_ms();
@@ -45,6 +46,8 @@ static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
         if (row == NULL || row->next != member) {
             return complain(EXIT_FAILED, "the lock %s was released or has gone to another member meanwhile", h->name);
         }
+
+        /* Withdraw an offer that nobody accepts, so that the lock does not move at some later time. */
         if (row->state == LOCK_OFFERED && clock_ms() - offered_ms >= ACCEPT_MS &&
             offer(h, member, true, until, &e) == DUST_OK) {
             return complain(EXIT_FAILED,
@@ -66,7 +69,9 @@ int move_lock(const struct request *r, const char *path, uint64_t member)
     int rv = member_file_open(&h.file, first_database_named(path, first), &e);
 
     h.name = r->lock;
-    rv = rv == DUST_OK ? offer(&h, member, false, until, &e) : rv;
+    if (rv == DUST_OK) {
+        rv = offer(&h, member, false, until, &e);
+    }
     rv = rv == DUST_OK ? await_move(&h, member, until)
                        : complain(is_passing(rv) ? EXIT_BUSY : EXIT_FAILED, "%s", e.text);
     member_file_close(&h.file);

@@ -68,15 +68,18 @@ static bool is_short_run(void)
     return start_record_has(&own.record, START_KIND, START_RUN) && clock_ms() - own.began_ms < SHORT_RUN_MS;
 }
 
-/* Returns whether this process may replace the record, which is in its file. */
-static bool succeed(const struct start_record *former)
+/* Decides whether this process may replace the former record in its file, and takes over what still holds of that. */
+static bool take_over_record(const struct start_record *former)
 {
     bool is_same_program = is_as_own(former, START_PROGRAM);
 
+    /* A live process keeps its record, and a short command must not displace another program's. */
     if (start_record_has(former, START_STATE, START_ALIVE) || (is_short_run() && !is_same_program)) {
         return false;
     }
     own.had_record = true;
+
+    /* A passed rehearsal stays valid while the program and its check are the same. */
     if (is_same_program && is_as_own(former, START_PRIVATE_FLAGS) &&
         start_record_has(former, START_REHEARSAL, REHEARSAL_PASSED)) {
         own.record.field[START_REHEARSAL] = REHEARSAL_PASSED;
@@ -91,7 +94,9 @@ static bool is_superseded(const struct start_record *record)
     return names_file && start_record_has(record, START_STATE, START_STOPPED) && is_as_own(record, START_PROGRAM);
 }
 
-static bool take_place(void)
+/* Returns whether this process may write its record. It also deletes the stopped records of the same program under
+ * other names. */
+static bool claim_record(void)
 {
     static struct start_records stored;
     struct start_record record;
@@ -100,7 +105,7 @@ static bool take_place(void)
     start_records_load(DATA_DIR(own.first), &stored);
     for (size_t offset = 0; start_records_next(&stored, &offset, &record);) {
         if (is_as_own(&record, START_KIND) && is_as_own(&record, START_NAME)) {
-            is_free = succeed(&record);
+            is_free = take_over_record(&record);
         } else if (is_superseded(&record)) {
             unlink(path_of(&record, (char[DATA_PATH_SIZE]){0}));
         }
@@ -108,6 +113,7 @@ static bool take_place(void)
     return is_free;
 }
 
+/* Encodes the record, without the program's arguments if it is too long with them. */
 static bool encode(struct start_records *out)
 {
     struct start_record shortened = own.record;
@@ -117,6 +123,8 @@ static bool encode(struct start_records *out)
     return start_records_add(out, &own.record) || start_records_add(out, &shortened);
 }
 
+/* Writes the record under a temporary name, and renames it. After a failure the old file stays, and the next tick tries
+ * again. */
 static void replace_file(void)
 {
     static struct start_records encoded;
@@ -128,6 +136,8 @@ static void replace_file(void)
     if (fd < 0) {
         return;
     }
+
+    /* The lock shows that this process is alive, so the file must have it before it gets its name. */
     if (!fd_write_all(fd, encoded.bytes, encoded.size, FD_POSITION) ||
         fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) != 0 ||
         rename(fresh, path_of(&own.record, (char[DATA_PATH_SIZE]){0})) != 0) {
@@ -155,9 +165,11 @@ static void look_at_key_file(void)
     sodium_memzero(&keys, sizeof keys);
 }
 
-/* The list in the file is the one that the next start gets. `dust setup` and `dust rehearse` add members to it. */
+/* Updates the record's --join from the file of flags. The list in the file is the one that the next start gets. `dust
+ * setup` and `dust rehearse` add members to it. */
 static void look_at_join_list(void)
 {
+    const char *bootstrap = strstr(own.record.field[START_JOIN_FLAGS], " --bootstrap-expect"); /* it comes last */
     char flags[sizeof own.join_flags], *word;
     struct config config;
 
@@ -165,7 +177,8 @@ static void look_at_join_list(void)
         return;
     }
     word = config_get(&config, "--join") != NULL ? shell_word(config_get(&config, "--join")) : NULL;
-    if (word != NULL && snprintf(flags, sizeof flags, " --join %s", word) < (int)sizeof flags &&
+    if (word != NULL &&
+        snprintf(flags, sizeof flags, " --join %s%s", word, bootstrap != NULL ? bootstrap : "") < (int)sizeof flags &&
         !start_record_has(&own.record, START_JOIN_FLAGS, flags)) {
         memcpy(own.join_flags, flags, sizeof flags);
         own.record.field[START_JOIN_FLAGS] = own.join_flags;
@@ -184,7 +197,7 @@ static void look_at_files(void)
     if (own.request->keyfile != NULL) {
         look_at_key_file();
     }
-    if (own.request->join_is_from_config && !own.request->may_bootstrap) {
+    if (own.request->join_is_from_config) {
         look_at_join_list();
     }
 }
@@ -199,11 +212,13 @@ static void take_noted_run(void)
     pthread_mutex_unlock(&noted.mutex);
 }
 
+/* Brings the record up to date, and writes it if it has changed. */
 static void store(bool hosts_member)
 {
     const char *rehearsal = own.rehearsal;
-    int turn;
+    int lock_fd;
 
+    /* A `dust run` without supervision is recorded only if it hosts the member. */
     if (own.request == NULL || (own.fd < 0 && !hosts_member && start_record_has(&own.record, START_KIND, START_RUN))) {
         return;
     }
@@ -216,15 +231,18 @@ static void store(bool hosts_member)
     if (!own.is_outdated) {
         return;
     }
-    turn = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
-    if (turn < 0) {
+
+    /* Writers share the temporary name, so they take turns. One that finds the lock taken tries again at its next
+     * tick. */
+    lock_fd = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+    if (lock_fd < 0) {
         return;
     }
-    if (flock(turn, LOCK_EX | LOCK_NB) == 0 && (own.fd >= 0 || take_place())) {
+    if (flock(lock_fd, LOCK_EX | LOCK_NB) == 0 && (own.fd >= 0 || claim_record())) {
         replace_file();
     }
-    flock(turn, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
-    close(turn);
+    flock(lock_fd, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
+    close(lock_fd);
 }
 
 static void forget(void)
@@ -352,6 +370,8 @@ void own_start_note_run(const struct run_fields *run)
     pthread_mutex_unlock(&noted.mutex);
 }
 
+/* Decides whether a program that has ended with this status was a job, and not a server that is expected to run
+ * again. */
 static bool was_job(int status)
 {
     bool has_failed_at_once = WIFEXITED(status) && !own.had_record && clock_ms() - own.began_ms < FAILED_JOB_MS;

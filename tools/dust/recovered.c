@@ -32,12 +32,12 @@
 #include "tools/common/first_database.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
+#include "tools/database_file/names.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
-#include "tools/files/names.h"
-#include "tools/sync/export.h"
-#include "tools/sync/store.h"
+#include "tools/file_replication/export.h"
+#include "tools/file_replication/store.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
@@ -46,6 +46,7 @@
 #include "vfs/util/sync_names.h"
 
 #define NAME_SIZE (REAL_PATH_SIZE + 32)
+#define AT_CELL_COUNT (HEADER_SIZE + 3) /* two bytes in page 1: the number of cells in the schema's root */
 
 struct search {
     char first[REAL_PATH_SIZE];
@@ -81,7 +82,7 @@ static bool has_begun(const char *first)
 /* Is it an empty file, or a plain database of one page with an empty schema? */
 static bool is_blank(const char *path)
 {
-    uint8_t page[HEADER_SIZE + 5];
+    uint8_t page[AT_CELL_COUNT + 2];
     int fd = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     struct stat st;
     bool yes;
@@ -92,7 +93,7 @@ static bool is_blank(const char *path)
     yes = fstat(fd, &st) == 0 &&
           (st.st_size == 0 ||
               (read(fd, page, sizeof page) == sizeof page && header_valid(page) && mark_read(page, NULL) == MARK_NONE &&
-                  st.st_size == header_page_size(page) && page[HEADER_SIZE + 3] == 0 && page[HEADER_SIZE + 4] == 0));
+                  st.st_size == header_page_size(page) && page[AT_CELL_COUNT] == 0 && page[AT_CELL_COUNT + 1] == 0));
     close(fd);
     return yes;
 }
@@ -106,6 +107,8 @@ static bool choose_root(struct search *s)
     bool is_part = false;
 
     restored_read_origin(s->first, origin);
+
+    /* A part's origin depends on its name, so try each tail of the path. The root is what comes before the match. */
     for (const char *slash = strchr(s->first, '/'); slash != NULL && !is_part; slash = strchr(slash + 1, '/')) {
         is_part = is_part_named(origin, slash + 1);
         name = is_part ? slash + 1 : name;
@@ -120,6 +123,7 @@ static bool choose_root(struct search *s)
 
 /* ---- the others ---- */
 
+/* Adds a database to those that were found, and takes the cluster from its origin if it is the first or a part. */
 static void add(struct search *s, const char *name, const uint8_t origin[ORIGIN_SIZE])
 {
     struct restored_file *files = realloc(s->found.files, (s->found.n + 1) * sizeof *files);
@@ -145,6 +149,7 @@ static bool is_saved_data(const struct search *s, const char *path)
     return s->store[0] == '\0' || !export_has_file(s->store, path);
 }
 
+/* Adds a file that has an origin and belongs to the new member, or notes that there are other databases. */
 static void consider_file(struct search *s, const char *path, const char *name)
 {
     bool is_wanted = s->takes_all || (s->patterns != NULL && patterns_match(s->patterns, path));
@@ -185,7 +190,8 @@ static bool has_origin(void *unused, const char *path)
     return is_importable(path) && restored_read_origin(path, origin);
 }
 
-/* The root may hold any number of other files, so it is searched only if there is a sign of saved databases. */
+/* Searches the root for databases that have an origin. The root may hold any number of other files, so it is searched
+ * only if there is a sign of saved databases. */
 static int find(struct search *s, bool is_likely, struct err *e)
 {
     if (!is_likely && (s->patterns == NULL || !matches_visit_files(s->patterns, REACH_NEAR, has_origin, NULL))) {
@@ -239,7 +245,8 @@ static int note_store(const char *path, void *ctx)
     return 0;
 }
 
-/* The holder of the lock would set such a file aside, because the store does not have it. */
+/* Adds a plain database beside a saved store, even without an origin. The holder of the lock would set such a file
+ * aside, because the store does not have it. */
 static enum tree_step add_if_saved_data(void *ctx, const char *path, enum tree_kind kind)
 {
     static const uint8_t no_origin[ORIGIN_SIZE];
@@ -255,8 +262,9 @@ static enum tree_step add_if_saved_data(void *ctx, const char *path, enum tree_k
 
 /* ---- deciding ---- */
 
-/* A directory member's first database only stands for the others. It must not count as data once they are gone, and it is
- * in the way of a member with another first database. A blank one without an origin is replaced. */
+/* Deletes a blank DIR/.member that a restore or an earlier start has left, if it is of no use. A directory member's
+ * first database only stands for the others. It must not count as data once they are gone, and it is in the way of a
+ * member with another first database. A blank one without an origin is replaced. */
 static int remove_if_useless(const struct search *s, bool was_listed, struct err *e)
 {
     char path[NAME_SIZE];
@@ -278,6 +286,7 @@ static int remove_if_useless(const struct search *s, bool was_listed, struct err
     return !is_useless || unlink(path) == 0 ? DUST_OK : err_sys(e, errno, "cannot delete %s", path);
 }
 
+/* Finds the saved databases and stores of a member that has not begun, and lists them for restored_import(). */
 static int prepare(struct search *s, bool only_joins, void (*log)(const char *line), struct err *e)
 {
     bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
@@ -294,6 +303,8 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Each start makes the list anew. A member that only joins gets its data from the cluster, and needs none. */
     rv = restored_forget_found(s->first, e);
     if (rv != DUST_OK || only_joins) {
         return rv;

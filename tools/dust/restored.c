@@ -36,7 +36,7 @@
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/saved_owners.h"
-#include "tools/sync/export.h"
+#include "tools/file_replication/export.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 
@@ -128,18 +128,23 @@ int restored_move(const char *from, const char *to, struct err *e)
     return folder_flush_parent(to, e);
 }
 
+/* Moves a file to its name below the root, and creates the directories between them. It replaces nothing. */
 static int put_in_place(const char *from, const char *root, const char *name, struct err *e)
 {
     char path[SIZE];
     int rv = check_is_free(root, name, e);
 
+    /* A store has all of the program's files, whatever their modes, so it is private. */
     if (is_file_store(name)) {
         (void)chmod(from, S_IRUSR | S_IWUSR);
     }
-    rv = rv == DUST_OK ? check_parents(root, name, true, e) : rv;
+    if (rv == DUST_OK) {
+        rv = check_parents(root, name, true, e);
+    }
     return rv == DUST_OK ? restored_move(from, join(root, name, path), e) : rv;
 }
 
+/* Writes into the database's header which cluster it comes from (vfs/format/lineage.h). */
 static int record_origin(const char *path, const struct vid *cluster, const char *part_name, struct err *e)
 {
     uint8_t origin[ORIGIN_SIZE];
@@ -184,6 +189,7 @@ static bool is_added(const struct restored_file *file, const struct restored_fil
     return file != first && strcmp(file->name, DIRECTORY_MEMBER) != 0;
 }
 
+/* Writes the file `names` into `dir`, durably, with every database that has to be added after `first`. */
 static int write_list(
     const struct restored *r, const struct restored_file *first, unsigned levels, const char *dir, struct err *e)
 {
@@ -221,7 +227,8 @@ static void unlock_directory(void)
     waiting_fd = -1;
 }
 
-/* The directory loses its name at once, so that no part of it is ever taken for the whole. */
+/* Deletes the directory of waiting databases. It loses its name at once, so that no part of it is ever taken for the
+ * whole. */
 static int remove_waiting(const char *path, struct err *e)
 {
     char waiting[SIZE], work[SIZE];
@@ -262,7 +269,8 @@ int restored_to_companion(const struct restored *r, const char *work, const char
     return rv;
 }
 
-/* The owner may be the one who starts the member, and could not take them then. */
+/* Gives the restored databases, their directories and the list to their owner. The owner may be the one who starts the
+ * member, and could not take them then. */
 static void give_directory(const struct restored *r, const char *dir, bool is_new)
 {
     char real[REAL_PATH_SIZE], first[SIZE], waiting[SIZE], names[SIZE];
@@ -280,12 +288,15 @@ static void give_directory(const struct restored *r, const char *dir, bool is_ne
     saved_owners_give(&owners, join(waiting, "names", names));
 }
 
+/* Moves all databases from the work directory to their names below `dir`. With `for_member`, it lists them for
+ * restored_import(). */
 static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
 {
     char from[SIZE], first[SIZE], waiting[SIZE];
     bool has_origin = !vid_none(&r->cluster);
     int rv = DUST_OK;
 
+    /* Check all names before anything moves, so that a file in the way leaves no partial restore. */
     for (size_t i = 0; rv == DUST_OK && i < r->n; i++) {
         rv = check_is_free(dir, r->files[i].name, e);
     }
@@ -298,10 +309,18 @@ static int fill_directory(const struct restored *r, const char *work, const char
     if (rv == DUST_OK && for_member) {
         waiting_of(join(dir, r->files[0].name, first), waiting);
         rv = check_parents(dir, r->files[0].name, true, e);
-        rv = rv == DUST_OK ? write_list(r, r->files, levels_of(r->files[0].name), work, e) : rv;
-        rv = rv == DUST_OK && mkdir(waiting, 0700) != 0 ? err_sys(e, errno, "cannot create %s", waiting) : rv;
-        rv = rv == DUST_OK ? restored_move(join(work, "names", from), join(waiting, "names", first), e) : rv;
+        if (rv == DUST_OK) {
+            rv = write_list(r, r->files, levels_of(r->files[0].name), work, e);
+        }
+        if (rv == DUST_OK && mkdir(waiting, 0700) != 0) {
+            rv = err_sys(e, errno, "cannot create %s", waiting);
+        }
+        if (rv == DUST_OK) {
+            rv = restored_move(join(work, "names", from), join(waiting, "names", first), e);
+        }
     }
+
+    /* The first database comes last, so that no member can begin before the others and the list are there. */
     return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
 }
 
@@ -317,8 +336,12 @@ int restored_to_directory(const struct restored *r, const char *work, const char
         }
         return rv;
     }
+
+    /* A new directory is filled under another name, so that it appears whole or not at all. */
     rv = mkdir(join(work, "root", tree), 0700) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", tree);
-    rv = rv == DUST_OK ? fill_directory(r, work, tree, for_member, e) : rv;
+    if (rv == DUST_OK) {
+        rv = fill_directory(r, work, tree, for_member, e);
+    }
     if (rv == DUST_OK && rename(tree, dir) != 0) { /* it could only replace an empty directory */
         return err_sys(e, errno, "cannot create %s", dir);
     }
@@ -347,6 +370,8 @@ static const struct restored_file *choose_first(const struct restored *r, const 
     if (has_name(path, r->files[0].name)) {
         return r->files;
     }
+
+    /* Take the database with the longest name that the path ends with. */
     for (const struct restored_file *f = r->files; f < r->files + r->n; f++) {
         found = has_name(path, f->name) && (found == NULL || strlen(f->name) > strlen(found->name)) ? f : found;
     }
@@ -388,13 +413,23 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
         rv = is_added(f, first) ? check_is_free(root, f->name, e) : DUST_OK;
     }
     file_of(work, first != NULL ? first->id : UINT64_MAX, file);
-    rv = rv == DUST_OK && first == NULL ? create_empty(file, e) : rv;
-    rv = rv == DUST_OK ? record_origin(file, &r->cluster, NULL, e) : rv;
-    rv = rv == DUST_OK ? write_list(r, first, levels, work, e) : rv;
-    rv = rv == DUST_OK ? restored_move(file, to, e) : rv;
+    if (rv == DUST_OK && first == NULL) {
+        rv = create_empty(file, e);
+    }
+    if (rv == DUST_OK) {
+        rv = record_origin(file, &r->cluster, NULL, e);
+    }
+    if (rv == DUST_OK) {
+        rv = write_list(r, first, levels, work, e);
+    }
+    if (rv == DUST_OK) {
+        rv = restored_move(file, to, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* Lock the directory before it gets its name, so that no other process deletes it as stale. */
     unlock_directory();
     lock_directory(work, 0);
     restored_discard(waiting_of(path, waiting));
@@ -427,8 +462,13 @@ void restored_drop_if_stale(const char *path)
     uint8_t origin[ORIGIN_SIZE];
     char waiting[SIZE];
 
-    if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !restored_read_origin(path, origin) &&
-        !(restored_were_found(path) && access(path, F_OK) == 0) &&
+    if (!lock_directory(waiting_of(path, waiting), LOCK_NB)) {
+        unlock_directory();
+        return;
+    }
+
+    /* The first database was put in place if it has an origin, was found there, or has become a member. */
+    if (!restored_read_origin(path, origin) && !(restored_were_found(path) && access(path, F_OK) == 0) &&
         !(is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0)) {
         remove_waiting(path, NULL);
     }
@@ -449,7 +489,8 @@ int restored_forget_found(const char *path, struct err *e)
     return restored_were_found(path) ? remove_waiting(path, e) : DUST_OK;
 }
 
-/* Under root it gets the owner of its directory, as a file that `dust run` creates does. */
+/* Creates an empty first database for a directory member, with the origin of the others. Under root it gets the owner
+ * of its directory, as a file that `dust run` creates does. */
 static int create_first(const struct restored *r, const char *work, const char *path, struct err *e)
 {
     char file[SIZE], dir[SIZE];
@@ -498,6 +539,7 @@ int restored_list_found(const struct restored *r, const char *path, const char *
 
 /* ---- importing ---- */
 
+/* Adds the database at `path` to the member whose first database is `first`, by opening and reading it. */
 static int import_file(const char *path, const char *first, struct err *e)
 {
     char *uri = file_uri_in_member(path, first, "");
@@ -512,6 +554,7 @@ static int import_file(const char *path, const char *first, struct err *e)
         sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot add %s to the member: %s", path, sqlite3_errmsg(db));
     } else if (!label_exists(path)) {
+        /* The open has succeeded without making the file an added database. */
         rv = err_set(e, DUST_REFUSED, "%s belongs to another member. Move it away", path);
     }
     sqlite3_close(db);
@@ -535,9 +578,9 @@ static bool read_line(FILE *list, char line[SIZE], uint64_t *id, const char **na
 
 enum pass { PASS_PLACE, PASS_GIVE, PASS_IMPORT };
 
-/* One pass over the list. All files are put in place first, because that is quick, and a program that finds a file
- * does not create one. */
-static int go_through(FILE *list, const char *first, enum pass pass, struct err *e)
+/* Makes one pass over the list: it puts the files in place, gives them their owners, or imports them. All files are put
+ * in place first, because that is quick, and a program that finds a file does not create one. */
+static int run_pass(FILE *list, const char *first, enum pass pass, struct err *e)
 {
     char line[SIZE], root[SIZE], waiting[SIZE], path[SIZE];
     struct saved_owners owners;
@@ -556,6 +599,8 @@ static int go_through(FILE *list, const char *first, enum pass pass, struct err 
     if (pass == PASS_GIVE) {
         saved_owners_init(&owners, first);
     }
+
+    /* The names start at the root, which may be above the first database's directory. */
     rv = root_raise(first, root, e);
     while (rv == DUST_OK && read_line(list, line, &number, &name)) {
         rv = database_name_check(name, strlen(name), e);
@@ -567,6 +612,7 @@ static int go_through(FILE *list, const char *first, enum pass pass, struct err 
         } else if (rv == DUST_OK && pass == PASS_GIVE) {
             saved_owners_give_below(&owners, root, name, false);
         } else if (rv == DUST_OK && access(file_of(waiting_of(first, waiting), number, path), F_OK) == 0) {
+            /* A file that is no longer in the waiting directory is in place already. */
             rv = put_in_place(path, root, name, e);
         }
     }
@@ -579,24 +625,31 @@ int restored_import(const char *path, say_fn say, struct err *e)
     FILE *list;
     int rv;
 
+    /* Look again once the lock is held, because its former holder may have finished the import. */
     if (!lock_directory(waiting_of(path, waiting), 0) || access(waiting, F_OK) != 0) {
         unlock_directory();
         return DUST_OK;
     }
     list = fopen(join(waiting, "names", names), "re");
     if (list == NULL) {
-        return err_sys(e, errno, "cannot read %s", names);
+        rv = err_sys(e, errno, "cannot read %s", names);
+        unlock_directory();
+        return rv;
     }
     say("adding the restored databases to the member");
-    rv = go_through(list, path, PASS_PLACE, e);
+    rv = run_pass(list, path, PASS_PLACE, e);
     /* Those that were found may come from a backup or a recovery, and be root's by right. */
     if (rv == DUST_OK && (!restored_were_found(path) || saved_owners_are_missing(path))) {
-        rv = go_through(list, path, PASS_GIVE, e);
+        rv = run_pass(list, path, PASS_GIVE, e);
         saved_owners_give_one(path); /* last, so that an interrupted start does this again */
     }
-    rv = rv == DUST_OK ? go_through(list, path, PASS_IMPORT, e) : rv;
+    if (rv == DUST_OK) {
+        rv = run_pass(list, path, PASS_IMPORT, e);
+    }
     fclose(list);
-    rv = rv == DUST_OK ? remove_waiting(path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = remove_waiting(path, e);
+    }
     unlock_directory();
     return rv;
 }

@@ -8,16 +8,16 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
-#include "tools/files/names.h"
-#include "tools/sync/export.h"
-#include "tools/sync/superseded.h"
+#include "tools/database_file/names.h"
+#include "tools/file_replication/export.h"
+#include "tools/file_replication/superseded.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
-/* --files leaves such a name out (tools/sync/paths.c). */
+/* --files leaves such a name out (tools/file_replication/paths.c). */
 #define COMPANION_SUFFIX DATA_SUFFIX ".files"
 
 struct store_search {
@@ -112,7 +112,7 @@ int saved_files_export(const char *dir)
     return saved_files_visit_stores(top, DATABASE_DEPTH_MAX, export_store, (void *)top);
 }
 
-/* One of the same name is a former cluster's copy of it. */
+/* Moves a pack into the member's directory, unless a former cluster's copy of the same name is there. */
 static int take_pack(const char *pack, void *dir)
 {
     char path[RESTORED_PATH_SIZE];
@@ -125,7 +125,8 @@ static int take_pack(const char *pack, void *dir)
     return move(pack, path);
 }
 
-/* The index goes last, so that an interrupted move is repeated. */
+/* Moves a store with its packs into the member's directory. The index goes last, so that an interrupted move is
+ * repeated. */
 static int take_store(const char *store, void *dir)
 {
     char path[RESTORED_PATH_SIZE];

@@ -1,5 +1,6 @@
 #include "tools/dust/undo_marks.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +28,7 @@ void undo_mark_write(uint64_t first, uint64_t last, const struct selection *tabl
 {
     size_t n = (size_t)snprintf(out, UNDO_MARK_SIZE, UNDO_MARK "%" PRIu64, first);
 
+    assert(tables->n <= UNDO_TABLES_MAX);
     if (last != first) {
         n += (size_t)snprintf(out + n, UNDO_MARK_SIZE - n, "..%" PRIu64, last);
     }
@@ -49,6 +51,8 @@ bool undo_marks_read(const char *sql, uint64_t index, struct buffer *all)
     if (strncmp(end, TABLE, strlen(TABLE)) == 0) {
         m.table = strtoull(end + strlen(TABLE), &end, 16);
     }
+
+    /* An undo of several tables gets one entry for each. */
     while (buffer_append(all, &m, sizeof m)) {
         if (*end != ',') {
             return true;
@@ -63,7 +67,8 @@ static bool may_share_a_table(uint64_t a, uint64_t b)
     return a == 0 || b == 0 || a == b;
 }
 
-/* Only `table` matters, unless it is 0. The later undos have been judged. */
+/* Works out whether later undos have reversed none or all of the undo `m`. They must have been judged already. Only
+ * `table` matters, unless it is 0. */
 static void judge(struct undo_mark *m, const struct undo_mark *end, uint64_t table)
 {
     m->is_whole = true;

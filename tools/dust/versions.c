@@ -46,7 +46,9 @@ int versions_begin(const struct request *r, const char *url, struct versions *v)
 {
     int rv = archive_settings_read(r, &v->settings);
 
-    rv = rv == EXIT_OK ? archive_library_load(&url, 1, &v->module) : rv;
+    if (rv == EXIT_OK) {
+        rv = archive_library_load(&url, 1, &v->module);
+    }
     if (rv == EXIT_OK) {
         const struct archive_settings *s = v->settings;
 
@@ -119,6 +121,8 @@ int versions_make_directory(struct versions *v)
     const char *parent = temporary_directory();
 
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
+
+    /* A closed pipe must not end the process before the directory is removed. versions_end() lets the signal in. */
     mask_sigpipe(SIG_BLOCK);
     snprintf(directory, sizeof directory, "%s%s/dust-XXXXXX", parent[0] == '/' ? "" : "./", parent);
     stop_before_ending(remove_directory);
@@ -131,6 +135,8 @@ int versions_make_directory(struct versions *v)
     return EXIT_OK;
 }
 
+/* Restores the transaction's database at one point, as version `which`. *out gets its file, or NULL if it did not exist
+ * there. Returns an exit code. */
 static int restore_one(struct versions *v, int which, enum wanted wanted, uint64_t value, const char **out)
 {
     struct restore_request request = v->request;
@@ -150,6 +156,8 @@ static int restore_one(struct versions *v, int which, enum wanted wanted, uint64
     request.work = work;
     rv = v->module->restore(&request, &restored, &e);
     archive_clear_progress();
+
+    /* From an archive of several databases, the file is in the work directory, under its id. */
     if (rv == DUST_OK && restored.n != 0) {
         snprintf(path, RESTORED_PATH_SIZE, "%s/%" PRIu64, work, restored.files[0].id);
         free(restored.files);
@@ -165,8 +173,12 @@ int versions_restore(struct versions *v, enum wanted first, uint64_t first_value
 {
     int rv = versions_make_directory(v);
 
-    rv = rv == EXIT_OK ? restore_one(v, 0, first, first_value, &v->before) : rv;
-    rv = rv == EXIT_OK ? restore_one(v, 1, WANTED_INDEX, last, &v->after) : rv;
+    if (rv == EXIT_OK) {
+        rv = restore_one(v, 0, first, first_value, &v->before);
+    }
+    if (rv == EXIT_OK) {
+        rv = restore_one(v, 1, WANTED_INDEX, last, &v->after);
+    }
     if (rv == EXIT_OK && v->after == NULL) {
         return complain(EXIT_FAILED, "the database does not exist at index %" PRIu64, last);
     }
@@ -186,7 +198,9 @@ int versions_check_tables(const struct versions *v, struct err *e)
     struct db_objects before = {.at = NULL}, after = {.at = NULL};
     int rv = objects_read(v->before, &before, e);
 
-    rv = rv == DUST_OK ? objects_read(v->after, &after, e) : rv;
+    if (rv == DUST_OK) {
+        rv = objects_read(v->after, &after, e);
+    }
     for (unsigned i = 0; rv == DUST_OK && i < tables->n; i++) {
         if (!has_table(&before, tables->items[i]) && !has_table(&after, tables->items[i])) {
             rv = err_set(e, DUST_NOTFOUND,

@@ -1,5 +1,6 @@
 #include "tools/run/health_check.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -39,22 +40,22 @@ static struct {
     pthread_t thread;
     pthread_mutex_t mutex;
     pthread_cond_t changed;
-    atomic_uint turn; /* grows at each begin and end, under the mutex; odd while the program runs */
+    atomic_uint epoch; /* grows at each begin and end, under the mutex; odd while the program runs */
     atomic_bool is_over;
     struct check_result latest;
 } check = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
-static bool is_cancelled(const void *turn)
+static bool is_cancelled(const void *epoch)
 {
-    return check.turn != *(const unsigned *)turn || check.is_over;
+    return check.epoch != *(const unsigned *)epoch || check.is_over;
 }
 
 /* ---- a URL ---- */
 
-static bool ask_url(unsigned turn, char why[PROBLEM_SIZE])
+static bool ask_url(unsigned epoch, char why[PROBLEM_SIZE])
 {
     struct err e;
-    int rv = check.http->get(check.text, (unsigned)check.timeout_ms, is_cancelled, &turn, &e);
+    int rv = check.http->get(check.text, (unsigned)check.timeout_ms, is_cancelled, &epoch, &e);
 
     snprintf(why, PROBLEM_SIZE, "%.*s", (int)PROBLEM_SIZE - 1, rv != DUST_OK ? e.text : "");
     return rv == DUST_OK;
@@ -62,7 +63,7 @@ static bool ask_url(unsigned turn, char why[PROBLEM_SIZE])
 
 /* ---- a command ---- */
 
-/* Returns 0 or an errno value. */
+/* Starts the check's command, with its stdout and stderr on `output`. Returns 0 or an errno value. */
 static int spawn(int output, pid_t *child)
 {
     posix_spawn_file_actions_t actions;
@@ -77,6 +78,8 @@ static int spawn(int output, pid_t *child)
     posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
     posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+
+    /* The command must not inherit dust's blocked signals. It gets its own process group, to be killed as a whole. */
     posix_spawnattr_setsigmask(&attributes, &none);
     posix_spawnattr_setsigdefault(&attributes, &all);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
@@ -104,19 +107,22 @@ static bool has_exited(pid_t child)
     return waitid(P_PID, (id_t)child, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
 }
 
-/* False: it was killed, because it took too long. The child is reaped only after the kill, so its group is still its own. */
-static bool await_command(pid_t child, int output, unsigned turn, int *status, char said[OUTPUT_SIZE])
+/* Collects the command's output until it ends, and then kills its process group. Returns false if it took too long, or
+ * the check was cancelled. */
+static bool await_command(pid_t child, int output, unsigned epoch, int *status, char said[OUTPUT_SIZE])
 {
     struct pollfd readable = {.fd = output, .events = POLLIN};
     uint64_t until_ms = clock_ms() + check.timeout_ms;
     bool has_ended = false;
 
-    while (!has_ended && clock_ms() < until_ms && !is_cancelled(&turn)) {
+    while (!has_ended && clock_ms() < until_ms && !is_cancelled(&epoch)) {
         has_ended = has_exited(child);
         if (poll(&readable, 1, has_ended ? 0 : LOOK_MS) > 0 && !read_output(output, said)) {
             readable.fd = -1;
         }
     }
+
+    /* The child is reaped only after the kill, so that the id of its group cannot have been reused. */
     kill(-child, SIGKILL);
     for (until_ms = clock_ms() + STOP_MS; waitpid(child, status, WNOHANG) == 0 && clock_ms() < until_ms;) {
         poll(NULL, 0, 1);
@@ -124,7 +130,9 @@ static bool await_command(pid_t child, int output, unsigned turn, int *status, c
     return has_ended;
 }
 
-static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
+/* Runs the check's command once. Returns whether it has passed; `why` says how it ended, with its first line of
+ * output. */
+static bool run_command(unsigned epoch, char why[PROBLEM_SIZE])
 {
     char said[OUTPUT_SIZE] = "", ending[ENDING_SIZE];
     int output[2], status = W_EXITCODE(EXIT_FAILED, 0), error;
@@ -139,7 +147,7 @@ static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
     }
     error = spawn(output[1], &child);
     close(output[1]);
-    has_ended = error == 0 && await_command(child, output[0], turn, &status, said);
+    has_ended = error == 0 && await_command(child, output[0], epoch, &status, said);
     close(output[0]);
     said[strcspn(said, "\r\n")] = '\0';
     if (error != 0) {
@@ -155,22 +163,25 @@ static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
 
 /* ---- the thread ---- */
 
-/* With the mutex. */
-static void check_once(unsigned turn)
+/* Runs one check, stores its result, and sleeps until the next is due. The caller holds the mutex. */
+static void check_once(unsigned epoch)
 {
     struct check_result result = {.is_known = true};
     uint64_t began_ms = clock_ms();
     struct timespec next;
 
+    /* A check can take seconds, and the main thread reads the latest result meanwhile. */
     pthread_mutex_unlock(&check.mutex);
-    result.passes = check.http != NULL ? ask_url(turn, result.why) : run_command(turn, result.why);
+    result.passes = check.http != NULL ? ask_url(epoch, result.why) : run_command(epoch, result.why);
     result.took_ms = clock_ms() - began_ms;
     next = deadline_in_ms(result.passes ? PERIOD_MS : AFTER_FAILURE_MS);
     pthread_mutex_lock(&check.mutex);
-    if (!is_cancelled(&turn)) {
+
+    /* Drop a result that belongs to an earlier run of the program. */
+    if (!is_cancelled(&epoch)) {
         check.latest = result;
     }
-    while (!is_cancelled(&turn) && pthread_cond_timedwait(&check.changed, &check.mutex, &next) == 0) {
+    while (!is_cancelled(&epoch) && pthread_cond_timedwait(&check.changed, &check.mutex, &next) == 0) {
     }
 }
 
@@ -178,8 +189,8 @@ static void *keep_checking(void *unused)
 {
     pthread_mutex_lock(&check.mutex);
     while (!check.is_over) {
-        if (check.turn % 2 == 1) {
-            check_once(check.turn);
+        if (check.epoch % 2 == 1) {
+            check_once(check.epoch);
         } else {
             pthread_cond_wait(&check.changed, &check.mutex);
         }
@@ -188,13 +199,14 @@ static void *keep_checking(void *unused)
     return unused;
 }
 
-static void next_turn(void)
+/* Switches between checking and idling. That cancels the check under way, and discards the last result. */
+static void next_epoch(void)
 {
     if (!check.has_thread) {
         return;
     }
     pthread_mutex_lock(&check.mutex);
-    check.turn++;
+    check.epoch++;
     check.latest = (struct check_result){.is_known = false};
     pthread_cond_signal(&check.changed);
     pthread_mutex_unlock(&check.mutex);
@@ -202,12 +214,14 @@ static void next_turn(void)
 
 void health_check_begin(void)
 {
-    next_turn();
+    assert(check.epoch % 2 == 0);
+    next_epoch();
 }
 
 void health_check_end(void)
 {
-    next_turn();
+    assert(!check.has_thread || check.epoch % 2 == 1);
+    next_epoch();
 }
 
 void health_check_latest(struct check_result *out)
@@ -217,7 +231,8 @@ void health_check_latest(struct check_result *out)
     pthread_mutex_unlock(&check.mutex);
 }
 
-/* The command sees the databases as the program does, but what it writes is not the program's. */
+/* Returns the environment for the check's command, or NULL. The command sees the databases as the program does, but the
+ * files that it writes are not noted as the program's. */
 static char **copy_environment(void)
 {
     size_t n = 0, kept = 0;
@@ -250,7 +265,7 @@ void health_check_stop(void)
 {
     if (check.has_thread) {
         check.is_over = true;
-        next_turn();
+        next_epoch();
         thread_join_until(check.thread, NULL, clock_ms() + STOP_MS);
     }
 }
@@ -270,6 +285,7 @@ static int configure_url(const char *url)
     return check.http->check_url(url, origin, &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "--health: %s", e.text);
 }
 
+/* Builds the arguments that run the check's command, through the shell if there is one. Returns an exit code. */
 static int configure_command(const char *text)
 {
     static char shell[] = SHELL, option[] = "-c";
@@ -287,6 +303,8 @@ static int configure_command(const char *text)
         argv[2] = copy;
         return EXIT_OK;
     }
+
+    /* A distroless image has no shell. Split the text into words, and refuse what only a shell could interpret. */
     for (char *word; n < WORDS_MAX && (word = strtok_r(n == 0 ? copy : NULL, " \t", &rest)) != NULL;) {
         argv[n++] = word;
     }
@@ -297,7 +315,8 @@ static int configure_command(const char *text)
                      EXIT_USAGE, "--health: there is no " SHELL ", so give a URL, or a program with plain arguments");
 }
 
-/* A check that can never pass would stop a healthy program, again and again. */
+/* Returns whether the text looks like a URL without its scheme, such as localhost:8000. As a command it could never
+ * pass, and would stop a healthy program again and again. */
 static bool lacks_scheme(const char *text)
 {
     size_t host = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-");

@@ -11,8 +11,8 @@
 
 #include "tools/common/member_path.h"
 #include "tools/dust/plan.h"
+#include "tools/file_replication/settings.h"
 #include "tools/run/program.h"
-#include "tools/sync/settings.h"
 
 struct launch_plan {
     struct plan host; /* its `patterns` are set if the member holds several files */
@@ -28,7 +28,8 @@ struct launch_plan {
     const char *awaited; /* a member that has to run before the program starts, besides one with services; or NULL */
 };
 
-/* The process must have one thread. It creates nothing. Returns an exit code. */
+/* Checks the flags, and chooses the member and how to run the program.
+ * The process must have one thread. It creates nothing. Returns an exit code. */
 int launch_plan_make(struct launch_plan *plan, const struct request *r);
 
 /* Can the cluster have files for the program that are missing here, or the reverse? */

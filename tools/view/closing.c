@@ -35,7 +35,7 @@ static bool leads_to_database(const struct view *v, const struct caller *c, int 
            its.st_ino == own.st_ino;
 }
 
-/* With the spares. */
+/* Counts the caller's descriptors of one of the view's files, including the spares, up to `most`. */
 static unsigned count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
 {
     unsigned n;
@@ -55,8 +55,9 @@ static void forget(struct spare **at)
     free(s);
 }
 
-/* With the spares' mutex. Returns the caller's process, whose spares are then all real and not `fd`; or 0 if there is no spare. */
-static pid_t tidy(struct view *v, const struct caller *c, int fd)
+/* Forgets the spares that are out of date: those of ended processes, and those of the caller's that are `fd` or no
+ * longer lead to the file. Returns the caller's process, or 0 if there was no spare. The spares' mutex is held. */
+static pid_t forget_outdated(struct view *v, const struct caller *c, int fd)
 {
     pid_t process = v->spares != NULL ? caller_process(c) : 0;
 
@@ -92,7 +93,7 @@ unsigned view_count_open(struct view *v, const struct caller *c, enum view_file 
         return count_descriptors(v, c, file, most);
     }
     pthread_mutex_lock(&v->spares_mutex);
-    n = count_in_use(v, c, tidy(v, c, -1), most);
+    n = count_in_use(v, c, forget_outdated(v, c, -1), most);
     pthread_mutex_unlock(&v->spares_mutex);
     return n;
 }
@@ -104,7 +105,7 @@ int view_take_spare(struct view *v, const struct caller *c, int mode)
     int fd;
 
     pthread_mutex_lock(&v->spares_mutex);
-    process = tidy(v, c, -1);
+    process = forget_outdated(v, c, -1);
     while (*at != NULL && ((*at)->process != process || (*at)->mode != mode)) {
         at = &(*at)->next;
     }
@@ -137,7 +138,8 @@ static void vacate_spares(struct view *v, const struct caller *c, pid_t process)
     }
 }
 
-/* By a program that copies the file. Its next open has to begin at the first byte. */
+/* Returns whether a program that copies the file has moved this descriptor's offset. It cannot become a spare then,
+ * because the next open has to begin at the first byte. */
 static bool has_been_read_through(const struct caller *c, int fd)
 {
     uint64_t offset = 0;
@@ -153,7 +155,7 @@ int64_t view_close_descriptor(struct view *v, const struct caller *c, bool *was_
     pid_t process;
 
     pthread_mutex_lock(&v->spares_mutex);
-    process = tidy(v, c, fd);
+    process = forget_outdated(v, c, fd);
     is_last = count_in_use(v, c, process, 2) <= 1;
     is_kept = !is_last && v->confirmed == NULL && !has_been_read_through(c, fd);
     if (is_last) {

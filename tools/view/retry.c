@@ -16,10 +16,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/files/interpose.h"
+#include "tools/database_file/interpose.h"
 #include "tools/view/shortcut.h"
 
-/* For tools/files/program.c. */
+/* For tools/database_file/program.c. */
 extern const bool program_has_view;
 const bool program_has_view = true;
 
@@ -102,6 +102,7 @@ static bool opens_at_once(int dirfd, const char *path)
     X(freopen, opens_at_once(AT_FDCWD, a)) X(freopen64, opens_at_once(AT_FDCWD, a))
 /* clang-format on */
 
+/* Calls a function of the C library with all signals blocked, unless it may wait for long. */
 static long call_uninterrupted(void *function, bool is_brief, void *const arguments[5])
 {
     long (*next)(void *, ...) = (long (*)(void *, ...))function;

@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "tools/files/names.h"
-#include "tools/files/pending.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/pending.h"
 #include "tools/view/descriptors.h"
 
 static bool is_staging_file(const char *path)
@@ -59,6 +59,8 @@ int64_t writer_close(const struct caller *c, int fd)
     if (error == 0) {
         return ANSWER_PASS;
     }
+
+    /* The kernel does not make this close, but a failed close has to free the number all the same. */
     descriptors_vacate(c, fd);
     return -error;
 }

@@ -30,7 +30,8 @@ static bool end_text(struct buffer *b)
     return append_texts(b, "", NULL);
 }
 
-/* The file is read for each request, because its owner replaces the token before it expires. */
+/* Reads a token from a file, and checks that it is a single line. The file is read for each request, because its owner
+ * replaces the token before it expires. */
 static int read_token(const struct aws_config *c, const char *name, struct buffer *out, struct err *e)
 {
     char path[PATH_MAX];
@@ -54,6 +55,8 @@ static int read_token(const struct aws_config *c, const char *name, struct buffe
     if (!end_text(out)) {
         return out_of_memory(e);
     }
+
+    /* A file that fills the buffer may have been read only in part. */
     if (out->len == 0 || (size_t)n == TOKEN_FILE_MAX || !is_one_line(text_of(out))) {
         return err_set(e, DUST_MISUSE, "the token file %.200s must hold one token, on one line", path);
     }
@@ -78,20 +81,21 @@ static bool make_form(const struct aws_role *role, const char *token, struct buf
                           : add_field(form, "ExternalId", role->external_id));
 }
 
-/* `secret` is the token that was sent, which a server may quote. */
+/* Describes a refusal by STS, and decides whether another attempt may succeed. `secret` is the token that was sent,
+ * which a server may quote. */
 static int sts_failure(
     const struct web_client *w, const struct exchange *x, const char *arn, const char *secret, struct err *e)
 {
     char problem[S3_PROBLEM_MAX], code[S3_CODE_MAX];
-    bool may_pass;
+    bool is_transient;
 
     s3_reply_problem(s3_reply_of(&w->reply), secret, code, problem);
     /* An expired web identity is replaced in its file. */
-    may_pass = status_may_pass(x->status) || strcmp(code, "Throttling") == 0 ||
-               strcmp(code, "IDPCommunicationError") == 0 || strcmp(code, "ExpiredTokenException") == 0;
-    return err_set(e, may_pass ? DUST_AGAIN : DUST_MISUSE,
+    is_transient = status_is_transient(x->status) || strcmp(code, "Throttling") == 0 ||
+                   strcmp(code, "IDPCommunicationError") == 0 || strcmp(code, "ExpiredTokenException") == 0;
+    return err_set(e, is_transient ? DUST_AGAIN : DUST_MISUSE,
         "assuming the role %.120s at %.100s failed with status %ld%s. %s", arn, x->endpoint->origin, x->status, problem,
-        may_pass          ? "Try again later"
+        is_transient      ? "Try again later"
         : code[0] != '\0' ? "Check the role's name, and that it trusts this identity"
                           : "Check that AWS_ENDPOINT_URL_STS names an STS server");
 }
@@ -111,11 +115,15 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
         .remedy = "Check that STS can be reached there, or name it in AWS_ENDPOINT_URL_STS"};
     int rv = aws_endpoint_of_sts(c, &sts, e);
 
-    rv = rv == DUST_OK && has_token ? read_token(c, role->token_file, &token, e) : rv;
+    if (rv == DUST_OK && has_token) {
+        rv = read_token(c, role->token_file, &token, e);
+    }
     if (rv == DUST_OK && !make_form(role, has_token ? text_of(&token) : NULL, &form)) {
         rv = out_of_memory(e);
     }
     if (rv == DUST_OK) {
+        /* A web identity's token is its own proof. Any other request is signed with the source's credentials in
+         * *out. */
         exchange_add_header(&x, "content-type", "application/x-www-form-urlencoded");
         rv = has_token ? exchange_run(&w, &x, e) : exchange_run_signed(&w, &x, out, "sts", e);
     }
@@ -123,7 +131,9 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
         rv = sts_failure(&w, &x, role->arn, has_token ? text_of(&token) : out->token, e);
     }
     snprintf(out->origin, sizeof out->origin, "STS for the role %.150s", role->arn);
-    rv = rv == DUST_OK ? credentials_from_xml(out, &w.reply, e) : rv;
+    if (rv == DUST_OK) {
+        rv = credentials_from_xml(out, &w.reply, e);
+    }
     web_client_close(&w);
     buffer_free(&token);
     buffer_free(&form);
@@ -132,13 +142,14 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
 
 /* ---- services on this machine ---- */
 
-/* The reply to a failed request is not shown, because it may hold a secret. */
+/* Runs a request, and fails unless its status is 200. The reply to a failed request is not shown, because it may hold a
+ * secret. */
 static int ask(struct web_client *w, struct exchange *x, const char *origin, struct err *e)
 {
     int rv = exchange_run(w, x, e);
 
     if (rv == DUST_OK && x->status != 200) {
-        return err_set(e, status_may_pass(x->status) ? DUST_AGAIN : DUST_MISUSE,
+        return err_set(e, status_is_transient(x->status) ? DUST_AGAIN : DUST_MISUSE,
             "%s at %.200s answered the request for credentials with status %ld. %s", origin, x->endpoint->origin,
             x->status, x->remedy);
     }
@@ -150,6 +161,7 @@ bool has_container_endpoint(const struct aws_config *c)
     return aws_variable(c, CONTAINER_RELATIVE) != NULL || aws_variable(c, CONTAINER_FULL) != NULL;
 }
 
+/* Finds the container's credentials endpoint in the variables, and refuses one that is not safe to ask. */
 static int find_container(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     static const char *const agents[] = {"169.254.170.2", "169.254.170.23", "fd00:ec2::23"}; /* of ECS and EKS */
@@ -165,6 +177,8 @@ static int find_container(const struct aws_config *c, struct aws_endpoint *p, st
     } else if (full == NULL || !aws_endpoint_parse(p, full)) {
         return err_set(e, DUST_MISUSE, CONTAINER_FULL " must be set to the URL of the container's credentials");
     }
+
+    /* Plain HTTP is allowed only for the agents and for loopback addresses, which are asked without a proxy. */
     for (size_t i = 0; i < sizeof agents / sizeof agents[0]; i++) {
         p->avoids_proxy = p->avoids_proxy || strcasecmp(p->host, agents[i]) == 0;
     }
@@ -194,6 +208,8 @@ int credentials_of_container(
     int rv = find_container(c, &container, e);
 
     snprintf(out->origin, sizeof out->origin, "the container's endpoint");
+
+    /* A token in a file takes precedence over one in the variable. */
     if (rv == DUST_OK && file != NULL) {
         rv = read_token(c, file, &token, e);
         authorization = text_of(&token);
@@ -204,13 +220,18 @@ int credentials_of_container(
             rv = err_set(e, DUST_MISUSE, "AWS_CONTAINER_AUTHORIZATION_TOKEN must be one line");
         }
     }
-    rv = rv == DUST_OK ? ask(&w, &x, out->origin, e) : rv;
-    rv = rv == DUST_OK ? credentials_from_json(out, &w.reply, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask(&w, &x, out->origin, e);
+    }
+    if (rv == DUST_OK) {
+        rv = credentials_from_json(out, &w.reply, e);
+    }
     web_client_close(&w);
     buffer_free(&token);
     return rv;
 }
 
+/* Finds the endpoint of the instance metadata service, unless the settings forbid its use. */
 static int find_instance(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     const char *url = aws_setting(c, INSTANCE_ENDPOINT, "ec2_metadata_service_endpoint");
@@ -227,6 +248,8 @@ static int find_instance(const struct aws_config *c, struct aws_endpoint *p, str
         url = mode != NULL && strcasecmp(mode, "IPv6") == 0 ? "http://[fd00:ec2::254]" : "http://169.254.169.254";
     }
     rv = aws_endpoint_of_url(c, url, INSTANCE_ENDPOINT, p, e);
+
+    /* Through a proxy, the request would reach the service of the proxy's machine. */
     p->avoids_proxy = true;
     return rv;
 }
@@ -246,7 +269,7 @@ static int ask_for_line(struct web_client *w, struct exchange *x, const char *or
     return rv;
 }
 
-/* Version 2 of the service: a session's token, the role's name, and its credentials. */
+/* Version 2 of the service takes three requests: for a session's token, the role's name, and its credentials. */
 int credentials_of_instance(
     const struct aws_config *c, const atomic_bool *cancelled, struct credentials *out, struct err *e)
 {
@@ -268,12 +291,22 @@ int credentials_of_instance(
 
     snprintf(out->origin, sizeof out->origin, "the instance metadata service");
     exchange_add_header(&session, "x-aws-ec2-metadata-token-ttl-seconds", "300");
-    rv = rv == DUST_OK ? ask_for_line(&w, &session, out->origin, &token, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask_for_line(&w, &session, out->origin, &token, e);
+    }
     exchange_add_header(&x, "x-aws-ec2-metadata-token", text_of(&token));
-    rv = rv == DUST_OK ? ask_for_line(&w, &x, out->origin, &path, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask_for_line(&w, &x, out->origin, &path, e);
+    }
+
+    /* The role's name has been appended to the path, which now leads to its credentials. */
     x.path = text_of(&path);
-    rv = rv == DUST_OK ? ask(&w, &x, out->origin, e) : rv;
-    rv = rv == DUST_OK ? credentials_from_json(out, &w.reply, e) : rv;
+    if (rv == DUST_OK) {
+        rv = ask(&w, &x, out->origin, e);
+    }
+    if (rv == DUST_OK) {
+        rv = credentials_from_json(out, &w.reply, e);
+    }
     web_client_close(&w);
     buffer_free(&token);
     buffer_free(&path);

@@ -43,7 +43,9 @@ int archive_get(struct archive *a, struct name name, struct header *h, struct bu
 {
     int rv = target_get(a->target, name.text, OBJECT_SIZE_MAX + 1, &a->stored, e);
 
-    rv = rv == DUST_OK ? object_decode(&a->codec, name.text, &a->stored, h, body != NULL ? body : &a->unused, e) : rv;
+    if (rv == DUST_OK) {
+        rv = object_decode(&a->codec, name.text, &a->stored, h, body != NULL ? body : &a->unused, e);
+    }
     return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
 }
 
@@ -51,7 +53,9 @@ int archive_get_header(struct archive *a, struct name name, struct header *h, st
 {
     int rv = target_get(a->target, name.text, OBJECT_HEADER_SIZE, &a->stored, e);
 
-    rv = rv == DUST_OK ? object_decode_header(&a->codec, name.text, &a->stored, h, e) : rv;
+    if (rv == DUST_OK) {
+        rv = object_decode_header(&a->codec, name.text, &a->stored, h, e);
+    }
     return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
 }
 
@@ -118,7 +122,8 @@ static bool add_number(struct listing *l, uint64_t number)
     return !l->is_incomplete;
 }
 
-/* Returns the snapshot's place at the end of the list, or NULL. */
+/* Adds a snapshot to the list, unless it is the last one there already. Returns the snapshot's place at the end of the
+ * list, or NULL. */
 static struct listed_snapshot *add_snapshot(struct listing *l, const struct snapshot_id *id)
 {
     struct snapshot_list *list = l->snapshots;
@@ -161,6 +166,8 @@ static bool on_snapshot(void *ctx, const char *name, uint64_t size)
     return !name_read_snapshot(name, &id) || add_snapshot(ctx, &id) != NULL;
 }
 
+/* Counts a listed piece for its snapshot. The names are sorted, so the pieces of a snapshot come together and in
+ * order. */
 static bool on_piece(void *ctx, const char *name, uint64_t size)
 {
     struct listed_snapshot *snapshot;

@@ -8,6 +8,8 @@ enum offset {
     AT_PAGE_SIZE = 32,
     AT_N_PAGES = 36,
     AT_HOME = 40,
+    AT_HOME_TIME = 48,
+    AT_HOME_MEMBER = 56,
     AT_FIRST_PIECE = 64,
     AT_NAME_LEN = 68,
     AT_NAME = 69,
@@ -61,8 +63,8 @@ bool manifest_encode(const struct manifest *m, struct buffer *body)
         put32(p + AT_PAGE_SIZE, c->page_size);
         put32(p + AT_N_PAGES, c->n_pages);
         put64(p + AT_HOME, c->home.index);
-        put64(p + AT_HOME + 8, c->home.time_us);
-        put64(p + AT_HOME + 16, c->home.member);
+        put64(p + AT_HOME_TIME, c->home.time_us);
+        put64(p + AT_HOME_MEMBER, c->home.member);
         put32(p + AT_FIRST_PIECE, (uint32_t)c->first_piece);
         p[AT_NAME_LEN] = (uint8_t)strlen(c->name);
         if (!buffer_append(body, p, sizeof p) || !buffer_append(body, c->name, p[AT_NAME_LEN])) {
@@ -81,6 +83,7 @@ static bool has_valid_size(const struct copy *c)
            (c->page_size & (c->page_size - 1)) == 0;
 }
 
+/* Decodes one database of the list from the `left` bytes at `p`. Returns false if it is cut short or invalid. */
 static bool read_copy(const uint8_t *p, size_t left, struct copy *c)
 {
     const char *name = (const char *)p + AT_NAME;
@@ -92,7 +95,7 @@ static bool read_copy(const uint8_t *p, size_t left, struct copy *c)
         .index = get64(p + AT_INDEX),
         .page_size = get32(p + AT_PAGE_SIZE),
         .n_pages = get32(p + AT_N_PAGES),
-        .home = {get64(p + AT_HOME), get64(p + AT_HOME + 8), get64(p + AT_HOME + 16)},
+        .home = {get64(p + AT_HOME), get64(p + AT_HOME_TIME), get64(p + AT_HOME_MEMBER)},
         .first_piece = get32(p + AT_FIRST_PIECE)};
     if (!step_name_is_valid(c->database, name, p[AT_NAME_LEN])) {
         return false;
@@ -107,6 +110,7 @@ int manifest_decode(const struct buffer *body, struct manifest *m, struct err *e
     struct copy c;
 
     for (size_t at = 0; at < body->len; at += AT_NAME + strlen(c.name)) {
+        /* The ids have to begin with 0 and ascend, because manifest_find searches by bisection. */
         if (!read_copy(body->data + at, body->len - at, &c) || m->n > DATABASES_MAX ||
             (m->n == 0 ? c.database != 0 : c.database <= m->copies[m->n - 1].database)) {
             return err_set(e, DUST_CORRUPT, "its list of databases is malformed");

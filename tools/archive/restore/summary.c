@@ -3,6 +3,7 @@
 #include "tools/archive/restore/readers.h"
 #include "vfs/format/lineage.h"
 
+/* Sets *admits if the cluster owns one of the generations, or continues one of them. */
 static int check_admits(
     struct archive *a, const struct numbers *all, const struct vid *cluster, bool *admits, struct err *e)
 {
@@ -16,13 +17,16 @@ static int check_admits(
     return rv;
 }
 
+/* Fills in the owner and the last transaction of the current generation. */
 static int find_end(struct archive *a, const struct numbers *all, struct summary *out, struct err *e)
 {
     struct succession s;
     struct log_tail tail;
     int rv = succession_resolve(a, all, &s, e);
 
-    rv = rv == DUST_OK ? generation_tail(a, s.current, &tail, e) : rv; /* the restore will report any damage */
+    if (rv == DUST_OK) {
+        rv = generation_tail(a, s.current, &tail, e); /* the restore will report any damage */
+    }
     if (rv == DUST_OK && tail.exists) {
         out->cluster = tail.header.cluster;
         out->index = tail.header.to.head_index;
@@ -42,12 +46,20 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
     }
     *out = (struct summary){.admits = false};
     rv = generations_list(&a, &all, e);
+
+    /* The caller may start an empty database on this answer, so rule out a file system that is not mounted. */
     if (rv == DUST_MOVED || (rv == DUST_OK && all.n == 0)) {
         rv = target_check_absence(a.target, e);
-        rv = rv == DUST_OK ? err_set(e, DUST_NOTFOUND, "there is no archive") : rv;
+        if (rv == DUST_OK) {
+            rv = err_set(e, DUST_NOTFOUND, "there is no archive");
+        }
     } else if (rv == DUST_OK) {
         rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
-        rv = rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
+
+        /* A missing object must not be taken for a missing archive. */
+        if (rv == DUST_NOTFOUND) {
+            rv = DUST_CORRUPT;
+        }
     }
     numbers_free(&all);
     archive_close(&a);
@@ -78,8 +90,12 @@ int summary_find_end(const struct reader *r, const struct vid *cluster, struct a
         return rv;
     }
     rv = generations_require(&a, &all, e);
-    rv = rv == DUST_OK ? enter_generation_of(&a, &all, cluster, e) : rv;
-    rv = rv == DUST_OK ? generation_tail(&a, a.generation.number, &tail, e) : rv;
+    if (rv == DUST_OK) {
+        rv = enter_generation_of(&a, &all, cluster, e);
+    }
+    if (rv == DUST_OK) {
+        rv = generation_tail(&a, a.generation.number, &tail, e);
+    }
     if (rv == DUST_OK) {
         *out = (struct archive_end){.generation = a.generation.number};
     }

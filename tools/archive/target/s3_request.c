@@ -6,6 +6,8 @@
 #include "tools/archive/aws/s3_reply.h"
 #include "tools/archive/util/md5.h"
 
+#define STATUS_CONFLICT 409
+#define STATUS_INSUFFICIENT_STORAGE 507
 #define RENEWALS_MAX 3 /* for one request */
 
 enum blame { BLAMES_OTHER, BLAMES_CREDENTIALS, BLAMES_EXPIRY };
@@ -50,6 +52,7 @@ static const struct known_error *known_error(const struct s3_client *c)
 
 /* ---- sending ---- */
 
+/* Signs and sends the request once, with the client's present credentials. */
 static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
 {
     struct exchange x = {.method = r->method,
@@ -87,7 +90,8 @@ static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
     return rv;
 }
 
-/* Some servers say no more than AccessDenied about a key that they do not know. */
+/* Decides what the last reply says about the credentials. Any denial raises a doubt, because some servers say no more
+ * than AccessDenied about a key that they do not know. */
 static enum credential_verdict verdict_of(const struct s3_client *c, const struct s3_request *r)
 {
     const struct known_error *known;
@@ -133,16 +137,20 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct err *e)
         rv = s3_settings_locate(&c->settings, e);
         c->is_located = rv == DUST_OK;
     }
+
+    /* The request is repeated only if it was refused and there are other credentials now. */
     for (unsigned i = 0; rv == DUST_OK && is_renewed && i <= RENEWALS_MAX; i++) {
         rv = send_once(c, r, e);
-        rv = rv == DUST_OK && i < RENEWALS_MAX ? renew_if_refused(c, r, &is_renewed, e) : rv;
+        if (rv == DUST_OK && i < RENEWALS_MAX) {
+            rv = renew_if_refused(c, r, &is_renewed, e);
+        }
     }
     return rv;
 }
 
 /* ---- failures ---- */
 
-/* May use `text`. */
+/* Returns the advice for a failed request, which it may write to `text`. */
 static const char *remedy_for(const struct s3_client *c, long status, const char *code, char text[ERR_TEXT_MAX])
 {
     const struct known_error *known = known_error(c);
@@ -169,16 +177,20 @@ int s3_failure(const struct s3_client *c, const struct s3_request *r, struct err
 {
     const struct known_error *known = known_error(c);
     char code[S3_CODE_MAX], problem[S3_PROBLEM_MAX], remedy[ERR_TEXT_MAX];
-    bool is_full, may_pass;
+    bool is_full, is_transient;
 
     s3_reply_problem(s3_reply_of(&c->web.reply), c->keys.token, code, problem);
-    is_full = r->status == 507 || strcasestr(code, "quota") != NULL;
-    may_pass = status_may_pass(r->status) || r->status == 409 || strcmp(code, "RequestTimeout") == 0 ||
-               strcmp(code, "BadDigest") == 0 || (known != NULL && known->blame == BLAMES_EXPIRY && c->keys.can_change);
+    is_full = r->status == STATUS_INSUFFICIENT_STORAGE || strcasestr(code, "quota") != NULL;
+
+    /* A conflict with another request, a slow or garbled upload, and credentials that can be renewed are worth another
+     * attempt. */
+    is_transient = status_is_transient(r->status) || r->status == STATUS_CONFLICT ||
+                   strcmp(code, "RequestTimeout") == 0 || strcmp(code, "BadDigest") == 0 ||
+                   (known != NULL && known->blame == BLAMES_EXPIRY && c->keys.can_change);
     return err_set(e,
-        is_full    ? DUST_FULL
-        : may_pass ? DUST_AGAIN
-                   : DUST_IO,
+        is_full        ? DUST_FULL
+        : is_transient ? DUST_AGAIN
+                       : DUST_IO,
         "%s %s failed with status %ld%s. %s", r->name != NULL ? r->method : "listing the bucket",
         r->name != NULL ? r->name : c->settings.bucket, r->status, problem,
         is_full ? "Make room there, or lower --keep" : remedy_for(c, r->status, code, remedy));

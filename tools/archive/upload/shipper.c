@@ -2,7 +2,7 @@
  * it is written only if that name is free. Whoever wrote the last object uploads; the others watch.
  *
  *   detached ──the tail is this member's, or it writes the start──▶ uploader ◀──the archive falls behind──┐
- *      ▲  └──the tail is another member's──▶ standby ◀──the name is taken──┘                              │
+ *      ▲  └──the tail is another member's──▶ idle ◀─────the name is taken──┘                              │
  *      │                                       └─────────────────────────────────────────────────────────┘
  *      └──any failure, after a pause
  *
@@ -12,8 +12,8 @@
  *   - At most one object's worth of the log is in memory. The rest waits in the member's own log.
  *
  * Failure cases
- *   - The uploader or its member dies, or is cut off: a standby takes over within two intervals.
- *   - Two upload at once: one notices the other (appender.c), becomes a standby, and waits longer the next time.
+ *   - The uploader or its member dies, or is cut off: an idle archiver takes over within two intervals.
+ *   - Two upload at once: one notices the other (appender.c), becomes idle, and waits longer the next time.
  *   - A request fails, perhaps after the target has stored the object: the tail is looked up again, and the appender
  *     settles that request.
  *   - The member has compacted the entries after the tail: a gap is recorded, and the log goes on from a new snapshot.
@@ -33,9 +33,11 @@
 #define LOG_OBJECT_BYTES ((size_t)4 << 20) /* an object is uploaded at once when it has this much */
 #define MARK_EVERY_MS 10000u
 #define TAIL_LASTS_MS 10000u
-#define PATIENCE_MS 300u /* how long after the interval a standby takes over, at first */
-#define PATIENCE_MAX_MS 10000u
-#define PATIENCE_LASTS_MS 600000u
+#define TAKEOVER_DELAY_MS 300u /* how long after the interval an idle archiver takes over, at first */
+#define TAKEOVER_DELAY_MAX_MS 10000u
+#define TAKEOVER_DELAY_LASTS_MS 600000u
+#define STAGGER_STEPS 4
+#define STAGGER_MS 50
 #define GAP_WAIT_MS 2000u /* for a member that still has the entries */
 
 _Static_assert(LOG_OBJECT_BYTES + LOG_RECORDS_MAX <= OBJECT_BODY_MAX, "a log object has to fit");
@@ -70,7 +72,7 @@ struct shipper {
     struct log_cursor read;
 
     uint64_t uploaded_ms, marked_ms, tail_seen_ms, entries_lost_ms;
-    uint64_t patience_ms, race_lost_ms;
+    uint64_t takeover_delay_ms, race_lost_ms;
     uint64_t yields_until_ms; /* the other uploader needs two objects to get past this one's last */
 
     bool is_failing;
@@ -84,7 +86,8 @@ static bool has_finished(const struct destination *d)
     return destination_has_reached_goal(d) && d->progress.tail.to.head_index >= d->awaited;
 }
 
-static void look_around(struct shipper *s)
+/* Copies what the other threads share, so that the step can run without the mutex. */
+static void copy_shared_state(struct shipper *s)
 {
     struct destination *d = s->d;
 
@@ -98,12 +101,15 @@ static void look_around(struct shipper *s)
         .is_finishing = d->archiver->has_goal,
         .has_finished = has_finished(d),
         .must_sign_off = destination_has_reached_goal(d) && !d->archiver->is_thorough && !d->has_signed_off};
+
+    /* The snapshotter sets `must_attach` when the generation has vanished from the target. */
     s->is_attached = s->is_attached && !d->must_attach;
     s->was_deleted = s->was_deleted || d->must_attach;
     d->must_attach = false;
     destination_unlock(d);
 }
 
+/* Tells the other threads where the archived log stands, and updates this step's copy of what follows from that. */
 static void publish(struct shipper *s)
 {
     struct destination *d = s->d;
@@ -117,6 +123,8 @@ static void publish(struct shipper *s)
     p->tail = s->tail.header;
     p->generation = s->archive.generation;
     p->is_uploader = s->is_uploader;
+
+    /* An uploader is not done until `latest` names the tail and the newest snapshot. */
     d->is_settled =
         s->is_checked &&
         (!s->is_uploader || (s->tail.is_marked && (!d->has_snapshot || s->tail.header.snapshot > d->snapshot.index)));
@@ -155,6 +163,8 @@ static int refuse_history(struct shipper *s, struct err *e)
         s->tail.header.to.head_index);
 }
 
+/* Creates the target's directory if it is missing. With --restore-if-empty it refuses to do so where a file system may
+ * only be unmounted. */
 static int create_target(struct shipper *s, struct err *e)
 {
     int doubt = target_check_absence(s->archive.target, e);
@@ -167,6 +177,7 @@ static int create_target(struct shipper *s, struct err *e)
     return rv;
 }
 
+/* Forgets a tail that comes from a `latest` which has outlived the deletion of the log. */
 static int forget_tail_without_log(struct shipper *s, struct err *e)
 {
     struct numbers any = {.at = NULL};
@@ -180,13 +191,17 @@ static int forget_tail_without_log(struct shipper *s, struct err *e)
     return rv;
 }
 
+/* Enters this cluster's generation, finds the end of its log, and chooses between uploading and being idle. It runs at
+ * the start, and after every failure. */
 static int attach(struct shipper *s, struct err *e)
 {
     struct generation before = s->archive.generation;
     int rv = vid_none(&before.cluster) ? create_target(s, e) : DUST_OK;
     bool is_foreign = false;
 
-    rv = rv == DUST_OK ? succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e) : rv;
+    if (rv == DUST_OK) {
+        rv = succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e);
+    }
     destination_lock(s->d);
     s->d->is_foreign = is_foreign;
     destination_unlock(s->d);
@@ -197,14 +212,22 @@ static int attach(struct shipper *s, struct err *e)
     s->tail = (struct log_tail){.exists = false};
     s->confirmed_ms = s->tail_seen_ms = clock_ms();
     rv = log_tail_refresh(&s->archive, &s->tail, e);
-    rv = rv == DUST_OK && s->was_deleted ? forget_tail_without_log(s, e) : rv;
+    if (rv == DUST_OK && s->was_deleted) {
+        rv = forget_tail_without_log(s, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
     if (s->has_diverged && s->tail.exists && s->tail.header.to.at.index >= s->diverged.at.index) {
         return refuse_history(s, e); /* the proof may have been compacted since */
     }
-    s->failed_at = s->failed_at == UINT64_MAX && s->tail.exists ? s->tail.header.to.at.index : s->failed_at;
+
+    /* No tail was known at the failure. has_worked measures the progress from this one. */
+    if (s->failed_at == UINT64_MAX && s->tail.exists) {
+        s->failed_at = s->tail.header.to.at.index;
+    }
+
+    /* A request that failed may have been carried out all the same, so settle it before anything else is written. */
     appender_step_back(&s->appender);
     rv = appender_settle(&s->appender, e);
     if (rv != DUST_OK) {
@@ -226,7 +249,8 @@ static int attach(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
-/* A place in the log is of no use once the objects after it have expired, which matters with a very short retention. */
+/* Limits a time to half the retention. A place in the log is of no use once the objects after it have expired, which
+ * matters with a very short retention. */
 static uint64_t within_retention(const struct shipper *s, uint64_t ms)
 {
     return s->now.keep_ms != 0 && s->now.keep_ms / 2 < ms ? s->now.keep_ms / 2 : ms;
@@ -237,7 +261,7 @@ static bool tail_is_stale(const struct shipper *s)
     return clock_ms() - s->confirmed_ms > within_retention(s, TAIL_LASTS_MS);
 }
 
-/* If others have added to the log, this member stands by. */
+/* Looks for objects after the tail. If others have added to the log, this archiver becomes idle. */
 static int update_tail(struct shipper *s, struct err *e)
 {
     uint64_t begun_ms = clock_ms(), index = s->tail.header.to.at.index;
@@ -258,9 +282,11 @@ static int update_tail(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
+/* Yields to another uploader, and doubles the wait before the next takeover. */
 static int lose_race(struct shipper *s, struct err *e)
 {
-    s->patience_ms = 2 * s->patience_ms < PATIENCE_MAX_MS ? 2 * s->patience_ms : PATIENCE_MAX_MS;
+    s->takeover_delay_ms =
+        2 * s->takeover_delay_ms < TAKEOVER_DELAY_MAX_MS ? 2 * s->takeover_delay_ms : TAKEOVER_DELAY_MAX_MS;
     s->race_lost_ms = clock_ms();
     drop_records(s);
     set_role(s, false);
@@ -269,13 +295,14 @@ static int lose_race(struct shipper *s, struct err *e)
 
 /* ---- writing ---- */
 
+/* Writes `latest`. If that shows another uploader, this one yields for long enough to let it write two objects. */
 static int mark_tail(struct shipper *s, struct err *e)
 {
     int rv = appender_mark(&s->appender, s->now.snapshot, e);
 
     s->marked_ms = clock_ms();
     if (rv == DUST_EXISTS) {
-        s->yields_until_ms = clock_ms() + 2 * (s->options->interval_ms + s->patience_ms);
+        s->yields_until_ms = clock_ms() + 2 * (s->options->interval_ms + s->takeover_delay_ms);
         return lose_race(s, e);
     }
     return rv;
@@ -290,6 +317,7 @@ static void note_upload(struct shipper *s, uint64_t begun_ms, bool is_uploader)
     set_role(s, is_uploader);
 }
 
+/* Uploads the records that have been read as one log object. Sets *has_more if only some of them were taken. */
 static int upload_records(struct shipper *s, bool *has_more, struct err *e)
 {
     struct header h = {.member = s->now.head.member, .snapshot = s->now.snapshot};
@@ -304,17 +332,22 @@ static int upload_records(struct shipper *s, bool *has_more, struct err *e)
     if (!s->is_uploader) { /* it was a bridge */
         return update_tail(s, e);
     }
+
+    /* The rest is due at once, without another interval. */
     if (!is_whole) {
         s->uploaded_ms = 0;
         *has_more = true;
     }
     publish(s);
+
+    /* To save requests, `latest` is written only after the first object and then now and then. */
     if (s->appender.has_marked && clock_ms() - s->marked_ms < within_retention(s, MARK_EVERY_MS)) {
         return DUST_OK;
     }
     return mark_tail(s, e);
 }
 
+/* Tells the member at once to keep its whole log while a new beginning is chosen, or that it need not any more. */
 static void set_looking(struct shipper *s, bool is_looking)
 {
     destination_lock(s->d);
@@ -323,6 +356,7 @@ static void set_looking(struct shipper *s, bool is_looking)
     destination_report(s->d, s->db, false, NULL);
 }
 
+/* Gives the snapshotter the read snapshot at which the log begins, in place of one that it has not taken yet. */
 static void hand_over_snapshot(struct shipper *s, sqlite3 *db, const struct pinned *pinned)
 {
     struct destination *d = s->d;
@@ -339,6 +373,7 @@ static void hand_over_snapshot(struct shipper *s, sqlite3 *db, const struct pinn
     sqlite3_close(unused);
 }
 
+/* Writes the start of the log, or a gap after its tail, so that the log goes on from the version `at`. */
 static int record_new_beginning(struct shipper *s, const struct node_version *at, struct err *e)
 {
     struct header h = {.kind = s->tail.exists ? OBJECT_GAP : OBJECT_START,
@@ -352,6 +387,8 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
     if (!vid_equal(&at->cluster, &s->archive.generation.cluster)) {
         return err_set(e, DUST_AGAIN, "the member belongs to another cluster now");
     }
+
+    /* A gap has to lead forwards. A member that cannot continue the tail, and is not past it, has another history. */
     if (s->tail.exists && at->index <= h.from.at.index) {
         return refuse_history(s, e);
     }
@@ -382,14 +419,20 @@ static int begin_from_snapshot(struct shipper *s, struct err *e)
 
     set_looking(s, true);
     rv = source_open_pinned(s->options, &db, &pinned, e);
-    rv = rv == DUST_AGAIN ? DUST_BUSY : rv;
-    rv = rv == DUST_OK ? record_new_beginning(s, &pinned.version, e) : rv;
+    if (rv == DUST_AGAIN) {
+        rv = DUST_BUSY;
+    }
+    if (rv == DUST_OK) {
+        rv = record_new_beginning(s, &pinned.version, e);
+    }
     if (rv == DUST_OK) {
         hand_over_snapshot(s, db, &pinned);
     } else {
         sqlite3_close(db);
     }
     set_looking(s, false);
+
+    /* Another archiver was faster. Attach again, to find what it has written. */
     if (rv == DUST_EXISTS) {
         s->is_attached = false;
         return DUST_OK;
@@ -397,15 +440,23 @@ static int begin_from_snapshot(struct shipper *s, struct err *e)
     return rv;
 }
 
+/* Handles a member that has compacted the entries after the tail. It records a gap, unless another archiver goes on
+ * with the log. */
 static int go_on_after_gap(struct shipper *s, struct err *e)
 {
     bool has_moved;
     int rv;
 
-    s->entries_lost_ms = s->entries_lost_ms != 0 ? s->entries_lost_ms : clock_ms();
+    if (s->entries_lost_ms == 0) {
+        s->entries_lost_ms = clock_ms();
+    }
+
+    /* The last uploader may still have the entries, so give it time. */
     if (s->tail.header.member != s->now.head.member && clock_ms() - s->entries_lost_ms < GAP_WAIT_MS) {
         return DUST_OK;
     }
+
+    /* A listing also finds objects that lie beyond a missing one. */
     rv = log_tail_search(&s->archive, &s->tail, &has_moved, e);
     if (rv == DUST_OK && has_moved) {
         s->entries_lost_ms = 0;
@@ -417,6 +468,7 @@ static int go_on_after_gap(struct shipper *s, struct err *e)
 
 /* ---- reading the member's log ---- */
 
+/* Moves the cursor past the records that the member has just returned. */
 static void advance_cursor(struct log_cursor *cursor, const uint8_t *records, size_t len)
 {
     struct log_record r;
@@ -434,7 +486,8 @@ static void advance_cursor(struct log_cursor *cursor, const uint8_t *records, si
     }
 }
 
-/* DUST_NOTFOUND: the entries are gone. */
+/* Reads the member's log into `records`, until there is enough for an object or no more. DUST_NOTFOUND: the entries are
+ * gone. */
 static int read_records(struct shipper *s, struct err *e)
 {
     size_t len = LOG_RECORDS_MAX;
@@ -455,7 +508,8 @@ static int read_records(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
-/* A standby notices another history at once, and not only when it takes over. */
+/* Compares the tail with the member's log, by reading from there. So an idle archiver notices another history at once,
+ * and not only when it takes over. */
 static int check_history(struct shipper *s, struct err *e)
 {
     int rv = read_records(s, e);
@@ -471,21 +525,22 @@ static int check_history(struct shipper *s, struct err *e)
 static bool is_overdue(const struct shipper *s)
 {
     return s->now.is_finishing ? !s->now.has_finished
-                               : clock_ms() - s->now.shipped_ms >= s->options->interval_ms + s->patience_ms;
+                               : clock_ms() - s->now.shipped_ms >= s->options->interval_ms + s->takeover_delay_ms;
 }
 
 /* Sets *takes_over if the archive is behind, and nobody else adds to it. */
-static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
+static int check_takeover(struct shipper *s, bool *takes_over, struct err *e)
 {
     int rv = is_overdue(s) ? update_tail(s, e) : DUST_OK;
 
-    if (clock_ms() - s->race_lost_ms > PATIENCE_LASTS_MS || s->race_lost_ms == 0) {
-        s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that the standbys do not all race */
+    if (clock_ms() - s->race_lost_ms > TAKEOVER_DELAY_LASTS_MS || s->race_lost_ms == 0) {
+        s->takeover_delay_ms = TAKEOVER_DELAY_MS + s->now.head.member % STAGGER_STEPS *
+                                                       STAGGER_MS; /* so that idle archivers do not all race */
     }
     /* An uploader that works off a backlog is late too, but its tail moves. */
     *takes_over = rv == DUST_OK && is_overdue(s) &&
                   (s->now.is_finishing ||
-                      (clock_ms() - s->tail_seen_ms >= s->patience_ms / 2 && clock_ms() >= s->yields_until_ms));
+                      (clock_ms() - s->tail_seen_ms >= s->takeover_delay_ms / 2 && clock_ms() >= s->yields_until_ms));
     return rv;
 }
 
@@ -503,6 +558,7 @@ static bool upload_is_due(const struct shipper *s)
     return interval_has_passed(s) || s->tail.header.to.head_index < s->now.urgent_index;
 }
 
+/* Reads the member's log, and uploads it if an object is due. */
 static int ship(struct shipper *s, bool *has_more, struct err *e)
 {
     int rv = read_records(s, e);
@@ -515,6 +571,8 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
     if (rv != DUST_OK && rv != DUST_NOTFOUND) {
         return rv;
     }
+
+    /* Wait for the interval, unless the object is full, the log breaks off after it, or this is a takeover. */
     if (s->records.len == 0 || !(is_full || is_due || rv == DUST_NOTFOUND || !s->is_uploader)) {
         return DUST_OK;
     }
@@ -522,8 +580,8 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
     return upload_records(s, has_more, e);
 }
 
-/* `latest` is brought up to date once the writes pause. */
-static int tidy_up(struct shipper *s, struct err *e)
+/* Brings `latest` up to date once the writes pause. */
+static int mark_when_paused(struct shipper *s, struct err *e)
 {
     bool is_current = s->tail.is_marked && s->tail.header.snapshot >= s->now.snapshot;
     bool has_paused = s->now.is_finishing || interval_has_passed(s);
@@ -536,7 +594,8 @@ static int tidy_up(struct shipper *s, struct err *e)
     return rv == DUST_OK && s->is_uploader ? mark_tail(s, e) : rv;
 }
 
-/* A shared log has no version to compare, so its history has to be checked first. */
+/* Decides whether the archive has all that the member has. A shared log has no version to compare, so its history has
+ * to be checked first. */
 static bool is_at_head(const struct shipper *s)
 {
     const struct log_cursor *end = &s->tail.header.to.at;
@@ -545,6 +604,7 @@ static bool is_at_head(const struct shipper *s)
                           : end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
 }
 
+/* Opens the member and attaches to the archive, where that is still to be done. */
 static int prepare_step(struct shipper *s, struct err *e)
 {
     int rv;
@@ -561,26 +621,29 @@ static int prepare_step(struct shipper *s, struct err *e)
             return rv;
         }
     }
+
+    /* Another member's start may have replaced this one's. It is read back once there is a snapshot. */
     if (s->now.snapshot != 0) {
         return appender_confirm_start(&s->appender, e);
     }
     return DUST_OK;
 }
 
-static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
+/* Uploads if this archiver is the uploader, has a bridge to write, or takes over. Otherwise it stays idle. */
+static int ship_unless_idle(struct shipper *s, bool *has_more, struct err *e)
 {
     bool takes_over;
     int rv;
 
     if (s->is_uploader && tail_is_stale(s)) {
-        rv = update_tail(s, e); /* this may make the member a standby */
+        rv = update_tail(s, e); /* this may make this archiver idle */
         if (rv != DUST_OK) {
             return rv;
         }
     }
     takes_over = appender_must_bridge(&s->appender);
     if (!s->is_uploader && !takes_over) {
-        rv = stand_by(s, &takes_over, e);
+        rv = check_takeover(s, &takes_over, e);
         if (rv != DUST_OK) {
             return rv;
         }
@@ -591,6 +654,7 @@ static int ship_or_stand_by(struct shipper *s, bool *has_more, struct err *e)
     return DUST_OK;
 }
 
+/* Does the shipper's work for one tick. Sets *has_more if the next step is not to wait for a tick. */
 static int step(struct shipper *s, bool *has_more, struct err *e)
 {
     int rv = prepare_step(s, e);
@@ -603,7 +667,7 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
     }
     if (is_at_head(s)) {
         s->is_checked = true;
-        return tidy_up(s, e);
+        return mark_when_paused(s, e);
     }
     if (!s->is_checked) {
         rv = check_history(s, e);
@@ -611,13 +675,16 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
             return rv;
         }
     }
+
+    /* The goal has been reached, so later commits are not uploaded. */
     if (s->is_checked && s->now.has_finished) {
-        return tidy_up(s, e);
+        return mark_when_paused(s, e);
     }
-    return ship_or_stand_by(s, has_more, e);
+    return ship_unless_idle(s, has_more, e);
 }
 
-/* A step that has only attached, or only read, does not show that the target accepts objects again. */
+/* Decides whether a step without an error counts as a success. A step that has only attached, or only read, does not
+ * show that the target accepts objects again. */
 static bool has_worked(const struct shipper *s)
 {
     return s->is_attached && s->tail.exists &&
@@ -625,7 +692,8 @@ static bool has_worked(const struct shipper *s)
                ((is_at_head(s) || s->now.has_finished) && (!s->is_uploader || s->tail.is_marked)));
 }
 
-/* Returns the time of the next attempt. */
+/* Reports the result of a step, and remembers where the log ended at a failure. Returns the time of the next
+ * attempt. */
 static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
 {
     if (rv == DUST_OK && !has_worked(s)) {
@@ -643,7 +711,8 @@ static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
     return destination_note_result(s->d, JOB_LOG, rv, e);
 }
 
-/* The archive is complete without it, so a failure is not reported. */
+/* Records in the archive that this archiver is being stopped. The archive is complete without it, so a failure is not
+ * reported. */
 static void sign_off(struct shipper *s)
 {
     struct err ignored;
@@ -657,7 +726,7 @@ static void sign_off(struct shipper *s)
 void *shipper_run(void *destination)
 {
     struct destination *d = destination;
-    struct shipper s = {.d = d, .options = d->archiver->options, .patience_ms = PATIENCE_MS};
+    struct shipper s = {.d = d, .options = d->archiver->options, .takeover_delay_ms = TAKEOVER_DELAY_MS};
     uint64_t tick = 0, retry_ms = 0;
     bool has_more = false;
     struct err e;
@@ -674,8 +743,10 @@ void *shipper_run(void *destination)
         if (!destination_may_retry(d, JOB_LOG, retry_ms)) {
             continue;
         }
-        look_around(&s);
+        copy_shared_state(&s);
         rv = step(&s, &has_more, &e);
+
+        /* After any failure the tail is in doubt, so the next step attaches again, and then uploads at once. */
         if (rv != DUST_OK) {
             s.is_attached = has_more = false;
             s.uploaded_ms = 0;

@@ -56,8 +56,8 @@ struct snapshotter {
     struct snapshot_id failed;            /* its own last snapshot, if that was not finished */
 };
 
-/* While a target is full, no member can upload, so there might be no uploader. Any member whose uploads fail
- * therefore deletes what has expired, to make room. */
+/* Decides whether the shipper's uploads fail. While a target is full, no member can upload, so there might be no
+ * uploader. Any member whose uploads fail therefore deletes what has expired, to make room. */
 static bool log_is_failing(struct snapshotter *s)
 {
     bool yes;
@@ -68,6 +68,8 @@ static bool log_is_failing(struct snapshotter *s)
     return yes;
 }
 
+/* Publishes the newest complete snapshot, or NULL for none. An uploader is then not settled until its `latest` names
+ * it. */
 static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
 {
     destination_lock(s->d);
@@ -80,7 +82,8 @@ static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
 
 /* ---- uploading ---- */
 
-/* A failure is not reported here. The pieces expire with the snapshots around them. */
+/* Deletes the pieces of an unfinished snapshot. A failure is not reported, because the pieces expire with the snapshots
+ * around them. */
 static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *id, uint64_t end)
 {
     if (remove_pieces(&s->archive, id, end, NULL) == DUST_OK) {
@@ -88,7 +91,8 @@ static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *i
     }
 }
 
-/* Returns false if the log does not get there, or has a gap there. */
+/* Has the shipper upload the log up to a version without delay, and waits for that. Returns false if the log does not
+ * get there, or has a gap there. */
 static bool await_log(struct snapshotter *s, struct node_version *v)
 {
     uint64_t until = clock_ms() + LOG_WAIT_MS;
@@ -110,6 +114,7 @@ static bool await_log(struct snapshotter *s, struct node_version *v)
     return tail.to.head_index >= v->index && tail.chain_start <= v->index;
 }
 
+/* Writes the object that makes a snapshot visible, once its pieces and the log that it needs are in the archive. */
 static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err *e)
 {
     struct manifest *m = &c->manifest;
@@ -118,12 +123,18 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     struct buffer body = {.data = NULL};
     int rv = DUST_OK;
 
+    /* The databases were copied at different indexes, so the snapshot is of no use until the log reaches the last of
+     * them. */
     if (m->header.kind == OBJECT_MANIFEST && !await_log(s, &first)) {
         rv = err_set(e, DUST_BUSY, "the archive's log has not reached the end of the snapshot");
     } else if (m->header.kind == OBJECT_MANIFEST && !manifest_encode(m, &body)) {
         rv = out_of_memory(e);
     }
-    rv = rv == DUST_OK ? inventory_load(&s->archive, &pieces, e) : rv;
+
+    /* Something may have deleted pieces during the upload, so list them first. */
+    if (rv == DUST_OK) {
+        rv = inventory_load(&s->archive, &pieces, e);
+    }
     if (rv == DUST_OK) {
         rv = inventory_check(&s->archive, &pieces, m, e);
     }
@@ -139,7 +150,7 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     return rv;
 }
 
-/* Takes what copy_start_take has given, and closes `db`. */
+/* Uploads a whole snapshot of what copy_start_take has given, and closes `db`. */
 static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct source_list *list,
     const struct snapshot_id *previous, struct err *e)
 {
@@ -163,6 +174,8 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
         destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", v->index,
             (uint64_t)pinned->n_pages * pinned->page_size);
     }
+
+    /* The snapshot counts as failed until it is complete, so that its pieces are deleted before the next attempt. */
     s->failed = c.id;
     s->is_upload_failing = true;
     s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
@@ -171,7 +184,9 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     if (rv == DUST_FULL && c.pieces > 1) {
         remove_unfinished(s, &c.id, c.pieces); /* the log needs the room */
     }
-    rv = rv == DUST_OK ? complete_snapshot(s, &c, e) : rv;
+    if (rv == DUST_OK) {
+        rv = complete_snapshot(s, &c, e);
+    }
     if (rv == DUST_OK) {
         s->is_upload_failing = false;
         ages_note_newest(&s->maintenance.ages, &c.id, true);
@@ -182,6 +197,7 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     return rv;
 }
 
+/* Takes a snapshot of the member, and uploads it once the archived log has reached its point. */
 static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previous, struct err *e)
 {
     struct source_list list = {.at = NULL};
@@ -189,7 +205,10 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
     sqlite3 *db;
     int rv = copy_start_take(s->options, &db, &pinned, &list, e);
 
-    rv = rv == DUST_AGAIN ? DUST_BUSY : rv;
+    /* DUST_BUSY says that the member is not ready, whereas DUST_AGAIN would count as an outage of the target. */
+    if (rv == DUST_AGAIN) {
+        rv = DUST_BUSY;
+    }
     if (rv == DUST_OK && await_log(s, &pinned.version)) {
         rv = upload(s, db, &pinned, &list, previous, e);
     } else {
@@ -201,6 +220,8 @@ static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previo
 
 /* ---- deciding ---- */
 
+/* Decides whether a new snapshot is needed: none leads to the end of the log, or the newest is old and the log has
+ * grown since. */
 static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest)
 {
     const struct header *tail = &s->progress.tail;
@@ -216,27 +237,28 @@ static bool is_unfinished(
     return snapshot_list_find(complete, id) == NULL && !snapshot_id_equal(id, &s->failed);
 }
 
-/* Has an unfinished snapshot grown lately? */
+/* Decides whether another archiver is uploading a snapshot, by whether an unfinished one has grown lately. */
 static bool another_is_uploading(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
-    uint64_t count = 0, patience_ms = OWN_STALLED_MS;
+    uint64_t count = 0, stalled_after_ms = OWN_STALLED_MS;
     uint64_t least_index = complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
 
     for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
         if (is_unfinished(s, complete, &p->id) && p->id.index >= least_index) {
             count += p->pieces;
-            patience_ms = p->id.member != s->member ? STALLED_MS : patience_ms;
+            stalled_after_ms = p->id.member != s->member ? STALLED_MS : stalled_after_ms;
         }
     }
     if (count != s->pieces_seen) {
         s->pieces_seen = count;
         s->pieces_seen_ms = clock_ms();
     }
-    return count != 0 && clock_ms() - s->pieces_seen_ms < patience_ms;
+    return count != 0 && clock_ms() - s->pieces_seen_ms < stalled_after_ms;
 }
 
-/* With several databases, the pieces of an expired snapshot may still be in use. */
+/* Deletes the pieces of unfinished snapshots: this member's own, and other members' after a day. With several databases
+ * it spares older pieces, because those of an expired snapshot may still be in use. */
 static void remove_abandoned(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
@@ -253,14 +275,18 @@ static void remove_abandoned(
     }
 }
 
-/* The complete snapshots are listed again after the pieces, so that none is taken for an unfinished one. */
+/* Takes the snapshot that is due, unless another archiver is doing so, or has completed one since the survey. An idle
+ * archiver leaves it to the uploader for a while. */
 static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_complete, struct err *e)
 {
     struct snapshot_list pieces = {.at = NULL}, complete = {.at = NULL};
     bool is_ours = s->progress.is_uploader || s->is_last_round || clock_ms() - s->due_since_ms >= STALLED_MS;
     int rv = archive_list_pieces(&s->archive, 0, &pieces, e);
 
-    rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
+    /* The complete snapshots are listed again after the pieces, so that none is taken for an unfinished one. */
+    if (rv == DUST_OK) {
+        rv = archive_list_snapshots(&s->archive, &complete, e);
+    }
     if (rv == DUST_OK && !another_is_uploading(s, &complete, &pieces) && is_ours && complete.n <= n_complete) {
         remove_abandoned(s, &complete, &pieces);
         rv = take_snapshot(s, complete.n != 0 ? &complete.at[complete.n - 1].id : NULL, e);
@@ -270,7 +296,7 @@ static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_com
     return rv;
 }
 
-/* DUST_NOTFOUND: the generation is gone. */
+/* Checks that the generation still exists. If not, it tells the shipper to attach again, and returns DUST_NOTFOUND. */
 static int check_generation(struct snapshotter *s, struct err *e)
 {
     struct header h;
@@ -286,7 +312,8 @@ static int check_generation(struct snapshotter *s, struct err *e)
     return rv;
 }
 
-static void rest(struct snapshotter *s)
+/* Plans the next survey, after one that has found nothing to do. */
+static void plan_next_survey(struct snapshotter *s)
 {
     s->due_since_ms = 0;
     s->is_upload_failing = false;
@@ -298,6 +325,7 @@ static void rest(struct snapshotter *s)
     destination_unlock(s->d);
 }
 
+/* Looks at the archive, and does what is due: the review of the retention, the check, the expiry and a new snapshot. */
 static int survey(struct snapshotter *s, struct err *e)
 {
     struct snapshot_list complete = {.at = NULL};
@@ -305,8 +333,12 @@ static int survey(struct snapshotter *s, struct err *e)
     struct err check_error;
     int checked, rv = check_generation(s, e);
 
-    rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
-    rv = rv == DUST_OK ? maintenance_review(&s->maintenance, &complete, e) : rv;
+    if (rv == DUST_OK) {
+        rv = archive_list_snapshots(&s->archive, &complete, e);
+    }
+    if (rv == DUST_OK) {
+        rv = maintenance_review(&s->maintenance, &complete, e);
+    }
     if (rv != DUST_OK) {
         snapshot_list_free(&complete);
         return rv;
@@ -324,15 +356,20 @@ static int survey(struct snapshotter *s, struct err *e)
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
         int taken;
 
-        s->due_since_ms = s->due_since_ms != 0 ? s->due_since_ms : clock_ms();
+        /* Look again soon while a snapshot is due, but less often the longer that lasts. */
+        if (s->due_since_ms == 0) {
+            s->due_since_ms = clock_ms();
+        }
         s->next_survey_ms = clock_ms() + SURVEY_SOON_MS + (clock_ms() - s->due_since_ms) / 20;
         s->idle_until_ms = 0;
         taken = take_snapshot_unless_another_does(s, complete.n, rv == DUST_OK ? e : NULL);
-        rv = rv == DUST_OK ? taken : rv;
+        if (rv == DUST_OK) {
+            rv = taken;
+        }
     } else if (rv == DUST_OK && checked != DUST_OK) {
         rv = err_set(e, checked, "%s", check_error.text);
     } else if (rv == DUST_OK) {
-        rest(s);
+        plan_next_survey(s);
     }
     snapshot_list_free(&complete);
     return rv;
@@ -341,7 +378,7 @@ static int survey(struct snapshotter *s, struct err *e)
 /* ---- the thread ---- */
 
 /* Copies the shared state, and takes a snapshot that was handed over. Returns whether there is anything to do. */
-static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *pinned)
+static bool copy_shared_state(struct snapshotter *s, sqlite3 **handed, struct pinned *pinned)
 {
     struct destination *d = s->d;
     const struct progress *now = &d->progress;
@@ -360,6 +397,8 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     *pinned = d->handed_snapshot;
     d->handed = NULL;
     destination_unlock(d);
+
+    /* What was learned about one generation does not hold for another. */
     if (s->archive.generation.number != s->progress.generation.number) {
         s->maintenance = (struct maintenance){.d = d, .archive = &s->archive, .member = s->member};
         s->checker = (struct checker){.d = d, .archive = &s->archive, .maintenance = &s->maintenance};
@@ -369,12 +408,15 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     if (has_changed || (is_wanted && s->due_since_ms == 0)) {
         s->next_survey_ms = s->idle_until_ms = 0;
     }
+
+    /* A survey is due after the short pause if the log has grown or is failing, and otherwise after the long one. */
     return *handed != NULL ||
            (is_possible && clock_ms() >= s->next_survey_ms &&
                (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tail.to.at.index != s->surveyed_index));
 }
 
-/* Each attempt repeats its requests. In an outage, the shipper's single ones are enough to notice the end. */
+/* Decides whether it is time for another attempt. Each attempt repeats its requests. In an outage, the shipper's single
+ * ones are enough to notice the end. */
 static bool may_retry(struct snapshotter *s, int last_result, uint64_t retry_ms)
 {
     bool is_outage = last_result == DUST_AGAIN && log_is_failing(s);
@@ -402,7 +444,7 @@ void *snapshotter_run(void *destination)
         struct pinned pinned;
         sqlite3 *handed;
 
-        if (look_around(&s, &handed, &pinned) && (handed != NULL || may_retry(&s, rv, retry_ms))) {
+        if (copy_shared_state(&s, &handed, &pinned) && (handed != NULL || may_retry(&s, rv, retry_ms))) {
             rv = handed != NULL ? upload(&s, handed, &pinned, NULL, NULL, &e) : survey(&s, &e);
             /* A survey that only waits does not show that snapshots work again. */
             retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;

@@ -47,7 +47,8 @@ void tracked_db_release(struct tracked_db *db)
     db->schema = NULL;
 }
 
-/* Only these tables are compared, and only their pages have parents. */
+/* Decides whether the object is a table whose rows are reported. Only these tables are compared, and only their pages
+ * have parents. */
 static bool is_tracked(const struct tracked_db *db, const struct schema_object *o)
 {
     return o != NULL && o->root != 0 && (db->shows_internal || !o->has_internal_rows);
@@ -55,7 +56,7 @@ static bool is_tracked(const struct tracked_db *db, const struct schema_object *
 
 /* ---- scanning ---- */
 
-/* The type of its root tells what kind of tree it is, so the definition is not needed. */
+/* Walks one table's whole tree, to record the parent of each of its pages. */
 static int scan_table(struct tree_walk *w, uint32_t root, struct err *e)
 {
     uint64_t top = root;
@@ -63,13 +64,20 @@ static int scan_table(struct tree_walk *w, uint32_t root, struct err *e)
     uint8_t type = 0;
     int rv = db_file_read(w->file, root, 0, &type, 1, e);
 
+    /* The page types of a tree with rowids are odd, so the table's definition is not needed. */
     w->has_rowids = (type & 1) != 0;
     w->tops = &tops;
-    rv = rv == DUST_OK ? w->parents->set(w->parents->user, root, 0, e) : rv;
-    rv = rv == DUST_OK ? tree_walk_begin(w, e) : rv;
+    if (rv == DUST_OK) {
+        rv = w->parents->set(w->parents->user, root, 0, e);
+    }
+    if (rv == DUST_OK) {
+        rv = tree_walk_begin(w, e);
+    }
     while (rv == DUST_OK && w->has_cell) {
         rv = tree_walk_adopt_overflow(w, false, e);
-        rv = rv == DUST_OK ? tree_walk_next(w, e) : rv;
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(w, e);
+        }
     }
     w->tops = NULL;
     return rv;
@@ -81,7 +89,9 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
     int rv = db_file_open(&file, latest, e);
 
     tracked_db_release(db);
-    rv = rv == DUST_OK ? db_schema_load(&file, &d->walk, &db->parents, &db->schema, e) : rv;
+    if (rv == DUST_OK) {
+        rv = db_schema_load(&file, &d->walk, &db->parents, &db->schema, e);
+    }
     for (size_t i = 0; rv == DUST_OK && i < db->schema->n; i++) {
         rv = is_tracked(db, &db->schema->objects[i]) ? scan_table(&d->walk, db->schema->objects[i].root, e) : DUST_OK;
     }
@@ -91,6 +101,7 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
 
 /* ---- comparing ---- */
 
+/* Reports the changed rows of one table. `old` is NULL for a created table, and `new` for a dropped one. */
 static int compare_table(
     const struct comparison *c, struct schema_object *old, struct schema_object *new, struct err *e)
 {
@@ -106,6 +117,9 @@ static int compare_table(
     old = is_tracked(c->db, old) ? old : NULL;
     new = is_tracked(c->db, new) ? new : NULL;
     named = new != NULL ? new : old;
+
+    /* A change anywhere in a tree makes its root dirty. So a table with the same clean root and definition is
+     * unchanged. */
     if (named == NULL || (old != NULL && new != NULL && old->root == new->root && !is_dirty(pair.marks, old->root) &&
                              (old == new || strcmp(old->sql, new->sql) == 0))) {
         return DUST_OK;
@@ -115,10 +129,13 @@ static int compare_table(
     pair.before.root = old != NULL ? old->root : 0;
     pair.after.root = new != NULL ? new->root : 0;
     rv = old != NULL ? schema_object_table(old, c->before.encoding, &pair.before.table, e) : DUST_OK;
-    rv = rv == DUST_OK && new != NULL ? schema_object_table(new, c->after.encoding, &pair.after.table, e) : rv;
+    if (rv == DUST_OK && new != NULL) {
+        rv = schema_object_table(new, c->after.encoding, &pair.after.table, e);
+    }
     return rv == DUST_OK ? table_diff_run(&c->decoder->tables, &pair, e) : rv;
 }
 
+/* Compares the tables of two matched schemas, by merging the two lists in the order of their names. */
 static int compare_tables(
     const struct comparison *c, const struct db_schema *before, const struct db_schema *after, struct err *e)
 {
@@ -127,6 +144,7 @@ static int compare_tables(
 
     while (rv == DUST_OK && (i < before->n || k < after->n)) {
         if (i < before->n && (k == after->n || strcmp(before->by_name[i]->name, after->by_name[k]->name) <= 0)) {
+            /* A table that still exists is compared when its new name comes up. */
             rv = before->by_name[i]->other == NULL ? compare_table(c, before->by_name[i], NULL, e) : DUST_OK;
             i++;
         } else {
@@ -168,6 +186,8 @@ static int compare_in_same_schema(const struct comparison *c, struct err *e)
     return rv;
 }
 
+/* Handles a transaction that has changed sqlite_schema: loads the new schema, reports how it differs, and then the
+ * rows. */
 static int compare_in_new_schema(const struct comparison *c, struct err *e)
 {
     struct db_schema *old = c->db->schema, *new;
@@ -177,9 +197,15 @@ static int compare_in_new_schema(const struct comparison *c, struct err *e)
         return rv;
     }
     rv = db_schema_match(old, new, &c->after, &c->decoder->marks, e);
-    rv = rv == DUST_OK ? db_schema_report(old, new, c->db->shows_internal, c->sink, e) : rv;
-    rv = rv == DUST_OK ? report_pragmas(c, e) : rv;
-    rv = rv == DUST_OK ? compare_tables(c, old, new, e) : rv;
+    if (rv == DUST_OK) {
+        rv = db_schema_report(old, new, c->db->shows_internal, c->sink, e);
+    }
+    if (rv == DUST_OK) {
+        rv = report_pragmas(c, e);
+    }
+    if (rv == DUST_OK) {
+        rv = compare_tables(c, old, new, e);
+    }
     db_schema_free(old);
     c->db->schema = new;
     return rv;
@@ -191,13 +217,24 @@ int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_ve
     struct comparison c = {.decoder = d, .db = db, .sink = sink};
     int rv = db->has_parents ? DUST_OK : decoder_scan(d, db, before, e);
 
-    rv = rv == DUST_OK ? db_file_open(&c.before, before, e) : rv;
-    rv = rv == DUST_OK ? db_file_open(&c.after, after, e) : rv;
-    rv = rv == DUST_OK && db->schema == NULL ? db_schema_load(&c.before, &d->walk, NULL, &db->schema, e) : rv;
-    rv = rv == DUST_OK ? marks_set(&d->marks, &c.before, &c.after, written, &db->parents, e) : rv;
     if (rv == DUST_OK) {
+        rv = db_file_open(&c.before, before, e);
+    }
+    if (rv == DUST_OK) {
+        rv = db_file_open(&c.after, after, e);
+    }
+    if (rv == DUST_OK && db->schema == NULL) {
+        rv = db_schema_load(&c.before, &d->walk, NULL, &db->schema, e);
+    }
+    if (rv == DUST_OK) {
+        rv = marks_set(&d->marks, &c.before, &c.after, written, &db->parents, e);
+    }
+    if (rv == DUST_OK) {
+        /* Page 1 is the root of sqlite_schema, so the schema is unchanged unless that page is dirty. */
         rv = is_dirty(&d->marks, 1) ? compare_in_new_schema(&c, e) : compare_in_same_schema(&c, e);
     }
+
+    /* A comparison that has failed may have updated only some of the parents. */
     db->has_parents = rv == DUST_OK;
     if (rv != DUST_OK) {
         tracked_db_release(db);

@@ -12,7 +12,9 @@
 #define ROOT_WITHOUT_ROWID 3
 #define COLUMNS_MAX 32767
 
-enum { XINFO_NAME = 1, XINFO_TYPE = 2, XINFO_DEFAULT = 4, XINFO_KEY = 5, XINFO_HIDDEN = 6 };
+enum { XINFO_ID = 0, XINFO_NAME = 1, XINFO_TYPE = 2, XINFO_DEFAULT = 4, XINFO_KEY = 5, XINFO_HIDDEN = 6 };
+enum { INDEX_XINFO_FIELD = 0, INDEX_XINFO_COLUMN = 1, INDEX_XINFO_IS_KEY = 5 };
+enum { INDEX_LIST_NAME = 1, INDEX_LIST_ORIGIN = 3 };
 enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 };
 
 struct definer {
@@ -28,7 +30,8 @@ struct definer {
 
 typedef int (*take_row_fn)(struct definer *d, sqlite3_stmt *stmt);
 
-/* It frees `sql`. This and the functions below return SQLite's result codes. */
+/* Runs a query, calls `take` for each row, and frees `sql`. This and the functions below return SQLite's result
+ * codes. */
 static int for_each_row(struct definer *d, char *sql, take_row_fn take)
 {
     sqlite3_stmt *stmt = NULL;
@@ -48,16 +51,21 @@ static int compare_nothing(void *user, int len_a, const void *a, int len_b, cons
     return 0;
 }
 
+/* Supplies a dummy for any collation that the definition names. */
 static void add_collation(void *user, sqlite3 *db, int encoding, const char *name)
 {
     sqlite3_create_collation(db, name, encoding, user, compare_nothing);
 }
 
+/* Opens a new database in memory whose only table has the definition, and the given root page. */
 static int open_with_root(struct definer *d, int root)
 {
     static const char *const encodings[] = {
         [SQLITE_UTF8] = "UTF-8", [SQLITE_UTF16LE] = "UTF-16le", [SQLITE_UTF16BE] = "UTF-16be"};
     const char *name = d->table->name;
+
+    /* The tables a and b only supply the pages 2 and 3, with one record each. The definition replaces them in the
+     * schema. */
     char *sql = sqlite3_mprintf("PRAGMA page_size = 512; PRAGMA encoding = %Q;"
                                 "CREATE TABLE a(x); CREATE TABLE b(x PRIMARY KEY) WITHOUT ROWID;"
                                 "INSERT INTO a VALUES (0); INSERT INTO b VALUES (0); PRAGMA writable_schema = ON;"
@@ -68,9 +76,16 @@ static int open_with_root(struct definer *d, int root)
 
     sqlite3_close(d->db);
     rc = sqlite3_open_v2(":memory:", &d->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, "unix");
-    rc = rc == SQLITE_OK ? sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL) : rc;
-    rc = rc == SQLITE_OK ? sqlite3_collation_needed(d->db, NULL, add_collation) : rc;
-    rc = rc != SQLITE_OK ? rc : sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+    if (rc == SQLITE_OK) {
+        /* A defensive connection cannot write to sqlite_master. */
+        rc = sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_collation_needed(d->db, NULL, add_collation);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+    }
     sqlite3_free(sql);
     return rc;
 }
@@ -87,6 +102,7 @@ static bool has_real_affinity(const char *type)
     return strcasestr(type, "REAL") != NULL || strcasestr(type, "FLOA") != NULL || strcasestr(type, "DOUB") != NULL;
 }
 
+/* Adds a row of PRAGMA table_xinfo to the table's columns, and notes whether it has a default or is in the key. */
 static int take_column(struct definer *d, sqlite3_stmt *stmt)
 {
     const char *name = (const char *)sqlite3_column_text(stmt, XINFO_NAME),
@@ -97,6 +113,7 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     unsigned i = t->n_columns;
     struct db_column *longer;
 
+    /* A virtual generated column has no field in the record. */
     if (hidden == HIDDEN_VIRTUAL) {
         return SQLITE_OK;
     }
@@ -107,19 +124,25 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     t->columns = longer;
     t->columns[t->n_columns++] =
         (struct db_column){strdup(name), hidden == HIDDEN_STORED, has_real_affinity(type), i, {.type = SQLITE_NULL}};
+
+    /* The place goes into the high half, so that sorting these numbers gives the order of the key. */
     if (place_in_key != 0 && !numbers_add(&d->in_key, place_in_key << 32 | i)) {
         return SQLITE_NOMEM;
     }
-    return longer[i].name != NULL && numbers_add(&d->ids, (uint64_t)sqlite3_column_int(stmt, 0)) &&
-                   (sqlite3_column_type(stmt, XINFO_DEFAULT) == SQLITE_NULL || numbers_add(&d->with_default, i))
-               ? SQLITE_OK
-               : SQLITE_NOMEM;
+    if (longer[i].name == NULL || !numbers_add(&d->ids, (uint64_t)sqlite3_column_int(stmt, XINFO_ID))) {
+        return SQLITE_NOMEM;
+    }
+    if (sqlite3_column_type(stmt, XINFO_DEFAULT) != SQLITE_NULL && !numbers_add(&d->with_default, i)) {
+        return SQLITE_NOMEM;
+    }
+    return SQLITE_OK;
 }
 
-/* Only a table WITHOUT ROWID is an index too. A column can be in its key twice, with two collations. */
+/* Takes a column's place in the record from a row of PRAGMA index_xinfo. Only a table WITHOUT ROWID has such rows,
+ * because it is an index too. */
 static int take_field(struct definer *d, sqlite3_stmt *stmt)
 {
-    uint64_t id = (uint64_t)sqlite3_column_int(stmt, 1);
+    uint64_t id = (uint64_t)sqlite3_column_int(stmt, INDEX_XINFO_COLUMN);
     struct db_table *t = d->table;
     unsigned column = (unsigned)numbers_up_to(&d->ids, id) - 1;
 
@@ -127,22 +150,25 @@ static int take_field(struct definer *d, sqlite3_stmt *stmt)
     if (!numbers_contain(&d->ids, id)) {
         return SQLITE_CORRUPT;
     }
+
+    /* A column can be in the key twice, with two collations. Its first field counts. */
     for (unsigned i = 0; i < t->n_key; i++) {
         if (t->key[i] == column) {
             return SQLITE_OK;
         }
     }
-    t->columns[column].field = (unsigned)sqlite3_column_int(stmt, 0);
-    if (sqlite3_column_int(stmt, 5) != 0) {
+    t->columns[column].field = (unsigned)sqlite3_column_int(stmt, INDEX_XINFO_FIELD);
+    if (sqlite3_column_int(stmt, INDEX_XINFO_IS_KEY) != 0) {
         t->key[t->n_key++] = column;
     }
     return SQLITE_OK;
 }
 
+/* Keeps the name from a row of PRAGMA index_list if that is the index of the primary key. */
 static int take_index(struct definer *d, sqlite3_stmt *stmt)
 {
-    const char *origin = (const char *)sqlite3_column_text(stmt, 3);
-    const char *name = (const char *)sqlite3_column_text(stmt, 1);
+    const char *origin = (const char *)sqlite3_column_text(stmt, INDEX_LIST_ORIGIN);
+    const char *name = (const char *)sqlite3_column_text(stmt, INDEX_LIST_NAME);
 
     if (origin == NULL || name == NULL || strcmp(origin, "pk") != 0 || d->key_index != NULL) {
         return SQLITE_OK;
@@ -158,6 +184,7 @@ static int compare_places(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
+/* Sets the table's declared key, and the key by which its rows are stored. */
 static int find_key(struct definer *d)
 {
     struct db_table *t = d->table;
@@ -178,13 +205,18 @@ static int find_key(struct definer *d)
         t->declared_key[t->n_declared_key++] = (uint32_t)d->in_key.at[i];
     }
     rc = for_each_row(d, sqlite3_mprintf("PRAGMA index_xinfo(%Q)", t->name), take_field);
-    rc = rc == SQLITE_OK ? for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index) : rc;
+    if (rc == SQLITE_OK) {
+        rc = for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index);
+    }
+
+    /* A primary key of one column that has no index is an INTEGER PRIMARY KEY, and so the rowid itself. */
     if (rc == SQLITE_OK && t->has_rowid && t->n_declared_key == 1 && d->key_index == NULL) {
         t->key[t->n_key++] = t->declared_key[0];
     }
     return rc;
 }
 
+/* Copies the row that find_defaults has selected into the `missing` values of the columns. */
 static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
 {
     for (int i = 0; i < (int)d->with_default.n; i++) {
@@ -209,8 +241,10 @@ static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
     return SQLITE_OK;
 }
 
+/* Learns what each missing field stands for, by having SQLite read a record that has only its first field. */
 static int find_defaults(struct definer *d)
 {
+    /* The first database has the root of a tree with rowids, which a table WITHOUT ROWID cannot read. */
     int rc = d->table->has_rowid ? SQLITE_OK : open_with_root(d, ROOT_WITHOUT_ROWID);
     sqlite3_str *sql;
 
@@ -241,9 +275,15 @@ int db_table_define_encoded(const char *name, const char *sql, int encoding, str
     d.table->name = strdup(name);
     d.table->has_rowid = true;
     rc = d.table->name != NULL ? open_with_root(&d, ROOT_WITH_ROWID) : SQLITE_NOMEM;
-    rc = rc == SQLITE_OK ? for_each_row(&d, sqlite3_mprintf("PRAGMA table_xinfo(%Q)", name), take_column) : rc;
-    rc = rc == SQLITE_OK ? find_key(&d) : rc;
-    rc = rc == SQLITE_OK && d.with_default.n != 0 ? find_defaults(&d) : rc;
+    if (rc == SQLITE_OK) {
+        rc = for_each_row(&d, sqlite3_mprintf("PRAGMA table_xinfo(%Q)", name), take_column);
+    }
+    if (rc == SQLITE_OK) {
+        rc = find_key(&d);
+    }
+    if (rc == SQLITE_OK && d.with_default.n != 0) {
+        rc = find_defaults(&d);
+    }
     if (rc != SQLITE_OK) {
         rv = rc == SQLITE_NOMEM ? out_of_memory(e)
                                 : err_set(e, DUST_CORRUPT, "SQLite %s cannot read the definition of the table %s: %s",

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #define LOOK_AHEAD 8u
+#define CELL_BITS 16 /* a cell's place is its page's number, and then its index in so many bits */
 #define NEW_SIDE ((uint64_t)1 << 63)
 
 enum { KEY_HASH = 0, KEY_NUMBER = 2, KEY_PLACE };           /* the words of an item in `by_key` */
@@ -23,7 +24,7 @@ void table_diff_free(struct table_diff *d)
     btree_page_free(&d->new_page);
 }
 
-/* Is it certain, without reading more, that they are the same row with the same values? */
+/* Decides whether it is certain, without reading more, that two cells are the same row with the same values. */
 static bool is_stored_alike(const struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new)
 {
     return d->is_same_layout && old->rowid == new->rowid && old->size == new->size &&
@@ -32,7 +33,8 @@ static bool is_stored_alike(const struct table_diff *d, const struct btree_cell 
            memcmp(old->local, new->local, old->local_size) == 0;
 }
 
-/* The cells have the same key, or one is NULL. */
+/* Decodes two cells with the same key, and reports them unless their values are equal. One may be NULL, for an insert
+ * or a delete. */
 static int report(struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new, struct err *e)
 {
     const struct table_pair *p = d->pair;
@@ -41,10 +43,12 @@ static int report(struct table_diff *d, const struct btree_cell *old, const stru
     bool is_equal = false;
     int rv = old != NULL ? record_decode(&d->old_record, p->before.table, old, e) : DUST_OK;
 
-    rv = rv == DUST_OK && new != NULL ? record_decode(&d->new_record, p->after.table, new, e) : rv;
-    rv = rv == DUST_OK && old != NULL && new != NULL
-             ? column_map_compare(&d->columns, change.before, change.after, &is_equal, e)
-             : rv;
+    if (rv == DUST_OK && new != NULL) {
+        rv = record_decode(&d->new_record, p->after.table, new, e);
+    }
+    if (rv == DUST_OK && old != NULL && new != NULL) {
+        rv = column_map_compare(&d->columns, change.before, change.after, &is_equal, e);
+    }
     return rv == DUST_OK && !is_equal ? p->sink->row(p->sink->user, &change, e) : rv;
 }
 
@@ -58,8 +62,8 @@ static int begin_walks(struct table_diff *d, const struct page_parents *parents,
 
 /* ---- by rowid ---- */
 
-/* The old and the new row have the same rowid. They may still be different rows, because SQLite reuses rowids and a
- * rebuild renumbers them. */
+/* Decides whether the walks' rows, which have the same rowid, are the same row. They may not be, because SQLite reuses
+ * rowids and a rebuild renumbers them. */
 static int check_same_row(struct table_diff *d, bool *is_same, struct err *e)
 {
     const struct table_pair *p = d->pair;
@@ -93,12 +97,15 @@ static int seek(struct table_diff *d, struct tree_walk *w, struct tree_walk *oth
     if (rv != DUST_OK || !w->has_cell || w->cell.rowid != rowid) {
         return rv;
     }
+
+    /* Most rows of a changed page are unchanged, so both walks pass over the equal ones that follow. */
     if (d->is_same_layout) {
         tree_walk_skip_equal(w, other);
     }
     return check_same_row(d, is_found, e);
 }
 
+/* Makes the first pass over the two trees, which reports the old rows that the new tree lacks. */
 static int report_deleted_rowids(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, NULL, e);
@@ -107,12 +114,17 @@ static int report_deleted_rowids(struct table_diff *d, struct err *e)
         bool is_kept;
 
         rv = seek(d, &d->new, &d->old, &is_kept, e);
-        rv = rv == DUST_OK && !is_kept ? report(d, &d->old.cell, NULL, e) : rv;
-        rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
+        if (rv == DUST_OK && !is_kept) {
+            rv = report(d, &d->old.cell, NULL, e);
+        }
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(&d->old, e);
+        }
     }
     return rv;
 }
 
+/* Makes the second pass, which reports the inserts and updates, and records the parents of the new tree's pages. */
 static int report_other_rowids(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, d->pair->parents, e);
@@ -122,16 +134,23 @@ static int report_other_rowids(struct table_diff *d, struct err *e)
 
         rv = seek(d, &d->old, &d->new, &existed, e);
         is_alike = existed && is_stored_alike(d, &d->old.cell, &d->new.cell);
-        rv = rv == DUST_OK ? tree_walk_adopt_overflow(&d->new, is_alike, e) : rv;
-        rv = rv == DUST_OK && !is_alike ? report(d, existed ? &d->old.cell : NULL, &d->new.cell, e) : rv;
-        rv = rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
+        if (rv == DUST_OK) {
+            /* An unchanged row may have moved to another leaf, which is then the parent of its first overflow page. */
+            rv = tree_walk_adopt_overflow(&d->new, is_alike, e);
+        }
+        if (rv == DUST_OK && !is_alike) {
+            rv = report(d, existed ? &d->old.cell : NULL, &d->new.cell, e);
+        }
+        if (rv == DUST_OK) {
+            rv = tree_walk_next(&d->new, e);
+        }
     }
     return rv;
 }
 
 /* ---- by primary key ---- */
 
-/* Several rows can have a key with NULL in it, so their rowid counts too. */
+/* Adds the row's declared key to a hash. Several rows can have a key with NULL in it, so their rowid counts too. */
 static int hash_key(const struct row *row, crypto_generichash_state *hash, struct err *e)
 {
     const struct sql_value rowid = {.type = SQLITE_INTEGER, .integer = row->rowid};
@@ -154,18 +173,24 @@ static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number,
 {
     const struct db_table *table = w == &d->old ? d->pair->before.table : d->pair->after.table;
     struct sort_item item = {{[KEY_NUMBER] = number | (w == &d->new ? NEW_SIDE : 0),
-        [KEY_PLACE] = (uint64_t)w->cell.page << 16 | w->cell.index}};
+        [KEY_PLACE] = (uint64_t)w->cell.page << CELL_BITS | w->cell.index}};
     crypto_generichash_state hash;
     int rv = record_decode(&d->old_record, table, &w->cell, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The hash fills the first two words, so sorting puts the old and the new row of a key side by side. */
     crypto_generichash_init(&hash, NULL, 0, 2 * sizeof *item.words);
     rv = hash_key(&d->old_record.row, &hash, e);
     crypto_generichash_final(&hash, (uint8_t *)&item.words[KEY_HASH], 2 * sizeof *item.words);
-    rv = rv == DUST_OK ? sorter_add(&d->by_key, &item, e) : rv;
-    rv = rv == DUST_OK ? tree_walk_adopt_overflow(w, false, e) : rv;
+    if (rv == DUST_OK) {
+        rv = sorter_add(&d->by_key, &item, e);
+    }
+    if (rv == DUST_OK) {
+        rv = tree_walk_adopt_overflow(w, false, e);
+    }
     return rv == DUST_OK ? tree_walk_next(w, e) : rv;
 }
 
@@ -189,10 +214,13 @@ static int skip_both(struct table_diff *d, struct err *e)
 {
     int rv = tree_walk_adopt_overflow(&d->new, true, e);
 
-    rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
+    if (rv == DUST_OK) {
+        rv = tree_walk_next(&d->old, e);
+    }
     return rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
 }
 
+/* Walks both trees, and sorts the rows that may have changed by the hashes of their keys. */
 static int collect_keys(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, d->pair->parents, e);
@@ -205,15 +233,20 @@ static int collect_keys(struct table_diff *d, struct err *e)
             continue;
         }
         if (has_both) {
+            /* After an insert or a delete, one walk waits for the other, so that equal rows meet again and need no
+             * hash. */
             takes_old = !comes_soon(d, &d->new, &d->old);
             takes_new = !takes_old || !comes_soon(d, &d->old, &d->new);
         }
         rv = takes_old ? set_aside(d, &d->old, number, e) : DUST_OK;
-        rv = rv == DUST_OK && takes_new ? set_aside(d, &d->new, number, e) : rv;
+        if (rv == DUST_OK && takes_new) {
+            rv = set_aside(d, &d->new, number, e);
+        }
     }
     return rv == DUST_OK ? sorter_sort(&d->by_key, e) : rv;
 }
 
+/* Queues one change for the second sort, which puts the deletes first and restores the order of the walks. */
 static int add_in_order(struct table_diff *d, const struct sort_item *old, const struct sort_item *new, struct err *e)
 {
     const struct sort_item item = {{[ORDER_IS_KEPT] = new != NULL,
@@ -224,7 +257,8 @@ static int add_in_order(struct table_diff *d, const struct sort_item *old, const
     return sorter_add(&d->in_order, &item, e);
 }
 
-/* Of two items with one key, the old one comes first. */
+/* Turns the sorted keys into changes: an old and a new item with one hash are a pair, and any other is a delete or an
+ * insert. Of two items with one key, the old one comes first. */
 static int pair_keys(struct table_diff *d, struct err *e)
 {
     struct sort_item old = {{0}}, item;
@@ -236,7 +270,9 @@ static int pair_keys(struct table_diff *d, struct err *e)
         bool is_pair = has_old && is_new && memcmp(old.words, item.words, 2 * sizeof *item.words) == 0;
 
         rv = has_old && !is_pair ? add_in_order(d, &old, NULL, e) : DUST_OK;
-        rv = rv == DUST_OK && is_new ? add_in_order(d, is_pair ? &old : NULL, &item, e) : rv;
+        if (rv == DUST_OK && is_new) {
+            rv = add_in_order(d, is_pair ? &old : NULL, &item, e);
+        }
         has_old = !is_new;
         old = item;
     }
@@ -247,13 +283,14 @@ static int pair_keys(struct table_diff *d, struct err *e)
     return rv == DUST_OK ? sorter_sort(&d->in_order, e) : rv;
 }
 
+/* Reads the cell at a place that set_aside has noted. The page is kept for the next call. */
 static int load_cell(
     struct btree_page *page, const struct tree_walk *w, uint64_t place, struct btree_cell *out, struct err *e)
 {
-    uint32_t number = (uint32_t)(place >> 16);
+    uint32_t number = (uint32_t)(place >> CELL_BITS);
     int rv = page->number != number ? btree_page_load(page, w->file, number, w->has_rowids, e) : DUST_OK;
 
-    return rv == DUST_OK ? btree_page_cell(page, place & 0xffff, out, e) : rv;
+    return rv == DUST_OK ? btree_page_cell(page, place & ((1u << CELL_BITS) - 1), out, e) : rv;
 }
 
 static int report_item(struct table_diff *d, const struct sort_item *item, struct err *e)
@@ -262,16 +299,23 @@ static int report_item(struct table_diff *d, const struct sort_item *item, struc
     struct btree_cell old, new;
     int rv = old_place != 0 ? load_cell(&d->old_page, &d->old, old_place, &old, e) : DUST_OK;
 
-    rv = rv == DUST_OK && new_place != 0 ? load_cell(&d->new_page, &d->new, new_place, &new, e) : rv;
+    if (rv == DUST_OK && new_place != 0) {
+        rv = load_cell(&d->new_page, &d->new, new_place, &new, e);
+    }
     return rv == DUST_OK ? report(d, old_place != 0 ? &old : NULL, new_place != 0 ? &new : NULL, e) : rv;
 }
 
+/* Reports the changed rows of a table whose rows are paired by their declared key. */
 static int report_keys(struct table_diff *d, struct err *e)
 {
     struct sort_item item;
     int rv = collect_keys(d, e), found = DUST_OK;
 
-    rv = rv == DUST_OK ? pair_keys(d, e) : rv;
+    if (rv == DUST_OK) {
+        rv = pair_keys(d, e);
+    }
+
+    /* These buffers may still hold pages of an earlier comparison. */
     d->old_page.number = d->new_page.number = 0;
     while (rv == DUST_OK && (found = sorter_next(&d->in_order, &item, e)) == DUST_OK) {
         rv = report_item(d, &item, e);
@@ -283,7 +327,8 @@ static int report_keys(struct table_diff *d, struct err *e)
 
 /* ---- the table ---- */
 
-static void aim(
+/* Sets a walk up for one side of the comparison. */
+static void set_up_walk(
     struct tree_walk *w, const struct table_side *side, const struct numbers *tops, const struct table_diff *d)
 {
     w->file = side->file;
@@ -292,7 +337,8 @@ static void aim(
     w->marks = d->is_same_layout ? d->pair->marks : NULL;
 }
 
-/* One side may be without a table. */
+/* Narrows the two trees down to where they can differ, and reports those rows, by key or by rowid. One side may be
+ * without a table. */
 static int compare_trees(
     struct table_diff *d, const struct table_side *before, const struct table_side *after, struct err *e)
 {
@@ -310,8 +356,8 @@ static int compare_trees(
     if (rv != DUST_OK) {
         return rv;
     }
-    aim(&d->old, before, &d->subtrees.old_tops, d);
-    aim(&d->new, after, &d->subtrees.new_tops, d);
+    set_up_walk(&d->old, before, &d->subtrees.old_tops, d);
+    set_up_walk(&d->new, after, &d->subtrees.new_tops, d);
     if (!has_rowids || (has_both && p->pairs_by_declared_key &&
                            (db_table_has_separate_key(before->table) || db_table_has_separate_key(after->table)))) {
         return report_keys(d, e);
@@ -335,6 +381,8 @@ int table_diff_run(struct table_diff *d, const struct table_pair *pair, struct e
     if (has_both && (pair->pairs_by_declared_key ? d->columns.has_same_declared_key : d->columns.has_same_key)) {
         return compare_trees(d, before, after, e);
     }
+
+    /* Without a common key no row has a partner, so all old rows are deletes and all new ones inserts. */
     rv = before->table != NULL ? compare_trees(d, before, &no_after, e) : DUST_OK;
     return rv == DUST_OK && after->table != NULL ? compare_trees(d, &no_before, after, e) : rv;
 }

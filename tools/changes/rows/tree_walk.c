@@ -7,6 +7,7 @@ void tree_walk_free(struct tree_walk *w)
     }
 }
 
+/* Descends into a page, unless its subtree is in both versions. */
 static int enter(struct tree_walk *w, uint32_t page, struct err *e)
 {
     if (w->marks != NULL && marks_of(w->marks, page) == PAGE_SHARED) {
@@ -25,10 +26,13 @@ static int enter_child(struct tree_walk *w, const struct btree_page *page, unsig
     uint32_t child;
     int rv = btree_page_child(page, i, &child, e);
 
-    rv = rv == DUST_OK && w->parents != NULL ? w->parents->set(w->parents->user, child, page->number, e) : rv;
+    if (rv == DUST_OK && w->parents != NULL) {
+        rv = w->parents->set(w->parents->user, child, page->number, e);
+    }
     return rv == DUST_OK ? enter(w, child, e) : rv;
 }
 
+/* Makes cell `i` the walk's present row. */
 static int take_cell(struct tree_walk *w, const struct btree_page *page, unsigned i, struct err *e)
 {
     int64_t previous = w->cell.rowid;
@@ -37,6 +41,8 @@ static int take_cell(struct tree_walk *w, const struct btree_page *page, unsigne
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* A sound tree has no more pages than the file, and its rowids ascend, which the merge relies on. */
     if (btree_cell_overflow_pages(&w->cell) > w->pages_left ||
         (w->has_rowids && w->has_cell && w->cell.rowid <= previous)) {
         return damaged_page(page->number, e);
@@ -60,6 +66,9 @@ int tree_walk_next(struct tree_walk *w, struct err *e)
         }
         level = &w->levels[w->depth - 1];
         step = level->next++;
+
+        /* On an interior page, even steps are children and odd ones cells. Those cells are rows only in a tree without
+         * rowids. */
         if (step >= (level->page.is_leaf ? level->page.n_cells : 2 * level->page.n_cells + 1)) {
             w->depth--;
         } else if (level->page.is_leaf) {
@@ -104,7 +113,9 @@ int tree_walk_adopt_overflow(const struct tree_walk *w, bool is_unchanged, struc
         uint32_t parent = page;
 
         rv = overflow_next(w->file, parent, &page, e);
-        rv = rv == DUST_OK ? w->parents->set(w->parents->user, page, parent, e) : rv;
+        if (rv == DUST_OK) {
+            rv = w->parents->set(w->parents->user, page, parent, e);
+        }
     }
     return rv;
 }

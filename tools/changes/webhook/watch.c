@@ -23,9 +23,12 @@ static bool find_waiting(const struct watch *w, const struct election *el, uint6
         feed_reader_close(reader);
     }
     *time_us = piece.time_us;
+
+    /* Changes that this member's feed no longer has are waiting too. */
     return rv == DUST_OK || rv == DUST_STALE;
 }
 
+/* Returns the age of the oldest change that has not been delivered, or 0 if there is none. */
 static uint32_t measure_lag_s(struct watch *w, const struct election *el)
 {
     uint64_t time_us, now_us = wall_clock_us();
@@ -34,7 +37,11 @@ static uint32_t measure_lag_s(struct watch *w, const struct election *el)
         w->waiting_ms = 0;
         return 0;
     }
-    w->waiting_ms = w->waiting_ms != 0 ? w->waiting_ms : clock_ms();
+    if (w->waiting_ms == 0) {
+        w->waiting_ms = clock_ms();
+    }
+
+    /* Its commit time is not known, so count from when changes were first seen to wait. */
     if (time_us == 0) {
         return (uint32_t)((clock_ms() - w->waiting_ms) / 1000);
     }
@@ -70,7 +77,9 @@ void watch_finish(const struct election *el)
 
 void watch_note_failure(struct watch *w, const struct election *el, uint32_t cause, const struct err *e)
 {
-    w->failing_ms = w->failing_ms != 0 ? w->failing_ms : clock_ms();
+    if (w->failing_ms == 0) {
+        w->failing_ms = clock_ms();
+    }
     w->failed_at = el->delivered;
     w->cause = cause;
     snprintf(w->problem, sizeof w->problem, "%.*s", (int)sizeof w->problem - 1, e->text);
