@@ -7,6 +7,7 @@ import os
 import shutil
 import statistics
 import subprocess
+import sys
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -146,7 +147,8 @@ def node_modules() -> Path | None:
 def node(opt: argparse.Namespace, folder: str) -> Report:
     modules = node_modules()
     if modules is None:
-        return Report("Node was not measured: `./tools/check clients` builds its driver.")
+        print("Node is not measured: `./tools/check clients` builds its driver.", file=sys.stderr)
+        return Report()
     with contextlib.ExitStack() as stack:
         sides = start_sides(stack, folder, min(NODE_MEBIBYTES, opt.megabytes), os.path.join(HERE, "requests.js"),
                             ("node",), NODE_PATH=str(modules))

@@ -112,7 +112,7 @@ def flushes(opt: argparse.Namespace, folder: str) -> str:
         mebibytes = (standby.bytes_written() - before) / FLUSHES / (1 << 20)
     return (f"A flushed write of 4 KiB into a file of 32 MiB takes {number(flush_s * 1000)} ms, or "
             f"{number(flush_s / (hash_s + 2 * commit_s))} times as long as two commits and reading the file with "
-            f"BLAKE2b. A standby writes {number(mebibytes)} MiB for it.")
+            f"BLAKE2b. A waiting member writes {number(mebibytes)} MiB for it.")
 
 
 def large_file(mebibytes: int, folder: str) -> str:
