@@ -1,4 +1,5 @@
-"""The hand-over of a path from the files to the databases (tools/file_replication/databases.h), and a cluster's move to --data."""
+"""The hand-over of a path from the files to the databases (tools/file_replication/databases.h), and a cluster's move
+to --data."""
 import itertools
 import os
 import shutil
