@@ -120,6 +120,8 @@ static int await_majority(sqlite3 *db)
     return rc;
 }
 
+/* Proves with a linearizable read that a majority answers, and then looks for the program's token among the held
+ * locks. */
 int cluster_confirm(const struct file_rules *rules, const char *path)
 {
     uint64_t token = cluster_token(rules, path);
@@ -201,6 +203,7 @@ int cluster_create_again(const char *path)
     return error == 0 && n_pages > 1 ? cluster_refuse_unknown(path) : error;
 }
 
+/* Brings a plain file into the cluster, after confirming the majority and the program's lock. */
 int cluster_import(const struct file_rules *rules, const char *path)
 {
     char first[REAL_PATH_SIZE];
@@ -217,6 +220,8 @@ int cluster_import(const struct file_rules *rules, const char *path)
     if (error == 0) {
         late_arrivals_note_use(rules->member, rules->run, path);
     }
+
+    /* If the import has failed and the cluster lists a database at this path, that one was in the way. */
     return error != 0 && !names_is_member(path) && is_listed(rules, path) ? EEXIST : error;
 }
 

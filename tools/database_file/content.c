@@ -171,8 +171,10 @@ int content_copy(struct content *c, int fd)
     return error;
 }
 
+/* Saves the database as a new plain file, and deletes that again if it cannot be completed and flushed. */
 int content_export(struct content *c, const char *to)
 {
+    /* The file is private until it has the database's owner and mode. */
     int fd = open(to, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600), error;
 
     if (fd < 0) {
@@ -302,6 +304,7 @@ static bool passes_check(const char *file, char why[CONTENT_FINDING_SIZE])
     return rc == SQLITE_ROW && strcmp(why, "ok") == 0;
 }
 
+/* Decides whether a file may become a database's content, by its header, its size, and SQLite's integrity check. */
 bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
 {
     int fd = open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -312,6 +315,8 @@ bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
     if (fd >= 0) {
         close(fd);
     }
+
+    /* SQLite takes an empty file for an empty database. */
     if (is_read && st.st_size == 0) {
         return true;
     }
@@ -502,12 +507,14 @@ static int show_file(const char *path, int fd)
     return 0;
 }
 
+/* Commits a file as the database's whole content, and then makes the result visible in the member's own file. */
 int content_commit(struct content *c, int fd, const struct stat *checked, const uint32_t *counter)
 {
     struct replacement *r = calloc(1, sizeof *r);
     int error = r != NULL ? cluster_confirm(c->rules, c->path) : ENOMEM;
     struct err e;
 
+    /* A program that cannot have known of this database does not mean to replace it. */
     if (error == 0 && fd >= 0 && late_arrivals_has(c->rules->member, c->rules->run, c->path)) {
         error = cluster_refuse_unknown(c->path);
     }
@@ -547,6 +554,7 @@ static int replace_by(
     return error;
 }
 
+/* Checks a plain file and commits it as the database's content, or empties the database if there is no file. */
 int content_replace(const struct file_rules *rules, const char *path, const char *file, const uint32_t *counter)
 {
     char why[CONTENT_FINDING_SIZE];

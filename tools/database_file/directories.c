@@ -56,7 +56,7 @@ static bool holds(const char *dir, const char *path)
     return strncmp(path, dir, strlen(dir)) == 0 && path[strlen(dir)] == '/';
 }
 
-/* The directory that has the member itself has to stay. It is hidden from the program until that creates it again. */
+/* Carries out an rmdir of a directory that has only hidden files, by moving those out of the way for the kernel. */
 int files_rmdir(const struct file_rules *rules, const char *dir)
 {
     char first[REAL_PATH_SIZE];
@@ -77,6 +77,9 @@ int files_rmdir(const struct file_rules *rules, const char *dir)
         tree_walk(dir, 1, move_set_aside, first);
         return FILES_PASS;
     }
+
+    /* The directory that has the member itself has to stay. It is hidden from the program until that creates it
+     * again. */
     fd = ownership_open(DATA_FILE(first, DATA_FOLDER_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC);
     return fd >= 0 && close(fd) == 0 ? 0 : errno;
 }
@@ -448,6 +451,7 @@ static int move_entries(struct move *m)
     return rmdir(m->from) == 0 ? 0 : errno;
 }
 
+/* Renames a directory in the way that its databases require. The top of this file lists the ways. */
 int files_rename_directory(const struct file_rules *rules, const char *from, const char *to)
 {
     struct move m = {.rules = rules, .from = from, .to = to};
@@ -455,6 +459,8 @@ int files_rename_directory(const struct file_rules *rules, const char *from, con
     if (is_members_folder(rules, from) || is_members_folder(rules, to)) {
         return move_entries(&m);
     }
+
+    /* Count the databases first, so that a move which cannot work is refused before anything has changed. */
     tree_walk(from, ANY_DEPTH, count_database, &m);
     if (m.error == 0) {
         m.error = cluster_confirm(rules, m.first[0] != '\0' ? m.first : to);

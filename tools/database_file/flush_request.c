@@ -68,7 +68,8 @@ enum flush_kind flush_kind_of_descriptor(pid_t process, int flags, const struct 
 
 /* ---- sending ---- */
 
-/* A long path does not fit into an address, which then leads through a descriptor of the directory. Returns 0 or an errno value. */
+/* Connects to the holder's socket with this number. A long path does not fit into an address, which then leads through
+ * a descriptor of the directory. Returns 0 or an errno value. */
 static int connect_to(int fd, const char *first, unsigned number)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -139,10 +140,12 @@ bool flush_request_is_dusts(const char *path)
     return names_is_internal(path) || names_is_journal(path) || names_is_member(path);
 }
 
+/* Sends the request to each holder on this member in turn, and combines their answers. */
 int flush_request_send(const struct flush_sender *sender, const struct flush_request *r)
 {
     int result = FLUSH_NOT_REPLICATED;
 
+    /* A holder may itself be waiting for the flush of one of dust's files, so that must not wait for the holder. */
     if (flush_request_is_dusts(r->path)) {
         return 0;
     }

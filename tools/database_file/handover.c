@@ -142,6 +142,7 @@ static bool give_entry(struct handover *h, int fd, const struct stat *st, unsign
     return true;
 }
 
+/* Gives this member's databases in `dir` to the user who now owns that directory. */
 void handover_directory(const char *patterns, const char *member, const char *dir)
 {
     struct handover h = {.patterns = patterns, .member = member};
@@ -152,6 +153,9 @@ void handover_directory(const char *patterns, const char *member, const char *di
     if (fd < 0) {
         return;
     }
+
+    /* If `dir` is the member's own directory, its first database is given first, because databases that arrive later
+     * get that one's owner. */
     if (is_within && fstat(fd, &h.top) == 0 && dir[n] == '\0') {
         give_hidden_database(&h);
     }

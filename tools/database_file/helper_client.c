@@ -118,6 +118,8 @@ static struct helper_answer receive(int socket)
     return answer;
 }
 
+/* Runs one operation in a helper process, waits for its end, and reads its answer from a socket pair. It preserves
+ * errno. */
 struct helper_answer helper_ask(enum helper_operation operation, const char *path, const char *other, int64_t number)
 {
     char letter[2] = {(char)operation}, digits[24];

@@ -167,7 +167,8 @@ void late_arrivals_note_missing(const char *first, pid_t run, const char *path)
     }
 }
 
-/* A database without content may be one that this very open has created. */
+/* Refuses SQLite's open, once, if the program has found the database missing and it has arrived with data since. A
+ * database without content may be one that this very open has created. */
 bool late_arrivals_allow_open(const char *first, pid_t run, const char *path)
 {
     struct head_facts facts;

@@ -128,7 +128,8 @@ static int copy_entry(
     return error;
 }
 
-/* Not every C library has this function. */
+/* Lists a directory without dust's own files, and reads on if all entries were hidden, because 0 would mean the end. It
+ * makes the system call itself, because not every C library has this function. */
 INTERPOSE(ssize_t, getdents64, (int fd, char *entries, size_t size))
 {
     ssize_t n, kept = 0;

@@ -65,6 +65,8 @@ static void adjust(int dirfd, const char *path, struct stat *st)
     head_facts_adjust(dirfd, path, st);
 }
 
+/* Corrects a result of stat() for the program: a database gets the size and time of its newest version, and what the
+ * program has deleted is reported as missing. */
 int look_at_stat(int result, int dirfd, const char *path, struct stat *st, void *caller)
 {
     bool is_descriptor = path == NULL || path[0] == '\0', is_gone = false;
@@ -131,6 +133,7 @@ static struct statx_timestamp to_statx(struct timespec t)
     return (struct statx_timestamp){.tv_sec = t.tv_sec, .tv_nsec = (uint32_t)t.tv_nsec};
 }
 
+/* Corrects a result of statx() by converting it for look_at_stat, and copying back the fields that may have changed. */
 int look_at_statx(int result, int dirfd, const char *path, struct statx *x, void *caller)
 {
     struct stat st;

@@ -84,6 +84,7 @@ int mappings_open(pid_t process)
     return (int)syscall(SYS_openat, untrapped_directory(AT_FDCWD), path, (long)(O_RDONLY | O_CLOEXEC), 0L);
 }
 
+/* Reads a process's list of mappings line by line, and passes each shared mapping of a file to `visit`. */
 bool mappings_visit(int list, bool (*visit)(const struct mapping *m, void *ctx), void *ctx)
 {
     struct reader reader = {.fd = list};
@@ -93,6 +94,7 @@ bool mappings_visit(int list, bool (*visit)(const struct mapping *m, void *ctx),
 
     while (goes_on && (line = next_line(&reader)) != NULL) {
         if (parse(line, &m)) {
+            /* A line that was too long has lost the end of its path, which could then name another file. */
             m.path = reader.is_cut ? "" : m.path;
             goes_on = visit(&m, ctx);
         }

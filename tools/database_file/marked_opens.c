@@ -54,6 +54,7 @@ static bool may_be_sqlites(const char *path, int flags)
     return is_member;
 }
 
+/* Opens a file for reading by a direct system call, with the mark that lets it pass the view's filter. */
 bool marked_open(int dirfd, const char *path, int flags, int *fd)
 {
     bool only_reads = (flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_PATH)) == O_RDONLY;
@@ -62,6 +63,9 @@ bool marked_open(int dirfd, const char *path, int flags, int *fd)
     if (!program.has_view || !only_reads || path == NULL) {
         return false;
     }
+
+    /* The program's own open goes the usual way if another library has to see it, or the view does. A name with "-mj"
+     * may be that of SQLite's super-journal. */
     if (!program_is_inside() && (!is_next_to_libc || may_be_sqlites(path, flags) || strstr(path, "-mj") != NULL)) {
         return false;
     }

@@ -302,6 +302,7 @@ bool names_is_deleted_folder(const char *patterns, const char *member, const cha
     return names_looks_empty(patterns, dir) || unlink(DATA_FILE(member, DATA_FOLDER_DELETED)) != 0;
 }
 
+/* Recognises a SQLite database that dust does not replicate, by its first bytes. */
 bool names_is_plain_database(const char *path)
 {
     char magic[sizeof SQLITE_MAGIC];
@@ -312,6 +313,9 @@ bool names_is_plain_database(const char *path)
     if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < (off_t)sizeof magic) {
         return false;
     }
+
+    /* While a member has only a placeholder, a file under its real name is the program's, and may be a plain
+     * database. */
     if (names_is_member(path) && !placeholder_exists(path)) {
         return false;
     }
@@ -360,6 +364,7 @@ static bool touches_stem(void *ctx, const char *stem, bool is_file)
     return is_in_line(stem, s->from) || is_in_line(stem, s->to);
 }
 
+/* Decides whether a rename concerns a database or one of dust's files, and so cannot be left to the kernel. */
 bool names_rename_matters(const char *patterns, const char *from, const char *to)
 {
     struct search s = {patterns, from, to};

@@ -462,8 +462,9 @@ static int duplicate(void *fds)
     return dup2(((int *)fds)[0], ((int *)fds)[1]) >= 0 ? 0 : -1;
 }
 
-/* A shell gives the descriptor to another program, which knows nothing of it. Afterwards it puts its own back, which may be the last
- * close of a file that was written. That cannot fail any more. */
+/* Follows a database's descriptor through dup2(). A shell gives the descriptor to another program, which knows nothing
+ * of it. Afterwards it puts its own back, which may be the last close of a file that was written. That cannot fail any
+ * more. */
 INTERPOSE(int, dup2, (int fd, int other))
 {
     int saved = errno, error;

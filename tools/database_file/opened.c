@@ -203,6 +203,8 @@ static int take_snapshot(struct entry *e, off_t offset)
     return answer.error;
 }
 
+/* Registers a reader's descriptor, and puts a snapshot in its place, or the checkpointed real file if the database is
+ * large. */
 int opened_for_reading(int fd, const char *path, int flags)
 {
     struct entry *e = claim(fd);
@@ -292,6 +294,7 @@ static int prepare_real_read(struct entry *e, off_t offset, size_t n, bool may_p
     return error;
 }
 
+/* Makes sure that a read gets a current and consistent version, by taking or renewing the snapshot if that is due. */
 int opened_before_read(int fd, off_t offset, size_t n, bool may_patch, off_t *patch_at)
 {
     struct entry *e = find(fd);
@@ -302,12 +305,16 @@ int opened_before_read(int fd, off_t offset, size_t n, bool may_patch, off_t *pa
         return 0;
     }
     offset = offset >= 0 ? offset : lseek(fd, 0, SEEK_CUR);
+
+    /* A snapshot is renewed only when the reader starts over. At any other read, it would get parts of two versions. */
     if (e->state == SNAPSHOT) {
         bool begins = offset == 0 || (offset == COUNTER_AT && n == COUNTER_READ_BYTES);
 
         return begins && has_newer_version(e) ? take_snapshot(e, 0) : 0;
     }
     error = prepare_real_read(e, offset, n, may_patch);
+
+    /* The real file has the header marker, which opened_after_read hides from the program. */
     *patch_at = e->state == REAL && offset < HEADER_SIZE ? offset : -1;
     return error;
 }
@@ -368,6 +375,8 @@ int opened_turn_to_writing(int fd, int other)
     return error;
 }
 
+/* Replaces the status of a reader's descriptor by the database's, because a snapshot has an inode and times of its
+ * own. */
 void opened_describe(int fd, struct stat *st)
 {
     struct entry *e = find(fd);

@@ -111,7 +111,7 @@ static bool has_version(const char *aside, uint32_t counter)
     return is_read && header_change_counter(header) == counter + (mark_read(header, NULL) == MARK_NONE);
 }
 
-/* The file that the member sets aside has every commit before the drop, also if the write lock was lost. */
+/* Drops a database whose content has been copied, and makes sure that the copy has its last commits. */
 int files_drop_copied(struct content *source, const char *copy)
 {
     char aside[DATA_PATH_SIZE];
@@ -121,6 +121,9 @@ int files_drop_copied(struct content *source, const char *copy)
     if (error != 0) {
         return error;
     }
+
+    /* The file that the member sets aside has every commit before the drop, also if the write lock was lost. So it
+     * replaces a copy that is older. */
     snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "%lld", source->path, (long long)id);
     if (has_version(aside, source->counter) || (copy != NULL && rename(aside, copy) == 0)) {
         return 0;
@@ -130,11 +133,12 @@ int files_drop_copied(struct content *source, const char *copy)
     return EIO;
 }
 
-/* dust's own files stay, and a program that clears a folder is not told so. */
+/* Carries out unlink() on a database: an added one is dropped, and the member's first one is emptied. */
 int files_unlink(const struct file_rules *rules, const char *path)
 {
     int error;
 
+    /* dust's own files stay, but the call succeeds, so that a program can clear a directory. */
     if (names_is_internal(path) || is_file_store(path) || (is_directory_member(path) && names_is_hidden(NULL, path))) {
         return 0;
     }
@@ -159,6 +163,7 @@ int files_unlink(const struct file_rules *rules, const char *path)
     return is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path, NULL);
 }
 
+/* Carries out truncate() on a database: the size 0 empties it on all members, and any other is refused. */
 int files_truncate(const struct file_rules *rules, const char *path, int64_t size)
 {
     int error = settle_before(rules, PENDING_POLL, path);
@@ -169,6 +174,8 @@ int files_truncate(const struct file_rules *rules, const char *path, int64_t siz
     if (error != 0 || names_is_deleted(path)) {
         return error != 0 ? error : ENOENT;
     }
+
+    /* A program that cannot have known of this database does not mean to empty it. */
     if (late_arrivals_has(rules->member, rules->run, path)) {
         return cluster_refuse_unknown(path);
     }
@@ -181,6 +188,8 @@ int files_truncate(const struct file_rules *rules, const char *path, int64_t siz
             "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path, (long long)size);
         return EPERM;
     }
+
+    /* The kernel never sees this call, so the caller's right to write is checked here. */
     return faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0 ? content_replace(rules, path, NULL, NULL) : errno;
 }
 
@@ -389,12 +398,14 @@ static int check_rename(const struct file_rules *rules, const char *from, const 
     return S_ISDIR(source.st_mode) == S_ISDIR(target.st_mode) ? 0 : S_ISDIR(source.st_mode) ? ENOTDIR : EISDIR;
 }
 
+/* Carries out a rename that concerns a database, and refuses one of dust's own files. */
 int files_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
 {
     struct stat st;
     bool had_target = exists(to) && !names_is_deleted(to);
     int error = settle_before(rules, PENDING_RELEASE, from);
 
+    /* Files that were just written under either name are settled first, because that may turn them into databases. */
     if (error == 0 && lstat(to, &st) == 0 && !S_ISDIR(st.st_mode)) {
         error = settle_before(rules, PENDING_RELEASE, to);
     }

@@ -217,6 +217,8 @@ static int open_in_place(struct opening *o, mode_t mode)
     return error;
 }
 
+/* Opens a path that the program is about to give a new content. Over a database it gets a staging file, and under a new
+ * name the file itself, with a note for its import. */
 int overwrite_open(const struct file_rules *rules, const char *path, int flags, mode_t mode, int *fd)
 {
     struct opening o = {.rules = rules,
@@ -240,6 +242,10 @@ int overwrite_open(const struct file_rules *rules, const char *path, int flags, 
     }
     snprintf(o.note.path, sizeof o.note.path, "%s", path);
     error = (flags & O_TRUNC) != 0 ? settle_before(rules, PENDING_POLL, path) : 0; /* else it may be the next piece */
+
+    /* The database's file was deleted without dust, but its data directory is still there. Creating it again either
+     * starts it over, or fetches it from another member and fails this open. The file then exists, but only because of
+     * this call, so neither O_EXCL nor the test for a free name may refuse it. */
     if (error == 0 && (flags & O_CREAT) != 0 && names_has_lost_file(path)) {
         error = cluster_create_again(path);
         o.flags &= ~O_EXCL;

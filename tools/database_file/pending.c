@@ -68,6 +68,8 @@ bool pending_write(const char *first, const struct pending *p)
     return create_note(p, next) && rename(next, pending_name(first, p->path, "", note)) == 0;
 }
 
+/* Marks a file as being written in place. The lock comes before the note, so that an empty file is never taken for a
+ * complete one. */
 bool pending_begin(const char *first, const struct pending *p, int fd)
 {
     char note[PENDING_NAME_SIZE];
@@ -75,6 +77,8 @@ bool pending_begin(const char *first, const struct pending *p, int fd)
     if (pending_hold(fd) < 0) {
         return false;
     }
+
+    /* Without a member, there is no directory for the note. */
     if (first == NULL) {
         return true;
     }
@@ -126,6 +130,8 @@ bool pending_is_held_by(int fd, int slot)
     return fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
 }
 
+/* Reads each note in the member's directory of writes, and passes it to `visit`. Names with a dot are other files, such
+ * as staging files and sockets. */
 bool pending_visit(const char *first, bool (*visit)(void *ctx, const struct pending *p), void *ctx)
 {
     char name[PENDING_NAME_SIZE];

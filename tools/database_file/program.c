@@ -310,6 +310,8 @@ bool program_path_of(int fd, char out[PATH_SIZE])
     return true;
 }
 
+/* Turns a path that the program has passed with `dirfd` into the absolute form by which dust knows a database. Returns
+ * false if it cannot, or the result is too long for one. */
 bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SIZE])
 {
     char name[NAME_MAX + 1];
@@ -369,7 +371,7 @@ bool program_has_pending(void)
     return program.member != NULL && access(DATA_FILE(program.member, DATA_WRITES), F_OK) == 0;
 }
 
-/* https://www.sqlite.org/uri.html. `uri` is what follows "file:". */
+/* Extracts and decodes the path of a URI (https://www.sqlite.org/uri.html). `uri` is what follows "file:". */
 static const char *path_in_uri(const char *uri, char out[PATH_SIZE])
 {
     size_t n = 0;

@@ -299,7 +299,8 @@ static void note_if_database(int fd)
     }
 }
 
-/* The program may have inherited a member's own file. Its standard input is an ordinary stream. */
+/* Looks through the inherited descriptors at the program's start, because one may be of a member's own file. Its
+ * standard input is an ordinary stream. */
 __attribute__((constructor)) static void look_at_inherited(void)
 {
     const struct dirent *d;

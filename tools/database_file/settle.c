@@ -26,7 +26,7 @@
 #define WRITER_PAUSE_MS 1000U
 #define WRITER_WAIT_MS 30000U
 
-/* The lock is on the directory of the notes. */
+/* Locks the directory of the notes, so that nobody else settles their files. Returns its descriptor, or -1. */
 int settle_lock(const char *first, bool may_create)
 {
     while (!may_create || pending_make_directory(first)) {
@@ -327,6 +327,7 @@ void settle_at_exit(const struct file_rules *rules)
     }
 }
 
+/* Brings a file that the program has just closed into the cluster, and returns the result for that close. */
 int settle_closed_file(const struct file_rules *rules, const char *file)
 {
     const char *inside = strstr(file, DATA_SUFFIX "/" DATA_WRITES "/");
@@ -334,6 +335,7 @@ int settle_closed_file(const struct file_rules *rules, const char *file)
     char first[PATH_SIZE];
     int error;
 
+    /* A staging file lies in its member's data directory, so its path begins with that of the first database. */
     if (inside != NULL) {
         snprintf(first, sizeof first, "%.*s", (int)(inside - file), file);
         s.first = first;

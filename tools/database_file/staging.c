@@ -72,6 +72,8 @@ static unsigned n_watchers;
 
 /* ---- the file ---- */
 
+/* Returns whether the staging file still has nothing but zeros, and skips its holes to find that out. An empty file has
+ * been truncated, which counts as a change. */
 bool staging_is_untouched(const char *staged)
 {
     static const uint8_t zeros[4096];
@@ -628,6 +630,7 @@ static int start(struct watcher *w)
     return 0;
 }
 
+/* Creates the watcher of a staging file, and starts its thread. */
 int staging_watch(const struct file_rules *rules, const char *first, const struct pending *p, int slot)
 {
     struct watcher *w = malloc(sizeof *w);
@@ -640,6 +643,8 @@ int staging_watch(const struct file_rules *rules, const char *first, const struc
     *w = (struct watcher){.rules = *rules, .note = *p, .fd = -1, .listener = -1, .first_slot = slot, .writer_slot = -1};
     snprintf(w->first, sizeof w->first, "%s", first);
     pending_name(first, p->path, PENDING_STAGED, w->staged);
+
+    /* It is counted before it starts, because free_watcher counts it down, on its thread or after a failure. */
     pthread_mutex_lock(&mutex);
     n_watchers++;
     pthread_mutex_unlock(&mutex);

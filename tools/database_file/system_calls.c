@@ -14,7 +14,8 @@
 /* The static command's library has to load with C libraries that lack this. libdust does not run with those. */
 #pragma weak close_range
 
-/* Every argument is passed on as the register that it came in. */
+/* Treats the calls that a program makes through syscall() like the C library's functions of the same names. Every
+ * argument is passed on as the register that it came in. */
 INTERPOSE(long, syscall, (long number, void *a, void *b, void *c, void *d, void *e, void *f))
 {
     int fd = (int)(long)a;
