@@ -206,6 +206,7 @@ static void reseed_if_empty(struct sync *s)
     sync_store_read_state(s);
 }
 
+/* Surveys this member's directories, and writes its settings and its offer into the store, once for each epoch. */
 void agreement_register(struct sync *s, struct agreement *a)
 {
     struct survey survey;

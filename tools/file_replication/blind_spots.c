@@ -139,6 +139,8 @@ void blind_spots_close(struct blind_spots *b)
     b->mounts = -1;
 }
 
+/* Runs each search for unreported changes that is due: for writes through hard links, new mounts, mapped files, and
+ * paths that could not be read. */
 void blind_spots_look(struct sync *s, struct blind_spots *b, struct capture *c, bool is_last)
 {
     uint64_t now_ms = clock_ms();
@@ -151,6 +153,8 @@ void blind_spots_look(struct sync *s, struct blind_spots *b, struct capture *c, 
         b->next_mappings_ms = now_ms + MAPPINGS_MS;
         file_uses_visit_mappings(true, verify_if_unflushed, &(struct mapping_look){s, c});
     }
+
+    /* A path can become readable without an event, so try again. The more such paths there are, the rarer that is. */
     if (now_ms >= b->next_retry_ms) {
         b->next_retry_ms = now_ms + RETRY_MS + RETRY_REST_MS * (uint64_t)skipped_count(s, SKIP_UNREADABLE);
         for (unsigned i = 0; i < s->n_directories; i++) {

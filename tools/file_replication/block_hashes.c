@@ -49,6 +49,7 @@ static bool is_same_block(const struct known_block *a, const struct known_block 
            a->fast_hash.high64 == b->fast_hash.high64;
 }
 
+/* Looks the block up by a fast hash, and computes the slow cryptographic one only if the block is not in the cache. */
 bool block_hashes_get(struct sync *s, uint64_t inode, uint8_t hash[HASH_BYTES])
 {
     struct block_hashes *table = table_of(s);

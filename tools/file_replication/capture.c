@@ -316,6 +316,7 @@ static void mark_other_names(struct sync *s, struct capture *c, const char *key,
     }
 }
 
+/* Makes the next cut read a file again under each of its names, whatever its events and its fingerprint say. */
 void capture_mark_file(struct sync *s, struct capture *c, const char *path, dev_t device, ino_t inode)
 {
     char key[KEY_SIZE] = "";
@@ -323,12 +324,16 @@ void capture_mark_file(struct sync *s, struct capture *c, const char *path, dev_
     if (paths_key_of(s, path, key) && !paths_is_excluded(s, key)) {
         watcher_mark(s, &c->watcher, key, CHANGE_DUE);
     }
+
+    /* The manifest has only inode numbers, which mean other files on another device. */
     if (!paths_have_device(s, device)) {
         return;
     }
     /* A rename that is still to be captured must not take the old content along. */
     sql_run(&s->manifest, "UPDATE record SET fingerprint = 0 WHERE inode = ?", "i", (int64_t)inode);
     mark_other_names(s, c, key, (int64_t)inode, CHANGE_DUE);
+
+    /* A pass that is under way may have read the changed part already. */
     for (struct large_file *f = c->large.first; f != NULL; f = f->next) {
         f->has_changed = f->has_changed || f->noted.st_ino == inode;
     }
@@ -499,6 +504,7 @@ static bool capture_key(struct sync *s, struct capture *c, const char *key, uint
     return at.st.st_mode != 0 && paths_is_recorded(s, key);
 }
 
+/* Records the present state of one changed path in the manifest, or lists the path as skipped if it cannot be read. */
 bool capture_path(struct sync *s, struct capture *c, const char *key, uint32_t mask)
 {
     bool was_found;

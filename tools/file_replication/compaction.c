@@ -202,6 +202,7 @@ static bool take_step(struct sync *s, struct compaction *c)
     return c->is_moving;
 }
 
+/* Does and commits one short step of compaction. After a failure, it puts the work off for RETRY_MS. */
 bool compaction_step(struct sync *s, struct compaction *c)
 {
     bool has_more;
@@ -219,6 +220,8 @@ bool compaction_step(struct sync *s, struct compaction *c)
         c->has_warned = true;
         log_warning("the store of the files cannot give space back, or keep snapshots small: %s", s->error.text);
     }
+
+    /* The program's commits do not depend on compaction, so the holder must not see this failure. */
     s->error.code = DUST_OK;
     c->is_moving = false;
     c->next_try_ms = clock_ms() + RETRY_MS;

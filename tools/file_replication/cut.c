@@ -302,6 +302,7 @@ static bool has_unstored(const struct capture *capture)
     return f != NULL;
 }
 
+/* Reads the changed paths into the manifest, in rounds, until it shows the directories at one instant. */
 bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
 {
     struct watcher *w = &c->capture.watcher;
@@ -321,6 +322,8 @@ bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
         read_rounds(s, c);
     }
     watcher_reset(s, w);
+
+    /* What was read counts only if no directory has been moved or unmounted meanwhile. */
     return c->round == 0 ? sync_ok(s) : paths_are_in_place(s);
 }
 
@@ -337,6 +340,7 @@ static void advance_trust(struct sync *s, const struct cut *c)
     }
 }
 
+/* Commits the manifest's dirty records as one new version of the store, and then marks them as clean. */
 bool cut_publish(struct sync *s, struct cut *c, bool is_forced)
 {
     sqlite3_stmt *row =

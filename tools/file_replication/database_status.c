@@ -46,6 +46,8 @@ static bool is_old(const struct stat *st)
     return st->st_mtime < time(NULL) - OLD_S;
 }
 
+/* With --data, writes a database's owner and mode into the store if they have changed, or deletes its row if it is
+ * gone. */
 void database_status_store(struct sync *s, const struct location *at)
 {
     char path[FULL_PATH_SIZE];
@@ -96,6 +98,7 @@ static void store_time(struct sync *s, const char *path, const char *head)
     }
 }
 
+/* Goes through the member's databases now and then, and stores the modification times that have become old enough. */
 void database_status_store_times(struct sync *s)
 {
     sqlite3_stmt *row;

@@ -100,7 +100,9 @@ static void remember(struct sync *s, struct imports *imports, const char *databa
     imports->first = import;
 }
 
-/* The watcher ignores the events of a database's own files, so the creation of its data directory is the sign of an import. */
+/* Decides whether a path belongs to a database that is being imported, so that its stored entry has to stay for now.
+ * The watcher ignores the events of a database's own files, so the creation of its data directory is the sign of an
+ * import. */
 bool databases_freeze(struct sync *s, struct imports *imports, struct watcher *w, const char *key)
 {
     char database[KEY_SIZE], path[FULL_PATH_SIZE];

@@ -32,6 +32,8 @@ static void append(struct sync *s, struct file_entry *e, const void *bytes, size
     longer[e->content_bytes] = '\0';
 }
 
+/* Builds an entry from a row that begins with ENTRY_COLUMNS, with its own copy of the content. A missing row or a
+ * tombstone gives an entry with the mode 0. */
 struct file_entry file_entry_from_row(struct sync *s, sqlite3_stmt *row)
 {
     struct file_entry e = {.mode = 0};
@@ -178,6 +180,7 @@ static void append_zeros(struct sync *s, int64_t end, chunk_fn take, struct file
     }
 }
 
+/* Reads a file from where the entry ends, adds the hash of each chunk to the entry, and hands the chunk to `take`. */
 void file_entry_read_on(
     struct sync *s, const struct location *at, int fd, int64_t limit, chunk_fn take, struct file_entry *e)
 {
@@ -206,6 +209,8 @@ void file_entry_read_on(
     }
 }
 
+/* Builds the entry of a path: its status, and a file's chunk hashes or a link's target. Its mode is 0 if the path has
+ * gone, or is of a type that is not replicated. */
 struct file_entry file_entry_read(struct sync *s, struct location *at, chunk_fn take)
 {
     struct file_entry e = {.mode = 0};

@@ -146,6 +146,7 @@ static bool name_files(struct sync *s, struct sql *db, const char *query, const 
     return has_any;
 }
 
+/* Writes all directories of a saved store below `top`, and names the files that are missing or were not overwritten. */
 int export_files(const char *store, const char *top, bool (*is_database)(const char *path))
 {
     struct sync_settings settings = {.lock = NULL};
@@ -167,6 +168,8 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
                 s, &s->manifest, "SELECT path FROM temp.skipped", "could not be written. Choose a new destination")) {
             rv = EXIT_INCOMPLETE;
         }
+
+        /* A local file that was left in place has a record without a fingerprint (write_out.c). */
         if (name_files(s, &s->manifest, "SELECT path FROM record WHERE fingerprint = 0",
                 "already exists with other content, and was not overwritten. `dust run --files` sets it aside")) {
             rv = EXIT_INCOMPLETE;
@@ -213,6 +216,7 @@ static void write_below_key(struct sync *s, const char *key)
     }
 }
 
+/* Writes one file or directory of a saved store into the new directory `top`, and flushes it. */
 int export_key(const char *store, const char *name, const char *key, const char *top, struct err *e)
 {
     struct sync_settings settings = {.lock = NULL};
@@ -237,6 +241,7 @@ int export_key(const char *store, const char *name, const char *key, const char 
     return e->code;
 }
 
+/* Looks a path up among the entries of a saved store. A store that cannot be read counts as having it. */
 bool export_has_file(const char *store, const char *path)
 {
     struct sync_settings settings = {.lock = NULL};
@@ -277,6 +282,7 @@ static sqlite3_stmt *find_owner(struct sql *saved, char *key)
     return row;
 }
 
+/* Reads from a saved store which user and group a path, or else its parent, belonged to. */
 bool export_find_owner(const char *store, const char *path, uid_t *uid, gid_t *gid)
 {
     struct sync_settings settings = {.lock = NULL};

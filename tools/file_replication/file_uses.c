@@ -45,6 +45,7 @@ static struct file_use *find_or_add(struct file_uses *all, uint64_t device, uint
     return oldest;
 }
 
+/* Updates what is known of a file's use from a program's flush, or from its notice of an open. */
 void file_uses_note(struct file_uses *all, const struct flush_request *r)
 {
     struct file_use *f = find_or_add(all, r->device, r->inode);
@@ -58,6 +59,7 @@ void file_uses_note(struct file_uses *all, const struct flush_request *r)
         f->next_look_ms = f->has_appender ? f->next_look_ms : 0;
         f->has_appender = true;
     } else {
+        /* This writer can change any part of the file, so reading its end is no longer enough. */
         f->is_only_appended_to = false;
         f->was_finished = true;
         f->was_opened_write_only = r->kind == FLUSH_OPEN_WRITE_ONLY;
@@ -184,6 +186,8 @@ static void count_writers(pid_t process, void *ctx)
     closedir(stream);
 }
 
+/* Searches all processes for the writers of a file that has grown. If they all append, later cuts need to read only its
+ * end. */
 void file_uses_before_reading(struct file_uses *all, const struct stat *st, bool has_grown)
 {
     uint64_t began_ms = clock_ms();

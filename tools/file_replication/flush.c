@@ -36,6 +36,7 @@ static void *run(void *unused)
     return unused;
 }
 
+/* Takes the result of the last background flush, and starts another if files have been changed for a minute. */
 void flush_now_and_then(struct sync *s)
 {
     pthread_t thread;

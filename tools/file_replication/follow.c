@@ -134,6 +134,7 @@ static void correct_again(struct sync *s, const char *key, void *f)
     correct(s, f, key);
 }
 
+/* Walks a directory to find local changes, and restores the stored state of each path unless `f` says to keep it. */
 void follow_scan(struct sync *s, const struct sync_directory *d, struct follow *f)
 {
     f->n_seen = 0;

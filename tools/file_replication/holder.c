@@ -194,6 +194,8 @@ static void open_sockets(struct sync *s, struct holder *h)
     }
 }
 
+/* Makes this member the holder before the program starts: it takes the store with its token, corrects the directories,
+ * and publishes a first version. */
 bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64_t token, bool compares_all)
 {
     int64_t epoch = s->stored.epoch;
@@ -210,6 +212,8 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     if (!take_store(s, a, token)) {
         return false;
     }
+
+    /* The socket of this machine's previous term is named after the token that is about to be replaced. */
     waiters_remove_socket(s, s->local.token);
     s->local.token = (int64_t)token;
     databases_withdraw_imports(s); /* a drop would wait for the sockets' answer */
@@ -283,6 +287,7 @@ static void log_long_wait(struct sync *s, struct holder *h)
         (long long)(s->progress.done_bytes / MEGABYTE), (long long)(s->progress.size_bytes / MEGABYTE));
 }
 
+/* Accepts new commits and flushes in the middle of long work, and tells the commits that there is progress. */
 void holder_keep_alive(struct sync *s, struct holder *h)
 {
     if (h->waiters.listener < 0) {
@@ -424,6 +429,7 @@ static void await_work(struct holder *h, int wake, bool is_finishing)
     h->n_burst_steps = fds[EVENTS].revents != 0 && clock_us() - h->polled_us < BURST_GAP_US ? h->n_burst_steps + 1 : 0;
 }
 
+/* Runs one iteration of the holder's loop: waits for work, makes a cut if one is due, and does some background work. */
 bool holder_step(struct sync *s, struct holder *h, int wake, bool is_finishing)
 {
     struct watcher *w = &h->cut.capture.watcher;

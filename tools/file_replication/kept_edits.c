@@ -15,6 +15,8 @@ static const char *path_of(const char *first, const char *lock, char out[DATA_PA
     return data_file(out, DATA_PATH_SIZE, first, SYNC_FILE_PREFIX "%s.edits", lock);
 }
 
+/* Creates the file which says that local edits are to be kept. It is written under another name first, because an empty
+ * one would stand for `dust setup`. */
 bool kept_edits_begin(const char *first, const char *lock, enum edits kind)
 {
     char path[DATA_PATH_SIZE], fresh[DATA_PATH_SIZE + 8], boot[BOOT_ID_SIZE];
@@ -42,12 +44,14 @@ void kept_edits_end(const char *first, const char *lock)
     }
 }
 
+/* Decides whether the local files outrank the store, because a pause or `dust setup` has allowed edits here. */
 bool kept_edits_apply(const struct sync *s)
 {
     char path[DATA_PATH_SIZE], noted[BOOT_ID_SIZE] = "", boot[BOOT_ID_SIZE];
     ssize_t size;
     int fd;
 
+    /* If another member has been the holder since, the program may have changed the files there. */
     if (s->stored.holder != s->member) {
         return false;
     }

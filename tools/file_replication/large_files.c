@@ -49,6 +49,7 @@ static struct large_file *add(struct sync *s, struct large_files *all, const str
     return f;
 }
 
+/* Lists a changed file for a pass between cuts, or notes the change if it is listed already. */
 void large_files_note(struct sync *s, struct large_files *all, const struct location *at, enum large_kind kind)
 {
     struct large_file *f = large_files_find(all, at->key);
@@ -63,6 +64,8 @@ void large_files_note(struct sync *s, struct large_files *all, const struct loca
     f->noted = at->st;
     f->has_changed = true;
     f->changed_ms = clock_ms();
+
+    /* A file of this size cannot be stored, so what a pass has read of it is given up. */
     if (at->st.st_size > SYNC_FILE_MAX) {
         file_entry_clear(&f->entry);
         f->is_ready = f->has_chunks = false;
@@ -212,6 +215,7 @@ static bool is_due(const struct large_file *f, bool is_finishing)
     return f->kind == LARGE_UNSTORED && now_ms - f->changed_ms >= QUIET_MS;
 }
 
+/* Hands the files that are ready to the next cut, and reads one slice of a file whose pass is due. */
 bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool is_finishing)
 {
     struct large_file *chosen = NULL;
@@ -244,6 +248,7 @@ bool large_files_have_chunks(const struct large_files *all)
     return f != NULL;
 }
 
+/* Lists in the store the large files that this holder has not stored yet, so that the next holder can name them. */
 void large_files_publish(struct sync *s, const struct large_files *all)
 {
     char path[FULL_PATH_SIZE];

@@ -158,6 +158,7 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
     same_disk_remember(s, name, path);
 }
 
+/* Opens the manifest, forgets what a crash or a reboot has made unreliable, and opens the replicated directories. */
 bool manifest_open(struct sync *s)
 {
     static const char query[] = "SELECT name FROM directory";
@@ -165,6 +166,7 @@ bool manifest_open(struct sync *s)
 
     data_file(path, sizeof path, s->settings->first, SYNC_FILE_PREFIX "%s" SYNC_MANIFEST_SUFFIX, s->settings->lock);
     if (!open_file(s, path)) {
+        /* The manifest is opened with an exclusive lock, so a busy one has another user. */
         if (s->manifest.db != NULL && sqlite3_errcode(s->manifest.db) == SQLITE_BUSY) {
             err_set(&s->error, DUST_AGAIN, "another `dust run` with the lock %s is using them on this member",
                 s->settings->lock);
@@ -178,6 +180,8 @@ bool manifest_open(struct sync *s)
     for (const char *rest = s->settings->names; list_next(&rest, name);) {
         open_directory(s, name, true);
     }
+
+    /* A directory that --files no longer names is opened too, because the store may still have changes for it. */
     for (sqlite3_stmt *row = sql_query(&s->manifest, query, ""); row != NULL; row = sql_next(&s->manifest, row)) {
         open_directory(s, sql_text(row, 0), false);
     }
@@ -205,6 +209,7 @@ bool manifest_open_temporary(struct sync *s)
            sql_script(&s->manifest, schema);
 }
 
+/* Commits the manifest together with s->local, and begins its next transaction. */
 void manifest_save(struct sync *s)
 {
     const struct manifest_state *now = &s->local;
@@ -290,6 +295,7 @@ int64_t manifest_count_below(struct sync *s, const char *key)
     return sql_run(&s->manifest, "SELECT count(*) FROM record WHERE " BELOW_KEY, "k", key);
 }
 
+/* Calls `visit` for each recorded key below a directory, in sorted order, which puts parents first. */
 void manifest_visit_below(
     struct sync *s, const char *key, void (*visit)(struct sync *s, const char *key, void *ctx), void *ctx)
 {

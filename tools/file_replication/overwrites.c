@@ -50,6 +50,7 @@ static bool keeps_content(struct sync *s, const struct file_entry *before, const
     return now->size > before->size && file_entry_keeps_blocks(before, now) && keeps_end(s, before, now);
 }
 
+/* Compares each dirty record with its stored entry, and returns whether any of them deletes or changes stored bytes. */
 bool overwrites_stored_content(struct sync *s)
 {
     sqlite3_stmt *row =

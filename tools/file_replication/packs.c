@@ -117,6 +117,7 @@ static bool try_read(struct sync *s, int64_t id, int64_t row, size_t n)
     return false;
 }
 
+/* Reads a chunk from a pack into s->block, and tries again for a moment if the pack does not have it yet. */
 bool packs_read(struct sync *s, int64_t id, int64_t row, size_t n)
 {
     /* A member's pack may be behind its index, and catch up. A saved one never will. */
@@ -300,6 +301,7 @@ bool packs_prepare(struct sync *s)
     return create(s);
 }
 
+/* Inserts a chunk's bytes into the open pack, and adds them to that pack's totals in the index. */
 int64_t packs_append(struct sync *s, const uint8_t *bytes, size_t n)
 {
     struct pack *writer = &s->packs.writer;

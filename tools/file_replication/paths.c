@@ -45,6 +45,7 @@ static bool is_claimed_by_another(int fd)
     return fcntl(fd, F_OFD_SETLK, &own) == 0 && fcntl(fd, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;
 }
 
+/* Opens or creates a replicated directory, adds it to s->directories, and claims it against another `dust run`. */
 struct sync_directory *paths_open_directory(struct sync *s, const char *name, const char *path)
 {
     struct sync_directory *d = &s->directories[s->n_directories];
@@ -312,6 +313,7 @@ static bool is_one_of(const char *suffix, const char *const *forms)
     return *forms != NULL;
 }
 
+/* Decides whether a path is left out of file replication because it is a database, belongs to one, or is dust's own. */
 bool paths_is_dusts(struct sync *s, const char *key)
 {
     char path[FULL_PATH_SIZE];
@@ -382,6 +384,7 @@ bool paths_look(struct sync *s, struct location *at)
     return sync_ok(s);
 }
 
+/* Opens the parent directory of a key without following any link, and reads the status of its file. */
 bool paths_locate(struct sync *s, const char *key, struct location *out)
 {
     const struct sync_directory *d = paths_directory_of(s, key);
@@ -475,6 +478,7 @@ static void walk_child(struct sync *s, struct location *at, location_fn visit, v
     }
 }
 
+/* Lists a directory recursively, and calls `visit` for each file, link and directory that is not excluded. */
 void paths_walk(struct sync *s, const struct location *directory, location_fn visit, void *ctx)
 {
     DIR *stream = open_to_list(s, directory);
@@ -488,6 +492,7 @@ void paths_walk(struct sync *s, const struct location *directory, location_fn vi
     while (at.parent >= 0 && sync_keep_alive(s) && (at.name = next_name(s, stream, directory->key)) != NULL) {
         snprintf(key, sizeof key, "%s/%s", directory->key, at.name);
         if (!paths_is_excluded(s, key)) {
+            /* One path that cannot be read is noted as skipped, so that it does not end the walk. */
             walk_child(s, &at, visit, ctx);
             skipped_catch(s, key, SKIP_UNREADABLE);
         }

@@ -48,6 +48,7 @@ static bool was_appended_to(const struct reading_facts *f)
     return f->is_only_appended_to && (has_grown || is_unchanged);
 }
 
+/* Decides from a file's events and its record whether a cut has to read all of it, only its end, or nothing. */
 enum reading reading_choose(const struct reading_facts *f)
 {
     bool has_same_size = f->size == f->known_size;

@@ -87,6 +87,7 @@ static bool listen_in(const struct sync *s, int listener, int directory)
     return true;
 }
 
+/* Begins to listen for the programs' flushes, on a numbered socket in the member's data directory. */
 bool requests_open(struct sync *s, struct requests *all)
 {
     const char *dir = DATA_DIR(s->settings->first);
@@ -253,6 +254,7 @@ static void take_message(struct sync *s, struct requests *all, struct capture *c
     }
 }
 
+/* Reads the messages that have come on earlier connections, and accepts new connections while there is room. */
 void requests_receive(struct sync *s, struct requests *all, struct capture *c)
 {
     if (all->listener < 0 || !sync_ok(s)) {
@@ -359,6 +361,8 @@ static int32_t last_answer(struct sync *s, struct capture *c, const struct flush
     return sync_ok(s) ? answer : EIO;
 }
 
+/* Answers the flushes whose files a published cut has stored. One whose large file is still unstored goes on
+ * waiting. */
 void requests_answer(struct sync *s, struct requests *all, struct capture *c)
 {
     for (unsigned i = all->n; i-- > 0;) {

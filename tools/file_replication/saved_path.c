@@ -86,6 +86,7 @@ static void find_key(struct saved_path *p, const char *wanted, bool is_short)
     }
 }
 
+/* Opens a saved store, reads its version, and finds the key of `path` in it. */
 void saved_path_open(struct saved_path *p, const char *file, const char *store_name, const char *path)
 {
     char wanted[REAL_PATH_SIZE];
@@ -94,6 +95,8 @@ void saved_path_open(struct saved_path *p, const char *file, const char *store_n
     if (access(file, F_OK) != 0 || !sql_open(&p->store, file, SQLITE_OPEN_READONLY, "unix", &p->error)) {
         return;
     }
+
+    /* A store that has no tables yet counts as empty. */
     if (!sql_run(&p->store, "SELECT 1 FROM sqlite_master WHERE name = 'entry'", "")) {
         sql_close(&p->store);
         return;
@@ -101,6 +104,7 @@ void saved_path_open(struct saved_path *p, const char *file, const char *store_n
     p->seq = sql_run(&p->store, "SELECT seq FROM state", "");
     p->has_forgotten = sql_run(&p->store, "SELECT pruned_seq > 0 FROM state", "");
     if (path[0] != '/') {
+        /* The path as it is given comes first. Only then is it tried as the short form, without the leading `..`. */
         find_key(p, follow_path(ROOT, path, wanted), false);
         find_key(p, wanted, true);
     }
@@ -126,6 +130,7 @@ sqlite3_stmt *saved_path_changes(struct saved_path *p, int64_t seq)
         "ki", p->key, seq);
 }
 
+/* Finds the packs that hold the chunks of the regular files at and below the path. A store of format 1 has none. */
 sqlite3_stmt *saved_path_packs(struct saved_path *p)
 {
     sqlite3_stmt *row;

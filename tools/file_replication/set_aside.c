@@ -135,6 +135,7 @@ static void remove_empty_parents(char *path)
     }
 }
 
+/* Moves a file into the directory of files that were set aside in this pass, and logs that for the first few. */
 void set_aside(struct sync *s, struct set_aside *pass, struct location *at)
 {
     char from[FULL_PATH_SIZE], to[FULL_PATH_SIZE];

@@ -207,6 +207,7 @@ static bool is_shared(const char *path)
     return false;
 }
 
+/* Under root, refuses a path that leads through a user's symbolic link to something that the user does not own. */
 int sync_check_links(const char *path, struct err *e)
 {
     char part[2 * PATH_MAX];
@@ -270,7 +271,7 @@ static bool is_pattern_or_list(const char *path)
     return strpbrk(path + strlen(existing), "*?[{:,;") != NULL;
 }
 
-/* A link may lead to another disk on each machine, so it keeps its own name, unless the databases are behind it. */
+/* Checks a directory of --files, and adds its path and its name to the settings. */
 int sync_settings_add_directory(struct sync_settings *settings, const char *given, struct err *e)
 {
     char link[PATH_MAX], real[PATH_MAX], name[PATH_MAX];
@@ -295,6 +296,8 @@ int sync_settings_add_directory(struct sync_settings *settings, const char *give
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* A link may lead to another disk on each machine, so it keeps its own name, unless the databases are behind it. */
     name_of(settings, path_below(real, settings->base) != NULL ? real : link, name);
     return list_add(settings->names, name, e);
 }
@@ -314,6 +317,7 @@ static bool anchor_in_directory(const struct sync_settings *settings, const char
     return resolve_given(given, false, path) && sync_key_of(settings, settings->names, path, out);
 }
 
+/* Turns a value of --files-exclude into a pattern for keys, and adds that to the settings. */
 int sync_settings_add_exclusion(struct sync_settings *settings, const char *given, struct err *e)
 {
     char typed[PATH_SIZE] = "", path[2 * PATH_MAX], pattern[EXCLUSION_SIZE];

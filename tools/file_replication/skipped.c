@@ -112,6 +112,7 @@ int64_t skipped_count(struct sync *s, enum skip_kind kind)
     return sql_run(&s->manifest, "SELECT count(*) FROM temp.skipped WHERE kind = ?", "i", (int64_t)kind);
 }
 
+/* Calls `visit` for each skipped path of one kind below a directory, in sorted order. */
 void skipped_visit(struct sync *s, const char *top, enum skip_kind kind,
     void (*visit)(struct sync *s, const char *key, void *ctx), void *ctx)
 {
@@ -185,7 +186,8 @@ static void log_path(enum skip_kind kind, const char *reason, int64_t token)
     }
 }
 
-/* A row keeps the version that first had it (follow.c). */
+/* Brings the store's list of this member's skipped paths up to date, and logs the first few that are new. A row keeps
+ * the version that first had it (follow.c). */
 void skipped_publish(struct sync *s, int64_t token)
 {
     unsigned n_new = 0;

@@ -119,6 +119,8 @@ static int set_pack_aside(const char *pack, void *unused)
     return 0;
 }
 
+/* Sets aside a plain store that a former cluster has left, with its packs, so that it is not imported over newer
+ * files. */
 bool sync_store_discard_leftover(const char *path)
 {
     struct err e = {.code = DUST_OK};
@@ -129,6 +131,8 @@ bool sync_store_discard_leftover(const char *path)
     if (!names_is_plain_database(path) || !sql_open(&store, path, SQLITE_OPEN_READONLY, "unix", &e)) {
         return false;
     }
+
+    /* A saved store, which is meant to be imported, has had its holder cleared (export.c). */
     is_leftover = sql_run(&store, "SELECT holder != 0 FROM state", "");
     sql_close(&store);
     if (!is_leftover) {
@@ -178,6 +182,8 @@ void sync_store_fence_part(struct sql *part, uint64_t token)
     member_api->set_token(file_of(part), token);
 }
 
+/* Opens the store through the member, creates it and its tables if need be, and imports the packs that came with a
+ * backup. */
 bool sync_store_open(struct sync *s)
 {
     int flags = SQLITE_OPEN_READWRITE | (s->settings->names[0] != '\0' ? SQLITE_OPEN_CREATE : 0);
@@ -214,6 +220,8 @@ bool sync_store_was_dropped(struct sync *s)
     return member_api->has_left(file_of(&s->store));
 }
 
+/* Copies the store's row of state into s->stored, and notes which directories are seeded. It fails for a format that is
+ * too new. */
 bool sync_store_read_state(struct sync *s)
 {
     struct store_state *to = &s->stored;
@@ -261,6 +269,7 @@ bool sync_store_copy_chunk(struct sync *s, sqlite3_stmt *row, size_t n)
     return is_whole;
 }
 
+/* Finds a chunk by its hash, and reads its bytes into s->block from its pack or from the index itself. */
 bool sync_store_read_chunk(struct sync *s, const uint8_t *hash, size_t n)
 {
     enum { DATA = 3, PACK = 4 }; /* format 1 lacks the last column */
@@ -308,6 +317,8 @@ static void put_in_pack(struct sync *s, const uint8_t *hash, const uint8_t *byte
         s->packs.writer.id);
 }
 
+/* Adds a chunk to the index or to the open pack, unless the store has it already. It has no references until an entry
+ * names it. */
 void sync_store_put_chunk(struct sync *s, const uint8_t *hash, const uint8_t *bytes, size_t n)
 {
     if (sql_run(&s->store, "SELECT 1 FROM chunk WHERE hash = ?", "b", hash, (size_t)HASH_BYTES)) {
@@ -411,6 +422,7 @@ static void release_bytes(struct sync *s, int64_t largest)
         "i", largest);
 }
 
+/* Deletes one batch of chunks without references, and one of old tombstones, in a short transaction. */
 bool sync_store_collect_garbage(struct sync *s, bool keeps_blocks)
 {
     /* The blocks of a large file that is still being read have no references yet, and must stay. */

@@ -53,6 +53,8 @@ static void withdraw_overlaps(struct sql *earlier, struct sql *later)
     }
 }
 
+/* Compares two saved stores by the tokens of their last holders. If `store` is the earlier, it gives up the directories
+ * that both have. */
 int superseded_withdraw(const char *store, const char *other)
 {
     struct err e = {.code = DUST_OK};

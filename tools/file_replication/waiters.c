@@ -41,6 +41,7 @@ static bool start_listening(struct waiters *w, const struct sockaddr_un *address
     return pipe2(w->busy, O_NONBLOCK | O_CLOEXEC) == 0;
 }
 
+/* Begins to listen for the program's commits, on a socket that is named after the holder's token. */
 bool waiters_open(struct sync *s, struct waiters *w, int events)
 {
     struct sockaddr_un address;
@@ -57,6 +58,8 @@ bool waiters_open(struct sync *s, struct waiters *w, int events)
         close(directory);
     }
     ownership_inherit(path);
+
+    /* No cut has been made yet, so every commit has to ask. */
     waiters_set_busy(w, true);
     return sync_ok(s);
 }
@@ -113,6 +116,8 @@ void waiters_tell_progress(struct waiters *w)
     }
 }
 
+/* Sends the result to the oldest n commits, and closes their connections. Each also gets the descriptors of the event
+ * queue and the busy sign, by which later commits can tell that they need not ask. */
 void waiters_answer(struct waiters *w, unsigned n, const struct err *result)
 {
     const int signs[BARRIER_SIGNS] = {w->events, w->busy[0]};

@@ -91,6 +91,7 @@ static void name_watch(struct sync *s, struct watcher *w, int number, const char
     watch->key = copy;
 }
 
+/* Begins to watch one directory with inotify. Returns whether it is watched, and so may be listed. */
 bool watcher_add(struct sync *s, struct location *at, void *watcher)
 {
     struct watcher *w = watcher;

@@ -491,6 +491,7 @@ static void write_out_at(struct sync *s, struct write_out *w, struct location *a
     file_entry_clear(&present);
 }
 
+/* Makes the path of one key match its stored entry, unless it is excluded or dust's, and updates the manifest. */
 void write_out_entry(struct sync *s, struct write_out *w, const char *key, const struct file_entry *wanted)
 {
     bool removes_root = strchr(key, '/') == NULL && !S_ISDIR(wanted->mode);
@@ -515,12 +516,15 @@ void write_out_entry(struct sync *s, struct write_out *w, const char *key, const
             manifest_delete(s, key);
         }
     } else {
+        /* A directory on the way may be missing. follow_scan then writes the entry again, after it has restored
+         * that. */
         w->lacks_parent = w->lacks_parent || (wanted->mode != 0 && sync_ok(s));
         manifest_delete(s, key);
     }
     skip_if_path_failed(s, &at, wanted->mode != 0);
 }
 
+/* Saves the stored version of a file among those that were set aside, if the local file is about to replace it. */
 void write_out_copy_aside(struct sync *s, struct write_out *w, const char *key, const struct file_entry *stored)
 {
     struct file_entry present;
