@@ -107,6 +107,7 @@ static bool fetch(const char *path)
     return rc == SQLITE_OK || clock_ms() - began_ms < LEADER_MS;
 }
 
+/* Opens each sleeping database whose file is missing here, which makes the member fetch it from another. */
 void catch_up_fetch_deleted(const struct launch_plan *plan)
 {
     static const char sql[] = "SELECT path FROM temp.dust_all_databases WHERE state = 'asleep' AND "
@@ -149,6 +150,7 @@ static bool await_names(struct waiting *w, struct dfile *f, bool asks_leader, bo
     return true;
 }
 
+/* Waits until the member knows the cluster's databases, or gives up and records that the program starts behind. */
 void catch_up_await(const struct launch_plan *plan, bool has_committed, bool (*goes_on)(void *ctx), void *ctx)
 {
     struct waiting w = {.began_ms = clock_ms(), .moved_ms = clock_ms(), .leader_ms = clock_ms()};
@@ -180,6 +182,7 @@ void catch_up_skip(const struct launch_plan *plan)
     }
 }
 
+/* Keeps the record of whether the member is behind up to date while the program runs. */
 bool catch_up_follow(const struct launch_plan *plan, const char *path, const struct member_state *state)
 {
     char first[REAL_PATH_SIZE];

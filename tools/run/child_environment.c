@@ -311,6 +311,8 @@ static void unmap(void)
     errno = saved;
 }
 
+/* Builds a child's environment from the given one and what that lacks of dust's. If nothing changes, the given one is
+ * used as it is. */
 bool child_environment_init(struct child_environment *child, const char *file, char *const given[])
 {
     static char *const empty[] = {NULL};

@@ -59,6 +59,7 @@ static int resolve_directory(struct request *r)
     return EXIT_OK;
 }
 
+/* Gives the request the defaults that --data implies, and checks its directory. */
 int data_directory_apply(struct request *r)
 {
     unsetenv("DUST_DATA"); /* the program may start a `dust run` of its own */
@@ -107,6 +108,8 @@ static int check_root(const struct request *r, const char *member)
         r->data, member, member);
 }
 
+/* Chooses the member for the directory of --data: the one that is named, one that is there already, or else a new
+ * one. */
 int data_directory_choose_member(const struct request *r, char member[REAL_PATH_SIZE])
 {
     char everything[PATH_MAX + 2], above[REAL_PATH_SIZE];

@@ -45,6 +45,7 @@ static bool write_fields(const struct launch_plan *plan, FILE *file)
     return fflush(file) == 0 && fchmod(fileno(file), 0644) == 0 && fsync(fileno(file)) == 0;
 }
 
+/* Writes the settings of this `dust run --data` into the member's data directory, where `dust exec` finds them. */
 void data_record_save(const struct launch_plan *plan, const char *first)
 {
     const char *fresh = DATA_FILE(first, DATA_SETTINGS ".new");

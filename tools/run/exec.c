@@ -231,6 +231,8 @@ static int make_plan(struct launch_plan *plan, struct request *r, const char *fi
     return rv == EXIT_OK ? launch_plan_export(plan, -1) : rv;
 }
 
+/* Runs `dust exec`: finds the directory's member and its recorded settings, and starts the command in one of the three
+ * ways at the top of this file. */
 int run_exec(struct request *r)
 {
     static struct launch_plan plan;
@@ -239,6 +241,7 @@ int run_exec(struct request *r)
     struct stat record;
     int rv;
 
+    /* The rest of the arguments are the command. */
     r->args++;
     r->n--;
     if (!is_member(first_database_named(directory, first))) {

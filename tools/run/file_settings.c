@@ -94,6 +94,7 @@ int file_settings_export(const struct launch_plan *plan)
     return data_scope_set(scope.directory != NULL ? &scope : NULL) ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
 }
 
+/* Builds the settings of file replication from the flags, and exports them for the program. */
 int file_settings_make(struct launch_plan *plan)
 {
     static struct sync_settings settings;

@@ -212,6 +212,7 @@ static int open_members(struct foreground *s)
     return s->has_failed ? EXIT_FAILED : EXIT_OK;
 }
 
+/* Starts the launcher and the members, runs the program through the run loop, and stops everything again. */
 int foreground_run(const struct launch_plan *plan)
 {
     static struct foreground s;

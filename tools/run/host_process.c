@@ -118,6 +118,8 @@ static bool is_not_stopped(void *unused)
     return stop_requested() == 0;
 }
 
+/* Runs a host process: opens its member, reports when the program may start, and hosts the member until it is to
+ * stop. */
 void host_process_run(struct host_process p)
 {
     static struct plan plan;

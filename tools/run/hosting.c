@@ -75,6 +75,8 @@ static bool has_directory(const char *path)
     return access(parent, F_OK) == 0;
 }
 
+/* Starts a member by opening a connection to it and closing that again. It logs why that has failed, but does not
+ * repeat itself. */
 bool hosting_open(const char *path, bool may_create, bool tries_again)
 {
     static char reported[HOST_LOG_ERROR_SIZE];
@@ -130,8 +132,8 @@ bool hosting_gives_way(const struct launch_plan *plan)
     return true;
 }
 
-/* Nobody can tell whether another member is about to import a file. If one comes later than this waits, its import is
- * refused, and the file stays as it is. */
+/* Waits after a join until the cluster's databases have stopped arriving. Nobody can tell whether another member is
+ * about to import a file. If one comes later than this waits, its import is refused, and the file stays as it is. */
 void hosting_await_databases(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
@@ -262,7 +264,8 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
     return news;
 }
 
-/* A member that has failed is left running unless it is retired, because the program may be able to do without it. */
+/* Does the host's periodic work until this process is to stop or the member has left, and then stops the host. A member
+ * that has failed is left running unless it is retired, because the program may be able to do without it. */
 int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void))
 {
     enum host_news news = HOST_RUNS;

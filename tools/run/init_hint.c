@@ -23,6 +23,8 @@ static bool has_name_of_init(const char *path)
     return false;
 }
 
+/* Guesses whether the program has failed because it is an init that must be process 1, and then logs the remedy
+ * once. */
 void init_hint_print(const char *path, int status)
 {
     static bool is_printed;

@@ -463,6 +463,8 @@ static int find_program(struct launch_plan *plan, const struct request *r)
     return program_find(&plan->program, r->args, way, scope);
 }
 
+/* Turns the flags of `dust run` into a plan: checks them, and chooses the member, the files, and how the program is
+ * run. */
 int launch_plan_make(struct launch_plan *plan, const struct request *r)
 {
     int rv;
@@ -555,6 +557,8 @@ static bool share_departures(void)
     return set(DEPARTURES_VARIABLE, id);
 }
 
+/* Sets the environment variables by which the program and its libraries learn the options, the member and what to
+ * preload. */
 int launch_plan_export(const struct launch_plan *plan, int monitor)
 {
     const struct request *r = plan->host.request;

@@ -366,6 +366,7 @@ static _Noreturn void watch_program(struct watch *w)
 
 /* ---- the side of `dust run` ---- */
 
+/* Forks the launcher, with a socket pair for the messages between the two processes. */
 bool launcher_start(struct launcher *g, const struct program *program)
 {
     int pair[2];

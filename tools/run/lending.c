@@ -107,6 +107,7 @@ static int become_only_lender(const char *first, bool is_service)
     return EXIT_OK;
 }
 
+/* Becomes the member's only lender, and listens on the socket to which `dust exec` connects. */
 int lending_open(const char *first, bool is_service)
 {
     const char *path = DATA_FILE(first, SOCKET_NAME);

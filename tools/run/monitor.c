@@ -548,6 +548,7 @@ static int await_report(int fd, const struct monitor *m)
     return n == 1 ? code : EXIT_OK;
 }
 
+/* Creates and attaches the System V segment that the monitor shares with the program. */
 int monitor_share(void)
 {
     void *memory;
@@ -566,6 +567,7 @@ int monitor_share(void)
     return segment;
 }
 
+/* Forks the monitor, and waits for its first host process if the program must not start without that member. */
 int monitor_start(const struct launch_plan *plan)
 {
     static struct monitor m;

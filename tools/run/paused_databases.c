@@ -25,6 +25,7 @@ static FILE *open_list(const char *first, int flags)
     return fd >= 0 ? fdopen(fd, "r+") : NULL;
 }
 
+/* Goes through the pause's list of databases, and marks in place each one whose file has been deleted. */
 void paused_databases_mark_missing(const char *first)
 {
     FILE *list = open_list(first, 0);

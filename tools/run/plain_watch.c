@@ -475,6 +475,7 @@ void plain_watch_tick_without_member(const struct launch_plan *plan)
     }
 }
 
+/* Makes one last sweep when the program has ended, and logs the plain databases that were written during its run. */
 void plain_watch_finish(void)
 {
     const struct launch_plan *plan = watch.plan;

@@ -146,7 +146,7 @@ static int choose_preload(struct program *program, struct program_traits traits)
     return choose_library(program, preloading_find_run);
 }
 
-/* It gives the program the view's filter, if that works on this machine. Returns a DUST_ code. */
+/* Builds the view's filter, and gives it to the program if it works on this machine. Returns a DUST_ code. */
 static int prepare_view(struct program *program, enum filter_scope scope, struct err *e)
 {
     static struct filter filter;

@@ -39,6 +39,7 @@ static pid_t host_of(const char *path)
     return member_responsible_for(path, first) ? (pid_t)ready_host_pid(first) : 0;
 }
 
+/* Has the launcher start the program, and starts the threads that answer its trapped calls if it has a filter. */
 void program_view_launch(
     struct program_view *v, const struct launch_plan *plan, struct file_rules rules, struct deadline deadline)
 {

@@ -65,6 +65,8 @@ void reload_watch_begin(const struct plan *plan)
     update_stamps(watch.at_sighup);
 }
 
+/* Decides whether a key file or the file of users has changed since the last reload, and has stayed the same since the
+ * last look. */
 bool reload_watch_is_due(void)
 {
     char line[PATH_MAX];

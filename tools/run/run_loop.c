@@ -1002,6 +1002,8 @@ static int run_until_done(struct loop *l)
     return end.status;
 }
 
+/* Sets up supervision, the lock's claim and file replication, runs the program as often as is due, and takes them down
+ * again. */
 int run_loop(struct run_loop_settings settings)
 {
     static struct loop l;

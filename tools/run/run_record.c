@@ -41,6 +41,8 @@ static void look_for_ports(struct run_record *r, uint64_t age_ms)
     r->next_look_ms = clock_ms() + age_ms / LOOK_SHARE;
 }
 
+/* Updates the start record while the program runs: how long it took to come up, its ports, its failures and its present
+ * problem. */
 void run_record_tick_running(struct run_record *r, const struct supervision *s, const char *problem)
 {
     uint64_t age_ms = clock_ms() - r->began_ms;

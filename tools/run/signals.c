@@ -147,6 +147,7 @@ static void *take_signals(void *unused)
     return unused;
 }
 
+/* Blocks the signals that this file handles, and starts the thread that takes them. */
 bool signals_start(const struct launcher *launcher)
 {
     static const int left_alone[] = {

@@ -64,6 +64,8 @@ static bool was_witnessed(const struct stop_signal *one, uint64_t now)
     return one->witnessed_ms != 0 && now <= one->witnessed_ms + TOGETHER_MS + PASS_ON_AFTER_MS;
 }
 
+/* Ends the wait of each signal whose time has come, and returns the first that has to be passed on to the program, or
+ * 0. */
 int stop_signals_take_due(struct stop_signals *s, uint64_t now)
 {
     for (size_t i = 0; i < STOP_SIGNALS; i++) {

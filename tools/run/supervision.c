@@ -182,6 +182,7 @@ uint64_t supervision_reluctance_ms(const struct supervision *s, const struct pro
     return s->short_runs != 0 && advice->others_use_lock ? UNSTEADY_RELUCTANCE_MS : 0;
 }
 
+/* Puts a status from waitpid into words for the log, with the names of the common signals. */
 const char *describe_ending(int status, char out[ENDING_SIZE])
 {
     static const char *const names[] = {[SIGHUP] = "SIGHUP",

@@ -18,6 +18,7 @@ static int by_path(const void *a, const void *b)
     return strcmp(((const struct sweep_entry *)a)->path, ((const struct sweep_entry *)b)->path);
 }
 
+/* Finds a path's entry, or creates one at the end of the round's order. */
 struct sweep_entry *sweep_add(struct sweep *s, const char *path)
 {
     void *known = tfind(&(struct sweep_entry){.path = path}, &s->by_path, by_path);
@@ -77,6 +78,8 @@ static uint64_t processor_us(void)
     return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
 }
 
+/* Visits the round's next paths for up to STEP_MS, unless no round is due or the sweep has used up its share of the
+ * processor. */
 bool sweep_step(struct sweep *s)
 {
     uint64_t now_us = clock_us(), now_ms = now_us / 1000, before_us;

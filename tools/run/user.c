@@ -60,6 +60,8 @@ static size_t find_groups(const char *name, gid_t out[GROUPS_MAX])
     return n;
 }
 
+/* Changes this process to another user for good, with that user's groups and variables. A user without an account gets
+ * the group with the same number. */
 int user_become(uid_t user)
 {
     const struct passwd *account = find_account(user);
