@@ -77,6 +77,7 @@ static unsigned list_own(const struct ifaddrs *all, int family, const char **lis
     return count;
 }
 
+/* Chooses the first machine's address from its network interfaces, and refuses to guess if it has several. */
 int addresses_choose_first(const char **out)
 {
     struct ifaddrs *all = NULL;
@@ -103,6 +104,7 @@ int addresses_choose_first(const char **out)
     return EXIT_OK;
 }
 
+/* Chooses this machine's address as the one from which its route leads to a member. */
 int addresses_choose_towards(const char *members, const char **out)
 {
     struct address listed[ROSTER_MAX];
@@ -126,6 +128,7 @@ int addresses_choose_towards(const char *members, const char **out)
     return complain(EXIT_FAILED, "this machine has no route to the members at %s. Check its network", members);
 }
 
+/* Checks an address for --bind by listening on it for a moment. */
 int addresses_check_free(const char *address)
 {
     struct address a;
@@ -147,7 +150,8 @@ int addresses_check_free(const char *address)
     return EXIT_OK;
 }
 
-/* A caller is only asked whether it is a member, with the key. So a stranger gains nothing by calling. */
+/* Listens at this machine's own address for a moment, and adds the first new caller to the list of members. A caller is
+ * only asked whether it is a member, with the key. So a stranger gains nothing by calling. */
 const char *addresses_add_callers(const char *members, const char *own)
 {
     uint64_t until_ms = clock_ms() + CALLERS_MS;

@@ -69,6 +69,7 @@ static const char *read_to_end(int fd)
     return formatted("%z", sqlite3_str_finish(text));
 }
 
+/* Runs a command as `user`, collects its standard output, and returns whether it has exited with 0. */
 bool child_run(uid_t user, const char *const *words, const char **output)
 {
     pid_t parent = getpid(), child = -1;

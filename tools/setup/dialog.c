@@ -13,6 +13,7 @@
 
 #define TIMEOUT_MS 60000U
 
+/* Formats a text with SQLite's printf, and keeps it until the command ends, so that callers need not free it. */
 const char *formatted(const char *format, ...)
 {
     struct kept_text {
@@ -74,6 +75,7 @@ static enum answer read_answer(FILE *in)
     return ANSWER_NONE;
 }
 
+/* Asks the operator a question, on stdin or else on the terminal, and fails unless the answer is yes. */
 int confirm(const struct request *r, const char *question)
 {
     enum answer answer;

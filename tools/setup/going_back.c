@@ -150,6 +150,8 @@ static int finish(struct installation *in)
     return installation_save_step(in, STEP_NONE) == EXIT_OK ? rv : EXIT_FAILED;
 }
 
+/* Undoes `dust setup` on this machine: leaves the cluster and deletes dust's files. An interrupted run goes on from its
+ * saved step. */
 int go_back(struct installation *in, bool asks)
 {
     bool has_begun = in->step == STEP_LEAVING || in->step == STEP_LEAVING_LAST;

@@ -128,6 +128,7 @@ static int check_no_member(const char *data)
     return EXIT_OK;
 }
 
+/* Checks --data against the databases that processes have open, so that dust will see the application's writes. */
 int inspect_first_machine(const struct installation *in)
 {
     struct survey s = survey_processes(in);
@@ -160,6 +161,8 @@ int inspect_first_machine(const struct installation *in)
     return check_no_member(s.data);
 }
 
+/* Refuses to join with a directory that has a database or a member, and prints the command that moves a database
+ * aside. */
 int inspect_joining_machine(const struct installation *in)
 {
     const char *data = installation_data(in), *database = find_database(data);

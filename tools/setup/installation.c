@@ -184,6 +184,8 @@ static int lock_directory(const char *directory)
     return EXIT_OK;
 }
 
+/* Finds a set-up's unit and user, locks out another `dust setup`, and reads the step and the flags that an earlier run
+ * has saved. */
 int installation_open(struct installation *in, const struct request *r, const char *name)
 {
     char directory[PATH_MAX];
@@ -329,6 +331,8 @@ int list_members(const struct request *r, const char *data, const char **out)
     return rv;
 }
 
+/* Rewrites --join in the file of flags with the cluster's present members, if the file has that flag and they
+ * differ. */
 int update_join_list(const struct request *r, const char *flags_path)
 {
     static struct config flags;

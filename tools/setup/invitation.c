@@ -145,6 +145,8 @@ static int decode_rest(const char *rest, size_t length, struct config *out, stru
     return rv;
 }
 
+/* Finds the invitation in a text that a mail program may have wrapped, checks its version and its length, and decodes
+ * its flags. */
 int invitation_decode(const char *text, size_t size, struct config *out, struct err *e)
 {
     static char kept[INPUT_MAX + 1];
@@ -228,6 +230,8 @@ static int read_until_whole(int fd, struct config *out, struct err *e)
     return rv == DUST_AGAIN ? invitation_decode(text, n, out, e) : rv;
 }
 
+/* Reads and decodes an invitation from a file or from stdin. A terminal does not echo it, because it has the cluster
+ * key. */
 int invitation_read(const char *path, struct config *out)
 {
     bool is_stdin = strcmp(path, "-") == 0, is_typed = is_stdin && isatty(STDIN_FILENO);

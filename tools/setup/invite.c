@@ -59,6 +59,8 @@ static void add_flags(const struct config *own, struct config *out)
     }
 }
 
+/* Runs `dust invite`: puts the cluster's keys, its members and the flags that may travel into one line, and prints
+ * that. */
 int run_invite(struct request *r)
 {
     static struct config own, flags;

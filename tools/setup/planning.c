@@ -211,6 +211,8 @@ static int check_unit(const struct installation *in)
 
 /* ---- the three cases ---- */
 
+/* Plans a new cluster: makes its key and its flags, checks the unit, the data and the address, and asks the
+ * operator. */
 int plan_first_machine(struct installation *in)
 {
     char key[KEY_LINE_MAX];
@@ -274,6 +276,8 @@ static int choose_members(struct installation *in)
     return config_set(&in->flags, "--join", members) ? EXIT_OK : complain(EXIT_USAGE, "--join has a line break");
 }
 
+/* Plans this machine's join: merges the invitation and the command line into its flags, checks the machine, and asks
+ * the operator. */
 int plan_joining_machine(struct installation *in, const struct config *invitation)
 {
     int rv;
@@ -304,6 +308,8 @@ int plan_joining_machine(struct installation *in, const struct config *invitatio
                                 own_address(in), installation_data(in)));
 }
 
+/* Takes the command line's flags over on a machine that is set up already, and notes whether they have changed
+ * anything. */
 int plan_update(struct installation *in)
 {
     const char *before = formatted("%z", config_text(&in->flags)), *data = formatted("%s", installation_data(in));

@@ -45,6 +45,7 @@ static bool await_host(const char *first)
     return ready_host_pid(first) != 0;
 }
 
+/* Connects to the running member, and finds out the name of the application's lock unless that is given. */
 int program_lock_open(struct program_lock *p, const struct request *r, const char *path, const char *name)
 {
     char first[REAL_PATH_SIZE];
@@ -95,6 +96,7 @@ static void copy_text(char *out, size_t size, sqlite3_stmt *row, int column)
     snprintf(out, size, "%s", text != NULL ? text : "");
 }
 
+/* Reads one member's address, and the start record of its `dust run` for this lock. */
 struct machine program_lock_machine(const struct program_lock *p, uint64_t member)
 {
     enum { ADDRESS, IS_UP, STATE, PORTS, PROBLEM, HAS_CHECK, TOKEN, STARTUP_MS, FAILURES };

@@ -296,6 +296,8 @@ static int tour(struct rehearsal *h)
     return EXIT_OK;
 }
 
+/* Runs `dust rehearse`: checks that a failover is possible, asks the operator, and moves the application to each
+ * machine and back. */
 int run_rehearse(struct request *r)
 {
     static struct rehearsal h;
@@ -310,10 +312,13 @@ int run_rehearse(struct request *r)
     if (rv == EXIT_OK) {
         rv = make_plan(&h);
     }
+
+    /* The first machine was set up before the others had joined, so its --join may still lack them. */
     if (rv == EXIT_OK && r->config_path != NULL && access(r->config_path, W_OK) == 0) {
         (void)update_join_list(r, r->config_path);
     }
     if (rv == EXIT_OK) {
+        /* From here on a signal must not end the command at once, because the application has to be moved home. */
         stop_orderly(r->args[0]);
         rv = tour(&h);
     }

@@ -66,7 +66,7 @@ static int discard(struct installation *in)
 
 /* ---- the first machine ---- */
 
-/* The files are stored while the service still runs, so that its restart has to store only what has changed since. */
+/* Stores the files while the service still runs, so that its restart has to store only what has changed since. */
 static bool store_files_ahead(const struct installation *in)
 {
     const char *first = installation_member(in);
@@ -330,6 +330,8 @@ static int read_arguments(const struct request *r, struct config *invitation, co
     return rv;
 }
 
+/* Runs `dust setup`: undoes the set-up with --undo, and otherwise deals with an interrupted run and sets the machine
+ * up. */
 int run_setup(struct request *r)
 {
     static struct installation in;
@@ -346,6 +348,7 @@ int run_setup(struct request *r)
         return complain(EXIT_NO_MEMBER, "%s is not set up on this machine, so there is nothing to undo", in.name);
     }
     if (rv == EXIT_OK && r->undo) {
+        /* A member that was only being prepared has nothing but copies, so it can be deleted without leaving. */
         return in.step == STEP_PREPARING && !has_run_program(&in) && !r->prints ? discard(&in) : go_back(&in, true);
     }
     if (rv == EXIT_OK && !r->prints) {

@@ -126,6 +126,7 @@ static int await_service(struct installation *in)
     }
 }
 
+/* Installs and enables the unit's file, restarts the service under dust if need be, and waits until it is up. */
 int start_service(struct installation *in)
 {
     int rv = installation_save_unit(in);
@@ -172,7 +173,8 @@ static int64_t count_voters(sqlite3 *db)
     return one_int(db, "SELECT count(*) FROM temp.dust_members WHERE role = 'voter'", 0);
 }
 
-/* Two voters survive no less than three of which one is dead. This member then gets the third vote (tools/dust/promotion.h). */
+/* Offers to remove a voter that has been down for long, so that this new member can take its place. Two voters survive
+ * no less than three of which one is dead. This member then gets the third vote (tools/dust/promotion.h). */
 int replace_dead_voter(const struct installation *in)
 {
     const char *id = NULL;
@@ -198,6 +200,7 @@ int replace_dead_voter(const struct installation *in)
     return rv;
 }
 
+/* Waits for this member's promotion if one is coming, and tells the operator whether the cluster can fail over yet. */
 int report_voters(const struct installation *in)
 {
     static const char candidates[] =

@@ -206,6 +206,7 @@ static const char *find_obstacle(const struct unit *u, const char *program)
     return NULL;
 }
 
+/* Refuses a unit whose settings keep it from running under dust, or whose program is missing on this machine. */
 int unit_check(const struct unit *u)
 {
     const char *command = own_command(u) + strspn(own_command(u), COMMAND_PREFIXES);
@@ -224,7 +225,7 @@ int unit_check(const struct unit *u)
     return EXIT_OK;
 }
 
-/* systemd prints it as "1min 30s". */
+/* Returns the time that systemd gives the unit to stop, which it prints in a form such as "1min 30s". */
 uint64_t unit_stop_timeout_ms(const struct unit *u)
 {
     static const struct {
