@@ -60,6 +60,7 @@ int view_refuse_part(struct view *v)
     return error;
 }
 
+/* Commits this view's part of a transaction with a super-journal, when the writer deletes that. */
 int view_commit_part(struct view *v, const struct caller *c, const char *name, const char *to_delete)
 {
     int error;
@@ -71,6 +72,8 @@ int view_commit_part(struct view *v, const struct caller *c, const char *name, c
         error = EIO;
     } else {
         error = rollback_mode_finish(v, c);
+
+        /* The deletion commits the plain files. It is made under the mutex, before a reader can see this part. */
         if (error == 0 && to_delete != NULL && unlink(to_delete) != 0) {
             error = errno;
         }

@@ -15,6 +15,7 @@ bool block_set_has(const struct block_set *s, uint64_t number)
     return number / WORD_BITS < s->n_words && (s->words[number / WORD_BITS] & bit_of(number)) != 0;
 }
 
+/* Adds a range of numbers. If the bitmap is too small, it grows to a quarter more than is needed. */
 bool block_set_add(struct block_set *s, uint64_t first, uint64_t end)
 {
     uint64_t needed = (end + WORD_BITS - 1) / WORD_BITS;

@@ -107,7 +107,8 @@ bool caller_write(const struct caller *c, uint64_t address, const void *bytes, s
     return caller_is_waiting(c) && copy(c, address, (void *)bytes, n, true);
 }
 
-/* The text may end just before a page that is not mapped. */
+/* Reads a string from the caller's memory, without crossing a page in any one read. The text may end just before a page
+ * that is not mapped. */
 bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MAX])
 {
     for (size_t have = 0; have < PATH_MAX;) {
@@ -162,7 +163,8 @@ static int open_directory(const struct caller *c, int dirfd, const char *path, i
     return directory;
 }
 
-/* Below another root directory or in another mount namespace, a path may lead elsewhere. */
+/* Finds the path of one of this process's descriptors, and checks that it leads to the same file. Below another root
+ * directory or in another mount namespace, a path may lead elsewhere. */
 bool descriptor_path(int fd, char out[PATH_MAX])
 {
     char link[PROC_PATH_SIZE];
@@ -184,6 +186,7 @@ bool descriptor_path(int fd, char out[PATH_MAX])
     return true;
 }
 
+/* Reads from /proc the path of a descriptor of the caller's, without checking that it still leads to the file. */
 bool caller_path_of(const struct caller *c, int fd, char out[PATH_MAX])
 {
     int own = caller_open_descriptor(c, fd, O_PATH);
@@ -202,6 +205,8 @@ bool caller_path_of(const struct caller *c, int fd, char out[PATH_MAX])
     return n > 0;
 }
 
+/* Rewrites a path of the caller's as an absolute one of this process, by opening its directory from where the caller
+ * would. */
 bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX])
 {
     const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
@@ -231,6 +236,7 @@ bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX])
     return true;
 }
 
+/* Gets the status of the file behind a descriptor of the caller's, through /proc. */
 bool caller_stat(const struct caller *c, int fd, struct stat *out)
 {
     char path[PROC_PATH_SIZE];
@@ -244,6 +250,8 @@ bool caller_stat(const struct caller *c, int fd, struct stat *out)
     if (errno != EACCES) {
         return false;
     }
+
+    /* The caller may have changed its user, and this open is then made as that user. */
     file = caller_open_descriptor(c, fd, O_PATH); /* closing such a descriptor releases no locks */
     if (file < 0) {
         return false;

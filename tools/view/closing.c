@@ -98,6 +98,8 @@ unsigned view_count_open(struct view *v, const struct caller *c, enum view_file 
     return n;
 }
 
+/* Takes a spare descriptor of the caller's process with this access mode, for its next open. Returns its number, or
+ * -1. */
 int view_take_spare(struct view *v, const struct caller *c, int mode)
 {
     struct spare **at = &v->spares;
@@ -147,7 +149,8 @@ static bool has_been_read_through(const struct caller *c, int fd)
     return !caller_may_write_through(c, fd) && caller_offset(c, fd, &offset) && offset != 0;
 }
 
-/* With confirmed reads the view holds the program's locks, so a close releases none. */
+/* Answers a close of the database: the kernel makes a process's last one, and any other usually leaves a spare. With
+ * confirmed reads the view holds the program's locks, so a close releases none. */
 int64_t view_close_descriptor(struct view *v, const struct caller *c, bool *was_last)
 {
     int fd = (int)c->args[0];

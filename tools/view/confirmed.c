@@ -307,6 +307,8 @@ static uint32_t count_changes(struct view *v)
     return changes;
 }
 
+/* Takes or releases a lock for the program, on this process's own descriptor. A lock that begins a read first waits for
+ * a confirmation. */
 int confirmed_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
 {
     struct confirmed *r = v->confirmed;

@@ -220,6 +220,7 @@ bool copy_lacks(struct copy *c, uint64_t offset, uint64_t length)
     return lacks;
 }
 
+/* Reads a range of the copy as the program is to see it, also where its blocks have not been filled yet. */
 int copy_read(struct copy *c, uint8_t *out, size_t *n, uint64_t offset)
 {
     ssize_t got;
@@ -261,7 +262,8 @@ void copy_compare(struct copy *c, struct dfile *newer, uint64_t size, direct_cha
     unlock(c, 0);
 }
 
-/* A block that is written in part needs the rest first. */
+/* Makes a write of the program's in the copy, and marks its blocks as changed. A block that is written in part needs
+ * the rest first. */
 int copy_write(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     uint64_t first = offset / BLOCK_BYTES, end = block_after(offset + n);
@@ -284,6 +286,7 @@ int copy_write(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset)
     return unlock(c, error);
 }
 
+/* Sets the copy's size for the program, and marks the range between the source's size and the new one as changed. */
 int copy_truncate(struct copy *c, uint64_t size)
 {
     int error = 0;
@@ -314,6 +317,7 @@ bool copy_is_stale(struct copy *c)
     return is_stale;
 }
 
+/* Copies each changed block from the source into the file, in runs, and gives the file the source's size. */
 int copy_update(struct copy *c)
 {
     uint64_t end;
@@ -334,6 +338,7 @@ int copy_update(struct copy *c)
         error = set_size(c, c->size);
     }
     if (error == 0) {
+        /* The changed blocks beyond the source's end have just been cut off. */
         block_set_remove(&c->changed, end, UINT64_MAX);
     }
     return unlock(c, error);

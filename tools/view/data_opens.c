@@ -54,6 +54,7 @@ bool data_opens_make_database(const struct caller *c, uint64_t address, int flag
     return access(path, F_OK) != 0 || (is_empty_or_has_header(path) && access(path, W_OK) == 0);
 }
 
+/* Refuses SQLite's open of a journal beside a plain file under --data, because its commit would not be replicated. */
 int64_t data_opens_refuse_journal(struct view_table *list, const struct caller *c, const char *journal)
 {
     int length = (int)names_without_journal(journal);

@@ -97,8 +97,7 @@ static enum range range_of(const struct view *v, enum view_file file)
     return file == VIEW_INDEX ? RANGE_INDEX : RANGE_LOG;
 }
 
-/* The view makes all writes to the WAL and the journal, so one that it misses fails. The database's write locks need a
- * descriptor for writing. The kernel releases the lock on LOCK_BYTE_LENT with the program's last copy of the descriptor. */
+/* Answers the program's open with one of its spare descriptors, or else with a new one for the view's private file. */
 int64_t view_give_descriptor(
     struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes)
 {
@@ -108,6 +107,9 @@ int64_t view_give_descriptor(
     if (answer >= 0) {
         return answer;
     }
+
+    /* The view makes all writes to the WAL and the journal, so they are opened for reading, and a write that it misses
+     * fails. The database's write locks need a descriptor for writing. */
     fd = reopen(v->fds[file], range_of(v, file) == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE);
     if (fd < 0) {
         return -errno;
@@ -115,6 +117,9 @@ int64_t view_give_descriptor(
     if (range_of(v, file) == RANGE_PARTIAL) {
         fill_eagerly(v, eager_bytes);
     }
+
+    /* This lock shows that the program has the database open. The kernel releases it with the program's last copy of
+     * the descriptor. */
     answer = file != VIEW_DATABASE || byte_lock(fd, F_RDLCK, LOCK_BYTE_LENT, 1)
                  ? descriptors_give(v->filter, c, fd, range_of(v, file))
                  : -errno;

@@ -103,6 +103,7 @@ int64_t descriptors_reserve(const struct filter *f, const struct caller *c, enum
     return answer;
 }
 
+/* Counts the caller's descriptors of one file, by looking at the range's numbers in each block through /proc. */
 unsigned descriptors_count(const struct filter *f, const struct caller *c, int own, enum range range, unsigned most)
 {
     struct stat file, st;

@@ -69,6 +69,7 @@ static bool has_lock_already(const struct view *v, const struct caller *c, pid_t
     return v->early.holder == process || rollback_mode_is_writing(v, c);
 }
 
+/* Waits for the cluster's write lock before one of the first reads of a new database, and keeps it for that reader. */
 void early_lock_take(struct view *v, const struct caller *c)
 {
     uint64_t until_ms = clock_ms() + WAIT_MS;

@@ -8,11 +8,16 @@
 
 #define STOPPING "stopping the program, because process %d uses a database and "
 
+/* Fails a call that dust cannot inspect or serve, says why, and stops the program, so that nothing builds on that
+ * call. */
 int64_t fail_closed(struct view_table *list, const struct caller *c, int error)
 {
     if (BUG(PASS)) {
         return ANSWER_PASS;
     }
+
+    /* A caller that was killed cannot be inspected either, which is no reason to stop the program. And only the first
+     * failure is reported. */
     if (!caller_is_waiting(c) || atomic_exchange(&list->has_failed, true)) {
         return -EIO;
     }

@@ -375,6 +375,8 @@ static int64_t on_copy(struct view_table *list, const struct caller *c, int from
     return answer != ANSWER_PASS ? answer : flushes_copy(list, c, from, to);
 }
 
+/* Answers a trapped call on a descriptor, by finding out whether that is a view's and passing the call to its
+ * handler. */
 int64_t file_call(struct view_table *list, const struct caller *c)
 {
     /* A call other than fcntl counts as F_DUPFD here, which takes it past the two tests of the command. */

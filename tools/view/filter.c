@@ -197,7 +197,8 @@ static void trap_paths(struct compiler *c)
     trap(c, SYS_getdents64, 2, ~(uint32_t)(FILTER_LISTING_BYTES - 1), 0);
 }
 
-/* The view cannot serve a 32-bit process, but must see it open a database. libseccomp translates the calls' numbers. */
+/* Adds the rules that trap the opens of 32-bit processes. The view cannot serve a 32-bit process, but must see it open
+ * a database. libseccomp translates the calls' numbers. */
 static void trap_32_bit_opens(struct compiler *c)
 {
 #ifdef ARCH_32_BIT
@@ -229,6 +230,8 @@ static void trap_32_bit_opens(struct compiler *c)
 #endif
 }
 
+/* Recognises a call from a 32-bit process, and turns its number into this machine's. Only its opens are trapped, so it
+ * is open or openat. */
 bool filter_translate(uint32_t architecture, long *call)
 {
 #ifdef ARCH_32_BIT
@@ -355,6 +358,7 @@ static bool choose_blocks(struct filter *f)
     return f->block_size >= BLOCK_MIN;
 }
 
+/* Chooses the blocks of descriptors, and compiles the seccomp filter with libseccomp. It does not install it. */
 int filter_make(struct filter *f, enum filter_scope scope, bool traps_flushes, struct err *e)
 {
     struct compiler c = {.scope = scope};
@@ -391,6 +395,7 @@ int filter_install(const struct filter *f)
     return (int)listener;
 }
 
+/* Tests on a child process whether this machine allows the filter, and reading the memory of a process under it. */
 int filter_try(const struct filter *f, struct err *e)
 {
     int answer[2], error = ENOSYS, copy;

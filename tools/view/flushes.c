@@ -94,6 +94,7 @@ static bool is_stored_directory(const struct view_table *list, const struct call
            local_files_is_covered(getenv(COVERED_VARIABLE), path);
 }
 
+/* Makes a trapped fsync wait until the file is stored, and then leaves the flush itself to the kernel. */
 int64_t flushes_descriptor(struct view_table *list, const struct caller *c)
 {
     int fd = (int)c->args[0];
@@ -104,6 +105,7 @@ int64_t flushes_descriptor(struct view_table *list, const struct caller *c)
         return ANSWER_PASS;
     }
     if (!caller_stat(c, fd, &st)) {
+        /* If the caller cannot be inspected, its file is not known, so the flush waits for all files. */
         return errno == ENOENT ? ANSWER_PASS : flushes_all(list, c);
     }
     if (S_ISDIR(st.st_mode) && is_stored_directory(list, c)) {
@@ -256,6 +258,8 @@ static int64_t give_trapped_descriptor(
     return answer;
 }
 
+/* Tells the holder of an open of a large file for writing, and gives a synchronous open of a replicated file a
+ * descriptor whose writes are trapped. */
 int64_t flushes_open(struct view_table *list, const struct caller *c, struct open_call call)
 {
     bool writes = (call.flags & O_ACCMODE) != O_RDONLY && (call.flags & (O_PATH | O_DIRECTORY)) == 0;

@@ -34,6 +34,7 @@ static void read_groups(char *list, struct identity *who)
     }
 }
 
+/* Reads a thread's user, group and supplementary groups from its status in /proc. */
 bool identity_read(pid_t thread, struct identity *who)
 {
     char path[PROC_PATH_SIZE], *line = NULL;
@@ -83,6 +84,8 @@ static bool is_denied(int fd)
     return fd < 0 && (errno == EACCES || errno == EPERM);
 }
 
+/* Opens an entry of a thread in /proc: first as this process's user, then with the ids that worked last, and then with
+ * the thread's own. */
 int identity_open_proc(pid_t thread, const char *name, int flags)
 {
     char path[PROC_PATH_SIZE];
@@ -102,7 +105,8 @@ int identity_open_proc(pid_t thread, const char *name, int flags)
     return open_as(who.user, who.group, path, flags);
 }
 
-/* prlimit(2) compares the real ids. */
+/* Reads or sets a thread's limit on open files. If that is refused, it tries again with that thread's ids as the real
+ * ones, which are what prlimit(2) compares. */
 bool identity_limit_files(pid_t thread, const struct rlimit *limit, struct rlimit *before)
 {
     uid_t own_user = getuid();

@@ -101,6 +101,8 @@ static bool name_missing(int base, const char *path, struct open_how how, char o
     return n + (size_t)snprintf(out + n, PATH_MAX - n, "/%s", name) < PATH_MAX;
 }
 
+/* Finds the path that the caller's openat2 would reach, by making the same call with O_PATH and the same
+ * restrictions. */
 bool links_resolve_restricted(const struct caller *c, int dirfd, char path[PATH_MAX], int flags, uint64_t resolve)
 {
     struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = resolve | RESOLVE_NO_MAGICLINKS};

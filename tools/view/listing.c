@@ -148,7 +148,8 @@ static int64_t give_trapped(struct view_table *list, const struct caller *c, int
     return number >= 0 ? caller_give(c, own, (int)number, closes_on_exec) : ANSWER_PASS;
 }
 
-/* GNU tar opens a directory as it does a file, with O_NONBLOCK. SQLite's opens of one, for a flush, have neither flag. */
+/* Answers the open of a directory that has dust's own files with a descriptor whose listings are trapped. GNU tar opens
+ * a directory as it does a file, with O_NONBLOCK. SQLite's opens of one, for a flush, have neither flag. */
 int64_t listing_open(struct view_table *list, const struct caller *c, struct open_call call)
 {
     bool only_reads = (call.flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_PATH)) == O_RDONLY;
@@ -169,6 +170,8 @@ int64_t listing_open(struct view_table *list, const struct caller *c, struct ope
     return answer;
 }
 
+/* Answers a dup of a directory's descriptor with another one whose listings are trapped, so that the duplicate hides
+ * dust's files too. */
 int64_t listing_duplicate(struct view_table *list, const struct caller *c)
 {
     bool closes_on_exec = c->call == SYS_fcntl && (int)c->args[1] == F_DUPFD_CLOEXEC;
@@ -229,6 +232,8 @@ static int64_t read_visible(const char *patterns, const struct caller *c, const 
     return (int64_t)kept;
 }
 
+/* Answers a trapped getdents64 by reading the same directory here, from the caller's offset, without dust's own
+ * files. */
 int64_t listing_call(struct view_table *list, const struct caller *c)
 {
     const struct file_rules *rules = &list->settings.rules;

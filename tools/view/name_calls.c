@@ -105,6 +105,7 @@ static int64_t unlink_by_name(struct view_table *list, const struct caller *c, s
     return answer_of(files_unlink(&list->settings.rules, text));
 }
 
+/* Answers an unlink: by what its path names, or else as the end of the journal of the caller's transaction. */
 int64_t name_call_unlink(struct view_table *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];

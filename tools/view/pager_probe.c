@@ -193,6 +193,8 @@ static uint64_t writing_pager(const struct pager *p, const struct connection *co
     return field_of(p, field_of(p, btree, BTREE_SHARED), SHARED_PAGER);
 }
 
+/* Walks the databases of the pager's connection, to count the replicated ones that the transaction has changed, and to
+ * tell whether it will use a super-journal. */
 struct pager_transaction pager_probe_transaction(const struct pager *p)
 {
     struct pager_transaction txn = {.n_replicated = 0};
@@ -242,7 +244,8 @@ static bool is_reading_btree(const struct pager *p, uint64_t btree)
     return false;
 }
 
-/* The lock's description is on the stack, and the functions above it have saved their pointer to the B-tree there. */
+/* Searches the caller's stack for a B-tree that is in a read transaction. The lock's description is on the stack, and
+ * the functions above it have saved their pointer to the B-tree there. */
 bool pager_probe_has_read(const struct caller *c)
 {
     const struct pager p = {.caller = c, .width = sizeof(uint64_t)};

@@ -58,7 +58,8 @@ bool path_has_known_name(struct view_table *list, const char *path)
            (list->settings.rules.patterns != NULL && patterns_match_name(list->settings.rules.patterns, name));
 }
 
-/* The kernel might still find a database there. */
+/* Resolves a path of the caller's. If that fails for a name that a database may have, the call is refused, because the
+ * kernel might still find a database there. */
 int64_t path_resolve_for(struct view_table *list, const struct caller *c, int dirfd, char path[PATH_MAX])
 {
     int error;
@@ -361,8 +362,8 @@ static bool has_data_directory(const struct caller *c, int dirfd, const char *pa
     return exists;
 }
 
-/* As path_resolve_for, for the file that the open would reach. With a pattern that ends in a wildcard, every name is known, so a
- * reader is refused only if its file is a member's. */
+/* Resolves the path of the file that an open would reach, and returns as path_resolve_for. With a pattern that ends in
+ * a wildcard, every name is known, so a reader is refused only if its file is a member's. */
 static int64_t resolve_open(
     struct view_table *list, const struct caller *c, struct open_call call, enum opener opener, char path[PATH_MAX])
 {
@@ -506,6 +507,7 @@ static bool read_memory(const void *caller, uint64_t address, void *out, size_t 
     return caller_read(caller, address, out, n);
 }
 
+/* Answers a trapped open: reads its path, works out whether SQLite makes it, and chooses what the caller gets. */
 int64_t path_call_open(struct view_table *list, const struct caller *c, struct open_call call)
 {
     char path[PATH_MAX];
@@ -517,6 +519,7 @@ int64_t path_call_open(struct view_table *list, const struct caller *c, struct o
         return answer;
     }
     if (!caller_read_text(c, call.path, path)) {
+        /* Without the path, only the flags can tell whether this may be a database. */
         return open_unknown(list, c, call.flags, errno);
     }
     if (refuses_to_create(c, call, path)) {
@@ -541,8 +544,9 @@ int64_t path_call_open(struct view_table *list, const struct caller *c, struct o
 
 /* ---- unlink ---- */
 
-/* The real journal belongs to the member's checkpoint. If the caller cannot be inspected, the kernel finds no journal of
- * the view's, and SQLite reports that. */
+/* Answers an unlink of a database's journal, WAL or index, which applies to the view's private file. The real journal
+ * belongs to the member's checkpoint. If the caller cannot be inspected, the kernel finds no journal of the view's, and
+ * SQLite reports that. */
 int64_t path_unlink_part(struct view_table *list, const struct caller *c, char *path)
 {
     enum view_file file = split_suffix(path);
@@ -563,6 +567,8 @@ int64_t path_unlink_part(struct view_table *list, const struct caller *c, char *
     return answer;
 }
 
+/* Answers a writer's unlink of its journal after the database's path has gone, which SQLite would otherwise report as a
+ * failed commit. */
 int64_t path_unlink_own_journal(struct view_table *list, const struct caller *c, char *path)
 {
     int64_t answer = ANSWER_PASS;

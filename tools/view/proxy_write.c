@@ -142,6 +142,7 @@ static int64_t write_with(const struct caller *c, struct write_call *call, int f
     return answer >= 0 && is_repeated ? ANSWER_PASS : answer;
 }
 
+/* Makes the caller's write in its place, by copying the data out of its memory through a buffer of this process. */
 int64_t proxy_write(const struct caller *c, int flags)
 {
     struct write_call call;

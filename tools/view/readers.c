@@ -115,6 +115,8 @@ static off_t size_of(const char *path)
     return stat(path, &st) == 0 ? st.st_size : 0;
 }
 
+/* Gives a reader without SQLite a descriptor whose reads are trapped: of the member's file after a checkpoint, or else
+ * of a snapshot. */
 int64_t reader_open(struct view_table *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
 {
     struct reader r = {.list = list, .caller = c, .size = size_of(path)};
@@ -137,6 +139,7 @@ int64_t reader_open(struct view_table *list, const struct caller *c, const char 
         answer = has_snapshot || error == 0 ? answer : -error;
     }
     if (answer < 0) {
+        /* The number has been reserved in the caller already, and only the program could close it. */
         descriptors_vacate(c, r.fd);
     }
     return answer;
@@ -157,6 +160,8 @@ static bool cut_to_database(char *path)
     return true;
 }
 
+/* Recognises a reader's descriptor by its number and its file, which is a database's real file or a marked snapshot,
+ * and describes it in `out`. */
 bool reader_identify(struct view_table *list, const struct caller *c, int fd, struct reader *out)
 {
     struct stat st, real;
@@ -213,7 +218,9 @@ static bool only_looks_at_header(const struct caller *c, uint64_t offset)
     return c->call == SYS_read && offset + c->args[2] <= AT_WRITE_VERSION;
 }
 
-/* SQLite begins each transaction at the change counter, so that counts as the beginning too. */
+/* Prepares a reader's read: at the beginning of the file, it gets a snapshot of the newest version, or else the real
+ * file is brought up to date. SQLite begins each transaction at the change counter, so that counts as the beginning
+ * too. */
 int64_t reader_read(struct reader *r)
 {
     uint64_t offset;

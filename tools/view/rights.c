@@ -73,7 +73,7 @@ bool caller_may_change_directory(const struct caller *c, const char *path)
     return is_allowed(c, (struct question){.path = path, .by_directory = true});
 }
 
-/* The caller may write to the directory, so it could have put a link to another file there. */
+/* Gives a file that this process has created for the caller to the caller's user, as if that had created it. */
 void caller_take_ownership(const struct caller *c, const char *path)
 {
     struct stat file, directory;
@@ -84,6 +84,8 @@ void caller_take_ownership(const struct caller *c, const char *path)
     if (!identity_read(c->thread, &who) || who.user == geteuid() || stat(directory_of(path, room), &directory) != 0) {
         return;
     }
+
+    /* The caller may write to the directory, so it could have put a link to another file there. */
     fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0) {
         return;

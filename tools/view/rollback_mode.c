@@ -51,7 +51,8 @@ static void set_form(struct view *v, struct header_form form)
     v->is_mode_noted = !form.is_wal;
 }
 
-/* The program's page may be older than the version that is shown. The counter that it sees next makes it empty its cache. */
+/* Leaves WAL mode when the program writes a header that says so, without a commit in the cluster. The program's page
+ * may be older than the version that is shown. The counter that it sees next makes it empty its cache. */
 int rollback_mode_enter(struct view *v, const uint8_t *header)
 {
     int error = v->state < VIEW_ACQUIRING && view_is_locked_exclusively(v) ? copy_update(&v->copy) : EIO;
@@ -120,9 +121,10 @@ static bool update_copy(struct view *v, int error)
     return error == 0;
 }
 
-/* It also serves for a change into or out of WAL mode, and for a new page size there. A new database that gets its content
- * from elsewhere goes into WAL mode, like any that the view has not seen. If the update fails half-way, the mode's settle
- * function keeps readers out until it succeeds. */
+/* Shows a newer version by writing its changes into the copy, which is possible only while no connection holds a lock.
+ * It also serves for a change into or out of WAL mode, and for a new page size there. A new database that gets its
+ * content from elsewhere goes into WAL mode, like any that the view has not seen. If the update fails half-way, the
+ * mode's settle function keeps readers out until it succeeds. */
 bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_facts facts)
 {
     bool is_wal = facts.size != 0 && (v->form.is_wal || (v->facts.size == 0 && !v->is_mode_noted));
@@ -401,6 +403,7 @@ static void unlock(struct view *v, const struct caller *c, const struct flock *l
     }
 }
 
+/* Prepares for a lock or an unlock on the database's file, where transactions begin and end with a rollback journal. */
 int rollback_mode_lock(struct view *v, const struct caller *c, const struct flock *lock)
 {
     bool is_settled = rollback_mode_settle(v);
@@ -409,6 +412,8 @@ int rollback_mode_lock(struct view *v, const struct caller *c, const struct floc
         unlock(v, c, lock);
         return 0;
     }
+
+    /* The copy could not be brought up to date, so nobody may begin to use it. An unlock is allowed all the same. */
     if (!is_settled) {
         return EAGAIN;
     }
@@ -504,11 +509,15 @@ static int begin_without_grant(struct view *v, const struct caller *c)
     return copy_is_stale(&v->copy) ? EIO : view_resume(v, c);
 }
 
+/* Takes a page that the program writes to the database into the cluster's transaction, and begins one if the writer has
+ * none. */
 int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     struct err e;
     int error;
 
+    /* After a failure the view has put the old pages back itself, so the writes of SQLite's rollback have nothing to
+     * do. */
     if (n <= 1 || (v->state != VIEW_WRITING && v->is_undoing && restores_old_page(v, bytes, n, offset))) {
         return 0; /* with a single byte, SQLite only allocates space */
     }

@@ -285,6 +285,7 @@ static void on_stop(int number)
     (void)number;
 }
 
+/* Sets up the table of views, and starts the first thread that receives the program's trapped calls. */
 struct server *server_start(int listener, struct view_settings settings)
 {
     struct server *s = calloc(1, sizeof *s);
@@ -297,6 +298,8 @@ struct server *server_start(int listener, struct view_settings settings)
     view_table_init(&s->list, settings);
     pthread_mutex_init(&s->mutex, NULL);
     pthread_cond_init(&s->is_needed, NULL);
+
+    /* The handler does nothing. The signal only has to interrupt a thread's wait for a call. */
     sigaction(SERVER_SIGNAL, &(struct sigaction){.sa_handler = on_stop}, NULL);
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SET_FLAGS, SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP);
     if (!add_receiver(s)) {
@@ -311,6 +314,7 @@ enum stuck_cause server_stuck_cause(struct server *s)
     return s != NULL ? view_table_stuck_cause(&s->list) : STUCK_NOT;
 }
 
+/* Wakes and joins all of the server's threads, and then closes the views and the listener. */
 void server_stop(struct server *s)
 {
     if (s == NULL) {

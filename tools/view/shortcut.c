@@ -174,7 +174,8 @@ bool shortcut_fcntl(int fd, int command, long argument)
     return release(e, saved, passes && syscall(SYS_fcntl, fd, UNTRAPPED | F_SETLK, lock) == 0);
 }
 
-/* Only a view that is current needs to see nothing of a reader. */
+/* Answers fstat() on a view's database without a trap, if the view has a rollback journal and is current. Only a view
+ * that is current needs to see nothing of a reader. */
 bool shortcut_fstat(int fd, void *out)
 {
     struct entry *e = range_is_database(range_by_number(fd)) ? claim(fd) : NULL;

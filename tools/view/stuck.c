@@ -103,6 +103,8 @@ static bool is_obsolete(struct view *v)
     return view_is_locked_exclusively(v) && !view_refresh(v);
 }
 
+/* Retires the view if a new connection could not get the database's current content from it. Its old connections then
+ * fail. */
 bool view_retire_if_obsolete(struct view *v)
 {
     bool is_retired;
@@ -163,6 +165,8 @@ static void note_write_lock(struct view *v)
     }
 }
 
+/* Notes that the view could not show a newer version, and logs once if a lock that the program keeps has prevented that
+ * for long. */
 void view_note_held_back(struct view *v)
 {
     bool keeps_lock = v->stuck.stale_writer != 0 || view_is_locked_exclusively(v);

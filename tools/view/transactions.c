@@ -325,7 +325,8 @@ int view_begin(struct view *v, const struct caller *c)
     return error;
 }
 
-/* The view moves meanwhile if the program dies. */
+/* Begins a transaction for a program that writes without the cluster's write lock, and fails if another has committed
+ * since the version that it has seen. The view moves meanwhile if the program dies. */
 int view_resume(struct view *v, const struct caller *c)
 {
     uint32_t seen = v->facts.counter;
@@ -369,6 +370,8 @@ static int finish_header(struct view *v, uint32_t n_pages, uint32_t counter, str
     return rv == DUST_OK ? member_api->write(v->writer, header, sizeof header, 0, e) : rv;
 }
 
+/* Finishes the transaction's header, and commits it in the cluster. The mutex is released while it waits for the
+ * majority. */
 int view_commit(struct view *v, uint32_t n_pages)
 {
     struct err e;

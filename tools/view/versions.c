@@ -102,6 +102,8 @@ void view_release(struct view *v, struct dfile *f)
     }
 }
 
+/* Reads the page size, the change counter and the size of a pinned version from its header. A placeholder has the size
+ * 0. */
 bool view_measure(struct dfile *f, struct version_facts *out)
 {
     uint8_t header[HEADER_SIZE];
@@ -121,6 +123,7 @@ bool view_measure(struct dfile *f, struct version_facts *out)
     return true;
 }
 
+/* Makes a pinned version the one that the view shows, points the copy at it, and releases the former one. */
 void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
 {
     struct dfile *before = v->shown;
@@ -198,6 +201,7 @@ static bool has_ended_quietly(struct view *v)
     return v->is_cut_off || !view_is_lent(v);
 }
 
+/* Tries to show the member's newest version, and returns whether the view has that now. */
 bool view_move(struct view *v, bool is_granting)
 {
     struct dfile *newest;
@@ -218,6 +222,9 @@ bool view_move(struct view *v, bool is_granting)
         }
         return false;
     }
+
+    /* The content must not change under a writer, except at the moment of its grant, nor under
+     * locking_mode=EXCLUSIVE. */
     is_shown = show(v, newest, (v->state != VIEW_WRITING || is_granting) && !v->is_exclusive);
     view_release(v, newest);
     return is_shown;

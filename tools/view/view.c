@@ -241,6 +241,8 @@ static int start(struct view *v, struct err *e)
     return v->has_follower ? DUST_OK : err_set(e, DUST_NOMEM, "cannot start a thread");
 }
 
+/* Creates the view of one database: pins its newest version, creates the private files, and starts the thread that
+ * follows the member. */
 int view_open(struct view **out, const char *path, uint64_t token, const struct filter *filter, struct err *e)
 {
     struct view *v = calloc(1, sizeof *v);
@@ -277,6 +279,8 @@ static void close_if_open(int fd)
     }
 }
 
+/* Stops the view's threads, drops any open transaction, and frees everything. It also serves for a view that has failed
+ * to open. */
 void view_close(struct view *v)
 {
     view_begin_closing(v);
@@ -375,7 +379,8 @@ static bool may_share_process(const struct caller *writer, const struct caller *
     return process == 0 || process == caller_process(c);
 }
 
-/* A transaction has one descriptor of its journal, and closes that before it deletes the file. */
+/* Decides whether the caller's open or deletion of a journal can belong to a transaction in this view. A transaction
+ * has one descriptor of its journal, and closes that before it deletes the file. */
 bool view_expects_journal_call(struct view *v, const struct caller *c, bool is_deletion)
 {
     bool is_expected;
@@ -454,6 +459,7 @@ static bool may_follow_commit(const struct view *v, enum view_file file)
     return v->state == VIEW_COMMITTED || (v->state == VIEW_IDLE && file == VIEW_JOURNAL);
 }
 
+/* Passes a write of the program's to the code for its file and for the journal mode. */
 int view_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
 {
@@ -464,8 +470,11 @@ int view_write(
     }
     pthread_mutex_lock(&v->mutex);
     if (v->state == VIEW_WRITING) {
+        /* The member must not take a writer that is still writing for an idle one. */
         member_api->note_work(v->writer);
     }
+
+    /* The kernel may repeat a call that has been answered (server.h), which must not take effect twice. */
     if (is_answered(v, c)) {
         error = v->answered.error;
     } else if (v->is_cut_off && !may_follow_commit(v, file)) {
@@ -481,6 +490,8 @@ int view_write(
     return error;
 }
 
+/* Passes a truncation of the program's to the code for its file and for the journal mode. Emptying the journal may
+ * commit. */
 int view_truncate(struct view *v, const struct caller *c, enum view_file file, uint64_t size)
 {
     int error = 0;

@@ -99,7 +99,8 @@ static struct view_entry *find_retired(struct view_table *list, const struct cal
     return take(list, NULL);
 }
 
-/* An old connection never gets as far as opening a WAL or its index, because its fstat of the database fails. */
+/* Chooses between the current and a retired view of a path, for a call on its journal, WAL or index. An old connection
+ * never gets as far as opening a WAL or its index, because its fstat of the database fails. */
 struct view_entry *view_table_for_part(
     struct view_table *list, const struct caller *c, const char *path, enum view_file file, bool is_deletion)
 {
@@ -331,11 +332,14 @@ static struct view_entry *make(struct view_table *list, const char *path)
     return s;
 }
 
+/* Returns the view for a path, and first starts its member and opens the view if there is none. */
 struct view_entry *view_table_add(struct view_table *list, const char *path, bool may_create)
 {
     struct view_entry *s;
 
     pthread_mutex_lock(&list->adding);
+
+    /* Another thread may have added it while this one waited for the mutex. */
     s = view_table_at(list, path);
     if (s == NULL) {
         close_unused(list, NULL);
@@ -357,6 +361,8 @@ int64_t view_table_give_descriptor(
     return view_give_descriptor(s->view, c, file, flags, list->has_had_too_many ? PASSING_EAGER_BYTES : EAGER_BYTES);
 }
 
+/* Remembers the path, and returns whether it is new, so that each warning is logged once. After WARNINGS_MAX paths,
+ * none is. */
 bool view_table_is_new_warning(struct view_table *list, const char *path)
 {
     unsigned count = 0;

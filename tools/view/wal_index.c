@@ -189,6 +189,7 @@ bool wal_index_is_locked(const struct wal_index *w)
     return byte_lock_conflicts(w->fd, F_RDLCK, WAL_LOCK_WRITE, 1);
 }
 
+/* Takes SQLite's write lock in the index without waiting, and repairs what a writer that died has left half changed. */
 bool wal_index_lock(struct wal_index *w)
 {
     struct top *top = top_of(w);
@@ -248,6 +249,7 @@ static bool add_frame(struct wal_index *w, uint32_t frame, uint32_t pgno)
     return true;
 }
 
+/* Prepares to append frames after the last committed one, with the running checksum from which theirs continue. */
 int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t page_size)
 {
     const struct header *h = &top_of(w)->copies[0];
@@ -272,6 +274,7 @@ int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t
     return write_whole(fd, header, sizeof header, 0);
 }
 
+/* Gives a page its frame header and checksum, enters it into the index, and writes it to the WAL. */
 int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, uint32_t pgno, uint32_t n_pages)
 {
     struct header h = top_of(w)->copies[0];
@@ -288,6 +291,8 @@ int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, 
         return ENOMEM;
     }
     error = write_whole(a->fd, frame, WAL_FRAME_HEADER_BYTES + a->page_size, wal_frame_offset(a->page_size, a->frame));
+
+    /* Readers see the frames only once the index's header counts them, which the commit frame brings about. */
     if (error == 0 && n_pages != 0) {
         h.frames = a->frame;
         h.n_pages = n_pages;
@@ -297,6 +302,7 @@ int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, 
     return error;
 }
 
+/* Makes the WAL begin again at its first frame, if all frames are checkpointed and no reader uses one. */
 bool wal_index_restart(struct wal_index *w)
 {
     struct header h = top_of(w)->copies[0];

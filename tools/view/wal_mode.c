@@ -465,6 +465,7 @@ static bool is_checkpointing(const struct view *v)
     return has_checkpointer(v) || view_is_locked_exclusively(v);
 }
 
+/* Handles a write in WAL mode: to the WAL, where it may commit, or to the database's file. */
 int wal_mode_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
 {

@@ -57,6 +57,7 @@ static void unlock(struct view *v)
     byte_lock(v->fds[VIEW_DATABASE], F_UNLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
 }
 
+/* Makes a checkpoint while no transaction is open, and empties a WAL that has grown large. */
 void wal_tidy(struct view *v)
 {
     struct stat wal;
@@ -143,6 +144,7 @@ static bool change_page_size(struct view *v, struct dfile *newest, struct versio
     return false;
 }
 
+/* Shows a newer version in WAL mode, by appending its changed pages to the WAL as another SQLite process would. */
 bool wal_show(struct view *v, struct dfile *newest, struct version_facts facts)
 {
     struct changes c = {.page_size = facts.page_size};

@@ -44,6 +44,8 @@ static bool is_discarded(const struct caller *c, int fd)
     return caller_stat(c, fd, &st) && st.st_nlink == 0 && (st.st_mode & ALLPERMS) == 0;
 }
 
+/* Answers the close of a staging file only after its watcher has put it back, so that the close can report a
+ * refusal. */
 int64_t writer_close(const struct caller *c, int fd)
 {
     char staged[PATH_MAX];

@@ -105,6 +105,8 @@ const char *written_check_frame(const uint8_t *frame, uint32_t page_size)
     return written_check_page(page, page_size, (uint64_t)(pgno - 1) * page_size);
 }
 
+/* Recognises the record with which SQLite ends a journal that has a super-journal, and extracts that one's file
+ * name. */
 bool written_names_super_journal(const uint8_t *bytes, size_t n, char name[NAME_MAX + 1])
 {
     static const uint8_t magic[JOURNAL_MAGIC_BYTES] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7};
