@@ -38,8 +38,9 @@ static const struct registry_hooks registry_hooks = {.serve_call = call_serve,
     .open_in_host = databases_open_in_host,
     .forked = conns_forked};
 
-/* A VFS cannot give SQLite an error message, so a failed open leaves a stub file that carries the error
- * (vfs/file/broken.h). If the main database is unusable, returns its SQLite result code and sets *error. */
+/* Reports why a connection's main database could not be opened. A VFS cannot give SQLite an error message, so a failed
+ * open leaves a stub file that carries the error (vfs/file/broken.h). If the main database is unusable, returns its
+ * SQLite result code and sets *error. */
 static int report_failed_open(struct conn *c, char **error)
 {
     const struct err *why = NULL;

@@ -20,6 +20,7 @@ static void use_dust_journal(struct conn *c, const struct dfile *f)
     }
 }
 
+/* Switches an open, idle connection to dust, by replacing its main file's methods and changing its journal mode. */
 int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -92,6 +93,7 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     return rv;
 }
 
+/* Switches a connection that was opened without dust, if its database is a member's or is to become one. */
 int adopt_if_member(struct conn *c, struct err *e)
 {
     const char *path = private_cache_main_path(c->lib, c->db);
@@ -108,6 +110,8 @@ int adopt_if_member(struct conn *c, struct err *e)
     rv = enroll_open(c, path, &h, e);
     if (rv == DUST_OK && h != NULL) {
         rv = adopt_connection(c, h, e);
+
+        /* enroll_open has pinned the member only for the time of the switch. */
         registry_unpin(h->db);
     }
     return rv;

@@ -431,6 +431,7 @@ static void begin_command(struct conn *c, const char *sql)
     }
 }
 
+/* Updates the transaction's phase when one of the program's statements begins, and records what it is going to read. */
 void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -489,6 +490,8 @@ void auto_mode_row(struct conn *c, sqlite3_stmt *stmt)
     }
 }
 
+/* Handles the end of a statement: either the transaction is over, or the query's record is completed and the file is
+ * parked. */
 void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
 {
     struct reads *r = c->reads;
@@ -506,6 +509,7 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
             end(c);
         }
     } else if (r->phase == PHASE_READING) {
+        /* If another query has ended in this step, the recorded rows no longer cover all that the step has read. */
         if (stmt == r->running) {
             c->inside = true;
             rerun_end(c->lib, &r->steps[r->n_parked].rerun, stmt);
@@ -593,6 +597,7 @@ static bool move(struct conn *c, bool may_compare_rows)
     return has_moved;
 }
 
+/* Decides whether a query keeps the write lock that was taken for it in advance. It does if it can read at the head. */
 void auto_mode_locked_early(struct conn *c)
 {
     struct dfile *f = c->files;
@@ -665,6 +670,8 @@ static void forget_hidden_queries(struct conn *c, const char *sql)
     }
 }
 
+/* Tries to move the transaction to the head before its first write to this file. Either way it stays on one snapshot
+ * from then on. */
 void auto_mode_before_write(struct conn *c, const char *sql)
 {
     struct reads *r = c->reads;
@@ -686,6 +693,8 @@ void auto_mode_before_write(struct conn *c, const char *sql)
     } else {
         forget_hidden_queries(c, sql);
     }
+
+    /* record_outcome tells from these two whether the write was refused. */
     r->was_refused = r->was_refused || f->upgrade.is_refused;
     r->was_stale = is_stale(f);
 }

@@ -41,6 +41,7 @@ static bool parse(const char *sql, struct checkpoint_pragma *out)
     return strcasecmp(name, "wal_checkpoint") == 0;
 }
 
+/* Runs a checkpoint of each file that a PRAGMA wal_checkpoint means: the named one, or all of the connection's. */
 void checkpoint_pragma_begin(struct conn *c, const char *sql)
 {
     struct checkpoint_pragma pragma;
@@ -54,6 +55,8 @@ void checkpoint_pragma_begin(struct conn *c, const char *sql)
     for (struct dfile *f = c->files; f != NULL; f = f->next) {
         if ((pragma.schema[0] == '\0' || f == named) && file_checkpoint_in_mode(f, pragma.mode, &e) != DUST_OK) {
             (void)file_fail(f, &e, false);
+
+            /* The statement hook has no other way to make the statement fail. */
             c->lib->api->interruptx(c->db);
         }
     }

@@ -204,6 +204,8 @@ static int prepare(void *ctx, const struct start_options *o, struct err *e)
     return rv == DUST_OK ? DUST_OK : err_set(e, rv, "%s cannot become a member: %s", path, why.text);
 }
 
+/* Opens or creates the member for a connection's main database, and checks that the connection has that member's file
+ * open. */
 int enroll_open(struct conn *c, const char *path, struct hosted **out, struct err *e)
 {
     bool read_only = c->lib->api->db_readonly(c->db, "main") != 0, was_enrolling = enrolling;

@@ -164,6 +164,7 @@ static bool skip_equal(const struct rerun *r, size_t *at, const void *bytes, siz
     return true;
 }
 
+/* Runs the query again, and compares each value with the recorded one, byte for byte. */
 bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt)
 {
     size_t at = 0;

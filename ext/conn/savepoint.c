@@ -41,6 +41,8 @@ static sqlite3_stmt *running_release(const struct conn *c)
     return NULL;
 }
 
+/* Arranges for savepoint_error_reported to end the savepoint of a RELEASE whose commit has failed. Returns the error to
+ * give to SQLite. */
 int savepoint_write_failed(struct dfile *f, int rc)
 {
     const sqlite3_api_routines *api = f->lib->api;

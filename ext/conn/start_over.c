@@ -24,12 +24,15 @@ bool start_over_possible(struct conn *c, struct hosted *h, bool join)
     return !join || head.index == 0; /* a join must not discard what was written meanwhile */
 }
 
+/* Leaves the unused single-member cluster, starts or joins one with the given options, and moves the connection to the
+ * new member. */
 int start_over(struct conn *c, const struct start_options *o, struct hosted **h, struct err *e)
 {
     struct dfile *f = lookup_file(c);
     const char *path = (*h)->db->path;
     int rv = begin_check_own(o, e);
 
+    /* The options were checked first, so that a mistake in them leaves the old member as it is. */
     if (rv == DUST_OK) {
         rv = registry_leave(*h, e);
     }

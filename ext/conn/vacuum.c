@@ -5,6 +5,7 @@
 
 #include "ext/util/target.h"
 
+/* Passes the page size that the program has asked for to SQLite just before a VACUUM INTO, which alone may use it. */
 void vacuum_set_page_size(struct conn *c, const char *sql)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -25,6 +26,8 @@ void vacuum_set_page_size(struct conn *c, const char *sql)
         f->vacuum_page_size = 0;
     }
     snprintf(pragma, sizeof pragma, "PRAGMA main.page_size=%u", f->vacuum_page_size);
+
+    /* The flags keep the statement hook and the file from intercepting this PRAGMA. */
     c->inside = f->own_pragma = true;
     api->exec(c->db, pragma, NULL, NULL, NULL);
     c->inside = f->own_pragma = false;

@@ -124,6 +124,7 @@ static bool was_set_aside(const struct opening *op)
            database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
 }
 
+/* Opens a file as one of a member's added databases, after opening that member's first database. */
 int add_on_open(struct opening *op, struct err *e)
 {
     struct hosted *first;
@@ -181,6 +182,8 @@ static int link_to_first(struct opening *op, const char *name, struct err *e)
         e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name, op->name);
 }
 
+/* Joins again under the name that the leader has given for the first database, and then adds this file to that
+ * member. */
 int add_on_open_follow_redirect(struct opening *op, struct err *e)
 {
     OFF_STACK(char, dir, PATH_SIZE);
@@ -191,6 +194,8 @@ int add_on_open_follow_redirect(struct opening *op, struct err *e)
     memcpy(name, op->first_name, sizeof name);
     choose_first(op, name);
     snprintf(dir, PATH_SIZE, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
+
+    /* The name may include directories that do not exist here yet. */
     rv = placement_make_room(dir, name, e);
     if (rv == DUST_OK) {
         rv = open_first(op, false, &first, e);
@@ -198,6 +203,8 @@ int add_on_open_follow_redirect(struct opening *op, struct err *e)
     if (rv != DUST_OK || first == NULL) {
         return rv != DUST_OK ? rv : DUST_AGAIN;
     }
+
+    /* A directory member's own file only stands for the member, so it is not added as a database. */
     if (is_directory_member(op->name)) {
         registry_unpin(first->db);
         return link_to_first(op, name, e);
@@ -205,6 +212,8 @@ int add_on_open_follow_redirect(struct opening *op, struct err *e)
     return add_to(op, first, e);
 }
 
+/* Joins the cluster with another file as the first database, so that this file can be added to the member.
+ * DUST_NOTFOUND: this file has to be the first database itself. */
 int add_on_open_join_beside(struct opening *op, struct err *e)
 {
     struct hosted *first;

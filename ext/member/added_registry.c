@@ -407,7 +407,7 @@ static enum creation judge_creation(const struct hosted *first, const char *path
     return CREATION_ALLOWED;
 }
 
-/* The cluster has no such database. Returns the error that the open gets. */
+/* Chooses the error for an open of a database that the cluster does not have. */
 static int handle_not_found(
     struct hosted *first, const char *path, enum creation creation, uint32_t timeout_ms, struct err *e)
 {
@@ -489,6 +489,8 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
     return rv;
 }
 
+/* Wakes or creates a database that a client process has asked for, and starts the service to which that process then
+ * attaches. */
 int added_registry_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
     uint64_t *id, struct err *e)
 {
@@ -497,6 +499,7 @@ int added_registry_serve(struct hosted *first, const char *name, bool may_create
     OFF_STACK(struct root, root, 1);
     int rv = database_name_check(name, strlen(name), e);
 
+    /* The name comes from another process, so it was checked before it becomes part of a path. */
     if (rv == DUST_OK) {
         rv = root_load(first->db->path, root, e);
     }
@@ -583,6 +586,8 @@ static int attach(
     return err_set(e, DUST_AGAIN, "the member's host process does not serve %s; try again", path);
 }
 
+/* Opens and pins an added database, as its host or as a client. It tries again until the timeout, because the database
+ * may go back to sleep in between. */
 int added_registry_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e)
 {
     uint32_t timeout_ms = first->db->options.timeout_ms;

@@ -33,6 +33,8 @@ static bool has_moved(const char *path)
     return h != NULL && place_lost(&h->db->host_place, DATA_IN(h->db->dir, DATA_HOST));
 }
 
+/* Works out a path's state from this process's members and from the files in the data directory, without reading the
+ * database. */
 enum path_state classify_directory(const char *path)
 {
     if (registry_find(path, (int)strlen(path)) != NULL) {
@@ -53,6 +55,8 @@ enum path_state classify_directory(const char *path)
     return has_moved(path) ? PATH_MOVED : PATH_MEMBER;
 }
 
+/* Works out a path's state: a restore counts first, then the data directory, and without one the file's header
+ * marker. */
 enum path_state classify(sqlite3_vfs *base, const char *path)
 {
     struct err why;

@@ -140,13 +140,18 @@ static bool is_refused_in_run(const char *path, const char *patterns, bool creat
     return is_refused;
 }
 
+/* Refuses to open a file for writing if that would undo or bypass a leave that has happened while the program was
+ * running. */
 int departure_check_open(const char *path, bool creates_member, struct err *e)
 {
     const char *patterns = getenv("DUST_DB");
 
+    /* A program that has called dust_leave() itself knows of the leave. */
     if (atomic_load(&has_requested)) {
         return DUST_OK;
     }
+
+    /* DUST_DB ties the file to a departed member only if it matches the file. */
     if (patterns != NULL && !patterns_match(patterns, path)) {
         patterns = NULL;
     }

@@ -305,6 +305,8 @@ static bool continues_keys(const char *keyfile, const char *dir, struct err *why
     return false;
 }
 
+/* Applies the DUST_ variables to an existing member, except where they are meant for another or would cut it off from
+ * its cluster. */
 int environment_read_for_member(
     struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e)
 {
@@ -333,6 +335,8 @@ int environment_read_for_member(
         return DUST_OK;
     }
     rv = read_variables(list, o, e);
+
+    /* Only a key file from the variables is checked. One from the URI is taken as it is. */
     if (rv == DUST_OK && complete && o->keyfile != uri_keyfile && !continues_keys(o->keyfile, dir, &why)) {
         sqlite_api_logf(lib, SQLITE_WARNING, "DUST_KEYFILE has no effect: %s", why.text);
         o->keyfile = NULL;

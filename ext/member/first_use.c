@@ -45,6 +45,7 @@ static bool revive_if_deleted(struct dfile *f, int flags)
     return true;
 }
 
+/* Decides whether this open gives a placeholder the database's real name, or fails as it would on a missing file. */
 int first_use_at_open(struct dfile *f, int flags, struct err *e)
 {
     const char *path = f->db->path;
@@ -60,12 +61,16 @@ int first_use_at_open(struct dfile *f, int flags, struct err *e)
         }
         return DUST_OK;
     }
+
+    /* To the program, a database without data does not exist until the program creates it. */
     if ((flags & SQLITE_OPEN_CREATE) == 0 && layout_is_new(f) && is_missing(path)) {
         return DUST_NOTFOUND;
     }
     return placeholder_use(path, e);
 }
 
+/* Turns the unused file that version 0.3.0 has left at the database's path into a placeholder, and removes its
+ * DATA_UNUSED file. */
 int first_use_migrate(struct database *db, struct err *e)
 {
     struct file_facts file;

@@ -272,6 +272,8 @@ void in_effect_joined(struct hosted *h, const struct start_options *o)
     }
 }
 
+/* Works out a new connection's options, from its URI, the variables and those that the member keeps, in that order of
+ * precedence. */
 int in_effect_for_connection(
     struct sqlite_lib *lib, const struct hosted *h, const char *name, struct database_options *out, struct err *e)
 {
@@ -291,6 +293,8 @@ int in_effect_for_connection(
             (void)option_parse(opt, FORM_PARAMETER, text, &o, NULL); /* it was checked, or belongs to the program */
         }
     }
+
+    /* An added database uses the options that are kept with the member's first database. */
     rv = kept_read((h->first != NULL ? h->first : h)->db->dir, &o, e);
     *out = o.db;
     return rv;

@@ -36,6 +36,7 @@ static int parse_line(char *line, struct start_options *o, struct err *e)
     return rv;
 }
 
+/* Reads the member's `options` file line by line, and fills in the options that *o does not have yet. */
 int kept_read(const char *dir, struct start_options *o, struct err *e)
 {
     OFF_STACK(char, text, TEXT_MAX + 1);
@@ -51,6 +52,8 @@ int kept_read(const char *dir, struct start_options *o, struct err *e)
     if (rv == DUST_NOTFOUND) {
         return DUST_OK;
     }
+
+    /* A file that is too large is reported as corrupt, below. */
     if (rv != DUST_OK && rv != DUST_TOOBIG) {
         return err_set(e, rv, "%s", why.text);
     }
@@ -116,6 +119,7 @@ static int merge(const char *dir, struct start_options *wanted, struct err *e)
     return strcmp(before, after) != 0 ? smallfile_save(dir, FILE_NAME, after, n, e) : DUST_OK;
 }
 
+/* Merges the kept options that the environment gives into the member's `options` file. */
 int kept_update(const char *dir, const struct start_options *o, struct err *e)
 {
     struct start_options wanted;
@@ -126,6 +130,8 @@ int kept_update(const char *dir, const struct start_options *o, struct err *e)
     if (!o->keep_variables || format(&wanted, text) == 0) {
         return DUST_OK;
     }
+
+    /* Writers lock the directory and not the file, because each write replaces the file. */
     fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (fd < 0) {
         return err_sys(e, errno, "cannot open %s", smallfile_shown(dir));

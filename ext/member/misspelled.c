@@ -54,6 +54,8 @@ static bool resembles(const char *name, const char *known)
            (n > strlen(PREFIX) + EDITS_MAX && strncasecmp(name, known, n) == 0);
 }
 
+/* Decides whether an entry of the environment is an unknown DUST_ variable, and words a warning that suggests a similar
+ * name. */
 bool misspelled_variable(const char *entry, struct err *e)
 {
     const char *value = strchr(entry, '=');

@@ -100,6 +100,7 @@ static int follow(struct move *m, struct node *n, const char *name, uint64_t tok
     return node_rename_databases(n, &request, &count, e);
 }
 
+/* Renames a database in the cluster if its label shows that its files were moved to this path without dust. */
 int moved_database_follow(
     struct hosted *first, const char *name, const char *path, uint64_t token, uint32_t timeout_ms, struct err *e)
 {
@@ -108,6 +109,8 @@ int moved_database_follow(
 
     m->path = path;
     m->root_len = (int)(strlen(path) - strlen(name));
+
+    /* Nothing was moved here unless the label has another name, and belongs to this member. */
     if (label_load(below_root(m, name, DATA_SUFFIX), &m->label, NULL) != DUST_OK || strcmp(m->label.name, name) == 0 ||
         !moved_label_find(path, &m->label, m->scratch) || strcmp(m->scratch, first->db->path) != 0) {
         return DUST_OK;
@@ -122,6 +125,8 @@ int moved_database_follow(
         rv = follow(m, first->node, name, token, timeout_ms, e);
     }
     node_databases_free(m->list, m->n);
+
+    /* Another connection has renamed it first, so the open starts again. */
     if (rv == DUST_NOTFOUND) {
         return e->code = DUST_AGAIN;
     }

@@ -62,6 +62,7 @@ struct vid new_cluster_origin(sqlite3_file *file)
     return origin_decode(read_origin(file, bytes));
 }
 
+/* Writes into a plain database's header which cluster it comes from, and flushes the file. */
 int new_cluster_record_origin(
     sqlite3_vfs *base, const char *path, const struct vid *origin, const char *part_name, struct err *e)
 {

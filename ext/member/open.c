@@ -334,7 +334,7 @@ static int read_replacement(struct opening *op, struct err *e)
                      "the database %s is missing. Put it back, or create a new one with `dust start`", op->name);
 }
 
-/* A new member takes the place of `old`, with its addresses and keys unless others are given. */
+/* Starts or joins a new member in place of `old`, with its addresses and keys unless others are given. */
 static int create_successor(struct opening *op, const struct predecessor *old, struct err *e)
 {
     uint64_t until = clock_ms() + ADDRESS_WAIT_MS;

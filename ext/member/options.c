@@ -92,6 +92,7 @@ static bool is_sqlite_parameter(const char *name)
     return false;
 }
 
+/* Parses each URI parameter that is not SQLite's own, and remembers the first error. */
 int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_options *o, struct err *e)
 {
     const char *key, *vfs = lib->api->uri_parameter(name, "vfs");
@@ -105,6 +106,8 @@ int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_opti
             first = one;
         }
     }
+
+    /* The error counts only if the URI is clearly meant for dust, because a program may have parameters of its own. */
     if (first.code != DUST_OK &&
         (o->bind != NULL || o->join != NULL || o->member != NULL || (vfs != NULL && strcmp(vfs, "dust") == 0))) {
         *e = first;

@@ -92,6 +92,8 @@ int permission_refuse(const char *path, struct err *e)
         path);
 }
 
+/* Finds out what a new connection may do. If it can only read the last checkpoint, this logs why, or fails if the URI
+ * asks for current data. */
 int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e)
 {
     const char *level;

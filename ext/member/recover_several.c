@@ -283,6 +283,8 @@ static int recover_locked(struct several *s, bool is_directory, char said[ERR_TE
     return rv;
 }
 
+/* Finds the member that the source belongs to, and recovers from its log: one added database, or all of them if the
+ * source is a directory. */
 int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
 {
     bool is_directory = !label_exists(r->src);
@@ -308,6 +310,8 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         snprintf(s->log.dest, PATH_SIZE - 1, "%.1000s-recovering", r->dest);
         said[0] = '\0';
         rv = recover_locked(s, is_directory, said, e);
+
+        /* The summary shortens paths, which may have cut a UTF-8 character in two. */
         text_mend(said);
     }
     free(s->listings);

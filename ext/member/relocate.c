@@ -18,6 +18,7 @@ static int read_new(const char *text, const char *old_text, struct address *out,
     return rv;
 }
 
+/* Works out an existing member's addresses from the options, and notes whether they differ from the stored ones. */
 int relocate_self(const struct start_options *o, struct member *self, bool *moved, struct err *e)
 {
     struct address bind, advertise;
@@ -25,6 +26,7 @@ int relocate_self(const struct start_options *o, struct member *self, bool *move
     bool rebound = rv == DUST_OK && strcmp(bind.text, self->bind) != 0;
 
     if (rv == DUST_OK) {
+        /* Without `advertise`, the advertised address follows a new `bind`, unless that is a wildcard. */
         const char *kept = rebound && !address_is_any(&bind) ? bind.text : self->address;
 
         rv = read_new(o->advertise != NULL ? o->advertise : kept, self->address, &advertise, e);

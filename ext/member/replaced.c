@@ -72,6 +72,7 @@ static bool replaced_under_client(struct database *db)
            (file.kind != FILE_MARKED || (member_load(db->dir, &self, NULL) == DUST_OK && member_is_alone(&self)));
 }
 
+/* Decides whether the member's file was deleted or replaced while no process has a connection to it. */
 bool replaced_since_close(struct hosted *h)
 {
     struct database *db = h->db;
@@ -97,6 +98,7 @@ static bool is_single_member(const char *path)
     return member_load(DATA_DIR(path), &self, NULL) == DUST_OK && member_is_alone(&self);
 }
 
+/* Words the error for a member whose file is not its database, with the remedy that fits the case. */
 int replaced_error(const char *path, const char *reason, struct err *e)
 {
     if (root_is_fixed(path) && is_single_member(path)) {
@@ -154,6 +156,8 @@ static int move_directory(const char *dir, int dir_fd, struct predecessor *old, 
     return folder_flush_parent(dir, e);
 }
 
+/* Moves a single-member cluster's data directory out of the way, so that a new cluster can start on the file that is
+ * there. */
 int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predecessor *old, struct err *e)
 {
     const char *dir = DATA_DIR(path);
@@ -164,6 +168,8 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
     if (fd < 0) {
         return errno == ENOENT ? DUST_AGAIN : DUST_REPLACED;
     }
+
+    /* Two processes may open the replaced file at once. The lock lets only one of them move the directory. */
     while (flock(fd, LOCK_EX) != 0 && errno == EINTR) {
     }
     rv = move_directory(dir, fd, old, e);
@@ -174,10 +180,14 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
     }
     assert(member_is_alone(&old->self));
     sqlite_api_logf(lib, SQLITE_NOTICE, "%s was deleted or replaced; its old data directory is now %s", path, old->dir);
+
+    /* The new cluster inherits the old one's key, if it had one. */
     snprintf(old->keyfile, sizeof old->keyfile, "%s/key", old->dir);
     if (access(old->keyfile, F_OK) != 0) {
         old->keyfile[0] = '\0';
     }
+
+    /* The file may be a copy of a member's database, and only a plain one can start a cluster. */
     rv = unmark_inspect(lib->base, path).kind == FILE_MARKED ? unmark_copy(lib->base, path, e) : DUST_OK;
     if (rv != DUST_OK) {
         replaced_put_back(path, old);
@@ -242,6 +252,8 @@ void replaced_undo_room(const char *path)
     }
 }
 
+/* Renames the file at the member's path to PATH-replaced, and creates an empty one to fetch the cluster's pages
+ * into. */
 int replaced_make_room(const char *path, struct err *e)
 {
     char from[NAME_SIZE], to[NAME_SIZE];

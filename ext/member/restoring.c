@@ -107,6 +107,7 @@ void restoring_end(const char *path)
 
 /* ---- the others ---- */
 
+/* Refuses a database that another process is restoring, or whose restore was interrupted. */
 int restoring_check(const char *path, struct err *e)
 {
     bool has_file = exists(path, "-restoring");

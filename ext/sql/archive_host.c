@@ -256,6 +256,7 @@ static struct archiver_report *list_reports(struct hosted *h, struct rows *r, un
     return list;
 }
 
+/* Fills dust_archives with a row for each archiver that has reported to this member. */
 int archive_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     unsigned n;
@@ -287,6 +288,7 @@ int archive_fill_table(struct hosted *h, const struct cell *args, struct rows *r
     return DUST_OK;
 }
 
+/* Adds the archivers to dust_status: the state of each, the position of the slowest, and the most recent error. */
 void archive_add_status(struct hosted *h, struct rows *r)
 {
     unsigned n;

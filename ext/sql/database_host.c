@@ -46,6 +46,7 @@ static void add_row(struct rows *r, const struct root *root, const struct node_d
     }
 }
 
+/* Fills dust_databases with a row for each of the member's databases that users are shown. */
 int databases_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     struct node_database *list = NULL;
@@ -66,6 +67,7 @@ int databases_fill_table(struct hosted *h, const struct cell *args, struct rows 
     return rv;
 }
 
+/* Adds rows to dust_status that say which of the member's databases this is, and how many it has. */
 void databases_add_status(struct hosted *h, struct rows *r)
 {
     const char *first = member_of(h)->db->path;

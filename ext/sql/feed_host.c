@@ -92,6 +92,7 @@ int feed_fill_table(struct hosted *h, const struct cell *args, struct rows *r, s
 
 /* ---- in the process of the feed ---- */
 
+/* Encodes the state of a feed or webhook, and sends it to the member's host process. */
 void feed_send_report(struct dfile *f, const struct feed_report *report)
 {
     struct rows args = {.columns = ARGS}, answer = {.n = 0};
@@ -107,6 +108,8 @@ void feed_send_report(struct dfile *f, const struct feed_report *report)
     pack_uint(&k, report->health.loss_age_s, 4);
     cell_text(&args, &c[ARG_PROBLEM], report->problem);
     cell_blob(&args, &c[ARG_NUMBERS], bytes, k.n);
+
+    /* A failure is ignored, because the next report replaces this one. */
     if (h != NULL && !args.nomem) {
         (void)call_member(h, f, CALL_FUNCTION, &feed_report_call, &args, &answer, NULL);
     }

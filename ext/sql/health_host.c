@@ -6,6 +6,7 @@
 
 #include "raft/node/health_calls.h"
 
+/* Fills dust_health with a row for each member. A figure that a member has not reported stays NULL. */
 int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     struct health_line *lines;
@@ -36,6 +37,7 @@ int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r,
     return rv;
 }
 
+/* Adds the row `behind_log` to dust_status if this member's log may have commits that a `stale` read lacks. */
 void health_add_status(struct hosted *h, struct rows *r)
 {
     static const char advice[] = "If the cluster cannot get a majority again, stop the member and run `dust recover`";

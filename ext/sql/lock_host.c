@@ -76,6 +76,7 @@ static const char *state_of(const struct node_locks *locks, unsigned i)
                : "held";
 }
 
+/* Fills dust_locks with a row for each named lock, from this member's copy of the table. */
 int lock_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     struct node_locks *locks;

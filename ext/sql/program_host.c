@@ -154,6 +154,7 @@ static struct program_advice read_advice(const struct cell *c)
         .others_may_come = cell_get_int(&c[MAY_COME]) != 0};
 }
 
+/* Sends the report of `dust run` about its program to the host process, and decodes the advice that comes back. */
 int program_send_report(struct dfile *f, const struct program_report *report, struct program_advice *out)
 {
     struct rows args = {.columns = ARGS}, answer = {.n = 0};

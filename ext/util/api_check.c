@@ -19,12 +19,14 @@ static const char *omitted(const sqlite3_api_routines *api)
     return api->compileoption_used != NULL && api->compileoption_used("OMIT_PRAGMA") ? "SQLITE_OMIT_PRAGMA" : NULL;
 }
 
+/* Refuses a SQLite that was built without a function that dust needs, and names the build option that is the cause. */
 int api_check(const sqlite3_api_routines *api, char **error)
 {
     static const char message[] = "dust cannot be used with this program's SQLite, which was built with %s: build "
                                   "SQLite without that option";
     const char *option;
 
+    /* Without the table of functions, only the program's own sqlite3_mprintf can allocate the message. */
     if (api == NULL) {
         if (error != NULL && sqlite3_mprintf_of_app != NULL) {
             *error = sqlite3_mprintf_of_app(message, "SQLITE_OMIT_LOAD_EXTENSION");

@@ -34,7 +34,8 @@ int leaving_listen(const char *dir, int segment)
     return raise_at(dir, LISTENERS_AT + segment);
 }
 
-/* The kernel reports any one lock in a range, so the range is narrowed until none is left. */
+/* Returns the lowest listener's id above `after`, or -1. Each listener has locked the byte that stands for its id. The
+ * kernel reports any one lock in a range, so the range is narrowed until none is left. */
 int leaving_next_listener(const char *dir, int after)
 {
     off_t from = LISTENERS_AT + after + 1, end = LISTENERS_AT + INT_MAX;

@@ -23,18 +23,23 @@ static struct sqlite_lib *find_lib(const sqlite3_api_routines *api)
     return NULL;
 }
 
+/* Returns the entry for a copy of SQLite, and creates it when that copy first loads dust. */
 struct sqlite_lib *sqlite_api_find_or_add(const sqlite3_api_routines *api, void (*init)(struct sqlite_lib *lib))
 {
     struct sqlite_lib *lib;
 
     pthread_mutex_lock(&libs.mutex);
     lib = find_lib(api);
+
+    /* A VFS named "dust" without an entry here comes from another copy of libdust. */
     if (lib == NULL && libs.n < LIBS_MAX && api->vfs_find("dust") == NULL) {
         lib = calloc(1, sizeof *lib);
         if (lib != NULL) {
             lib->api = api;
             lib->number = libs.n;
             init(lib);
+
+            /* The entry is published last, because sqlite_api_at takes no lock. */
             libs.at[libs.n++] = lib;
         }
     }
