@@ -236,6 +236,8 @@ static int adopt(struct adoption *a)
     return rv;
 }
 
+/* Runs `dust adopt`: checks that the path is a file in the place of an added database, and adopts it through the
+ * member. */
 int run_adopt(struct request *r)
 {
     static struct adoption a;

@@ -51,6 +51,7 @@ int archive_complain(const char *url, const struct err *e)
 
 static struct progress_line progress;
 
+/* Shows on stderr how far a long operation on an archive has come, as a percentage. */
 void archive_show_progress(const char *what, uint64_t done, uint64_t total)
 {
     unsigned percent = done < total ? (unsigned)(100.0 * (double)done / (double)total) : 100;

@@ -195,6 +195,7 @@ static void go_before_range(const struct archive_settings *settings, struct rest
     request->value = settings->since_value;
 }
 
+/* Runs `dust restore` from an archive: has the library restore the databases, and then puts them in place. */
 int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out)
 {
     struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = archive_warn};
@@ -269,6 +270,8 @@ static void show_no_progress(const char *what, uint64_t done, uint64_t total)
     (void)total;
 }
 
+/* Runs `dust history`: turns the flags into a request, and lists a file's versions, a table's changes or all
+ * transactions. */
 int run_history(struct request *r)
 {
     struct history_request request = {

@@ -68,6 +68,7 @@ static int check_restore_variable(const struct request *r, const struct archive_
     return complain(EXIT_USAGE, "DUST_RESTORE_IF_EMPTY needs an archive. Set DUST_ARCHIVE, or add --archive URL");
 }
 
+/* Gives the settings for archives, which the first call reads from the flags, the variables and the key file. */
 int archive_settings_read(const struct request *r, struct archive_settings **out)
 {
     static struct archive_settings settings;

@@ -184,6 +184,7 @@ static void select_if_added(const char *path, const char *first, struct selectio
 
 /* ---- the whole ---- */
 
+/* Decides whether the argument of `dust restore` stands for an archive, or for a file to copy. */
 bool archive_source_is_restored(const struct request *r)
 {
     char first[REAL_PATH_SIZE];
@@ -205,6 +206,7 @@ bool archive_source_is_restored(const struct request *r)
     return flags_given(r, "--bind") == NULL && known.n + r->n_urls != 0;
 }
 
+/* Lets a member's path stand for its archive: finds the URL, and adjusts the request to it. */
 int archive_source_choose(struct request *r)
 {
     char first[REAL_PATH_SIZE];

@@ -179,6 +179,8 @@ static void log_error(const char *what, const struct err *e)
     say(line);
 }
 
+/* Starts the archiver if it is not running, and fails if --restore-if-empty finds that the archive is another
+ * cluster's. */
 int archiving_tick(const char *path)
 {
     static struct err logged;
@@ -242,7 +244,8 @@ const char *archiving_key_path(void)
     return settings->key_path;
 }
 
-/* The next archiving_tick starts the new archiver if this cannot. */
+/* Reads the key file again, and restarts the archiver if the keys have changed. The next archiving_tick starts the new
+ * archiver if this cannot. */
 void archiving_reload(void)
 {
     struct keys keys;
@@ -277,6 +280,7 @@ static bool has_left(const char *path)
     return !is_member(path) && !has_marks(path, false);
 }
 
+/* Makes the last upload, and stops the archiver. */
 int archiving_stop(void)
 {
     struct err e;
@@ -285,6 +289,8 @@ int archiving_stop(void)
     if (module == NULL) {
         return EXIT_OK;
     }
+
+    /* There is nothing to upload if the member was never opened for the archiver, or has left its cluster. */
     if (settings->archiver.path == NULL || has_left(settings->archiver.path)) {
         archiving_abandon();
         return EXIT_OK;
@@ -369,6 +375,7 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
     return archiving_stop();
 }
 
+/* Runs `dust archive`: archives a member once, or until a signal stops it. */
 int run_archive(struct request *r)
 {
     static char *first; /* the archiver's threads may outlast this function */

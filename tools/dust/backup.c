@@ -374,6 +374,8 @@ static int back_up_beside_store(const struct request *r, const char *path, const
     return rv;
 }
 
+/* Runs `dust backup`: chooses between copying a whole directory, a database with the files of --files, and one
+ * database. */
 int run_backup(struct request *r)
 {
     int at = database_argument(r);

@@ -54,6 +54,7 @@ static int copy_pack(const struct request *r, const char *pack, int64_t last_row
     return complain(EXIT_FAILED, "cannot copy %s, which holds stored files: %s. See `dust doctor`", pack, e.text);
 }
 
+/* Copies each pack that the copy of a store's index refers to. */
 int backup_packs(const struct request *r, const char *index, const char *copy)
 {
     static const char sql[] = "SELECT pack, max(data) FROM chunk WHERE pack != 0 GROUP BY pack";

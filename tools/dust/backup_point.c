@@ -61,6 +61,7 @@ int backup_point_keep_packs(struct backup_point *p, const char *index)
     return EXIT_OK;
 }
 
+/* Begins a read transaction on each connection, and begins again if a store of files has changed meanwhile. */
 int backup_point_hold(struct backup_point *p)
 {
     for (int i = 0; i < ATTEMPTS; i++) {
@@ -100,8 +101,10 @@ static int copy_pages(sqlite3 *db, const char *dest, struct err *e)
     return rv;
 }
 
+/* Copies a connection's database to the new file `dest`, which is removed again if the copy fails. */
 int backup_point_try_copy(sqlite3 *db, const char *dest, struct err *e)
 {
+    /* Creating the file here keeps an existing one from being overwritten, and makes the copy private. */
     int fd = open(dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR), rv;
     struct progress *progress;
 

@@ -17,6 +17,7 @@ static void warn_once(const char *path, const char *text)
     }
 }
 
+/* Warns if the member's log may have commits that this connection does not see. */
 int behind_log_warn(sqlite3 *db, const char *path)
 {
     bool has_caught_up;

@@ -289,6 +289,7 @@ static int check_names(struct printer *p, struct err *e)
     return rv;
 }
 
+/* Runs `dust changes`: prints the feed's events up to the member's head or, with --follow, as they come. */
 int run_changes(struct request *r)
 {
     static char first[REAL_PATH_SIZE], buffer[1 << 20];
@@ -326,6 +327,8 @@ int run_changes(struct request *r)
         feed_reader_close(p.reader);
         return EXIT_FAILED;
     }
+
+    /* A feed that is still catching up may remove its oldest events before they are printed. */
     if (rv == DUST_OK && !r->follow && p.after.index == 0 && feed_reader_index(p.reader) < p.end) {
         rv = reopen_at_oldest(&p, &e);
     }

@@ -30,6 +30,7 @@ static bool read_checkpointed(sqlite3 *db, struct vid *id)
            mark_read(header, id) == MARK_DUST;
 }
 
+/* Prints the member's id, its address and the checkpoint's version, as far as its files give them. */
 int print_checkpoint_status(sqlite3 *db, bool json)
 {
     char first[REAL_PATH_SIZE], hex[VID_HEX_SIZE];

@@ -79,6 +79,7 @@ static int store(const char *dir, const char *keyfile, struct err *e)
     return rv;
 }
 
+/* Stores the keys of the key file in the member's data directory, or logs why the old ones stay. */
 void cluster_keys_reload(const char *path, const char *keyfile, void (*log)(const char *line))
 {
     char real[REAL_PATH_SIZE], dir[REAL_PATH_SIZE + 8], stored[REAL_PATH_SIZE + 16], line[ERR_TEXT_MAX + 64];

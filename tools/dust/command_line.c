@@ -225,6 +225,7 @@ static sqlite3_str *patterns_from(const char *home, const char *list)
     }
 }
 
+/* Adds the member's directory and path to a start record, and for `dust run` the patterns of --db. */
 bool command_line_locate(const struct request *r, const char *first, struct start_record *out)
 {
     static char home[REAL_PATH_SIZE], path[REAL_PATH_SIZE];

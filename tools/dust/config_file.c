@@ -84,6 +84,7 @@ unsigned config_list(char out[PATH_MAX])
 
 /* ---- its lines ---- */
 
+/* Appends a line with copies of the name and the value. A comment has no name. */
 bool config_add(struct config *c, const char *name, const char *value)
 {
     struct config_line line = {NULL, NULL};
@@ -107,6 +108,7 @@ static bool has_name(const struct config_line *line, const char *name)
     return line->name != NULL && strcmp(line->name, name) == 0;
 }
 
+/* Gives a flag this one value, in place of all lines that it had. */
 bool config_set(struct config *c, const char *name, const char *value)
 {
     const char *before = config_get(c, name);
@@ -192,6 +194,7 @@ static bool add_flag(struct config *c, char *line)
     return config_add(c, line, value + strspn(value, BLANKS));
 }
 
+/* Splits the text of a file of flags into its lines, and keeps the comments among them. */
 int config_parse(const char *text, const char *source, struct config *out, struct err *e)
 {
     char *copy = strdup(text), *rest = copy;

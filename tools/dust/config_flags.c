@@ -176,6 +176,7 @@ static bool find_file(const char *name)
     return config_find(shorter, path);
 }
 
+/* Finds and loads the file of --config, and adds what it has to the request. */
 int config_flags_apply(struct request *r, take_value_fn take)
 {
     const struct flag *flag = flag_of(r->command, "--config");

@@ -46,6 +46,7 @@ void directory_create_for_owner(const char *path)
     }
 }
 
+/* Logs a remedy if the directory of `path` is missing, read-only or not writable for this user. */
 void directory_explain_access(const char *path)
 {
     int n = (int)(patterns_file_name(path) - path);
@@ -98,6 +99,7 @@ static int adopt(const char *dir, const char *path, const char *first)
     return folder_flush_parent(path, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
 }
 
+/* Works out which database to open for the command's argument, which may be a file or a directory. */
 int directory_prepare(const struct request *r, char *path)
 {
     const char *dir = r->args[0];
@@ -112,6 +114,8 @@ int directory_prepare(const struct request *r, char *path)
     if (is_member(path)) {
         return EXIT_OK;
     }
+
+    /* The directory is no member itself yet. What it may become depends on the members in it and above it. */
     n = members_in_directory(dir, first);
     if (n == 1 && r->command->id == COMMAND_SERVE) {
         return adopt(dir, path, first);

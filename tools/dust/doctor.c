@@ -23,7 +23,7 @@ static void print_text(const struct findings *found)
     }
 }
 
-/* As rows, which output.h puts into the command's one array. */
+/* Prints the findings as JSON. Each becomes a result row, which output.h puts into the command's one array. */
 static bool print_json(const struct findings *found)
 {
     static const char sql[] =
@@ -49,6 +49,7 @@ static bool print_json(const struct findings *found)
     return ok;
 }
 
+/* Runs `dust doctor`: examines the member, and prints the findings. */
 int run_doctor(struct request *r)
 {
     struct findings found = {.n = 0};
@@ -59,6 +60,8 @@ int run_doctor(struct request *r)
     if (examine_member(r, r->args[0], !r->json, &found) != EXIT_OK) {
         return COULD_NOT_LOOK;
     }
+
+    /* The exit status is the level of the worst finding, which comes first. */
     rv = found.n != 0 ? (int)found.list[0].level : EXIT_OK;
     if (found.is_incomplete || (r->json && !print_json(&found))) {
         rv = complain(COULD_NOT_LOOK, "out of memory");

@@ -105,6 +105,7 @@ static const char *name_of_argument(const struct request *r, char name[REAL_PATH
     return is_path && strcmp(first, first_database_named(r->args[0], member)) == 0 ? name : r->args[1];
 }
 
+/* Runs `dust drop`, whose arguments are a member and a name, or only the path of the database. */
 int run_drop(struct request *r)
 {
     char first[REAL_PATH_SIZE], name[REAL_PATH_SIZE];

@@ -92,6 +92,7 @@ static void examine_files(const char *path, const char *first, sqlite3 *db, int6
     sqlite3_free_table(stores.cells);
 }
 
+/* Gives the findings about files from a cache, which is renewed the less often the longer that takes. */
 void examine_files_often(const char *path, const char *first, int64_t member, struct findings *out)
 {
     static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -191,6 +192,7 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     return rv;
 }
 
+/* Gathers the findings of a member: from its tables if it answers, and otherwise from its data directory. */
 int examine_member(const struct request *r, const char *path, bool prints_checks, struct findings *found)
 {
     uint64_t until = clock_ms() + (uint64_t)(r->timeout_ms > HELLO_MIN_MS ? r->timeout_ms : HELLO_MIN_MS);

@@ -52,6 +52,7 @@ static void log_once(const char *what, const struct err *e, void (*log)(const ch
     }
 }
 
+/* Starts the change feed and then the webhook, if they are wanted and not running yet. */
 void feeding_tick(const char *path, void (*log)(const char *line))
 {
     static struct feed_options options;

@@ -50,7 +50,7 @@ static void print_subcommands(const struct flag *flag, const char *quote)
 
 /* ---- the man page ---- */
 
-/* Code becomes bold, and a link becomes its text. */
+/* Prints Markdown as roff. Code becomes bold, and a link becomes its text. */
 static void print_roff(const char *markdown)
 {
     bool is_code = false;
@@ -69,6 +69,7 @@ static void print_roff(const char *markdown)
     }
 }
 
+/* Prints one flag's paragraph of the man page, in roff. */
 static void print_man_entry(const struct flag *flag)
 {
     char meaning[MEANING_MAX];
@@ -103,6 +104,7 @@ static void print_man_flags(void)
     }
 }
 
+/* Copies the man page to stdout, with the flags in place of their marker line. */
 static bool print_man_page(const char *path)
 {
     FILE *page = fopen(path, "r");
@@ -137,7 +139,8 @@ static void print_table_row(const struct flag *flag)
     printf(" | %s |\n", meaning_of(flag, meaning));
 }
 
-/* A subcommand that takes none of the library's options gets no row. */
+/* Prints the table row that lists the library's options which a subcommand takes. A subcommand that takes none of the
+ * library's options gets no row. */
 static void print_options_row(const struct command *c)
 {
     bool has_begun = false;

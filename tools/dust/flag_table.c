@@ -262,6 +262,7 @@ const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE])
     return out;
 }
 
+/* Returns an option's default as a user would write it, or NULL if none is shown. */
 static const char *initial_value(const struct member_option *opt, char out[DURATION_TEXT_SIZE])
 {
     struct start_options defaults = {.bind = NULL};
@@ -280,6 +281,7 @@ static const char *initial_value(const struct member_option *opt, char out[DURAT
     return out;
 }
 
+/* Makes the row of the table of flags for one of the library's options. */
 static struct flag flag_of_option(const struct member_option *opt)
 {
     static struct {

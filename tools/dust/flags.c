@@ -229,6 +229,7 @@ static const struct flag *missing_flag(const struct request *r, enum flag_group 
     return flag != NULL && r->given[flag_number(flag)] == NULL && variable_of(flag) == NULL ? flag : NULL;
 }
 
+/* Fills in the fields of one group of flags. */
 int flags_read_group(const struct request *r, enum flag_group group, void *fields)
 {
     const struct flag *flag, *missing = missing_flag(r, group);
@@ -538,6 +539,7 @@ static int choose_log_format(const char *format)
     return EXIT_OK;
 }
 
+/* Builds the request from the command line, the file of flags and the variables, and checks it. */
 int flags_read_command_line(struct request *r, int argc, char **argv)
 {
     int rv = take_words(r, argc, argv);

@@ -57,6 +57,7 @@ static bool is_main_flag(const struct command *c, const struct flag *flag)
     return false;
 }
 
+/* Prints the help for one subcommand: its usage, its description, and its flags by group. */
 void help_one(const struct command *c, FILE *out)
 {
     const struct flag *flag, *example = NULL;

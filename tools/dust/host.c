@@ -301,6 +301,7 @@ static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
     return tick_services();
 }
 
+/* Prepares the services and opens the member. After a failure it stops what it has started. */
 int host_start(const struct plan *plan, const char *path, host_open_fn open_it, void *ctx)
 {
     char real[REAL_PATH_SIZE];
@@ -332,6 +333,7 @@ static bool logs_events(void)
     return !host.plan->has_program || (clock_ms() >= host.quiet_until_ms && host.now.host_pid == getpid());
 }
 
+/* Looks at the member, logs what has changed, keeps the services running, and says whether the host can go on. */
 enum host_news host_tick(void)
 {
     bool had_failed = member_state_has_failed(&host.now);
@@ -363,6 +365,7 @@ const struct member_state *host_member(void)
     return &host.now;
 }
 
+/* Stops the services, gives the leadership away if this process has it, and closes the member. */
 int host_stop(void)
 {
     int rv;
@@ -377,6 +380,8 @@ int host_stop(void)
         own_start_stopping();
         member_state_look(&host.now, host.first, host.db);
     }
+
+    /* From here on a signal lets the host process finish, even if the member is no longer ready. */
     if (host.now.host_pid == getpid()) {
         stop_finishing();
     }

@@ -28,6 +28,7 @@ static struct server *server;
 static atomic_uint unwritten;
 static unsigned lost;
 
+/* Loads the HTTP module and starts its server, if --http was given. */
 int http_start(struct http_options options)
 {
     char error[HTTP_ERROR_MAX];

@@ -172,6 +172,7 @@ static bool may_be_replaced(const char *path)
     return file.st_ctim.tv_nsec > sums.st_ctim.tv_nsec;
 }
 
+/* Opens each added database whose file seems to have been replaced, which makes a cluster of one take the new file. */
 void import_replacements(struct import *im)
 {
     static const char paths[] =

@@ -11,6 +11,7 @@
 
 #define FILE_NAME "archives"
 
+/* Reads the URLs at which the member has been archived, each with the path of its key. */
 int known_archives_read(const char *first, struct known_archives *out, struct err *e)
 {
     size_t len;
@@ -56,6 +57,7 @@ static void make_absolute(const char *path, char out[2 * PATH_MAX])
     snprintf(out, (size_t)2 * PATH_MAX, "%s%s%s", dir, is_relative ? "/" : "", path);
 }
 
+/* Merges an archiver's targets into the member's list of archives, and saves that if it has changed. */
 void known_archives_note(const struct archiver_options *archiver, const char *key_path, bool is_continuous)
 {
     static struct known_archives old, merged;

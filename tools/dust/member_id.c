@@ -72,6 +72,7 @@ static int search_by_ip_address(sqlite3 *db, struct member_search *s)
     return rv;
 }
 
+/* Turns an id, an address or a host name into the id of a member. */
 int member_id_find(sqlite3 *db, const char *text, uint64_t *id)
 {
     struct member_search search;

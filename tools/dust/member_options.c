@@ -190,6 +190,7 @@ void member_options_warn_unless(const struct request *r, const char *name, const
     }
 }
 
+/* Completes the member's options from their variables, and puts each where the library will look for it. */
 int member_options_finish(struct request *r)
 {
     const struct command *c = r->command;

@@ -135,12 +135,14 @@ static bool read_role(struct member_state *s, sqlite3 *db)
     return sqlite3_exec(db, "SELECT dust_role()", NULL, NULL, NULL) != SQLITE_ERROR;
 }
 
+/* Reads the member's present state, and works out whether it is leaving its cluster or has left. */
 void member_state_look(struct member_state *s, const char *first, sqlite3 *db)
 {
     const char *dir = DATA_DIR(first);
     char ignored[HOST_LOG_ERROR_SIZE];
     bool has_status, is_stopped;
 
+    /* These reads fail while the member is stopped or leaving, which is not worth a line in the log at each look. */
     host_log_divert(ignored);
     has_status = read_status(s, first, db);
     read_members(s, first, db);
@@ -196,6 +198,7 @@ static void log_cluster_changes(const struct member_state *was, const struct mem
     }
 }
 
+/* Logs what differs between two looks at the member. */
 void member_state_log_changes(const struct member_state *was, const struct member_state *now, const char *name)
 {
     bool has_learned_identity = now->self[0] != '\0' && was->self[0] == '\0';

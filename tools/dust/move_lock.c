@@ -60,6 +60,7 @@ static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
     return complain(EXIT_BUSY, "the lock %s has not moved yet, and may still do so", h->name);
 }
 
+/* Offers a lock to a member, and waits until it has moved there. */
 int move_lock(const struct request *r, const char *path, uint64_t member)
 {
     static struct lock_claim h;

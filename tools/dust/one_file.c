@@ -594,6 +594,7 @@ static int list(struct job *j, const struct history_request *plain, bool *is_dat
     return list_version(j, &j->found.store, false, &e) == DUST_OK ? EXIT_OK : fail(j, &e);
 }
 
+/* Runs `dust history --file`: lists the versions of one file in the archive. */
 int one_file_history(const struct request *r, const struct history_request *plain, bool *is_database)
 {
     struct job j = {.is_json = plain->json, .shown_generation = 1};
@@ -606,6 +607,8 @@ int one_file_history(const struct request *r, const struct history_request *plai
     if (rv == EXIT_OK) {
         rv = list(&j, plain, is_database);
     }
+
+    /* Close the array even after a failure. For a database, the caller prints a list of its own. */
     if (j.is_json && !*is_database) {
         puts(j.rows == 0 ? "[]" : "\n]");
     }

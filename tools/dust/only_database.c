@@ -8,6 +8,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 
+/* Replaces the path of a --data directory with that of the program's database, if there is exactly one. */
 int only_database_choose(const struct request *r, bool only_reads, const char **path, char room[REAL_PATH_SIZE])
 {
     char first[REAL_PATH_SIZE], *only;

@@ -285,6 +285,7 @@ static void find_own_unit(void)
     }
 }
 
+/* Builds this process's start record in memory. Fields that change later point to buffers in `own`. */
 void own_start_describe(const struct plan *plan, struct run_description run)
 {
     snprintf(own.user, sizeof own.user, "%u", (unsigned)geteuid());

@@ -31,6 +31,7 @@ static bool may_be_one_word(const char *command, size_t n)
     return strcspn(command, "/$") < first_word;
 }
 
+/* Finds the part of a value that the user meant, without what pasting or an environment file has added around it. */
 const char *pasted_trim(const char *text, enum flag_syntax syntax, size_t *n)
 {
     size_t inner_len = strlen(text);
@@ -54,6 +55,7 @@ const char *pasted_trim(const char *text, enum flag_syntax syntax, size_t *n)
     return text;
 }
 
+/* Decides whether a value that should be one URL is really two. */
 bool pasted_has_two_urls(const char *text)
 {
     bool has_inner_url = false;

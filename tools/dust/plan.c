@@ -38,6 +38,7 @@ static void warn_of_options_for_programs(const struct request *r)
     member_options_warn_unless(r, "speculative_reads", "0", "HTTP requests, only on programs that open the files");
 }
 
+/* Reads and checks the settings of the HTTP server, the change feed and the archive. */
 int plan_make(struct plan *plan, const struct request *r)
 {
     bool has_program = command_runs_program(r->command);

@@ -54,6 +54,7 @@ static int listen_at(const struct address *a)
     return fd;
 }
 
+/* Listens at the member's address, with a thread that accepts and closes connections until port_keeper_stop. */
 void port_keeper_start(const char *bind)
 {
     struct answer found = {.n = 0};

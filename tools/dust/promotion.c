@@ -88,6 +88,7 @@ static void begin_promoting(int64_t other)
     }
 }
 
+/* For a member that waits for its vote: starts the promotion once enough members are ready for it. */
 void promotion_tick(const char *first, void (*log)(const char *line))
 {
     sqlite3 *db = NULL;
@@ -99,6 +100,7 @@ void promotion_tick(const char *first, void (*log)(const char *line))
     promotion.first = first;
     promotion.log = log;
     if (open_to_hold(first, false, &db) == SQLITE_OK && sqlite3_exec(db, STALE, NULL, NULL, NULL) == SQLITE_OK) {
+        /* Once it votes, the request is deleted, so that a later `dust demote` lasts. */
         if (one_int(db, "SELECT role = 'voter' FROM temp.dust_members WHERE is_self", 0) != 0) {
             unlink(DATA_FILE(first, REQUEST_FILE));
         }

@@ -49,6 +49,7 @@ bool complain_of_key_file(const char *failure)
     return true;
 }
 
+/* Prints the connection's last error with its cause, and returns the exit code for it. */
 int complain_sql(sqlite3 *db, const char *what)
 {
     int rc = sqlite3_extended_errcode(db);

@@ -309,6 +309,7 @@ bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX])
     return probe(path, NULL, timeout_ms, why);
 }
 
+/* Runs `dust ready`: succeeds if the member can serve a linearizable read, and otherwise says why it cannot. */
 int run_ready(struct request *r)
 {
     const char *path = r->args[0];

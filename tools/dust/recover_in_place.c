@@ -144,7 +144,8 @@ static enum tree_step prepare_staged(void *ctx, const char *path, enum tree_kind
     return p->error.code == DUST_OK ? TREE_ENTER : TREE_STOP;
 }
 
-/* *report gets the answer of dust_recover, which the caller frees. */
+/* Runs dust_recover to write the recovered databases into the staging directory. *report gets the answer of
+ * dust_recover, which the caller frees. */
 static int recover_to_staging(const struct in_place *p, bool force, char **report)
 {
     char dir[PATH_SIZE];
@@ -317,6 +318,7 @@ static void print_retired(const char *member, const char *kept)
     print_line("Start your usual `dust run` or `dust serve` here, with --join. It joins the recovered cluster.");
 }
 
+/* Recovers a member's databases into a staging directory, and then swaps them with its files. */
 int recover_in_place(const struct request *r)
 {
     static struct in_place p;

@@ -335,6 +335,7 @@ static int prepare(struct search *s, bool only_joins, void (*log)(const char *li
     return restored_list_found(&s->found, s->first, s->first + strlen(s->root), e);
 }
 
+/* Before a new member starts, looks for recovered or saved files that its cluster has to begin with. */
 int recovered_prepare(const struct request *r, const char *path, const char *patterns, void (*log)(const char *line))
 {
     static struct search s;
@@ -345,9 +346,13 @@ int recovered_prepare(const struct request *r, const char *path, const char *pat
 
     s = (struct search){.patterns = patterns, .takes_all = patterns == NULL && is_directory_member(path)};
     snprintf(s.first, sizeof s.first, "%s", real_path(path, real));
+
+    /* There is nothing to do unless a new member is about to start, and no restore is unfinished. */
     if (r->bind == NULL || has_begun(s.first) || (root_awaits_restored(s.first) && !restored_were_found(s.first))) {
         return EXIT_OK;
     }
+
+    /* A new cluster begins with the stores of files that were saved in the database's companion directory. */
     if (!only_joins && access(s.first, F_OK) == 0 && saved_files_take_stores(s.first) != EXIT_OK) {
         return EXIT_FAILED;
     }

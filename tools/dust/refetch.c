@@ -137,6 +137,7 @@ static int make_room(const struct request *r, sqlite3 *member, const char *first
     return set_aside(path);
 }
 
+/* Runs `dust refetch`: has the member fetch a database from the others, by opening it. */
 int run_refetch(struct request *r)
 {
     static char first[REAL_PATH_SIZE];

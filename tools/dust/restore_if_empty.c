@@ -319,6 +319,8 @@ static int keep_programs_away(struct err *e)
     return rv;
 }
 
+/* Sets up --restore-if-empty: installs the hooks that restore a new cluster, and checks an existing member's
+ * archive. */
 int restore_if_empty_arrange(
     const struct request *r, const char *path, const struct archive_module *m, const struct archiver_options *o)
 {

@@ -71,6 +71,7 @@ static void forget_variables(void)
     }
 }
 
+/* Decides whether DUST_BIND makes `dust restore` begin a cluster, or belongs to another member and is ignored. */
 int restore_variables_choose(const struct request *r)
 {
     const char *text = option_variable(option_named("bind"));

@@ -324,6 +324,7 @@ static int fill_directory(const struct restored *r, const char *work, const char
     return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
 }
 
+/* Moves the restored databases from the work directory to their names below `dir`. */
 int restored_to_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
 {
     char tree[SIZE];
@@ -394,6 +395,7 @@ static int create_empty(const char *path, struct err *e)
     return rv;
 }
 
+/* Hands the first restored database to a new member, and leaves the others in a directory beside it to be imported. */
 int restored_to_member(const struct restored *r, const char *work, const char *path, const char *to, struct err *e)
 {
     const struct restored_file *first = choose_first(r, path);
@@ -408,10 +410,14 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
             "with a path that ends with that name",
             first->name, path);
     }
+
+    /* Check that the places of the other databases are free before anything is moved. */
     root_above(path, levels, root);
     for (const struct restored_file *f = r->files; rv == DUST_OK && f < r->files + r->n; f++) {
         rv = is_added(f, first) ? check_is_free(root, f->name, e) : DUST_OK;
     }
+
+    /* If none of the restored databases belongs at `path`, the member begins with an empty one. */
     file_of(work, first != NULL ? first->id : UINT64_MAX, file);
     if (rv == DUST_OK && first == NULL) {
         rv = create_empty(file, e);
@@ -457,11 +463,13 @@ bool restored_is_database(const char *path)
     return is_member(path) || (is_importable(path) && restored_read_origin(path, origin));
 }
 
+/* Deletes the databases of a restore that was interrupted before its first database was in place. */
 void restored_drop_if_stale(const char *path)
 {
     uint8_t origin[ORIGIN_SIZE];
     char waiting[SIZE];
 
+    /* If the lock cannot be had, there is no such directory, or another process is still working on it. */
     if (!lock_directory(waiting_of(path, waiting), LOCK_NB)) {
         unlock_directory();
         return;
@@ -619,6 +627,7 @@ static int run_pass(FILE *list, const char *first, enum pass pass, struct err *e
     return rv == DUST_OK && ferror(list) ? err_sys(e, errno, "cannot read %s/names", waiting_of(first, waiting)) : rv;
 }
 
+/* Finishes a restore: puts the waiting databases in place, imports them into the member, and removes their list. */
 int restored_import(const char *path, say_fn say, struct err *e)
 {
     char waiting[SIZE], names[SIZE];

@@ -61,6 +61,7 @@ static int move(const char *from, const char *to)
     return EXIT_OK;
 }
 
+/* Creates the directory for the files beside a database, after renaming an earlier one out of the way. */
 int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SIZE])
 {
     char earlier[RESTORED_PATH_SIZE + 16];

@@ -218,6 +218,7 @@ void stop_reap_orphans(void)
     }
 }
 
+/* Sleeps for `ms` or until a stop is requested, and meanwhile runs the reload that a SIGHUP asks for. */
 int stop_wait(int ms)
 {
     uint64_t until = clock_ms() + (uint64_t)ms;

@@ -41,6 +41,7 @@ static bool choose_near(const char *path)
     return true;
 }
 
+/* Chooses a writable directory for temporary files. */
 void temporary_choose(const struct request *r)
 {
     const char *const usual[] = {getenv("SQLITE_TMPDIR"), getenv("TMPDIR"), "/var/tmp", "/usr/tmp", "/tmp"};

@@ -432,6 +432,7 @@ static int undo_in_several_databases(struct session *blank, struct archive_setti
     return versions_for_each_database(flags, undo_in_one_database, blank);
 }
 
+/* Runs `dust undo`, in one database or, for a range, in each of several. */
 int run_undo(struct request *r)
 {
     struct session blank = {.request = r};

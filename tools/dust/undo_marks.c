@@ -39,6 +39,7 @@ void undo_mark_write(uint64_t first, uint64_t last, const struct selection *tabl
     snprintf(out + n, UNDO_MARK_SIZE - n, " */");
 }
 
+/* Parses the mark of an undo into the range and the tables that it has reversed. */
 bool undo_marks_read(const char *sql, uint64_t index, struct buffer *all)
 {
     struct undo_mark m = {.index = index};

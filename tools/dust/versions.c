@@ -42,6 +42,7 @@ static void mask_sigpipe(int how)
     pthread_sigmask(how, &set, NULL);
 }
 
+/* Loads the archive library, and turns the flags into the request with which versions are restored. */
 int versions_begin(const struct request *r, const char *url, struct versions *v)
 {
     int rv = archive_settings_read(r, &v->settings);
@@ -76,6 +77,7 @@ void versions_end(void)
     }
 }
 
+/* Runs a subcommand's work once for each database of a range, under a heading with its name. */
 int versions_for_each_database(struct archive_settings *s, int (*run)(void *ctx), void *ctx)
 {
     const struct selection all = s->databases;
@@ -116,6 +118,7 @@ int versions_find(struct versions *v, bool is_exact)
     return EXIT_OK;
 }
 
+/* Creates the private directory for the restored versions, and arranges its removal if a signal ends the command. */
 int versions_make_directory(struct versions *v)
 {
     const char *parent = temporary_directory();
@@ -192,6 +195,7 @@ static bool has_table(const struct db_objects *all, const char *name)
     return o != NULL && o->kind != KIND_INDEX;
 }
 
+/* Fails if --table names a table that neither of the two restored versions has. */
 int versions_check_tables(const struct versions *v, struct err *e)
 {
     const struct selection *tables = &v->settings->tables;
