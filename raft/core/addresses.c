@@ -44,11 +44,13 @@ const char *node_address(const struct node *n, const struct raft_server *server)
                                                                                            : server->address;
 }
 
+/* Records when a member was last heard, and at which address if that is not the configuration's. */
 bool addresses_heard(struct node *n, const struct raft_server *server, const char *address)
 {
     struct sighting *s = find(n, server->id);
     bool news = strcmp(node_address(n, server), address) != 0;
 
+    /* A member without a record gets one that no present member has. */
     for (unsigned i = 0; s == NULL && i < MAX_MEMBERS; i++) {
         if (!node_knows(n, n->addresses->members[i].id)) {
             s = &n->addresses->members[i];

@@ -59,6 +59,7 @@ void requester_answer(struct node *n, struct requester *r, enum rpc_kind kind, i
 
 /* ---- asking ---- */
 
+/* Runs a call on the event loop, and repeats it until a leader gives a final answer or the time is up. */
 int forward_call(
     struct node *n, job_fn run, uint64_t a0, uint64_t a1, uint64_t *result, uint32_t timeout_ms, struct err *e)
 {
@@ -71,6 +72,7 @@ int forward_call(
         uint32_t left = now < until ? (uint32_t)(until - now) : 1;
         struct call_result r;
 
+        /* Each attempt is short, so that a lost message or a deposed leader does not use up the whole timeout. */
         rv = jobs_call(n, run, a0, a1, left < ATTEMPT_MS ? left : ATTEMPT_MS, &r, &last);
         if (rv == DUST_OK && result != NULL) {
             *result = r.num;
@@ -87,6 +89,7 @@ int forward_call(
     return rv;
 }
 
+/* Sends a call's request to the leader, and keeps the call waiting until the reply arrives or its deadline passes. */
 void forward_to_leader(struct node *n, struct call *call, struct note request)
 {
     struct forward *f = n->forward;

@@ -77,6 +77,7 @@ void jobs_deinit(struct node *n)
     bell_close(&n->jobs->bell);
 }
 
+/* Attaches the queue to a new event loop, so that posting a job wakes that loop. */
 int jobs_start(struct node *n, struct err *e)
 {
     struct job_queue *q = n->jobs;
@@ -90,6 +91,8 @@ int jobs_start(struct node *n, struct err *e)
     q->listening = true;
     pthread_mutex_lock(&n->mutex);
     q->attached = true;
+
+    /* These flags were about the previous event loop. Left set, they would keep this one from being woken. */
     q->signalled = q->group.watched = false;
     pthread_mutex_unlock(&n->mutex);
     return DUST_OK;
@@ -179,6 +182,7 @@ void jobs_wake(struct node *n)
 
 /* ---- running ---- */
 
+/* Takes all posted jobs out of the queue, and runs them in the order of posting. */
 void jobs_run_queued(struct node *n)
 {
     struct job_queue *q = n->jobs;
@@ -199,6 +203,8 @@ void jobs_run_queued(struct node *n)
         next = job->next;
         job->run(n, job);
     }
+
+    /* This comes after the last job, so that the transactions of a group are handled together. */
     if (transactions) {
         n->events->transactions_queued(n);
     }
@@ -257,6 +263,7 @@ void jobs_look_again(struct node *n)
     }
 }
 
+/* Runs the waiting transactions if their group commit is due, or else sets a timer to check again. */
 void jobs_check_group(struct node *n, bool at_once)
 {
     struct job_queue *q = n->jobs;
@@ -265,6 +272,8 @@ void jobs_check_group(struct node *n, bool at_once)
     pthread_mutex_lock(&n->mutex);
     due = group_look(&q->group, clock_us());
     watched = q->group.watched;
+
+    /* Waking the event loop has it run the jobs in its next iteration. */
     unlock(n, due && !at_once);
     FOR_EACH_REPLICA (r, n) {
         watched = turn_watch_lobby(&r->db->turn) || watched;
@@ -363,7 +372,8 @@ int jobs_call(
     return jobs_call_args(n, run, (uint64_t[CALL_ARGS]){a0, a1}, timeout_ms, r, e);
 }
 
-/* A process that was stopped has not ticked either, so the first caller gives the event loop a moment. */
+/* Runs a call that only looks at the member, and gives up early if the event loop is stalled. A process that was
+ * stopped has not ticked either, so the first caller gives the event loop a moment. */
 int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r, struct err *e)
 {
     uint64_t until = clock_ms() + INSPECT_MS, ticked_ms = n->ticked_ms;

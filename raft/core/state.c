@@ -52,6 +52,8 @@ void node_set_up(struct node *n)
     pthread_mutex_unlock(&n->mutex);
 }
 
+/* Makes a resumed member's first writes to its data directory: it opens the page checksums and records this
+ * incarnation. They wait until now so that a directory that is refused stays as it was. */
 int node_accept(struct node *n, struct err *e)
 {
     struct head_info file;

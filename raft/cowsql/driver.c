@@ -143,6 +143,8 @@ static void send_all(struct raft *r, const struct raft_event *event, const struc
     }
 }
 
+/* Passes one event to the library, and carries out what that asks for: writes to disk, messages and callbacks. `write`
+ * was prepared for the event's entries, if it has any, and is used or freed here. */
 int driver_step(struct raft *r, struct raft_event *event, struct write *write)
 {
     struct driver *d = driver_of(r);
@@ -197,12 +199,15 @@ int driver_step(struct raft *r, struct raft_event *event, struct write *write)
 
 /* ---- lifecycle ---- */
 
+/* Sets up a Raft instance of cowsql's library, with this driver's state and dust's own I/O. */
 int cowsql_init(struct raft *r, struct raft_io *io, struct raft_fsm *fsm, raft_id id, const char *address)
 {
     struct driver *d;
     int rv;
 
     *r = (struct raft){.data = r->data};
+
+    /* The driver uses the library's private structs, so their layout has to be the expected one. */
     if (!progress_layout_matches()) {
         snprintf(r->errmsg, sizeof r->errmsg,
             "the installed raft library is not compatible with this build of dust, which needs cowsql's raft 0.22");
@@ -286,6 +291,8 @@ static void drop_first_entry(struct raft_event *event, struct raft_entry *entrie
     event->start.start_index++;
 }
 
+/* Loads the term, the vote, the snapshot and the log from disk, hands them to the library, and starts ticks and
+ * messages. */
 int cowsql_start(struct raft *r)
 {
     struct raft_event event = {.type = RAFT_START};

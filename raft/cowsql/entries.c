@@ -38,6 +38,7 @@ const struct raft_entry *entries_get(const struct raft_log *log, raft_index inde
     return index > log->offset && index <= entries_last(log) ? nth(log, (size_t)(index - log->offset - 1)) : NULL;
 }
 
+/* Makes room in the ring for n more entries and allocates their share, so that entries_append cannot fail. */
 struct share *entries_prepare(struct raft_log *log, size_t n)
 {
     size_t used = count(log);

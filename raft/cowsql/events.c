@@ -71,6 +71,7 @@ static void limit_rejection(const struct raft *r, struct raft_message *m)
     }
 }
 
+/* Passes an incoming message to the library, or drops it if it is unwanted or there is no memory for its entries. */
 void events_receive(struct raft_io *io, struct raft_message *message)
 {
     struct raft *r = io->data;
@@ -81,6 +82,9 @@ void events_receive(struct raft_io *io, struct raft_message *message)
     if (message->type == RAFT_APPEND_ENTRIES_RESULT) {
         limit_rejection(r, message);
     }
+
+    /* The write is allocated before the step, because the library cannot take entries back once it has accepted
+     * them. */
     if (is_unwanted(r, message) ||
         (has_entries && (write = output_prepare(r, message->append_entries.n_entries)) == NULL)) {
         drop(message);

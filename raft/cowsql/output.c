@@ -84,6 +84,7 @@ static void on_written(struct raft_io_append *request, int status)
     }
 }
 
+/* Adds the entries that the library has accepted to the log in memory, and starts writing them to disk. */
 void output_write(struct write *write, raft_index first, const struct raft_entry *entries, unsigned n)
 {
     struct raft *r = write->r;
@@ -106,6 +107,8 @@ void output_write(struct write *write, raft_index first, const struct raft_entry
     }
     write->first = first;
     write->n = n;
+
+    /* The loan keeps the data alive during the write, even if the entries are truncated meanwhile. */
     entries_lend(log, first, write->entries, n);
     if (rv == 0) {
         rv = r->io->append(r->io, &write->request, write->entries, n, on_written);
@@ -204,6 +207,7 @@ static void adjust_entries(struct raft *r, raft_id to, struct raft_append_entrie
     }
 }
 
+/* Sends one of the library's messages, after adding the entries or the snapshot that it refers to. */
 void output_send(struct raft *r, const struct raft_message *message)
 {
     struct raft_message m = *message;
@@ -215,6 +219,8 @@ void output_send(struct raft *r, const struct raft_message *message)
         n_entries = m.append_entries.n_entries;
     }
     s = malloc(sizeof *s + n_entries * sizeof s->entries[0]);
+
+    /* Without memory the message is lost, and Raft sends it again. */
     if (s == NULL) {
         return;
     }

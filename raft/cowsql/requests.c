@@ -193,6 +193,7 @@ static int submit_role(struct raft *r, raft_id id, int role)
     return submit_change(r, server);
 }
 
+/* Begins to change a server's role, as raft_assign does. */
 int cowsql_assign(struct raft *r, struct raft_change *req, raft_id id, int role, raft_change_cb cb)
 {
     struct raft_event event = {.type = RAFT_CATCH_UP, .catch_up.server_id = id};
@@ -314,6 +315,7 @@ static int apply_next(struct driver *d)
     return 0;
 }
 
+/* Applies all committed entries, and then takes a snapshot if one is due. */
 void requests_apply(struct raft *r)
 {
     struct driver *d = driver_of(r);

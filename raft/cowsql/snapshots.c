@@ -100,6 +100,7 @@ static void on_work_done(struct raft_io_async_work *request, int status)
     store_taken(request->data, status);
 }
 
+/* Begins a snapshot at the last applied entry, if enough entries have been applied since the previous one. */
 void snapshots_take_if_due(struct raft *r)
 {
     struct driver *d = driver_of(r);
@@ -123,6 +124,8 @@ void snapshots_take_if_due(struct raft *r)
         return;
     }
     r->legacy.snapshot_taking = true;
+
+    /* A state machine may leave the slow part to another thread. Otherwise the snapshot can be stored at once. */
     if (r->fsm->version < 3 || r->fsm->snapshot_async == NULL) {
         store_taken(d, 0);
         return;
@@ -158,6 +161,7 @@ static void on_received_stored(struct raft_io_snapshot_put *put, int status)
     driver_step(r, &event, NULL);
 }
 
+/* Empties the log, and starts storing the snapshot that the leader has sent. on_received_stored then restores it. */
 void snapshots_install(struct raft *r, const struct raft_snapshot_metadata *metadata, struct raft_buffer data)
 {
     struct driver *d = driver_of(r);

@@ -785,6 +785,7 @@ static void serve_queue(struct node *n, enum row_queue queue, unsigned limit, bo
     }
 }
 
+/* Closes the databases that have to go, and starts the tasks that queued ones are waiting for. */
 void database_cache_poll(struct node *n)
 {
     bool has_unused = true;
@@ -815,6 +816,8 @@ void database_cache_poll(struct node *n)
     } else if (n->database_cache->n_awake <= OPEN_SPARE) {
         has_unused = n->database_cache->n_closing != 0;
     }
+
+    /* Databases that somebody waits for come before background work, and have a higher limit. */
     serve_queue(n, QUEUE_WANTED, OPEN_MAX, has_unused);
     serve_queue(n, QUEUE_BACKGROUND, OPEN_BACKGROUND, has_unused);
     rename_cleanup_poll(n);
@@ -946,7 +949,8 @@ static uint64_t visit_pause_ms(const struct node *n)
     return share_ms;
 }
 
-/* The scrub visits one database after the other, spread over its interval. That also finds a file that was deleted. */
+/* Has the scrub visit one database after the other, spread over its interval. That also finds a file that was
+ * deleted. */
 static void visit_for_scrub(struct node *n)
 {
     struct database_cache *w = n->database_cache;
@@ -972,6 +976,8 @@ static void visit_for_scrub(struct node *n)
     w->next_visit_ms = node_now(n) + visit_pause_ms(n);
 }
 
+/* Does the periodic work on added databases: it puts idle ones to sleep, checks heads and files, and moves the scrub
+ * on. */
 void database_cache_tick(struct node *n)
 {
     struct database_cache *w = n->database_cache;
@@ -989,6 +995,8 @@ void database_cache_tick(struct node *n)
             close_if_possible(r);
         }
     }
+
+    /* A member that is leaving waits until all its databases are plain, so it sweeps at every tick. */
     if (n->ticks % SWEEP_TICKS == 0 || n->releases_databases) {
         sweep(n);
     }

@@ -43,6 +43,7 @@ static int write_spare(const char *from, int source, const char *spare)
     return errnum;
 }
 
+/* Copies a file to `spare` and then renames that to `to`, so that `to` is never a partial copy. */
 int file_copy(const char *from, const char *spare, const char *to, struct err *e)
 {
     int source = fd_high(open(from, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)), errnum;

@@ -349,6 +349,8 @@ static int send_chunks(
     return DUST_OK;
 }
 
+/* Gives a database its first version: reserves it, encodes the local file as one transaction, and sends that to the
+ * leader. */
 int import_run(
     struct node *n, const struct import_hook *hook, uint32_t timeout_ms, struct row_status *status, struct err *e)
 {

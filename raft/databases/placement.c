@@ -364,6 +364,8 @@ static int make_plain(const struct placement *p, const char *path, struct err *e
     return rv == DUST_OK ? remove_directory(path, e) : rv;
 }
 
+/* Ends dust's use of a database's files. The file becomes a plain one, under a new name unless `keeps_name` is
+ * set, and the data directory is removed. */
 int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 {
     enum owner owner = OWNER_OTHER;
@@ -373,6 +375,8 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     if (rv == DUST_OK && has_no_links(paths)) {
         rv = find_owner(p, paths, paths->own, &p->label, &owner, e);
     }
+
+    /* An interrupted move may have left the file in both places. End it first, so that only one copy is dealt with. */
     if (rv == DUST_OK && owner == OWNER_THIS) {
         rv = end_move(p, paths, e);
     }
@@ -393,6 +397,8 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
             return rv;
         }
     }
+
+    /* The file of an import that did not commit is still the user's own, so it keeps its name. */
     if (was_never_the_database(p, paths->own)) {
         return give_back(p, paths->own, e);
     }
@@ -739,7 +745,7 @@ static void use_stand_in(struct placement *p, const struct paths *paths)
     p->is_stand_in = true;
 }
 
-/* The database takes its own path if that is free, and the stand-in's otherwise. */
+/* Gives the database its own path if that is free, and the stand-in's otherwise. */
 static int take_path(struct placement *p, const struct paths *paths, enum owner owner, bool has_stand_in, struct err *e)
 {
     int rv;
@@ -759,6 +765,7 @@ static int take_path(struct placement *p, const struct paths *paths, enum owner 
     return rv;
 }
 
+/* Finds or creates the database's file and data directory: at its own path if possible, and otherwise as a stand-in. */
 int placement_open(struct placement *p, struct err *e)
 {
     OFF_STACK(struct paths, paths, 1);
@@ -776,6 +783,8 @@ int placement_open(struct placement *p, struct err *e)
         if (!p->avoids_own_path && is_own_file(p, owner)) {
             return complete(p, paths, owner == OWNER_THIS, e);
         }
+
+        /* In a cluster of one the pages cannot be fetched, so the caller may start over with what is there. */
         if (p->is_alone && is_replacement(p, owner)) {
             return replaced(p, e);
         }
@@ -817,12 +826,15 @@ static int take_directory(struct placement *p, const struct paths *paths, struct
     return rv == DUST_OK ? complete(p, paths, false, e) : rv;
 }
 
+/* Labels the file at the database's own path as this database's, or creates an empty one there, ready for an import. */
 int placement_import(struct placement *p, struct err *e)
 {
     OFF_STACK(struct paths, paths, 1);
     enum owner owner;
     int rv = find_own_path(p, paths, &owner, e);
 
+    /* After start_over.c has dropped the earlier database, the file here is the new content and must not be set
+     * aside. */
     if (rv == DUST_OK && owner == OWNER_EARLIER && has_started_over(p)) {
         return take_directory(p, paths, e);
     }
@@ -956,15 +968,22 @@ static int park(const struct placement *p, struct placement *at, const struct pa
     return DUST_OK;
 }
 
+/* Moves a renamed database's files from a former name to the stand-in's path, where they wait until the new name is
+ * free. */
 int placement_park(struct placement *p, const char *former, struct err *e)
 {
     OFF_STACK(struct placement, at, 1);
     OFF_STACK(struct paths, paths, 2);
     int rv = root_fix(p->first->path, e);
 
+    /* A label counts as this database's only if it has the placement's name, and the files still have the former one.
+     * So they are examined through a copy of the placement under that name. */
     *at = *p;
     at->has_left_files = false;
     snprintf(at->listing.name, sizeof at->listing.name, "%s", former);
+
+    /* paths[0] is for the former name, where the files are. paths[1] is for the new one, to which they go directly if
+     * they cannot be renamed to the stand-in's path. */
     if (rv == DUST_OK) {
         rv = find_paths(at, &paths[0], e);
     }
@@ -996,6 +1015,8 @@ static int relabel(struct placement *p, const char *path, struct err *e)
     return label_save(dir, &p->label, e);
 }
 
+/* Completes a rename: writes the new name into the label of the parked files, and moves them to that name if it is
+ * free. */
 int placement_arrive(struct placement *p, struct err *e)
 {
     OFF_STACK(struct paths, paths, 1);
@@ -1010,6 +1031,8 @@ int placement_arrive(struct placement *p, struct err *e)
                    ? relabel(p, paths->own, e)
                    : rv;
     }
+
+    /* Parked files are a stand-in, so placement_open moves them into place once their label has the new name. */
     rv = relabel(p, paths->stand_in, e);
     return rv == DUST_OK ? placement_open(p, e) : rv;
 }

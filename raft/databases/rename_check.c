@@ -56,6 +56,8 @@ static bool is_source(const struct envelope *v, const struct renaming *r, const 
     return r->is_directory ? name_is_below(l->name, r->from) : l->id == v->database && strcmp(l->name, r->from) == 0;
 }
 
+/* Checks a rename against the catalog: its source has to exist, and each database that it moves has to get a valid,
+ * free name. */
 int rename_check(const struct node *n, const struct envelope *v, struct err *e)
 {
     bool has_source = false, may_collide;

@@ -119,6 +119,8 @@ static bool is_in_use(const struct node *n, const char *directory)
     return false;
 }
 
+/* Starts the next piece of work after a rename: saving the name records if they have changed, or else clearing away an
+ * old directory that all files have left. */
 void rename_cleanup_poll(struct node *n)
 {
     struct rename_cleanup *w = n->rename_cleanup;

@@ -47,6 +47,7 @@ void replica_destroy(struct replica *r)
     free(r);
 }
 
+/* Allocates a database's replica with all its parts, or nothing if memory runs out. */
 struct replica *replica_create(struct node *n, struct database *db, uint64_t id)
 {
     struct replica *r = calloc(1, sizeof *r);
@@ -63,6 +64,7 @@ struct replica *replica_create(struct node *n, struct database *db, uint64_t id)
     complete = complete && r->field != NULL;
     REPLICA_PARTS(NEW_PART)
 #undef NEW_PART
+    /* Only an added database has a label. The first database has the id 0. */
     if (complete && id != 0) {
         r->label = calloc(1, sizeof *r->label);
         complete = r->label != NULL;

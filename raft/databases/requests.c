@@ -210,6 +210,8 @@ static int await_files(struct node *n, uint64_t token, uint32_t timeout_ms, stru
     return token != 0 ? barrier_await_other(&wait, 0, token, e) : DUST_OK;
 }
 
+/* Asks the leader to put a create, drop or rename into the log, and repeats that until it accepts, refuses, or the time
+ * is up. */
 int requests_propose(
     struct node *n, const struct envelope *v, const struct request_terms *terms, uint32_t timeout_ms, struct err *e)
 {

@@ -94,6 +94,8 @@ static void await_drop_run(struct node *n, struct job *job)
     }
 }
 
+/* Drops a database whose file was deleted or replaced, and leaves the new file ready to be imported under the same
+ * name. */
 int start_over_run(struct node *n, const struct import_hook *hook, const char *path, uint32_t timeout_ms,
     const struct listing *l, struct err *e)
 {
@@ -110,6 +112,9 @@ int start_over_run(struct node *n, const struct import_hook *hook, const char *p
         /* The drop cannot be undone, so it comes only after the new file has proved to be whole. */
         rv = requests_propose_drop(n, l, hook->token, timeout_ms, e);
     }
+
+    /* The reservation lasts until the drop is applied here, so that no task sets the new file aside as a dropped
+     * one. */
     if (rv == DUST_OK) {
         rv = jobs_call(n, await_drop_run, l->id, 0, timeout_ms, NULL, e);
     }

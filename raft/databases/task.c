@@ -148,6 +148,7 @@ static bool may_be_stored_file(const struct placement *p)
     return access(socket, F_OK) == 0 && access(DATA_FILE(p->own_path, DATA_LABEL), F_OK) != 0;
 }
 
+/* Opens a sleeping database's files in the thread pool, and falls back on a stand-in if another file has its path. */
 void task_open(struct task *t)
 {
     t->written = (struct vid){{0}};
@@ -181,6 +182,7 @@ void task_release(struct replica *r)
     release(db);
 }
 
+/* Closes a database in the thread pool, after a last checkpoint, and removes its files if they are to go. */
 void task_close(struct task *t)
 {
     struct replica *r = t->replica;
@@ -189,17 +191,23 @@ void task_close(struct task *t)
     t->rv = DUST_OK;
     if (r != NULL) {
         t->node->opt.hooks.revoke(r->db);
+
+        /* A file that has been replaced is not the database any more, and must not be written to. */
         t->rv = r->is_replaced ? err_set(&t->e, DUST_MOVED, "%s was replaced", r->db->path)
                                : database_checkpoint(r->db, NULL, &t->e);
         store_base(r->db->store, &t->base);
         store_agreed(r->db->store, &head);
         t->is_complete = head.seq == t->base.seq;
         remove_store(r->db);
+
+        /* A revoked replica may still have connections, so the cache frees it later. */
         if (!r->is_revoked) {
             task_release(r);
             t->replica = NULL;
         }
     }
+
+    /* The database is starting over, and the next import takes over what is at its path (start_over.c). */
     if (t->keeps_files) {
         return;
     }

@@ -9,6 +9,7 @@
 
 #define QUIET_MS 3600000u /* while a clock stays wrong, every transaction shows it */
 
+/* Warns if this machine's clock has jumped, or if a transaction has a time in its future. */
 void clocks_tick(struct clock_watch *w, struct database *db)
 {
     uint64_t now_ms = clock_boot_ms(), ahead_us = commit_time_take_conflict(db->store);

@@ -105,10 +105,12 @@ static void ask_again(struct node *n)
     }
 }
 
+/* Notices that the leader's process has ended, and has this follower campaign when its time slot comes. */
 void fast_election_tick(struct node *n)
 {
     struct raft *r = &n->raft;
 
+    /* This also covers a member that is a candidate already, and may have to ask again. */
     if (!leader_is_lost(n)) {
         n->fast_election->leader_lost = false;
         ask_again(n);
@@ -123,6 +125,8 @@ void fast_election_tick(struct node *n)
         r->follower_state.randomized_election_timeout = r->election_timeout + slots_before_ms(n, n->self.id);
         r->election_timer_start = r->io->time(r->io) - r->election_timeout;
     }
+
+    /* Give libraft a tick now, so that it campaigns in the slot and not at its own next tick. */
     if (r->io->time(r->io) - r->election_timer_start >= r->follower_state.randomized_election_timeout) {
         io_elapse(n);
     }

@@ -62,6 +62,8 @@ static bool find_line(const struct node *n, raft_id id, struct health_line *out)
     return true;
 }
 
+/* Lists the feeds and webhooks of all members: this member's from their reports, and the others' from their health
+ * lines. */
 unsigned feeds_list(struct node *n, struct feed_row *out)
 {
     const struct raft_configuration *conf = &n->raft.configuration;

@@ -34,6 +34,7 @@ void pings_send(struct node *n, struct pings *p)
     }
 }
 
+/* Names in this member's health line a follower that it does not hear, and says for how long one has been missing. */
 void pings_summarize(struct node *n, struct pings *p, struct health_line *line)
 {
     const struct raft_configuration *conf = &n->raft.configuration;

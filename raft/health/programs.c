@@ -128,6 +128,8 @@ static uint32_t lock_bits(const char *name)
     return UINT32_C(1) << hash % 32 | UINT32_C(1) << hash / 32 % 32;
 }
 
+/* Sums up this member's programs in its health line: the locks that they use and wait for, their highest state, and
+ * their restarts. */
 void programs_summarize(struct node *n, struct health_line *line)
 {
     line->restart_age_s = UINT32_MAX;
@@ -183,6 +185,7 @@ static bool is_program_of(const struct start_record *record, const struct progra
            start_record_has(record, START_NAME, r->name);
 }
 
+/* Copies this member's start records, and fills in the present state of each one's program. */
 void programs_describe_starts(struct node *n, const struct start_records *stored, struct start_records *out)
 {
     const struct program *all = n->programs->all;
@@ -204,6 +207,8 @@ void programs_describe_starts(struct node *n, const struct start_records *stored
         }
         (void)start_records_add(out, &record);
     }
+
+    /* A program that has a lock but no record is listed too, as a job. */
     for (unsigned i = 0; i < PROGRAMS_MAX; i++) {
         const struct program_report *r = &all[i].report;
 
@@ -275,6 +280,7 @@ static const char *why_not_ready(const struct health_line *line)
                : "its files are not ready, or a database is blocked or has failed there";
 }
 
+/* Lists each of this member's programs, and then one summary for each other member, from its health line. */
 unsigned programs_list(struct node *n, struct program_row *out)
 {
     const struct raft_configuration *conf = &n->raft.configuration;

@@ -27,6 +27,8 @@ struct refetch *refetch_new(void)
     return calloc(1, sizeof(struct refetch));
 }
 
+/* Watches a member that is fetching its lost database: it lets the start finish once the pages are in place, or fails
+ * it if they stop coming. */
 void refetch_tick(struct node *n)
 {
     struct refetch *r = n->refetch;

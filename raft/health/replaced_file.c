@@ -3,7 +3,8 @@
 #include "raft/health/backup_copy.h"
 #include "vfs/ipc/attachment.h"
 
-/* The header is read again if a checkpoint has ended meanwhile. */
+/* Decides whether the file at the member's path has a version that the page store does not account for. The header is
+ * read again if a checkpoint has ended meanwhile. */
 bool replaced_file_has_other_version(struct database *db, struct file_facts *file)
 {
     struct store *store = database_bound(db);

@@ -182,7 +182,8 @@ static void send_starts(struct node *n, raft_id of, raft_id to)
     }
 }
 
-/* A leader whose log has failed no longer counts as one here, but the others still take it for one. */
+/* Sends a last health line, which tells the others why this member is going offline. A leader whose log has failed no
+ * longer counts as one here, but the others still take it for one. */
 void reports_going_offline(struct node *n, int code)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -211,6 +212,7 @@ void reports_going_offline(struct node *n, int code)
     }
 }
 
+/* Builds this member's health line, and sends the lines once a second, or sooner if there is news or a new receiver. */
 void reports_tick(struct node *n)
 {
     struct reports *r = n->reports;
@@ -225,6 +227,8 @@ void reports_tick(struct node *n)
         return;
     }
     finish_line(n, &line);
+
+    /* Only the leader can work out a follower's clock offset, so the last one that it has sent is kept. */
     line.clock_ms = node_is_leader(n) ? 0 : r->own.clock_ms;
     if (line.starts_hash != r->own.starts_hash) {
         send_starts(n, n->self.id, 0);

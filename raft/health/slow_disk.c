@@ -128,6 +128,8 @@ static void set_slow(struct node *n, bool is_slow)
     n->slow_disk->is_slow = is_slow;
 }
 
+/* Compares this member's flush time with a majority's, and calls the disk slow once it has been much slower for an
+ * election timeout. */
 void slow_disk_tick(struct node *n)
 {
     struct slow_disk *d = n->slow_disk;

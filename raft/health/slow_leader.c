@@ -167,12 +167,15 @@ static void hand_over_if_unheard(struct node *n)
     }
 }
 
+/* Hands the leadership over if no other voter answers, or if the score of this member's slow disk has reached its
+ * limit. */
 void slow_leader_tick(struct node *n)
 {
     struct slow_leader *l = n->slow_leader;
     const struct sample *s = &l->sample;
     int64_t score_us = l->score_us;
 
+    /* The score, the others' longest time and the doublings all fade, so that old events stop counting. */
     l->score_us -= l->score_us < LEAK_US ? l->score_us : LEAK_US;
     l->peak_us -= l->peak_us / PEAK_TICKS;
     l->doublings = node_now(n) - l->tried_ms < CALM_MS ? l->doublings : 0;

@@ -274,6 +274,8 @@ static void take_next_step(struct node *n)
     }
 }
 
+/* Counts for how long each member has been down. On the leader, it then has a spare take the place of a removed or
+ * overdue voter. */
 void spares_tick(struct node *n)
 {
     const struct raft_server *spare;

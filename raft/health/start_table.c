@@ -64,6 +64,7 @@ static uint64_t known_hash(const struct node *n, raft_id id)
     return row != NULL ? row->hash : 0;
 }
 
+/* Stores a copy of a member's start records, unless the same ones are there already. */
 void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
 {
     struct start_row *row = find(n, id);
@@ -82,6 +83,8 @@ void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
     free(row->records);
     *row = (struct start_row){.id = id};
     row->records = size != 0 ? malloc(sizeof *row->records) : NULL;
+
+    /* Without memory the hash stays 0, so the records do not count as current and are asked for again. */
     if (row->records != NULL) {
         memcpy(row->records->bytes, bytes, size);
         row->records->size = size;

@@ -46,6 +46,7 @@ static bool parse(char *text, size_t n, struct bootstrap_file *f)
     return f->nonce != 0 && (f->founder == 0 || address_is_canonical(f->address, true));
 }
 
+/* Reads and parses the `bootstrap` file in a data directory. *out changes only on success. */
 int bootstrap_file_load(const char *dir, struct bootstrap_file *out, struct err *e)
 {
     char path[PATH_SIZE], text[FILE_MAX + 1];

@@ -44,6 +44,8 @@ static size_t part_length(const char *name, size_t len, size_t at)
     return slash != NULL ? (size_t)(slash - name) - at : len - at;
 }
 
+/* Checks that a name is safe to use as a path below the root. Names arrive over the network, and must not lead out of
+ * it. */
 int database_name_check_path(const char *name, size_t len, struct err *e)
 {
     unsigned depth = 0;

@@ -50,6 +50,7 @@ static size_t to_plain_characters(char *text, size_t n)
     return out;
 }
 
+/* Undoes in place what an editor may have done to a key file: it converts the characters, and then trims each line. */
 size_t key_text_clean(char *text, size_t n)
 {
     size_t out = 0;
@@ -62,6 +63,8 @@ size_t key_text_clean(char *text, size_t n)
 
         memmove(text + out, line, kept);
         out += kept;
+
+        /* Empty lines are kept, so that an error names the right line of the file. */
         if (end != NULL) {
             text[out++] = '\n';
         }

@@ -25,6 +25,7 @@
 #define SUM_SIZE 8
 #define BYTES_MAX (OFF_NAMES + 2 * DATABASE_NAME_MAX + SUM_SIZE)
 
+/* Checks and decodes a label in the format above. */
 int label_decode(const uint8_t *bytes, size_t len, struct label *out)
 {
     struct label l = {.id = 0};
@@ -39,6 +40,8 @@ int label_decode(const uint8_t *bytes, size_t len, struct label *out)
     }
     name_len = get32(bytes + 12) & 0xffff;
     first_len = get32(bytes + 12) >> 16;
+
+    /* Both names become paths, so they are checked like any name from outside. */
     if (len != OFF_NAMES + name_len + first_len + SUM_SIZE ||
         database_name_check((const char *)bytes + OFF_NAMES, name_len, NULL) != DUST_OK ||
         database_name_check_path((const char *)bytes + OFF_NAMES + name_len, first_len, NULL) != DUST_OK) {
@@ -57,6 +60,7 @@ int label_decode(const uint8_t *bytes, size_t len, struct label *out)
     return DUST_OK;
 }
 
+/* Reads the label in a data directory, and says what to do if it is corrupt or too new. */
 int label_load(const char *dir, struct label *out, struct err *e)
 {
     char path[PATH_SIZE], bytes[BYTES_MAX + 1];
@@ -78,6 +82,7 @@ int label_load(const char *dir, struct label *out, struct err *e)
                                smallfile_shown(path));
 }
 
+/* Encodes a label in the format above, and replaces the file in the data directory. */
 int label_save(const char *dir, const struct label *label, struct err *e)
 {
     size_t name_len = strlen(label->name), first_len = strlen(label->first), len = OFF_NAMES + name_len + first_len;

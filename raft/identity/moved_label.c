@@ -35,6 +35,7 @@ static bool is_missing(struct search *s, const char *name, const char *suffix)
     return lstat(s->path, &st) != 0 && errno == ENOENT;
 }
 
+/* Decides whether the file was moved here with its label, and finds the member that it belongs to. */
 bool moved_label_find(const char *path, struct label *label, char first[PATH_SIZE])
 {
     OFF_STACK(struct search, s, 1);
@@ -49,6 +50,8 @@ bool moved_label_find(const char *path, struct label *label, char first[PATH_SIZ
     for (int len = (int)strlen(path); len-- > 0;) {
         if (path[len] == '/' && is_root(s, path, len, label)) {
             memcpy(first, s->first, strlen(s->first) + 1);
+
+            /* If anything is left under the label's name, this file is a copy and was not moved. */
             return is_missing(s, label->name, "") && is_missing(s, label->name, DATA_SUFFIX);
         }
     }

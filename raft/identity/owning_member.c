@@ -44,6 +44,7 @@ static size_t directory_length(const char *path)
 
 /* ---- the label ---- */
 
+/* Works out from a file's label where its member's first database is. */
 int owning_member_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
 {
     char dir[PATH_SIZE + 8];
@@ -100,6 +101,7 @@ static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err
     return DUST_OK;
 }
 
+/* Searches the directories above a file, the nearest first, for one that is a member. */
 bool owning_member_by_directory(const char *path, char first[FIRST_PATH_SIZE])
 {
     size_t end = strlen(path);
@@ -107,6 +109,8 @@ bool owning_member_by_directory(const char *path, char first[FIRST_PATH_SIZE])
     while (end > 0) { /* a file that is too deep is refused, and does not silently stay plain */
         while (end > 0 && path[--end] != '/') {
         }
+
+        /* The owner is checked, or any user could capture the databases below a shared directory such as /tmp. */
         if (set_first(first, path, end, DIRECTORY_MEMBER) && root_owner_is_trusted(first)) {
             follow_link(first);
             if (member_has_data_directory(first)) {
@@ -255,6 +259,8 @@ static bool by_moved_label(const char *path, const struct owning_member_settings
     return false;
 }
 
+/* Finds the member that a file belongs to: by its label, the option `member`, a directory above it, or the patterns, in
+ * that order. */
 int owning_member_of_file(
     const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
@@ -287,6 +293,8 @@ int owning_member_of_file(
     return rv == DUST_NOTFOUND ? DUST_OK : rv;
 }
 
+/* Finds the existing member that the patterns' files would be added to, before any of them is opened. Returns how many
+ * members it has seen, up to 2. */
 unsigned owning_member_of_patterns(
     const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])
 {
@@ -301,6 +309,8 @@ unsigned owning_member_of_patterns(
     }
     first[0] = '\0';
     matches_visit_members(s->patterns, REACH_NEAR, count, c);
+
+    /* An only member counts even if it does not have the given address, because it may be moving. */
     if (c->fit >= (s->bind != NULL ? FIT_ADDRESS : FIT_SHARES) ||
         (c->n == 1 && (s->bind != NULL || !means_neighbours(s->patterns)))) {
         memcpy(first, c->best, FIRST_PATH_SIZE);

@@ -51,6 +51,7 @@ int root_load(const char *first_path, struct root *out, struct err *e)
     return rv;
 }
 
+/* Moves the member's root up to `dir`, by recording how many levels that is above the first database. */
 int root_raise(const char *first_path, const char *dir, struct err *e)
 {
     size_t len = strcmp(dir, "/") == 0 ? 0 : strlen(dir);
@@ -63,6 +64,8 @@ int root_raise(const char *first_path, const char *dir, struct err *e)
     for (const char *at = first_path + len + 1; *at != '\0'; at++) {
         wanted += *at == '/';
     }
+
+    /* The names of added databases are relative to the root, so it cannot move once the member has had one. */
     if (wanted == 0 || wanted >= DATABASE_DEPTH_MAX || root_is_fixed(first_path)) {
         return DUST_OK;
     }

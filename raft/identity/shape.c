@@ -39,6 +39,7 @@ static uint64_t take(const uint8_t **at)
     return le64toh(value);
 }
 
+/* Writes a shape in the format above, leaving out the unused places for members. */
 size_t shape_encode(const struct shape *s, const struct vid *cluster, uint8_t out[SHAPE_BYTES_MAX])
 {
     uint8_t *at = out + sizeof cluster->b;
@@ -59,6 +60,7 @@ size_t shape_encode(const struct shape *s, const struct vid *cluster, uint8_t ou
     return (size_t)(at - out);
 }
 
+/* Reads a shape in the format above, after checking its length, its checksum and its cluster. */
 bool shape_decode(const uint8_t *data, size_t len, const struct vid *cluster, struct shape *out)
 {
     const uint8_t *at;

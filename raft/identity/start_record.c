@@ -24,6 +24,7 @@ bool start_record_has(const struct start_record *record, enum start_field field,
     return strcmp(record->field[field], text) == 0;
 }
 
+/* Appends a record as its number of fields, and then each field with a NUL. */
 bool start_records_add(struct start_records *all, const struct start_record *record)
 {
     size_t end = all->size + 1;
@@ -38,11 +39,14 @@ bool start_records_add(struct start_records *all, const struct start_record *rec
         memcpy(all->bytes + end, text, size);
         end += size;
     }
+
+    /* The size changes last, so that a record that does not fit leaves the list as it was. */
     all->bytes[all->size] = START_FIELDS;
     all->size = end;
     return true;
 }
 
+/* Splits the record at *offset into its fields, and moves *offset past it. False: no complete record is there. */
 bool start_records_next(const struct start_records *all, size_t *offset, struct start_record *out)
 {
     unsigned count = *offset < all->size ? (unsigned char)all->bytes[*offset] : 0;
@@ -103,6 +107,7 @@ static void load_file(const char *path, struct start_records *scratch, struct st
     close(fd);
 }
 
+/* Collects the records from all start files in a data directory. */
 void start_records_load(const char *dir, struct start_records *out)
 {
     struct start_records *scratch = malloc(sizeof *scratch);

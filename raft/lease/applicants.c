@@ -8,6 +8,7 @@
 #define SLOWER_FACTOR 3U
 #define REST_FLUSHES 8U
 
+/* Finds the leader's record of a member, or starts one in a free place. NULL: the table is full. */
 struct applicant *applicant_of(struct replica *r, raft_id id)
 {
     struct applicant *unused = NULL;

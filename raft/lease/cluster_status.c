@@ -82,8 +82,9 @@ static uint64_t echo_of(const struct node *n, raft_id id)
     return c != NULL ? c->echo_ms : 0;
 }
 
-/* Measured on the leader's own clock, which the members echo. The time at which their messages arrived proves nothing:
- * they may have waited in a socket. */
+/* Returns how long ago a majority of the voters was last known to be in this leader's term. That is measured on the
+ * leader's own clock, which the members echo. The time at which their messages arrived proves nothing: they may have
+ * waited in a socket. */
 uint64_t cluster_status_majority_age_ms(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -115,6 +116,8 @@ bool cluster_status_heartbeat_due(const struct node *n)
     return n->heartbeat_due || node_now(n) - n->cluster_status->heartbeat_ms >= HEARTBEAT_MS;
 }
 
+/* Encodes the roster for a status heartbeat, with what the leader knows of each member, and notes that the heartbeat is
+ * no longer due. */
 size_t cluster_status_begin_heartbeat(struct node *n, uint8_t out[ROSTER_BYTES_MAX])
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -139,6 +142,8 @@ size_t cluster_status_begin_heartbeat(struct node *n, uint8_t out[ROSTER_BYTES_M
     return (size_t)count * ROSTER_LINE_SIZE;
 }
 
+/* Fills in the part of a lease state that is about the cluster and not the lease: the log position, the clocks and the
+ * confirmed history. */
 void cluster_status_fill_state(
     struct node *n, raft_id to, struct lease_state *state, uint8_t releases[FEATURES_TABLE_SIZE])
 {
@@ -150,6 +155,8 @@ void cluster_status_fill_state(
     state->any_page_size = features_update(n);
     state->commit_index = n->raft.commit_index;
     state->early_index = early_commit_bound(n) > n->raft.commit_index ? early_commit_bound(n) : 0;
+
+    /* The echo lets the member tell the age of this state by its own clock. */
     state->member_clock_ms = c != NULL ? c->clock_ms : 0;
     confirmed = divergence_confirmed(n);
 
@@ -184,6 +191,8 @@ void cluster_status_read_request(struct node *n, raft_id from, const struct leas
 
 /* ---- on any member ---- */
 
+/* Makes the part of a lease request that is about this member: its history, its release, its clock and the echo of the
+ * leader's. */
 struct lease_request cluster_status_request(
     struct node *n, struct history_point own, uint8_t releases[FEATURES_TABLE_SIZE])
 {
@@ -197,6 +206,7 @@ struct lease_request cluster_status_request(
         .release = release_own(),
     };
 
+    /* A new leader may not know the release of a member that is down, so a follower that knows more sends its table. */
     if (node_leader(n, NULL) != n->self.id && features_leader_knows_less(n)) {
         request.releases = releases;
         request.releases_len = features_table(n, releases);
@@ -239,6 +249,8 @@ static bool check_members(struct node *n, const struct lease_state *state)
     return true;
 }
 
+/* Takes in the part of a lease state that is about the cluster: whether the leader is ready and in touch, how far it
+ * has committed, and the roster. */
 bool cluster_status_read_state(struct node *n, const struct lease_state *state)
 {
     n->leader_ready = state->leader_ready;

@@ -455,6 +455,8 @@ static void note_release(struct replica *r, struct applicant *holder, const stru
     }
 }
 
+/* Records a member's lease request: what its writers want, and whether it has taken up or released the present
+ * grant. */
 void lease_leader_update(struct replica *r, raft_id from, const struct lease_request *request)
 {
     struct node *n = r->node;
@@ -496,6 +498,7 @@ static bool misses_heartbeats(struct node *n, raft_id id)
     return a != NULL && a->reported && !applicant_alive(n, a);
 }
 
+/* Handles another member's lease request on the leader, and moves the lease on if that has become due. */
 void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct lease_request request = lease_request_decode(note);
@@ -507,6 +510,8 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
         (note->database != 0 && misses_heartbeats(n, from->from))) {
         return;
     }
+
+    /* Only requests for the first database carry the member's release and its newest commit time. */
     if (note->database == 0) {
         features_merge(n, request.releases, request.releases_len);
         features_reported(n, from->from, from->boot, request.release);
@@ -521,6 +526,7 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
     }
 }
 
+/* Begins lease recovery: forgets all earlier requests, and asks every member what it has in flight. */
 void lease_leader_ready(struct replica *r)
 {
     struct node *n = r->node;
@@ -630,6 +636,7 @@ void lease_leader_close(struct replica *r)
     r->lease_leader->waiting_writers = 0;
 }
 
+/* On the leader, repeats the lease state to the members that need it, and takes the steps that time has made due. */
 void lease_leader_tick(struct replica *r)
 {
     struct node *n = r->node;

@@ -312,6 +312,7 @@ static void publish_holder(struct replica *r, raft_id id)
     lock_info_set_member(r->db->store, s != NULL ? id : 0, s != NULL ? node_address(r->node, s) : "");
 }
 
+/* Follows the leader's lease state: accepts a grant that names this member, or gives up one that no longer does. */
 void lease_member_update(struct replica *r, const struct lease_state *state)
 {
     struct node *n = r->node;
@@ -350,6 +351,7 @@ static void answer_asleep(
     rpc_send(n, from->address, from->from, note_about(database, lease_request_encode(&request)));
 }
 
+/* Handles a lease state from the present leader, and answers it with this member's own state. */
 void lease_member_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct lease_state state = lease_state_decode(note);
@@ -362,6 +364,8 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
         answer_asleep(n, from, note->database, &state);
         return;
     }
+
+    /* The settings of the whole cluster travel only with the lease of the first database. */
     if (r->id == 0) {
         store_set_any_page_size(r->db->store, state.any_page_size);
         commit_time_note(r->db->store, state.newest_time_us);
@@ -411,6 +415,8 @@ void lease_member_poll(struct replica *r)
     }
 }
 
+/* Enforces the time limits on the write lock, publishes whether this member is cut off, and repeats a request that may
+ * be lost. */
 void lease_member_tick(struct replica *r)
 {
     struct lease_member *m = r->lease_member;

@@ -206,6 +206,7 @@ static unsigned count_silent(const struct reply *const *a, unsigned count, int64
     return silent;
 }
 
+/* Finds the longest recent period in which a majority of the voters has heard no renewal of this token. */
 uint64_t lock_renewal_silence_ms(const struct node *n, uint64_t token)
 {
     const struct reply *a[MAX_MEMBERS];

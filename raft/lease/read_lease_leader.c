@@ -257,6 +257,7 @@ static void note_stall(struct node *n, struct record *h, uint64_t now)
     h->next_bar_ms = bar_ms == 0 ? BAR_LEAST_MS : 2 * (h->barred_until_ms - now);
 }
 
+/* Finds the holders that have ended or fallen behind, and forgives those that were slow long ago. */
 void read_lease_leader_tick(struct node *n)
 {
     struct read_lease_leader *l = node_is_leader(n) && !n->stopping ? state_in_this_term(n) : NULL;
@@ -343,6 +344,7 @@ void read_lease_leader_confirmed(struct node *n, raft_id id, uint64_t request, r
     }
 }
 
+/* Updates a member's record from its report, and handles the release or the request for a lease that comes with it. */
 void read_lease_leader_reported(
     struct node *n, raft_id id, uint64_t incarnation, const struct read_lease_report *report)
 {
@@ -428,6 +430,7 @@ static void send_entries_promptly(struct node *n, raft_id id)
     }
 }
 
+/* Tells waiting writers what the holders show, and hurries new entries to the members that want a lease. */
 void read_lease_leader_poll(struct node *n)
 {
     struct read_lease_leader *l = node_is_leader(n) && !n->stopping ? state_in_this_term(n) : NULL;
@@ -446,6 +449,8 @@ void read_lease_leader_poll(struct node *n)
         if (h->told < h->awaited) {
             tell_writers(n, h, now_us / 1000);
         }
+
+        /* A member that wants a lease is timed even while it is refused, so that it can stop counting as slow. */
         if (now_us / 1000 >= h->wants_until_ms || !node_knows(n, h->id)) {
             h->sample = (struct sample){.index = 0};
             continue;

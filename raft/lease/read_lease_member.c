@@ -321,6 +321,7 @@ static void use_refusal(struct read_lease_member *m, uint64_t now)
     forget_requests(m);
 }
 
+/* Keeps a grant, a refusal or a notice from the leader. The next poll acts on a grant or a refusal. */
 void read_lease_member_told(struct node *n, const struct read_lease_answer *answer)
 {
     struct read_lease_member *m = n->read_lease_member;
@@ -422,6 +423,7 @@ static void keep_lease(struct node *n, uint64_t now)
     publish(n);
 }
 
+/* Brings this member's read lease up to date, and reports to the leader. */
 void read_lease_member_poll(struct node *n)
 {
     struct read_lease_member *m = n->read_lease_member;
@@ -449,6 +451,8 @@ void read_lease_member_poll(struct node *n)
         read_lease_member_stop(n);
     }
     report_to_leader(n, now, is_tick);
+
+    /* The leader gets no notices, and reads from its own records what the other holders show. */
     if (node_is_leader(n)) {
         m->visible = read_lease_leader_visible(n);
         m->visible_term = m->term;
@@ -464,6 +468,7 @@ static bool has_older_leader(const struct node *n)
     return leader != 0 && features_member_lacks(n, leader, FEATURE_READ_LEASE);
 }
 
+/* Notes that a writer waits for this index, and returns the highest one that all holders of read leases show. */
 raft_index read_lease_visible(struct replica *r, raft_index awaited)
 {
     struct node *n = r->node;

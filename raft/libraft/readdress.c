@@ -5,6 +5,7 @@
 
 #define PLACEHOLDER_ID (~(raft_id)0)
 
+/* Proposes the current configuration with new addresses, by having libraft remove a placeholder as described above. */
 int readdress(struct raft *r, struct raft_change *req, const char *const addresses[], raft_change_cb cb)
 {
     struct raft_configuration current = r->configuration, wanted;

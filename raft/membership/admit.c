@@ -506,6 +506,7 @@ static void answer_without_leader(struct node *n, struct requester *a)
     requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
 }
 
+/* Handles a request to join. The leader checks the process and adds it, and any other member passes the request on. */
 void admit_received(struct node *n, const struct note *note)
 {
     struct join_request request = join_request_decode(note);

@@ -95,6 +95,8 @@ static bool save(struct node *n, const struct bootstrap_file *file)
     return true;
 }
 
+/* Loads the `bootstrap` file, or creates it for a member with bootstrap_expect, and works out whether the cluster is
+ * still forming. */
 int bootstrap_start(struct node *n, struct err *e)
 {
     struct bootstrap *b = n->bootstrap;
@@ -411,6 +413,7 @@ static void decide(struct node *n)
     }
 }
 
+/* Takes the next step in forming the cluster, and sends the next round of probes. */
 void bootstrap_tick(struct node *n)
 {
     struct bootstrap *b = n->bootstrap;
@@ -460,6 +463,7 @@ void bootstrap_ask_to_join(struct node *n, struct note request)
     }
 }
 
+/* Words what a new member is waiting for, and what the user can do about it. */
 void bootstrap_describe(const struct node *n, char *text, size_t size)
 {
     const struct bootstrap *b = n->bootstrap;
@@ -502,6 +506,8 @@ void bootstrap_describe(const struct node *n, char *text, size_t size)
 
 /* ---- messages ---- */
 
+/* Answers a probe, or puts off a join from outside while the cluster is forming. False: the request is left to
+ * admit.c. */
 bool bootstrap_request_received(struct node *n, const struct note *note)
 {
     struct join_request request = join_request_decode(note);
@@ -565,6 +571,8 @@ static void cluster_found(struct node *n, const char *member, uint64_t linger_ms
     }
 }
 
+/* Records a reply to a probe. A new member then stops bootstrapping if a cluster exists, or ends a promise that no
+ * longer binds it. */
 void bootstrap_reply_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct bootstrap *b = n->bootstrap;
@@ -573,6 +581,9 @@ void bootstrap_reply_received(struct node *n, const struct wire_head *from, cons
     if (!b->has_file || b->chosen || n->state == NODE_FAILED || note->req != contacts_request(n)) {
         return;
     }
+
+    /* Version 0.1.0 takes a probe for a request to join. Its answer shows that it has a cluster, and it may have added
+     * this member. */
     if (note->kind == RPC_JOIN_REPLY) {
         struct join_reply added = join_reply_decode(note);
 

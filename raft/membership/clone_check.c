@@ -46,6 +46,8 @@ static void tell_clone(struct node *n, raft_id id, const char *address, uint64_t
     rpc_send(n, address, id, clone_notice_encode(&notice));
 }
 
+/* Compares the sender's incarnation with the one known for its id. A newer one is recorded, and a clone or a former one
+ * is turned away. */
 bool clone_check_sender(struct node *n, const struct wire_head *h)
 {
     uint64_t known;
@@ -55,6 +57,8 @@ bool clone_check_sender(struct node *n, const struct wire_head *h)
         return true;
     case STARTS_NEW:
         save_incarnations(n);
+
+        /* The heartbeat's roster tells the other members of the new incarnation. */
         node_request_heartbeat(n);
         return true;
     default:
@@ -71,6 +75,8 @@ bool clone_check_sender(struct node *n, const struct wire_head *h)
     }
 }
 
+/* Learns the other members' incarnations from the leader's roster, and tells a member whose incarnation there looks
+ * like a clone's. */
 void clone_check_roster(struct node *n, const struct roster *r)
 {
     bool changed = false;
@@ -98,9 +104,10 @@ void clone_check_roster(struct node *n, const struct roster *r)
     }
 }
 
-/* The refusal is permanent, because the next start from this directory would take an incarnation number that belongs to
- * the real member. From now on no message is sent or accepted either (see self.refused): the vote of a member that has
- * forgotten what it stored could cost the cluster a committed entry. */
+/* Stops this member for good, because it is a clone. The refusal is permanent, because the next start from this
+ * directory would take an incarnation number that belongs to the real member. From now on no message is sent or
+ * accepted either (see self.refused): the vote of a member that has forgotten what it stored could cost the cluster a
+ * committed entry. */
 void clone_check_refuse_self(struct node *n, const struct err *why)
 {
     n->self.refused = true;

@@ -17,6 +17,7 @@ bool contacts_is_own(const struct node *n, const char *address)
     return strcmp(address, n->address) == 0 || strcmp(address, n->self.bind) == 0 || peers_is_self(n->peers, address);
 }
 
+/* Finds or creates the contact for an address, and keeps it for another KEPT_ROUNDS. */
 struct contact *contacts_add(struct contacts *c, const char *address)
 {
     struct contact *unused = NULL;
@@ -70,6 +71,7 @@ uint64_t contacts_request(const struct node *n)
     return ~n->boot;
 }
 
+/* Sends a round of probes to all contacts, and forgets those that are no longer wanted. */
 void contacts_probe(struct node *n, struct contacts *c)
 {
     struct join_request request = {.request = contacts_request(n),
@@ -79,6 +81,8 @@ void contacts_probe(struct node *n, struct contacts *c)
         .address_len = (uint32_t)strlen(n->address)};
 
     c->round++;
+
+    /* `join` is resolved again in every round, because the addresses behind a name can change. */
     c->unresolved = c->overflow = 0;
     for (unsigned i = 0; i < CONTACTS_MAX; i++) {
         c->at[i].seeds = 0;
@@ -108,6 +112,7 @@ void contacts_probe(struct node *n, struct contacts *c)
     }
 }
 
+/* Stores a reply with the contact that its tag names, unless it is outdated or comes from this member itself. */
 const struct contact *contacts_replied(
     struct node *n, struct contacts *c, const struct wire_head *from, const struct note *note)
 {

@@ -85,6 +85,7 @@ struct history_point divergence_own(const struct node *n)
 
 static void confirm(struct node *n);
 
+/* Compares this member's history with a point that a majority shares, and stops the member if they differ. */
 void divergence_check(struct node *n, const struct history_point *confirmed)
 {
     const struct history_point own = own_point(n, confirmed->index);
@@ -258,6 +259,8 @@ static void judge(struct node *n)
     }
 }
 
+/* On the leader: compares a member's reported version with its own at that index, and updates whether its history is
+ * confirmed or disputed. */
 void divergence_reported(struct node *n, raft_id from, const struct history_point *theirs)
 {
     const struct history_point own = own_point(n, from != n->self.id ? theirs->index : 0);

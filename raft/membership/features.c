@@ -123,6 +123,7 @@ void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MA
     }
 }
 
+/* Words the refusal of a feature, and names the first few members that are not known to support it. */
 void features_explain(const struct node *n, enum feature feature, const char *what, char *text, size_t size)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -168,6 +169,7 @@ static bool has_own_page_size(struct node *n)
     return same_size;
 }
 
+/* Refuses a joining process whose release lacks a feature that the cluster uses already. */
 bool features_allow_joiner(struct node *n, struct release joiner, const char **why)
 {
     if ((joiner.features & FEATURE_ANY_PAGE_SIZE) == 0 && !has_own_page_size(n)) {

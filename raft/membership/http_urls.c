@@ -107,6 +107,8 @@ static void send_to_all(struct node *n, const char *url)
     }
 }
 
+/* Sends this member's URL to the others: at once after a change, and then at growing intervals in case a message is
+ * lost. */
 void http_urls_tick(struct node *n)
 {
     struct http_urls *u = n->http_urls;
@@ -147,6 +149,7 @@ static struct line *find(const struct node *n, raft_id id)
     return NULL;
 }
 
+/* Stores the URL that another member has sent, until it expires. */
 void http_urls_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct line *line = find(n, from->from);
@@ -154,6 +157,8 @@ void http_urls_received(struct node *n, const struct wire_head *from, const stru
     if (!n->running || !node_knows(n, from->from)) {
         return;
     }
+
+    /* A member without a line gets one that no present member has. */
     for (unsigned i = 0; line == NULL && i < MAX_MEMBERS; i++) {
         if (!node_knows(n, n->http_urls->lines[i].id)) {
             line = &n->http_urls->lines[i];

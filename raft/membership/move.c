@@ -63,6 +63,8 @@ static void send_locate(struct node *n, const char *address, raft_id to, struct 
 
 /* ---- hearing a member that has moved ---- */
 
+/* Decides whether to accept a message that may come from a member at a new address. It is held back while the old
+ * incarnation may still be running. */
 bool move_screen(struct node *n, const struct wire_head *from)
 {
     const struct raft_server *s = inside_server(&n->raft, from->from);
@@ -150,6 +152,7 @@ static void refuse_rival(struct node *n, const struct wire_head *original, struc
     }
 }
 
+/* Handles RPC_LOCATE, with which members find each other after a move, and tell a move from a clone. */
 void move_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct locate m = locate_decode(note);
@@ -160,6 +163,7 @@ void move_received(struct node *n, const struct wire_head *from, const struct no
         answer(n, from);
         break;
     case LOCATE_ANSWER:
+        /* An address is taken only from a member's own message, so this member has to announce itself to each. */
         for (unsigned i = 0; i < MAX_MEMBERS && next_address(n, &m, &address); i++) {
             send_locate(n, address.text, 0, (struct locate){.step = LOCATE_ANNOUNCE});
         }

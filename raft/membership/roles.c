@@ -131,6 +131,8 @@ static bool is_led_by_older_release(const struct node *n, raft_id leader)
            !features_member_has(n, leader, FEATURE_SHAPE);
 }
 
+/* Sends the shape once a second, and at once to a new leader. Under a leader of an older release, it empties the shape
+ * instead. */
 void roles_tick(struct node *n)
 {
     struct roles *r = n->roles;
@@ -250,6 +252,7 @@ static void follow_removal(struct shape *shape, const struct raft_server *server
     }
 }
 
+/* Edits the shape to match an operator's removal, promotion or demotion, so that no spare undoes what was meant. */
 void roles_follow(struct node *n, int what, const struct raft_server *server)
 {
     struct shape shape = *roles_shape(n);

@@ -63,6 +63,7 @@ uint32_t health_target_flags(const char *url)
     return flags;
 }
 
+/* Writes health lines into `room` one after the other, and returns the note that carries them. */
 struct note health_encode(const struct health_line *lines, unsigned count, uint8_t *room)
 {
     uint8_t *p = room;
@@ -100,10 +101,12 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
 }
 
+/* Reads the line at this position of a note. False: the note has no such line. */
 bool health_decode(const struct note *note, unsigned position, struct health_line *out)
 {
     uint8_t p[HEALTH_LINE_SIZE] = {0};
 
+    /* num[0] is the size of the sender's lines. The shortest, those of version 0.3.0, end at OFF_AWAITED_LOCKS. */
     if (note->num[0] < OFF_AWAITED_LOCKS || position >= note->data_len / note->num[0]) {
         return false;
     }

@@ -145,6 +145,7 @@ static void *run(void *arg)
     return NULL;
 }
 
+/* Starts a detached thread that looks up a host name. */
 struct lookup *lookup_start(const struct address *name, bool loopback_only)
 {
     struct lookup *l = calloc(1, sizeof *l);
@@ -153,6 +154,8 @@ struct lookup *lookup_start(const struct address *name, bool loopback_only)
     if (l == NULL) {
         return NULL;
     }
+
+    /* The thread and the caller each have a reference, because either may finish first. */
     atomic_init(&l->references, 2);
     l->name = *name;
     l->loopback_only = loopback_only;
@@ -181,6 +184,7 @@ void lookup_unanswered(const struct address *name, struct err *why)
     err_set(why, DUST_AGAIN, "the host name in %s does not resolve (the resolver has not answered)", name->text);
 }
 
+/* Looks up an address, and polls for the answer until the time is up. */
 void lookup_wait(const struct address *address, bool loopback_only, uint32_t ms, struct answer *out)
 {
     uint64_t until = clock_ms() + ms;

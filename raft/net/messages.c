@@ -74,6 +74,7 @@ static struct vid number_as_id(uint64_t number)
     return id;
 }
 
+/* Puts the leader's lease state into the slots of a note. Its flags share one slot. */
 struct note lease_state_encode(const struct lease_state *m)
 {
     return (struct note){
@@ -101,6 +102,7 @@ struct note lease_state_encode(const struct lease_state *m)
     };
 }
 
+/* Reads the leader's lease state from the slots that lease_state_encode has filled. */
 struct lease_state lease_state_decode(const struct note *note)
 {
     return (struct lease_state){
@@ -130,6 +132,7 @@ struct lease_state lease_state_decode(const struct note *note)
     };
 }
 
+/* Puts a member's lease request into the slots of a note. */
 struct note lease_request_encode(const struct lease_request *m)
 {
     return (struct note){
@@ -152,6 +155,7 @@ struct note lease_request_encode(const struct lease_request *m)
     };
 }
 
+/* Reads a member's lease request from the slots that lease_request_encode has filled. */
 struct lease_request lease_request_decode(const struct note *note)
 {
     return (struct lease_request){

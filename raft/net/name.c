@@ -20,6 +20,8 @@ void name_init(struct name *name, const struct address *address, bool loopback_o
     lookup_unanswered(address, &name->answer.why);
 }
 
+/* Starts another lookup of the name if the last is old enough. One that has no answer yet gets at least OVERTAKE_MS
+ * first. */
 bool name_refresh(struct name *name, uint64_t now, unsigned age_ms)
 {
     unsigned wait_ms = name->n_lookups != 0 && age_ms < OVERTAKE_MS ? OVERTAKE_MS : age_ms;
@@ -80,6 +82,7 @@ static void release_oldest(struct name *name, unsigned count)
     name->n_lookups -= count;
 }
 
+/* Takes the newest answer that has arrived, or logs that the resolver has been silent for too long. */
 bool name_collect(struct name *name, uint64_t now)
 {
     struct err why;

@@ -127,6 +127,7 @@ static int resolve_name(const struct own_name_wait *wait, const char *text, cons
     return DUST_OK;
 }
 
+/* Waits until the member's own host names resolve, so that it can begin to listen. */
 int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e)
 {
     uint64_t until = deadline_after(wait->timeout_ms);
@@ -141,6 +142,8 @@ int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct e
     if (address_is_name(wait->bind)) {
         *out = name->answer;
     }
+
+    /* Only a member without a key has to check the advertised name, which must then be on loopback. */
     if (wait->keyed || strcmp(wait->advertise, wait->bind) == 0) {
         return DUST_OK;
     }
@@ -189,6 +192,7 @@ static int add_listener(struct peers *p, struct address address, uint16_t *port,
     return rv;
 }
 
+/* Listens on each address of the member's host name that belongs to this machine. */
 int own_name_open(struct peers *p, struct err *e)
 {
     const struct answer *answer = p->opt.bind_addresses;
@@ -203,6 +207,9 @@ int own_name_open(struct peers *p, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* With a given port, the member may start without a listener, and own_name_tick adds one later. Port 0 needs one
+     * now, to choose the port. */
     if (own.port == 0) {
         return err_set(e, DUST_MISUSE, "cannot listen on %s: it has no address of this machine", own.text);
     }
@@ -264,6 +271,7 @@ void own_name_tick(struct peers *p)
     p->warned_not_listening = !listening;
 }
 
+/* Warns once if this member listens only on loopback while a peer is elsewhere, and so cannot connect to it. */
 void own_name_check_reach(struct peers *p, const char *target)
 {
     struct address other;

@@ -14,6 +14,7 @@
 #define PART_MASK ((1u << PART_BITS) - 1)
 #define FIRST_VERSION (1u << PART_BITS) /* 0.1.0 */
 
+/* Returns this build's features, and its version with the three parts packed into one number. */
 struct release release_own(void)
 {
     struct release r = {.features = FEATURE_ANY_PAGE_SIZE | FEATURE_HOST_NAMES | FEATURE_EARLY_COMMIT |

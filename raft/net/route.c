@@ -54,6 +54,8 @@ static void on_poll(uv_timer_t *timer)
     route_tick(timer->data);
 }
 
+/* Returns what is known of a host name, and starts a lookup if the last is older than `age_ms`. It does not wait for
+ * the answer. */
 struct name *route_name(struct peers *p, const char *address, unsigned age_ms)
 {
     struct known_name *k = find(p, address);
@@ -76,6 +78,8 @@ struct name *route_name(struct peers *p, const char *address, unsigned age_ms)
     return &k->name;
 }
 
+/* Lists the numeric addresses that an address stands for at present. A name has none until a lookup has been
+ * answered. */
 unsigned peers_expand(struct peers *p, const char *address, struct address *out, unsigned max)
 {
     const struct name *name;
@@ -169,6 +173,8 @@ static bool attempt_failed(const struct peer *peer, uint64_t now)
                nn_get_statistic(peer->socket, NN_STAT_CONNECT_ERRORS) != peer->connect_errors);
 }
 
+/* Keeps a peer's host name up to date, and changes to another of its addresses if the target is gone or cannot be
+ * reached. */
 void route_peer(struct peer *peer)
 {
     uint64_t now = uv_now(peer->owner->loop);
@@ -205,6 +211,8 @@ static void forget(struct known_name **at)
     free(k);
 }
 
+/* Collects the answers of lookups and forgets unused names. Then it has the listeners and the peers follow their
+ * names. */
 void route_tick(struct peers *p)
 {
     uint64_t now = uv_now(p->loop);

@@ -156,6 +156,7 @@ static bool view_of_stalled(struct node *n, const struct err *why, struct node_v
     return true;
 }
 
+/* Gives the member's status. If the event loop is stalled, it gives the last known one, corrected for that. */
 void node_view(struct node *n, struct node_view *out)
 {
     struct call_result r;
@@ -296,7 +297,8 @@ int node_members(struct node *n, struct node_member **list, unsigned *count, str
     return call_for_list(n, members_run, 0, 0, (void **)list, count, e);
 }
 
-/* A follower can hear that its request for a change has succeeded before it hears the new commit index. */
+/* Lists the members of the committed configuration, after a short wait if a newer one is pending. A follower can hear
+ * that its request for a change has succeeded before it hears the new commit index. */
 int node_committed_members(struct node *n, struct node_member **list, unsigned *count, struct err *e)
 {
     const struct timespec pause = {.tv_nsec = COMMIT_POLL_NS};
@@ -510,7 +512,8 @@ static void catch_up_run(struct node *n, struct job *job)
     }
 }
 
-/* After a snapshot transfer or a start, the first database can be ahead of the log, and so of the catalog. */
+/* Waits until this member, its catalog included, has all that the cluster has committed so far. After a snapshot
+ * transfer or a start, the first database can be ahead of the log, and so of the catalog. */
 int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms, index, now;

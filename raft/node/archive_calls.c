@@ -145,6 +145,7 @@ static void read_run(struct node *n, struct job *job)
     call_answer(call, rv, NULL, len, records);
 }
 
+/* Has the event loop copy the log's records after a cursor, for an archiver. */
 int node_read_log(struct node *n, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e)
 {
     uint64_t chunk = from->chunk != 0 ? (from->pending - from->index) << CHUNK_BITS | from->chunk : 0;

@@ -349,7 +349,8 @@ static int find_or_create(struct node *n, const char *name, const char *path, co
     return rv;
 }
 
-/* A database without content gets it from another member's import, or from this one's. It may be dropped meanwhile. */
+/* Gives a database without content its first version, by waiting for another member's import or by importing it here.
+ * It may be dropped meanwhile. */
 static int ensure_content(struct node *n, const char *name, const struct import_hook *hook, uint32_t timeout_ms,
     struct row_status *status, struct err *e)
 {
@@ -404,6 +405,8 @@ static int open_once(struct node *n, const char *name, const char *path, const s
     return wake_or_start_over(n, &status.listing, path, hook, timeout_ms, e);
 }
 
+/* Makes an added database usable, creating or importing it if need be, and tries again while the catalog changes under
+ * it. */
 int node_open_database(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
@@ -414,6 +417,9 @@ int node_open_database(struct node *n, const char *name, const char *path, const
     if (rv == DUST_OK) {
         do {
             rv = open_once(n, name, path, hook, timeout_ms, e);
+
+            /* An import or a start over has used up time. The timeout begins again, but only a few times, so that the
+             * open ends. */
             if (rv == DUST_STALE) {
                 until = ++n_renewals <= RENEWALS_MAX ? clock_ms() + timeout_ms : until;
                 rv = err_set(e, DUST_AGAIN, "other connections keep importing %s; try again", path);
@@ -458,6 +464,7 @@ static void gone_run(struct node *n, struct job *job)
     }
 }
 
+/* Has the cluster drop a database, and waits until this member has set its file aside. */
 int node_drop_database(
     struct node *n, const char *name, uint64_t token, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
@@ -466,6 +473,8 @@ int node_drop_database(
     struct err why;
     int rv = node_catch_up(n, timeout_ms, e);
 
+    /* The name is looked up only after catching up, because another member may have just created or renamed the
+     * database. */
     if (rv == DUST_OK) {
         rv = requests_find(n, name, 0, &status, e);
     }
@@ -557,6 +566,7 @@ static void release_run(struct node *n, struct job *job)
         stuck != NULL ? strdup(stuck->failure != NULL ? stuck->failure->text : stuck->listing.name) : NULL);
 }
 
+/* Makes all added databases plain ones after a leave, and waits for as long as that makes progress. */
 int node_release_databases(struct node *n, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms, before = UINT64_MAX;

@@ -332,6 +332,7 @@ static void dispatch_raft(struct node *n, const struct wire_head *h, struct raft
     }
 }
 
+/* Decodes and checks a message from another member, and passes it to one of dust's parts or to libraft. */
 void dispatch_message(void *ctx, void *data, size_t len)
 {
     struct node *n = ctx;
@@ -351,6 +352,7 @@ void dispatch_message(void *ctx, void *data, size_t len)
         if (h.type == WIRE_NOTE) {
             dispatch_rpc(n, &h, &b.note);
         } else if (n->running) {
+            /* That takes over the message's content, so it is not freed here. */
             dispatch_raft(n, &h, &b.message);
             return;
         }

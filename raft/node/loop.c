@@ -94,6 +94,8 @@ static bool restart_if_broken(struct node *n)
     return true;
 }
 
+/* Passes on to the other parts what has changed inside libraft: a failure, stored or applied entries, and a new term or
+ * leader. */
 void loop_check_raft(struct node *n)
 {
     struct event_loop *l = n->event_loop;
@@ -128,6 +130,7 @@ void loop_check_raft(struct node *n)
 
 /* ---- before the event loop sleeps ---- */
 
+/* Lets every part act on what has arrived in this loop iteration, and then writes the log once for all of it. */
 void loop_before_sleep(struct node *n)
 {
     uint64_t begun_us = clock_us();

@@ -160,6 +160,8 @@ static void free_parts(struct node *n)
     free(n);
 }
 
+/* Allocates a node with all its parts and the first database's replica, so that none of that can fail later, during a
+ * commit. */
 struct node *parts_create(struct database *db)
 {
     struct node *n = calloc(1, sizeof *n);
@@ -185,6 +187,7 @@ struct node *parts_create(struct database *db)
     return n;
 }
 
+/* Releases what the parts hold, and then frees the node. */
 void parts_destroy(struct node *n)
 {
     if (n == NULL) {
@@ -196,7 +199,7 @@ void parts_destroy(struct node *n)
     replica_destroy(n->replicas);
     proposer_deinit(n);
     start_table_deinit(n);
-    name_records_deinit(n);
+    name_records_deinit(n); /* before the catalog, through whose rows they are reached */
     catalog_deinit(n);
     promise_close(&n->promise);
     jobs_deinit(n);
@@ -220,6 +223,7 @@ void parts_leader_changed(struct node *n)
     }
 }
 
+/* Answers everybody who waits on this member with an error. Without `transaction_text`, transactions stay in flight. */
 void parts_fail_waiters(struct node *n, const char *transaction_text, int code, const char *text)
 {
     if (transaction_text != NULL) {
@@ -232,6 +236,9 @@ void parts_fail_waiters(struct node *n, const char *transaction_text, int code, 
     read_index_fail(n, code, text);
     read_lease_member_stop(n);
     member_wait_fail(n);
+
+    /* The event loop is about to end. Parked calls get a chance to see that, and a snapshot must stop waiting in the
+     * thread pool. */
     if (n->stopping) {
         jobs_run_parked(n);
         catalog_end_snapshot(n);

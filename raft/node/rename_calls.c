@@ -316,6 +316,7 @@ static int await_files(struct node *n, const struct rename_request *r, const str
         r->from, r->to, rv == DUST_OK ? "they are still in use" : why.text);
 }
 
+/* Renames a database, or a directory of them, on all members, and waits until the files here have followed. */
 int node_rename_databases(struct node *n, const struct rename_request *request, unsigned *count, struct err *e)
 {
     OFF_STACK(struct plan, p, 1);
@@ -324,6 +325,9 @@ int node_rename_databases(struct node *n, const struct rename_request *request, 
     if (rv != DUST_OK) {
         return rv;
     }
+
+    /* The plan is made from the catalog, so that has to be current. Without a majority this fails before anything is
+     * proposed. */
     rv = node_catch_up(n, request->timeout_ms, e);
     if (rv != DUST_OK) {
         return rv;

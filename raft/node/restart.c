@@ -230,6 +230,8 @@ static void declare_healthy(struct node *n)
     }
 }
 
+/* Probes the disk while the member is offline. After the restart, it decides when the member counts as healthy
+ * again. */
 void restart_tick(struct node *n)
 {
     struct restart *r = n->restart;

@@ -158,6 +158,7 @@ static int apply_part(struct replica *r, const struct entry *entry, raft_index i
 
 /* ---- applying ---- */
 
+/* Decodes one committed chunk and applies or rejects it, and remembers where to go on if that fails. */
 int applier_apply(struct replica *r, raft_index index, const struct envelope *chunk, struct entry *entry, struct err *e)
 {
     struct applier *a = r->applier;
@@ -214,6 +215,8 @@ void applier_adopt(struct replica *r, const struct head_info *head)
     }
 }
 
+/* Makes the note which says that the database file is being brought to this version, and up to which index that holds
+ * the log. */
 struct file_note applier_note(struct replica *r, const struct vid *id, raft_index index)
 {
     struct file_note note = replica_note(r);
@@ -233,7 +236,8 @@ struct file_note applier_note(struct replica *r, const struct vid *id, raft_inde
     return note;
 }
 
-/* A half-applied transaction does not count. Entries that were skipped because app.db was ahead of the log do. */
+/* Returns the index up to which the head holds the log. A half-applied transaction does not count. Entries that were
+ * skipped because app.db was ahead of the log do. */
 raft_index applier_covered(const struct replica *r)
 {
     const struct applier *a = r->applier;
@@ -347,6 +351,7 @@ void applier_init(struct replica *r)
     }
 }
 
+/* Prepares for a new libraft instance: drops a half-applied transaction, and records how far the log is applied. */
 void applier_restart(struct replica *r)
 {
     raft_index covered = step_back(r);

@@ -105,6 +105,8 @@ bool archivers_note(struct node *n, const struct archiver_report *report)
     return i < ARCHIVERS_MAX;
 }
 
+/* Finds the largest lag among this member's archivers. That of a silent one goes on growing, so that monitoring
+ * notices. */
 bool archivers_lag(struct node *n, uint64_t *lag_ms)
 {
     struct archivers *a = n->archivers;
@@ -141,6 +143,7 @@ uint32_t archivers_target_flags(struct node *n)
     return flags;
 }
 
+/* Copies the archivers' last reports. One that has closed is left out, and a silent one is shown as stopped. */
 unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX])
 {
     struct archivers *a = n->archivers;
@@ -212,6 +215,8 @@ static bool fits(const struct size *size, bool is_moving)
                      : size->bytes <= STALLED_BYTES;
 }
 
+/* Returns the first entry that a compaction should keep for the archivers, as far as the limits allow, or 0 for
+ * none. */
 uint64_t archivers_first_kept(struct node *n, uint64_t disk_bytes)
 {
     struct needs needs = needs_of(n);

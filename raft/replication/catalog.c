@@ -313,6 +313,8 @@ bool catalog_may_snapshot(const struct node *n)
            !n->releases_databases && name_records_are_saved(n);
 }
 
+/* Encodes the listings for a Raft snapshot, and marks the rows whose files have to be saved before the log may be
+ * compacted. */
 bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
 {
     struct catalog *c = n->catalog;
@@ -353,6 +355,8 @@ bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
     return true;
 }
 
+/* Waits in the thread pool until every row that a Raft snapshot is owed has been saved. False: the snapshot has to be
+ * given up. */
 bool catalog_await_saved(struct node *n)
 {
     struct catalog *c = n->catalog;
@@ -375,6 +379,7 @@ bool catalog_await_saved(struct node *n)
     return is_saved;
 }
 
+/* Ends a Raft snapshot's wait for the rows, and gives the snapshot up if any is still owed. */
 void catalog_end_snapshot(struct node *n)
 {
     struct catalog *c = n->catalog;
@@ -404,6 +409,7 @@ static void set_stream(struct catalog *c, struct catalog_row *row, struct stream
     row->stream = stream;
 }
 
+/* Frees a row whose files are gone, after taking it out of the queues and the counts. */
 void catalog_remove(struct node *n, struct catalog_row *row)
 {
     struct catalog *c = n->catalog;
@@ -545,7 +551,8 @@ static void follow_chunk(struct node *n, struct catalog_row *row, raft_index ind
     set_stream(c, row, stream);
 }
 
-/* What the entry does on every member. A restore repeats it (tools/archive/core/ledger.c). False: out of memory. */
+/* Applies the part of an entry that is the same on every member. A restore repeats it (tools/archive/core/ledger.c).
+ * False: out of memory. */
 static bool take_entry(struct node *n, raft_index index, const struct envelope *v)
 {
     struct catalog *c = n->catalog;
@@ -578,6 +585,7 @@ static bool take_entry(struct node *n, raft_index index, const struct envelope *
     return true;
 }
 
+/* Applies a committed entry to the catalog, and notes that its database's file now lacks that entry. */
 int catalog_apply(struct node *n, raft_index index, const struct envelope *v, struct catalog_row **out, struct err *e)
 {
     bool is_transaction = v->kind == ENVELOPE_CHUNK || v->kind == ENVELOPE_CANCEL;
@@ -669,7 +677,7 @@ static void adopt_listing(struct node *n, struct catalog_row *row, const struct 
     mix(&n->catalog->digest, &l->head);
 }
 
-/* Each row takes its listing from the snapshot, or is dropped if it has none. Both are in the order of their ids. */
+/* Gives each row its listing from the snapshot, or drops it if it has none. Both are in the order of their ids. */
 static void adopt_listings(struct node *n, raft_index index, const struct descriptor *d)
 {
     struct catalog *c = n->catalog;
@@ -776,6 +784,7 @@ void catalog_installed(struct node *n, raft_index index, const struct descriptor
     }
 }
 
+/* Builds the catalog at a start, from the name records, the Raft snapshot and the committed part of the log. */
 int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, raft_index committed, struct err *e)
 {

@@ -177,7 +177,8 @@ void early_commit_received(struct node *n, const struct wire_head *from, const s
     }
 }
 
-/* libraft is given the empty AppendEntries with which the leader would announce the same commit index. */
+/* Commits on a follower what both it and the leader have stored, without waiting for the leader's commit index. libraft
+ * is given the empty AppendEntries with which the leader would announce the same commit index. */
 void early_commit_poll(struct node *n)
 {
     struct early_commit *c = n->early_commit;

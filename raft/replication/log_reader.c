@@ -92,6 +92,7 @@ static bool head_matches_log(const struct replica *r)
            !applier_missed_entry(r);
 }
 
+/* Copies the committed transactions after a cursor into `out`, or says why the log cannot lead on from there. */
 int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, size_t *len)
 {
     struct node *n = r->node;
@@ -103,6 +104,9 @@ int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, siz
     if (from.chunk == 0 && vid_equal(&from.head, &head.id)) {
         return DUST_OK;
     }
+
+    /* The cursor is beyond what can be read. That is reported only if the head matches the log; otherwise the member
+     * cannot tell yet. */
     if (readable_until(r) < (from.chunk != 0 ? from.pending : from.index)) {
         return head_matches_log(r) ? DUST_VOID : DUST_OK;
     }

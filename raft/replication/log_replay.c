@@ -69,6 +69,7 @@ static bool replay_entry(struct replica *r, raft_index index)
     return true;
 }
 
+/* Applies the entries that the watermark shows to be committed, without waiting for a leader. */
 void log_replay_committed(struct replica *r)
 {
     const struct node *n = r->node;

@@ -241,6 +241,8 @@ static void begin_at_row(const struct replica *r, struct loaded_log *log, struct
     }
 }
 
+/* Works out at a start which entries of the loaded log the database file holds already, and refuses a file that the log
+ * does not lead to. */
 int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, struct err *e)
 {

@@ -41,6 +41,7 @@ static struct entry_part *part_of(
     return part->in_scratch && !part->in_log && part->len == v->len ? part : NULL;
 }
 
+/* Points each applied chunk of a large transaction at its copy in the log's files, and gives its scratch space back. */
 void logged_chunks_release(struct replica *r, struct sealed *sealed, uint64_t after, struct logged_chunks *state)
 {
     struct node *n = r->node;

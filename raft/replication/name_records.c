@@ -143,6 +143,7 @@ static bool take_records(struct name_records *s, const uint8_t *bytes, size_t le
     return true;
 }
 
+/* Reads the name records from their file, once, before the catalog is built. */
 int name_records_load(struct node *n, struct err *e)
 {
     struct name_records *s = n->name_records;
@@ -177,6 +178,8 @@ void name_records_loaded(struct node *n)
 
 /* ---- for the catalog ---- */
 
+/* Gives a new row of the catalog its stored name records, and marks it as leaving if its files may have another
+ * name. */
 void name_records_row_added(struct node *n, struct catalog_row *row)
 {
     struct name_record **at = &n->name_records->unclaimed;

@@ -33,6 +33,8 @@ static bool is_current(struct node *n, struct head_info *head)
     return !vid_none(&head->id) && vid_equal(&head->id, &n->named_locks->version);
 }
 
+/* Copies the table of locks into the page store of each awake database, where the processes that commit check their
+ * tokens. */
 void named_locks_publish(struct node *n)
 {
     struct named_locks *l = n->named_locks;
@@ -75,6 +77,8 @@ void named_locks_begin(struct node *n, const struct vid *version, const uint8_t 
     named_locks_publish(n);
 }
 
+/* Repeats the parent check on a committed chunk of the first database, and takes over its table of locks if it
+ * passes. */
 void named_locks_follow(struct node *n, raft_index index, const void *bytes, size_t len)
 {
     struct named_locks *l = n->named_locks;

@@ -321,7 +321,8 @@ static void advance_sequence(struct node *n, struct sequence *q, const struct en
     q->n_proposed++;
 }
 
-/* The chunk is the next one of its sequence. Returns whether it is in the batch now. */
+/* Adds the next chunk of a sequence to the batch, unless it is fenced off or there is no room. Returns whether it
+ * has. */
 static bool take_chunk(struct node *n, struct sequence *q, const struct envelope *chunk, const struct entry *entry)
 {
     bool is_fenced = is_fenced_off(n, q, entry);
@@ -443,6 +444,7 @@ bool proposer_is_receiving(const struct replica *r, const struct vid *id)
     return vid_equal(&r->sequence->stream, id);
 }
 
+/* Handles a chunk that another member has submitted: takes it for the log, or sends a refusal. */
 void proposer_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct submit_refusal no = {.term = n->raft.current_term, .leader_ready = n->proposer->ready};
@@ -488,6 +490,7 @@ static void on_barrier(struct raft_barrier *req, int status)
     n->events->leader_ready(n);
 }
 
+/* Stops proposing if this member no longer leads. A new leader appends a barrier, and is ready when that is applied. */
 void proposer_leader_changed(struct node *n)
 {
     struct proposer *s = n->proposer;

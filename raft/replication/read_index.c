@@ -328,6 +328,8 @@ static void start_round(struct node *n, bool leads)
     }
 }
 
+/* Abandons a round that has become worthless, starts one if readers are waiting, and answers those that are
+ * confirmed. */
 void read_index_poll(struct node *n)
 {
     struct read_index *r = n->read_index;
@@ -431,6 +433,7 @@ static void on_confirmed(struct node *n, raft_id from, struct confirmation yes)
     finish_confirmed(n);
 }
 
+/* Passes each of the four messages of the ReadIndex protocol to its handler. */
 void read_index_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     if (!n->running || guard_dead(&n->guard)) {
@@ -520,8 +523,9 @@ void read_index_fail(struct node *n, int code, const char *text)
 
 /* ---- freshness ---- */
 
-/* Once the reported index is applied, this member is as fresh as the last moment at which the leader was sure of its
- * leadership. The time of the report's arrival proves nothing: it may have waited in a socket. */
+/* Notes a commit index that the leader has reported. Once the reported index is applied, this member is as fresh as the
+ * last moment at which the leader was sure of its leadership. The time of the report's arrival proves nothing: it may
+ * have waited in a socket. */
 void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms, uint64_t age_ms)
 {
     struct read_index *r = n->read_index;
@@ -545,6 +549,7 @@ static bool has_applied(const struct node *n, raft_index index)
            !(n->unconfirmed && node_is_leader(n));
 }
 
+/* Marks this member as fresh and caught up, once it has applied the commit index that the leader has reported. */
 void read_index_applied(struct node *n)
 {
     struct read_index *r = n->read_index;
@@ -575,6 +580,7 @@ void read_index_applied(struct node *n)
 
 /* ---- SQL threads ---- */
 
+/* Asks the leader for its commit index, and waits until the database has reached that and may be read. */
 int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *index, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms, now;
@@ -618,6 +624,7 @@ int read_index_catch_up(struct replica *r, uint32_t timeout_ms, struct err *e)
     return read_index_catch_up_passing(r, 0, &index, timeout_ms, e);
 }
 
+/* Decides whether a read may begin at its consistency level, and catches up with the leader first if it has to. */
 int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
     struct replica *r = ctx;
@@ -627,6 +634,8 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
     if (BUG(READ)) {
         return DUST_OK;
     }
+
+    /* A `fresh` read asks nobody. It goes by the time at which this member was last known to be current. */
     if (consistency == CONSISTENCY_FRESH) {
         uint64_t fresh = atomic_load(&r->node->read_index->fresh_ms), now = clock_boot_ms();
 

@@ -47,6 +47,8 @@ static void remember(struct renames *s, raft_index index, const struct envelope 
     s->is_in_use = true;
 }
 
+/* Applies a committed rename to the catalog's names. The former names are recorded first, so that the files can be
+ * found and moved. */
 bool renames_apply(struct node *n, raft_index index, const struct envelope *v)
 {
     char name[DATABASE_NAME_MAX + 1];
@@ -99,6 +101,8 @@ static bool note_directory(struct node *n, const char *from, const char *to, raf
     return r.from[0] == '\0' || name_is_below(r.to, r.from) || name_records_note_directory(n, r.from, r.to, index);
 }
 
+/* Records the former names of the databases that a Raft snapshot lists under new ones, before the catalog takes those
+ * over. */
 bool renames_adopt(struct node *n, raft_index index, const struct descriptor *d)
 {
     bool has_any = false;

@@ -477,6 +477,8 @@ void replicate_stored_end(struct node *n)
     n->replicate->follower.just_stored = n->replicate->follower.acked_early = false;
 }
 
+/* Acknowledges a finished append before libraft applies the committed entries, so that the leader does not wait for
+ * that. */
 void replicate_ack_early(struct node *n)
 {
     struct follower_side *f = &n->replicate->follower;
@@ -491,6 +493,8 @@ void replicate_ack_early(struct node *n)
     if (m.server_id != 0 && guard_send(&n->guard, &m)) {
         queue_ack(n, &m);
         replicate_ack(n);
+
+        /* libraft's own acknowledgement follows, and queue_ack drops it. */
         f->acked_early = true;
     }
 }
@@ -557,6 +561,7 @@ static void send_message(struct node *n, struct send_req *s, struct raft_message
     }
 }
 
+/* Sends one of libraft's messages, if the guard lets it pass, and completes its request later. */
 void replicate_send(struct node *n, struct raft_io_send *req, const struct raft_message *message, raft_io_send_cb cb)
 {
     struct raft_message m = *message;

@@ -225,6 +225,8 @@ static int read_up_to_change(struct node *n, struct log_cursor from, const char 
     return DUST_OK;
 }
 
+/* Copies the log after an archiver's cursor: as the first database's records until the cluster adds another, and as
+ * shared records from then on. */
 int shared_log_read(struct node *n, struct log_cursor from, const char *first, uint8_t *out, size_t *len)
 {
     *len = 0;
@@ -232,6 +234,9 @@ int shared_log_read(struct node *n, struct log_cursor from, const char *first, u
         return catalog_in_use(n) ? read_up_to_change(n, from, first, out, len)
                                  : log_reader_read(n->replicas, from, out, len);
     }
+
+    /* The catalog can be ahead of the log, after a snapshot. The cursor is beyond this member only if it is beyond
+     * both. */
     if (last_committed(n) < from.index) {
         return catalog_position(n) < from.index ? DUST_VOID : DUST_OK;
     }
@@ -267,6 +272,8 @@ static void lower_to(raft_index *limit, raft_index index)
     *limit = index < *limit ? index : *limit;
 }
 
+/* Finds a recent index that lies inside no unfinished transaction, so that an archive's log can begin there. False: the
+ * member cannot tell yet. */
 bool shared_log_start(const struct node *n, uint64_t *index)
 {
     raft_index next = n->raft.last_applied + 1;

@@ -140,6 +140,7 @@ void throttle_catch_up(struct node *n, raft_id id)
     }
 }
 
+/* Records how far a member's snapshot transfer has come, from which its speed is worked out. */
 void throttle_transfer(struct node *n, raft_id id, uint64_t done, uint64_t total)
 {
     struct laggard *m = node_is_leader(n) ? get(n, id) : NULL;
@@ -326,6 +327,7 @@ static void refill(struct node *n, uint64_t rate, uint64_t elapsed_ms)
     }
 }
 
+/* Measures the members that are catching up, and gives the writers credit at the lowest rate that any of them needs. */
 void throttle_tick(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -361,6 +363,7 @@ void throttle_tick(struct node *n)
 
 /* ---- proposals ---- */
 
+/* Returns how many of the waiting entries may be proposed now, and charges them to the writers' credit. */
 unsigned throttle_admit(struct node *n, const struct raft_buffer *entries, unsigned count, uint64_t transaction_ms)
 {
     struct throttle *t = n->throttle;

@@ -54,6 +54,7 @@ static void compare_with_history(struct node *n, struct job *job)
         NULL);
 }
 
+/* Confirms with the leader that a write transaction which has changed nothing ran on the newest version. */
 int unchanged_confirm(void *ctx, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e)
 {
     struct replica *r = ctx;

@@ -81,6 +81,8 @@ static bool take_in(struct replica *r, uint32_t slot, const struct envelope *chu
     return ok;
 }
 
+/* Walks the part of the log that is not applied yet, and stages each transaction that is based on the speculative
+ * head. */
 void uncommitted_stage(struct replica *r)
 {
     const struct raft *raft = &r->node->raft;

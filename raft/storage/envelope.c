@@ -100,6 +100,7 @@ static bool has_fitting_body(const struct envelope *v)
     }
 }
 
+/* Checks a log entry's header, and tells which database the entry is about and where its body is. */
 int envelope_read(const void *bytes, size_t len, struct envelope *out, struct err *e)
 {
     const uint8_t *p = bytes;

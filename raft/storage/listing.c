@@ -41,6 +41,7 @@ static bool has_valid_size(const struct listing *l)
     return l->page_size >= 512 && l->page_size <= 65536 && (l->page_size & (l->page_size - 1)) == 0 && l->n_pages != 0;
 }
 
+/* Decodes the listing at *at and moves *at past it, if its name and its sizes are valid. */
 bool listing_read(const uint8_t *bytes, size_t len, size_t *at, struct listing *out)
 {
     const uint8_t *p = len - *at >= LISTING_FIXED_BYTES ? bytes + *at : NULL;

@@ -39,6 +39,7 @@ size_t stored_name_write(uint64_t id, const char *name, const char *to, uint8_t 
     return RECORD_HEAD_SIZE + name_len + to_len;
 }
 
+/* Decodes the record at *at and moves *at past it, if it is complete and its names are valid. */
 bool stored_name_read(const uint8_t *bytes, size_t len, size_t *at, struct stored_name *out)
 {
     const uint8_t *p = bytes + *at;
@@ -48,6 +49,8 @@ bool stored_name_read(const uint8_t *bytes, size_t len, size_t *at, struct store
         return false;
     }
     name = (const char *)p + RECORD_HEAD_SIZE;
+
+    /* Only the record of a directory, whose id is 0, has a second name. */
     if (database_name_check(name, p[8], NULL) != DUST_OK ||
         (get64(p) == 0 ? database_name_check(name + p[8], p[9], NULL) != DUST_OK : p[9] != 0)) {
         return false;
@@ -79,6 +82,7 @@ static bool is_whole(const uint8_t *bytes, size_t len)
            get64(bytes + sizeof magic) == page_sum(bytes + OFF_INDEX, len - OFF_INDEX);
 }
 
+/* Reads the whole file into memory that the caller frees, and checks its magic and its checksum. */
 int names_file_load(const char *data_dir, uint64_t *index, uint8_t **bytes, size_t *len, struct err *e)
 {
     char path[PATH_SIZE];

@@ -63,6 +63,8 @@ static void *data_in_file(struct spill *s, raft_index index, const struct log_pl
     return (void *)(f->base + place->at);
 }
 
+/* Gives an entry that is being loaded its data: a large one points into the mapped log file, and any other gets a copy
+ * on the heap. */
 bool spill_load(
     struct spill *s, raft_index index, const struct log_place *place, const void *data, struct raft_entry *entry)
 {
@@ -71,6 +73,8 @@ bool spill_load(
     entry->buf.base = s != NULL && is_large(entry) ? data_in_file(s, index, place) : NULL;
     if (entry->buf.base != NULL) {
         s->loaded_until = index;
+
+        /* libraft frees each entry's batch, so it gets one byte in place of the mapping. */
         entry->batch = raft_malloc(1);
         return entry->batch != NULL;
     }

@@ -70,12 +70,15 @@ static bool is_outdated(const struct node *n, const struct raft_install_snapshot
     return s->term < n->raft.current_term || s->last_index <= n->raft.last_applied;
 }
 
+/* Holds an InstallSnapshot back while the added databases are brought up to it. The catalog takes its listings over at
+ * once. */
 void installer_take(struct node *n, struct raft_message *m, raft_id from, const char *address)
 {
     const struct raft_install_snapshot *s = &m->install_snapshot;
     struct installer *i = n->installer;
     struct descriptor d;
 
+    /* There is nothing to fetch here for a snapshot that is outdated or has no readable descriptor. */
     if (is_outdated(n, s) || descriptor_read(s->data.base, s->data.len, &d) != DUST_OK) {
         pass_on(n, m, from, address);
         return;
@@ -139,6 +142,8 @@ static void fetch(struct node *n, struct catalog_row *row, size_t after)
     }
 }
 
+/* Fetches the next added database that is older than the held snapshot, and passes the snapshot on when none is
+ * left. */
 void installer_poll(struct node *n)
 {
     struct installer *i = n->installer;

@@ -308,6 +308,8 @@ static bool in_app_db(const struct replica *r, raft_index index)
     return index <= applier_skip_until(r) && (base.index >= index || vid_equal(&base.id, &r->node->self.file_version));
 }
 
+/* Decides whether an InstallSnapshot needs pages first. If so, it takes the message over, and starts a transfer unless
+ * one that will do is running. */
 bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, const char *address)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -714,6 +716,7 @@ static void take_reply(struct node *n, struct fetch_reply *r)
     }
 }
 
+/* Checks a reply from the sender, and takes its pages if they belong to the version that is being fetched. */
 void receiver_received(struct node *n, const struct note *note)
 {
     struct transfer *t = &n->receiver->transfer;
@@ -728,6 +731,8 @@ void receiver_received(struct node *n, const struct note *note)
         return;
     }
     is_valid = fetch_reply_decode(note, t->next_pgno, t->replica->db->page_size, &r);
+
+    /* Pages of two versions must not be mixed, so the transfer starts again from page 1. */
     if (!is_valid || has_version_changed(t, &r)) {
         start_over_soon(n);
         return;
@@ -743,6 +748,8 @@ void receiver_received(struct node *n, const struct note *note)
     take_reply(n, &r);
 }
 
+/* Repeats a request that has had no reply, or gives the transfer up after too many tries or when its sender no longer
+ * counts. */
 void receiver_tick(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;

@@ -158,6 +158,7 @@ static const char *parse_host(const char *host, struct address *a)
     return NULL;
 }
 
+/* Parses host:port into an address with a canonical text, so that addresses can be compared as strings. */
 int address_parse(const char *text, struct address *out, struct err *e)
 {
     struct address a = {.is_v6 = text[0] == '['};

@@ -100,6 +100,7 @@ static bool is_ipv6(const char *text, size_t n)
     return strspn(text, "0123456789abcdefABCDEF:") == n && memchr(text, ':', n) != memrchr(text, ':', n);
 }
 
+/* Splits a list as a user has typed it, at commas, semicolons and white space, and reads each address. */
 int address_read_list(const char *text, struct address *out, unsigned max, unsigned *n, struct err *e)
 {
     size_t left = strlen(text);
@@ -128,6 +129,9 @@ int address_read_list(const char *text, struct address *out, unsigned max, unsig
         if (*n == max) {
             return err_set(e, DUST_MISUSE, "the list has more than %u addresses: a few members are enough", max);
         }
+
+        /* The text is not terminated where it was trimmed, so strcspn may have run on into a closing bracket or
+         * quote. */
         one = one < left ? one : left;
         rv = read_span(text, one, &out[(*n)++], e);
         if (rv != DUST_OK) {

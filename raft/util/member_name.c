@@ -7,6 +7,7 @@
 #include "raft/util/address_input.h"
 #include "vfs/util/typed.h"
 
+/* Starts a search for the member that a user means, by reading the text as an address or as a host alone. */
 bool member_search_begin(struct member_search *s, const char *text)
 {
     char with_port[ADDRESS_TEXT_MAX + 8];

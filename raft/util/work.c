@@ -142,6 +142,7 @@ static int init_own_loop(uv_loop_t *loop)
     return rv;
 }
 
+/* Creates an event loop with worker threads of its own, and the handle through which they wake it. */
 int work_loop_init(uv_loop_t *loop, struct err *e)
 {
     struct workers *w;
@@ -175,11 +176,14 @@ int work_loop_init(uv_loop_t *loop, struct err *e)
         work_loop_close(loop);
         return err_set(e, DUST_NOMEM, "cannot create an event loop");
     }
+
+    /* The handle keeps uv_run from returning only while there is unfinished work (work_queue). */
     uv_unref((uv_handle_t *)&w->wake);
     w->wake.data = w;
     return DUST_OK;
 }
 
+/* Stops the workers, waits for them to end, and closes the loop. */
 void work_loop_close(uv_loop_t *loop)
 {
     struct workers *w = loop->data;
@@ -191,6 +195,8 @@ void work_loop_close(uv_loop_t *loop)
     for (unsigned i = 0; i < w->n_threads; i++) {
         pthread_join(w->threads[i], NULL);
     }
+
+    /* The loop's descriptors count as dust's own, so they are closed in the same way as they were opened. */
     own_fds_enter();
     uv_loop_close(loop);
     own_fds_leave();
