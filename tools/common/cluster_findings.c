@@ -6,6 +6,7 @@
 
 #define IF_LOST "If a majority of the voters is lost for good, `dust recover` saves a survivor's data."
 
+/* Returns whether this member is online. If it is not, adds a critical finding with the cause. */
 bool cluster_check_online(struct exam *x)
 {
     const char *role = text(x, FACTS_STATUS, 0, "role"), *why = text(x, FACTS_STATUS, 0, "failure");

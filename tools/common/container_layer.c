@@ -21,6 +21,8 @@ static void cut_last_name(char *path)
     slash[slash == path] = '\0';
 }
 
+/* Decides whether a database would be lost with its container, because it lies on the root overlay and not in a
+ * volume. */
 bool container_layer_has(const char *database, char directory[REAL_PATH_SIZE])
 {
     char existing[REAL_PATH_SIZE];

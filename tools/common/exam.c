@@ -33,6 +33,7 @@ size_t exam_find(const struct exam *x, enum fact_table table, const char *column
     return NO_ROW;
 }
 
+/* Gathers what the checks need to know of the member in one row of dust_members. */
 struct listed_member exam_member_at(const struct exam *x, size_t row)
 {
     struct listed_member m = {.row = row,

@@ -344,6 +344,7 @@ static void check_unrecorded_lock(struct exam *x, const char *name)
     }
 }
 
+/* Checks for each lock that its program runs, and that another member could take it over. */
 void failover_check(struct exam *x)
 {
     for (size_t i = 0; i < x->n_starts; i++) {
@@ -353,6 +354,8 @@ void failover_check(struct exam *x)
         }
         check_stopped(x, i);
     }
+
+    /* Then come the locks without a start record. The webhook's is no program's. */
     for (size_t i = 0; exam_has_leader(x) && text(x, FACTS_LOCKS, i, "name") != NULL; i++) {
         const char *name = text(x, FACTS_LOCKS, i, "name");
 

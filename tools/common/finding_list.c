@@ -12,12 +12,14 @@ static void finding_free(struct finding *f)
     sqlite3_free(f->command);
 }
 
+/* Inserts a finding into the list, which is sorted with the most severe first. */
 void findings_add(struct findings *all, struct finding f)
 {
     bool is_whole = f.problem != NULL && f.advice != NULL && f.command != NULL;
     struct finding *list = is_whole ? realloc(all->list, (all->n + 1) * sizeof *list) : NULL;
     size_t at = all->n;
 
+    /* A text that is NULL also means that memory has run out. */
     if (list == NULL) {
         finding_free(&f);
         all->is_incomplete = true;

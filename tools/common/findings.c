@@ -7,6 +7,7 @@
 #include "tools/common/reach_findings.h"
 #include "tools/common/service_findings.h"
 
+/* Runs all of the doctor's checks on one member's facts. A member that is offline can judge only its own disk. */
 void findings_examine(const struct facts *facts, struct findings *out)
 {
     struct exam x;

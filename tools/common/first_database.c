@@ -123,6 +123,7 @@ bool directory_member_above(const char *path, char *out)
     return owning_member_by_directory(real_path(path, real), out);
 }
 
+/* Finds the first database of the member that has this file, or that would get it. */
 bool member_responsible_for(const char *path, char *out)
 {
     char real[REAL_PATH_SIZE], dir[REAL_PATH_SIZE], name[REAL_PATH_SIZE];

@@ -28,7 +28,8 @@ static bool has_usual_suffix(const char *path)
     return dot != NULL && (strcmp(dot, ".db") == 0 || strcmp(dot, ".sqlite") == 0 || strcmp(dot, ".sqlite3") == 0);
 }
 
-/* A member's file is not opened here, because closing it would release this process's locks on it. */
+/* Decides whether a file is a plain SQLite database, or an empty file named like one, that a member could import. A
+ * member's file is not opened here, because closing it would release this process's locks on it. */
 bool is_importable(const char *path)
 {
     char magic[sizeof SQLITE_MAGIC];

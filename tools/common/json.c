@@ -17,6 +17,7 @@ static char *escape(char *to, uint8_t code)
                          : mempcpy(to, (char[]){'\\', 'u', '0', '0', hex[code >> 4], hex[code & 15]}, 6);
 }
 
+/* Writes a text as the inside of a JSON string, with escapes, and with U+FFFD for bytes that are not UTF-8. */
 char *json_text(char *to, const uint8_t *text, size_t size, enum json_dialect dialect)
 {
     for (size_t i = 0; i < size; i++) {
@@ -43,7 +44,7 @@ char *json_text(char *to, const uint8_t *text, size_t size, enum json_dialect di
     return to;
 }
 
-/* libsodium's encoder takes constant time, which makes it several times slower. */
+/* Writes bytes in Base64. libsodium's encoder takes constant time, which makes it several times slower. */
 char *json_base64(char *to, const uint8_t *bytes, size_t size)
 {
     static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=";
@@ -120,6 +121,7 @@ static int http_real(char *to, size_t room, double value)
                           : snprintf(to, room, "%.*s.%s", power + 1, digits, digits + power + 1);
 }
 
+/* Writes a real as a JSON number that reads back equal. */
 char *json_real(char *to, double value, enum json_dialect dialect)
 {
     int n = 0;
@@ -128,6 +130,8 @@ char *json_real(char *to, double value, enum json_dialect dialect)
         *to++ = '-';
         value = -value;
     }
+
+    /* JSON has no infinity, but a number this large is read as one. */
     if (!isfinite(value)) {
         return mempcpy(to, dialect == JSON_HTTP ? "9e999" : "1e999", 5);
     }

@@ -33,6 +33,7 @@ bool library_find(const char *name, char folder[PATH_MAX], char path[PATH_MAX])
     return is_beside("/proc/self/exe", name, folder, path) || is_beside(path_of_libdust(), name, folder, path);
 }
 
+/* Loads one of dust's modules with dlopen, and returns its table of functions. */
 const void *module_load(const struct module_file *file)
 {
     char folder[PATH_MAX], path[PATH_MAX];

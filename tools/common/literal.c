@@ -33,6 +33,7 @@ static void append_product(sqlite3_str *out, double value)
     }
 }
 
+/* Appends a real as SQL that reads back exactly: a decimal number if there is one, or else a product. */
 void literal_append_real(sqlite3_str *out, double value, sqlite3_stmt *parser)
 {
     char text[40];
@@ -53,6 +54,7 @@ void literal_append_real(sqlite3_str *out, double value, sqlite3_stmt *parser)
     append_product(out, value);
 }
 
+/* Appends a blob as a hexadecimal literal, X'...'. */
 void literal_append_blob(sqlite3_str *out, const unsigned char *bytes, int n)
 {
     static const char digits[] = "0123456789ABCDEF";
@@ -118,6 +120,7 @@ static void append_text(sqlite3_str *out, const char *text, int n)
     }
 }
 
+/* Appends the value in one column of a result row as a SQL literal. */
 int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt *parser)
 {
     const unsigned char *bytes;
@@ -160,7 +163,8 @@ int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt
     return sqlite3_str_errcode(out);
 }
 
-/* The stored text of a view or an index can end inside a comment, which would swallow the semicolon. */
+/* Appends a statement with the first ending that completes it. The stored text of a view or an index can end inside a
+ * comment, which would swallow the semicolon. */
 int literal_append_statement(sqlite3_str *out, const char *sql)
 {
     static const char *const endings[] = {";\n", "\n;\n", "*/;\n"};

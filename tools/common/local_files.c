@@ -52,6 +52,7 @@ bool local_files_is_covered(const char *covered, const char *path)
     return false;
 }
 
+/* Decides by its name alone whether a file is one that nobody would miss on another machine. */
 bool local_files_ignores_name(const char *path)
 {
     static const char *const roots[] = {"/dev", "/proc", "/sys"};
@@ -259,6 +260,7 @@ static bool may_be_database(const char *path, int flags)
            ((flags & O_ACCMODE) == O_RDWR && database_length(path) != strlen(path));
 }
 
+/* Records that the program writes in this file's directory, unless the file is replicated or does not matter. */
 void local_files_note(const char *member, const char *patterns, const char *path, int flags)
 {
     bool is_database = may_be_database(path, flags);
@@ -351,6 +353,7 @@ static bool widen_to_directory(const char *member, struct local_directory *recor
     return true;
 }
 
+/* Reads the records, and lists the databases and the directories that are still there and not replicated. */
 void local_files_list(const char *member, const char *covered, struct local_files *out)
 {
     int fd = open_list(member, O_RDONLY);

@@ -225,6 +225,7 @@ static bool holds_back(struct lock_claim *h, const struct lock_row *row)
     return now < h->not_before_ms || now - h->free_since_ms < h->reluctance_ms;
 }
 
+/* Makes one attempt to take the lock, or else goes on watching its holder. */
 int claim_try(struct lock_claim *h, struct err *e)
 {
     bool is_reluctant = h->reluctance_ms != 0 || clock_ms() < h->not_before_ms;
@@ -249,6 +250,7 @@ int claim_try(struct lock_claim *h, struct err *e)
 
 /* ---- holding ---- */
 
+/* Renews the lease, and looks in the table to see whether the lock has been lost or is to move. */
 enum claim_news claim_renew(struct lock_claim *h)
 {
     uint64_t confirmed_ms = member_api->renew(h->file.f, h->token);
@@ -274,6 +276,7 @@ struct deadline claim_deadline(const struct lock_claim *h)
         .kill_ms = h->confirmed_ms + lock_kill_after_ms(h->lease_ms)};
 }
 
+/* Gives the lock up after the program has ended. */
 bool claim_release(struct lock_claim *h)
 {
     struct err e;
@@ -298,6 +301,7 @@ bool claim_release(struct lock_claim *h)
 
 /* ---- moving it ---- */
 
+/* Marks the lock as offered to another member, or as simply held again, in one transaction. */
 int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct err *e)
 {
     int rv = begin_change(h, e);

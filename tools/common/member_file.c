@@ -10,6 +10,7 @@
 
 const struct run_api *member_api;
 
+/* Fetches one of the library's private tables of functions, and checks that its version is the command's. */
 bool private_api_get(const char *type, const void **out)
 {
     sqlite3_stmt *stmt = NULL;
@@ -35,6 +36,7 @@ static void find_api(void)
     member_api = private_api_get(RUN_API_TYPE, &api) ? api : NULL;
 }
 
+/* Opens a member's database directly through dust's VFS, without a SQLite connection. */
 int member_file_open(struct member_file *m, const char *path, struct err *e)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -60,6 +62,8 @@ int member_file_open(struct member_file *m, const char *path, struct err *e)
         member_file_close(m);
         return err_set(e, DUST_NOTFOUND, "%s cannot be opened as a member. `dust status %s` shows why", path, path);
     }
+
+    /* This file must not count as a user, or a program's last close would not be the last. */
     member_api->stand_by(m->f);
     return DUST_OK;
 }

@@ -17,6 +17,7 @@
 #define PROCESSES_MAX 64U
 #define DESCRIPTORS_MAX 4096U
 
+/* Calls `visit` for each open descriptor of a process, until it returns false. */
 void open_files_visit(pid_t pid, open_file_fn visit, void *ctx)
 {
     char folder[32], link[32 + NAME_MAX + 1], target[PATH_MAX];
@@ -129,6 +130,7 @@ static void write_ports(const struct search *s, char out[PORTS_TEXT_SIZE])
     }
 }
 
+/* Updates the list of the TCP ports on which a process and its descendants listen. */
 void ports_update(struct ports *ports, pid_t pid)
 {
     struct search *s = calloc(1, sizeof *s);

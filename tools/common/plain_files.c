@@ -24,6 +24,7 @@ const char *plain_files_remedy(const char *path)
     return "To import the file once the program has stopped:";
 }
 
+/* Calls `visit` for each listed file that is still a plain database. */
 void plain_files_visit(const char *first, void (*visit)(void *ctx, struct plain_file file), void *ctx)
 {
     int fd = open(DATA_FILE(first, DATA_PLAIN_FILES), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -39,6 +40,8 @@ void plain_files_visit(const char *first, void (*visit)(void *ctx, struct plain_
         close(fd);
         return;
     }
+
+    /* If the end of the file was reached, the entry lacks its last NUL, and so is cut short. */
     while (
         getdelim(&path, &path_bytes, '\0', in) > 0 && getdelim(&command, &command_bytes, '\0', in) > 0 && !feof(in)) {
         if (plain_files_is_plain(path)) {
@@ -65,6 +68,7 @@ static void compare(void *ctx, struct plain_file file)
     c->n_read++;
 }
 
+/* Stores the list of plain databases for the doctor, or removes it if there are none. */
 void plain_files_write(const char *first, const struct plain_file *list, unsigned n)
 {
     const char *name = DATA_FILE(first, DATA_PLAIN_FILES);

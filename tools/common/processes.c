@@ -52,7 +52,8 @@ bool process_descends_from(pid_t pid, pid_t ancestor)
     return pid == ancestor;
 }
 
-/* The service is the last part of the control group's path with that ending. A container's path may have its host's before it. */
+/* Finds the systemd service to which a process belongs. The service is the last part of the control group's path with
+ * that ending. A container's path may have its host's before it. */
 bool process_unit(pid_t pid, char out[NAME_MAX + 1])
 {
     char line[PATH_MAX];
@@ -112,6 +113,7 @@ static bool waits_for_signals(pid_t pid)
     return strstr(function, "sigtimedwait") != NULL;
 }
 
+/* Decides from /proc whether a signal would have its default effect on a process. */
 bool process_has_default_action(pid_t pid, int number)
 {
     enum { BLOCKED_FIELD = 29, CAUGHT_FIELD = 31 }; /* counted from the state; the ignored signals are between them */
@@ -151,8 +153,8 @@ static bool read_user(pid_t pid, uid_t *out)
     return is_read;
 }
 
-/* Root without CAP_KILL, as in a container, may signal a program that has changed its user only as that user. The system call
- * changes the user of this thread alone. */
+/* Sends a signal, if necessary as the user of the process. Root without CAP_KILL, as in a container, may signal a
+ * program that has changed its user only as that user. The system call changes the user of this thread alone. */
 bool process_signal(pid_t pid, int number)
 {
     static bool has_complained;
@@ -190,7 +192,8 @@ static bool add_pid(struct pids *set, pid_t pid)
     return true;
 }
 
-/* A child keeps its pid until it is reaped, so no other process is hit. */
+/* Sends a signal to each child of this process that is not in `told` yet, and returns one of them, or 0. A child keeps
+ * its pid until it is reaped, so no other process is hit. */
 pid_t signal_children(int number, struct pids *told)
 {
     DIR *proc = opendir("/proc");

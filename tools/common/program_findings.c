@@ -212,6 +212,7 @@ static void check_crashes(struct exam *x, size_t row)
     }
 }
 
+/* Checks each program of `dust run`, and then the flags and the crashes in the start records of running processes. */
 void programs_check(struct exam *x)
 {
     for (size_t i = 0; text(x, FACTS_PROGRAMS, i, "member") != NULL; i++) {

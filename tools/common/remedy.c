@@ -317,7 +317,7 @@ bool remedy_awaits_third_machine(const struct exam *x)
     return x->n_members == 2 && x->voters == 1 && started(x, remedy_main_start(x, x->self), START_UNIT)[0] != '\0';
 }
 
-/* A directory that does not exist yet needs its slash. */
+/* Builds the command that adds a member, modelled on the one with which an existing member was started. */
 char *remedy_add_member(const struct exam *x, size_t model)
 {
     const char *key = text(x, FACTS_STATUS, 0, "key"), *address = text(x, FACTS_STATUS, 0, "address");
@@ -332,6 +332,8 @@ char *remedy_add_member(const struct exam *x, size_t model)
         return say("sudo dust setup %z --invitation -  # from `sudo dust invite`",
             shell_word(record.field[only_votes ? START_CONFIG : START_UNIT]));
     }
+
+    /* A directory that does not exist yet needs its slash. */
     if (is_directory_member(x->facts->first) && !is_directory_member(given) && !is(strrchr(given, '/'), "/")) {
         snprintf(path, sizeof path, "%s/", given);
         record.field[START_PATH] = path;

@@ -25,6 +25,7 @@ bool is_retired_member(const char *path)
     return load_retired(first_database(path, first), &self);
 }
 
+/* If the member is retired, adds a finding that says how to join the recovered cluster. */
 bool findings_of_retired_member(const char *path, const char *first, struct findings *out)
 {
     struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_OFFLINE};
@@ -58,6 +59,7 @@ static void add_old_commits(const char *set_aside, const char *name, struct find
             say("find %z ! -type d", shell_word(saved))});
 }
 
+/* Adds a finding for each set of commits that was set aside when this machine joined a recovered cluster. */
 void findings_of_old_commits(const char *first, struct findings *out)
 {
     char set_aside[PATH_SIZE + sizeof SET_ASIDE_NAME];

@@ -116,6 +116,7 @@ static void describe_stop(const struct exam *x, struct finding *f)
     f->command = remedy_restart(x, x->self);
 }
 
+/* Adds a finding that explains why a member does not answer: it cannot be opened, or is stalled, waiting or stopped. */
 void findings_of_silent_member(const char *path, const char *first, enum silence why, struct findings *out)
 {
     static struct start_records records;

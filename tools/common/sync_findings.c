@@ -242,6 +242,7 @@ static const struct store_check {
         "They differed from the cluster's. To see them, on that machine:", "doctor"},
 };
 
+/* Runs each query of store_checks on a store of files, and adds a finding for each row. */
 void sync_findings_of_store(const char *path, sqlite3 *store, struct findings *out)
 {
     const struct exam x = {.path = path};

@@ -18,6 +18,7 @@ static const char *path_of(const char *first, const char *lock, char out[DATA_PA
     return data_file(out, DATA_PATH_SIZE, first, SYNC_FILE_PREFIX "%s" SUFFIX, lock);
 }
 
+/* Writes the status to this process's file if it has changed. The first call creates and locks the file. */
 void sync_status_write(struct sync_status_file *file, const char *first, const struct sync_status *status)
 {
     char path[DATA_PATH_SIZE];
@@ -65,6 +66,7 @@ static bool read_status(int directory, const char *name, struct sync_status *out
     return is_read;
 }
 
+/* Calls `visit` with the status of each running `dust run --files` of this member. */
 void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx)
 {
     DIR *stream = opendir(DATA_DIR(first));

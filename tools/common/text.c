@@ -20,6 +20,7 @@ static bool is_control(const unsigned char *p, size_t length)
     return code < 0x20 || (code >= 0x7f && code < 0xa0);
 }
 
+/* Copies a text with its control characters escaped, so that it can neither break the line nor control a terminal. */
 char *text_printable(const char *text, size_t n, FILE *out)
 {
     const unsigned char *bytes = (const unsigned char *)text;

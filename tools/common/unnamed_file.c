@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+/* Opens a temporary file in `dir` that has no name, and so disappears when it is closed. */
 int open_unnamed(const char *dir)
 {
     char path[PATH_MAX];

@@ -1,6 +1,6 @@
 #include "tools/common/utf8.h"
 
-/* Returns 0 if no character begins with this byte. */
+/* Returns the size of the UTF-8 character that begins with this byte, or 0 if none does. */
 static size_t size_from_first_byte(unsigned char first)
 {
     if (first < 0x80) {
