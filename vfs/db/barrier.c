@@ -150,6 +150,8 @@ static int await_answer(
     return DUST_OK;
 }
 
+/* Waits until the `dust run` that holds the program's own lock has stored the files that were written before this
+ * commit. */
 int barrier_await(const struct barrier_wait *wait, uint64_t token, struct err *e)
 {
     struct barrier_holder *h = &wait->barrier->holders[0];
@@ -197,6 +199,8 @@ static bool has_just_died(const struct barrier_wait *wait, struct barrier_holder
     return is_recent;
 }
 
+/* Waits for the files of another lock, if its holder is on this machine. A holder that has been dead for a timeout no
+ * longer holds commits up. */
 int barrier_await_other(const struct barrier_wait *wait, unsigned place, uint64_t token, struct err *e)
 {
     struct barrier_holder *h = &wait->barrier->holders[1 + place % (BARRIER_HOLDERS - 1)];
@@ -251,6 +255,8 @@ static uint64_t token_in(const char *name)
     return strcmp(rest, ".socket") == 0 ? token : 0;
 }
 
+/* Waits for the files of every holder that has a socket in the data directory. It is used while the tokens are not
+ * known. */
 int barrier_await_any(const struct barrier_wait *wait, struct err *e)
 {
     DIR *stream = has_had_files(wait) ? opendir(wait->dir) : NULL;

@@ -71,6 +71,7 @@ static bool has_journal_of_other_file(struct database *db, const struct stamped_
     return facts.kind == FILE_PLAIN;
 }
 
+/* Refuses a database whose file was replaced after a crash, if the recovery would silently undo that. */
 int overwritten_check(struct database *db, struct err *e)
 {
     struct stamped_file left;

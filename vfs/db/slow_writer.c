@@ -22,6 +22,7 @@ static void name_holder(struct database *db, const struct turn_holder *holder, u
         is_known ? statement : "");
 }
 
+/* Enforces the time limits on the write lock, and logs a holder that has lost it or keeps others waiting. */
 void slow_writer_tick(struct database *db, bool contested)
 {
     struct turn_holder holder, loser;

@@ -63,6 +63,7 @@ void users_forked(struct users *u)
     users_close(u);
 }
 
+/* Counts a new connection, and takes the locks by which other processes see that the member is in use. */
 void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const char *dir)
 {
     pthread_mutex_lock(&u->mutex);
@@ -90,6 +91,8 @@ void users_stand_by(struct users *u)
     pthread_mutex_unlock(&u->mutex);
 }
 
+/* Counts a connection out, and releases the locks that the process no longer needs. Returns whether it was the last on
+ * this machine, or the last that is no bystander. */
 bool users_remove(struct users *u, bool is_bystander)
 {
     bool last = false;

@@ -40,6 +40,8 @@ static bool brings_data(const struct fold_source *src)
     return has_data;
 }
 
+/* Writes pages into the member's file, under the name that it has now. A placeholder gets its real name before it gets
+ * data. */
 int writing_fold(struct database *db, struct fold_source *src, bool is_reserved, struct err *e)
 {
     struct placeholder_hold hold;
@@ -48,6 +50,8 @@ int writing_fold(struct database *db, struct fold_source *src, bool is_reserved,
     if (placeholder_exists(db->path) && brings_data(src)) {
         (void)placeholder_try_use(db->path, NULL); /* the program's open reports a failure */
     }
+
+    /* The hold keeps the file from being renamed while its journal lies beside it. */
     rv = placeholder_hold(db->path, &hold, e);
     if (rv != DUST_OK) {
         return rv;
@@ -92,6 +96,7 @@ static struct timespec provisional(struct database *db, struct timespec commit)
     return last_change_timespec(time_ns);
 }
 
+/* Writes a committed version into the file, and then sets the file's modification time by the last commit. */
 int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_pages_before, struct err *e)
 {
     uint32_t most = n_pages_before > src->n_pages_after ? n_pages_before : src->n_pages_after; /* a hot journal's too */
@@ -139,7 +144,8 @@ static bool lengthen_and_stamp(struct database *db, uint32_t n_pages)
     return has_grown || is_due;
 }
 
-/* No program sees the store of --files. */
+/* Gives the file the length of a new version and another time, so that stat() shows the commit. The store of --files is
+ * left out, because no program sees it. */
 void writing_note_commit(struct database *db, uint32_t n_pages)
 {
     if (!is_file_store(db->path)) {
@@ -152,6 +158,7 @@ void writing_note_commit(struct database *db, uint32_t n_pages)
     }
 }
 
+/* Rewrites only the header marker of the member's file. */
 int writing_marker(struct database *db, struct fold_source *src, struct err *e)
 {
     struct stat before = {.st_mtim.tv_nsec = UTIME_OMIT};

@@ -37,6 +37,7 @@ static bool is_cut_short(const uint8_t header[HEADER_SIZE], uint64_t size)
     return has_page_count && size < (uint64_t)header_n_pages(header) * header_page_size(header);
 }
 
+/* Tells from a file's size and header whether it is missing, empty, plain, marked or something else. */
 struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
 {
     struct file_facts facts = {.kind = FILE_OTHER};

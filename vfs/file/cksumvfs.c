@@ -23,6 +23,8 @@ static bool ends_with_checksum(const uint8_t *page, uint32_t size)
     return first == get32(stored) && second == get32(stored + 4);
 }
 
+/* Refuses a file whose pages end with the checksums of SQLite's checksum VFS. dust's header marker would break that of
+ * page 1. */
 int cksumvfs_check_file(sqlite3_file *file, const char *path, struct err *e)
 {
     uint8_t header[HEADER_SIZE];

@@ -49,7 +49,8 @@ int direct_pin(struct dfile *f, struct err *e)
     return direct_pin_confirmed(f, e);
 }
 
-/* If the lock is refused for good, direct_begin says why. */
+/* Waits for the write lock and for the commits before it, ahead of direct_begin. If the lock is refused for good, this
+ * succeeds, and direct_begin says why. */
 int direct_queue(struct dfile *f, uint32_t timeout_ms, struct err *e)
 {
     uint64_t since_us = clock_us();
@@ -92,6 +93,7 @@ static int try_to_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
     return rv == DUST_OK ? outcome(f, sqlite_code(file_wait_to_show(f)), since_us, e) : rv;
 }
 
+/* Takes the write lock and pins the version to write on, trying again until the time is up. */
 int direct_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
 {
     uint64_t now = clock_ms(), until = now + timeout_ms;
@@ -179,6 +181,8 @@ uint64_t direct_size(struct dfile *f)
     return (uint64_t)f->snap.n_pages * f->db->page_size;
 }
 
+/* Reads a range of bytes page by page, from the file's version or its open transaction. Bytes beyond the end are
+ * zeros. */
 int direct_read(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e)
 {
     uint32_t size = f->db->page_size;
@@ -235,7 +239,8 @@ int direct_commit_through(struct dfile *f, const struct dfile *mirror, struct er
     return rv;
 }
 
-/* Every version has a first page of its own, so this writes that page back unchanged. */
+/* Commits a new table of named locks, in a transaction that changes no data. Every version has a first page of its own,
+ * so this writes that page back unchanged. */
 int direct_commit_locks(struct dfile *f, const uint8_t *table, size_t len, struct err *e)
 {
     uint8_t *page = malloc(f->db->page_size);

@@ -72,6 +72,7 @@ int fencing_await_files(struct dfile *f, struct err *e)
     return rv != DUST_OK ? rv : await_files_of_others(f, wait, e);
 }
 
+/* Refuses the commit of a program that no longer holds its named lock. */
 int fencing_check(struct dfile *f, struct err *e)
 {
     if (f->token == 0 || BUG(FENCE)) {

@@ -129,6 +129,7 @@ static int fit_to_unlock(struct dfile *f, int rc)
     return (rc & 0xff) == SQLITE_BUSY ? SQLITE_BUSY_SNAPSHOT : rc;
 }
 
+/* Makes the commit that was put off until xUnlock, when a VFS on top of dust's has passed on all its writes. */
 int layered_unlock(struct dfile *f, int level)
 {
     bool is_due = f->layered.commit == LAYERED_DUE;

@@ -116,6 +116,8 @@ static int write_bytes(struct dfile *f, const void *bytes, uint32_t n, uint64_t 
                                  (unsigned long long)(offset / f->db->page_size) + 1, rc);
 }
 
+/* Works out the new version's size in dust's pages at the commit point, and adds the padding and the tag that smaller
+ * pages of SQLite's need. */
 int layout_finish(struct dfile *f, const uint8_t *parent_header, uint32_t *n_pages, struct err *e)
 {
     static const uint8_t zeros[65536];

@@ -75,6 +75,8 @@ static void add_slashes(char *path, int size, size_t count)
     }
 }
 
+/* Adds leading slashes to a member's full path where SQLite uses it as the name of a shared cache, so that no two
+ * connections find the same cache. */
 void private_cache_respell(struct sqlite_lib *lib, const char *name, char *path, int size)
 {
     uint64_t hash = XXH3_64bits(path, strlen(path));
@@ -113,6 +115,7 @@ const char *private_cache_main_path(struct sqlite_lib *lib, sqlite3 *db)
     return private_cache_path(lib->api->db_filename(db, "main"));
 }
 
+/* Refuses a connection that shares its cache with another, because a member's file belongs to one connection. */
 int private_cache_check(struct sqlite_lib *lib, sqlite3 *db, struct err *e)
 {
     int whole = 0, own_share = 0, highest;

@@ -85,6 +85,8 @@ static int confirm(struct dfile *f)
     return DUST_VOID;
 }
 
+/* Holds a read back until the data that it could show the application is committed, and confirmed if the consistency
+ * asks for that. */
 int speculation_wait(struct dfile *f, bool whole_snapshot)
 {
     struct speculation *s = &f->speculation;

@@ -89,10 +89,12 @@ bool upgrade_keeps_snapshot(struct dfile *f)
     return u->keeps_snapshot;
 }
 
+/* Decides whether a parked file goes on with its old snapshot when SQLite locks it again. */
 int upgrade_resume(struct dfile *f)
 {
     struct head_info newest;
 
+    /* The transaction has ended meanwhile, so this lock gets a new snapshot. */
     if (f->lib->api->get_autocommit(f->conn) != 0) {
         upgrade_end(f);
         return SQLITE_OK;
@@ -163,6 +165,8 @@ static bool all_hold(struct dfile *f, const uint32_t *pages, uint32_t count)
     return holds;
 }
 
+/* Pins the head beside a parked transaction's snapshot, and checks that page 1 allows a move. The caller compares the
+ * other pages. */
 bool upgrade_try(struct dfile *f)
 {
     static const uint32_t first_page = 1;

@@ -100,6 +100,8 @@ static int wait_in_handler(struct dfile *f)
     return rv;
 }
 
+/* Takes the write lock for a connection without a busy timeout, and lets the program's own busy handler do the waiting
+ * if it has one. */
 int waiting_without_timeout(struct dfile *f)
 {
     bool sqlite_would_wait = !file_in_transaction(f);
@@ -138,7 +140,8 @@ void waiting_note_statement(struct dfile *f, const char *sql)
     }
 }
 
-/* SQLite has only "database is locked" for it; connection_error says more. */
+/* Records why the write lock did not come in time, and who has it. SQLite has only "database is locked" for that;
+ * connection_error says more. */
 int waiting_refuse(struct dfile *f)
 {
     char address[LOCK_ADDRESS_SIZE];
@@ -161,7 +164,8 @@ int waiting_refuse(struct dfile *f)
     return file_fail(f, &e, false);
 }
 
-/* Only one connection has the lock at a time, so the first loss after this file got it is its own. */
+/* Decides whether the file has lost the write lock to a time limit, and says to which. Only one connection has the lock
+ * at a time, so the first loss after this file got it is its own. */
 bool waiting_has_lost(const struct dfile *f, struct err *e)
 {
     const struct lock_info *info = lock_info_of(f->store);

@@ -33,8 +33,9 @@ static bool is_idle_main_database(struct dfile *f)
            file_of(file) == f;
 }
 
-/* ROLLBACK would call the program's rollback hook. Finishing an incomplete backup rolls its destination back without
- * that, so a backup is opened for this purpose alone. It copies nothing. */
+/* Runs PRAGMA journal_mode=WAL on the connection, and rolls back what that has written. ROLLBACK would call the
+ * program's rollback hook. Finishing an incomplete backup rolls its destination back without that, so a backup is
+ * opened for this purpose alone. It copies nothing. */
 static bool switch_and_roll_back(struct dfile *f)
 {
     const sqlite3_api_routines *api = f->lib->api;

@@ -44,6 +44,7 @@ void lock_table_remove(struct lock_table *t, struct lock_row *row)
     *row = t->rows[--t->n];
 }
 
+/* Writes the number of rows, and then for each its name, with a length byte, and its fixed fields. */
 size_t lock_table_encode(const struct lock_table *t, uint8_t out[LOCK_TABLE_BYTES_MAX])
 {
     uint8_t *p = out;

@@ -110,6 +110,8 @@ static int call_once(struct database *db, struct link *l, struct exchange *x, st
     return DUST_OK;
 }
 
+/* Makes one call to the host process on a connection of its own, and repeats it with the next host process if that is
+ * safe. */
 int single_call(struct database *db, const void *body, size_t n, bool repeat,
     bool (*rows)(void *ctx, const struct link_msg *m), void *ctx, struct err *e)
 {

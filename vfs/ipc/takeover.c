@@ -47,12 +47,15 @@ static void reserve_write_lock(struct database *db, const struct previous_host *
     }
 }
 
+/* Creates this host process's page store, and reserves the write lock for the transactions that the previous one has
+ * left unfinished. */
 int database_host(struct database *db, struct err *e)
 {
     const char *new_pages = DATA_IN(db->dir, DATA_PAGES ".new"), *old_pages = DATA_IN(db->dir, DATA_PAGES);
     struct previous_host previous;
     int rv;
 
+    /* The new store has a temporary name until database_supersede gives it that of the old one. */
     db->named = false;
     read_previous_host(old_pages, &previous);
     rv = store_open(&db->store, new_pages, e);
@@ -70,6 +73,7 @@ int database_host(struct database *db, struct err *e)
     return DUST_OK;
 }
 
+/* Creates a database object with this process as its host. It fails if another process has the host lock. */
 int database_new(
     struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt, struct err *e)
 {

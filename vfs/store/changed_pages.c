@@ -4,6 +4,7 @@
 
 #include "vfs/store/store_impl.h"
 
+/* Reports the pages that may differ between two pinned snapshots, without reading them. */
 bool changed_pages(
     struct store *s, const struct snap *older, const struct snap *newer, changed_page_fn changed, void *ctx)
 {

@@ -38,6 +38,7 @@ static bool read_head(int fd, struct store_head *head)
     return head->magic == STORE_MAGIC && head->format == STORE_FORMAT;
 }
 
+/* Reads the facts about a database's newest version from the file of its page store, without attaching to that. */
 bool head_facts_read(int dirfd, const char *path, struct head_facts *out)
 {
     int fd = strlen(path) <= DATABASE_PATH_MAX ? open_to_read(dirfd, DATA_FILE(path, DATA_PAGES)) : -1;
@@ -108,6 +109,8 @@ static void adjust_time(int dirfd, const char *path, const struct head_facts *fa
     }
 }
 
+/* Corrects the result of stat() on a database's file, so that it shows the newest committed version and not the last
+ * checkpoint. */
 void head_facts_adjust(int dirfd, const char *path, struct stat *st)
 {
     struct head_facts facts = {.is_in_file = true};

@@ -57,6 +57,7 @@ static bool has_new_header(const struct last_change *last, const uint8_t *header
     return header_change_counter(header) != last->counter || header_is_empty(header) != (last->is_empty != 0);
 }
 
+/* Records the time of a commit, and whether it leaves the database empty, for stat() to show. */
 void last_change_note(struct store *s, const struct version *v)
 {
     struct last_change *last = &s->head->last_change;

@@ -14,6 +14,8 @@ static bool is_held(const struct lock_table *t, uint64_t token)
     return false;
 }
 
+/* Brings the tokens in shared memory in line with the table. One that is still held keeps its place, so a reader
+ * without a lock never misses it. */
 void lock_tokens_set(struct store *s, const struct lock_table *t)
 {
     _Atomic uint64_t *held = s->head->named_locks.held;

@@ -53,7 +53,8 @@ bool read_lease_use(struct store *s)
     return must_wait(s, atomic_load(&s->head->read_lease));
 }
 
-/* It polls, so that the wait is bounded and needs no descriptor, whatever has become of the host process. */
+/* Makes a reader wait until the member has a read lease, or has stopped asking for one. It polls, so that the wait is
+ * bounded and needs no descriptor, whatever has become of the host process. */
 void read_lease_await(struct store *s)
 {
     struct timespec pause = {.tv_nsec = FIRST_PAUSE_NS};

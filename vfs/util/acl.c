@@ -55,6 +55,8 @@ static bool is_masked(enum acl_tag tag)
     return tag == ACL_TAG_NAMED_USER || tag == ACL_TAG_GROUP || tag == ACL_TAG_NAMED_GROUP;
 }
 
+/* Reads a file's permissions as a list of effective rights: the three entries of its mode, and any that its access
+ * control list adds. */
 bool acl_read(const char *path, mode_t mode, struct acl *out)
 {
     unsigned mask = (mode >> 3) & ALL_RIGHTS; /* with a list, the mode's group bits are its mask */
@@ -112,12 +114,15 @@ void acl_name_group(struct acl *acl, gid_t gid)
     put(acl, ACL_TAG_GROUP, NO_ID, group & rights_of(acl, ACL_TAG_OTHER));
 }
 
+/* Stores a list as the file's permissions. If that fails, it sets the closest mode that gives nobody more. */
 void acl_write(const char *path, const struct acl *acl)
 {
     struct stored stored = {.version = htole32(VERSION)};
     struct acl whole = *acl;
     unsigned mask = 0;
 
+    /* The kernel needs a mask with named entries. The rights are the effective ones already, so the mask has to allow
+     * them all. */
     for (unsigned i = 0; i < acl->n; i++) {
         mask |= is_masked(acl->entries[i].tag) ? acl->entries[i].rights : 0;
     }

@@ -104,6 +104,7 @@ static enum fd_owner owner_by_mark(int fd)
     return FD_OWNER_PROGRAM;
 }
 
+/* Tells by its mark whether a descriptor is dust's or the program's, or not open. */
 enum fd_owner own_fds_owner(int fd)
 {
     uint64_t until_ms = 0;

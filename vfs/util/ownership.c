@@ -301,6 +301,8 @@ void ownership_follow_change(const char *db_path, struct ownership *seen)
     errno = saved;
 }
 
+/* Gives the data directory and its files the database's permissions, but only if the directory itself is out of
+ * date. */
 void ownership_follow_directory(const char *db_path)
 {
     /* A directory that needs an access control list never looks up to date, and one try is enough. */

@@ -13,8 +13,9 @@ static bool copy_out(const char *real, char out[PATH_SIZE])
     return true;
 }
 
-/* realpath needs PATH_MAX bytes, which the stack cannot spare. libdust-run.so comes here from the program's open(), where
- * allocating may be unsafe and waiting is. So there is one buffer, and only a thread that finds it taken allocates. */
+/* Resolves a path as realpath does, with little stack. realpath needs PATH_MAX bytes, which the stack cannot spare.
+ * libdust-run.so comes here from the program's open(), where allocating may be unsafe and waiting is. So there is one
+ * buffer, and only a thread that finds it taken allocates. */
 bool path_resolve(const char *path, char out[PATH_SIZE])
 {
     static atomic_flag is_taken = ATOMIC_FLAG_INIT;

@@ -242,6 +242,7 @@ bool patterns_have_one_name(const char *list)
     return true;
 }
 
+/* Copies the list, and appends an absolute form of each pattern that depends on the current directory or on HOME. */
 bool patterns_add_absolute(const char *list, char *out, size_t size)
 {
     char cwd[PATH_SIZE];
@@ -334,6 +335,8 @@ static bool has_absolute_form(const char *list, const char *pattern)
     return false;
 }
 
+/* Visits the fixed beginning of each pattern, with its links resolved: the whole of it, or the directory before its
+ * first wildcard. */
 bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char *stem, bool is_file), void *ctx)
 {
     char stem[PATH_SIZE];
@@ -346,6 +349,9 @@ bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char 
         while (!is_file && n > 0 && c.pattern[n - 1] != '/') {
             n--;
         }
+
+        /* A relative pattern is left out if its absolute form is listed too, because the current directory may have
+         * changed. */
         if (c.pattern[0] != '*' && !has_absolute_form(list, c.pattern) && resolve(c.pattern, n, stem) &&
             visit(ctx, stem, is_file)) {
             return true;

@@ -148,6 +148,8 @@ static int lock_directory(const char *dir, int *out, struct err *e)
     return DUST_OK;
 }
 
+/* Finds the present name of the member's file, and keeps that from changing. Only a placeholder can be renamed, so only
+ * that needs the lock. */
 int placeholder_hold(const char *path, struct placeholder_hold *out, struct err *e)
 {
     int rv = find(path, out->name, e);

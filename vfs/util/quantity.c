@@ -86,6 +86,7 @@ bool quantity_number(const char *text, uint64_t *number)
     return read_number(&at, number) && at == start + n;
 }
 
+/* Adds up a series of numbers with units, such as "1h 30m", and moves *text past it. */
 bool quantity_read_duration(const char **text, uint64_t *ms)
 {
     *ms = 0;

@@ -68,6 +68,8 @@ static void count_one(struct refusal *record)
     }
 }
 
+/* Counts a refused write in the member's data directory, where the doctor finds it. It does nothing outside `dust
+ * run`. */
 void refusals_note(enum refusal_kind kind, const char *database)
 {
     const char *first = getenv(LOCAL_FILES_VARIABLE), *run = getenv(RUN_VARIABLE);

@@ -14,6 +14,7 @@ static bool is_space(char c)
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
+/* Strips white space, a byte order mark and enclosing quotes, again and again until none is left. */
 const char *typed_trim(const char *text, size_t *n)
 {
     while (*n > 0) {
