@@ -234,6 +234,7 @@ static void find_home(char home[PATH_MAX])
     snprintf(home, PATH_MAX, "%s", found);
 }
 
+/* Loads the AWS variables and both of the AWS files into memory, and chooses the profile. */
 int aws_config_read(struct aws_config *c, const struct aws_choice *choice, struct err *e)
 {
     char path[PATH_MAX];

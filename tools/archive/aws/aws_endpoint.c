@@ -47,6 +47,7 @@ static bool classify_host(struct aws_endpoint *p, bool has_brackets)
     return consists_of(p->host, NAME_CHARACTERS);
 }
 
+/* Splits and checks the URL of an endpoint, giving its host, its origin and its path. */
 bool aws_endpoint_parse(struct aws_endpoint *p, const char *url)
 {
     const char *host, *rest;
@@ -282,6 +283,7 @@ static bool is_bucket_in_host(
     return consists_of(bucket, LOWER_CASE DIGITS "-.") && strcmp(style, "virtual") == 0;
 }
 
+/* Finds the S3 server for a bucket, and puts the bucket's name into the host name or into the path. */
 int aws_endpoint_of_bucket(const struct aws_config *c, const char *bucket, const char *url, const char *style,
     struct aws_endpoint *p, struct err *e)
 {
@@ -323,6 +325,7 @@ int aws_endpoint_of_bucket(const struct aws_config *c, const char *bucket, const
 
 /* ---- STS ---- */
 
+/* Finds the STS server: the one that the settings name, or else Amazon's for the region. */
 int aws_endpoint_of_sts(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     const char *kind = aws_setting(c, "AWS_STS_REGIONAL_ENDPOINTS", "sts_regional_endpoints");

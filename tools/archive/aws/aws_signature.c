@@ -79,6 +79,7 @@ static bool make_authorization(const struct exchange *x, const struct credential
     return ok;
 }
 
+/* Adds the headers of AWS Signature Version 4 to a request, and sends it. */
 int exchange_run_signed(
     struct web_client *c, struct exchange *x, const struct credentials *keys, const char *service, struct err *e)
 {

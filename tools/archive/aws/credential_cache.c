@@ -218,6 +218,7 @@ int credential_cache_get(struct credential_cache *c, bool awaits_renewal, const 
     return rv;
 }
 
+/* Updates the cache after a server's answer: an acceptance ends the pause, and a refusal makes a renewal due. */
 void credential_cache_report(
     struct credential_cache *c, const struct credentials *used, enum credential_verdict verdict)
 {

@@ -38,6 +38,7 @@ static int copy_part(
     return DUST_OK;
 }
 
+/* Checks and copies the parts of a set of credentials, and parses the time at which they expire. */
 int credentials_from_texts(struct credentials *out, const char *access_key, const char *secret_key, const char *token,
     const char *expiration, struct err *e)
 {
@@ -63,6 +64,7 @@ static const char *column(sqlite3_stmt *row, int i)
     return (const char *)sqlite3_column_text(row, i);
 }
 
+/* Reads credentials from the JSON object that a process or a metadata service has given. */
 int credentials_from_json(struct credentials *out, const struct buffer *json, struct err *e)
 {
     static const char sql[] = "SELECT coalesce(?1 ->> 'Version', 1) IN (1, '1'), ?1 ->> 'AccessKeyId', "
@@ -91,6 +93,7 @@ int credentials_from_json(struct credentials *out, const struct buffer *json, st
     return rv;
 }
 
+/* Reads credentials from the XML of an STS reply. */
 int credentials_from_xml(struct credentials *out, const struct buffer *xml, struct err *e)
 {
     struct { /* with one more byte than fits, so that a part that is too long is noticed */
@@ -108,6 +111,8 @@ int credentials_from_xml(struct credentials *out, const struct buffer *xml, stru
     s3_reply_find(reply, "SessionToken", found.token, sizeof found.token);
     s3_reply_find(reply, "Expiration", found.expiration, sizeof found.expiration);
     rv = credentials_from_texts(out, found.access_key, found.secret_key, found.token, found.expiration, e);
+
+    /* Leave no copy of the secrets on the stack. */
     sodium_memzero(&found, sizeof found);
     return rv;
 }

@@ -100,6 +100,7 @@ static int sts_failure(
                           : "Check that AWS_ENDPOINT_URL_STS names an STS server");
 }
 
+/* Asks STS for the temporary credentials of a role. */
 int credentials_of_role(const struct aws_config *c, const struct aws_role *role, const atomic_bool *cancelled,
     struct credentials *out, struct err *e)
 {
@@ -192,6 +193,7 @@ static int find_container(const struct aws_config *c, struct aws_endpoint *p, st
     return DUST_OK;
 }
 
+/* Fetches credentials from the endpoint that the AWS_CONTAINER_ variables name. */
 int credentials_of_container(
     const struct aws_config *c, const atomic_bool *cancelled, struct credentials *out, struct err *e)
 {
@@ -269,7 +271,8 @@ static int ask_for_line(struct web_client *w, struct exchange *x, const char *or
     return rv;
 }
 
-/* Version 2 of the service takes three requests: for a session's token, the role's name, and its credentials. */
+/* Fetches the credentials of an EC2 instance's role from its metadata service. Version 2 of the service takes three
+ * requests: for a session's token, the role's name, and its credentials. */
 int credentials_of_instance(
     const struct aws_config *c, const atomic_bool *cancelled, struct credentials *out, struct err *e)
 {

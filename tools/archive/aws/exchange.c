@@ -178,6 +178,7 @@ static bool is_set(const void *flag)
     return flag != NULL && atomic_load((const atomic_bool *)flag);
 }
 
+/* Runs the prepared transfer until it ends or is cancelled. */
 CURLcode web_client_perform(struct web_client *c, bool (*is_cancelled)(const void *user), const void *user)
 {
     CURLcode result = CURLE_ABORTED_BY_CALLBACK;
@@ -236,6 +237,7 @@ bool web_client_open(struct web_client *c)
     return c->multi != NULL && c->curl != NULL;
 }
 
+/* Sends one request, and collects the reply's status in `x` and its body in the client. */
 int exchange_run(struct web_client *c, struct exchange *x, struct err *e)
 {
     struct transfer t = {.client = c, .request = x};

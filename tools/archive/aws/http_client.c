@@ -196,6 +196,7 @@ static int no_answer(const struct upload *u, CURLcode result, struct err *e)
             : "");
 }
 
+/* Posts a JSON body to the client's URL, and turns the outcome into a result and a cause. */
 int http_client_send(struct http_client *c, const struct http_client_request *r, struct err *e)
 {
     struct upload u = {.request = r};
@@ -236,6 +237,7 @@ static void set_check_options(CURL *curl, const char *url, uint64_t timeout_ms)
     curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
 }
 
+/* Makes the GET request of a health check, with a client of its own. */
 int http_client_get(
     const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e)
 {

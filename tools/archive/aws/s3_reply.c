@@ -40,6 +40,7 @@ static char decode_entity(const char **at, const char *end)
     return (char)code;
 }
 
+/* Copies the text of the next element with this name, decoding its XML entities. */
 bool s3_reply_next(struct s3_reply *r, const char *element, char *out, size_t size)
 {
     const char *text, *end;
@@ -70,6 +71,7 @@ bool s3_reply_find(struct s3_reply r, const char *element, char *out, size_t siz
     return s3_reply_next(&r, element, out, size);
 }
 
+/* Turns the XML of an error reply into a short text that is safe to log. */
 void s3_reply_problem(struct s3_reply r, const char *secret, char code[S3_CODE_MAX], char problem[S3_PROBLEM_MAX])
 {
     char message[MESSAGE_MAX + QUOTE_LEN];
@@ -78,6 +80,8 @@ void s3_reply_problem(struct s3_reply r, const char *secret, char code[S3_CODE_M
     s3_reply_find(r, "Code", code, S3_CODE_MAX);
     s3_reply_find(r, "Message", message, sizeof message);
     n = strnlen(message, MESSAGE_MAX);
+
+    /* A server may quote the request's token, which must not reach the log. */
     if (secret[0] != '\0' && memmem(message, strlen(message), secret, strnlen(secret, QUOTE_LEN)) != NULL) {
         n = 0;
     }

@@ -14,6 +14,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
+/* Notes the newest snapshot, and starts to time it by this process's own clock if it is a new one. */
 void ages_note_newest(struct ages *g, const struct snapshot_id *id, bool is_own)
 {
     uint64_t now_us = wall_clock_us(), now_ms = clock_ms();
@@ -116,6 +117,7 @@ static uint64_t confirmed_part(
     return step_us;
 }
 
+/* Finds the snapshot from which on everything has to be kept, counting only time that is confirmed. */
 int ages_find_base(
     const struct ages *g, const struct snapshot_list *snapshots, uint64_t keep_ms, struct base *out, struct err *e)
 {

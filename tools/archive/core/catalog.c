@@ -34,6 +34,7 @@ static void drop_expired(struct catalog *c)
     c->snapshots.n = kept;
 }
 
+/* Reads what a generation has: its log objects, its snapshots, and the markers of its two ends. */
 int catalog_read(struct archive *a, struct catalog *c, struct err *e)
 {
     struct header oldest;

@@ -81,6 +81,7 @@ static int start_worker(struct fetcher *f, struct worker *w, const struct archiv
     return DUST_OK;
 }
 
+/* Starts the threads that download `count` objects ahead of the reader. */
 int fetcher_start(const struct archive *a, uint64_t count, name_fn name_of, const void *ctx, unsigned workers,
     struct fetcher **out, struct err *e)
 {

@@ -1,5 +1,6 @@
 #include "tools/archive/core/generations.h"
 
+/* Lists the numbers of the archive's generations. */
 int generations_list(struct archive *a, struct numbers *out, struct err *e)
 {
     struct generation current = a->generation;

@@ -124,8 +124,10 @@ static int examine_piece(struct archive *a, struct stored_piece *piece, struct e
     return piece->is_damaged ? DUST_OK : rv;
 }
 
+/* Looks for pieces of a snapshot that have the wrong size, and marks them in the inventory. */
 int inventory_find_damage(struct archive *a, struct inventory *v, const struct manifest *m, struct err *e)
 {
+    /* If the listed sizes add up to the recorded sum, no piece has to be requested. */
     if (inventory_tally_all(v, m) == m->header.tally && m->header.tally != 0) {
         return DUST_OK;
     }

@@ -34,6 +34,7 @@ struct account *ledger_find(const struct ledger *l, uint64_t id)
     return i < l->n && l->at[i].id == id ? &l->at[i] : NULL;
 }
 
+/* Inserts an empty account for a database, keeping the array sorted by id. */
 struct account *ledger_open_account(struct ledger *l, uint64_t id)
 {
     size_t i = place_of(l, id);
@@ -136,6 +137,7 @@ static enum effect follow(struct account *a, const struct step *step)
     return EFFECT_NONE;
 }
 
+/* Applies one record of the log to the accounts, and tells what it does to which database. */
 int ledger_follow(
     struct ledger *l, const struct step *step, enum effect *effect, struct account **account, struct err *e)
 {

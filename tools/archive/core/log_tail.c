@@ -51,6 +51,7 @@ int log_tail_search(struct archive *a, struct log_tail *tail, bool *has_moved, s
     return rv;
 }
 
+/* Brings the tail up to date: skips ahead to `latest`, and follows the log from there to its end. */
 int log_tail_refresh(struct archive *a, struct log_tail *tail, struct err *e)
 {
     struct header latest;

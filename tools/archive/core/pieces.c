@@ -86,6 +86,7 @@ static int read_only_piece(
     return rv;
 }
 
+/* Downloads the pieces of one database's copy, and passes their pages to `take` in order. */
 int pieces_read(struct archive *a, const struct copy *copy, piece_fn take, void *ctx, struct err *e)
 {
     const struct source_of_pieces source = {a->generation.number, copy};
@@ -93,6 +94,7 @@ int pieces_read(struct archive *a, const struct copy *copy, piece_fn take, void 
     struct fetcher *fetcher;
     int rv;
 
+    /* A single piece is not worth a thread. */
     if (copy_pieces(copy) == 1) {
         return read_only_piece(a, &source, take, ctx, e);
     }

@@ -165,6 +165,7 @@ static bool prevails(
     return false;
 }
 
+/* Decides which generation is the current one, by the table at the top of this file. */
 int succession_resolve(struct archive *a, const struct numbers *all, struct succession *out, struct err *e)
 {
     struct life current, old;

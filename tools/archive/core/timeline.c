@@ -41,6 +41,7 @@ static void reverse(struct numbers *list)
     }
 }
 
+/* Collects the log objects in which the commit times go back, oldest first. */
 int timeline_load(struct archive *a, const struct catalog *c, struct timeline *out, struct err *e)
 {
     *out = (struct timeline){.end_time_us = 0};
@@ -192,6 +193,7 @@ static int scan_range(struct scan *s, size_t first, size_t end, struct err *e)
     return rv;
 }
 
+/* Finds where the log passes a time, by searching each stretch between two jumps and keeping the best match. */
 int timeline_cross(struct archive *a, const struct catalog *c, const struct timeline *t, uint64_t time_us,
     struct crossing *out, struct err *e)
 {

@@ -88,6 +88,7 @@ static bool contradicts(const struct point *a, const struct point *b)
     return a->at.index == b->at.index && !point_agrees(a, b);
 }
 
+/* Checks that a log object continues the walk, and moves the walk through it. */
 int walk_object(struct walk *w, const struct fetched *object, struct err *e)
 {
     const struct header *h = &object->header;
@@ -176,6 +177,7 @@ static int walk_or_report(struct walk *w, const struct fetched *object, uint64_t
     return rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
 }
 
+/* Downloads a range of log objects in parallel, and walks through them in order. */
 int walk_log(struct walk *w, const struct numbers *log, size_t first, size_t end, struct err *e)
 {
     struct range range = {.generation = w->archive->generation.number};

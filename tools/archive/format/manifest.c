@@ -51,6 +51,7 @@ const struct copy *manifest_find(const struct manifest *m, uint64_t database)
     return m->n != 0 ? bsearch(&database, m->copies, m->n, sizeof *m->copies, compare_ids) : NULL;
 }
 
+/* Serializes the manifest: for each database its fixed fields, and then its name. */
 bool manifest_encode(const struct manifest *m, struct buffer *body)
 {
     body->len = 0;

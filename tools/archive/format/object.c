@@ -150,6 +150,7 @@ static int put_body(struct codec *c, const struct buffer *body, uint8_t *p, size
     return DUST_OK;
 }
 
+/* Builds the stored form of an object: the header, the compressed and perhaps encrypted body, and their hashes. */
 int object_encode(struct codec *c, const char *name, const struct header *h, const struct buffer *body,
     struct buffer *out, struct err *e)
 {
@@ -253,6 +254,7 @@ static bool is_plausible(const struct header *h, const uint8_t *p)
                               h->page_size <= ENTRY_PAGE_SIZE_MAX && (h->page_size & (h->page_size - 1)) == 0));
 }
 
+/* Checks an object's header for damage, format, key and name, and unpacks its fields. */
 int object_decode_header(
     const struct codec *c, const char *name, const struct buffer *stored, struct header *h, struct err *e)
 {
@@ -297,6 +299,8 @@ int object_decode_header(
         .tally = get32(p + AT_TALLY),
         .size = OBJECT_HEADER_SIZE + get32(p + AT_STORED_LEN),
         .key = key};
+
+    /* The other kinds have no pages, and use the same bytes for the last jump. */
     if (h->kind == OBJECT_PAGES || h->kind == OBJECT_SNAPSHOT || h->kind == OBJECT_OLDEST) {
         h->page_size = get32(p + AT_PAGE_SIZE);
         h->n_pages = get32(p + AT_N_PAGES);
@@ -333,6 +337,7 @@ static int get_body(struct codec *c, const char *name, uint8_t *p, unsigned key,
     return DUST_OK;
 }
 
+/* Checks a whole object against its header, and unpacks its body. */
 int object_decode(
     struct codec *c, const char *name, struct buffer *stored, struct header *h, struct buffer *body, struct err *e)
 {

@@ -93,6 +93,7 @@ static int read_shared(struct step *out, struct err *e)
     return rv;
 }
 
+/* Decodes the next record of a log object, whether the log is of one database or is shared by several. */
 int step_read(const uint8_t *body, size_t len, size_t *offset, uint64_t archived_us, struct step *out, struct err *e)
 {
     int rv;
@@ -133,6 +134,7 @@ static bool advance_shared(struct point *p, const struct step *step)
     return true;
 }
 
+/* Checks that a record is the one that follows the point, and moves the point past it. */
 bool point_advance(struct point *p, const struct step *step)
 {
     const struct log_record *r = &step->record;

@@ -136,6 +136,7 @@ static int check_restorable(
     return is_damage(rv) ? DUST_NOTFOUND : rv;
 }
 
+/* Moves the point of --before back past the file changes that belong to the matching transaction. */
 int awaited_leave_out(struct archive *a, const struct catalog *c, struct located *l, struct err *e)
 {
     struct run r = {.match = l};

@@ -371,6 +371,7 @@ static int advance(
     return rv;
 }
 
+/* Appends a chunk to its database's spool file, where it waits for the transaction's last chunk. */
 int copies_keep(struct copies *c, const struct step *step, struct err *e)
 {
     struct account *a = account_of(c, step->database);
@@ -415,6 +416,7 @@ static int advance_and_show(
     return counter->look(counter->user, &pair[1], true, e);
 }
 
+/* Applies a complete transaction to its database's copy, and counts or shows what it has changed. */
 int copies_commit(
     struct copies *c, const struct step *last, struct store_version pair[2], struct table_change *out, struct err *e)
 {
@@ -424,6 +426,8 @@ int copies_commit(
     if (a == NULL) {
         return out_of_memory(e);
     }
+
+    /* A copy that is new, or at another version, is first restored to the point before the transaction. */
     if (!vid_equal(&a->head, &last->entry.parent)) {
         int rv = restore_before(c, last, e);
 

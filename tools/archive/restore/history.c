@@ -614,6 +614,7 @@ static int check_names(const struct history *h, struct err *e)
     return DUST_OK;
 }
 
+/* Runs `dust history`: lists the transactions of each generation that the request covers. */
 int history_run(const struct history_request *r, struct err *e)
 {
     struct history h = {.request = r};

@@ -90,6 +90,7 @@ static int apply_record(struct image *image, const struct entry_record *r, struc
                : err_set(e, DUST_CORRUPT, "the change to page %u is malformed", r->pgno);
 }
 
+/* Resizes the image as one chunk of a transaction says, and applies the chunk's page records. */
 int image_apply(struct image *image, const struct entry *chunk, struct err *e)
 {
     struct entry_record r;
@@ -109,6 +110,7 @@ int image_apply(struct image *image, const struct entry *chunk, struct err *e)
     return rv;
 }
 
+/* Flushes the cached pages, checks that the result is a SQLite database, and sets the file's exact size. */
 int image_finish(struct image *image, struct err *e)
 {
     uint64_t bytes = (uint64_t)image->n_pages * image->page_size, used;

@@ -488,6 +488,7 @@ static int find_statement(struct search *s, struct err *e)
     return rv;
 }
 
+/* Finds the point to restore by index, time or statement, or else takes the end of the log. */
 int locate(
     struct archive *a, const struct catalog *c, const struct restore_request *r, struct located *out, struct err *e)
 {

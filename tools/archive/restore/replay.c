@@ -355,6 +355,7 @@ static int spool_chunk(struct replay *p, struct account *a, const struct step *s
     return new_file_write(&p->spool, step->record.entry, step->record.len, offset, e);
 }
 
+/* Follows one record of the log, and spools it if it is a chunk of a database that is being restored. */
 int replay_step(struct replay *p, const struct step *step, struct err *e)
 {
     struct account *a;
@@ -505,6 +506,7 @@ static int finish_databases(struct replay *p, struct restored *found, struct err
     return flush_directory_of(p->spool_path, e);
 }
 
+/* Completes the file of each restored database, and returns the list of them. */
 int replay_finish(struct replay *p, struct restored *out, struct err *e)
 {
     struct restored found = {.cluster = p->ledger.cluster};

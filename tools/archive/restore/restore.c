@@ -523,6 +523,7 @@ static int build(struct restore *s, struct err *e)
     return build_from_newest_sound_snapshot(s, e);
 }
 
+/* Runs a restore, from opening the archive to reporting the point that was reached. */
 int restore_run(const struct restore_request *r, struct restored *out, struct err *e)
 {
     struct restore s = {.request = r, .result = out};
@@ -552,6 +553,7 @@ int restore_run(const struct restore_request *r, struct restored *out, struct er
     return rv;
 }
 
+/* Finds the transaction that a request means, without restoring anything. */
 int restore_find(const struct restore_request *r, bool is_exact, struct found_transaction *out, struct err *e)
 {
     struct restore s = {.request = r};
@@ -574,6 +576,7 @@ int restore_find(const struct restore_request *r, bool is_exact, struct found_tr
     return rv;
 }
 
+/* Finds the generation and the index at which a restore would end, without restoring anything. */
 int restore_locate(const struct restore_request *r, struct archive_end *out, struct err *e)
 {
     struct restore s = {.request = r};
@@ -612,6 +615,7 @@ static int locate_span(struct restore *s, enum wanted since, uint64_t value, str
     return rv;
 }
 
+/* Finds the two ends of a range of the log, and looks at the transactions between them. */
 int restore_survey(const struct restore_request *r, enum wanted since, uint64_t value, struct span *out, struct err *e)
 {
     struct restore s = {.request = r};

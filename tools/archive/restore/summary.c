@@ -35,6 +35,7 @@ static int find_end(struct archive *a, const struct numbers *all, struct summary
     return rv;
 }
 
+/* Finds out whether there is an archive, and then where it ends or, given a cluster, whether it admits that. */
 int summary_read(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e)
 {
     struct numbers all = {.at = NULL};
@@ -79,6 +80,7 @@ static int enter_generation_of(struct archive *a, const struct numbers *all, con
         "this is the archive of another cluster. `dust status` shows the URLs to which a member is archived");
 }
 
+/* Finds the last transaction that the archive has of this cluster. */
 int summary_find_end(const struct reader *r, const struct vid *cluster, struct archive_end *out, struct err *e)
 {
     struct numbers all = {.at = NULL};

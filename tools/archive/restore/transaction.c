@@ -274,6 +274,7 @@ static int check_result(const struct lookup *l, const struct located *point, str
         r->databases != NULL ? " of " : "", r->databases != NULL ? r->databases->items[0] : "");
 }
 
+/* Reads the log around a located point to find the transaction that the request means. */
 int transaction_find(struct archive *a, const struct catalog *c, const struct restore_request *r,
     const struct located *point, bool is_exact, struct found_transaction *out, struct err *e)
 {

@@ -357,6 +357,7 @@ static const char *plural(uint64_t n)
     return n == 1 ? "" : "s";
 }
 
+/* Runs `dust verify`: checks every generation, and prints the totals if nothing is damaged. */
 int verify_run(const struct reader *r, progress_fn progress, struct err *e)
 {
     struct verification v = {.progress = progress};

@@ -126,6 +126,7 @@ static int renew_if_refused(struct s3_client *c, const struct s3_request *r, boo
     return DUST_OK;
 }
 
+/* Sends a request with the cached credentials, and again with renewed ones if the server refuses them. */
 int s3_send(struct s3_client *c, struct s3_request *r, struct err *e)
 {
     int rv = credential_cache_get(c->cache, false, c->target.cancelled, &c->keys, e);
@@ -173,6 +174,7 @@ static const char *remedy_for(const struct s3_client *c, long status, const char
     return status >= 500 || code[0] != '\0' ? "See the server's log" : "Check that AWS_ENDPOINT_URL names an S3 server";
 }
 
+/* Turns an unexpected reply into an error with a remedy, whose code says whether to try again. */
 int s3_failure(const struct s3_client *c, const struct s3_request *r, struct err *e)
 {
     const struct known_error *known = known_error(c);

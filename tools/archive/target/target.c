@@ -16,6 +16,7 @@
 #define WARN_AFTER_MS 1000u
 #define WARN_AGAIN_MS 60000u
 
+/* Undoes the percent-encoding of a part of a URL. */
 bool url_decode(const char *text, size_t len, char *out, size_t size)
 {
     size_t n = 0;
@@ -38,6 +39,7 @@ bool url_decode(const char *text, size_t len, char *out, size_t size)
     return true;
 }
 
+/* Opens a directory or an S3 bucket, as the URL's scheme says. */
 int target_open(
     const char *url, const atomic_bool *cancelled, struct retries retries, struct target **out, struct err *e)
 {
@@ -59,6 +61,7 @@ int target_open(
     if (rv == DUST_OK) {
         (*out)->cancelled = cancelled;
         (*out)->retries = retries;
+        /* An S3 server may ignore a conditional write, or carry out a request late (appender.c). */
         (*out)->may_replace = strncasecmp(url, "s3://", strlen("s3://")) == 0;
     }
     return rv;

@@ -139,7 +139,8 @@ static bool is_missing_or_empty(const char *directory)
     return yes;
 }
 
-/* A mount point without its file system is an empty directory. A link that leads nowhere is much the same. */
+/* Fails if an archive may seem absent only because its file system is not mounted. A mount point without its file
+ * system is an empty directory. A link that leads nowhere is much the same. */
 int directory_check_absence(struct target *t, struct err *e)
 {
     const char *root = root_of(t);
@@ -348,12 +349,14 @@ static void close_directory(struct target *t)
     free(t);
 }
 
+/* Makes the handle for a file:// URL. It does not touch the directory. */
 int target_open_directory(const char *url, struct target **out, struct err *e)
 {
     static const struct target_methods methods = {create, get, put, remove_object, list, close_directory};
     const char *path = url + strlen("file://");
     struct directory *d;
 
+    /* file://localhost/PATH means the same as file:///PATH. */
     path += strncasecmp(path, "localhost/", strlen("localhost/")) == 0 ? strlen("localhost") : 0;
     d = calloc(1, sizeof *d);
     if (d == NULL) {

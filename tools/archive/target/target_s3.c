@@ -228,6 +228,7 @@ static int list(struct target *t, const char *folder, const char *after, listed_
 
 /* ---- the handle ---- */
 
+/* Checks that the credentials in the files still work, by reading them afresh and fetching one byte of `name`. */
 int s3_check_credentials(struct target *t, const char *name, struct err *e)
 {
     struct s3_client *c = (struct s3_client *)t;
@@ -256,6 +257,7 @@ static void close_s3(struct target *t)
     free(c);
 }
 
+/* Makes the handle for an s3:// URL from its settings. It makes no request. */
 int target_open_s3(const char *url, struct target **out, struct err *e)
 {
     static const struct target_methods methods = {NULL, get, put, remove_object, list, close_s3};

@@ -85,6 +85,8 @@ int appender_put(struct appender *p, struct header *h, struct err *e)
     return rv;
 }
 
+/* Reads back the start of the log that this writer has written, and puts it back if an earlier start has replaced
+ * it. */
 int appender_confirm_start(struct appender *p, struct err *e)
 {
     struct name name = name_of_log(p->archive->generation.number, 0);
@@ -112,6 +114,7 @@ static bool follows_tail(const struct appender *p)
                            : p->header.kind == OBJECT_START;
 }
 
+/* Resolves an upload whose outcome is unknown: repeats it, or finds out which object has taken its name. */
 int appender_settle(struct appender *p, struct err *e)
 {
     struct header found;
@@ -178,6 +181,7 @@ static int take_records(
     return DUST_OK;
 }
 
+/* Uploads the next log object, with as many of the records as are safe to put into it. */
 int appender_put_records(
     struct appender *p, struct header h, const struct buffer *records, bool *is_whole, struct err *e)
 {
@@ -212,6 +216,7 @@ int appender_put_records(
 
 /* ---- latest ---- */
 
+/* Records the tail in `latest`, unless that shows that another archiver is writing too. */
 int appender_mark(struct appender *p, uint64_t snapshot, struct err *e)
 {
     struct header found;

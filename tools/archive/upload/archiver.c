@@ -160,6 +160,7 @@ static int start_threads(struct archiver *a, struct err *e)
     return DUST_OK;
 }
 
+/* Connects to the member, registers each target with it, and starts the archiver's threads. */
 int archiver_start(const struct archiver_options *options, struct archiver **out, struct err *e)
 {
     struct archiver *a = calloc(1, sizeof *a);
@@ -307,12 +308,15 @@ static int last_upload_result(const struct destination *d)
     return DUST_AGAIN;
 }
 
+/* Asks the threads to upload all that is committed, and waits briefly for every target's result. */
 int archiver_finish(struct archiver *a, bool is_thorough)
 {
     struct timespec until = deadline_in_ms(FINISH_WAIT_MS);
     int rv;
 
     pthread_mutex_lock(&a->mutex);
+
+    /* The caller repeats this call, and only the first one asks for a goal. */
     if (!a->wants_goal) {
         a->wants_goal = true;
         a->goal_ms = clock_ms();
@@ -346,6 +350,7 @@ static bool join_threads(struct archiver *a)
     return (!a->has_supervisor || thread_join_until(a->supervisor, NULL, until_ms)) && all;
 }
 
+/* Ends the threads, tells the member that the targets are closed, and frees the archiver. */
 void archiver_stop(struct archiver *a)
 {
     pthread_mutex_lock(&a->mutex);

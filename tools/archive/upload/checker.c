@@ -273,6 +273,7 @@ static void record_result(struct checker *k, enum damage damage, bool is_new_sna
     destination_note_problem(k->d, PROBLEM_DAMAGE, damage != DAMAGE_NONE ? why->text : "");
 }
 
+/* Checks, when that is due, that the newest snapshot and the log after it would still serve for a restore. */
 int checker_run(struct checker *k, const struct header *tail, const struct snapshot_id *newest, struct err *e)
 {
     struct snapshot_id id = newest != NULL ? *newest : (struct snapshot_id){.index = 0};
@@ -312,6 +313,7 @@ static bool has_key(const struct keys *keys, const uint8_t secret[KEY_BYTES])
     return false;
 }
 
+/* Reads the key file again, and notes a problem for each target whose key it no longer has. */
 void checker_check_key_file(struct archiver *a)
 {
     const struct archiver_options *o = a->options;
@@ -321,6 +323,8 @@ void checker_check_key_file(struct archiver *a)
     if (o->key_path == NULL) {
         return;
     }
+
+    /* If a key is missing, `why` has the reason: that the file cannot be read, or else this one. */
     if (o->read_keys(o->key_path, &keys, &why) == DUST_OK) {
         err_set(&why, DUST_REFUSED, "it holds another one");
     }

@@ -39,6 +39,7 @@ static void note_progress(const struct copier *c)
     destination_unlock(c->d);
 }
 
+/* Uploads one database's pages piece by piece from an open read snapshot, and lists the copy in the manifest. */
 int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned, const char *name, struct err *e)
 {
     const struct node_version *v = &pinned->version;
@@ -202,6 +203,7 @@ static int read_previous(struct round *r, const struct snapshot_id *id, struct e
     return inventory_find_damage(r->copier->archive, &r->inventory, &r->previous, e);
 }
 
+/* Puts every listed database into the snapshot, uploading only those that have changed since the previous one. */
 int copier_add_all(struct copier *c, const struct node_version *start, const struct source_list *list,
     const struct snapshot_id *previous, struct err *e)
 {

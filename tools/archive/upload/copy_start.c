@@ -57,6 +57,7 @@ static int list_after(
     return rv;
 }
 
+/* Fixes the version at which a copy of the member begins, with the names that its databases have at that version. */
 int copy_start_take(
     const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct source_list *list, struct err *e)
 {

@@ -44,6 +44,7 @@ bool destination_is_closing(const struct destination *d)
     return d->archiver->wants_goal && !d->archiver->is_thorough;
 }
 
+/* Updates the times up to which the member's commits are uploaded and can be restored. The lag comes from them. */
 void destination_measure(struct destination *d)
 {
     const struct archiver *a = d->archiver;
@@ -103,6 +104,7 @@ static enum archiver_state state_of(const struct destination *d)
     return d->progress.is_uploader ? ARCHIVER_UPLOADING : ARCHIVER_STANDBY;
 }
 
+/* Gathers a target's state, lag and errors under the mutex, and then sends them to the member. */
 int destination_report(struct destination *d, sqlite3 *db, bool is_closing, struct err *e)
 {
     struct archiver *a = d->archiver;
@@ -145,6 +147,7 @@ void destination_log(struct destination *d, const char *fmt, ...)
     d->archiver->options->log(line);
 }
 
+/* Sets or clears one reason why a restore would fail, and logs it if it has changed. */
 void destination_note_problem(struct destination *d, enum problem which, const char *text)
 {
     bool has_changed, has_any = false;
@@ -231,6 +234,7 @@ bool destination_may_retry(struct destination *d, enum job job, uint64_t retry_m
     return yes;
 }
 
+/* Records how a job's attempt has ended, and chooses when to try again after a failure. */
 uint64_t destination_note_result(struct destination *d, enum job job, int rv, const struct err *e)
 {
     uint64_t now = clock_ms(), next;

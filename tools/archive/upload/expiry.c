@@ -371,7 +371,8 @@ static int examine_generation(struct removal *r, const struct ancestry *y, size_
     return check_is_old(y, place, last_us, keep_ms, is_old, e);
 }
 
-/* `a` is in the generation at this place. A damaged generation is not deleted, and does not set *is_kept. */
+/* Deletes an earlier generation if it ended longer ago than the retention. `a` is in the generation at this place. A
+ * damaged generation is not deleted, and does not set *is_kept. */
 static int expire_generation(
     struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, bool *is_kept, struct err *e)
 {
@@ -467,6 +468,7 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
     return rv;
 }
 
+/* Deletes what has expired: first within this generation, and then whole earlier generations. */
 int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
     const struct snapshot_id *base = limits->base.id;

@@ -151,6 +151,7 @@ static void report_succession(struct maintenance *u)
     destination_note_result(u->d, JOB_GENERATION, why.code, &why);
 }
 
+/* Checks that this generation still exists, and rereads its retention and which generation is the current one. */
 int maintenance_review(struct maintenance *u, const struct snapshot_list *snapshots, struct err *e)
 {
     unsigned own = u->archive->generation.number;
@@ -206,10 +207,12 @@ static void tell_doubt(struct maintenance *u, const struct base *base)
     u->has_told_doubt = is_large;
 }
 
+/* Works out from the retention what may be deleted, and has expiry.c delete it. */
 int maintenance_expire(struct maintenance *u, const struct snapshot_list *snapshots, bool is_urgent, struct err *e)
 {
     const struct succession *s = &u->succession;
     unsigned own = u->archive->generation.number;
+    /* Only the current generation deletes earlier ones, and in a dispute none that comes after its rival. */
     struct expiry_limits limits = {.ages = &u->ages,
         .snapshots = snapshots,
         .pause_ms = is_urgent ? 0 : maintenance_pause_ms(u, false),

@@ -723,6 +723,7 @@ static void sign_off(struct shipper *s)
     destination_unlock(s->d);
 }
 
+/* The shipper's thread: at each tick it takes a step to keep one target's log up to date, until the archiver stops. */
 void *shipper_run(void *destination)
 {
     struct destination *d = destination;
@@ -738,6 +739,8 @@ void *shipper_run(void *destination)
         destination_note_result(d, JOB_LOG, DUST_REFUSED, &e);
         return NULL;
     }
+
+    /* With a backlog, go on without waiting for a tick. */
     while (has_more ? !atomic_load(&d->archiver->stopping) : destination_await_tick(d, &tick)) {
         has_more = false;
         if (!destination_may_retry(d, JOB_LOG, retry_ms)) {

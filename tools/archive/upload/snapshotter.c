@@ -424,6 +424,8 @@ static bool may_retry(struct snapshotter *s, int last_result, uint64_t retry_ms)
     return destination_may_retry(s->d, JOB_SNAPSHOTS, is_outage ? retry_ms + OUTAGE_MS : retry_ms);
 }
 
+/* The snapshotter's thread: at each tick it uploads a snapshot that the shipper has handed over, or sees whether one is
+ * due. */
 void *snapshotter_run(void *destination)
 {
     struct destination *d = destination;

@@ -68,6 +68,7 @@ static int pin(const struct archiver_options *o, const char *path, sqlite3 **db,
     return rv;
 }
 
+/* Opens a read snapshot of the member's first database, and gives its version. */
 int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct err *e)
 {
     int rv = pin(o, o->path, db, pinned, e);
@@ -131,6 +132,7 @@ static bool read_row(sqlite3_stmt *stmt, struct source_database *out)
     return name != NULL && (head != NULL ? vid_parse(&out->head, head) : sqlite3_column_type(stmt, 3) == SQLITE_NULL);
 }
 
+/* Lists the member's databases with their versions: the first one, and then the added ones by id. */
 int source_list_load(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e)
 {
     static const char sql[] = "SELECT id, name, idx, head, state IN ('blocked', 'failed') FROM temp.dust_all_databases "

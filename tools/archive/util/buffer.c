@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Makes room for `more` bytes. The buffer grows by at least half, so that many appends take linear time. */
 bool buffer_reserve(struct buffer *b, size_t more)
 {
     size_t room = b->room + b->room / 2 + 64;

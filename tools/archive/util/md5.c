@@ -42,6 +42,7 @@ static void add_block(uint32_t state[4], const uint8_t *block)
     state[3] += d;
 }
 
+/* Computes the MD5 digest of `len` bytes. */
 void md5_digest(const uint8_t *data, size_t len, uint8_t out[MD5_SIZE])
 {
     uint32_t state[4] = {0x67452301, 0xefcdab89, 0x98badcfe, 0x10325476};

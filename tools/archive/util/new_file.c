@@ -26,6 +26,7 @@ static void choose_temporary_name(struct new_file *f)
         randombytes_random());
 }
 
+/* Creates the file that is to become `path`, without a name if possible, or else under a temporary one. */
 int new_file_open(struct new_file *f, const char *path, mode_t mode, struct err *e)
 {
     char directory[PATH_MAX];
