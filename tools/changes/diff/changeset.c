@@ -417,6 +417,7 @@ static int get_change(
     return rv;
 }
 
+/* Reads one table's changes back from the temporary file, and passes each to `take`. */
 int changeset_read(struct changeset *c, const struct changed_table *t, take_change_fn take, void *user, struct err *e)
 {
     const struct db_table *before = t->altered != NULL ? t->altered : t->definition;
@@ -537,6 +538,7 @@ static int add_altered_tables(struct changeset *c, struct err *e)
     return rv;
 }
 
+/* Compares the two versions, and stores every changed row in a temporary file. */
 int changeset_load(struct changeset *c, struct err *e)
 {
     int rv = load_objects(c, e);
@@ -547,6 +549,9 @@ int changeset_load(struct changeset *c, struct err *e)
     if (rv == DUST_OK) {
         rv = run_pass(c, PASS_CHANGES, e);
     }
+
+    /* Some tables are filled anew, such as those that are created again. They need all their rows, and not only the
+     * changed ones. */
     if (rv == DUST_OK && needs_refill(c)) {
         rv = run_pass(c, PASS_REFILL, e);
     }
@@ -556,6 +561,7 @@ int changeset_load(struct changeset *c, struct err *e)
     return rv == DUST_OK && fflush(c->file) != 0 ? file_failure(c, e) : rv;
 }
 
+/* Frees the changeset, and closes its temporary file and its connections. */
 void changeset_free(struct changeset *c)
 {
     for (size_t i = 0; i < c->n_tables; i++) {

@@ -6,6 +6,7 @@
 #include "tools/archive/util/buffer.h"
 #include "tools/changes/diff/value_text.h"
 
+/* Prints the part of the script that has been collected, unless building it has failed. */
 int script_flush(sqlite3_str *text, struct err *e)
 {
     size_t n = (size_t)sqlite3_str_length(text);

@@ -93,6 +93,7 @@ static void append_text(sqlite3_str *out, const struct sql_value *v, int encodin
     sqlite3_str_appendall(out, " AS TEXT)");
 }
 
+/* Appends a SQL expression that gives exactly this value. */
 void append_exact(sqlite3_str *out, const struct sql_value *v, int encoding, sqlite3_stmt *parser)
 {
     switch (v->type) {
@@ -178,6 +179,7 @@ int append_brief(sqlite3_str *out, const struct sql_value *v, struct err *e)
     return rv;
 }
 
+/* Appends a row's key for a person to read, as in "a=1, b=2". */
 int append_brief_key(sqlite3_str *out, const struct row *row, struct err *e)
 {
     const struct db_table *t = row->table;

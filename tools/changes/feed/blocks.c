@@ -44,6 +44,7 @@ static int load(struct blocks *b, uint64_t key, uint8_t *data, struct err *e)
     return rv;
 }
 
+/* Returns a block from the cache, loading it if necessary, and marks it as dirty if the caller is going to write. */
 int blocks_get(struct blocks *b, uint64_t key, enum block_use use, uint8_t **data, struct err *e)
 {
     unsigned place = place_of(key);

@@ -291,6 +291,8 @@ static int merge(const struct round *r, uint64_t since, struct err *e)
     return rv == DUST_OK ? events_end(&f->events, e) : rv;
 }
 
+/* Brings the feed's copies up to date from the databases themselves, at a first start or when the log has been
+ * compacted. */
 int catch_up(struct follower *f, struct err *e)
 {
     struct round r = {.f = f, .options = &f->options->member};

@@ -113,6 +113,7 @@ int events_end(struct events *v, struct err *e)
     return store_piece(v, PIECE_ENDS_PART | PIECE_ENDS_TRANSACTION, e);
 }
 
+/* Deletes the oldest events that are beyond the limits of size or age, and raises the floor past them. */
 int events_trim(struct events *v, uint64_t stored_us, struct err *e)
 {
     struct feed_cursor *floor = &v->progress->floor;

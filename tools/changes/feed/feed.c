@@ -411,6 +411,7 @@ static int start_threads(struct feed *f, struct err *e)
     return errnum == 0 ? DUST_OK : err_sys(e, errnum, "cannot start a thread");
 }
 
+/* Creates the state that the feed shares with its readers, and starts its two threads. */
 int feed_start(const struct feed_options *options, struct feed **out, struct err *e)
 {
     struct feed *f = calloc(1, sizeof *f);

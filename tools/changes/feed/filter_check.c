@@ -130,6 +130,7 @@ static void report(const struct search *s, const char *kind, void (*warn)(void *
     warn(user, text);
 }
 
+/* Warns if the database or a table that a query names is known neither to the member nor to the kept events. */
 void filter_check(
     const struct feed_query *q, uint64_t search_ms, void (*warn)(void *user, const char *text), void *user)
 {

@@ -91,6 +91,7 @@ static int load(struct follower *f, const struct vid *cluster, struct err *e)
     return rv;
 }
 
+/* Connects to the member, opens the feed's store, and loads the state of its last commit. */
 int follower_open(const struct follower_options *options, struct follower **out, struct err *e)
 {
     const struct archiver_options *m = &options->member;
@@ -122,6 +123,7 @@ int follower_open(const struct follower_options *options, struct follower **out,
     return rv == DUST_OK ? load(f, &head.cluster, e) : rv;
 }
 
+/* Frees the follower. Whatever it has not committed to the store is lost. */
 void follower_close(struct follower *f)
 {
     if (f == NULL) {
@@ -148,6 +150,7 @@ int follower_begin(struct follower *f, struct err *e)
     return was_writing ? DUST_OK : feed_store_run(&f->store, SQL_BEGIN_WRITE, 0, 0, e);
 }
 
+/* Commits the copies, the events and the feed's progress in one transaction of the store. */
 int follower_commit(struct follower *f, struct err *e)
 {
     int rv = follower_begin(f, e);
@@ -169,6 +172,8 @@ int follower_commit(struct follower *f, struct err *e)
     if (rv == DUST_OK) {
         rv = feed_store_run(&f->store, SQL_COMMIT, 0, 0, e);
     }
+
+    /* Only what is committed survives a restart, so only now may the member drop its log up to here. */
     f->is_writing = false;
     if (rv == DUST_OK && follower_has_started(f)) {
         atomic_store(f->options->needs_after, f->progress.index);
@@ -231,6 +236,7 @@ static void log_undecodable(struct follower *f, const char *why)
     }
 }
 
+/* Adds the changes of one database to the present event, by comparing the two versions in its shadow. */
 int follower_report_changes(struct follower *f, struct account *a, struct err *e)
 {
     const struct change_sink sink = events_sink(&f->events);
@@ -250,6 +256,7 @@ int follower_report_changes(struct follower *f, struct account *a, struct err *e
     return rv == DUST_OK ? shadow_settle(a->data, e) : rv;
 }
 
+/* Adds the drop of a database to the present event, and deletes the feed's copy of it. */
 int follower_report_drop(struct follower *f, struct account *a, struct err *e)
 {
     const struct change_sink sink = events_sink(&f->events);
@@ -409,6 +416,7 @@ static int follow(struct follower *f, const struct step *step, struct err *e)
     return f->is_catching_up ? DUST_OK : drop_database(f, a, step, e);
 }
 
+/* Reads the next batch of records from the member's log, and follows them one by one. */
 int follower_read(struct follower *f, uint64_t until, size_t *len, struct err *e)
 {
     struct point point = {.at = f->progress.log};
@@ -433,6 +441,7 @@ int follower_read(struct follower *f, uint64_t until, size_t *len, struct err *e
     return rv;
 }
 
+/* Moves the feed's index past log entries that are no transactions, so that the feed does not seem to lag. */
 int follower_note_head(struct follower *f, struct err *e)
 {
     struct node_version head;

@@ -299,6 +299,7 @@ static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
     return rv;
 }
 
+/* Opens a reader on a running feed, at the query's cursor or else at the present end. */
 int feed_reader_open(const struct feed_query *q, struct feed_reader **out, struct err *e)
 {
     struct feed_reader *r = calloc(1, sizeof *r);

@@ -14,10 +14,12 @@ struct job {
     bool has_memory;
 };
 
+/* Sets up a renderer with the form and the filters of a query. */
 int renderer_init(struct renderer *r, const struct feed_query *q, struct err *e)
 {
     bool has_memory = q->database == NULL || (r->database = strdup(q->database)) != NULL;
 
+    /* Build the start of a piece that renames this database, because the filter has to let that through too. */
     if (has_memory && q->database != NULL) {
         has_memory = buffer_append(&r->leaves, (const uint8_t[]){MARK_SCHEMA, MARK_OLD_NAME}, 2) &&
                      json_append_name(&r->leaves, q->database) &&
@@ -297,6 +299,7 @@ static void close_own_event(struct job *j, bool has_error, bool is_last)
     put(j, is_last ? "\",\"more\":false}" : "\",\"more\":true}");
 }
 
+/* Turns one stored piece into the consumer's text, and decides whether an event ends with it. */
 bool render(struct renderer *r, const struct stored_piece *p, struct buffer *out, bool *ends_event)
 {
     bool is_wanted = wants_database(r, p), is_last = (p->flags & PIECE_ENDS_TRANSACTION) != 0;

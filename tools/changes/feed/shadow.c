@@ -199,6 +199,7 @@ int shadow_resize(struct shadow *s, uint64_t size, struct err *e)
     return from < end ? shadow_write(s, from, NULL, (size_t)(end - from), e) : DUST_OK;
 }
 
+/* Writes the pages of one chunk into the copy. */
 int shadow_apply(struct shadow *s, const struct entry *chunk, struct err *e)
 {
     uint8_t page[ENTRY_PAGE_SIZE_MAX];
@@ -220,6 +221,7 @@ int shadow_apply(struct shadow *s, const struct entry *chunk, struct err *e)
     return rv;
 }
 
+/* Makes the present version the only one, by dropping the blocks that were set aside or cut off. */
 int shadow_settle(struct shadow *s, struct err *e)
 {
     /* The old blocks can be in the store only if the cache has written something since the first was set aside. */
@@ -266,6 +268,7 @@ int shadow_keep_chunk(struct shadow *s, uint32_t part, const uint8_t *bytes, siz
     return rv == DUST_OK ? feed_store_step(s->blocks->store, stmt, NULL, e) : rv;
 }
 
+/* Loads and decodes a chunk that was stored earlier, and deletes it and those before it from the store. */
 int shadow_take_chunk(struct shadow *s, uint32_t part, struct buffer *bytes, struct entry *out, struct err *e)
 {
     struct feed_store *store = s->blocks->store;

@@ -139,7 +139,8 @@ static int after_commit(void *user, sqlite3 *db, const char *name, int pages)
     return SQLITE_OK;
 }
 
-/* The file stays the same, so readers that have it open go on. */
+/* Deletes all that the store has, and creates its tables again. The file stays the same, so readers that have it open
+ * go on. */
 int feed_store_empty(struct feed_store *s, struct err *e)
 {
     int rc;
@@ -169,8 +170,9 @@ static int note_format(void *is_ours, int n, char **values, char **names)
     return SQLITE_OK;
 }
 
-/* The file is opened here only if it is new, because closing it would take SQLite's locks from readers in this process. SQLite
- * gives the files beside it the same permissions. */
+/* Opens the store for the feed to write to, and empties it if it is damaged or has another format. The file is opened
+ * here only if it is new, because closing it would take SQLite's locks from readers in this process. SQLite gives the
+ * files beside it the same permissions. */
 int feed_store_create(struct feed_store *s, const char *first_path, struct err *e)
 {
     const char *path = DATA_FILE(first_path, FEED_FILE);
@@ -256,6 +258,7 @@ struct vid column_vid(sqlite3_stmt *stmt, int column)
     return id;
 }
 
+/* Reads how far the feed has come. A new store has no such row, which gives all zeros. */
 int feed_progress_load(struct feed_store *s, struct feed_progress *out, struct err *e)
 {
     sqlite3_stmt *stmt = feed_store_bind(s, SQL_PROGRESS_GET, NULL, 0);

@@ -221,6 +221,7 @@ static void put_start(struct out *o, enum json_mark kind, const char *table, con
     put_mark(o, MARK_NAME_END);
 }
 
+/* Writes one row's insert, update or delete as a JSON object. */
 int json_write_row(struct json_writer *w, const struct row_change *change, struct err *e)
 {
     struct out o = {w, DUST_OK, e};
@@ -256,6 +257,7 @@ static void put_field(struct out *o, const char *field, const char *text)
     put_string(o, text);
 }
 
+/* Writes one change of the schema as a JSON object. */
 int json_write_schema(struct json_writer *w, const struct schema_change *change, struct err *e)
 {
     struct out o = {w, DUST_OK, e};

@@ -35,6 +35,7 @@ static bool take_check(const char **at, uint64_t *out)
     return true;
 }
 
+/* Parses a cursor of the form INDEX, INDEX-CHECK or INDEX-CHECK-PART. */
 int feed_cursor_parse(const char *text, struct feed_cursor *out, struct err *e)
 {
     uint64_t index, check = 0, part = 0;

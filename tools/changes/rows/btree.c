@@ -22,6 +22,7 @@ static unsigned get_be16(const uint8_t *p)
     return (unsigned)p[0] << 8 | p[1];
 }
 
+/* Reads and checks the header of one version of a database. An empty file is valid, and has no pages. */
 int db_file_open(struct db_file *f, const struct db_version *version, struct err *e)
 {
     static const char magic[] = "SQLite format 3";
@@ -70,6 +71,7 @@ void btree_page_free(struct btree_page *p)
     *p = (struct btree_page){.data = NULL};
 }
 
+/* Reads a b-tree page into the buffer of `p`, and checks its header. */
 int btree_page_load(struct btree_page *p, const struct db_file *f, uint32_t number, bool has_rowids, struct err *e)
 {
     int rv;
@@ -138,6 +140,7 @@ static uint32_t local_size(const struct btree_page *p, uint32_t size)
     return filling <= most ? filling : least;
 }
 
+/* Parses cell `i` of a page: its rowid, the part of its record that is on the page, and its first overflow page. */
 int btree_page_cell(const struct btree_page *p, unsigned i, struct btree_cell *out, struct err *e)
 {
     const uint8_t *at = i < p->n_cells ? cell_start(p, i) : NULL, *end = p->data + p->size;
@@ -172,6 +175,7 @@ int btree_page_cell(const struct btree_page *p, unsigned i, struct btree_cell *o
     return DUST_OK;
 }
 
+/* Counts how many cells in a row are the same on two leaves, by comparing their bytes without decoding them. */
 unsigned btree_count_equal_cells(const struct btree_page *a, unsigned i, const struct btree_page *b, unsigned j)
 {
     const uint8_t *a_end = a->data + a->size, *b_end = b->data + b->size;

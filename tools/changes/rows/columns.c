@@ -74,6 +74,7 @@ int column_map_set(struct column_map *m, const struct db_table *before, const st
     return check_layout(m, before, after, e);
 }
 
+/* Decides whether a row has the same values before and after, although the table's columns may have changed. */
 int column_map_compare(
     const struct column_map *m, const struct row *before, const struct row *after, bool *is_equal, struct err *e)
 {

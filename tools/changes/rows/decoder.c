@@ -211,6 +211,7 @@ static int compare_in_new_schema(const struct comparison *c, struct err *e)
     return rv;
 }
 
+/* Finds the pages that differ between two versions, and reports the changes of the schema and the rows in them. */
 int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_version *before,
     const struct db_version *after, const struct written_blocks *written, const struct change_sink *sink, struct err *e)
 {

@@ -45,6 +45,7 @@ static void close_file(const struct open_file *f)
     }
 }
 
+/* Reports the differences between two database files, using a decoder of its own. */
 int compare_files(const char *before, const char *after, unsigned flags, const char *temp_dir,
     const struct change_sink *sink, struct err *e)
 {

@@ -112,6 +112,7 @@ static int make_room(struct marks *m, uint32_t n_pages, struct err *e)
     return DUST_OK;
 }
 
+/* Marks the pages that differ between two versions, and the pages above them in their trees. */
 int marks_set(struct marks *m, const struct db_file *before, const struct db_file *after,
     const struct written_blocks *written, const struct page_parents *parents, struct err *e)
 {

@@ -119,6 +119,7 @@ static int load_start(struct fields *f, struct err *e)
     return payload_read(&r->payload, 0, r->start.data, f->n_bytes, e);
 }
 
+/* Decodes a cell's record into one value for each column of the table. */
 int record_decode(struct record *r, const struct db_table *table, const struct btree_cell *cell, struct err *e)
 {
     struct fields f = {r, cell->local, cell->local_size, 0};
@@ -142,6 +143,8 @@ int record_decode(struct record *r, const struct db_table *table, const struct b
 
         /* A record that was written before ALTER TABLE ADD COLUMN lacks the later fields. */
         values[i] = column->field < n_fields ? fields[column->field] : column->missing;
+
+        /* SQLite stores a whole number in a REAL column as an integer, to save space. */
         if (column->is_real && values[i].type == SQLITE_INTEGER) {
             values[i] = (struct sql_value){.type = SQLITE_FLOAT, .real = (double)values[i].integer};
         }

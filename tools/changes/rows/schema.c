@@ -179,6 +179,7 @@ static int index_objects(struct db_schema *s, struct err *e)
     return DUST_OK;
 }
 
+/* Reads the objects of sqlite_schema straight from its tree, whose root is page 1. */
 int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct page_parents *parents,
     struct db_schema **out, struct err *e)
 {
@@ -301,6 +302,7 @@ static void pair_shadow(const struct db_schema *before, struct schema_object *ne
     }
 }
 
+/* Links each object of the new schema with the one that it was in the old schema. */
 int db_schema_match(struct db_schema *before, struct db_schema *after, const struct db_file *f,
     const struct marks *marks, struct err *e)
 {
@@ -343,7 +345,8 @@ static int report(
     return sink->schema(sink->user, &change, e);
 }
 
-/* An index or a trigger is dropped before its table. */
+/* Reports the objects that were dropped, and then those that were created or changed. An index or a trigger is dropped
+ * before its table. */
 int db_schema_report(const struct db_schema *before, const struct db_schema *after, bool shows_internal,
     const struct change_sink *sink, struct err *e)
 {

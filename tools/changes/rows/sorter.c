@@ -113,6 +113,7 @@ static void sift_down(struct sorter *s, size_t i)
     }
 }
 
+/* Sorts the items in memory or, if they have gone to the file, prepares the merge of its sorted runs. */
 int sorter_sort(struct sorter *s, struct err *e)
 {
     int rv;
@@ -145,6 +146,7 @@ int sorter_sort(struct sorter *s, struct err *e)
     return rv;
 }
 
+/* Gives the next item in sorted order. */
 int sorter_next(struct sorter *s, struct sort_item *out, struct err *e)
 {
     struct sorted_run *run;

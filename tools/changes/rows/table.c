@@ -264,6 +264,7 @@ static int find_defaults(struct definer *d)
     return for_each_row(d, sqlite3_str_finish(sql), take_defaults);
 }
 
+/* Finds a table's columns, key and defaults from its CREATE TABLE statement. */
 int db_table_define_encoded(const char *name, const char *sql, int encoding, struct db_table **out, struct err *e)
 {
     struct definer d = {.table = calloc(1, sizeof *d.table), .sql = sql, .encoding = encoding};

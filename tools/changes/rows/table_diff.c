@@ -366,6 +366,7 @@ static int compare_trees(
     return rv == DUST_OK ? report_other_rowids(d, e) : rv;
 }
 
+/* Compares the two versions of one table, of which either may be missing, and reports the rows that differ. */
 int table_diff_run(struct table_diff *d, const struct table_pair *pair, struct err *e)
 {
     const struct table_side *before = &pair->before, *after = &pair->after;

@@ -52,6 +52,7 @@ static int take_cell(struct tree_walk *w, const struct btree_page *page, unsigne
     return DUST_OK;
 }
 
+/* Moves to the next row in the order of the keys, or clears has_cell at the end. */
 int tree_walk_next(struct tree_walk *w, struct err *e)
 {
     int rv = DUST_OK;
@@ -100,6 +101,7 @@ void tree_walk_skip_equal(struct tree_walk *a, struct tree_walk *b)
     y->next += n;
 }
 
+/* Records the parent of each overflow page of the present row, which is the page that points to it. */
 int tree_walk_adopt_overflow(const struct tree_walk *w, bool is_unchanged, struct err *e)
 {
     uint32_t n = btree_cell_overflow_pages(&w->cell), page = w->cell.overflow;

@@ -63,6 +63,7 @@ static int take_utf16(const uint8_t *text, uint32_t len, int encoding, take_byte
     return n != 0 ? take(user, (const uint8_t *)utf8, n, e) : DUST_OK;
 }
 
+/* Passes a text or blob to `take` piece by piece, converting UTF-16 to UTF-8. */
 int sql_value_read(const struct sql_value *v, take_bytes_fn take, void *user, struct err *e)
 {
     bool is_text = v->type == SQLITE_TEXT;
@@ -77,6 +78,8 @@ int sql_value_read(const struct sql_value *v, take_bytes_fn take, void *user, st
         if (rv != DUST_OK) {
             break;
         }
+
+        /* Shorten the piece if it would end inside a character. */
         len = is_text && at + len < v->size ? whole_characters(piece, len, v->encoding) : len;
         rv = is_text && v->encoding != SQLITE_UTF8 ? take_utf16(piece, len, v->encoding, take, user, e)
                                                    : take(user, piece, len, e);
@@ -141,11 +144,13 @@ static int compare_by_hash(const struct sql_value *const both[2], bool *is_equal
     return rv;
 }
 
+/* Compares two values for equality, reading long ones piece by piece. */
 int sql_value_compare(const struct sql_value *a, const struct sql_value *b, bool *is_equal, struct err *e)
 {
     uint8_t spare[2][PIECE_SIZE];
     int rv = DUST_OK;
 
+    /* Equal texts in different encodings have different bytes. */
     if (a->type == SQLITE_TEXT && b->type == SQLITE_TEXT && a->encoding != b->encoding) {
         return compare_by_hash((const struct sql_value *const[]){a, b}, is_equal, e);
     }

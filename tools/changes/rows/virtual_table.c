@@ -94,6 +94,7 @@ static struct token option_value(const struct virtual_table *v, const char *opti
     return value;
 }
 
+/* Finds the module in a CREATE VIRTUAL TABLE statement and, for a full-text table, where its content is kept. */
 struct virtual_table virtual_table_parse(const char *sql)
 {
     struct token t = first_token(sql), content;
@@ -151,6 +152,7 @@ static bool has_shape(const char *sql, const char *shape)
     return true;
 }
 
+/* Decides whether a table is a shadow table of a virtual table, and whether it holds the content or the index. */
 enum table_role virtual_table_role(const char *virtual_name, const char *virtual_sql, const char *name, const char *sql)
 {
     size_t n = strlen(virtual_name);

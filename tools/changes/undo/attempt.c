@@ -193,6 +193,7 @@ void attempt_insert(struct attempt *a, const char *about, const char *format, ..
     }
 }
 
+/* Creates a table or another object of the schema from its stored SQL. */
 void attempt_create(struct attempt *a, const struct db_object *o)
 {
     sqlite3_str *condition;
@@ -243,6 +244,7 @@ void attempt_drop_temp_tables(struct attempt *a)
 
 /* ---- conflicts ---- */
 
+/* Counts a conflict, and keeps its text if it is one of the first. */
 void conflict(struct attempt *a, const char *format, ...)
 {
     uint64_t i = a->outcome->n_conflicts++;

@@ -40,6 +40,7 @@ static void read_collations(struct row_layout *s, struct attempt *a, sqlite3 *db
     }
 }
 
+/* Fills in a table's layout: its columns' names and collations, and a name for its rowid. */
 bool row_layout_set(
     struct row_layout *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names)
 {
@@ -192,6 +193,7 @@ static void append_pattern(sqlite3_str *out, struct attempt *a, const struct row
     }
 }
 
+/* Builds a piece of SQL by filling in `pattern` for each column of a set, with `separator` in between. */
 const char *row_layout_join(struct attempt *a, const struct row_layout *s, enum column_set set,
     const struct row_layout *target, const char *pattern, const char *separator)
 {

@@ -89,6 +89,7 @@ void undo_free(struct undo *u)
     changeset_free(&u->set);
 }
 
+/* Decides whether the transaction has changed anything that an undo would reverse. */
 bool undo_has_work(const struct undo *u)
 {
     const struct changeset *c = &u->set;
@@ -415,6 +416,7 @@ int undo_set_up(sqlite3 *db, struct err *e)
     return DUST_OK;
 }
 
+/* Runs the undo's statements in the caller's transaction, and collects the conflicts. */
 int undo_write(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcome *out, struct err *e)
 {
     struct attempt a = {
@@ -448,6 +450,7 @@ static void try_out(struct undo *u, sqlite3 *db, struct undo_outcome *out)
     sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
 }
 
+/* Prints the undo as a SQL script, after trying it out to find the conflicts that there are already. */
 int undo_print(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcome *out, struct err *e)
 {
     struct undo_outcome unused;

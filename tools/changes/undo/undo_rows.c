@@ -259,6 +259,8 @@ static void take_out(struct table_undo *w)
     attempt_run(a, "DELETE FROM %s WHERE n IN (SELECT n FROM %s WHERE state != " DONE ")", w->old_rows, w->now_rows);
 }
 
+/* The first half of a table's undo, steps 1 and 2 above: stages its rows, and deletes those that are to go or
+ * change. */
 void undo_rows_take_out(struct table_undo *w, struct attempt *a, const struct changed_table *t)
 {
     const struct db_object *whole = t->stored->owner != NULL ? t->stored->owner : t->stored;
@@ -443,11 +445,13 @@ static void insert_rows(const struct table_undo *w)
     report(w, w->old_rows, &w->old, DONE);
 }
 
+/* The second half of a table's undo, steps 3 and 4 above: inserts the rows that are to come back. */
 void undo_rows_put_back(struct table_undo *w)
 {
     const struct changed_table *t = w->table;
 
     if (w->is_staged && !t->is_dropped) {
+        /* SQLite has put rows of its own into this table, which would be in the way. */
         if (table_is_prefilled(t)) {
             attempt_change(w->attempt, "DELETE FROM %s", w->name);
         }

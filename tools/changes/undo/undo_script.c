@@ -115,6 +115,7 @@ void undo_script_begin(struct attempt *a, const struct undo_outcome *known)
     expect_same_trigger_order(a);
 }
 
+/* Prints the end of the script: the verdict on all checks, and the COMMIT that depends on it. */
 void undo_script_end(struct attempt *a, const struct undo_outcome *known)
 {
     /* If SQLite has rolled back on the way, the table is gone. The verdict then finds an empty one, and fails. */

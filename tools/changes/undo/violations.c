@@ -100,6 +100,7 @@ static int collect_old(const struct changeset *c, const struct db_object *o, str
     return rv;
 }
 
+/* Collects the foreign key violations that the old version had already, so that they are not blamed on the undo. */
 int violations_of_old_version(const struct changeset *c, sqlite3_stmt **out, struct err *e)
 {
     if (sqlite3_exec(c->to_db, "CREATE TEMP TABLE dust_violations(child, parent, source)", NULL, NULL, NULL) !=
@@ -165,6 +166,7 @@ static bool needs_check(struct attempt *a, const struct db_object *o)
            (objects_twin(&a->set->to, o) == NULL || !is_mismatched(a->set->to_db, o->name));
 }
 
+/* Chooses the tables whose foreign keys the undo may break, and collects the violations that they have without it. */
 void violations_before(struct violations *v, struct attempt *a, const struct db_objects *now)
 {
     bool *is_checked = attempt_alloc(a, now->n * sizeof(bool));
@@ -187,7 +189,8 @@ void violations_before(struct violations *v, struct attempt *a, const struct db_
     }
 }
 
-/* No violation is reported after another conflict, because rows are then missing that the undo would have put back. */
+/* Adds a conflict for each foreign key violation that the undo has caused. No violation is reported after another
+ * conflict, because rows are then missing that the undo would have put back. */
 void violations_after(const struct violations *v)
 {
     struct attempt *a = v->attempt;

@@ -203,7 +203,8 @@ static void drop_last_message(struct filling *f)
     b->n--;
 }
 
-/* After an error the whole messages are kept. The next batch meets the error again, if it lasts. */
+/* Builds the next request's body from the transactions that follow r->after in the feed. After an error the whole
+ * messages are kept. The next batch meets the error again, if it lasts. */
 int batch_fill(struct batch *b, const struct batch_request *r, unsigned wait_ms, struct err *e)
 {
     struct filling f = {.b = b, .r = r};

@@ -43,6 +43,7 @@ void body_truncate(struct body *b, uint64_t size)
     }
 }
 
+/* Copies a range of the body, whose first HEAD_SIZE bytes are in memory and the rest in the file. */
 int body_read(const struct body *b, uint64_t offset, void *out, size_t len, struct err *e)
 {
     size_t done = 0;

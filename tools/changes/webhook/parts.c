@@ -201,6 +201,7 @@ static int put_events(struct parts *p, struct scanner *s, uint64_t n, struct err
     return copy(p, s->b, from, s->at < s->end ? s->at - 1 : s->end, e);
 }
 
+/* Builds the next request from as many of the message's remaining events as fit. */
 int parts_cut(struct parts *p, const struct batch *b, const struct batch_request *r, struct err *e)
 {
     struct scanner s = scanner_at(b, r, p->done_len);
@@ -213,6 +214,8 @@ int parts_cut(struct parts *p, const struct batch *b, const struct batch_request
     if (choose_events(p, b, r, e) != DUST_OK) {
         return e->code;
     }
+
+    /* A receiver that takes only whole indexes gets all events in one part. Otherwise each event is a part. */
     per_part = p->has_whole_index ? p->n : 1;
     for (uint64_t offset = p->done; offset < p->done + p->n; offset += per_part) {
         if (put_head(p, b, offset, per_part, e) != DUST_OK || put_events(p, &s, per_part, e) != DUST_OK) {

@@ -48,6 +48,7 @@ static uint32_t measure_lag_s(struct watch *w, const struct election *el)
     return time_us < now_us ? (uint32_t)((now_us - time_us) / 1000000) : 0;
 }
 
+/* Reports the webhook's state and lag to the member, once in REPORT_MS. */
 void watch_tick(struct watch *w, const struct election *el)
 {
     struct feed_report r = {.kind = KIND_WEBHOOK};

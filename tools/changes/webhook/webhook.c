@@ -190,7 +190,8 @@ static int send_request(struct webhook *w, struct http_client_request r, struct 
     return w->options.http->send(w->client, &r, e);
 }
 
-/* This is a size_probe. The padding comes first, because a parser may stop reading at the end of the value. */
+/* Sends an empty payload that is padded to `size` bytes, to see whether the receiver takes that much. The padding comes
+ * first, because a parser may stop reading at the end of the value. */
 static uint32_t send_probe(void *user, uint64_t size)
 {
     struct webhook *w = user;
@@ -609,6 +610,7 @@ static void free_webhook(struct webhook *w)
     free(w);
 }
 
+/* Creates the webhook's HTTP client, and starts its thread. */
 int webhook_start(const struct webhook_options *options, struct webhook **out, struct err *e)
 {
     struct webhook *w = calloc(1, sizeof *w);
@@ -619,6 +621,9 @@ int webhook_start(const struct webhook_options *options, struct webhook **out, s
     }
     w->options = *options;
     data_dir(w->dir, sizeof w->dir, options->path);
+
+    /* Note the feed's end before returning, so that no later commit is missed. This fails if the feed is still
+     * starting. */
     (void)find_cursor(w, NULL, &w->start, e);
     w->batch.body.dir = w->parts.body.dir = w->dir;
     w->watch.path = options->path;
