@@ -153,6 +153,7 @@ static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, 
     return rv >= 0;
 }
 
+/* Reads the certificate and its key, and makes them the pair that new handshakes get. */
 bool certificate_load(const struct server *s, char error[HTTP_ERROR_MAX])
 {
     struct pair *p = calloc(1, sizeof *p), *old = atomic_load(&current);

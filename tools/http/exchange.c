@@ -51,6 +51,7 @@ static const char *without_host(const char *target)
     return path != NULL ? path : "/";
 }
 
+/* Creates the state of a request when its first line has arrived. */
 void *exchange_begin(void *server, const char *target, struct MHD_Connection *connection)
 {
     struct exchange *x = calloc(1, sizeof *x);
@@ -176,6 +177,7 @@ static enum MHD_Result take_body(struct exchange *x, const char *data, size_t si
     return MHD_YES;
 }
 
+/* Takes the next part of a request, and runs the route's handler once the request is complete. */
 enum MHD_Result exchange_step(void *server, struct MHD_Connection *connection, const char *path, const char *method,
     const char *version, const char *data, size_t *size, void **state)
 {
@@ -220,6 +222,7 @@ static void discard_input(const struct http_request *r)
     }
 }
 
+/* Counts a request that has ended in any way, and frees its state. */
 void exchange_end(void *server, struct MHD_Connection *connection, void **state, enum MHD_RequestTerminationCode why)
 {
     struct exchange *x = *state;

@@ -161,6 +161,7 @@ static struct MHD_Daemon *start_daemon(struct server *s, int fd)
         MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED, exchange_end, s, MHD_OPTION_END);
 }
 
+/* Loads the certificate if there is one, opens the socket, and starts libmicrohttpd on it. */
 struct listener *listener_start(struct server *s, char error[HTTP_ERROR_MAX])
 {
     struct listener *l = calloc(1, sizeof *l);

@@ -157,6 +157,8 @@ static void admit_database(const struct route *route, struct http_request *r, si
     }
 }
 
+/* Finds a request's route, and makes the checks that come before its body: readiness, origin, parameters and
+ * permissions. */
 const struct route *routes_admit(struct http_request *r)
 {
     size_t name_size = 0;

@@ -109,6 +109,7 @@ static bool open_backup(struct http_request *r, bool sql, bool wal, struct strea
     return rc == SQLITE_EMPTY && open_vacuumed(r, level, wal, out); /* that gives it a first page */
 }
 
+/* Answers GET /db/backup with a stream of the database, in the format that the parameters ask for. */
 void backup_get(struct http_request *r)
 {
     const char *format = param_text(r, "fmt");
@@ -121,6 +122,8 @@ void backup_get(struct http_request *r)
         reply_error(r, 500, "invalid backup format");
         return;
     }
+
+    /* Without a leader the backup may lack commits, which the client is told in a header. */
     if (param_flag(r, "noleader") && !ask_if_behind_log(r, warning)) {
         return;
     }

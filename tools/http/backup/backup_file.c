@@ -95,6 +95,7 @@ static int take_number(void *out, int n, char **values, char **names)
     return 0;
 }
 
+/* Makes a stream that gives the pages of the session's read transaction as a SQLite file. */
 int backup_file_of_member(struct server *server, struct session *s, bool wal, struct stream *out)
 {
     sqlite3 *db = session_db(s);

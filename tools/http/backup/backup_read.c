@@ -5,6 +5,7 @@
 
 #define LEADER_WAIT_MS 5000u /* enough for an election */
 
+/* Takes a session and begins a read transaction in it, or replies why that is not possible. */
 struct session *backup_read_begin(struct http_request *r, enum level level)
 {
     uint64_t wait_ms = param_ms(r, "timeout", LEADER_WAIT_MS);

@@ -219,6 +219,7 @@ static void dump_done(void *ctx)
     session_give(s);
 }
 
+/* Makes a stream that gives the database, or some of its tables, as SQL text. */
 int backup_sql(struct server *server, struct session *s, const char *tables, struct stream *out)
 {
     struct dump *d = malloc(sizeof *d);

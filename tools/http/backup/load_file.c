@@ -162,6 +162,7 @@ static bool replace(struct http_request *r, struct session *s, sqlite3 *source, 
     return rc == SQLITE_OK;
 }
 
+/* Checks an uploaded SQLite file, and replaces the database's content with it. */
 bool load_file(struct http_request *r, unsigned otherwise)
 {
     uint8_t header[HEADER_BYTES];
@@ -173,6 +174,8 @@ bool load_file(struct http_request *r, unsigned otherwise)
     if (!prepare_header(r, header) || (s = session_take(r, SESSION_WRITE, LEVEL_LOCAL)) == NULL) {
         return false;
     }
+
+    /* The next line changes a setting, so the session must not serve another request. */
     session_discard(s);
     /* This has SQLite ignore errors in the schema that is being replaced. */
     sqlite3_db_config(session_db(s), SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);

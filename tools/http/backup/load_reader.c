@@ -119,6 +119,7 @@ static uint64_t count_lines(const char *from, const char *to)
     return n;
 }
 
+/* Finds the next statement of the file, reading more until it is whole. */
 int reader_next(struct reader *in, const char **sql)
 {
     bool at_end = false;

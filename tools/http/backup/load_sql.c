@@ -274,6 +274,7 @@ static void run_all(struct load *l, struct reader *in, const struct http_request
     }
 }
 
+/* Runs the statements of an uploaded SQL file, and records in *out how that has ended. */
 bool load_sql(struct http_request *r, struct load_outcome *out)
 {
     const struct http_options *options = &r->server->options;

@@ -119,6 +119,7 @@ static void for_each_row(struct survey *s, const char *sql, void (*look)(struct 
     sqlite3_finalize(rows);
 }
 
+/* Collects and logs a warning for each thing that the loaded schema needs and this SQLite lacks. */
 void load_warnings_init(struct load_warnings *w, struct http_database *d)
 {
     struct server *server = d->server;

@@ -49,8 +49,10 @@ static bool check_tables(struct http_request *r, const struct feed_query *q)
     return r->status == 0;
 }
 
+/* Answers a request for the change feed: builds the query from the parameters, and streams the events. */
 void changes_get(struct http_request *r)
 {
+    /* The first call only counts the tables. */
     size_t n = param_texts(r, "table", NULL, 0);
     const char **tables = (const char **)calloc(n + 1, sizeof *tables);
     struct feed_query q = {.path = r->server->path, .form = FORM_OWN, .tables = tables, .n_tables = n};

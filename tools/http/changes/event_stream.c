@@ -333,6 +333,7 @@ static int stream_open(struct event_stream *s, const struct http_request *r, con
     return rv == DUST_AGAIN || s->text.len > head ? DUST_OK : rv;
 }
 
+/* Opens a reader of the feed, and replies with a stream of server-sent events from it. */
 void event_stream_reply(struct http_request *r, const struct feed_query *q)
 {
     uint64_t idle_ms = r->server->options.idle_ms;

@@ -23,6 +23,7 @@
 
 /* ---- the members' URLs ---- */
 
+/* Publishes this server's URL to the other members, or an empty one while it is stopping. */
 void cluster_announce(struct server *server)
 {
     static bool complained;
@@ -47,6 +48,7 @@ void cluster_announce(struct server *server)
     session_give(s);
 }
 
+/* Looks up the URL of the leader's HTTP server, if the leader is another member. */
 bool cluster_leader_url(struct server *server, char out[SERVER_URL_MAX])
 {
     static const char sql[] = "SELECT http FROM temp.dust_members WHERE is_leader AND NOT is_self";
@@ -178,6 +180,7 @@ static int compare_ids(const void *a, const void *b)
     return strcmp(field_text(*(json_object *const *)a, "id"), field_text(*(json_object *const *)b, "id"));
 }
 
+/* Answers GET /nodes with the voters or, if asked, with all members. */
 void cluster_nodes(struct http_request *r)
 {
     const char *version = param_text(r, "ver");
@@ -214,6 +217,7 @@ void cluster_nodes(struct http_request *r)
     reply_json(r, 200, result);
 }
 
+/* Answers /leader: GET describes the leader, and POST moves the leadership. */
 void cluster_leader(struct http_request *r)
 {
     const json_object *leader;
@@ -267,8 +271,8 @@ static bool check_status(struct http_request *r)
     return ok;
 }
 
-/* The probe is that of `dust ready`. It confirms a linearizable read, which is also what `sync` asks for. So `sync`
- * only waits longer. */
+/* Answers GET /readyz, waiting up to `timeout` for the member to be ready. The probe is that of `dust ready`. It
+ * confirms a linearizable read, which is also what `sync` asks for. So `sync` only waits longer. */
 void cluster_readyz(struct http_request *r)
 {
     bool sync = param_flag(r, "sync");

@@ -179,6 +179,7 @@ static void transfer_to(struct http_request *r, const json_object *member)
     }
 }
 
+/* Answers POST /leader: moves the leadership to the member that the body names, or else to the best successor. */
 void cluster_transfer(struct http_request *r)
 {
     const char *type = request_header(r, "Content-Type");
@@ -204,6 +205,7 @@ void cluster_transfer(struct http_request *r)
 
 /* ---- the others ---- */
 
+/* Answers /remove: takes the member that the body names out of the cluster. */
 void cluster_remove(struct http_request *r)
 {
     char problem[JSON_PROBLEM_MAX];

@@ -63,6 +63,7 @@ void put_text(json_object *object, const char *key, const char *value)
     put(object, key, json_object_new_string(value));
 }
 
+/* Adds a duration to a JSON object, written as Go writes it. */
 void put_duration(json_object *object, const char *key, int64_t ms)
 {
     long long minutes = ms / 60000;
@@ -208,6 +209,7 @@ static bool read_parts(struct session *s, unsigned parts, struct view *v, char e
     return true;
 }
 
+/* Reads the chosen parts of the member's state into `v`, with a stale read, which needs no leader. */
 bool view_read(struct http_request *r, unsigned parts, struct view *v)
 {
     struct session *s = session_take(r, SESSION_OWN, LEVEL_STALE);
@@ -227,6 +229,7 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
     return ok;
 }
 
+/* Releases every part of a view, and leaves it empty. */
 void view_free(struct view *v)
 {
     json_object_put(v->status);

@@ -561,6 +561,7 @@ static void write_page(FILE *f, const struct server *server, struct view *v)
     write_server(f, server);
 }
 
+/* Answers GET /metrics with the page for Prometheus, which is built in memory first. */
 void metrics_get_page(struct http_request *r)
 {
     char *text = NULL;

@@ -264,6 +264,7 @@ static json_object *select_part(json_object *root, const char *key)
     return part != NULL ? json_object_get(part) : json_object_new_object();
 }
 
+/* Answers GET /status with the member's state as JSON, or with the part of it that `key` names. */
 void status_get(struct http_request *r)
 {
     const char *key = param_text(r, "key");
@@ -286,6 +287,8 @@ void status_get(struct http_request *r)
     } else {
         add_starting(root, r->server);
     }
+
+    /* A status is set only if one of the steps above has replied with an error. */
     if (r->status == 0) {
         reply_json(r, status, key != NULL && key[0] != '\0' ? select_part(root, key) : json_object_get(root));
     }

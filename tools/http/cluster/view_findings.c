@@ -34,6 +34,7 @@ void view_examine(struct view *v, const struct server *server, struct findings *
     server->options.examine_files(path, first, field_int(v->status, "id"), out);
 }
 
+/* Runs the doctor's checks on a view, and returns the findings as a JSON array. */
 json_object *view_findings(struct view *v, const struct server *server)
 {
     struct findings found = {.n = 0};

@@ -127,7 +127,8 @@ bool access_check_origin(struct http_request *r)
     return r->status == 0;
 }
 
-/* A browser forgets its login at a 401, and asks for it again. So the console is told 403 if the login is good. */
+/* Returns whether the request's user has all of these permissions, and replies if not. A browser forgets its login at a
+ * 401, and asks for it again. So the console is told 403 if the login is good. */
 bool access_check_permissions(struct http_request *r, unsigned needed)
 {
     const char *sender = request_header(r, "X-Requested-With");
@@ -163,6 +164,7 @@ static const char *allowed_origin(const struct http_request *r)
     return is_listed(list, origin) ? origin : NULL;
 }
 
+/* Adds the headers that tell a browser which pages may call the server, and that it has to log in. */
 void access_add_headers(struct http_request *r)
 {
     const char *origin = allowed_origin(r);

@@ -156,6 +156,7 @@ static int unpack(struct unpacker *u, struct http_request *r, struct spool *to, 
     return 0;
 }
 
+/* Unpacks a gzip upload into a new spool, which then becomes the request's body. */
 bool gzip_unpack_body(struct http_request *r, uint64_t limit)
 {
     struct unpacker *u = calloc(1, sizeof *u);

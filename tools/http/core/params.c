@@ -94,6 +94,7 @@ static bool is_integer(const char *text)
     return *digits != '\0' && digits[strspn(digits, "0123456789")] == '\0' && errno == 0;
 }
 
+/* Refuses a request with a malformed duration, integer or `q`, before any handler runs. */
 bool params_check(struct http_request *r)
 {
     static const char *const durations[] = {"timeout", "freshness", "db_timeout", "linearizable_timeout"};

@@ -63,6 +63,7 @@ static bool is_from_event_source(const struct http_request *r)
     return accept != NULL && strcasestr(accept, TYPE_EVENTS) != NULL;
 }
 
+/* Replies with an error status and a formatted line of text. */
 void reply_error(struct http_request *r, unsigned status, const char *format, ...)
 {
     char text[2 * HTTP_ERROR_MAX];
@@ -72,6 +73,8 @@ void reply_error(struct http_request *r, unsigned status, const char *format, ..
     va_start(ap, format);
     vsnprintf(text, sizeof text, format, ap);
     va_end(ap);
+
+    /* An EventSource gives up for good at a 503, so it gets a 200 that tells it to retry. */
     if (status == MHD_HTTP_SERVICE_UNAVAILABLE && is_from_event_source(r)) {
         char retry[RETRY_TEXT_MAX];
 

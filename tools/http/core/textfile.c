@@ -10,6 +10,7 @@
 
 #define TEXT_MAX ((size_t)4 << 20)
 
+/* Reads a whole text file of at most TEXT_MAX bytes into a new string. */
 char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX])
 {
     FILE *file = fopen(path, "re");

@@ -175,6 +175,7 @@ struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
     return users_parse(textfile_read("--auth", path, error), path, error);
 }
 
+/* Reads the users file again, and swaps the new list in if it is valid. */
 bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_MAX])
 {
     struct users *fresh = users_parse(textfile_read_again("--auth", path, error), path, error);
@@ -230,6 +231,7 @@ static bool digest_of_login(const char *authorization, unsigned char digest[DIGE
     return rv == 0;
 }
 
+/* Returns the permissions of a request: those that everyone has, and those of the user whose login matches. */
 unsigned users_permissions(struct users *users, const char *authorization)
 {
     unsigned char digest[DIGEST_SIZE];

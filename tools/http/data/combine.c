@@ -194,6 +194,7 @@ static void lead(struct http_database *d, struct waiting_insert *leader)
     }
 }
 
+/* Lets an insert run alone if there is room. Otherwise it waits to be combined with others, perhaps as their leader. */
 enum combined combine_begin(struct http_database *d, struct insert *insert)
 {
     struct waiting_insert w = {.insert = insert, .state = WAITING, .result = COMBINED_ALONE};

@@ -313,6 +313,7 @@ void data_request(struct http_request *r)
     body_free(&body);
 }
 
+/* Answers /db/sql, where rqlite shows how it rewrites SQL. dust rewrites nothing, so both texts are the same. */
 void data_sql(struct http_request *r)
 {
     struct output out = {.pretty = param_flag(r, "pretty")};

@@ -117,6 +117,8 @@ static void refuse(struct http_request *r, const struct body *body, const char *
     results_reply(r, &out);
 }
 
+/* Refuses a request with a forbidden PRAGMA, or with one that turns foreign keys off where that would have no
+ * effect. */
 bool pragmas_check(struct http_request *r, const struct body *body)
 {
     struct findings f;

@@ -194,6 +194,7 @@ static void *run(void *arg)
 
 /* ---- for the server ---- */
 
+/* Creates a database's queue, and starts the thread that writes it. */
 struct queue *queue_new(struct http_database *d)
 {
     struct queue *q = calloc(1, sizeof *q);
@@ -205,6 +206,8 @@ struct queue *queue_new(struct http_database *d)
     q->served = d;
     q->leave_blocker = -1;
     q->deadline_ms = UINT64_MAX;
+
+    /* An added database may have had a queue before, so the numbers given out so far count as written. */
     q->last_written = d->id != 0 ? atomic_load(&d->server->data.sequence_number) : 0;
     pthread_mutex_init(&q->mutex, NULL);
     cond_init_monotonic(&q->added);
@@ -344,6 +347,7 @@ static enum queue_answer await_written(struct queue *q, struct entry *e, uint64_
     return receipt->error[0] != '\0' ? QUEUE_FAILED : QUEUE_ACCEPTED;
 }
 
+/* Appends a request to the queue, waiting briefly for room, and then for its commit if the client asks for that. */
 enum queue_answer queue_add(
     struct queue *q, struct body *body, struct queue_options options, struct queue_receipt *receipt)
 {
@@ -355,6 +359,8 @@ enum queue_answer queue_add(
         return QUEUE_FULL;
     }
     *e = (struct entry){.body = *body, .statement_ms = options.statement_ms};
+
+    /* A single statement is atomic anyway, so it needs no transaction of its own and can share one. */
     e->transaction = options.transaction && has_several_statements(body);
     e->may_share = !e->transaction && only_changes_rows(body);
     receipt->error[0] = '\0';

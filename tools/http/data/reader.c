@@ -274,6 +274,7 @@ static bool take_snapshot(struct reader *rd, struct http_request *r)
     return rc == SQLITE_OK;
 }
 
+/* Runs a request that only reads, and replies with its results: at once if they are short, or else as a stream. */
 void reader_reply(struct http_request *r, struct body *body, const struct read_options *options)
 {
     struct reader *rd = calloc(1, sizeof *rd);

@@ -598,6 +598,7 @@ static int lock_wait_ms(const struct write_job *job)
     return (int)(left < ELECTION_WAIT_MS ? left : ELECTION_WAIT_MS);
 }
 
+/* Runs the job's statements through the states of writer.h, until they are committed or have failed. */
 void writer_run(struct write_job *job)
 {
     struct server *server = job->patience.server;
@@ -621,6 +622,8 @@ void writer_run(struct write_job *job)
         advance(&w);
     }
     sqlite3_busy_timeout(w.db, (int)server->options.statement_ms);
+
+    /* Store only what this request has changed, so that it does not put an old value over another request's. */
     if (w.at.last_insert_id != earlier_id) {
         atomic_store(&d->last_insert_id, w.at.last_insert_id);
     }

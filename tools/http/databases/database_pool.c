@@ -279,6 +279,7 @@ static bool look_up(struct http_request *r, struct found *found)
     return r->status == 0;
 }
 
+/* Gives the request the added database that it names: one that is open already, or else one that is looked up. */
 bool database_pool_take(struct http_request *r)
 {
     struct http_database *known = take_known(r->server->database_pool, r->database);
@@ -323,6 +324,7 @@ void database_pool_forget(struct database_pool *all, uint64_t id)
 
 /* ---- for the server ---- */
 
+/* Creates an empty pool, whose size follows from the process's limit on open files. */
 struct database_pool *database_pool_new(struct server *server)
 {
     struct database_pool *all = calloc(1, sizeof *all);

@@ -201,6 +201,7 @@ static void drop(struct http_request *r, uint64_t id)
     database_pool_forget(r->server->database_pool, id);
 }
 
+/* Answers PUT /NAME/db, which creates a database unless it exists, and DELETE, which drops it. */
 void databases_change(struct http_request *r)
 {
     bool drops = strcmp(r->method, "DELETE") == 0;

@@ -13,6 +13,7 @@ static void copy_column(char *out, size_t size, sqlite3_stmt *stmt, int column)
     snprintf(out, size, "%s", text != NULL ? (const char *)text : "");
 }
 
+/* Looks up the request's database by name in this member's own list, which may be behind the leader's. */
 bool lookup_here(struct http_request *r, struct found *out)
 {
     static const char sql[] = "SELECT id, path, state, error FROM temp.dust_databases WHERE name = ?";

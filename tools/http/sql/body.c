@@ -339,6 +339,7 @@ bool body_is_object(const char *text)
     return first_character(text) == '{';
 }
 
+/* Parses a JSON body, and copies its statements and their parameters into `b`. */
 unsigned body_from_json(
     struct body *b, const char *text, size_t n, struct json_limits limits, char error[BODY_ERROR_MAX])
 {
@@ -382,6 +383,7 @@ unsigned body_from_json(
     return status;
 }
 
+/* Makes a body of one item from plain SQL text. */
 unsigned body_from_sql(struct body *b, const char *sql, size_t n, char error[BODY_ERROR_MAX])
 {
     size_t valid = utf8_valid_size(sql, n);

@@ -58,6 +58,7 @@ bool member_lost_leader(struct server *server, struct session *s)
     return is_recent(&server->data.leader_missed_ms, ELECTION_WAIT_MS) && !member_has_leader(server, s);
 }
 
+/* Returns whether the member has a leader, polling for one for up to ELECTION_WAIT_MS. */
 bool member_await_leader(struct server *server)
 {
     uint64_t until = clock_ms() + ELECTION_WAIT_MS;

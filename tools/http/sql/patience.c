@@ -19,6 +19,7 @@ static bool is_failure_of_member(int code)
            code == SQLITE_NOMEM || code == SQLITE_CORRUPT;
 }
 
+/* Decides whether a write that was rolled back runs again, and pauses first if it does. */
 bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
 {
     const struct http_database *d = session_served(p->session);
@@ -52,6 +53,7 @@ bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
     return true;
 }
 
+/* Finds out whether a commit with an unknown outcome has taken effect, asking again while that is pending. */
 enum outcome patience_outcome(struct patience *p)
 {
     char id[TRANSACTION_ID_MAX];

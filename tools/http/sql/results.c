@@ -31,6 +31,7 @@ void results_put_time(struct output *o, uint64_t since_us)
     output_real(o, (double)(us > 0 ? us : 1) / US_PER_SECOND);
 }
 
+/* Closes the array of results, and ends the response with the fields of the summary. */
 void results_end(struct output *o, struct summary summary)
 {
     output_close(o, ']');

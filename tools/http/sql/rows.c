@@ -252,11 +252,13 @@ static int next_row(struct rows *r)
     return rc;
 }
 
+/* Writes rows until the output is full or the statement ends, going on where the last call has stopped. */
 int rows_write(struct rows *r)
 {
     int rc = SQLITE_ROW;
 
     while (rc == SQLITE_ROW && !output_full(r->out)) {
+        /* The last text or blob has not been written completely yet. */
         if (r->part != NULL) {
             r->done = r->part(r->out, r->bytes, r->size, r->done);
             r->part = r->done < r->size ? r->part : NULL;

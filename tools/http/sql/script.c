@@ -103,6 +103,7 @@ static int prepare(struct session *session, const char *sql, int n, sqlite3_stmt
     return rc;
 }
 
+/* Gives the script's next statement with its parameters bound, reusing a prepared one if the session has it. */
 int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, char error[HTTP_ERROR_MAX])
 {
     size_t left = s->item->size - (size_t)(s->sql - s->item->sql);

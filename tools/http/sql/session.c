@@ -174,6 +174,7 @@ static void return_to_pool(struct sessions *all, enum session_kind kind, struct 
     pthread_mutex_unlock(&all->mutex);
 }
 
+/* Takes a session from the pool of its kind or opens a new one, and waits up to WAIT_MS if all are in use. */
 struct session *session_take_for_server(
     struct http_database *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
 {
@@ -238,6 +239,7 @@ struct session *session_take_of(
     return s;
 }
 
+/* Rolls back what the request has left open, and returns the session to its pool. */
 void session_give(struct session *s)
 {
     struct sessions *all;
@@ -291,6 +293,7 @@ static void set_or_discard(struct session *s, const char *pragma)
     sqlite3_finalize(stmt);
 }
 
+/* Sets the consistency of the session's reads. It runs a PRAGMA only for a value that changes. */
 void session_set_level(struct session *s, enum level level, uint64_t freshness_ms)
 {
     static const char *const names[] = {"stale", "local", "fresh", "linearizable"};
@@ -380,6 +383,7 @@ static void add_cause(struct session *s, const char *cause)
     }
 }
 
+/* Returns the connection's last error, with the cause added where SQLite's text does not give it. */
 const char *session_error(struct session *s)
 {
     int code = sqlite3_errcode(s->db) & 0xff;
@@ -428,6 +432,7 @@ bool sessions_are_in_use(struct sessions *all)
     return in_use;
 }
 
+/* Closes the sessions of a database, which must all be idle, and frees their pools. */
 void sessions_free(struct sessions *all)
 {
     if (all == NULL) {

@@ -31,6 +31,7 @@ static void format(const struct tm *t, const char *fraction, size_t digits, cons
         t->tm_hour, t->tm_min, t->tm_sec, digits > 0 ? "." : "", (int)digits, fraction, zone);
 }
 
+/* Parses a date in one of SQLite's text forms, and writes it as RFC 3339. */
 bool date_from_text(const char *text, size_t n, char out[DATE_MAX])
 {
     const char *p = text, *fraction = "", *zone;
@@ -66,6 +67,7 @@ bool date_from_text(const char *text, size_t n, char out[DATE_MAX])
     return true;
 }
 
+/* Writes a Unix time, in seconds or milliseconds, as RFC 3339. */
 bool date_from_integer(int64_t value, char out[DATE_MAX])
 {
     bool in_ms = value > SECONDS_MAX || value < -SECONDS_MAX;

@@ -21,6 +21,7 @@ static bool take_path(const char *text, struct endpoint *out)
     return true;
 }
 
+/* Splits an address of the form [SCHEME://]HOST[:PORT] into its parts. With a scheme, a path may follow. */
 bool endpoint_parse(const char *text, struct endpoint *out)
 {
     bool bracketed;

@@ -438,6 +438,7 @@ static size_t most_values(const char *text, size_t n)
     return most;
 }
 
+/* Parses a JSON text into a tree of values, or says where it is wrong. */
 enum json_verdict json_input_parse(
     const char *text, size_t n, struct json_limits limits, struct json_value **root, char problem[JSON_PROBLEM_MAX])
 {

@@ -119,6 +119,7 @@ static enum sql_kind pragma_kind(struct token pragma)
     return is(after, "=") || (is(after, "(") && is(name, "foreign_keys")) ? SQL_ALONE : SQL_READ;
 }
 
+/* Classifies the first statement by its keywords, without preparing it. */
 enum sql_kind sql_kind(const char *sql)
 {
     struct token t = token_from(sql_skip_blanks(sql));
@@ -211,6 +212,7 @@ static bool is_true(struct token value)
     return number <= INT32_MAX && (uint8_t)number != 0;
 }
 
+/* Recognizes a PRAGMA with an argument, and gives its name and whether the argument means true. */
 bool sql_pragma_with_argument(const char *sql, struct sql_pragma *out)
 {
     struct token t = token_from(sql_skip_blanks(sql)), name;

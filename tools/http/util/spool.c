@@ -79,6 +79,7 @@ static bool add_to_buffer(struct spool *s, const void *data, size_t n)
     return true;
 }
 
+/* Appends bytes to the buffer, which is first moved to the file if they do not fit. */
 bool spool_add(struct spool *s, const void *data, size_t n)
 {
     if (s->error != 0 || n == 0) {
@@ -117,6 +118,7 @@ int spool_file(struct spool *s)
     return flush(s) ? s->fd : -1;
 }
 
+/* Returns the whole content as one string: the buffer, or else a mapping of the file. */
 const char *spool_bytes(struct spool *s)
 {
     void *map;

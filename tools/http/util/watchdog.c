@@ -99,6 +99,7 @@ void watchdog_stop(struct watchdog *dog)
     free(dog);
 }
 
+/* Has the watchdog watch a connection, with a time limit that starts now. */
 void watch_begin(struct watchdog *dog, struct watch *w, uint64_t limit_ms)
 {
     pthread_mutex_lock(&dog->mutex);
