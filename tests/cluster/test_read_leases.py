@@ -68,7 +68,8 @@ def test_a_commit_succeeds_although_its_wait_outlasts_the_timeout(box):
 
 
 def write_for(member, seconds):
-    member.py(f"import time\nend = time.monotonic() + arg\nwhile time.monotonic() < end: conn.execute('{INSERT}')", seconds)
+    inserts = f"import time\nend = time.monotonic() + arg\nwhile time.monotonic() < end: conn.execute('{INSERT}')"
+    member.py(inserts, seconds)
 
 
 @pytest.mark.quiet

@@ -135,14 +135,17 @@ static void check_start_records(const uint8_t *data, size_t size)
     all.size = size < sizeof all.bytes ? size : sizeof all.bytes;
     memcpy(all.bytes, data, all.size);
     for (; start_records_next(&all, &end, &record); start = end) {
+        /* The fields that an older release lacks are written as empty texts, of one byte each. */
+        size_t n_missing = data[start] < START_FIELDS ? (size_t)(START_FIELDS - data[start]) : 0;
+
         check(start < end && end <= all.size);
         again.size = 0;
         if (!start_records_add(&again, &record)) {
-            check(end - start > START_RECORD_BYTES);
+            check(end - start + n_missing > START_RECORD_BYTES);
             continue;
         }
-        check(data[start] == START_FIELDS ? again.size == end - start : again.size < end - start);
-        check(memcmp(again.bytes + 1, data + start + 1, again.size - 1) == 0);
+        check(data[start] <= START_FIELDS ? again.size == end - start + n_missing : again.size < end - start);
+        check(memcmp(again.bytes + 1, data + start + 1, again.size - n_missing - 1) == 0);
     }
     check(end == start);
 }
