@@ -180,7 +180,7 @@ static const struct flag own_flags[] = {
                 "[The manual](applications.md#hangs-and-crashes) has the times."},
     {"--health-timeout", "DURATION", "run setup", COMMAND(DURATION, health_timeout_ms), .min = 1000, .max = 86400000,
         .bare_ms = 1000, .initial = "8s", .help = "how long the check may fail",
-        .more = "A program that keeps committing gets 15 times as long."},
+        .more = "A program that does not answer but keeps committing gets 15 times as long."},
     {"--stop-timeout", "DURATION", "run setup", COMMAND(DURATION, stop_timeout_ms), .min = 100, .max = 86400000,
         .bare_ms = 1000, .initial = "10s", .help = "time between SIGTERM and SIGKILL",
         .more = "It applies when the lock moves, and to a pause. `setup` takes the unit's `TimeoutStopSec`."},

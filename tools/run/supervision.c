@@ -6,7 +6,8 @@
 
 #define ELAPSED_MAX_MS 1000U /* more means that this process stood still too */
 #define CHECK_MIN_MS 1000U
-#define CHECK_MS 5000U /* with the default health timeout */
+#define CHECK_MS 5000U     /* with the default health timeout */
+#define UNANSWERED_MS 800U /* a check that fails sooner has had an answer */
 #define START_DOUBLINGS_MAX 3U
 #define STEADY_MS 60000U /* a run of this length ends the back-off */
 #define WORKED_MS 5000U
@@ -73,7 +74,9 @@ static enum verdict judge_health(struct supervision *s, const struct observation
     if (o->has_committed) {
         s->busy_ms = s->health_timeout_ms;
     }
-    is_busy = s->busy_ms != 0 && !o->is_stopped;
+
+    /* A program that answers at once with an error is not too busy to answer. The check itself may cause commits. */
+    is_busy = s->busy_ms != 0 && !o->is_stopped && o->check.took_ms >= UNANSWERED_MS;
     if (!o->is_stopped && o->check.is_known && o->check.passes) {
         s->state = PROGRAM_RUNNING;
         s->has_passed = true;

@@ -4,7 +4,7 @@
  *   starting ──the check passes──▶ running ◀──▶ failing ──for the health timeout──▶ hung
  *   starting ──the limit for a start passes──▶ hung
  *
- * A failing program that keeps committing is busy rather than hung, and gets BUSY_FACTOR times as long. It gets no more, because a
+ * A program that keeps committing while checks go unanswered is busy rather than hung, and gets BUSY_FACTOR times as long. It gets no more, because a
  * background job may commit while the server is stuck.
  *
  * A program whose first process is stopped, as by SIGSTOP, is failing in any state. A stuck program is failing too: it

@@ -158,11 +158,17 @@ static void test_a_program_that_commits_has_longer_but_not_for_ever(void **state
 
     (void)state;
     committing.has_committed = true;
-    assert_int_equal(until(&s, committing, HOUR_MS, VERDICT_HUNG), BUSY_FACTOR * FAILING_MS);
+    assert_int_equal(until(&s, committing, HOUR_MS, VERDICT_HUNG), FAILING_MS); /* it answers, with an error */
+
+    /* The first unanswered check counts from its beginning. */
+    s = running();
+    committing.check.took_ms = 1000;
+    assert_int_equal(until(&s, committing, HOUR_MS, VERDICT_HUNG), BUSY_FACTOR * FAILING_MS - 1000 + STEP_MS);
 
     s = running();
     assert_int_equal(until(&s, committing, 3 * (uint64_t)FAILING_MS, VERDICT_KEEP), 0);
-    assert_int_equal(until(&s, failing, HOUR_MS, VERDICT_HUNG), FAILING_MS);
+    committing.has_committed = false;
+    assert_int_equal(until(&s, committing, HOUR_MS, VERDICT_HUNG), FAILING_MS);
 
     s = running();
     s.health_timeout_ms = 60000;
