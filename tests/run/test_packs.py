@@ -112,6 +112,7 @@ def test_kills_during_sealing_and_compaction_lose_nothing(box):
         flags = "--election", "300ms", "--archive", f"file://{archive}", "--snapshot-every", "2s"
         holder = site.start(*flags, env=SMALL_PACKS)
         wait_until("there is a snapshot", lambda: list(archive.glob("**/snapshots/*")))
+        (with_table,), = tool.sql(str(holder.data / "app.db"), "SELECT dust_index() FROM (SELECT count(*) FROM t)")
         kept = set()
         for first in range(0, 1000 * max(2, int(4 * SCALE)), 1000):
             killer = threading.Timer(seeded.uniform(0.5, 2), holder.kill)
@@ -130,7 +131,7 @@ def test_kills_during_sealing_and_compaction_lose_nothing(box):
             assert kept <= rows and [n for n in rows if (holder.data / f"photo.{n}").read_bytes() != content(n)] == []
         await_compact(holder, len(list(holder.data.glob("photo.*"))) * FILE_BYTES)
 
-        points = [row["index"] for row in tool.as_json("history", f"file://{archive}")][2:]
+        points = [row["index"] for row in tool.as_json("history", f"file://{archive}") if row["index"] >= with_table]
         assert len(points) > 2
         for index in points if SCALE > 1 else seeded.sample(points, 3):
             restored = holder.folder / "restored"
