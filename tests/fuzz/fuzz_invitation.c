@@ -13,9 +13,9 @@
 #define MAIL_COLUMNS 20
 
 /* Only the reader of a terminal calls this. The real one would bring most of the command with it. */
-void stop_before_ending(void (*fn)(void))
+void stop_before_ending(void (*step)(void))
 {
-    check(fn == NULL);
+    check(step == NULL);
 }
 
 static bool is_refused(const char *text, size_t size)
