@@ -411,6 +411,12 @@ static int note_header_of_page(struct view *v, size_t n, uint64_t offset)
     if (n != v->facts.page_size || !wal_is_at_page(v->facts.page_size, offset)) {
         return 0;
     }
+
+    /* With locking_mode=EXCLUSIVE every header is trapped. A transaction then ends with its commit, so a repetition of
+     * that call would find the header again, and look like a second commit. */
+    if (v->is_exclusive) {
+        return 0;
+    }
     offset -= sizeof header;
     if (pread(v->fds[VIEW_WAL], header, sizeof header, (off_t)offset) != sizeof header) {
         return EIO;
