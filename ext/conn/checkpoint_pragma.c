@@ -10,7 +10,7 @@ struct checkpoint_pragma {
     char mode[TARGET_NAME_MAX];
 };
 
-/* Copies the next token. One that is too long becomes the empty string. */
+/* Copies the next token into `out`. If the token does not fit, `out` is empty. */
 static void copy_next(const char **sql, char out[TARGET_NAME_MAX])
 {
     struct token t = next_token(sql);

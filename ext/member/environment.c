@@ -174,7 +174,7 @@ int environment_read(struct sqlite_lib *lib, const char *path, struct start_opti
     return rv;
 }
 
-/* Tells a complete member from one that is being created, and from the leftover of an interrupted attempt. */
+/* Returns whether the member is complete, is still being created, or is left over from an interrupted creation. */
 static enum completion completion_of(const char *first)
 {
     if (!leftover_is(first)) {

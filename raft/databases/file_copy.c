@@ -27,7 +27,7 @@ static int copy_bytes(int source, int target)
     return n == 0 && fsync(target) == 0 ? 0 : errno;
 }
 
-/* Creates `spare` anew as a copy of `source`, which is open at `from`. Returns 0 or an errno value. */
+/* Copies a file to the path `spare`. `from` is its path, and `source` its descriptor. Returns 0 or an errno value. */
 static int write_spare(const char *from, int source, const char *spare)
 {
     int target, errnum;

@@ -54,7 +54,7 @@ static int check_members(struct node *n, const struct envelope *v, struct err *e
     return change_busy(n) || n->forming ? err_set(e, DUST_AGAIN, "the members are changing; try again") : DUST_OK;
 }
 
-/* Does the catalog show the result of this request already, as it does for one that is repeated? */
+/* Returns whether the catalog already has the result of this request. That happens when a request is repeated. */
 static bool has_taken_effect(const struct node *n, const struct envelope *v)
 {
     const struct catalog_row *row = catalog_find(n, v->database);

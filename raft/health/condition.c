@@ -158,7 +158,8 @@ static bool is_log_stuck(struct node *n)
     return node_now(n) - c->target_ms >= STUCK_MS;
 }
 
-/* Has the same database been catching up for STUCK_MS? `lagging` is the one that is now, or NONE. */
+/* Returns whether the same database has been catching up for STUCK_MS. `lagging` is the database that is catching up
+ * now, or NONE. */
 static bool is_database_stuck(struct node *n, uint64_t lagging)
 {
     struct condition *c = n->condition;
