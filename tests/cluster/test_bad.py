@@ -385,6 +385,10 @@ def test_log_that_cannot_be_looked_at(box):
     for f in aside:
         os.rename(os.path.join(raft, f), box.path(f))
     os.symlink(box.path("log-1"), raft + "/log-1")
+    if os.path.exists(m.path + "-journal"):  # the kill came during a checkpoint, which the first open rolls back
+        first = box.worker("first")
+        assert raft in first.open_error(m.path, timeout=1).text
+        first.end()
     e = refused(box, m, "log")
     assert raft in e.text and e.name == "SQLITE_IOERR", e
     os.unlink(raft + "/log-1")
