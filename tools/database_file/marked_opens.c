@@ -2,7 +2,9 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <link.h>
 #include <pthread.h>
+#include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -16,17 +18,48 @@
 /* A direct system call would bypass a library that comes between this one and the C library, such as fakechroot. */
 static bool is_next_to_libc;
 
-static void *library_with(const char *name)
-{
-    Dl_info info;
+struct library_search {
+    uintptr_t address;
+    const void *library; /* its program headers, which serve to tell it from others */
+};
 
-    return dladdr(dlsym(RTLD_NEXT, name), &info) != 0 ? info.dli_fbase : NULL;
+/* Ends the search if one of this library's segments has the address. */
+static int search_library(struct dl_phdr_info *library, size_t size, void *ctx)
+{
+    struct library_search *search = ctx;
+
+    (void)size;
+    for (int i = 0; i < library->dlpi_phnum; i++) {
+        const ElfW(Phdr) *segment = &library->dlpi_phdr[i];
+        uintptr_t offset = search->address - library->dlpi_addr - segment->p_vaddr;
+
+        if (segment->p_type == PT_LOAD && offset < segment->p_memsz) {
+            search->library = library->dlpi_phdr;
+            return 1;
+        }
+    }
+    return 0;
+}
+
+/* Returns NULL if no library has the address. dladdr() would also search all of the library's symbols, which for the C
+ * library adds a tenth to the start of a short command. */
+static const void *library_at(const void *address)
+{
+    struct library_search search = {.address = (uintptr_t)address};
+
+    dl_iterate_phdr(search_library, &search);
+    return search.library;
+}
+
+static const void *library_with(const char *name)
+{
+    return library_at(dlsym(RTLD_NEXT, name));
 }
 
 __attribute__((constructor)) static void look_for_wrappers(void)
 {
-    void *libc = program.has_view ? library_with("getdtablesize") : NULL;
-    void *opener = libc != NULL ? library_with("open") : NULL;
+    const void *libc = program.has_view ? library_with("getdtablesize") : NULL;
+    const void *opener = libc != NULL ? library_with("open") : NULL;
 
     if (libc != NULL) { /* before glibc 2.34, libpthread has open() too */
         is_next_to_libc = (opener == libc || opener == library_with("pthread_barrierattr_init")) &&
@@ -79,10 +112,7 @@ bool marked_open(int dirfd, const char *path, int flags, int *fd)
 /* Behind a library that comes before this one, every open seems to be that library's. */
 static bool is_first_to_open(void)
 {
-    Dl_info first, own;
-
-    return dladdr(dlsym(RTLD_DEFAULT, "open"), &first) != 0 && dladdr(&is_next_to_libc, &own) != 0 &&
-           first.dli_fbase == own.dli_fbase;
+    return library_at(dlsym(RTLD_DEFAULT, "open")) == library_at(&is_next_to_libc);
 }
 
 bool marked_opens_announce(void)

@@ -148,6 +148,18 @@ int caller_open_base(const struct caller *c, int dirfd, bool is_absolute)
     return identity_open_proc(c->thread, is_absolute ? "root" : "cwd", O_PATH | O_DIRECTORY);
 }
 
+const char *caller_path_in_proc(const struct caller *c, int dirfd, const char *path, char out[PATH_IN_PROC_SIZE])
+{
+    if (path[0] == '/') {
+        snprintf(out, PATH_IN_PROC_SIZE, "/proc/%d/root%s", c->thread, path);
+    } else if (dirfd == AT_FDCWD) {
+        snprintf(out, PATH_IN_PROC_SIZE, "/proc/%d/cwd/%s", c->thread, path);
+    } else {
+        snprintf(out, PATH_IN_PROC_SIZE, "/proc/%d/fd/%d/%s", c->thread, dirfd, path);
+    }
+    return out;
+}
+
 /* The directory in which the caller's path ends. `length` is that of its directories, with the last slash. */
 static int open_directory(const struct caller *c, int dirfd, const char *path, int length)
 {

@@ -18,7 +18,7 @@
  * makes one system call. */
 static bool may_be_link(const struct caller *c, int dirfd, const char *path)
 {
-    char through[PATH_MAX + PROC_PATH_SIZE];
+    char through[PATH_IN_PROC_SIZE];
 
     if (fnmatch("lib*.so.[0-9]*", patterns_file_name(path), 0) == 0) {
         return false; /* the dynamic linker tries dozens of these for each new process */
@@ -26,14 +26,7 @@ static bool may_be_link(const struct caller *c, int dirfd, const char *path)
     if (strstr(path, "/fd/") != NULL) {
         return true; /* see read_link */
     }
-    if (path[0] == '/') {
-        snprintf(through, sizeof through, "/proc/%d/root%s", c->thread, path);
-    } else if (dirfd == AT_FDCWD) {
-        snprintf(through, sizeof through, "/proc/%d/cwd/%s", c->thread, path);
-    } else {
-        snprintf(through, sizeof through, "/proc/%d/fd/%d/%s", c->thread, dirfd, path);
-    }
-    return readlink(through, &(char){0}, 1) > 0 || errno == EACCES;
+    return readlink(caller_path_in_proc(c, dirfd, path, through), &(char){0}, 1) > 0 || errno == EACCES;
 }
 
 /* Reads the target of a link that the caller's path names. A path through /proc/self, such as /dev/fd/5, resolves to

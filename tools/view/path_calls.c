@@ -353,9 +353,18 @@ static bool may_be_database(struct view_table *list, const char *path)
 /* For a path that this process lacks. */
 static bool has_data_directory(const struct caller *c, int dirfd, const char *path)
 {
-    int base = caller_open_base(c, dirfd, path[0] == '/');
-    bool exists = base >= 0 && faccessat(base, DATA_DIR(path + strspn(path, "/")), F_OK, 0) == 0;
+    char through[PATH_IN_PROC_SIZE];
+    bool exists;
+    int base;
 
+    /* Nearly every open for reading asks this, and one system call usually answers it. */
+    if (access(caller_path_in_proc(c, dirfd, DATA_DIR(path), through), F_OK) != 0 && errno == ENOENT) {
+        return false;
+    }
+
+    /* The caller may have changed its user, and its directory is then opened as that user. */
+    base = caller_open_base(c, dirfd, path[0] == '/');
+    exists = base >= 0 && faccessat(base, DATA_DIR(path + strspn(path, "/")), F_OK, 0) == 0;
     if (base >= 0) {
         close(base);
     }
