@@ -1,4 +1,4 @@
-/* block_hashes - remembers the hashes of the blocks of large files, so that reading one again for a small change costs little.
+/* block_hashes - remembers the hashes of whole blocks, so that reading a file again for a small change costs little.
  *
  * A block is found by its inode and a fast hash of its bytes, which has a random secret. So nothing has to be forgotten when a file
  * changes. The oldest blocks give way when the table is full, at some 16 GiB of files. One thread. */
