@@ -1,6 +1,7 @@
 """The hand-over of a path from the files to the databases (tools/file_replication/databases.h), and a cluster's move
 to --data."""
 import itertools
+import json
 import os
 import shutil
 import sqlite3
@@ -166,3 +167,19 @@ def test_a_rolling_restart_keeps_a_database_that_the_flags_had_missed(box, befor
             newcomer.start()
             newcomer.says("waiting for the lock web").await_database("missed")
             assert newcomer.starts() == 0
+
+
+def test_the_doctor_names_a_member_that_runs_a_second_copy_under_another_lock(box):
+    with DataSite(box) as site:
+        holder = site.start()
+        other = site.besides(holder)[0]
+        other.stop()
+        other.start("--lock", "wiki")
+
+        def finding():
+            findings = json.loads(holder.attempt(holder.dust, "doctor", "--json", "data").stdout)
+            return next((f for f in findings if f["check"] == "flags_differ"), None)
+
+        found = wait_until("the doctor sees the other lock", finding, 60, 0.2)
+        assert "differ in --lock" in found["problem"]
+        assert f"--lock app --data {other.data} " in found["command"] and "--files" not in found["command"]

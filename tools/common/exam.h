@@ -79,6 +79,14 @@ static inline const char *started(const struct exam *x, size_t row, enum start_f
     return value != NULL ? value : "";
 }
 
+/* Does a field with flags have these words, which begin with a space? */
+static inline bool has_flag(const char *words, const char *flag)
+{
+    const char *at = strstr(words, flag);
+
+    return at != NULL && (at[strlen(flag)] == ' ' || at[strlen(flag)] == '\0');
+}
+
 static inline long long started_on(const struct exam *x, size_t row)
 {
     return number(x, FACTS_STARTS, row, "member");

@@ -241,13 +241,6 @@ static void check_takeover(struct exam *x, const struct lock_facts *lock)
     }
 }
 
-static bool has_flag(const char *words, const char *flag)
-{
-    const char *at = strstr(words, flag);
-
-    return at != NULL && (at[strlen(flag)] == ' ' || at[strlen(flag)] == '\0');
-}
-
 static bool has_signs_of_server(const struct exam *x, size_t row)
 {
     return has_flag(started(x, row, START_OTHER_FLAGS), " --restart") ||

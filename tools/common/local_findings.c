@@ -69,7 +69,7 @@ static void add_local_databases(struct exam *x, const struct local_member *m, en
         ". Or change --db (DUST_DB) to match them. In a container, mount the volume there. To keep a cache on "
         "this machine, name it in --files-exclude, or put it in a directory `cache` outside --files. To see "
         "what is replicated:";
-    bool has_flag = local_files_has_data_flag(m->first);
+    bool has_data_flag = local_files_has_data_flag(m->first);
 
     if (names == NULL) {
         return;
@@ -78,8 +78,8 @@ static void add_local_databases(struct exam *x, const struct local_member *m, en
         (struct finding){level, CHECK_LOCAL_DATABASES, 0,
             say("%s program %s SQLite databases %s: %z", m->has_data ? "The" : "The cluster has no data, but the",
                 level == FINDING_ADVICE ? "uses" : "writes",
-                has_flag ? "outside the directory of --data" : "that --db does not match", names),
-            say("%s", has_flag ? data_remedy : pattern_remedy), say("dust databases %s", x->db)});
+                has_data_flag ? "outside the directory of --data" : "that --db does not match", names),
+            say("%s", has_data_flag ? data_remedy : pattern_remedy), say("dust databases %s", x->db)});
 }
 
 /* Reports the program's unreplicated databases: with a warning for those that seem to hold its data, and with advice

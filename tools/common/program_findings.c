@@ -63,9 +63,14 @@ static bool is_live(const struct exam *x, size_t row)
     return !is(started(x, row, START_STATE), START_STOPPED) && exam_member(x, started_on(x, row)).is_current;
 }
 
+static bool has_data_flag(const struct exam *x, size_t row)
+{
+    return has_flag(started(x, row, START_SELECTION), " --data");
+}
+
 static bool is_live_run(const struct exam *x, size_t row)
 {
-    return started(x, row, START_DB)[0] != '\0' && is_live(x, row);
+    return (started(x, row, START_DB)[0] != '\0' || has_data_flag(x, row)) && is_live(x, row);
 }
 
 /* Empty without one. */
@@ -92,6 +97,9 @@ static const char *difference(const struct exam *x, size_t a, size_t b)
 {
     if (!is(lock_of(x, a), lock_of(x, b))) {
         return "--lock";
+    }
+    if (has_data_flag(x, a) != has_data_flag(x, b)) {
+        return "--data";
     }
     if (!are_equal(x, a, b, START_DB) && !(are_equal(x, a, b, START_HOME) && are_on_one_host(x, a, b))) {
         return "--db";

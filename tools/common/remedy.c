@@ -267,7 +267,22 @@ static bool next_path(const char **list, const char *home, char out[REAL_PATH_SI
     return true;
 }
 
-/* The model's --db, --lock and --files, for a member in this directory. */
+/* Returns the flag with which the model names the first directory of `list`, a part of its START_FILES. */
+static const char *flag_of_directory(const struct exam *x, size_t model, const char *list)
+{
+    char path[REAL_PATH_SIZE], *words;
+    bool is_data;
+
+    if (!next_path(&list, started(x, model, START_HOME), path)) {
+        return "--files";
+    }
+    words = say(" --data %z", shell_word(path));
+    is_data = words != NULL && has_flag(started(x, model, START_SELECTION), words);
+    sqlite3_free(words);
+    return is_data ? "--data" : "--files";
+}
+
+/* The model's --db, --lock, --data and --files, for a member in this directory. */
 static char *selection_at(const struct exam *x, size_t model, const char *home)
 {
     char path[REAL_PATH_SIZE], *patterns = NULL, *flags;
@@ -280,8 +295,8 @@ static char *selection_at(const struct exam *x, size_t model, const char *home)
     if (is(started(x, model, START_KIND), START_LOCK)) {
         flags = say("%z --lock %z", flags, shell_word(started(x, model, START_NAME)));
     }
-    for (const char *list = started(x, model, START_FILES); next_path(&list, home, path);) {
-        flags = say("%z --files %z", flags, shell_word(path));
+    for (const char *list = started(x, model, START_FILES), *entry = list; next_path(&list, home, path); entry = list) {
+        flags = say("%z %s %z", flags, flag_of_directory(x, model, entry), shell_word(path));
     }
     return flags;
 }

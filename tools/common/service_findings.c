@@ -15,10 +15,10 @@
 static char *stopped_command(const struct exam *x, long long member, const char *flag)
 {
     for (size_t i = 0; i < x->n_starts; i++) {
-        bool has_flag = strstr(started(x, i, START_OTHER_FLAGS), flag) != NULL ||
-                        strstr(started(x, i, START_PRIVATE_FLAGS), flag) != NULL;
+        bool was_given = strstr(started(x, i, START_OTHER_FLAGS), flag) != NULL ||
+                         strstr(started(x, i, START_PRIVATE_FLAGS), flag) != NULL;
 
-        if (has_flag && started_on(x, i) == member && is(started(x, i, START_STATE), START_STOPPED)) {
+        if (was_given && started_on(x, i) == member && is(started(x, i, START_STATE), START_STOPPED)) {
             return remedy_start(x, i);
         }
     }

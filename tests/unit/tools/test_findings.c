@@ -214,6 +214,19 @@ static void test_flags(void **state)
     EXPECT("", T(1, "db", "b.db\n"), M(1, "address", "db1:4002"), WITNESS, APP);
 }
 
+/* clang-format off */
+#define DATA(row) T(row, "db", ""), T(row, "selection", " --data /d"), T(row, "files", "./\n")
+/* clang-format on */
+
+static void test_flags_with_data(void **state)
+{
+    (void)state;
+    EXPECT("", DATA(0), DATA(1), DATA(2), APP);
+    EXPECT("warning flags_differ 3: dust run --lock app --data /d -- s3", DATA(0), DATA(1), APP);
+    EXPECT("warning flags_differ 3: dust run --lock app --data /d --files /d/../up -- s3",
+        T(0, "files", "./\n./../up\n"), T(1, "files", "./\n./../up\n"), DATA(0), DATA(1), DATA(2), APP);
+}
+
 static void test_a_record_that_is_cut_short(void **state)
 {
     static struct start_records all;
@@ -238,6 +251,7 @@ int main(void)
         cmocka_unit_test(test_failover),
         cmocka_unit_test(test_a_standby_whose_records_are_not_current),
         cmocka_unit_test(test_flags),
+        cmocka_unit_test(test_flags_with_data),
         cmocka_unit_test(test_a_record_that_is_cut_short),
         cmocka_unit_test(test_speed),
         cmocka_unit_test(test_disks),
