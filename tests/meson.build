@@ -112,6 +112,7 @@ test('data_dir',
 # The decoders of settings, with the sources that each needs.
 fuzz_settings = {
   'config_file': files('../tools/dust/config_file.c'),
+  'data_record': files('../tools/run/data_record.c'),
   'invitation': files('../tools/dust/config_file.c', '../tools/setup/dialog.c', '../tools/setup/invitation.c'),
   'option': option_table,
 }
@@ -131,7 +132,7 @@ endforeach
 
 # The HTTP server's decoders, with the sources that each needs.
 fuzz_http = {'body': ['sql/body', 'util/dates', 'util/json_input', 'util/keywords', 'util/output'],
-  'duration': ['util/duration'], 'endpoint': ['util/endpoint']}
+  'duration': ['util/duration'], 'endpoint': ['util/endpoint'], 'users': ['core/textfile', 'core/users', 'util/json_input']}
 foreach name, parts : http_found ? fuzz_http : {}
   fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']
   foreach part : parts

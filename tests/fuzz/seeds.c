@@ -1255,10 +1255,20 @@ static void settings_seeds(void)
         "1--key k\n--join m1\n--lock a\n--data /d\n--health true\n", "0dust-invitation-2-0000", NULL};
     static const char *const endpoints[] = {
         "localhost", "127.0.0.1:8001", "[::1]:65535", "HTTPS://db-1.example:443/a/b%20c/", "http://:80", NULL};
+    static const char *const users[] = {
+        "Basic YW5uOnNlY3JldA==\n[{\"username\": \"ann\", \"password\": \"secret\", \"perms\": [\"query\", \"join\"]}]",
+        ("basic Ym9iOg==\n[{\"username\": \"*\", \"perms\": [\"ready\"]}, "
+         "{\"username\": \"bob\", \"password\": \"\", \"perms\": null}]"),
+        NULL};
+    static const char data_record[] = "/d\0app\0\0all\0view\0" "4096\0./\n\0/data\n\0/d\n\0/etc/key";
 
     text_seeds("config_file", files);
     text_seeds("invitation", invitations);
     text_seeds("endpoint", endpoints);
+    text_seeds("users", users);
+    len = 0;
+    add(data_record, sizeof data_record);
+    save("data_record");
 }
 
 static void option_seeds(void)

@@ -67,7 +67,7 @@ void data_record_save(const struct launch_plan *plan, const char *first)
 /* Reads the record into `loaded`, and the file's status into *owner. Returns whether the file has every field. */
 static bool read_fields(const char *first, struct stat *owner)
 {
-    static char text[RECORD_BYTES + 1];
+    static char text[RECORD_BYTES];
     int fd = open(DATA_FILE(first, DATA_SETTINGS), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     ssize_t size;
 
@@ -76,6 +76,11 @@ static bool read_fields(const char *first, struct stat *owner)
     }
     size = fstat(fd, owner) == 0 ? read(fd, text, RECORD_BYTES) : -1;
     close(fd);
+
+    /* Without its last NUL the record is cut short, and a part of a path must not be taken for the whole. */
+    if (size <= 0 || text[size - 1] != '\0') {
+        return false;
+    }
     n_loaded = 0;
     for (ssize_t at = 0; at < size && n_loaded < sizeof loaded / sizeof loaded[0];
          at += (ssize_t)strlen(text + at) + 1) {
