@@ -1,9 +1,11 @@
 """The packs of a store of files (tools/file_replication/packs.h), scaled down to a few chunks each."""
+import itertools
 import os
 import random
 import shutil
 import subprocess
 import threading
+import time
 
 import pytest
 
@@ -52,6 +54,11 @@ def packs(machine):
 
 def in_index(machine, query):
     return tool.sql(str(machine.data / ".dust.app.files"), query)
+
+
+def index_with_table(machine):
+    """An index of the log from which on app.db has the table t."""
+    return tool.sql(str(machine.data / "app.db"), "SELECT dust_index() FROM (SELECT count(*) FROM t)")[0][0]
 
 
 def await_compact(holder, live_bytes):
@@ -112,7 +119,7 @@ def test_kills_during_sealing_and_compaction_lose_nothing(box):
         flags = "--election", "300ms", "--archive", f"file://{archive}", "--snapshot-every", "2s"
         holder = site.start(*flags, env=SMALL_PACKS)
         wait_until("there is a snapshot", lambda: list(archive.glob("**/snapshots/*")))
-        (with_table,), = tool.sql(str(holder.data / "app.db"), "SELECT dust_index() FROM (SELECT count(*) FROM t)")
+        with_table = index_with_table(holder)
         kept = set()
         for first in range(0, 1000 * max(2, int(4 * SCALE)), 1000):
             killer = threading.Timer(seeded.uniform(0.5, 2), holder.kill)
@@ -138,6 +145,49 @@ def test_kills_during_sealing_and_compaction_lose_nothing(box):
             tool.run("restore", f"file://{archive}", f"{restored}/", "--index", str(index))
             assert_rows_have_files(restored)
             shutil.rmtree(restored)
+
+
+def test_kills_during_expiry_leave_every_point_whole(box):
+    with DataSite(box, 1) as site:
+        m, archive = site[0], site[0].folder / "archive"
+        archive.mkdir()
+        flags = "--archive", f"file://{archive}", "--snapshot-every", "1s", "--keep", "1s"
+        numbers, with_table = itertools.count(0, 2), 0
+
+        def objects():
+            return {os.path.join(folder, name) for folder, _, names in os.walk(archive) for name in names
+                    if not name.startswith(".")}
+
+        for _ in range(max(1, int(4 * SCALE))):
+            site.start(*flags, env=SMALL_PACKS)
+            seen = objects()
+            with_table = with_table or index_with_table(m)
+
+            def has_expired():
+                present = objects()
+                seen.update(present)
+                return seen != present
+
+            def writes_until_expiry():
+                n = next(numbers)
+                upload(m, [n, n + 1])
+                delete(m, [n + 1])
+                until = time.monotonic() + 0.3  # no event tells of the first deletion, and the kill has to follow it
+                while time.monotonic() < until:
+                    if has_expired():
+                        return True
+                return False
+
+            wait_until("the first object expires", writes_until_expiry, 60)
+            m.kill()
+            points = [row["index"] for row in tool.as_json("history", f"file://{archive}")
+                      if row["index"] >= with_table]
+            assert points
+            for index in points:
+                restored = m.folder / "restored"
+                tool.run("restore", f"file://{archive}", f"{restored}/", "--index", str(index))
+                assert_rows_have_files(restored)
+                shutil.rmtree(restored)
 
 
 def test_a_backup_is_consistent_while_packs_are_dropped(box):
@@ -261,5 +311,6 @@ def test_only_the_later_of_two_stores_of_a_directory_is_written_out(box):
         site.start("--lock", "app")
         m.shell("echo new > page; rm deleted")
         m.commit()
-        assert ".dust.wiki.files has earlier files" in m.attempt(m.dust, "backup", "saved", "data").stderr
+        backup = m.attempt(m.dust, "backup", "saved", "data")
+        assert ".dust.wiki.files has earlier files" in backup.stderr and "saved: 1 database\n" in backup.stdout
         assert (m.folder / "saved/page").read_text() == "new\n" and not (m.folder / "saved/deleted").exists()

@@ -88,6 +88,15 @@ static bool is_copied(int rv)
     return rv == EXIT_OK || rv == EXIT_INCOMPLETE;
 }
 
+/* Counts the rows of the list that are not stores of --files. */
+static int count_user_databases(char **cells, int n)
+{
+    while (n != 0 && is_file_store(row_at(cells, n)[NAME])) {
+        n--;
+    }
+    return n;
+}
+
 /* Returns whether row `n` of the list is a store of --files. The stores come last, so the last row tells whether there
  * is any. */
 static bool has_store(char **cells, int n)
@@ -259,7 +268,7 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     if (folder_flush_parent(dest, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
-    n_users = has_store(cells, n) ? n - 1 : n;
+    n_users = count_user_databases(cells, n);
     print_line("%s: %d database%s", dest, n_users, n_users == 1 ? "" : "s");
     exported = saved_files_export(dest);
     copy_owners(cells, n, dest);
