@@ -75,14 +75,14 @@ static enum answer read_answer(FILE *in)
     return ANSWER_NONE;
 }
 
-/* Asks the operator a question, on stdin or else on the terminal, and fails unless the answer is yes. */
-int confirm(const struct request *r, const char *question)
+/* Asks the operator a question, on stdin or else on the terminal. */
+static enum answer ask(const struct request *r, const char *question)
 {
     enum answer answer;
     FILE *terminal;
 
     if (r->yes) {
-        return EXIT_OK;
+        return ANSWER_YES;
     }
     printf("%s [y/N] ", question);
     fflush(stdout);
@@ -98,6 +98,20 @@ int confirm(const struct request *r, const char *question)
     }
     if (answer == ANSWER_NONE) {
         putchar('\n');
+    }
+    return answer;
+}
+
+bool is_confirmed(const struct request *r, const char *question)
+{
+    return ask(r, question) == ANSWER_YES;
+}
+
+int confirm(const struct request *r, const char *question)
+{
+    enum answer answer = ask(r, question);
+
+    if (answer == ANSWER_NONE) {
         return complain(EXIT_FAILED, "stopped, because nobody has answered. Add --yes to go on without the question");
     }
     return answer == ANSWER_YES ? EXIT_OK : complain(EXIT_FAILED, "stopped, because the answer was not yes");

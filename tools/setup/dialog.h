@@ -13,7 +13,10 @@ const char *quoted(const char *word);
 /* Prints each line of the text, indented. */
 void print_indented(const char *text);
 
-/* Asks unless the request has --yes. Returns an exit code. */
+/* Asks unless the request has --yes. */
+bool is_confirmed(const struct request *r, const char *question);
+
+/* The same, for a command that has to stop without a yes. Returns an exit code. */
 int confirm(const struct request *r, const char *question);
 
 /* --timeout, or its default for these commands. */

@@ -190,7 +190,7 @@ int replace_dead_voter(const struct installation *in)
     if (id != NULL) {
         print_line("Member %s at %s is down.", id,
             formatted("%z", one_text(db, "SELECT address FROM temp.dust_members WHERE id = 0 + ?", id)));
-        if (confirm(in->request, "Is it lost for good, so that this machine is to replace it?") == EXIT_OK) {
+        if (is_confirmed(in->request, "Is it lost for good, so that this machine is to replace it?")) {
             rv = print_answer(db, "SELECT printf('Member %d was removed from the cluster.', dust_remove(0 + ?))", id);
         } else {
             print_line("To replace it later, run `dust remove %s`.", id);
