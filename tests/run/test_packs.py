@@ -152,40 +152,37 @@ def test_kills_during_expiry_leave_every_point_whole(box):
         m, archive = site[0], site[0].folder / "archive"
         archive.mkdir()
         flags = "--archive", f"file://{archive}", "--snapshot-every", "1s", "--keep", "1s"
-        numbers, with_table = itertools.count(0, 2), 0
+        site.start(*flags, env=SMALL_PACKS).says("is complete")
+        numbers, with_table, seen = itertools.count(0, 2), index_with_table(m), set()
 
-        def objects():
-            return {os.path.join(folder, name) for folder, _, names in os.walk(archive) for name in names
-                    if not name.startswith(".")}
+        def write():
+            n = next(numbers)
+            upload(m, [n, n + 1])
+            delete(m, [n + 1])
 
-        for _ in range(max(1, int(4 * SCALE))):
-            site.start(*flags, env=SMALL_PACKS)
-            seen = objects()
-            with_table = with_table or index_with_table(m)
+        def points():
+            return [row["index"] for row in tool.as_json("history", f"file://{archive}") if row["index"] >= with_table]
 
-            def has_expired():
-                present = objects()
+        def has_lost_an_object():
+            """It looks without a pause for a while, because the kill has to follow the first deletion."""
+            until = time.monotonic() + 0.3
+            while time.monotonic() < until:
+                present = {name for path in archive.glob("*/snapshots") for name in os.listdir(path) if name[0] != "."}
+                if not seen <= present:
+                    return True
                 seen.update(present)
-                return seen != present
+            return False
 
-            def writes_until_expiry():
-                n = next(numbers)
-                upload(m, [n, n + 1])
-                delete(m, [n + 1])
-                until = time.monotonic() + 0.3  # no event tells of the first deletion, and the kill has to follow it
-                while time.monotonic() < until:
-                    if has_expired():
-                        return True
-                return False
-
-            wait_until("the first object expires", writes_until_expiry, 60)
+        wait_until("the table is archived", lambda: write() or points(), 60, 0.3)
+        for turn in range(max(1, int(4 * SCALE))):
+            if turn != 0:
+                site.start(*flags, env=SMALL_PACKS)
+            seen.clear()
+            wait_until("a snapshot expires", lambda: write() or has_lost_an_object(), 60)
             m.kill()
-            points = [row["index"] for row in tool.as_json("history", f"file://{archive}")
-                      if row["index"] >= with_table]
-            assert points
-            for index in points:
+            for point in [[], *(["--index", str(index)] for index in points())]:
                 restored = m.folder / "restored"
-                tool.run("restore", f"file://{archive}", f"{restored}/", "--index", str(index))
+                tool.run("restore", f"file://{archive}", f"{restored}/", *point)
                 assert_rows_have_files(restored)
                 shutil.rmtree(restored)
 

@@ -29,6 +29,7 @@ struct history {
     struct ledger ledger;         /* an account's data is the record that began its last large transaction */
     struct account alone;         /* the same for a log that is not shared; only with a table */
     struct ledger chosen;         /* the databases of this generation that have had the request's name */
+    uint64_t first_kept;          /* in this generation, the transactions before this index have expired */
     uint64_t rows, damaged;
     unsigned shown_generation; /* that of the last row */
     bool has_generations;      /* more than one */
@@ -119,6 +120,9 @@ static bool is_before_range(const struct history *h, uint64_t index, uint64_t ti
 {
     const struct history_request *r = h->request;
 
+    if (index < h->first_kept) {
+        return true;
+    }
     return time_us < r->since_us || index <= h->part_start || (r->after_index != NULL && index <= *r->after_index);
 }
 
@@ -510,6 +514,25 @@ static int walk_newest_part_first(struct history *h, const struct walk *model, s
     return rv;
 }
 
+/* Finds the first index that an expiry has left restorable. The log is deleted in whole objects, so it begins earlier. */
+static int find_first_kept(struct history *h, struct err *e)
+{
+    const struct catalog *c = h->catalog;
+    struct manifest m = {.copies = NULL};
+    int rv;
+
+    h->first_kept = c->oldest;
+    if (!c->has_expired || c->snapshots.n == 0) {
+        return DUST_OK;
+    }
+    rv = snapshot_get(&h->archive, &c->snapshots.at[0].id, &m, e);
+    if (rv == DUST_OK) {
+        h->first_kept = manifest_first_point(&m.header);
+    }
+    manifest_free(&m);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
 /* Lists the transactions of one generation that are in the range. */
 static int list_generation(struct history *h, unsigned number, struct err *e)
 {
@@ -529,6 +552,9 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     h->chain = CHAIN_NEW;
     h->catalog = &c;
     rv = catalog_read(&h->archive, &c, e);
+    if (rv == DUST_OK) {
+        rv = find_first_kept(h, e);
+    }
 
     /* Skip the objects before the range. */
     if (rv == DUST_OK && h->request->since_us != 0) {
