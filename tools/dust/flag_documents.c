@@ -82,7 +82,7 @@ static void print_man_entry(const struct flag *flag)
     print_subcommands(flag, "");
     if (flag->initial != NULL || flag->unset != NULL) {
         fputs(".\nDefault: ", stdout);
-        print_roff(flag->initial != NULL ? flag->initial : flag->unset);
+        print_roff(flag->unset != NULL ? flag->unset : flag->initial);
     }
     if (flag->variable != NULL) {
         printf(".\nVariable: %s", flag->variable);
@@ -134,7 +134,7 @@ static void print_table_row(const struct flag *flag)
     if (flag->variable != NULL) {
         printf(", `%s`", flag->variable);
     }
-    printf(" | %s | ", flag->initial != NULL ? flag->initial : flag->unset != NULL ? flag->unset : "");
+    printf(" | %s | ", flag->unset != NULL ? flag->unset : flag->initial != NULL ? flag->initial : "");
     print_subcommands(flag, "`");
     printf(" | %s |\n", meaning_of(flag, meaning));
 }

@@ -171,9 +171,8 @@ static const struct flag own_flags[] = {
         .help = "leave out this name or path",
         .more = "It may have wildcards. The variable has `:` between patterns."},
     {"--files-max", "SIZE", "run", COMMAND(SIZE, files_max), .min = 1, .max = (uint64_t)32 << 30, .initial = "64M",
-        .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger new file",
-        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files). They do once it has been stored or flushed. "
-                "With `--data`, the default is no limit."},
+        .unset = "64M; none with --data", .variable = "DUST_FILES_MAX", .help = "commits do not wait for a larger new file",
+        .more = "It is [stored meanwhile](uploads.md#large-and-busy-files). They do once it has been stored or flushed."},
     {"--health", "CHECK", "run setup", COMMAND(TEXT, health), .syntax = SYNTAX_SHELL, .repeat = REPEAT_WARNS,
         .help = "replace the program if this URL or command keeps failing",
         .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "

@@ -59,7 +59,7 @@ struct flag {
     const char *more; /* further sentences for the manual, in Markdown; may be NULL, like the next three */
     const char *variable;
     const char *initial; /* the value if none is given */
-    const char *unset;   /* otherwise, what happens without one */
+    const char *unset;   /* what happens without one, if `initial` does not say it all */
     uint64_t min, max;
     uint64_t bare_ms;      /* of a duration: what a number without a unit counts; 0 if that is refused */
     const char *separator; /* unless NULL: the value is a list, and those of a repeated flag are joined with this */

@@ -37,7 +37,7 @@ static void print_flag(const struct flag *flag, FILE *out)
     }
     fprintf(out, "  %-*s %s%s", NAME_COLUMNS, name, flag->help, flag_adds(flag) ? "; may be repeated" : "");
     if (flag->initial != NULL || flag->unset != NULL) {
-        fprintf(out, " (default %s)", flag->initial != NULL ? flag->initial : flag->unset);
+        fprintf(out, " (default %s)", flag->unset != NULL ? flag->unset : flag->initial);
     }
     fputc('\n', out);
 }
