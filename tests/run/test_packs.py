@@ -2,6 +2,7 @@
 import itertools
 import os
 import random
+import re
 import shutil
 import subprocess
 import threading
@@ -219,8 +220,9 @@ def test_a_saved_store_begins_a_cluster_with_its_packs(box, way):
         if way == "in-place":
             m.output_of(m.dust, "recover", "--in-place", "data")
         else:
-            m.output_of(m.dust, *{"backup": ["backup", "saved", "data"], "restore": ["restore", url, "saved/"],
-                                  "recover": ["recover", "data", "saved"]}[way])
+            said = m.output_of(m.dust, *{"backup": ["backup", "saved", "data"], "restore": ["restore", url, "saved/"],
+                                         "recover": ["recover", "data", "saved"]}[way])
+            assert way == "recover" or re.search(r"\b1 database\b", said), said
             assert assert_rows_have_files(m.folder / "saved") == list(range(10))
             shutil.rmtree(m.data)
             (m.folder / "saved").rename(m.data)

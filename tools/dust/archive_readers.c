@@ -118,10 +118,10 @@ static int place(const struct request *r, const struct restore_request *request,
     if (rv == DUST_OK && !is_one) {
         out->is_directory = true;
 
-        /* The count for the user leaves out a directory's first database and the packs of --files. */
+        /* The count for the user leaves out a directory's first database and the stores of --files. */
         out->databases = restored->n - (strcmp(restored->files[0].name, DIRECTORY_MEMBER) == 0);
         for (size_t i = 0; i < restored->n; i++) {
-            out->databases -= is_file_pack(restored->files[i].name);
+            out->databases -= is_file_store(restored->files[i].name);
         }
         snprintf(out->first, sizeof out->first, "%s/%s", path, restored->files[0].name);
     }

@@ -127,7 +127,9 @@ static void write_directories(struct sync *s, const char *top, bool (*is_databas
         if (sync_ok(s) && syncfs(d->fd) != 0) {
             err_sys(&s->error, errno, "cannot flush %s", d->path);
         }
-        if (sync_ok(s)) {
+        if (sync_ok(s) && strcmp(d->name, ".") == 0) {
+            print_line("%s has the files that were beside the databases.", d->path);
+        } else if (sync_ok(s)) {
             print_line("%s has the files of %s (relative to the member's directory).", d->path, d->name);
         }
     }
