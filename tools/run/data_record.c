@@ -16,7 +16,9 @@
 
 enum field { DIRECTORY, LOCK, PATTERNS, TRAP, WAY, MAX_BYTES, NAMES, EXCLUSIONS, PATHS, FIELDS };
 
-static const char *loaded[FIELDS + SYNC_LOCAL_PATHS_MAX];
+#define LOADED_MAX (FIELDS + SYNC_LOCAL_PATHS_MAX)
+
+static const char *loaded[LOADED_MAX];
 static unsigned n_loaded;
 
 /* Writes the plan's settings to the file, in the order of enum field, and makes them durable. */
@@ -82,9 +84,8 @@ static bool read_fields(const char *first, struct stat *owner)
         return false;
     }
     n_loaded = 0;
-    for (ssize_t at = 0; at < size && n_loaded < sizeof loaded / sizeof loaded[0];
-         at += (ssize_t)strlen(text + at) + 1) {
-        loaded[n_loaded++] = text + at;
+    for (const char *at = text; at < text + size && n_loaded < LOADED_MAX; at += strlen(at) + 1) {
+        loaded[n_loaded++] = at;
     }
     return n_loaded >= FIELDS;
 }
