@@ -12,10 +12,10 @@ static struct input record;
 static unsigned n_local_paths;
 
 /* Takes the place of the function in settings.c, which would look at the file system. */
-void sync_settings_add_local_path(struct sync_settings *settings, const char *path)
+void sync_settings_add_local_path(struct sync_settings *settings, const char *given)
 {
     (void)settings;
-    check(memmem(record.p, record.left, path, strlen(path)) != NULL);
+    check(memmem(record.p, record.left, given, strlen(given)) != NULL);
     n_local_paths++;
 }
 

@@ -30,11 +30,12 @@ void open_files_visit(pid_t pid, open_file_fn visit, void *ctx)
         return;
     }
     for (const struct dirent *entry; goes_on && (entry = readdir(stream)) != NULL;) {
-        ssize_t n = readlinkat(dirfd(stream), entry->d_name, target, sizeof target - 1);
+        ssize_t n;
 
+        snprintf(link, sizeof link, "%s/%s", folder, entry->d_name);
+        n = readlink(link, target, sizeof target - 1);
         if (n > 0) {
             target[n] = '\0';
-            snprintf(link, sizeof link, "%s/%s", folder, entry->d_name);
             goes_on = visit(ctx, link, target);
         }
     }

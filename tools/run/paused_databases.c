@@ -71,7 +71,7 @@ static void list_databases(sqlite3 *db, FILE *list)
 
     sqlite3_prepare_v2(
         db, "SELECT path FROM temp.dust_databases WHERE id != 0 AND state IN ('awake', 'asleep')", -1, &row, NULL);
-    rewind(list);
+    (void)fseek(list, 0, SEEK_SET);
     (void)!ftruncate(fileno(list), 0);
     while (sqlite3_step(row) == SQLITE_ROW) {
         const char *path = (const char *)sqlite3_column_text(row, 0);

@@ -38,8 +38,8 @@ static void create(const char *name, bool is_database)
     int fd = open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
     assert_int_equal(write(fd, is_database ? "SQLite format 3" : "Something else.", 16), 16);
-    assert_int_equal(futimens(fd, (struct timespec[]){{.tv_sec = 1}, {.tv_sec = 1}}), 0);
     close(fd);
+    assert_int_equal(utimensat(AT_FDCWD, name, (struct timespec[]){{.tv_sec = 1}, {.tv_sec = 1}}, 0), 0);
 }
 
 static void only_dusts_copies_expire_a_day_after_the_drop(void **state)

@@ -157,7 +157,7 @@ static void a_file_in_a_data_directory_never_matches(void **state)
     (void)state;
     assert_int_equal(mkdir("db/a-dust", 0700), 0);
     assert_true(patterns_match("db/*", expand("@/db/a-dust/x.db", path)));
-    assert_int_equal(fclose(fopen("db/a-dust/member", "w")), 0);
+    assert_int_equal(mknod("db/a-dust/member", S_IFREG | 0600, 0), 0);
     assert_false(patterns_match("db/*", path));
     assert_int_equal(unlink("db/a-dust/member"), 0);
     assert_int_equal(rmdir("db/a-dust"), 0);

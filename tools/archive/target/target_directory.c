@@ -331,6 +331,7 @@ static int list(struct target *t, const char *folder, const char *after, listed_
             const char *name = (const char *)names.data + offsets.at[i];
             struct stat st;
 
+            // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): an open directory has a descriptor
             if (!listed(ctx, name, fstatat(dirfd(dir), name, &st, 0) == 0 ? (uint64_t)st.st_size : SIZE_UNLISTED)) {
                 break;
             }
