@@ -45,7 +45,7 @@ def test_exports_only_the_entry_points(unpacked):
 def test_command_exports_sqlite_and_none_of_its_other_libraries(unpacked):
     exported = {name for _, name in symbols(unpacked / "bin" / "dust", "--defined-only") if "@GLIBC_" not in name}
     assert {"sqlite3_backup_init", "sqlite3_vfs_register"} <= exported
-    assert [name for name in exported if not name.startswith("sqlite3_")] == ["dust_opener"]
+    assert {name for name in exported if not name.startswith("sqlite3_")} == {"dust_opener", "dust_check_creation"}
     assert [name for _, name in symbols(unpacked / "lib" / "libdust-http.so", "--defined-only")] == ["dust_http_module"]
     exported = symbols(unpacked / "lib" / "libdust-archive.so", "--defined-only")
     assert [name for _, name in exported] == ["dust_archive_module"]
@@ -54,7 +54,7 @@ def test_command_exports_sqlite_and_none_of_its_other_libraries(unpacked):
 def test_cannot_bind_to_the_libraries_of_a_host_program(unpacked):
     imported = [name for _, name in symbols(unpacked / "lib" / "libdust.so", "--undefined-only")]
     assert len(imported) > 100
-    allowed = r"@GLIBC_|^(sqlite3_|dust_opener$|_ITM_|__gmon_start__)"
+    allowed = r"@GLIBC_|^(sqlite3_|dust_opener$|dust_check_creation$|_ITM_|__gmon_start__)"
     assert [name for name in imported if not re.search(allowed, name)] == []
 
 
