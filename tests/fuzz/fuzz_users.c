@@ -2,24 +2,24 @@
  *
  * The input's first line is an Authorization header, and the rest is the file. A file that is refused gets an error. Otherwise a
  * request has the permissions of everyone, and more only if it is logged in. A refused reload changes nothing. */
-#include <sys/mman.h>
-#include <unistd.h>
-
 #include "tests/fuzz/fuzz.h"
+#include "tools/http/core/textfile.h"
 #include "tools/http/core/users.h"
 
-/* Returns the path of a file in memory with this content. It is the same file each time. */
-static const char *file_with(const void *content, size_t size)
+/* These take the place of textfile.c, whose buffer of 4 MiB is slow under a sanitizer. The path is the file's text. */
+char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX])
 {
-    static char path[sizeof "/proc/self/fd/-2147483648"];
-    static int fd = -1;
+    char *text = strdup(path);
 
-    if (fd < 0) {
-        fd = memfd_create("users", MFD_CLOEXEC);
-        snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-    }
-    check(ftruncate(fd, 0) == 0 && pwrite(fd, content, size, 0) == (ssize_t)size);
-    return path;
+    (void)flag;
+    check(text != NULL);
+    error[0] = '\0';
+    return text;
+}
+
+char *textfile_read_again(const char *flag, const char *path, char error[HTTP_ERROR_MAX])
+{
+    return textfile_read(flag, path, error);
 }
 
 static void check_login(struct users *users, const char *authorization)
@@ -32,9 +32,9 @@ static void check_login(struct users *users, const char *authorization)
     check((given & everyone) == everyone);
     check(given == everyone || (given & LOGGED_IN) != 0);
 
-    check(!users_reload(users, file_with("{", 1), error));
+    check(!users_reload(users, "{", error));
     check(users_permissions(users, authorization) == given);
-    check(users_reload(users, file_with("[]", 2), error));
+    check(users_reload(users, "[]", error));
     check(users_permissions(users, authorization) == 0);
 }
 
@@ -43,16 +43,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const uint8_t *line_end = size != 0 ? memchr(data, '\n', size) : NULL;
     size_t line_size = line_end != NULL ? (size_t)(line_end - data) : 0;
     char *authorization = strndup((const char *)data, line_size);
-    char error[HTTP_ERROR_MAX] = "";
-    struct users *users = users_load(file_with(data + line_size, size - line_size), error);
+    char *text = strndup((const char *)data + line_size, size - line_size);
+    char error[HTTP_ERROR_MAX];
+    struct users *users;
 
-    check(authorization != NULL);
+    check(authorization != NULL && text != NULL);
+    users = users_load(text, error);
     if (users != NULL) {
         check_login(users, authorization);
     } else {
         check(strncmp(error, "--auth: ", strlen("--auth: ")) == 0);
     }
     users_free(users);
+    free(text);
     free(authorization);
     return 0;
 }
