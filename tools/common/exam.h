@@ -79,7 +79,7 @@ static inline const char *started(const struct exam *x, size_t row, enum start_f
     return value != NULL ? value : "";
 }
 
-/* Does a field with flags have these words, which begin with a space? */
+/* Returns whether a recorded command line has the flag. `flag` begins with a space, and may include its value. */
 static inline bool has_flag(const char *words, const char *flag)
 {
     const char *at = strstr(words, flag);

@@ -49,8 +49,8 @@ bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX]);
 int caller_open_descriptor(const struct caller *c, int fd, int flags);
 int caller_open_base(const struct caller *c, int dirfd, bool is_absolute);
 
-/* Returns `out`, which then leads through /proc to where a path of the caller's does. Using it fails with EACCES if the caller has
- * changed its user. */
+/* Rewrites a path of the caller's as one below /proc, which this process can use. Returns `out`. Using it fails with EACCES
+ * if the caller has changed its user. */
 #define PATH_IN_PROC_SIZE (PATH_MAX + 64)
 const char *caller_path_in_proc(const struct caller *c, int dirfd, const char *path, char out[PATH_IN_PROC_SIZE]);
 

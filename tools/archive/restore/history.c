@@ -514,7 +514,7 @@ static int walk_newest_part_first(struct history *h, const struct walk *model, s
     return rv;
 }
 
-/* Finds the first index that an expiry has left restorable. The log is deleted in whole objects, so it begins earlier. */
+/* Finds the first index that can still be restored. Expiry deletes only whole log objects, so the log begins earlier. */
 static int find_first_kept(struct history *h, struct err *e)
 {
     const struct catalog *c = h->catalog;
