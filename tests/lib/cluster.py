@@ -33,6 +33,8 @@ import tempfile
 import threading
 import time
 
+from pipe_lines import PipeLines
+
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 LIB = os.path.abspath(os.environ.get("DUST_LIB", os.path.join(ROOT, "build", "libdust.so")))
 DUST = os.path.abspath(os.environ.get("DUST_COMMAND", os.path.join(os.path.dirname(LIB), "dust")))
@@ -139,15 +141,14 @@ class Process:
         self.p = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=box.dir,
                                   env=child_env(env), text=True, bufsize=1)
         box.note(self)
-        self.stderr = []
-        self.stderr_times = []  # when each line was read
-        self._err = threading.Thread(target=self._read_stderr, daemon=True)
-        self._err.start()
+        self._stderr = PipeLines(self.p.stderr).start()
+        self.stderr_times = self._stderr.times
+        self._err = self._stderr.thread
 
-    def _read_stderr(self):
-        for line in self.p.stderr:
-            self.stderr_times.append(time.monotonic())
-            self.stderr.append(line)
+    @property
+    def stderr(self):
+        """Every line that it has written so far."""
+        return self._stderr.now()
 
     @property
     def pid(self):
@@ -447,9 +448,6 @@ class Shell(Process):
                     continue
                 break
         self.said = "".join(self.stderr[before:])
-        if check and not self.said:
-            time.sleep(0.01)  # what was written to stderr before the mark may be read a moment after it
-            self.said = "".join(self.stderr[before:])
         if check and self.said:
             raise AssertionError("%s: %r says: %s" % (self.name, text, self.said))
         return "".join(out)

@@ -2,10 +2,10 @@
 import json
 import signal
 import subprocess
-import threading
 import time
 
 from cluster import DUST, SLOW, address, child_env, wait_until
+from pipe_lines import PipeLines
 
 
 def run(*args, code=0, env=None, timeout=100, cwd=None):
@@ -36,13 +36,12 @@ class Serve:
         self.path = path
         self.p = subprocess.Popen([DUST, "serve", path, *args], stderr=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
                                   env=child_env(env), stdin=subprocess.DEVNULL)
-        self.lines = []
-        self.reader = threading.Thread(target=self._read)
-        self.reader.start()
+        self._stderr = PipeLines(self.p.stderr).start()
+        self.reader = self._stderr.thread
 
-    def _read(self):
-        for line in self.p.stderr:
-            self.lines.append(line)
+    @property
+    def lines(self):
+        return self._stderr.now()
 
     def said(self, text):
         return any(text in line for line in self.lines)
