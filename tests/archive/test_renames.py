@@ -142,7 +142,8 @@ def test_snapshots_that_begin_amid_renames_have_the_right_names(box, a):
         """A rename can make a snapshot fail. An archiver then waits longer each time, so a new one is started."""
         url = next(urls)
         each = archiver(box, a, url)
-        wait_until("the snapshot ends", lambda: "is complete" in each.log() or "error: " in each.log(), 60)
+        ends = "is complete", "error: ", "warning: "  # a snapshot that cannot even begin is only a warning
+        wait_until("the snapshot ends", lambda: any(text in each.log() for text in ends), 60)
         if "is complete" in each.log():
             running[url] = each
         else:
