@@ -145,6 +145,28 @@ def test_no_flush_of_the_program_passes_once_dust_run_has_died(box):
     assert leftover.py(FLUSH, str(holder.folder / "outside")) == 0 and second.py(FLUSH, path) == 0
 
 
+# The errors of fsync() and msync() on the file, while the program can open nothing more.
+FLUSH_WITHOUT_DESCRIPTORS = """
+    import mmap, os, resource
+    fd = os.open(arg, os.O_RDWR | os.O_CREAT)
+    os.write(fd, b"new")
+    mapping, limits, result = mmap.mmap(fd, 0), resource.getrlimit(resource.RLIMIT_NOFILE), []
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
+    for flush, target in (os.fsync, fd), (mmap.mmap.flush, mapping):
+        try:
+            result.append(flush(target) or 0)
+        except OSError as error:
+            result.append(error.errno)
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)"""
+
+
+def test_a_flush_that_cannot_be_sent_for_lack_of_descriptors_fails(box):
+    holder = start(box)
+    assert holder.run.py(FLUSH_WITHOUT_DESCRIPTORS, "data/f") == [errno.EIO, errno.EIO]
+    assert holder.second_program().py(FLUSH_WITHOUT_DESCRIPTORS, "data/g") == [errno.EIO, errno.EIO]
+    assert holder.run.py(FLUSH_WITHOUT_DESCRIPTORS, "outside")[0] == 0
+
+
 @WAYS
 def test_the_doctor_names_an_excluded_file_that_is_flushed(box, way):
     holder = start(box, "--files-exclude", "*.log", *way)

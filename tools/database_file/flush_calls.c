@@ -10,7 +10,6 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "tools/common/local_files.h"
 #include "tools/database_file/flush_request.h"
 #include "tools/database_file/interpose.h"
 #include "tools/database_file/mappings.h"
@@ -30,16 +29,32 @@ static bool is_watching_flushes(void)
     return program.has_files && !program.has_view;
 }
 
-/* The program that has the lock must not be told that a file is safe when its `dust run` has gone. Returns 0 or an errno value. */
+/* Sends a request to the holder of the files, and waits for its answer. Returns 0 or an errno value. */
 static int send_request(const struct flush_request *r, void *unused)
 {
     int answer = flush_request_send(&(struct flush_sender){.first = program.member}, r);
 
     (void)unused;
-    if (answer != FLUSH_NOT_REPLICATED) {
-        return answer;
+    return flush_request_result(answer, program.token != 0 ? program.covered : NULL, r->path);
+}
+
+static int await_all_files(void)
+{
+    struct flush_request r;
+
+    flush_request_init(&r, FLUSH_ALL, &(struct stat){.st_mode = 0});
+    return send_request(&r, NULL);
+}
+
+/* Waits for the files that are mapped in a range, or for all files if the list of mappings cannot be read. */
+static int await_mappings(void *address, size_t n)
+{
+    int list = mappings_open(0);
+
+    if (list < 0) {
+        return await_all_files();
     }
-    return program.token != 0 && local_files_is_covered(program.covered, r->path) ? EIO : 0;
+    return flush_request_for_mappings(list, (uintptr_t)address, n, send_request, NULL);
 }
 
 static bool describe(int dirfd, const char *path, int flags, struct stat *out)
@@ -266,7 +281,7 @@ INTERPOSE(int, msync, (void *address, size_t n, int flags))
     int result = next_msync()(address, n, flags), saved = errno, error = 0;
 
     if (result == 0 && (flags & MS_SYNC) != 0 && is_watching_flushes() && !program_is_dust(CALLER)) {
-        error = flush_request_for_mappings(mappings_open(0), (uintptr_t)address, n, send_request, NULL);
+        error = await_mappings(address, n);
     }
     return (int)conclude(result, error, saved);
 }
@@ -274,11 +289,9 @@ INTERPOSE(int, msync, (void *address, size_t n, int flags))
 static int after_flush_of_all(int result, void *caller)
 {
     int saved = errno, error = 0;
-    struct flush_request r;
 
     if (result == 0 && is_watching_flushes() && !program_is_dust(caller)) {
-        flush_request_init(&r, FLUSH_ALL, &(struct stat){.st_mode = 0});
-        error = send_request(&r, NULL);
+        error = await_all_files();
     }
     return (int)conclude(result, error, saved);
 }

@@ -10,12 +10,13 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "tools/common/local_files.h"
 #include "tools/database_file/mappings.h"
 #include "tools/database_file/names.h"
 #include "vfs/util/data_dir.h"
 
 #define LOOK_MS 200 /* between two tests of whether the answer is still wanted */
-#define NO_SOCKET (-2)
+#define NO_SOCKET (-3)
 
 bool flush_request_is_expected(const char *first)
 {
@@ -81,6 +82,9 @@ static int connect_to(int fd, const char *first, unsigned number)
         memcpy(address.sun_path, path, strlen(path) + 1);
     } else {
         directory = open(data_dir(path, sizeof path, first), O_PATH | O_DIRECTORY | O_CLOEXEC);
+        if (directory < 0) {
+            return errno;
+        }
         snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d/" FLUSH_SOCKET, directory, number);
     }
     do {
@@ -125,6 +129,8 @@ static int ask_holder(const struct flush_sender *sender, unsigned number, const 
         answer = exchange(sender, fd, r);
     } else if (error == ECONNREFUSED) {
         answer = FLUSH_NOT_REPLICATED;
+    } else if (error == EMFILE || error == ENFILE || error == ENOMEM || error == ENOBUFS) {
+        answer = FLUSH_NOT_SENT;
     }
     if (fd >= 0) {
         close(fd);
@@ -157,11 +163,32 @@ int flush_request_send(const struct flush_sender *sender, const struct flush_req
         if (answer == NO_SOCKET) {
             break;
         }
+        if (answer == FLUSH_NOT_SENT) {
+            return answer;
+        }
         if (answer != FLUSH_NOT_REPLICATED) {
             result = answer;
         }
     }
     return result;
+}
+
+int flush_request_result(int answer, const char *covered, const char *path)
+{
+    bool is_known;
+
+    if (answer >= 0) {
+        return answer;
+    }
+
+    /* The program that has the lock must not be told that a file is safe when no holder has stored it. */
+    is_known = covered != NULL && path[0] != '\0';
+    if (is_known) {
+        return local_files_is_covered(covered, path) ? EIO : 0;
+    }
+
+    /* Only a holder could say whether the file is replicated. If none listens, it is not. */
+    return answer == FLUSH_NOT_SENT ? EIO : 0;
 }
 
 /* ---- msync ---- */

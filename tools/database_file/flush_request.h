@@ -9,6 +9,7 @@
  * Failure cases
  *   - No holder listens: the result is FLUSH_NOT_REPLICATED. The caller knows whether one has to.
  *   - The holder ends before it answers: EIO.
+ *   - The sender has no descriptor or memory left: the result is FLUSH_NOT_SENT.
  *
  * It takes no lock and allocates nothing, so it may run in a signal handler. Any thread. */
 #ifndef DUST_TOOLS_DATABASE_FILE_FLUSH_REQUEST_H
@@ -24,6 +25,7 @@
 
 #define FLUSH_SOCKETS_MAX 64U
 #define FLUSH_NOT_REPLICATED (-1) /* as an answer: the holder has nothing to do with the file */
+#define FLUSH_NOT_SENT (-2)       /* as an answer: no holder could be asked */
 
 /* A smaller file is read whole after each write, so the holder need not know how it is opened. */
 #define LARGE_FILE_BYTES (1 << 20)
@@ -74,6 +76,10 @@ struct flush_sender {
 
 /* Returns an answer. It changes errno. */
 int flush_request_send(const struct flush_sender *sender, const struct flush_request *r);
+
+/* Turns the answer for the file at `path` into the result of the program's flush: 0 or an errno value. `covered` lists the
+ * replicated directories if the program has the lock, and is NULL otherwise. */
+int flush_request_result(int answer, const char *covered, const char *path);
 
 /* Calls `send` for each file in this range of a list of mappings (mappings.h), until one returns an errno value, which is the result. */
 int flush_request_for_mappings(

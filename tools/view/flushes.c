@@ -41,12 +41,7 @@ static int send_request(const struct flush_request *r, void *ctx)
     flush->list->n_flushing++;
     answer = flush_request_send(&(struct flush_sender){rules->member, is_wanted, flush->caller}, r);
     flush->list->n_flushing--;
-    if (answer != FLUSH_NOT_REPLICATED) {
-        return answer;
-    }
-
-    /* No holder has answered for this file. If it is one that should be replicated, the flush must not succeed. */
-    return rules->token != 0 && local_files_is_covered(getenv(COVERED_VARIABLE), r->path) ? EIO : 0;
+    return flush_request_result(answer, rules->token != 0 ? getenv(COVERED_VARIABLE) : NULL, r->path);
 }
 
 static int64_t pass_unless(int error)
