@@ -63,7 +63,14 @@ def write_times(path: Path, results: Sequence[Result]) -> None:
 
 def _is_defined(root: Path, key: str) -> bool:
     file, _, function = key.split()[-1].partition("::")
-    return not function or ((root / file).exists() and function in (root / file).read_text())
+    path = root / file
+    if not function or not path.exists():
+        return not function
+
+    # Such a file repeats the tests of the other files in its folder.
+    imports_tests = "globals().update(" in path.read_text()
+    sources = path.parent.glob("*.py") if imports_tests else [path]
+    return any(function in source.read_text() for source in sources)
 
 
 def queues(cases: Sequence[Case], times: Mapping[str, Times]) -> dict[str, list[str]]:

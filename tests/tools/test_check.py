@@ -193,6 +193,16 @@ def test_the_times_of_a_check_are_merged_into_the_table(tmp_path):
         f"{file}::new": (3, 1.5), f"{file}::not_run": (7, 1), f"{file}::now_short": (0.1, 0), "asan unit/store": (5, 0)}
 
 
+def test_the_table_keeps_the_tests_that_a_file_imports(tmp_path):
+    (tmp_path / "tests/sql").mkdir(parents=True)
+    (tmp_path / "tests/sql/a.py").write_text("test_shared")
+    (tmp_path / "tests/sql/again.py").write_text("globals().update(vars(a))")
+    table = tmp_path / "tests/times.txt"
+    table.write_text("7 1 tests/sql/again.py::test_shared\n7 1 tests/sql/again.py::test_removed\n")
+    check_schedule.write_times(table, [])
+    assert check_schedule.read_times(table) == {"tests/sql/again.py::test_shared": (7, 1)}
+
+
 @pytest.mark.parametrize("n_cases, wall, processor, is_over", [(2, 60, 30, False), (3, 30, 30, True), (2, 90, 1, True)])
 def test_the_recorded_times_of_all_cases_must_fit_the_budget(monkeypatch, n_cases, wall, processor, is_over):
     monkeypatch.setattr(check_audit, "BUDGET", Times(wall=2, processor=1))
