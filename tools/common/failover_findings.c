@@ -150,8 +150,8 @@ static char *rehearsal(const struct exam *x, const struct lock_facts *lock, long
 static void explain_wait(const struct exam *x, const struct listed_member *m, struct finding *f)
 {
     if (m->is_self) {
-        f->advice = say("This member's `dust run` does not take the lock yet. If no other finding has the cause, its "
-                        "log does. To see its state:");
+        f->advice = say("This member's `dust run` does not take the lock yet. That is normal for some seconds after a "
+                        "start. If no other finding has the cause, its log does. To see its state:");
         f->command = say("dust sql 'SELECT * FROM dust_programs' %s", x->db);
     } else {
         f->advice =

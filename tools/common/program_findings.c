@@ -49,10 +49,12 @@ static void check_successor(struct exam *x, const struct listed_member *m, size_
     const char *problem = text(x, FACTS_PROGRAMS, row, "problem");
 
     if (!m->is_self && problem != NULL && is(text(x, FACTS_PROGRAMS, row, "state"), "waiting")) {
-        findings_add(
-            x->out, (struct finding){FINDING_WARNING, CHECK_CANNOT_TAKE_OVER, m->id,
-                        say("Member %lld at %s waits for a lock, but cannot take over", m->id, m->address),
-                        say("The cause: %s. To see the remedy, on that machine:", problem), remedy_doctor(x, m->id)});
+        findings_add(x->out,
+            (struct finding){FINDING_WARNING, CHECK_CANNOT_TAKE_OVER, m->id,
+                say("Member %lld at %s waits for a lock, but cannot take over", m->id, m->address),
+                say("The cause: %s. Just after a start, wait and look again. To see the remedy, on that machine:",
+                    problem),
+                remedy_doctor(x, m->id)});
     }
 }
 
