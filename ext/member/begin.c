@@ -343,7 +343,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     if (bootstrapping) {
         db->page_size = 0; /* a restore may have changed it */
     }
-    rv = rv == DUST_OK ? open_database(db, o, opt->bootstrap_expect != 0, &content, e) : rv;
+    rv = rv == DUST_OK ? open_database(db, o, opt->bootstrap_expect != 0, NULL, e) : rv;
     rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
     rv = rv == DUST_OK ? cksumvfs_check_file(db->file, path, e) : rv;
     if (rv != DUST_OK) {

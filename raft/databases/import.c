@@ -176,7 +176,7 @@ static int seal_and_mark(struct database *db, struct placement *p, struct sealed
 {
     struct vid seed = catalog_seed(&p->cluster, p->listing.id);
     struct database_content content;
-    int rv = database_open_file(db, &content, e);
+    int rv = database_open_file(db, NULL, e);
 
     if (rv == DUST_OK) {
         rv = database_reserve(db, &content, e);

@@ -332,7 +332,7 @@ int database_open_file(struct database *db, struct database_content *out, struct
         return rv;
     }
     ownership_follow(db->path);
-    return read_content(db, out, e);
+    return out != NULL ? read_content(db, out, e) : DUST_OK;
 }
 
 int database_reserve(struct database *db, struct database_content *out, struct err *e)

@@ -115,7 +115,8 @@ int database_supersede(struct database *db, struct err *e);
 void database_unhost(struct database *db);
 
 /* Open app.db through the base VFS and learn page size, size and version of what it holds (its journal played back
- * first). *marked: it carries the marks of version *id. n_pages 0: the file is empty, page size unknown. */
+ * first). *marked: it carries the marks of version *id. n_pages 0: the file is empty, page size unknown.
+ * No lock is taken, so if a plain program may be writing, pass NULL for `out`, and let database_reserve read the file. */
 struct database_content {
     bool marked;
     struct vid id;

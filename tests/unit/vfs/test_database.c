@@ -246,6 +246,27 @@ static void test_written_to_before_it_begins(void **state)
     assert_int_equal(plain_int("SELECT length(x) FROM t"), 100000);
 }
 
+/* A plain program's commit writes the header before the pages that lengthen the file. */
+static void test_opened_amid_a_commit(void **state)
+{
+    const off_t half_written = 5 * 4096;
+    struct stat whole;
+    struct err e;
+
+    (void)state;
+    plain("CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(50000))");
+    assert_int_equal(stat(path, &whole), 0);
+    assert_int_equal(truncate(path, half_written), 0);
+    assert_int_equal(database_new(&db, sqlite3_vfs_find("unix"), path, &options, &e), DUST_OK);
+    assert_int_equal(database_open_file(db, NULL, &e), DUST_OK);
+
+    /* With the lock, no commit can explain a short file. */
+    assert_int_equal(database_reserve(db, &content, &e), DUST_CORRUPT);
+    assert_int_equal(truncate(path, whole.st_size), 0);
+    assert_int_equal(database_reserve(db, &content, &e), DUST_OK);
+    assert_int_equal(content.n_pages * 4096, whole.st_size);
+}
+
 static void *lock_for_a_moment(void *file)
 {
     sqlite3_file *f = file;
@@ -508,6 +529,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_begin_and_end, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_an_end_that_failed, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_written_to_before_it_begins, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_opened_amid_a_commit, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_another_one_is_at_the_journal, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_checkpoint_brings_the_file_to_the_version, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_checkpoint_waits_for_the_log, set_up, tear_down),
