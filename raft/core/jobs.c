@@ -157,6 +157,17 @@ void jobs_post(struct node *n, struct job *job)
     post_and_unlock(n, job, true);
 }
 
+bool jobs_post_unless_halted(struct node *n, struct job *job)
+{
+    pthread_mutex_lock(&n->mutex);
+    if (n->jobs->halted) {
+        pthread_mutex_unlock(&n->mutex);
+        return false;
+    }
+    post_and_unlock(n, job, true);
+    return true;
+}
+
 void jobs_post_grouped(struct replica *r, struct job *job, size_t bytes)
 {
     struct node *n = r->node;

@@ -64,6 +64,10 @@ void jobs_halt_locked(struct node *n);
 /* Queue a job and wake the event loop. The job's memory has to stay valid until it has run. */
 void jobs_post(struct node *n, struct job *job);
 
+/* For a job that must not run beside the last steps of the event loop thread. False: that thread is ending, and the job was
+ * neither queued nor run. */
+bool jobs_post_unless_halted(struct node *n, struct job *job);
+
 /* Queue the job of a transaction of this size. It may wait for others, to share a group commit (group.h). */
 void jobs_post_grouped(struct replica *r, struct job *job, size_t bytes);
 

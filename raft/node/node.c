@@ -474,14 +474,21 @@ static void stop_run(struct node *n, struct job *job)
 
 void node_halt(struct node *n)
 {
+    bool is_posted;
+
     pthread_mutex_lock(&n->mutex);
     n->thread->halting = true;
     n->state = n->state == NODE_RUNNING ? NODE_STOPPING : n->state;
     pthread_cond_broadcast(&n->cond);
     pthread_mutex_unlock(&n->mutex);
     n->thread->halt.run = stop_run;
-    jobs_post(n, &n->thread->halt);
+    is_posted = jobs_post_unless_halted(n, &n->thread->halt);
     pthread_join(n->thread->id, NULL);
+
+    /* The thread has ended by itself, as after a failed start. Its state is safe to touch only after the join. */
+    if (!is_posted) {
+        shut_down(n);
+    }
     folder_claims_release(n);
 }
 
