@@ -29,6 +29,9 @@ LEFT_OUT = {
         "run/test_remedies.py::test_remedy[no_read_lease]",
         "run/test_supervision.py::test_the_lock_leaves_a_slow_disk",
         "run/test_sync_barrier.py",
+        "run/test_sync_doctor.py::test_a_holder_whose_disk_fails",
+        "run/test_sync_flushes.py::test_a_flush_has_an_appenders_edit_in_the_middle_of_its_file",
+        "run/test_sync_flushes.py::test_many_flushes_that_wait_hold_up_no_other_call_in_the_view",
         "run/test_progress.py::test_the_first_storing_of_files",
         "run/test_progress.py::test_the_writing_out_of_files_after_a_join_and_in_a_restore",
         "run/test_sync_sequences.py::test_each_copy_finds_a_state_that_the_promise_allows",
@@ -60,6 +63,10 @@ LEFT_OUT = {
     ],
     "It kills the process that watches a written file. With a view, that is a thread of `dust run`.": [
         "run/test_file_order.py::test_the_watcher_dies",
+    ],
+    "It makes a flush fail inside the program. With a view, `dust run` sends the request for it.": [
+        "run/test_sync_flushes.py::test_a_flush_that_cannot_be_sent_for_lack_of_descriptors_fails",
+        "run/test_sync_flushes.py::test_no_flush_of_the_program_passes_once_dust_run_has_died",
     ],
     "It gives the program an old lock token in a variable. A view has the token itself.": [
         "run/test_file_calls.py::test_a_program_that_has_lost_its_lock_changes_nothing",
