@@ -7,6 +7,7 @@ import random
 from dataclasses import dataclass, replace
 
 from file_program import COPIES, DELETES, HOLDS, RENAMES, TREE_COPIES, TREE_DELETES, is_database
+from static_left_out import is_static
 
 LENGTH = 10
 INSIDE, OUTSIDE = "data/@", "out/@"
@@ -220,9 +221,10 @@ def can_run_anywhere(name, args):
 
 def choose_writer(rng, mode, args, member):
     """As on plain files, tar fails if its file changes, and a second connection keeps a program with its own SQLite
-    from changing the journal mode."""
+    from changing the journal mode. The static command gives every program such a view."""
     sides = [side for side in ("path", "to") if side in args and (side, args.get("how")) != ("path", "tar")]
-    members = [each for each in range(3) if mode == "system" or each != member]
+    has_view = mode == "builtin" or is_static()
+    members = [each for each in range(3) if not has_view or each != member]
     return Beside(rng.choice(members), rng.choice(sides)) if rng.random() < 0.5 else None
 
 
