@@ -31,6 +31,7 @@ LEFT_OUT = {
         "run/test_sync_barrier.py",
         "run/test_sync_doctor.py::test_a_holder_whose_disk_fails",
         "run/test_sync_flushes.py::test_a_flush_has_an_appenders_edit_in_the_middle_of_its_file",
+        "run/test_sync_flushes.py::test_sync_waits_although_no_descriptor_is_left",
         "run/test_sync_flushes.py::test_many_flushes_that_wait_hold_up_no_other_call_in_the_view",
         "run/test_progress.py::test_the_first_storing_of_files",
         "run/test_progress.py::test_the_writing_out_of_files_after_a_join_and_in_a_restore",

@@ -167,6 +167,28 @@ def test_a_flush_that_cannot_be_sent_for_lack_of_descriptors_fails(box):
     assert holder.run.py(FLUSH_WITHOUT_DESCRIPTORS, "outside")[0] == 0
 
 
+SYNC_WITHOUT_DESCRIPTORS = """
+    import contextlib, os, resource
+    with open(arg, "wb") as file:
+        file.write(b"new")
+    limits, taken = resource.getrlimit(resource.RLIMIT_NOFILE), []
+    resource.setrlimit(resource.RLIMIT_NOFILE, (200, limits[1]))
+    with contextlib.suppress(OSError):
+        while True:
+            taken.append(os.dup(2))
+    os.sync()
+    for fd in taken:
+        os.close(fd)
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)"""
+
+
+def test_sync_waits_although_no_descriptor_is_left(box):
+    holder = start(box)
+    slow_down(holder, 300)
+    holder.run.py(SYNC_WITHOUT_DESCRIPTORS, "data/f")
+    assert is_stored_as(holder, "f", b"new")
+
+
 @WAYS
 def test_the_doctor_names_an_excluded_file_that_is_flushed(box, way):
     holder = start(box, "--files-exclude", "*.log", *way)

@@ -3,11 +3,13 @@
 #include "tools/database_file/flush_calls.h"
 
 #include <fcntl.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/database_file/flush_request.h"
@@ -301,8 +303,36 @@ INTERPOSE(int, syncfs, (int fd))
     return after_flush_of_all(next_syncfs()(fd), CALLER);
 }
 
+/* Waits for all files in a child process, which can close descriptors in its own copy of the table to make room. */
+static void await_all_files_in_child(void)
+{
+    sigset_t all, former;
+    long child;
+
+    /* The program must not notice the child, so it runs no signal or fork handlers and sends no SIGCHLD. */
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &former);
+    child = syscall(SYS_clone, 0L, 0L, 0L, 0L, 0L);
+    if (child == 0) {
+        /* A request needs up to two descriptors. */
+        syscall(SYS_close, (long)STDIN_FILENO);
+        syscall(SYS_close, (long)STDOUT_FILENO);
+        syscall(SYS_exit_group, (long)await_all_files());
+    }
+    pthread_sigmask(SIG_SETMASK, &former, NULL);
+    while (child > 0 && waitpid((pid_t)child, NULL, __WALL) < 0 && errno == EINTR) {
+    }
+}
+
 INTERPOSE(void, sync, (void))
 {
+    int saved = errno;
+
     next_sync()();
-    (void)after_flush_of_all(0, CALLER);
+
+    /* sync() cannot report an error, so it has to wait even if this process has no descriptor left. */
+    if (after_flush_of_all(0, CALLER) != 0) {
+        await_all_files_in_child();
+    }
+    errno = saved;
 }

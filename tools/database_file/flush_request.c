@@ -175,15 +175,15 @@ int flush_request_send(const struct flush_sender *sender, const struct flush_req
 
 int flush_request_result(int answer, const char *covered, const char *path)
 {
-    bool is_known;
+    bool can_judge;
 
     if (answer >= 0) {
         return answer;
     }
 
     /* The program that has the lock must not be told that a file is safe when no holder has stored it. */
-    is_known = covered != NULL && path[0] != '\0';
-    if (is_known) {
+    can_judge = covered != NULL && path[0] != '\0';
+    if (can_judge) {
         return local_files_is_covered(covered, path) ? EIO : 0;
     }
 
