@@ -167,6 +167,7 @@ dustraft_sources = files(
   'databases/start_over.c',
   'databases/task.c',
   'databases/rename_cleanup.c',
+  'databases/abandoned.c',
   'databases/database_cache.c',
 
   'node/api.c',

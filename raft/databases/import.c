@@ -15,7 +15,8 @@
  *   - A chunk is lost, or the leader changes: the chunks are sent again.
  *   - No chunk commits for the timeout, or the file cannot be read: the name is withdrawn, unless it has content by
  *     then, and the file becomes a plain one again.
- *   - The process ends, or the withdrawal is lost: the next open of the file imports it again.
+ *   - The process ends, or the withdrawal is lost: the next open of the file imports it again. A new database has no
+ *     file, so the leader withdraws its name (abandoned.h).
  */
 #include "raft/databases/import.h"
 

@@ -408,6 +408,9 @@ static int open_once(struct node *n, const char *name, const char *path, const s
     if (rv != DUST_OK) {
         return rv;
     }
+    if (status.is_dropped && vid_none(&status.listing.born)) {
+        return DUST_STALE; /* the name was withdrawn */
+    }
     if (status.is_dropped) {
         return err_set(e, DUST_AGAIN, "the database %s has just been dropped; try again", name);
     }

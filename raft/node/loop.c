@@ -11,6 +11,7 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/abandoned.h"
 #include "raft/databases/database_cache.h"
 #include "raft/databases/member_wait.h"
 #include "raft/health/clocks.h"
@@ -204,6 +205,7 @@ static void tick_instance(struct node *n)
     slow_leader_tick(n);
     roles_tick(n);
     spares_tick(n);
+    abandoned_tick(n);
     reports_tick(n);
     named_locks_publish(n);
     clocks_tick(&n->event_loop->clocks, n->db);

@@ -56,6 +56,7 @@ struct catalog_row {
     bool has_stand_in;       /* another file had its path when it was last opened */
     bool is_scrubbed;        /* it is the one that the scrub is at */
 
+    uint64_t withdraw_at_ms;   /* databases/abandoned.c; 0: never */
     struct sequence *sequence; /* proposer.c; may be NULL */
     struct catalog_row *next[ROW_QUEUES];
     bool is_queued[ROW_QUEUES];
