@@ -7,11 +7,12 @@ import shlex
 import shutil
 import sqlite3
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
-from cluster import PYTHON, address, copy_folder, plain, wait_until
+from cluster import DUST, PYTHON, Process, address, copy_folder, plain, wait_until
 from directories import Directory, agree, directories
 from held_lookups import HeldLookups
 from services import Service, is_ready
@@ -281,6 +282,30 @@ def test_the_last_checkpoint_is_refused_after_a_reboot_too(box, put):
                lambda: os.stat(put(box.path("backup"), a.file("x.db"))).st_ctime > store.stat().st_ctime + 0.6)
     for _ in range(2):
         assert "overwritten or touched after a crash" in run("sql", "SELECT x FROM t", a.file("x.db"), code=None)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("put", [shutil.copyfile, shutil.copy2, shutil.copymode])
+def test_a_backup_from_before_a_reboot_gets_a_warning(box, put):
+    a, = directories(box, 1)
+    crash_after_backup(a, "x.db")
+    path = Path(a.file("x.db"))
+    crashed = path.stat().st_ctime
+    store = next(Path(a.dir).glob("x.db-dust/pages*"))
+    boot = Path("/proc/sys/kernel/random/boot_id").read_bytes().strip()
+    store.write_bytes(store.read_bytes().replace(boot, boot[::-1]))
+    wait_until("the backup comes clearly later", lambda: time.time() > crashed + 5.1)
+    put(box.path("backup"), path)
+    booted = int(time.clock_gettime(time.CLOCK_BOOTTIME)) + 1
+    wait_until("the boot is past", lambda: time.clock_gettime(time.CLOCK_BOOTTIME) > booted)
+    after_boot = ["unshare", "--time", "--kill-child", f"--boottime=-{booted}"]
+    serve = Process(box, [*after_boot, DUST, "serve", a.file("first.db")], name="serve")
+    wait_until("the member runs", lambda: "members: " in "".join(serve.stderr))
+    assert sql(str(path), "SELECT x FROM t") == [["saved"], ["mistake"]]
+    if put is shutil.copymode:
+        assert "If it is a backup" not in "".join(serve.stderr)
+    else:
+        wait_until("the warning", lambda: "after a crash. If it is a backup" in "".join(serve.stderr))
 
 
 def test_processes_that_open_the_file_at_once_all_get_it(box):

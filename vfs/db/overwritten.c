@@ -71,6 +71,14 @@ static bool has_journal_of_other_file(struct database *db, const struct stamped_
     return facts.kind == FILE_PLAIN;
 }
 
+static void warn_of_backup(struct database *db, const char *after)
+{
+    report_warning(&db->report,
+        "the file was changed after %s. If it is a backup, commits that are only in the log may undo it. "
+        "Keep a copy, and put that back again after the member has run and stopped",
+        after);
+}
+
 /* Refuses a database whose file was replaced after a crash, if the recovery would silently undo that. */
 int overwritten_check(struct database *db, struct err *e)
 {
@@ -78,13 +86,17 @@ int overwritten_check(struct database *db, struct err *e)
     bool is_suspect = file_stamp_changed_since_boot(db->path);
 
     if (is_suspect && unmark_inspect(db->base, db->path).kind == FILE_MARKED) {
-        report_warning(&db->report, "the file was changed after the machine restarted. If it is a backup, commits that "
-                                    "are only in the log may undo "
-                                    "it. Keep a copy, and put that back again after the member has run and stopped");
+        warn_of_backup(db, "the machine restarted");
     }
 
     /* Without a stamp, no commit is known to be missing from the file. */
     if (!file_stamp_find(db->path, &left)) {
+        return DUST_OK;
+    }
+    if (left.may_be_outdated) {
+        if (!is_suspect && left.has_other_time && is_copy_of_checkpoint(db, &left)) {
+            warn_of_backup(db, "a crash");
+        }
         return DUST_OK;
     }
     if (has_journal_of_other_file(db, &left)) {

@@ -11,7 +11,8 @@
 #include "vfs/util/fd.h"
 
 #define ONE_ENDED ((uint64_t)1 << 32)
-#define APART_NS 500000000U /* two files that change within this time are taken for the work of one command */
+#define APART_NS 500000000U         /* two files that change within this time are taken for the work of one command */
+#define CHECKPOINTED_NS 5000000000U /* the default checkpoint_age */
 
 /* The kernel's id of this boot. It is all zeros if it cannot be read. */
 static char boot_id[BOOT_ID_SIZE];
@@ -133,6 +134,14 @@ static bool was_put_since_boot(const struct file_stamp *stamp, const struct stat
     return nanoseconds(st.st_mtim) < stamp->time_ns && nanoseconds(st.st_ctim) > nanoseconds(store->st_ctim) + APART_NS;
 }
 
+/* Decides whether the file has changed so long after the stamp that a running member would have made a checkpoint. */
+static bool has_changed_much_later(const struct file_stamp *stamp, const char *path)
+{
+    struct stat st;
+
+    return stamp->time_ns != 0 && stat(path, &st) == 0 && nanoseconds(st.st_ctim) > stamp->time_ns + CHECKPOINTED_NS;
+}
+
 bool file_stamp_changed_since_boot(const char *path)
 {
     struct stat file, store;
@@ -156,7 +165,7 @@ static bool find_in(const char *path, const char *name, struct stamped_file *out
     const struct store_told *told;
     struct store_head head;
     struct stat st;
-    bool is_read;
+    bool is_read, may_be_outdated;
 
     if (fd < 0) {
         return false;
@@ -166,9 +175,12 @@ static bool find_in(const char *path, const char *name, struct stamped_file *out
     if (!is_read || head.magic != STORE_MAGIC || head.format != STORE_FORMAT || head.file_stamp.inode != st.st_ino) {
         return false; /* with another inode, the state directory is a copy */
     }
-    if (!is_of_this_boot(&head.file_stamp) && !was_put_since_boot(&head.file_stamp, &st, path)) {
+    may_be_outdated = !is_of_this_boot(&head.file_stamp) && !was_put_since_boot(&head.file_stamp, &st, path);
+    if (may_be_outdated) {
         file_stamp_forget(path, &(struct stamped_file){.store = name}); /* this process is about to change the file */
-        return false;
+        if (!has_changed_much_later(&head.file_stamp, path)) {
+            return false;
+        }
     }
     told = &head.told[head.told_gen % 2];
     if (told->base.seq > head.file_stamp.parent_seq) {
@@ -179,6 +191,7 @@ static bool find_in(const char *path, const char *name, struct stamped_file *out
         .next = told->next,
         .page_size = head.page_size,
         .n_pages = told->base.n_pages,
+        .may_be_outdated = may_be_outdated,
         .has_other_time = has_other_time(&head.file_stamp, path)};
     return true;
 }

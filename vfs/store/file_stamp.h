@@ -10,7 +10,7 @@
  * Failure cases. After the first the time is unknown, and after the others no stamp is found.
  *   - The process ends during a change, or a journal is left, whose playback by any SQLite will change the time.
  *   - The machine restarts: neither the page store nor the time was flushed. A stamp that has reached the disk still
- *     counts if the file was put there since.
+ *     counts if the file was put there since. If the file has changed long after the stamp, it counts as a hint.
  *   - The data directory is copied: the database's copy may have any time.
  *   - The host process was of an older release.
  *
@@ -48,7 +48,8 @@ struct stamped_file {
     struct vid version;
     struct vid next; /* that a checkpoint was writing; otherwise none */
     uint32_t page_size, n_pages;
-    bool has_other_time; /* false if the time is unknown */
+    bool has_other_time;  /* false if the time is unknown */
+    bool may_be_outdated; /* a power loss may explain the other time, so that is no reason to refuse the file */
 };
 
 /* Returns false unless the page store of the database at `path` has a stamp. With the host lock, before database_host. */
