@@ -44,7 +44,7 @@ NEW = {"app.db": ["old", "new"], "version.txt": "newer", **ADDED}
 # other tests cause all the time. tar may warn of that, and of nothing else.
 COPIES = {
     "cp": "cp -a data copy",
-    "tar": "test -z \"$(tar cf copy.tar -C data . 2>&1 | grep -v 'socket ignored\\|/pages.*: file changed')\" "
+    "tar": "! tar cf copy.tar -C data . 2>&1 | grep -v 'socket ignored\\|/pages.*: file changed' "
            "&& mkdir copy && tar xf copy.tar -C copy",
     "backup": "dust backup copy/ data",
 }

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from data_machines import DataSite
+from static_left_out import is_static
 
 START = """
     import os
@@ -20,6 +21,7 @@ START = """
 def test_only_the_opens_of_the_dynamic_linker_are_trapped(box, command):
     program = shutil.which(command[0])
     libraries = subprocess.check_output(["ldd", program], text=True, env={"PATH": "/usr/bin:/bin"}).count(" => ")
+    libraries += is_static()  # its library also names libdl.so.2, for a glibc before 2.34
     with DataSite(box, 1) as site:
         calls = site[0].folder / "calls"
         m = site.start(prefix=["strace", "-D", "-f", "-qq", "-e", "trace=ioctl", "-o", str(calls)])
