@@ -87,12 +87,25 @@ def committed(paths):
     return tuple(sql(path, "SELECT count(*) FROM t")[0][0] for path in paths)
 
 
+@pytest.mark.parametrize("flags, rows", [([], 0), (["--split-commits"], 1)])
+def test_imported_databases_do_not_lose_their_atomic_commit_in_silence(box, flags, rows):
+    """They had rollback journals, but the view shows them in WAL mode."""
+    os.mkdir(box.path("data"))
+    paths = box.path("data/a.db"), box.path("data/b.db")
+    for path in paths:
+        subprocess.run(["sqlite3", path, "CREATE TABLE t(x)"], check=True)
+    program = start(box, "--db", "data/*.db", "--bind", address(), *flags)
+    attach(program, *paths)
+    assert fails(program, BOTH) == (rows == 0)
+    assert committed(paths) == (rows, rows)
+
+
 @pytest.mark.parametrize("age", [pytest.param("system", marks=pytest.mark.sanitize), *static_sqlite.AGES])
 def test_a_transaction_on_two_replicated_databases_is_refused_if_it_has_to_be_atomic(box, age):
     program, paths = start_with_two(box, python=PYTHON if age == "system" else static_sqlite.python(age))
     rows = 0
     for settings in itertools.filterfalse(lambda s: has_hidden_end(*s), SETTINGS):
-        is_atomic = settings[0] in ("delete", "truncate", "persist") and settings[1] != "off"
+        is_atomic = settings[0] in ("delete", "truncate", "persist", "wal") and settings[1] != "off"
         large = "BEGIN; %s; INSERT INTO main.t VALUES(1); COMMIT" % (ROWS % "b.t")
         for script in [BOTH, large] if is_atomic else [BOTH]:
             configure(program, *settings, schemas=["main", "b"])

@@ -31,7 +31,7 @@ enum { STATEMENT_CONNECTION, STATEMENT_NEXT = 2, STATEMENT_POINTERS = 4 };
 enum { DB_BTREE = 1, DB_FIELDS = 4 };
 enum { BTREE_CONNECTION, BTREE_SHARED, BTREE_TRANSACTION };
 
-enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_TRUNCATE = 3, JOURNAL_MODE_MAX = 5 };
+enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_TRUNCATE = 3, JOURNAL_WAL = 5, JOURNAL_MODE_MAX = 5 };
 enum { STATE_LOCKED = 2, STATE_FINISHED = 5 }; /* the states after the first, up to the second, have changes */
 
 #define TRANSACTION_READ 1
@@ -168,7 +168,7 @@ static bool has_changes(const struct pager *p, const struct connection *conn, ui
     return state > STATE_LOCKED && state <= STATE_FINISHED && !is_blank;
 }
 
-static bool has_durable_journal(const struct pager *p, uint64_t pager)
+static bool has_durable_journal(const struct pager *p, uint64_t pager, bool counts_wal)
 {
     uint8_t settings[PAGER_BYTES], mode;
 
@@ -176,6 +176,9 @@ static bool has_durable_journal(const struct pager *p, uint64_t pager)
         return false;
     }
     mode = settings[PAGER_JOURNAL_MODE];
+    if (mode == JOURNAL_WAL) {
+        return counts_wal;
+    }
     return mode == JOURNAL_DELETE || mode == JOURNAL_PERSIST || mode == JOURNAL_TRUNCATE;
 }
 
@@ -260,7 +263,7 @@ static bool runs_only_maintenance(const struct pager *p, const struct connection
 
 /* Walks the databases of the pager's connection, to count the replicated ones that the transaction has changed, and to
  * tell whether it will use a super-journal. */
-struct pager_transaction pager_probe_transaction(const struct pager *p)
+struct pager_transaction pager_probe_transaction(const struct pager *p, bool counts_wal)
 {
     struct pager_transaction txn = {.n_atomic = 0};
     struct connection conn;
@@ -275,7 +278,7 @@ struct pager_transaction pager_probe_transaction(const struct pager *p)
     for (size_t i = 0; i < n_databases && i < DATABASES_MAX; i++) {
         uint64_t pager = writing_pager(p, &conn, field_of(p, databases, i * DB_FIELDS + DB_BTREE));
 
-        if (pager != 0 && has_durable_journal(p, pager)) {
+        if (pager != 0 && has_durable_journal(p, pager, counts_wal)) {
             n_durable++;
             txn.n_atomic += has_changes(p, &conn, pager) && is_replicated(p, &conn, pager);
         }

@@ -26,8 +26,8 @@ struct pager_transaction {
 /* For a caller that writes this page from the buffer in its second argument. False: the structures are not known. */
 bool pager_probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno);
 
-/* All zeros if the structures are not known. */
-struct pager_transaction pager_probe_transaction(const struct pager *p);
+/* All zeros if the structures are not known. With `counts_wal`, it answers as if each WAL were a rollback journal. */
+struct pager_transaction pager_probe_transaction(const struct pager *p, bool counts_wal);
 
 /* For a caller that asks for the write lock, or gives it back unused: has its transaction read already? SQLite then fails at once,
  * whatever the busy timeout. False also if the structures are not found, as in a SQLite that is not compiled from C. */

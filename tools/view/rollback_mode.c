@@ -446,8 +446,9 @@ static const char *why_end_is_hidden(const struct view *v, const struct pager *p
     if (!byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_RESERVED, 1)) {
         return HIDDEN_END("a VFS that keeps its lock (such as unix-excl)");
     }
-    return pager_probe_transaction(pager).has_super_journal ? HIDDEN_END("two attached databases that have journals")
-                                                            : NULL;
+    return pager_probe_transaction(pager, false).has_super_journal
+               ? HIDDEN_END("two attached databases that have journals")
+               : NULL;
 }
 
 /* Refuses a write without a journal file unless a later call is sure to show the commit. The buffer of a rollback's

@@ -18,6 +18,7 @@
 #include "tools/view/view_impl.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/refusals.h"
 
 #define ALONE_WAIT_MS 5000U /* it outlasts an election */
@@ -98,7 +99,10 @@ int view_check_attached(struct view *v, const struct caller *c, size_t page_size
     if (v->txn.may_split || n_views == 1 || !pager_probe(&pager, c, page_size, pgno)) {
         return 0;
     }
-    txn = pager_probe_transaction(&pager);
+
+    /* Only --data keeps a database's journal mode. Without it, WAL mode may be the view's choice, and the program may still rely
+     * on an atomic commit. */
+    txn = pager_probe_transaction(&pager, !data_scope_is_set());
 
     /* Without a super-journal, SQLite itself commits the databases one by one. */
     v->txn.may_split = txn.n_atomic == 1 || (txn.n_atomic > 1 && txn.is_maintenance);
