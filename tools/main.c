@@ -140,6 +140,7 @@ static int run_command(int argc, char **argv)
     }
     rv = read_request(&r, argc, argv);
     if (rv == EXIT_OK) {
+        temporary_choose(&r); /* first, because SQLite reads its variable only once */
         rv = pause_hold_begin(&r);
     }
     if (rv != EXIT_OK) {
@@ -148,7 +149,6 @@ static int run_command(int argc, char **argv)
     if (command_runs_program(r.command)) {
         complain_with_times();
     }
-    temporary_choose(&r);
     if (!command_runs_program(r.command) && !stop_init(manner_of_stopping(&r))) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
