@@ -46,12 +46,25 @@ void unit_look(struct unit *u)
     u->properties = formatted("\n%s", u->properties);
 }
 
+/* If a file was deleted since systemd has read it, as by an undo that was killed, `systemctl cat` fails until a reload. */
+static bool read_files(struct unit *u)
+{
+    if (run_systemctl("cat", u->name, &u->files)) {
+        return true;
+    }
+    if (geteuid() != 0 || !unit_reload_files(u)) {
+        return false;
+    }
+    unit_look(u);
+    return run_systemctl("cat", u->name, &u->files);
+}
+
 bool unit_find(const char *name, struct unit *out)
 {
     struct unit u = {.name = name};
 
     unit_look(&u);
-    if (strcmp(unit_property(&u, "LoadState"), "loaded") != 0 || !run_systemctl("cat", name, &u.files)) {
+    if (strcmp(unit_property(&u, "LoadState"), "loaded") != 0 || !read_files(&u)) {
         return false;
     }
     u.name = unit_property(&u, "Id");
