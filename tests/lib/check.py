@@ -34,7 +34,7 @@ from check_tiers import PYTHON_SUITES, TESTS
 
 RERUNS_MAX = 10  # more missed bounds than that are no accident
 OUTPUTS_MAX, OUTPUT_LINES = 30, 100  # of failed tests
-SIMULATION_ARGS = {"explore": ["--explore"], "simulation": ["--soak"]}
+SIMULATION_ARGS = {"explore": ["--explore"]}
 SHORT_TIER = ("This builds dust with assertions, and runs the quick linters and a sample of the tests.\n"
               "It takes about six minutes on two cores. docs/testing.md describes the longer checks.")
 

@@ -21,7 +21,7 @@ struct jobs {
     void *ctx;
 };
 
-/* Where the seeds of --ci, --explore and --soak begin: DUST_SEED, or 1. */
+/* Where the seeds of --ci and --explore begin: DUST_SEED, or 1. */
 uint64_t jobs_first_seed(void);
 
 /* Returns when all have ended. Ends the process (2) where there are no processes or memory to be had. */

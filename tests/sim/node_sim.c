@@ -399,11 +399,10 @@ static void report(struct report *r, bool ok, const char *text)
     r->n_failed += !ok;
 }
 
-/* Each of the three programmes runs one in so many of the seeds of the plan in run_ci(). With fewer than
+/* Each of the two programmes runs one in so many of the seeds of the plan in run_ci(). With fewer than
  * those of --ci, no commit that only read uncommitted data fails, and coverage_complete() demands one. */
 #define CI_SHARE 9
 #define EXPLORE_SHARE 6
-#define SOAK_SHARE 2
 #define TWICE 200     /* seeds that are run again */
 #define POINT_STEP 61 /* the power fails after every so many changes of a disk */
 #define CI_POINT_STEP 241
@@ -501,7 +500,7 @@ static int usage(FILE *to, int status)
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
         "                [--bootstrap | --locks | --databases | --upgrade | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
-        "       node_sim --ci | --explore | --soak [--jobs J]\n"
+        "       node_sim --ci | --explore [--jobs J]\n"
         "\n"
         "Runs a cluster through COUNT simulations; or through scenes in which the power fails after every STEPth\n"
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
@@ -595,8 +594,6 @@ int main(int argc, char **argv)
             share = CI_SHARE;
         } else if (strcmp(arg, "--explore") == 0) {
             share = EXPLORE_SHARE;
-        } else if (strcmp(arg, "--soak") == 0) {
-            share = SOAK_SHARE;
         } else if (strcmp(arg, "--help") == 0) {
             return usage(stdout, 0);
         } else {

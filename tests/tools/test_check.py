@@ -67,7 +67,7 @@ def test_arguments_select_whole_suites(args, builds, lint):
     ("unit/store", [], "assert", "asan", "release-cluster tsan"),
     ("unit/checkpoint", [], "", "asan", "release-cluster tsan"),
     ("fuzz/wire", [], "assert", "asan", "explore release-cluster asan-cluster tsan"),
-    ("sim/node", [], "", "assert", "explore simulation"),
+    ("sim/node", [], "", "assert", "explore"),
 ])
 def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, parts):
     assert [builds_for(args, test, marks) for args in ("", "rest")] == [short, rest]

@@ -375,7 +375,7 @@ static int usage(FILE *to, int status)
     fprintf(to,
         "usage: guard_sim [--seeds FROM COUNT] [--steps N] [--members 3|5] [--disk-failures] [--no-guard]\n"
         "                 [--expect-violations] [--jobs J] [--verbose]\n"
-        "       guard_sim --ci | --explore | --soak [--jobs J]\n"
+        "       guard_sim --ci | --explore [--jobs J]\n"
         "\n"
         "Runs libraft through COUNT simulations. Exit status 0: no violation (with --expect-violations: at "
         "least\n"
@@ -436,7 +436,7 @@ int main(int argc, char **argv)
         } else if (strcmp(arg, "--ci") == 0) {
             opt.ci = true;
             share = CI_SHARE;
-        } else if (strcmp(arg, "--explore") == 0 || strcmp(arg, "--soak") == 0) {
+        } else if (strcmp(arg, "--explore") == 0) {
             opt.ci = true;
             share = 1;
         } else if (strcmp(arg, "--help") == 0) {
