@@ -365,11 +365,11 @@ def filled(site):
     assert a.finds("disk", f"{full.address} is nearly full")["level"] == "warning"
 
     def is_offline():
-        """While the log has room left, only the database fails."""
+        """While the log has room left, only the database fails. Its files can take several of these writes."""
         wait_until("it is full", lambda: fill(full, 0) or os.statvfs(full.data).f_bavail == 0)
         a.sql("CREATE TABLE IF NOT EXISTS large(x); REPLACE INTO large(rowid, x) VALUES(1, randomblob(2000000))")
         with contextlib.suppress(Late):
-            return full.finds("offline", timeout=15)
+            return full.finds("offline", timeout=3)
     assert re.search("its disk is full|No space left on device", str(wait_until("it goes offline", is_offline, 60)))
     for m in a, b:
         assert "network" not in m.finds("member_down", "its disk is full")["advice"]
