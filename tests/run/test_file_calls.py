@@ -508,6 +508,18 @@ def test_an_entrypoint_migrates_as_root_and_hands_over(box, way, handing_over):
     assert alone(box, way, [*entrypoint, "sh", PRELUDE + script]) == "a,b\n"
 
 
+@DATA_WAYS_AND_PATTERN
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_put_back_keeps_the_owner_that_the_program_gives_it(box, way):
+    """The last copy goes into a staging file that was opened under the owner before."""
+    script = """owner() { show data/a.db; stat -c %u:%g data/a.db; }
+        put kept a; chown 4242:4343 kept; put data/a.db b; cp -p kept data/a.db; owner
+        put roots c; cp roots data/a.db; owner
+        cp -p roots data/a.db; owner
+        chown 4242:4343 data/a.db; exec 3>>data/a.db; chown 0:0 data/a.db; cp -p kept data/a.db; owner"""
+    assert alone(box, way, shell(script)) == without_dust(box, shell(script))
+
+
 def test_the_view_of_a_database_that_was_dropped_elsewhere_is_idle(box):
     three = Three(box, PATTERN)
     three.run([], "put data/a.db a")

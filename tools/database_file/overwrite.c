@@ -103,8 +103,9 @@ static int stage(struct opening *o)
     return o->has_watcher ? staging_watch(o->rules, o->first, &o->note, o->slot) : 0;
 }
 
-/* The commit gives the database the staging file's mode. That file may stem from an open before the last chmod. */
-static void follow_database_mode(const struct opening *o)
+/* The staging file may stem from an open before the last chmod or chown. The commit gives the database its mode, and
+ * `cp -p` leaves out a chown if it finds the right owner. */
+static void follow_database_permissions(const struct opening *o)
 {
     struct stat database, staged;
 
@@ -113,7 +114,10 @@ static void follow_database_mode(const struct opening *o)
     }
 
     /* The mode 0 marks a failure (staging_remove). */
-    if ((staged.st_mode & 0777) != 0 && staged.st_mode != database.st_mode) {
+    if ((staged.st_mode & 0777) == 0) {
+        return;
+    }
+    if (staged.st_mode != database.st_mode || staged.st_uid != database.st_uid || staged.st_gid != database.st_gid) {
         ownership_copy(o->note.path, o->fd);
     }
 }
@@ -126,7 +130,7 @@ static int stage_and_tell(struct opening *o)
     struct stat st;
 
     if (error == 0 && o->fd >= 0 && (o->flags & O_TRUNC) != 0) {
-        follow_database_mode(o);
+        follow_database_permissions(o);
     }
     if (notes >= 0) {
         settle_unlock(o->first, notes);

@@ -15,6 +15,7 @@
 #include "tools/database_file/cluster.h"
 #include "tools/database_file/content.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/ownership.h"
 #include "vfs/util/thread.h"
 
 #define LOOK_MS 10
@@ -164,6 +165,9 @@ static bool look_once(struct watcher *w)
     w->is_held = pending_is_held(w->staged);
     (void)fstat(w->fd, &w->seen);
     is_written = content_has_changed(&before, &w->seen);
+
+    /* `cp -p` sets the owner through its descriptor, which may be after the content was put back. */
+    ownership_repeat_chown(&before, &w->seen, w->note.path);
 
     /* The write came after the previous look, so the file may replace the version that the database had before that
      * look. */

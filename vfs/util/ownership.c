@@ -376,6 +376,27 @@ void ownership_pass_on(const char *from, const char *db_path)
     errno = saved;
 }
 
+void ownership_repeat_chown(const struct stat *before, const struct stat *after, const char *db_path)
+{
+    uid_t user = after->st_uid != before->st_uid ? after->st_uid : (uid_t)-1;
+    gid_t group = after->st_gid != before->st_gid ? after->st_gid : (gid_t)-1;
+    int saved = errno, fd;
+    struct stat st;
+
+    if (user == (uid_t)-1 && group == (gid_t)-1) {
+        return;
+    }
+    fd = open_to_change(db_path, &st);
+    if (fd >= 0 && st.st_uid == before->st_uid) {
+        (void)!fchownat(fd, "", user, group, AT_EMPTY_PATH);
+        ownership_follow(db_path);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    errno = saved;
+}
+
 mode_t ownership_own_umask(void)
 {
     int saved = errno, fd = open("/proc/self/status", O_RDONLY | O_CLOEXEC);

@@ -21,6 +21,7 @@
 #define DUST_VFS_OWNERSHIP_H
 
 #include <stdint.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 /* The permissions of app.db and its data directory when they were last looked at. Zero: never. */
@@ -45,6 +46,10 @@ void ownership_apply_umask(const char *db_path, mode_t mask);
 
 /* Gives a database the owner, group and mode of a file that was renamed over it. */
 void ownership_pass_on(const char *from, const char *db_path);
+
+/* Repeats on a database the change of owner or group that its stand-in has had. Only the database's owner or root could
+ * have made that change on a plain file, so nothing is done unless the stand-in had the database's owner before. */
+void ownership_repeat_chown(const struct stat *before, const struct stat *after, const char *db_path);
 
 /* This process's, without changing it for a moment as umask() does. */
 mode_t ownership_own_umask(void);
