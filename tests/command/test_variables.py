@@ -146,5 +146,6 @@ def test_the_help_of_run_begins_with_the_main_flags():
 
 def test_the_help_of_run_names_its_variables_and_the_default_under_data():
     text = run("run", "--help")
-    assert set(text.rpartition(":\n")[2].split()) == {variable for name, _, variable in table() if name == "run"}
+    variables = {variable for name, flag, variable in table() if name == "run" and flag != "--http"}
+    assert set(text.rpartition(":\n")[2].split()) == variables
     assert "(default deferred; auto with --data)" in text and "with --data)" not in run("start", "--help")

@@ -77,13 +77,22 @@ static void print_group(const struct command *c, enum flag_group group, FILE *ou
     }
 }
 
+/* `dust run` ignores DUST_HTTP, which may be meant for a `dust serve` beside it (plan.c). */
+static bool reads_variable(const struct command *c, const struct flag *flag)
+{
+    if (flag->variable == NULL || !flag_belongs_to(flag, c)) {
+        return false;
+    }
+    return c->id != COMMAND_RUN || strcmp(flag->variable, "DUST_HTTP") != 0;
+}
+
 static void print_variables(const struct command *c, FILE *out)
 {
     const struct flag *flag;
     int column = 0;
 
     for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
-        if (flag->variable == NULL || !flag_belongs_to(flag, c)) {
+        if (!reads_variable(c, flag)) {
             continue;
         }
         if (column == 0) {
