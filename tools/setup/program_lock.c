@@ -66,7 +66,8 @@ int program_lock_open(struct program_lock *p, const struct request *r, const cha
     /* Opening a stopped member would start it in this process. */
     if (is_member(first_database_named(path, first)) && !await_host(first)) {
         return complain(EXIT_FAILED,
-            "the member in %s is not running, or this user may not use it. Start its service first, and use sudo",
+            "the member in %s is not running, or this user may not use it. Start its service first, and use sudo. "
+            "If the service runs, and its directory was deleted or replaced, restart it",
             path);
     }
     rv = open_running(r, member_argument(path, (char[REAL_PATH_SIZE]){0}), &p->db);
