@@ -13,7 +13,7 @@ import old_release
 import seeds
 from cluster import SCALE, plain, wait_until
 from machines import share_programs
-from pause_machines import INSTALL, NEW, OLD, UPGRADE, PauseSite
+from pause_machines import INSTALL, NEW, OLD, UPGRADE, PauseSite, create
 
 STEPS = 32  # more than a pause and a resume have
 
@@ -94,6 +94,23 @@ def test_moved_databases_and_an_unmerged_wal_are_collected_from_elsewhere(three)
     expected = {"app.db": ["old", "wal"], "moved/queue.db": ["old"], "moved/upload.txt": "old", "version.txt": "old"}
     assert three.next_start() == expected
     assert (m.data / "app.db").stat().st_mode & 0o777 == 0o640 and not (m.data / "sub").exists()
+    assert three.fail_over() == expected
+
+
+@pytest.mark.parametrize("how", ["cp backup.db data/app.db", "cp backup.db new; mv new data/app.db"], ids=["cp", "mv"])
+def test_a_pause_after_a_database_was_overwritten_outside_dust(three, how):
+    """The pause is the first to notice. A member that still has the file open repairs it. Otherwise it stays."""
+    m = three.holder
+    m.shell(create("backup.db", "backup"))
+    for choice in ["--use", "cluster"], []:
+        m.shell(how)
+        named = re.findall(r"data/(\S+) was replaced before the pause", m.dust("pause"))
+        (row,), = plain(str(m.data / "app.db"), "SELECT x FROM t")
+        assert (named, row) in [(["app.db"], "backup"), ([], "old")]
+        assert plain(str(m.data / "sub/queue.db"), "SELECT x FROM t") == [("old",)]
+        m.dust("resume", *choice)
+        expected = OLD if choice else {**OLD, "app.db": [row]}
+        assert three.next_start() == expected
     assert three.fail_over() == expected
 
 

@@ -14,6 +14,8 @@
 
 #define SPARE_BYTES (16 << 20) /* for the member's log */
 #define MEGABYTE 1000000
+#define REPAIR_ATTEMPTS 5
+#define REPAIR_WAIT_MS 1000
 #define APPLICATIONS_DATABASES                                                                                         \
     "FROM temp.dust_databases WHERE id != 0 AND head IS NOT NULL AND name NOT GLOB '" FILE_STORE_PREFIX                \
     "*" FILE_STORE_SUFFIX "'"
@@ -103,7 +105,18 @@ static int write_copy(struct content *database, const char *to)
     return error;
 }
 
-static int stage_copy(struct paused_directory *p, struct paused_database *d)
+/* Has another file taken the database's path? */
+static bool is_replaced(struct paused_directory *p, const char *path)
+{
+    char *name = one_text(p->member, "SELECT name FROM temp.dust_databases WHERE path = ? AND state = 'blocked'", path);
+    bool is_blocked = name != NULL;
+
+    sqlite3_free(name);
+    return is_blocked && access(path, F_OK) == 0;
+}
+
+/* Returns an errno value. */
+static int try_to_stage(struct paused_directory *p, struct paused_database *d)
 {
     const char *path = OWN_PATH(p, d, "");
     struct content database;
@@ -113,6 +126,29 @@ static int stage_copy(struct paused_directory *p, struct paused_database *d)
         error = write_copy(&database, STAGED_PATH(p, d, ""));
     }
     content_close(&database);
+    if (error == 0) {
+        return 0;
+    }
+    unlink(STAGED_PATH(p, d, ""));
+
+    /* The member looks at a file when it wakes the database, so this open can be the first to find it replaced. */
+    if (is_replaced(p, path)) {
+        d->finding = FOUND_CHANGED;
+        return 0;
+    }
+    return error;
+}
+
+static int stage_copy(struct paused_directory *p, struct paused_database *d)
+{
+    const char *path = OWN_PATH(p, d, "");
+    int error = try_to_stage(p, d);
+
+    /* The copy can be the first to read a corrupt page, which the member then fetches from another. */
+    for (int i = 0; error == EIO && i < REPAIR_ATTEMPTS; i++) {
+        poll(NULL, 0, REPAIR_WAIT_MS);
+        error = try_to_stage(p, d);
+    }
     return error == 0 ? DUST_OK : err_sys(&p->e, error, "cannot copy %s", path);
 }
 

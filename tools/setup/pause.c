@@ -97,6 +97,27 @@ static int check_may_pause(const struct program_lock *p)
     return EXIT_OK;
 }
 
+/* Names each database of which the pause has made no copy, because another file was in its place. The operator may
+ * have forgotten that file, and would take it for the cluster's data. */
+static void warn_of_replaced_databases(const struct program_lock *p, const char *directory)
+{
+    static struct pause_record record;
+    struct err e;
+    bool is_known = pause_record_load(sqlite3_db_filename(p->db, "main"), &record, &e) == DUST_OK;
+
+    for (size_t i = 0; is_known && !record.is_inherited && i < record.n_databases; i++) {
+        const struct paused_database *d = &record.databases[i];
+
+        if (d->id != 0 && d->fingerprint == 0 && d->finding == FOUND_CHANGED) {
+            log_warning(
+                "%s/%s was replaced before the pause, and is not what the cluster has. `dust resume` makes this file "
+                "the content on all members. To keep the cluster's content, run `dust resume --use cluster`",
+                directory, d->name);
+        }
+    }
+    pause_record_clear(&record);
+}
+
 /* Marks the lock as paused, and waits until its holder has stopped the program. Returns an exit code. */
 static int pause_program(struct program_lock *p, const struct request *r)
 {
@@ -126,6 +147,7 @@ static int pause_program(struct program_lock *p, const struct request *r)
     } else if (is_handed_out(p)) {
         print_line(
             "Its databases here are plain SQLite files now. `dust resume` replicates what the directory then holds.");
+        warn_of_replaced_databases(p, r->args[0]);
     } else {
         print_line(
             "Changes to its files are kept, but its databases are still in dust's hands. Write or replace them only "
