@@ -7,20 +7,14 @@ import pytest
 
 from archived import Daemon
 from cluster import ROOT, wait_until
+from ext4_disk import ext4_disk
 from feeds import SCHEMA, Copy, Follower, Node
 
 
 @pytest.fixture
 def disk(box):
-    image, path = box.path("image"), box.path("disk")
-    os.mkdir(path)
-    subprocess.run(["/sbin/mkfs.ext4", "-q", "-b", "1024", "-m", "0", image, "100M"], check=True, capture_output=True)
-    mount = subprocess.run(["mount", "-o", "loop", image, path], capture_output=True, text=True)
-    if mount.returncode != 0:
-        pytest.skip("no loop device: " + mount.stderr.strip())
-    yield path
-    box.shut()
-    subprocess.run(["umount", "-l", path], check=True)
+    with ext4_disk(box.dir, box.shut) as path:
+        yield path
 
 
 @contextlib.contextmanager

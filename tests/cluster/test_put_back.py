@@ -14,6 +14,7 @@ import pytest
 
 from cluster import DUST, PYTHON, Process, address, copy_folder, plain, wait_until
 from directories import Directory, agree, directories
+from ext4_disk import ext4_disk
 from held_lookups import HeldLookups
 from services import Service, is_ready
 from tool import run, sql
@@ -268,6 +269,30 @@ def test_what_else_follows_a_crash_is_no_put_back(box, event):
         os.rename(a.dir, box.path("old"))
         subprocess.run([*event.split(), box.path("old"), a.dir], check=True)
     assert values(a.restart(), "x.db") == ["saved", "mistake"]
+
+
+def copy_into_own_inode(path):
+    """Replaces the file by a copy that has its inode number, as `rm` and `tar x` often do on ext4."""
+    content, inode = path.read_bytes(), path.stat().st_ino
+    path.unlink()
+    candidates = [path.with_name(f"candidate-{i}") for i in range(100)]
+    for candidate in candidates:
+        candidate.touch()
+    copy, = [candidate for candidate in candidates if candidate.stat().st_ino == inode]
+    copy.write_bytes(content)
+    copy.rename(path)
+    for candidate in candidates:
+        candidate.unlink(missing_ok=True)
+
+
+def test_a_copy_of_the_state_directory_with_the_same_inode_numbers_is_no_put_back(box):
+    with ext4_disk(box.dir, box.shut):
+        a = Directory(box, "disk/a").use("first.db")
+        crash_after_backup(a, "x.db")
+        for store in list(Path(a.dir).glob("x.db-dust/pages*")):
+            copy_into_own_inode(store)
+        os.utime(a.file("x.db"), (1, 1))
+        assert values(a.restart(), "x.db") == ["saved", "mistake"]
 
 
 @pytest.mark.parametrize("put", [shutil.copyfile, shutil.copy2])

@@ -12,6 +12,7 @@ BY_SUITE = {
     "packages": ["debootstrap", "systemd-container", "lintian", "man-db", "qemu-user"],
     "clients": ["libdbd-sqlite3-perl"],
     "changes": ["e2fsprogs"],
+    "cluster": ["e2fsprogs"],
     "deploy": ["ca-certificates"],
     "faults": ["python3-dev"],
     "run": ["busybox-static", "rsync", "restic", "strace"],

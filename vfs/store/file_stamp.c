@@ -46,6 +46,21 @@ static uint64_t settled_time(const char *path)
     return nanoseconds(st.st_mtim);
 }
 
+/* Tells a page store from a copy of it. The inode number alone does not, because ext4 gives a deleted file's number to
+ * the next new one. The result is that number if the file system keeps no time of birth. */
+static uint64_t identity_of(int fd, const struct stat *st)
+{
+    struct statx more;
+
+    if (statx(fd, "", AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &more) != 0) {
+        return st->st_ino;
+    }
+    if ((more.stx_mask & STATX_BTIME) == 0 || more.stx_ino != st->st_ino) {
+        return st->st_ino;
+    }
+    return st->st_ino + nanoseconds((struct timespec){more.stx_btime.tv_sec, more.stx_btime.tv_nsec});
+}
+
 /* ---- the host process ---- */
 
 static struct file_stamp *stamp_of(struct store *s)
@@ -62,10 +77,10 @@ void file_stamp_note_commit(struct store *s)
         return;
     }
     stamp->parent_seq = s->head->agreed;
-    if (stamp->inode == 0 && fstat(s->fd, &st) == 0) {
+    if (stamp->identity == 0 && fstat(s->fd, &st) == 0) {
         pthread_once(&boot_id_once, read_boot_id);
         memcpy(stamp->boot_id, boot_id, sizeof boot_id);
-        stamp->inode = st.st_ino;
+        stamp->identity = identity_of(s->fd, &st);
     }
 }
 
@@ -157,6 +172,12 @@ static bool has_other_time(const struct file_stamp *stamp, const char *path)
     return stamp->changes % ONE_ENDED == 0 && stamp->time_ns != 0 && settled_time(path) != stamp->time_ns;
 }
 
+/* Was the stamp made in this very file? 0.6.0 recorded only the inode number. */
+static bool is_original(const struct file_stamp *stamp, int fd, const struct stat *st)
+{
+    return stamp->identity == identity_of(fd, st) || stamp->identity == st->st_ino;
+}
+
 /* Reads the stamp of the page store with this name. Returns false unless it is valid, and the database's file lacks
  * commits. */
 static bool find_in(const char *path, const char *name, struct stamped_file *out)
@@ -165,15 +186,17 @@ static bool find_in(const char *path, const char *name, struct stamped_file *out
     const struct store_told *told;
     struct store_head head;
     struct stat st;
-    bool is_read, may_be_outdated;
+    bool is_read, is_valid, may_be_outdated;
 
     if (fd < 0) {
         return false;
     }
     is_read = fstat(fd, &st) == 0 && pread(fd, &head, sizeof head, 0) == sizeof head;
+    is_valid = is_read && head.magic == STORE_MAGIC && head.format == STORE_FORMAT;
+    is_valid = is_valid && is_original(&head.file_stamp, fd, &st); /* otherwise the state directory is a copy */
     close(fd);
-    if (!is_read || head.magic != STORE_MAGIC || head.format != STORE_FORMAT || head.file_stamp.inode != st.st_ino) {
-        return false; /* with another inode, the state directory is a copy */
+    if (!is_valid) {
+        return false;
     }
     may_be_outdated = !is_of_this_boot(&head.file_stamp) && !was_put_since_boot(&head.file_stamp, &st, path);
     if (may_be_outdated) {
@@ -208,7 +231,7 @@ void file_stamp_forget(const char *path, const struct stamped_file *found)
     int fd = open_old_store(path, found->store, O_WRONLY);
 
     if (fd >= 0) {
-        (void)!pwrite(fd, &none, sizeof none, offsetof(struct store_head, file_stamp.inode));
+        (void)!pwrite(fd, &none, sizeof none, offsetof(struct store_head, file_stamp.identity));
         close(fd);
     }
 }

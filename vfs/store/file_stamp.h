@@ -31,7 +31,7 @@ struct file_stamp {
     _Atomic uint64_t changes;    /* low half: those under way; high half: those that have ended */
     _Atomic uint64_t time_ns;    /* 0: unknown */
     _Atomic uint64_t parent_seq; /* of the last commit of data, which the file lacks until it is beyond that version */
-    _Atomic uint64_t inode;      /* of the page store; 0 until the first commit */
+    _Atomic uint64_t identity;   /* of the page store's file; 0 until the first commit */
     char boot_id[BOOT_ID_SIZE];
 };
 
