@@ -33,8 +33,11 @@ def is_true(run, finding):
 
 
 def complaints(run, m):
-    findings = json.loads(tool.run("doctor", m.path, "--json", code=None))
-    return ["%s: %s" % (m.name, f["problem"]) for f in findings if f["level"] != "advice" and not is_true(run, f)]
+    """The doctor's findings, and what it has written to stderr, which follows them in the output."""
+    output = tool.run("doctor", m.path, "--json", code=None)
+    findings, end = json.JSONDecoder().raw_decode(output)
+    problems = [f["problem"] for f in findings if f["level"] != "advice" and not is_true(run, f)]
+    return ["%s: %s" % (m.name, text) for text in problems + output[end:].strip().splitlines()]
 
 
 def wrong_roles(run):
