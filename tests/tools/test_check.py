@@ -280,7 +280,8 @@ def packages_for(args):
 
 
 def test_packages_are_installed_only_for_the_tests_that_run():
-    assert packages_for("lint") == packages_for("cluster") == set()
+    assert packages_for("lint") == packages_for("attach") == set()
+    assert packages_for("cluster") == {"e2fsprogs"}
     assert "libsqlite3-mod-spatialite" in packages_for("guest") & packages_for("") & packages_for("full")
     assert "chromium" in check_packages.needed(check_plan.Plan({"asan": ["http"]}))
     assert "libdbd-sqlite3-perl" in packages_for("")
