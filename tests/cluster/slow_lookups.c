@@ -55,6 +55,9 @@ static void hold_if_asked(const char *call, const char *path)
     }
     len += (socklen_t)snprintf(test.sun_path + 1, sizeof test.sun_path - 1, "%s", name);
     fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return;
+    }
     if (connect(fd, (struct sockaddr *)&test, len) == 0) {
         pid_t thread = gettid();
 

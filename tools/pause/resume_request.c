@@ -68,7 +68,7 @@ bool resume_request_take(struct resume_request *request, const char *directory)
         return false;
     }
     fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (connect(fd, (struct sockaddr *)&address, sizeof address) == 0 && may_ask(fd, parent) &&
+    if (fd >= 0 && connect(fd, (struct sockaddr *)&address, sizeof address) == 0 && may_ask(fd, parent) &&
         receive_choice(fd, &request->choice)) {
         request->socket = fd;
     } else if (fd >= 0) {

@@ -81,11 +81,14 @@ void state_watch_start(const struct paused_directory *p)
     (void)utimensat(AT_FDCWD, pulse, NULL, AT_SYMLINK_NOFOLLOW);
     watch.pulse = open(pulse, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     watch.is_on = true;
-    if (fstat(watch.pulse, &watch.pulsed) != 0 || thread_begin(&watch.thread, keep_looking, NULL) != 0) {
+    if (watch.pulse < 0 || fstat(watch.pulse, &watch.pulsed) != 0 ||
+        thread_begin(&watch.thread, keep_looking, NULL) != 0) {
         log_warning("cannot watch %s: %s. Stop the service before you put a copy of the directory back", pulse,
             strerror(errno));
         watch.is_on = false;
-        close(watch.pulse);
+        if (watch.pulse >= 0) {
+            close(watch.pulse);
+        }
         return;
     }
     sigaction(SIGBUS, &restart, &watch.former_bus);

@@ -84,7 +84,9 @@ static int set_up(void **state)
             mkdir(path, 0700);
         }
         file = fopen(path, "we");
-        assert_non_null(file);
+        if (file == NULL) {
+            return -1;
+        }
         fwrite("SQLite format 3", 1, sizeof "SQLite format 3", file);
         fclose(file);
     }
