@@ -103,8 +103,8 @@ static int stage(struct opening *o)
     return o->has_watcher ? staging_watch(o->rules, o->first, &o->note, o->slot) : 0;
 }
 
-/* The staging file may stem from an open before the last chmod or chown. The commit gives the database its mode, and
- * `cp -p` leaves out a chown if it finds the right owner. */
+/* Gives the staging file the database's owner and mode, which may have changed since it was created. Otherwise the
+ * commit would bring the old mode back, and `cp -p` could skip its chown because of the old owner. */
 static void follow_database_permissions(const struct opening *o)
 {
     struct stat database, staged;

@@ -115,7 +115,7 @@ static bool is_replaced(struct paused_directory *p, const char *path)
     return is_blocked && access(path, F_OK) == 0;
 }
 
-/* Returns an errno value. */
+/* Stages a copy, or marks the database as changed if another file has its path. Returns an errno value. */
 static int try_to_stage(struct paused_directory *p, struct paused_database *d)
 {
     const char *path = OWN_PATH(p, d, "");

@@ -47,8 +47,8 @@ void ownership_apply_umask(const char *db_path, mode_t mask);
 /* Gives a database the owner, group and mode of a file that was renamed over it. */
 void ownership_pass_on(const char *from, const char *db_path);
 
-/* Repeats on a database the change of owner or group that its stand-in has had. Only the database's owner or root could
- * have made that change on a plain file, so nothing is done unless the stand-in had the database's owner before. */
+/* Applies to a database the chown that a program has made on its staging file. It does nothing unless the two had the
+ * same owner before, because a user who owns only the staging file must not change the database's group. */
 void ownership_repeat_chown(const struct stat *before, const struct stat *after, const char *db_path);
 
 /* This process's, without changing it for a moment as umask() does. */
