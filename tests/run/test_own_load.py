@@ -29,7 +29,7 @@ while True:
     if select.select([0], [], [], 0.1)[0]:
         line = sys.stdin.readline()
         db.execute(line)
-        print("done:", line, file=sys.stderr, flush=True)
+        sys.stderr.write("done: " + line)
 """
 LOAD = ("WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < %d * 10) "
         "INSERT INTO t SELECT randomblob(100000) FROM s")

@@ -114,7 +114,7 @@ def test_a_migration_does_not_wait_for_the_server_that_follows_it(machines):
 MIGRATE = 'sqlite3.connect(os.environ["APP_DB"], timeout=30).executescript("""%s""")' % (
     "CREATE TABLE IF NOT EXISTS served(version, schema); PRAGMA user_version = {0}")
 SERVER = """db = sqlite3.connect(os.environ["APP_DB"], isolation_level=None, timeout=30)
-print("serving {0}", os.getpid(), file=sys.stderr, flush=True)
+sys.stderr.write("serving {0} %d\\n" % os.getpid())
 while True:
     db.execute("INSERT INTO served SELECT {0}, user_version FROM pragma_user_version")
     time.sleep(0.02)"""
@@ -183,7 +183,7 @@ def test_the_systemd_unit_and_the_commands_beside_it(machines, box):
     job, worker = recipe("Admin commands, cron jobs and workers").splitlines()
     for m in machines:
         script(m.folder / "job", 'open("data/report", "w").write("done")')
-        script(m.folder / "worker", 'print("found", open("data/report").read(), file=sys.stderr); signal.pause()')
+        script(m.folder / "worker", 'sys.stderr.write("found %s\\n" % open("data/report").read()); signal.pause()')
     assert [m.start(job).end() for m in machines] == [0 if m is holder else 3 for m in machines]
     workers = {m: m.start(worker) for m in machines}
     said(workers.pop(holder), "found done")

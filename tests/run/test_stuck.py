@@ -149,7 +149,7 @@ WRITER = """
 import os, sqlite3, sys, time
 db = sqlite3.connect("data/app.db", isolation_level=None, timeout=0.2)
 db.executescript(sys.argv[1])
-print("opened by", os.getpid(), file=sys.stderr, flush=True)
+sys.stderr.write("opened by %d\\n" % os.getpid())
 while True:
     try:
         if os.path.exists("go"):
