@@ -3,12 +3,14 @@ import contextlib
 import fcntl
 import os
 import re
+import signal
 from pathlib import Path
 
 import pytest
 
 import tool
 from cluster import SqlError, wait_until
+from process_tree import signal_all
 from sync_machines import FILES, WAYS, SyncSite, slow_watcher
 
 INSERT = "INSERT INTO t VALUES(1);"
@@ -45,17 +47,28 @@ def await_reading(holder, name):
                every=0.1)
 
 
+def open_shell(box, holder, env):
+    shell = box.shell(env=env)
+    shell.run(f".open {holder.data / 'app.db'}\n.timeout 30000\nSELECT * FROM t;\n.log stderr")
+    return shell
+
+
 def client(box, holder, timeout_ms=10000):
     """It has the lock's token, but does not end with `dust run`."""
     token = holder.run.py("import os; result = os.environ['LIBDUST_FENCE']")
-    shell = box.shell(env={"LIBDUST_FENCE": token, "DUST_TIMEOUT": str(timeout_ms)})
-    shell.run(f".open {holder.data / 'app.db'}\n.timeout 30000\nSELECT * FROM t;\n.log stderr")
-    return shell
+    return open_shell(box, holder, {"LIBDUST_FENCE": token, "DUST_TIMEOUT": str(timeout_ms)})
 
 
 def said(shell, text):
     """SQLite's log gets a long message in parts."""
     wait_until(text, lambda: text in re.sub(r"\[\.{3}\]\n.*?\[\.{3}\]", "", "".join(shell.stderr)))
+
+
+def await_connection(shell):
+    """The shell's commit then waits for the files."""
+    wait_until("it has connected", lambda: any(
+        line.split()[4] == "0005" and f"socket:[{line.split()[6]}]" in descriptors(shell.pid)
+        for line in Path("/proc/net/unix").read_text().splitlines()))
 
 
 def expect_refusal(shell, reason):
@@ -123,15 +136,29 @@ def test_no_commit_passes_once_dust_run_has_died(box, moment):
         slow_down(holder, 100_000)
         holder.shell("echo 1 > f")
         shell.send(INSERT)
-        wait_until("it has connected", lambda: any(
-            line.split()[4] == "0005" and f"socket:[{line.split()[6]}]" in descriptors(shell.pid)
-            for line in Path("/proc/net/unix").read_text().splitlines()))
+        await_connection(shell)
         holder.kill()
         said(shell, "has stopped watching")
     else:
         holder.kill()
     expect_refusal(shell, "`dust run` cannot be reached")
     assert n_rows(holder) == before
+
+
+def test_a_second_program_gets_a_remedy_if_the_lock_is_lost_during_its_commit(box):
+    site = SyncSite(box)
+    holder = site.start(*FILES, env=slow_watcher(box))
+    shell = open_shell(box, holder, {"DUST_TIMEOUT": "100000"})
+    slow_down(holder, 200)
+    holder.shell("for n in $(seq 500); do echo > $n; done")
+    shell.send(INSERT)
+    await_connection(shell)
+    signal_all([holder.run.pid], signal.SIGSTOP)
+    successor = site.next_holder()
+    signal_all([holder.run.pid], signal.SIGCONT)
+    said(shell, "are not stored (dust run --files): `dust run` has stopped watching them")
+    said(shell, "The program has to exit")
+    assert n_rows(successor) == 0
 
 
 IN_A_CHILD = """

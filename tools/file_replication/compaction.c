@@ -221,7 +221,8 @@ bool compaction_step(struct sync *s, struct compaction *c)
     }
 
     /* An election fails a step too, so only a second failure in a row is worth a line. */
-    if (!c->has_warned && c->next_try_ms != 0 && clock_ms() < c->next_try_ms + RETRY_MS) {
+    if (!c->has_warned && s->error.code != DUST_CLOSED && c->next_try_ms != 0 &&
+        clock_ms() < c->next_try_ms + RETRY_MS) {
         c->has_warned = true;
         log_warning("the store of the files cannot give space back, or keep snapshots small: %s", s->error.text);
     }

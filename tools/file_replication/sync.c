@@ -75,7 +75,9 @@ static void keep_alive(struct sync *s)
     struct worker *w = (struct worker *)s;
 
     if (is_released(w)) {
-        err_set(sync_error(s), DUST_CLOSED, "the lock was released");
+        /* The text is for the commits that wait for the files (barrier.h). It is not logged. */
+        err_set(sync_error(s), DUST_CLOSED,
+            "`dust run` has stopped watching them, because it no longer holds the lock. The program has to exit");
     } else if (w->token != 0) {
         holder_keep_alive(s, &w->holder);
         shared.awaited_ms = holder_awaited_ms(&w->holder);
