@@ -328,6 +328,12 @@ class View(Static):
         return (self.host if self.by_host else super()).get()
 
 
+def hides_busy(op, want, got):
+    """SQLite also calls the progress handler when a write lock was refused, and then reports only the interrupt. All
+    that shows of SQLITE_BUSY is that there was nothing to roll back."""
+    return op[0] == "progress" and got.startswith("9 ") and want == got + "rollback"
+
+
 def verdict(op, want, got, restarted):
     """Is it the same (True, False), or different as it is said to be, so that there is nothing to compare from now on (None)?"""
     code, answer = want.split(" ", 1)[0], got.split(" ", 1)[0]
@@ -370,6 +376,9 @@ class Run:
         # A connection without the hook keeps its place in the queue, and a new host the turn, for a moment.
         until = time.monotonic() + (5 * cluster.SLOW if self.restarted or self.maker.unhooked else 0)
         again = False
+        while hides_busy(op, want, got) and time.monotonic() < until:
+            time.sleep(0.1)
+            got = self.dust.do(op)
         while got.startswith("5 ") and not want.startswith("5") and time.monotonic() < until:
             time.sleep(0.1)
             got, again = self.dust.do(op), True
