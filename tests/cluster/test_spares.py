@@ -3,7 +3,7 @@ import time
 
 import pytest
 
-from cluster import wait_until
+from cluster import SqlError, wait_until
 
 QUICK = {"DUST_REPLACE_AFTER": "3s"}
 
@@ -21,7 +21,16 @@ def roles(m):
 
 def await_roles(m, **expected):
     wanted = {each.address: role for role, members in expected.items() for each in members}
-    wait_until("the roles are %s" % wanted, lambda: roles(m) == wanted, 40)
+
+    def are_as_wanted():
+        try:
+            return roles(m) == wanted
+        except SqlError as e:
+            # The query fails while a busy disk holds the member up for more than a second.
+            if "event loop thread does not answer" not in str(e):
+                raise
+            return False
+    wait_until("the roles are %s" % wanted, are_as_wanted, 40)
 
 
 def await_down_for(m, other, ms):
