@@ -32,5 +32,6 @@ def test_a_standby_without_room_for_the_files_declines_the_lock(box, small_disk)
     holder.kill()
     assert machines.next_holder() is other
     resize(full.folder / "uploads", 4)
-    wait_until("the file arrives", (full.folder / "uploads/f").exists)
+    path = full.folder / "uploads/f"  # it may be there already, from a cut that found it still empty
+    wait_until("the content arrives", lambda: path.exists() and path.stat().st_size == 2000000)
     assert len({(machine.folder / "uploads/f").read_bytes() for machine in machines}) == 1
