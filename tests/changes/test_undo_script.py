@@ -124,6 +124,18 @@ def test_a_rebuild_that_lost_rows_is_undone_with_its_definition(tmp_path):
     assert everything(f.live)["schema"] == everything(f.before)["schema"]
 
 
+@pytest.mark.parametrize("column", ["DEFAULT 'none'", "TEXT DEFAULT 7", "REAL DEFAULT (-1)", "DEFAULT word",
+                                    "VARCHAR(9) DEFAULT (CAST(1 AS BLOB))"])
+def test_a_new_first_column_is_dropped_only_while_it_has_its_default(tmp_path, column):
+    f = Files(tmp_path, USERS)
+    f.mistake(rebuild(f"added {column}, id TEXT PRIMARY KEY, name"))
+    f.write("INSERT INTO t(id, name) VALUES('d', 'di'); INSERT INTO t VALUES(0, 'e', 'ed')")
+    assert "columns that the undo would drop" in f.undo()
+    f.write("DELETE FROM t WHERE id = 'e'")
+    assert f.undo() == ""
+    assert f.rows("SELECT * FROM t ORDER BY id") == [("a", "al"), ("b", "bo"), ("c", "cy"), ("d", "di")]
+
+
 def test_the_old_definition_does_not_change_a_later_row(tmp_path):
     f = Files(tmp_path, "CREATE TABLE t(id TEXT PRIMARY KEY, name INT); INSERT INTO t VALUES('a', 1)")
     f.mistake(rebuild("id TEXT PRIMARY KEY, name TEXT"))

@@ -241,6 +241,41 @@ static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
     return SQLITE_OK;
 }
 
+/* Learns the default of the first column from its row of PRAGMA table_xinfo. The record has that field, so the column is
+ * defined again as the second of another table. */
+static int take_first_default(struct definer *d, sqlite3_stmt *stmt)
+{
+    /* The PRAGMA leaves out the parentheses that an expression needs, and that a bare word must not have. */
+    static const char *const parentheses[][2] = {{"", ""}, {"(", ")"}};
+    const char *type = (const char *)sqlite3_column_text(stmt, XINFO_TYPE);
+    const char *value = (const char *)sqlite3_column_text(stmt, XINFO_DEFAULT);
+    struct sql_value *missing = &d->table->columns[0].missing;
+    struct db_table *other = NULL;
+    int rv = DUST_CORRUPT;
+
+    if ((uint64_t)sqlite3_column_int(stmt, XINFO_ID) != d->ids.at[0]) {
+        return SQLITE_OK;
+    }
+    for (size_t i = 0; rv == DUST_CORRUPT && i < sizeof parentheses / sizeof *parentheses; i++) {
+        const char *quote = type != NULL && type[0] != '\0' ? "\"" : "";
+        char *sql = sqlite3_mprintf("CREATE TABLE t(a, b %s%w%s DEFAULT %s%s\n%s)", quote, type, quote,
+            parentheses[i][0], value, parentheses[i][1]);
+
+        rv = sql != NULL ? db_table_define_encoded("t", sql, d->encoding, &other, NULL) : DUST_NOMEM;
+        sqlite3_free(sql);
+    }
+
+    /* A default that cannot be read counts as NULL, like one that is not constant. */
+    free((void *)missing->bytes);
+    *missing = (struct sql_value){.type = SQLITE_NULL};
+    if (other != NULL) {
+        *missing = other->columns[1].missing;
+        other->columns[1].missing.bytes = NULL;
+    }
+    db_table_free(other);
+    return rv == DUST_NOMEM ? SQLITE_NOMEM : SQLITE_OK;
+}
+
 /* Learns what each missing field stands for, by having SQLite read a record that has only its first field. */
 static int find_defaults(struct definer *d)
 {
@@ -261,7 +296,13 @@ static int find_defaults(struct definer *d)
     } else {
         sqlite3_str_appendf(sql, " FROM \"%w\" INDEXED BY \"%w\"", d->table->name, d->key_index);
     }
-    return for_each_row(d, sqlite3_str_finish(sql), take_defaults);
+    rc = for_each_row(d, sqlite3_str_finish(sql), take_defaults);
+
+    /* Without a rowid, the first field belongs to the key, and its default is never used. */
+    if (rc == SQLITE_OK && d->table->has_rowid && d->with_default.at[0] == 0) {
+        rc = for_each_row(d, sqlite3_mprintf("PRAGMA table_xinfo(%Q)", d->table->name), take_first_default);
+    }
+    return rc;
 }
 
 /* Finds a table's columns, key and defaults from its CREATE TABLE statement. */

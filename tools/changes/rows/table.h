@@ -10,8 +10,8 @@ struct db_column {
     bool is_real;      /* it has REAL affinity, so an integer in its record stands for a real number */
     unsigned field;    /* its place in the record */
 
-    /* What a record that was written before ALTER TABLE ADD COLUMN stands for. The first field is never missing, and
-     * its default is not known. */
+    /* What a record that was written before ALTER TABLE ADD COLUMN stands for, which is the column's default. That is
+     * not known for the first field of a table WITHOUT ROWID. */
     struct sql_value missing;
 };
 
