@@ -86,10 +86,10 @@ int column_map_compare(
 
         if (m->old.at[i] != NO_COLUMN) {
             rv = sql_value_compare(&before->values[m->old.at[i]], &after->values[i], is_equal, e);
-        } else if (column->field != 0 || after->table->has_rowid || column->missing.type == SQLITE_NULL) {
+        } else if (column->field != 0 || column->missing.type == SQLITE_NULL) {
             rv = sql_value_compare(&column->missing, &after->values[i], is_equal, e);
         } else {
-            /* The column is new and has the first field, whose default is not known (table.h). */
+            /* The column is new and has the first field. Every row then counts as changed, whatever its value. */
             *is_equal = false;
         }
     }
