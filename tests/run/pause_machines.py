@@ -41,10 +41,12 @@ ADDED = {"added.db": ["new"], "added.txt": "new"}
 NEW = {"app.db": ["old", "new"], "version.txt": "newer", **ADDED}
 
 # Each leaves the directory `copy`. The kernel gives the member's shared memory a new time after each write-back, which
-# other tests cause all the time. tar may warn of that, and of nothing else.
+# other tests cause all the time. A program that is paused just after its start gets its start record replaced once
+# more, which changes the state directory. tar may warn of these two, and of nothing else.
 COPIES = {
     "cp": "cp -a data copy",
-    "tar": "! tar cf copy.tar -C data . 2>&1 | grep -v 'socket ignored\\|/pages.*: file changed' "
+    "tar": "! tar cf copy.tar -C data . 2>&1 | "
+           "grep -v 'socket ignored\\|/pages.*: file changed\\|/.member-dust: file changed' "
            "&& mkdir copy && tar xf copy.tar -C copy",
     "backup": "dust backup copy/ data",
 }
