@@ -119,7 +119,8 @@ def address():
 
 
 def child_env(extra=None):
-    env = dict(os.environ)
+    # pytest deletes a variable between two tests, while other threads may be starting processes.
+    env = {k: v for k in os.environ if (v := os.environ.get(k)) is not None}
     env.pop("LD_PRELOAD", None)
     env.pop("JOURNAL_STREAM", None)  # the logs would have no times
     for k in [k for k in env if k.startswith("DUST_") and k not in ("DUST_SCALE", "DUST_SLOW")]:
