@@ -220,7 +220,8 @@ bool compaction_step(struct sync *s, struct compaction *c)
         return has_more;
     }
 
-    /* An election fails a step too, so only a second failure in a row is worth a line. */
+    /* An election fails a step too, so only a second failure in a row is worth a line. DUST_CLOSED is no
+     * failure: the lock was released. */
     if (!c->has_warned && s->error.code != DUST_CLOSED && c->next_try_ms != 0 &&
         clock_ms() < c->next_try_ms + RETRY_MS) {
         c->has_warned = true;

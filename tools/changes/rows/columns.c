@@ -89,7 +89,7 @@ int column_map_compare(
         } else if (column->field != 0 || column->missing.type == SQLITE_NULL) {
             rv = sql_value_compare(&column->missing, &after->values[i], is_equal, e);
         } else {
-            /* The column is new and has the first field. Every row then counts as changed, whatever its value. */
+            /* A new first column with a default changes every row. Consumers of the feed may rely on that. */
             *is_equal = false;
         }
     }

@@ -241,11 +241,11 @@ static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
     return SQLITE_OK;
 }
 
-/* Learns the default of the first column from its row of PRAGMA table_xinfo. The record has that field, so the column is
- * defined again as the second of another table. */
+/* Learns the default of the first column, from its row of PRAGMA table_xinfo. SQLite only shows the default of a field
+ * that a record lacks, and no record lacks the first. So this defines another table, in which the column comes second. */
 static int take_first_default(struct definer *d, sqlite3_stmt *stmt)
 {
-    /* The PRAGMA leaves out the parentheses that an expression needs, and that a bare word must not have. */
+    /* The PRAGMA strips parentheses. An expression needs them and a bare word must not have them, so both are tried. */
     static const char *const parentheses[][2] = {{"", ""}, {"(", ")"}};
     const char *type = (const char *)sqlite3_column_text(stmt, XINFO_TYPE);
     const char *value = (const char *)sqlite3_column_text(stmt, XINFO_DEFAULT);
@@ -264,16 +264,16 @@ static int take_first_default(struct definer *d, sqlite3_stmt *stmt)
         rv = sql != NULL ? db_table_define_encoded("t", sql, d->encoding, &other, NULL) : DUST_NOMEM;
         sqlite3_free(sql);
     }
-
-    /* A default that cannot be read counts as NULL, like one that is not constant. */
-    free((void *)missing->bytes);
-    *missing = (struct sql_value){.type = SQLITE_NULL};
-    if (other != NULL) {
-        *missing = other->columns[1].missing;
-        other->columns[1].missing.bytes = NULL;
+    if (other == NULL) {
+        return rv == DUST_NOMEM ? SQLITE_NOMEM : SQLITE_CORRUPT;
     }
+
+    /* The value moves to this table, which frees its bytes. */
+    free((void *)missing->bytes);
+    *missing = other->columns[1].missing;
+    other->columns[1].missing.bytes = NULL;
     db_table_free(other);
-    return rv == DUST_NOMEM ? SQLITE_NOMEM : SQLITE_OK;
+    return SQLITE_OK;
 }
 
 /* Learns what each missing field stands for, by having SQLite read a record that has only its first field. */
