@@ -270,6 +270,26 @@ def test_a_copy_is_complete_and_writable_however_it_is_read(box, way, mode, size
     assert alone(box, way, command) == without_dust(box, command)
 
 
+@DATA_WAYS_AND_PATTERN
+def test_tar_reports_only_the_programs_changes_to_a_directory(box, way):
+    """A large database in use gets a checkpoint when tar opens it. Its journal changes the directory's times."""
+    script = """for tool in touch rm mv chmod; do
+            mkdir data/$tool; touch data/$tool/old; seq 2000 > data/$tool/text
+        done
+        put data/a.db a
+        py 'db = sqlite3.connect("data/a.db"); db.execute("CREATE TABLE u AS SELECT zeroblob(5000000)");\
+            print(os.system("tar cf kept data"))'
+        mkdir out; tar xf kept -C out; tables out/data/a.db
+        for change in 'touch new' 'rm old' 'mv old new' 'chmod 700 .'; do
+            folder=data/${change%% *}
+            action="exec=cd $folder; test \\$TAR_CHECKPOINT != 4 || $change"
+            tar cf kept -b 1 --checkpoint=4 --checkpoint-action="$action" --exclude=old $folder 2>&1 || echo failed
+        done"""
+    expected = without_dust(box, shell(script))
+    assert expected.count(": file changed as we read it\nfailed") == 4
+    assert alone(box, way, shell(script)) == expected
+
+
 @DATA_WAYS
 @MODES
 def test_a_file_with_other_settings_is_put_back(box, way, mode):

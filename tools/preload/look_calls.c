@@ -14,6 +14,7 @@
 
 #include "tools/database_file/late_arrivals.h"
 #include "tools/database_file/names.h"
+#include "tools/preload/directory_times.h"
 #include "tools/preload/interpose.h"
 #include "tools/preload/opened.h"
 #include "tools/preload/program.h"
@@ -73,6 +74,10 @@ int look_at_stat(int result, int dirfd, const char *path, struct stat *st, void 
     int saved = errno;
 
     note_if_missing(result, dirfd, path, caller);
+    if (program.is_tar && result == 0 && is_descriptor && S_ISDIR(st->st_mode) && program_enter(NULL)) {
+        directory_times_hide_own_changes(dirfd, st);
+        return program_leave(0, saved);
+    }
     if (result != 0 ||
         !(is_descriptor ? opened_has(dirfd)
                         : program_is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_file(dirfd, path))) ||

@@ -3,6 +3,7 @@ files_preload_sources = files(
   'helper_client.c', 'look_calls.c', '../database_file/names.c', 'open_calls.c', 'opened.c', 'owner_calls.c',
   '../database_file/pending.c', '../database_file/handover.c', '../database_file/late_arrivals.c', 'listing_calls.c',
   'program.c', 'read_calls.c', 'system_calls.c', '../database_file/watcher_socket.c', 'lock_calls.c', 'marked_opens.c',
+  'directory_times.c',
   '../database_file/sqlite_opens.c', 'flush_calls.c', '../database_file/flush_request.c', '../database_file/mappings.c',
   '../common/local_files.c', '../../raft/identity/database_name.c', '../../vfs/format/mark.c',
   '../../vfs/format/new_header.c', '../../vfs/store/head_facts.c', '../../vfs/util/acl.c', '../../vfs/util/data_dir.c',

@@ -100,6 +100,7 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
 {
     static const char *const commands[] = {"dust", "dust-with-sqlite", NULL};
     static const char *const permission_tools[] = {"chmod", "setfacl", NULL};
+    static const char *const tars[] = {"tar", "gtar", NULL};
     static char member[PATH_SIZE];
     int saved = errno;
     char dir[PATH_SIZE];
@@ -111,6 +112,7 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
     }
     program.patterns = program_variable("DUST_DB");
     program.changes_permissions = is_one_of(program_invocation_short_name, permission_tools);
+    program.is_tar = is_one_of(program_invocation_short_name, tars);
     if (program.patterns != NULL) {
         patterns_visit(program.patterns, note_ending, NULL);
     }

@@ -1,0 +1,95 @@
+#undef _FILE_OFFSET_BITS
+#include "tools/preload/directory_times.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdint.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "tools/database_file/names.h"
+#include "tools/preload/program.h"
+
+#define DIRECTORIES 64 /* tar has a descriptor for each level of the tree */
+#define LISTING_BYTES 2048
+#define FNV_PRIME 0x100000001b3U
+
+/* By descriptor. */
+static struct directory {
+    struct stat shown;
+    uint64_t digest;
+} directories[DIRECTORIES];
+
+static bool is_hidden(int fd, const char *name)
+{
+    char path[PATH_SIZE];
+
+    return names_may_be_hidden(name) && program_resolve(fd, name, false, path) &&
+           names_is_hidden(program.patterns, path);
+}
+
+/* FNV-1a of the name, which starts from the inode so that a replaced file counts as a change. */
+static uint64_t digest_of_entry(const struct dirent *d)
+{
+    uint64_t hash = d->d_ino * FNV_PRIME;
+
+    for (const char *c = d->d_name; *c != '\0'; c++) {
+        hash = (hash ^ (unsigned char)*c) * FNV_PRIME;
+    }
+    return hash;
+}
+
+/* Digests the entries that the program sees, in any order. It opens the directory again, to leave the program's position alone. */
+static bool digest_listing(int fd, uint64_t *digest)
+{
+    _Alignas(struct dirent) char entries[LISTING_BYTES];
+    int own = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    long n;
+
+    if (own < 0) {
+        return false;
+    }
+    *digest = 0;
+    while ((n = syscall(SYS_getdents64, own, entries, sizeof entries)) > 0) {
+        for (long at = 0; at < n;) {
+            const struct dirent *d = (const struct dirent *)(void *)(entries + at);
+
+            *digest += is_hidden(fd, d->d_name) ? 0 : digest_of_entry(d);
+            at += d->d_reclen;
+        }
+    }
+    close(own);
+    return n == 0;
+}
+
+static bool has_same_identity_and_rights(const struct stat *a, const struct stat *b)
+{
+    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_mode == b->st_mode && a->st_uid == b->st_uid &&
+           a->st_gid == b->st_gid;
+}
+
+static bool has_same_change_time(const struct stat *a, const struct stat *b)
+{
+    return a->st_ctim.tv_sec == b->st_ctim.tv_sec && a->st_ctim.tv_nsec == b->st_ctim.tv_nsec;
+}
+
+void directory_times_hide_own_changes(int fd, struct stat *st)
+{
+    struct directory *known = &directories[(unsigned)fd % DIRECTORIES];
+    bool is_known = has_same_identity_and_rights(&known->shown, st);
+    uint64_t digest;
+
+    if (is_known && has_same_change_time(&known->shown, st) && known->shown.st_size == st->st_size) {
+        return;
+    }
+    if (!digest_listing(fd, &digest)) {
+        return;
+    }
+    if (is_known && digest == known->digest) {
+        st->st_mtim = known->shown.st_mtim;
+        st->st_ctim = known->shown.st_ctim;
+        st->st_size = known->shown.st_size;
+    } else {
+        *known = (struct directory){.shown = *st, .digest = digest};
+    }
+}
