@@ -313,8 +313,8 @@ int close(int fd)
         return real(fd);
     }
     lock();
+    fds[fd] = 0; /* first, because another thread's socket can get this number at once, without the mutex */
     rv = real(fd);
-    fds[fd] = 0;
     note(CLOSE, fd, 0, NULL, NULL, 0, 0);
     unlock();
     return rv;
@@ -330,8 +330,8 @@ int closedir(DIR *stream)
         return real(stream);
     }
     lock();
-    rv = real(stream);
     fds[fd] = 0;
+    rv = real(stream);
     note(CLOSE, fd, 0, NULL, NULL, 0, 0);
     unlock();
     return rv;
