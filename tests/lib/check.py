@@ -5,6 +5,7 @@ side by side. If there are later builds, they and the lint get the processor tim
 the simulations.
 """
 import contextlib
+import dataclasses
 import json
 import os
 import random
@@ -131,7 +132,8 @@ class Check:
         return check_meson.run(build, suite_of(test), [test], seed)
 
     def run_failed_seeds(self, builds: Sequence[Build]) -> None:
-        for build in builds:
+        """At full scale, because a smaller one may leave out the case that failed, or end before its failure."""
+        for build in [dataclasses.replace(build, is_scaled_down=False) for build in builds]:
             for seed, tests in check_seeds.failed_before(TESTS).items():
                 for test in [test for test in tests if self.plan.includes(build.name, test)]:
                     with self.step(f"{build.name}: {test} with DUST_SEED={seed}"):

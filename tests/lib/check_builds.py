@@ -47,6 +47,7 @@ class Build:
     name: str
     path: Path
     prefix: list[str] = field(default_factory=list)  # for the command lines of its programs
+    is_scaled_down: bool = True  # if it has assertions
 
     @staticmethod
     def named(name: str) -> "Build":
@@ -60,7 +61,7 @@ class Build:
     @property
     def scale(self) -> str:
         has_assertions = WITH_ASSERTIONS[0] in OPTIONS[self.name]
-        return os.environ.get("DUST_SCALE", str(SCALE_WITH_ASSERTIONS if has_assertions else 1))
+        return os.environ.get("DUST_SCALE", str(SCALE_WITH_ASSERTIONS if has_assertions and self.is_scaled_down else 1))
 
     @property
     def logs(self) -> Path:
