@@ -190,7 +190,9 @@ class ApplicationSite(Site):
             self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
 
 
-@pytest.fixture(params=[Gitea, Temporal, MediaWiki, Rails], ids=lambda application: application.__name__.lower())
+# Temporal exits if its start takes over a minute, as it can beside the other tests.
+@pytest.fixture(params=[Gitea, pytest.param(Temporal, marks=pytest.mark.quiet), MediaWiki, Rails],
+                ids=lambda application: application.__name__.lower())
 def site(box, only_loopback, request):
     name = request.param.program
     program = shutil.which(name) or shutil.which(name, path=os.path.join(ROOT, "build", name, "bin"))
