@@ -13,7 +13,7 @@ unit = {
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'spill', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
-    'addresses', 'archivers', 'early_commit', 'holder', 'lock_progress', 'log_reader', 'placement', 'slow_disk',
+    'addresses', 'archivers', 'early_commit', 'holder', 'lock_progress', 'log_reader', 'placement', 'reports', 'slow_disk',
   ],
   'ext': [
     'adopt', 'call', 'target',

@@ -182,8 +182,8 @@ static void send_starts(struct node *n, raft_id of, raft_id to)
     }
 }
 
-/* Sends a last health line, which tells the others why this member is going offline. A leader whose log has failed no
- * longer counts as one here, but the others still take it for one. */
+/* Sends a last health line, which tells the others why this member is going offline. It cannot be sent again, so it
+ * goes to every member: any of them may be about to lead. */
 void reports_going_offline(struct node *n, int code)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -200,13 +200,13 @@ void reports_going_offline(struct node *n, int code)
     line.awaited_locks = 0;
     health_table_put(n, &line);
     n->reports->own = line;
+
+    /* Older releases read the clock and the term as in any other line. */
     line.clock_ms = has_led ? 0 : wall_clock_ms();
     note = health_encode(&line, 1, room);
     note.term = n->raft.current_term;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        bool was_receiver = s->id != n->self.id && (has_led || s->id == n->reports->leader);
-
-        if (was_receiver && features_member_has(n, s->id, FEATURE_HEALTH)) {
+        if (s->id != n->self.id && features_member_has(n, s->id, FEATURE_HEALTH)) {
             rpc_send_alone(n, node_address(n, s), s->id, note);
         }
     }
@@ -296,11 +296,29 @@ static void take_table(struct node *n, const struct note *note)
     }
 }
 
+/* Stores the line if it is the sender's last one, whoever leads and whatever the term. False: it is another note. */
+static bool take_last_line(struct node *n, raft_id from, const struct note *note)
+{
+    struct health_line line, was;
+
+    if (!health_decode(note, 0, &line) || line.id != from ||
+        (line.condition != CONDITION_OFFLINE && line.condition != CONDITION_DISK_FULL)) {
+        return false;
+    }
+    line.age_ms = 0;
+
+    /* Only a leader can work out the offset of a clock, so the last known one is kept. */
+    line.clock_ms = health_table_last(n, from, &was) ? was.clock_ms : 0;
+    health_table_put(n, &line);
+    n->reports->has_news = true;
+    return true;
+}
+
 void reports_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct health_line line;
 
-    if (!n->running || note->term != n->raft.current_term) {
+    if (!n->running || take_last_line(n, from->from, note) || note->term != n->raft.current_term) {
         return;
     }
     if (health_starts_member(note) != 0) {
