@@ -201,7 +201,8 @@ void reports_going_offline(struct node *n, int code)
     health_table_put(n, &line);
     n->reports->own = line;
 
-    /* Older releases read the clock and the term as in any other line. */
+    /* Older releases treat this as an ordinary line, so it needs the term, and a follower's time of day or a leader's
+     * offset of 0. A leader whose log has failed has stepped down, but the others do not know that yet. */
     line.clock_ms = has_led ? 0 : wall_clock_ms();
     note = health_encode(&line, 1, room);
     note.term = n->raft.current_term;
@@ -296,7 +297,8 @@ static void take_table(struct node *n, const struct note *note)
     }
 }
 
-/* Stores the line if it is the sender's last one, whoever leads and whatever the term. False: it is another note. */
+/* Stores the line in which the sender says that it is going offline, whoever leads and whatever the term. Returns false
+ * for any other note. */
 static bool take_last_line(struct node *n, raft_id from, const struct note *note)
 {
     struct health_line line, was;
@@ -318,7 +320,13 @@ void reports_received(struct node *n, const struct wire_head *from, const struct
 {
     struct health_line line;
 
-    if (!n->running || take_last_line(n, from->from, note) || note->term != n->raft.current_term) {
+    if (!n->running) {
+        return;
+    }
+    if (take_last_line(n, from->from, note)) {
+        return;
+    }
+    if (note->term != n->raft.current_term) {
         return;
     }
     if (health_starts_member(note) != 0) {
