@@ -9,7 +9,9 @@
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
 #include "ext/util/pragma.h"
+#include "vfs/file/broken.h"
 #include "vfs/file/private_cache.h"
+#include "vfs/util/data_scope.h"
 
 /* SQLite's own in-memory journal grows with the transaction. A connection whose VFS is dust's now can use dust's
  * journal, which does not. If the switch fails, it keeps SQLite's. */
@@ -93,6 +95,19 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     return rv;
 }
 
+/* Under --data, a file that is no database is not meant to be a member's, and the program gets SQLITE_NOTADB where
+ * plain SQLite gives it: at its first read. The connection must not stay plain, because with a key, or once the file is
+ * emptied, it could write to the file without dust. */
+static int refuse_at_first_read(struct conn *c, const struct err *why)
+{
+    sqlite3_file *file = NULL;
+
+    c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    c->lib->api->exec(
+        c->db, "", NULL, NULL, NULL); /* clears the error of dust's own statement, which would fail the open */
+    return broken_replace(c->lib, file, why);
+}
+
 /* Switches a connection that was opened without dust, if its database is a member's or is to become one. */
 int adopt_if_member(struct conn *c, struct err *e)
 {
@@ -108,6 +123,9 @@ int adopt_if_member(struct conn *c, struct err *e)
         return DUST_OK; /* it stays a plain connection, which the header marker makes read-only */
     }
     rv = enroll_open(c, path, &h, e);
+    if (rv == DUST_VERSION && data_scope_has(path) && !registry_is_member_path(path)) {
+        return refuse_at_first_read(c, e);
+    }
     if (rv == DUST_OK && h != NULL) {
         rv = adopt_connection(c, h, e);
 

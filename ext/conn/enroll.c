@@ -93,7 +93,9 @@ static int leave_wal_mode(struct conn *c, struct err *e)
         api->step(stmt) == SQLITE_ROW) {
         mode = (const char *)api->column_text(stmt, 0);
     }
-    if (mode == NULL || strcmp(mode, "delete") != 0) {
+    if (mode == NULL && api->errcode(c->db) == SQLITE_NOTADB) {
+        rv = err_set(e, DUST_VERSION, "the file is not a database, or is encrypted");
+    } else if (mode == NULL || strcmp(mode, "delete") != 0) {
         rv = err_set(e, DUST_REFUSED,
             "it cannot be switched to journal_mode=DELETE (%s): close the other connections to it and try again",
             api->errmsg(c->db));

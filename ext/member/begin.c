@@ -125,7 +125,9 @@ static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, 
         (rv = cksumvfs_check_connection(lib, db, e)) != DUST_OK ||
         api->exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK ||
         pragma_create_first_page(lib, db) != SQLITE_OK) {
-        rv = rv != DUST_OK ? rv : err_set(e, DUST_REFUSED, "%s cannot become a member: %s", path, api->errmsg(db));
+        int code = api->errcode(db) == SQLITE_NOTADB ? DUST_VERSION : DUST_REFUSED;
+
+        rv = rv != DUST_OK ? rv : err_set(e, code, "%s cannot become a member: %s", path, api->errmsg(db));
     }
     *locked = rv != DUST_OK && api->errcode(db) == SQLITE_BUSY;
     api->close(db);

@@ -109,7 +109,8 @@ def test_a_file_that_is_no_database_is_refused_and_leaves_no_name(box):
     a, = directories(box, 1)
     with open(a.file("notes.db"), "w") as f:
         f.write("not a database\n" * 100)
-    assert "not a SQLite database" in str(a.open_error(a.file("notes.db")))
+    error = a.open_error(a.file("notes.db"))
+    assert error.name == "SQLITE_NOTADB" and "not a SQLite database" in error.text
     assert list(a.states()) == ["first.db"]
     assert not os.path.exists(a.file("notes.db-dust"))
 

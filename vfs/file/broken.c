@@ -8,7 +8,7 @@
 struct broken {
     sqlite3_io_methods m; /* first */
     struct sqlite_lib *lib;
-    int rc;
+    int rc, lock_rc;
     struct err err;
 };
 
@@ -52,13 +52,10 @@ static int b_int(sqlite3_file *file, int arg)
     return broken_of(file)->rc;
 }
 
-/* ATTACH has only SQLite's own words for a code: none that calls the database damaged, which nobody has looked at. */
 static int b_lock(sqlite3_file *file, int level)
 {
-    int rc = broken_of(file)->rc;
-
     (void)level;
-    return rc == SQLITE_CORRUPT || rc == SQLITE_NOTADB ? SQLITE_CANTOPEN : rc;
+    return broken_of(file)->lock_rc;
 }
 
 static int b_unlock(sqlite3_file *file, int level)
@@ -134,8 +131,25 @@ int broken_open(struct sqlite_lib *lib, sqlite3_file *file, const struct err *e)
     if (b->rc == SQLITE_ERROR || (b->rc & 0xff) == SQLITE_READONLY) {
         b->rc = SQLITE_CANTOPEN;
     }
+
+    /* ATTACH has only SQLite's own words for a code: none that calls the database damaged, which nobody has looked at. */
+    b->lock_rc = b->rc == SQLITE_CORRUPT || b->rc == SQLITE_NOTADB ? SQLITE_CANTOPEN : b->rc;
     file->pMethods = &b->m;
     return SQLITE_OK;
+}
+
+int broken_replace(struct sqlite_lib *lib, sqlite3_file *file, const struct err *e)
+{
+    sqlite3_file stub;
+
+    if (broken_open(lib, &stub, e) != SQLITE_OK) {
+        return DUST_NOMEM;
+    }
+    file->pMethods->xClose(file);
+    *file = stub;
+    broken_of(file)->lock_rc = broken_of(file)->rc;
+    lib->host->failed(lib, broken_of(file)->rc, e);
+    return DUST_OK;
 }
 
 const struct err *broken_why(sqlite3_file *file, int *rc)

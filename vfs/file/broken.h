@@ -12,6 +12,10 @@
 
 int broken_open(struct sqlite_lib *lib, sqlite3_file *file, const struct err *e);
 
+/* Closes a file that is open and unlocked, and puts such a file in its place. The connection stays open, and its
+ * statements fail with the code of `e`. DUST_NOMEM. */
+int broken_replace(struct sqlite_lib *lib, sqlite3_file *file, const struct err *e);
+
 /* The reason, and the SQLite code for it; NULL if this is another file. */
 const struct err *broken_why(sqlite3_file *file, int *rc);
 
