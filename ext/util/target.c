@@ -130,6 +130,10 @@ bool is_rollback(const char *sql)
     if (!token_is(t, "ROLLBACK")) {
         return false;
     }
-    t = next_token(&sql);
-    return !token_is(token_is(t, "TRANSACTION") ? next_token(&sql) : t, "TO");
+
+    /* ROLLBACK [TRANSACTION [name]] [TO savepoint] */
+    for (int i = 0; i < 3 && !token_is(t, "TO"); i++) {
+        t = next_token(&sql);
+    }
+    return !token_is(t, "TO");
 }

@@ -1,5 +1,9 @@
 """A RELEASE that fails to commit ends its savepoint, so that a second one cannot report success."""
+import contextlib
+
 import pytest
+
+from cluster import SqlError
 
 # Fails a commit, interrupts the connection while SQLite rolls back, and releases again once the query has ended.
 INTERRUPTED = """
@@ -48,6 +52,18 @@ def test_a_refused_commit(box, trace, code):
     assert failure.name == code
     m.script("SAVEPOINT s; INSERT INTO t VALUES('second'); RELEASE s", conn="slow")
     assert m.sql("SELECT v FROM t") == [("first",), ("second",)]
+
+
+def test_a_named_rollback_to_a_savepoint_leaves_no_transaction_of_dusts_open(box):
+    m = start(box, "a", "idle_timeout=500ms")
+    m.again(conn="slow")
+    m.script("BEGIN; INSERT INTO t VALUES('lost')", conn="slow")
+    m.sql("INSERT INTO t VALUES('first')")
+    m.error("COMMIT", conn="slow")
+    m.error("ROLLBACK TRANSACTION name TO s", conn="slow")
+    with contextlib.suppress(SqlError):
+        m.sql("INSERT INTO t VALUES('second')", conn="slow")
+        assert m.sql("SELECT v FROM t") == [("first",), ("second",)]
 
 
 @pytest.mark.parametrize("how", ["own hook", "interrupted"])
