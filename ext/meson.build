@@ -43,6 +43,7 @@ dustext_sources = files(
   'conn/conn.c',
   'conn/enroll.c',
   'conn/lookup.c',
+  'conn/lost_transaction.c',
   'conn/queries.c',
   'conn/rerun.c',
   'conn/savepoint.c',

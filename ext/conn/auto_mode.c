@@ -104,7 +104,7 @@ static void fix(struct conn *c, uint32_t suspect)
         r->suspect = suspect;
         r->running = NULL;
         c->files->upgrade.is_recording = false;
-        conn_trace_rows(c, false);
+        conn_trace_rows(c, ROWS_FOR_AUTO_MODE, false);
     }
 }
 
@@ -386,7 +386,7 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         wait_for_cause_of_refusal(r, f);
         forget_steps(c);
         upgrade_record(f);
-        conn_trace_rows(c, true);
+        conn_trace_rows(c, ROWS_FOR_AUTO_MODE, true);
     }
     r->newest = stmt;
     r->newest_from = f->upgrade.n_reads;

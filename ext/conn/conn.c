@@ -21,6 +21,7 @@
 #include "ext/conn/attached.h"
 #include "ext/conn/auto_mode.h"
 #include "ext/conn/checkpoint_pragma.h"
+#include "ext/conn/lost_transaction.h"
 #include "ext/conn/queries.h"
 #include "ext/conn/savepoint.h"
 #include "ext/conn/vacuum.h"
@@ -93,6 +94,16 @@ void conns_forked(void)
 }
 
 /* ---- the hook ---- */
+
+int conn_run(struct conn *c, const char *sql)
+{
+    int rc;
+
+    c->inside = true;
+    rc = c->lib->api->exec(c->db, sql, NULL, NULL, NULL);
+    c->inside = false;
+    return rc;
+}
 
 static int busy_timeout_of(struct conn *c)
 {
@@ -362,9 +373,7 @@ static bool is_inner(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 static void have_something_to_roll_back(struct conn *c, const char *sql)
 {
     if (c->rollback_due && is_rollback(sql) && c->lib->api->get_autocommit(c->db) != 0) {
-        c->inside = true;
-        c->lib->api->exec(c->db, "BEGIN", NULL, NULL, NULL);
-        c->inside = false;
+        conn_run(c, "BEGIN");
     }
     c->rollback_due = false;
 }
@@ -411,6 +420,9 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     if (may_begin_with(sql, 'R') && !is_inner(c, stmt, sql)) {
         c->release = stmt;
     }
+    if (c->has_lost && !is_inner(c, stmt, sql) && lost_transaction_before(c, stmt, sql)) {
+        for_each_file(c, pragma_begin_read);
+    }
     have_something_to_roll_back(c, sql);
     end_modes(c, sql);
     if (is_inner(c, stmt, sql)) {
@@ -436,7 +448,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         lock_before_query(c, stmt, sql);
     }
     if (rows && (!writes_here || may_be_pragma(sql, "pragma"))) {
-        queries_begin(c, sql);
+        queries_begin(c, stmt, sql);
     } else {
         queries_begin_write(c, stmt);
     }
@@ -458,7 +470,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         api->free(expanded);
     }
     if (rows && may_be_pragma(sql, "pragma")) {
-        queries_begin(c, sql); /* again, now that it holds the write lock */
+        queries_begin(c, stmt, sql); /* again, now that it holds the write lock */
     }
 }
 
@@ -502,6 +514,7 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
         break;
     case SQLITE_TRACE_ROW:
         if (!c->inside) {
+            queries_row(c, p);
             auto_mode_row(c, p);
         }
         break;
@@ -510,6 +523,9 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
         if (!c->inside && auto_mode_is_on(c)) {
             auto_mode_ended(c, p);
         }
+        if (!c->inside && c->has_lost) {
+            lost_transaction_after(c);
+        }
         break;
     default:
         break;
@@ -517,9 +533,14 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
     return 0;
 }
 
-void conn_trace_rows(struct conn *c, bool on)
+void conn_trace_rows(struct conn *c, enum rows_reason reason, bool on)
 {
-    c->lib->api->trace_v2(c->db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE | (on ? SQLITE_TRACE_ROW : 0), on_trace, c);
+    unsigned events = SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, before = c->rows_reasons;
+
+    c->rows_reasons = on ? before | reason : before & ~(unsigned)reason;
+    if (c->rows_reasons != before) {
+        c->lib->api->trace_v2(c->db, c->rows_reasons != 0 ? events | SQLITE_TRACE_ROW : events, on_trace, c);
+    }
 }
 
 /* ---- for the VFS ---- */
@@ -563,7 +584,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
         }
     }
     if (c->files == NULL) {
-        c->writer = c->locker = c->unguarded = NULL;
+        c->writer = c->locker = c->unguarded = c->interrupted = NULL;
         if (!c->end_told) { /* nothing else would forget it: it was open before dust was loaded, say */
             if (c->hooked) {
                 lib->api->trace_v2(c->db, 0, NULL, NULL);

@@ -7,6 +7,9 @@
 
 #include "vfs/file/file.h"
 
+/* Why the statement hook is told of each row. That costs time, so it is off while there is no reason. */
+enum rows_reason { ROWS_FOR_AUTO_MODE = 1, ROWS_FOR_RETURNING = 2 };
+
 struct conn {
     struct conn *next;
     struct sqlite_lib *lib;
@@ -19,6 +22,9 @@ struct conn {
     void *locker;     /* likewise, the query that has asked for the write lock (transactions=immediate) */
     void *unguarded;  /* likewise, the statement that may read uncommitted pages (queries.h) */
     void *release;    /* likewise, one that may be a RELEASE */
+    void *interrupted; /* likewise, the query whose wait for a commit has failed (queries.h) */
+    unsigned rows_reasons; /* a set of enum rows_reason */
+    bool has_lost;    /* its transaction was rolled back, and the program may not know (lost_transaction.h) */
     struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
     bool rollback_due; /* the last statement was a COMMIT that has rolled back: a ROLLBACK may follow */
     bool savepoint_due; /* a failed RELEASE has left its savepoint (savepoint.h) */
@@ -37,8 +43,11 @@ void conn_forget(struct conn *c);
 /* From within a statement: is it to end, by sqlite3_interrupt()? SQLite before 3.41 tells only other statements. */
 bool conn_interrupted(struct conn *c);
 
-/* From within the statement hook: is it to be told of each row? */
-void conn_trace_rows(struct conn *c, bool on);
+/* From within the statement hook: adds or removes a reason to tell it of each row. */
+void conn_trace_rows(struct conn *c, enum rows_reason reason, bool on);
+
+/* Runs a statement of dust's own on the connection, which the statement hook then ignores. A SQLite code. */
+int conn_run(struct conn *c, const char *sql);
 
 /* In a forked child, before anything else: all files that are open are the parent's (vfs/file/forked.h). */
 void conns_forked(void);

@@ -9,12 +9,8 @@ static _Thread_local sqlite3 *failing;
 
 void savepoint_end(struct conn *c)
 {
-    const sqlite3_api_routines *api = c->lib->api;
-
-    c->inside = true;
-    api->exec(c->db, "ROLLBACK", NULL, NULL, NULL);
-    c->inside = false;
-    c->savepoint_due = api->get_autocommit(c->db) == 0;
+    conn_run(c, "ROLLBACK");
+    c->savepoint_due = c->lib->api->get_autocommit(c->db) == 0;
 }
 
 void savepoint_end_before(struct conn *c, const char *sql)

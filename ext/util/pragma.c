@@ -89,6 +89,11 @@ void pragma_normal_locking(struct sqlite_lib *lib, sqlite3 *db, const char *name
     set_pragma(lib, db, name, "locking_mode=NORMAL");
 }
 
+void pragma_begin_read(struct sqlite_lib *lib, sqlite3 *db, const char *name)
+{
+    set_pragma(lib, db, name, "schema_version");
+}
+
 void pragma_enable_journal(struct sqlite_lib *lib, sqlite3 *db, const char *name)
 {
     set_pragma(lib, db, name, "journal_mode=DELETE");

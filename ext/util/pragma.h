@@ -17,6 +17,9 @@ int pragma_create_first_page(struct sqlite_lib *lib, sqlite3 *db);
  * again, so the connection would get neither a newer read snapshot nor the write lock. Errors are ignored. */
 void pragma_normal_locking(struct sqlite_lib *lib, sqlite3 *db, const char *name);
 
+/* Makes an open transaction take its read snapshot of the database called `name`. Errors are ignored. */
+void pragma_begin_read(struct sqlite_lib *lib, sqlite3 *db, const char *name);
+
 /* Sets journal_mode=DELETE for the attached database called `name`. With journal_mode=OFF, SQLite cannot roll back a
  * statement that fails. Errors are ignored. */
 void pragma_enable_journal(struct sqlite_lib *lib, sqlite3 *db, const char *name);

@@ -165,6 +165,62 @@ def test_a_query_while_returning_is_unfinished(impatient):
         assert failed.value.name == "SQLITE_INTERRUPT"
 
 
+@pytest.mark.parametrize("setting, write, query", [
+    ("cache_spill = on", "UPDATE hot SET n = n + 1", "SELECT n FROM hot"),
+    ("cache_spill = off", "UPDATE hot SET n = n + 1", "SELECT n FROM hot"),
+    ("cache_spill = on", "INSERT INTO scratch SELECT n FROM hot", "SELECT n FROM scratch UNION ALL SELECT n FROM cold"),
+])
+def test_a_query_that_sqlite_prepares_again(impatient, setting, write, query):
+    """The driver has the query in its cache, and the schema has changed since."""
+    s = impatient
+    for sql in "PRAGMA " + setting, "CREATE TEMP TABLE scratch(n)", query:
+        s.sql(sql)
+    s.writer.sql("CREATE TABLE later(x)")
+    s.sql("UPDATE cold SET n = 0")
+    with s.uncommitted():
+        for sql in "BEGIN IMMEDIATE", "UPDATE cold SET n = 5", write:
+            s.sql(sql)
+        assert s.reader.py("""
+            try:
+                result = conn.execute(arg).fetchone()
+            except sqlite3.Error as e:
+                result = e.sqlite_errorname
+        """, query, conn="reader") == "SQLITE_INTERRUPT"
+    with pytest.raises(SqlError):
+        s.reader.py("conn.commit()", conn="reader")
+    s.sql("ROLLBACK")
+    s.sql("UPDATE cold SET n = n + 1")
+    assert s.sql("SELECT n FROM cold") == [(1,)]
+
+
+def test_a_blob_while_returning_is_unfinished(impatient):
+    impatient.writer.sql("UPDATE long SET padding = 'old'")
+    with impatient.uncommitted("UPDATE long SET padding = 'new'"):
+        with pytest.raises(SqlError) as failed:
+            impatient.reader.py("""
+                unfinished = conn.execute("INSERT INTO cold(n) VALUES(1), (2), (3) RETURNING id")
+                conn.blobopen("long", "padding", 1, readonly=True).read()
+            """, conn="reader")
+        assert failed.value.name == "SQLITE_INTERRUPT"
+
+
+def test_a_large_commit_that_fails_beside_an_unfinished_query_is_rolled_back(box):
+    s = Scene(box, "host", 400)
+    s.writer.sql("UPDATE long SET padding = zeroblob(90000)")
+    box.settle(*s.members)
+    for m in s.followers:
+        m.kill9()
+    assert s.reader.py("""
+        unfinished = conn.execute("SELECT id FROM long")
+        for sql in "BEGIN", "UPDATE long SET padding = randomblob(90000)", "PRAGMA user_version = 2":
+            conn.execute(sql)
+        try:
+            conn.commit()
+        except sqlite3.Error:
+            result = conn.execute("PRAGMA user_version").fetchall()
+    """, conn="reader") == [[0]]
+
+
 @pytest.mark.parametrize("begin", ["BEGIN IMMEDIATE", "BEGIN"])
 def test_speculative_reads(scene, begin):
     assert scene.sql("PRAGMA dust_speculative_reads = on") == [("1",)]

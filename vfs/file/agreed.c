@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "vfs/file/memjournal.h"
+#include "vfs/file/statements.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
@@ -123,6 +124,11 @@ void file_discard_journal(const struct dfile *f)
 
     if (f->conn == NULL || (uint64_t)f->txn.n * f->db->page_size <= SCRATCH_AFTER_BYTES ||
         f->lib->api->libversion_number() < 3039000) {
+        return;
+    }
+
+    /* If the commit fails, another statement keeps the changed pages in use, so SQLite has to be able to roll back. */
+    if (statements_count_running(f->lib, f->conn) > 1) {
         return;
     }
     for (int i = 0; (name = f->lib->api->db_name(f->conn, i)) != NULL; i++) {

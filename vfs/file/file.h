@@ -48,6 +48,14 @@ struct file_options {
     bool query_only; /* PRAGMA query_only is on */
 };
 
+/* What is refused after the connection's transaction was lost (ext/conn/lost_transaction.h). */
+enum loss {
+    LOSS_NONE,
+    LOSS_NO_READS, /* nor writes */
+    LOSS_NO_WRITES,
+    LOSS_REPORTED /* the same, and one has been refused */
+};
+
 struct dfile {
     struct dfile_methods methods;
     struct sqlite_lib *lib;
@@ -131,6 +139,7 @@ struct dfile {
     bool snap_lost; /* It is torn because its snapshot is gone, and reads no more pages. */
     bool undone;    /* The last write transaction ended without being accepted. The statement hook clears this. */
     bool refused;   /* SQLite got an error for a commit. The statement hook clears this. */
+    enum loss loss;
     struct snap next_snap;
     struct vid next_id; /* of the version committed */
     uint64_t next_after;

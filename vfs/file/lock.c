@@ -237,8 +237,10 @@ static void retry_before_snapshot(struct dfile *f)
 
 bool file_locks_before_read(const struct dfile *f)
 {
-    return (f->options.immediate || f->upgrade.locks_early) && f->lock == SQLITE_LOCK_NONE && !f->options.read_only &&
-           !f->options.query_only && f->conn != NULL && f->lib->api->get_autocommit(f->conn) == 0;
+    bool may_write = !f->options.read_only && !f->options.query_only && f->loss == LOSS_NONE;
+
+    return (f->options.immediate || f->upgrade.locks_early) && f->lock == SQLITE_LOCK_NONE && may_write &&
+           f->conn != NULL && f->lib->api->get_autocommit(f->conn) == 0;
 }
 
 /* Without the hook, the write lock was granted only for the length of a retry, and the previous writer's commit may take
@@ -432,6 +434,10 @@ static int lock_reserved(struct dfile *f)
     if (f->write_state == WRITE_DISPLACED) {
         return SQLITE_BUSY_SNAPSHOT;
     }
+    if (f->loss != LOSS_NONE) {
+        f->loss = LOSS_REPORTED;
+        return file_refuse(f, DUST_VOID, "this connection's transaction has failed, and is gone: roll back and retry all of it");
+    }
     if (f->upgrade.is_refused) {
         return upgrade_refuse(f);
     }
@@ -513,6 +519,9 @@ int file_lock(struct dfile *f, int level)
     }
     if (f->upgrade.is_lost) {
         return upgrade_refuse_lost(f);
+    }
+    if (f->loss == LOSS_NO_READS) {
+        return SQLITE_INTERRUPT; /* the wait that failed has recorded why */
     }
     if (f->shared) {
         say_shared(&e);

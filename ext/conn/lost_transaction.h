@@ -1,0 +1,36 @@
+/* lost_transaction - keeps a program from taking a transaction that dust has rolled back for committed.
+ *
+ * Many drivers skip a commit() outside a transaction, and report success. So the connection gets an empty transaction,
+ * the *stand-in*, until the program shows that it knows of the loss:
+ *
+ *   ROLLBACK         ends the stand-in, and the state
+ *   BEGIN            the hook ends both first
+ *   COMMIT           fails as it does outside a transaction; the state stays
+ *   a write here     fails with SQLITE_BUSY_SNAPSHOT. That is the program's second error, and ends the state
+ *   anything else    runs as it would outside a transaction; the state stays
+ *
+ * Invariants
+ *   - The stand-in never writes to a member's database (vfs/file/lock.c). So the hook can commit it and begin another
+ *     after each statement, which keeps writes to other databases, and pins no snapshot.
+ *
+ * Failure cases
+ *   - An interrupt, a progress handler or an authorizer stops the hook's statements. The next statement's end tries
+ *     again, and a COMMIT that would end the stand-in is interrupted.
+ *
+ * Under the mutex of the connection. */
+#ifndef DUST_EXT_CONN_LOST_TRANSACTION_H
+#define DUST_EXT_CONN_LOST_TRANSACTION_H
+
+#include "ext/conn/conn.h"
+
+/* A statement is ending. Rolls its transaction back, and refuses even reads until the next statement begins. */
+void lost_transaction_abandon(struct conn *c);
+
+/* While c->has_lost: a statement of the program's begins. True: it may write, and each member's database has to be read
+ * first, or SQLite would wait for its whole busy timeout before the write fails. */
+bool lost_transaction_before(struct conn *c, sqlite3_stmt *stmt, const char *sql);
+
+/* While c->has_lost: a statement has ended. */
+void lost_transaction_after(struct conn *c);
+
+#endif
