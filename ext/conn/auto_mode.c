@@ -3,7 +3,11 @@
  *
  * After each query the file is parked (vfs/file/upgrade.h): the hook runs COMMIT, and then the program's BEGIN and
  * savepoints again. What was read between two parkings is a *step*. At the first write a step holds if its pages are
- * the same at the head, or if it is one query that gives the same rows there (rerun.h).
+ * the same at the head, or if it is one plain query (rerun.h) that gives the same rows there.
+ *
+ * The hook is not told of errors, nor of reads by the backup API or a BLOB handle. So a step counts as one query only if
+ * it can be reproduced: run alone on the old snapshot, the query has to give the same rows without an error, in as many
+ * operations, and has to fetch as many pages as the connection fetched in the whole step. Any other read adds to those.
  *
  *   none ──BEGIN, SAVEPOINT──▶ reading ──a write, and every step holds──▶ fixed, on the head
  *   reading ──a write, and a step does not hold──▶ fixed: the write fails with SQLITE_BUSY_SNAPSHOT
@@ -28,8 +32,8 @@
  * Failure cases
  *   - The authorizer refuses COMMIT or BEGIN, or there is no memory: they are prepared before anything is run.
  *   - A progress handler stops them, or the authorizer ignores BEGIN: they are tried again, and then it is lost.
- *   - Rows differ when a query is run again. SQLite has then begun to read the head and cannot go back, so every further
- *     read and write is refused until the transaction ends.
+ *   - A step is not reproduced, or its rows differ. SQLite has then read the head's first page and cannot go back, so
+ *     every further read and write is refused until the transaction ends.
  *   - A query fails because the schema has changed, and SQLite runs it again unseen: the file is not parked in between,
  *     and only the pages of that step count. */
 #include "ext/conn/auto_mode.h"
@@ -55,9 +59,15 @@
 
 enum phase { PHASE_NONE, PHASE_READING, PHASE_FIXED, PHASE_LOST };
 
+/* The pages that SQLite has asked its pager for: those that it had in its cache, and those that it has read. */
+struct fetches {
+    uint32_t n_cached, n_read;
+};
+
 struct step {
     uint32_t pages_end; /* in upgrade.pages */
-    uint32_t query;     /* the hash of its first one */
+    struct fetches fetches;
+    uint32_t query; /* the hash of its first one */
     unsigned n_queries;
     struct rerun rerun;
 };
@@ -68,6 +78,7 @@ struct reads {
     unsigned n_controls;
     struct step steps[STEPS_MAX + 1]; /* the last one in use is not parked yet */
     unsigned n_parked, n_queries;
+    struct fetches counted;  /* the connection's totals when they were last looked at */
     sqlite3_stmt *running;   /* the query whose rows are being recorded */
     sqlite3_stmt *newest;    /* the query that began last, */
     uint32_t newest_from;    /* and upgrade.n_reads at that time */
@@ -81,17 +92,6 @@ struct reads {
         uint32_t n_bound;      /* the file's, because a seq has a meaning in only one page store */
     } refusal;                 /* of the previous transaction */
 };
-
-/* Runs a statement of dust's own on the connection, which the statement hook then ignores. */
-static int run(struct conn *c, const char *sql)
-{
-    int rc;
-
-    c->inside = c->files->upgrade.is_announced = true;
-    rc = c->lib->api->exec(c->db, sql, NULL, NULL, NULL);
-    c->inside = false;
-    return rc;
-}
 
 /* Stops following the transaction's reads, so that it stays on its present snapshot. `suspect` is the query to blame if
  * a write is refused later, or 0. */
@@ -111,6 +111,17 @@ static void fix(struct conn *c, uint32_t suspect)
 static void fix_at_this_step(struct conn *c)
 {
     fix(c, c->reads->steps[c->reads->n_parked].query);
+}
+
+/* Returns what the connection has fetched since the last call. */
+static struct fetches count_fetches(struct conn *c)
+{
+    struct fetches before = c->reads->counted, *now = &c->reads->counted;
+    int hits = 0, unused;
+
+    c->lib->api->db_status(c->db, SQLITE_DBSTATUS_CACHE_HIT, &hits, &unused, 0);
+    *now = (struct fetches){.n_cached = (uint32_t)hits, .n_read = c->files->upgrade.n_reads};
+    return (struct fetches){.n_cached = now->n_cached - before.n_cached, .n_read = now->n_read - before.n_read};
 }
 
 /* ---- the transaction ---- */
@@ -313,6 +324,7 @@ static void park(struct conn *c, sqlite3_stmt *ended)
         fix_at_this_step(c);
     } else if (upgrade_park(c->files, commit_and_begin, &p)) {
         assert(r->phase == PHASE_LOST || api->get_autocommit(c->db) == 0);
+        r->steps[r->n_parked].fetches = count_fetches(c);
         r->steps[r->n_parked++].pages_end = c->files->upgrade.n_pages;
     }
     api->finalize(p.commit);
@@ -386,6 +398,7 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         wait_for_cause_of_refusal(r, f);
         forget_steps(c);
         upgrade_record(f);
+        (void)count_fetches(c);
         conn_trace_rows(c, ROWS_FOR_AUTO_MODE, true);
     }
     r->newest = stmt;
@@ -452,7 +465,7 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 
     /* First bring the phase in line with SQLite, which may have no transaction open. */
     if (r->phase == PHASE_LOST && is_outside && !begins_with(sql, "BEGIN")) {
-        run(c, "BEGIN"); /* so that the program has something to roll back */
+        conn_run(c, "BEGIN"); /* so that the program has something to roll back */
     } else if (r->phase != PHASE_NONE && is_outside) {
         end(c); /* SQLite has rolled back, outside any statement */
     }
@@ -477,8 +490,7 @@ void auto_mode_nested(struct conn *c)
     }
 }
 
-/* Records a row of the running query. A row of any other statement leaves only the step's pages to compare. Opening a
- * BLOB looks like a statement with one row. The BLOB's page may be in SQLite's cache already. */
+/* Records a row of the running query. A row of any other statement leaves only the step's pages to compare. */
 void auto_mode_row(struct conn *c, sqlite3_stmt *stmt)
 {
     struct reads *r = c->reads;
@@ -500,7 +512,7 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
     if (r == NULL || r->phase == PHASE_NONE) {
         return;
     }
-    c->files->upgrade.is_announced = c->files->upgrade.locks_early = false;
+    c->files->upgrade.locks_early = false;
     if (c->lib->api->get_autocommit(c->db) != 0) {
         sql = c->lib->api->sql(stmt);
 
@@ -520,6 +532,9 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
         r->running = NULL;
         park_if_possible(c, stmt);
     }
+
+    /* A statement that reads no table, such as SELECT 1, can stay unfinished while the file is parked. */
+    c->files->upgrade.is_announced = upgrade_is_parked(c->files) && !is_only_one_running(c, stmt);
 }
 
 /* ---- moving ---- */
@@ -535,7 +550,7 @@ static bool compare_pages(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
         if (upgrade_pages_hold(c->files, from, r->steps[i].pages_end)) {
             continue;
         }
-        if (again != NULL) {
+        if (again != NULL && upgrade_can_read_old(c->files)) {
             again[i] = rerun_prepare(c->lib, c->db, &r->steps[i].rerun);
         }
         if (again == NULL || again[i] == NULL) {
@@ -546,19 +561,48 @@ static bool compare_pages(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
     return upgrade_pages_hold(c->files, from, c->files->upgrade.n_pages);
 }
 
-/* Runs the statements in `again` on the head. False: one gives other rows than it did, and is the suspect. */
+/* Was the step this query, and nothing else? */
+static bool is_reproduced(struct conn *c, const struct step *step, sqlite3_stmt *stmt)
+{
+    struct fetches fetches;
+    uint32_t n_operations;
+
+    upgrade_compare_on(c->files, true);
+    (void)count_fetches(c);
+    if (!rerun_gives_same_rows(c->lib, &step->rerun, stmt, &n_operations)) {
+        return false;
+    }
+    fetches = count_fetches(c);
+    return n_operations == step->rerun.n_operations && fetches.n_cached == step->fetches.n_cached &&
+           fetches.n_read == step->fetches.n_read;
+}
+
+/* Does the step's query give the same rows on the head? Call it right after is_reproduced. */
+static bool has_same_rows_on_head(struct conn *c, const struct step *step, sqlite3_stmt *stmt)
+{
+    uint32_t n_operations;
+
+    upgrade_compare_on(c->files, false);
+    if (!rerun_gives_same_rows(c->lib, &step->rerun, stmt, &n_operations)) {
+        return false;
+    }
+    return count_fetches(c).n_read > 0; /* otherwise SQLite has kept the old snapshot's pages in its cache */
+}
+
+/* Runs the statements in `again`. False: the step of one does not hold, and is the suspect. */
 static bool compare_rows(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
 {
     struct reads *r = c->reads;
-    bool holds = true;
 
-    c->files->upgrade.is_comparing = true;
-    for (unsigned i = 0; i < r->n_parked && holds; i++) {
-        holds = again[i] == NULL || rerun_gives_same_rows(c->lib, &r->steps[i].rerun, again[i]);
-        r->suspect = holds ? r->suspect : r->steps[i].query;
+    for (unsigned i = 0; i < r->n_parked; i++) {
+        const struct step *step = &r->steps[i];
+
+        if (again[i] != NULL && !(is_reproduced(c, step, again[i]) && has_same_rows_on_head(c, step, again[i]))) {
+            r->suspect = step->query;
+            return false;
+        }
     }
-    c->files->upgrade.is_comparing = false;
-    return holds;
+    return true;
 }
 
 /* Tries to move a parked transaction to the head. Returns whether it is on the head now; upgrade.is_refused then says
@@ -574,13 +618,11 @@ static bool move(struct conn *c, bool may_compare_rows)
         return false;
     }
 
-    /* Pages are compared first, because that can still be taken back. Queries can run on the head only after the move
-     * is accepted. */
+    /* Pages are compared first, because that can still be taken back. Once a query has run, the move is final. */
     c->inside = true;
     has_moved = compare_pages(c, may_compare_rows ? again : NULL);
     if (has_moved) {
-        upgrade_accept(f);
-        f->upgrade.is_refused = !compare_rows(c, again);
+        upgrade_accept(f, compare_rows(c, again));
         assert(may_compare_rows || !f->upgrade.is_refused); /* a move for a query never makes it fail */
     } else {
         upgrade_cancel(f);
@@ -589,11 +631,6 @@ static bool move(struct conn *c, bool may_compare_rows)
         c->lib->api->finalize(again[i]);
     }
     c->inside = false;
-
-    /* Empty SQLite's cache, so that every further read reaches the file and is refused. */
-    if (f->upgrade.is_refused) {
-        c->lib->api->db_release_memory(c->db);
-    }
     return has_moved;
 }
 
@@ -646,27 +683,17 @@ static bool has_temporary_triggers(struct conn *c)
     return count != 1;
 }
 
-/* Forgets the recorded queries whose meaning `sql` may change. A temporary table or view hides one of the same name, so
- * a query that names it would no longer be the same query. */
+/* Forgets the recorded queries if `sql` may change what a name in them means. Changed rows and new tables do not matter,
+ * because a query that uses a table of another database is not plain. But a temporary view leaves no such sign. */
 static void forget_hidden_queries(struct conn *c, const char *sql)
 {
-    struct reads *r = c->reads;
     struct target t;
-    bool is_named;
 
-    /* An INSERT, UPDATE or DELETE creates nothing. */
-    if (target_of(sql, &t)) {
+    if (target_of(sql, &t) || creates(sql, &t)) {
         return;
     }
-
-    /* If the name of the new object cannot be made out for certain, all queries are forgotten. */
-    is_named = creates(sql, &t) && strpbrk(t.table, "\"'`") == NULL;
-    for (unsigned i = 0; i <= r->n_parked; i++) {
-        struct rerun *query = &r->steps[i].rerun;
-
-        if (query->sql != NULL && (!is_named || strcasestr(query->sql, t.table) != NULL)) {
-            rerun_forget(c->lib, query);
-        }
+    for (unsigned i = 0; i <= c->reads->n_parked; i++) {
+        rerun_forget(c->lib, &c->reads->steps[i].rerun);
     }
 }
 
@@ -686,8 +713,8 @@ void auto_mode_before_write(struct conn *c, const char *sql)
     if (c->writer != NULL || f->next != NULL || begins_with(sql, "PRAGMA") ||
         (upgrade_is_parked(f) && has_temporary_triggers(c))) {
         if (upgrade_is_parked(f) && !(r->phase == PHASE_READING && move(c, true))) {
-            run(c,
-                "PRAGMA main.schema_version"); /* without a transaction SQLite would wait for a write that must fail */
+            /* Unless it has read, SQLite would wait for a write that must fail. */
+            conn_run(c, "PRAGMA main.schema_version");
         }
         fix(c, r->suspect);
     } else {

@@ -11,7 +11,7 @@
 #define VALUE_HEAD_BYTES 5u
 #define PARAMETERS_MAX 100
 
-enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 }; /* columns of an EXPLAIN listing */
+enum { EXPLAIN_OPCODE = 1, EXPLAIN_P1 = 2, EXPLAIN_P4 = 5 }; /* columns of an EXPLAIN listing */
 
 /* ---- rows ---- */
 
@@ -20,6 +20,7 @@ struct value {
     uint8_t number[8];
     const void *bytes; /* NULL: out of memory */
     uint32_t n;
+    sqlite3_value *copy; /* owns the bytes of a TEXT or a BLOB; the caller frees it */
 };
 
 /* Encodes one column of the current row as a head, with its type and length, and its bytes. */
@@ -33,12 +34,16 @@ static void read_value(const sqlite3_api_routines *api, sqlite3_stmt *stmt, int 
     } else if (type == SQLITE_FLOAT) {
         memcpy(v->number, &(double){api->column_double(stmt, column)}, v->n = sizeof v->number);
     } else if (type != SQLITE_NULL) {
-        const void *bytes = api->column_blob(stmt, column);
+        /* Asking for a value's bytes or length converts it in place, and changes the program's answers. So a copy is
+         * asked. As a BLOB, a TEXT has its stored encoding. */
+        v->copy = api->value_dup(api->column_value(stmt, column));
+        v->bytes = v->copy != NULL ? api->value_blob(v->copy) : NULL;
+        v->n = v->copy != NULL ? (uint32_t)api->value_bytes(v->copy) : 0;
 
-        v->n = (uint32_t)api->column_bytes(stmt, column);
-
-        /* SQLite returns NULL for an empty BLOB, which must not be taken for a lack of memory. */
-        v->bytes = v->n == 0 ? v->number : type == SQLITE_TEXT ? api->column_text(stmt, column) : bytes;
+        /* SQLite returns NULL for an empty value, which must not be taken for a lack of memory. */
+        if (v->copy != NULL && v->n == 0) {
+            v->bytes = v->number;
+        }
     }
     memcpy(v->head + 1, &v->n, sizeof v->n);
 }
@@ -64,38 +69,31 @@ static bool append(struct rerun *r, const void *bytes, size_t n)
     return true;
 }
 
-void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
+static uint32_t count_operations(const sqlite3_api_routines *api, sqlite3_stmt *stmt)
 {
-    *r = (struct rerun){.sql = lib->api->mprintf("%s", lib->api->sql(stmt)), .expanded = lib->api->expanded_sql(stmt)};
-    if (r->sql == NULL || r->expanded == NULL) {
-        rerun_forget(lib, r);
-    }
+    return (uint32_t)api->stmt_status(stmt, SQLITE_STMTSTATUS_VM_STEP, 0);
 }
 
-/* Discards the record if the program has used the connection since the last row. Between two rows the program may have
- * read something that no hook shows, such as that a BLOB does not exist. Then the connection's last result is no longer
- * the row. */
-static void forget_if_disturbed(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
+void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
-    if (r->n_bytes > 0 && lib->api->errcode(lib->api->db_handle(stmt)) != SQLITE_ROW) {
+    *r = (struct rerun){.sql = lib->api->mprintf("%s", lib->api->sql(stmt)),
+        .expanded = lib->api->expanded_sql(stmt),
+        .n_operations = count_operations(lib->api, stmt)};
+    if (r->sql == NULL || r->expanded == NULL) {
         rerun_forget(lib, r);
     }
 }
 
 void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
-    int columns;
-
-    forget_if_disturbed(lib, r, stmt);
-    columns = r->sql != NULL ? lib->api->column_count(stmt) : 0;
-    for (int i = 0; i < columns; i++) {
+    for (int i = 0; r->sql != NULL && i < lib->api->column_count(stmt); i++) {
         struct value v;
 
         read_value(lib->api, stmt, i, &v);
         if (!append(r, v.head, sizeof v.head) || !append(r, v.bytes, v.n)) {
             rerun_forget(lib, r);
-            return;
         }
+        lib->api->value_free(v.copy);
     }
 }
 
@@ -133,8 +131,8 @@ static void copy_parameters(const sqlite3_api_routines *api, struct rerun *r, sq
 
 void rerun_end(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
-    forget_if_disturbed(lib, r, stmt);
     r->is_whole = !lib->api->stmt_busy(stmt);
+    r->n_operations = count_operations(lib->api, stmt) - r->n_operations;
 
     /* Without a quote in the expanded text, no parameter is a TEXT, and the text is enough. */
     if (r->is_whole && r->expanded != NULL && strchr(r->expanded, '\'') != NULL) {
@@ -164,27 +162,37 @@ static bool skip_equal(const struct rerun *r, size_t *at, const void *bytes, siz
     return true;
 }
 
-/* Runs the query again, and compares each value with the recorded one, byte for byte. */
-bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt)
+/* Compares the statement's row with the recorded one at *at, byte for byte, and moves *at past that. */
+static bool skip_equal_row(const sqlite3_api_routines *api, const struct rerun *r, size_t *at, sqlite3_stmt *stmt)
 {
-    size_t at = 0;
+    bool is_equal = true;
 
-    while (at < r->n_bytes) {
-        if (lib->api->step(stmt) != SQLITE_ROW) {
-            return false;
-        }
-        for (int i = 0; i < lib->api->column_count(stmt); i++) {
-            struct value v;
+    for (int i = 0; i < api->column_count(stmt) && is_equal; i++) {
+        struct value v;
 
-            read_value(lib->api, stmt, i, &v);
-            if (!skip_equal(r, &at, v.head, sizeof v.head) || !skip_equal(r, &at, v.bytes, v.n)) {
-                return false;
-            }
-        }
+        read_value(api, stmt, i, &v);
+        is_equal = skip_equal(r, at, v.head, sizeof v.head) && skip_equal(r, at, v.bytes, v.n);
+        api->value_free(v.copy);
+    }
+    return is_equal;
+}
+
+bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt, uint32_t *n_operations)
+{
+    uint32_t before = count_operations(lib->api, stmt);
+    bool is_same = true;
+
+    for (size_t at = 0; at < r->n_bytes && is_same;) {
+        is_same = lib->api->step(stmt) == SQLITE_ROW && skip_equal_row(lib->api, r, &at, stmt);
     }
 
     /* Further rows matter only if the program has seen that there were none. */
-    return !r->is_whole || lib->api->step(stmt) == SQLITE_DONE;
+    if (is_same && r->is_whole) {
+        is_same = lib->api->step(stmt) == SQLITE_DONE;
+    }
+    *n_operations = count_operations(lib->api, stmt) - before;
+    lib->api->reset(stmt);
+    return is_same;
 }
 
 /* ---- parameters ---- */
@@ -249,8 +257,6 @@ static int take_parameter(const sqlite3_api_routines *api, sqlite3_stmt *stmt, c
 static bool bind_parameters(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
 {
     const char *sql = r->sql, *expanded = r->expanded;
-    char *again;
-    bool is_same;
 
     /* The two texts differ only at the parameters, and no literal begins as a parameter does. */
     for (int last = 0; expanded != NULL && (*sql != '\0' || *expanded != '\0');) {
@@ -264,12 +270,7 @@ static bool bind_parameters(const sqlite3_api_routines *api, sqlite3_stmt *stmt,
             last = index > last ? index : last;
         }
     }
-
-    /* As a check, SQLite's expansion of the new bindings has to give the recorded text. */
-    again = expanded != NULL ? api->expanded_sql(stmt) : NULL;
-    is_same = again != NULL && strcmp(again, r->expanded) == 0;
-    api->free(again);
-    return is_same;
+    return expanded != NULL;
 }
 
 static bool bind_copies(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
@@ -282,6 +283,18 @@ static bool bind_copies(const sqlite3_api_routines *api, sqlite3_stmt *stmt, con
     return is_bound;
 }
 
+/* Binds the parameters that the query began with. The program may have cleared them before they were copied, so SQLite's
+ * expansion of the new bindings has to give the text that was recorded at the start. */
+static bool bind_as_recorded(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
+{
+    bool is_bound = r->n_values > 0 ? bind_copies(api, stmt, r) : bind_parameters(api, stmt, r);
+    char *expanded = is_bound ? api->expanded_sql(stmt) : NULL;
+    bool is_same = expanded != NULL && strcmp(expanded, r->expanded) == 0;
+
+    api->free(expanded);
+    return is_same;
+}
+
 /* ---- what the query does ---- */
 
 static bool begins_with(const char *text, const char *start)
@@ -289,15 +302,21 @@ static bool begins_with(const char *text, const char *start)
     return strncmp(text, start, strlen(start)) == 0;
 }
 
-/* Is this instruction of an EXPLAIN listing safe to run twice? A call of a function or a use of a virtual table is not,
- * except for the plain aggregates. */
-static bool is_harmless(const char *opcode, const char *operand)
+/* May a plain query have the instruction on which this EXPLAIN listing stands? */
+static bool is_plain_instruction(const sqlite3_api_routines *api, sqlite3_stmt *listing)
 {
     static const char *const aggregates[] = {"count(", "min(", "max(", "sum(", "total(", "avg("};
+    const char *opcode = (const char *)api->column_text(listing, EXPLAIN_OPCODE);
+    const char *operand = (const char *)api->column_text(listing, EXPLAIN_P4);
 
     if (opcode == NULL || begins_with(opcode, "Function") || begins_with(opcode, "PureFunc") ||
         strcmp(opcode, "VOpen") == 0) {
         return false;
+    }
+
+    /* The query was recorded on the main database alone. If it uses another now, a temporary table hides a name. */
+    if (strcmp(opcode, "Transaction") == 0) {
+        return api->column_int(listing, EXPLAIN_P1) == 0;
     }
     for (size_t i = 0; operand != NULL && i < sizeof aggregates / sizeof aggregates[0]; i++) {
         if (begins_with(operand, aggregates[i])) {
@@ -307,20 +326,18 @@ static bool is_harmless(const char *opcode, const char *operand)
     return !begins_with(opcode, "Agg");
 }
 
-/* Does the query compile to harmless instructions only? */
-static bool has_no_effects(const sqlite3_api_routines *api, sqlite3 *db, const char *sql)
+static bool is_plain(const sqlite3_api_routines *api, sqlite3 *db, const char *sql)
 {
     char *explain = api->mprintf("EXPLAIN %s", sql);
-    sqlite3_stmt *steps = NULL;
-    int rc = explain != NULL ? api->prepare_v2(db, explain, -1, &steps, NULL) : SQLITE_NOMEM;
+    sqlite3_stmt *listing = NULL;
+    int rc = explain != NULL ? api->prepare_v2(db, explain, -1, &listing, NULL) : SQLITE_NOMEM;
 
     if (rc == SQLITE_OK) {
-        while (
-            (rc = api->step(steps)) == SQLITE_ROW && is_harmless((const char *)api->column_text(steps, EXPLAIN_OPCODE),
-                                                         (const char *)api->column_text(steps, EXPLAIN_P4))) {
-        }
+        do {
+            rc = api->step(listing);
+        } while (rc == SQLITE_ROW && is_plain_instruction(api, listing));
     }
-    api->finalize(steps);
+    api->finalize(listing);
     api->free(explain);
     return rc == SQLITE_DONE;
 }
@@ -329,12 +346,11 @@ sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct re
 {
     sqlite3_stmt *stmt = NULL;
 
-    if (r->sql != NULL && lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) == SQLITE_OK && stmt != NULL) {
-        bool is_bound = r->n_values > 0 ? bind_copies(lib->api, stmt, r) : bind_parameters(lib->api, stmt, r);
-
-        if (is_bound && has_no_effects(lib->api, db, r->sql)) {
-            return stmt;
-        }
+    if (r->sql == NULL || lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) != SQLITE_OK || stmt == NULL) {
+        return NULL;
+    }
+    if (bind_as_recorded(lib->api, stmt, r) && is_plain(lib->api, db, r->sql)) {
+        return stmt;
     }
     lib->api->finalize(stmt);
     return NULL;

@@ -1,12 +1,15 @@
 /* rerun - records a query and its rows, and later tells whether it gives the same rows again.
  *
- * A query is run again only if that is certain to be the same query, and to have no effect:
+ * A query is run again only if it is *plain*, so that it is certain to be the same query, and to have no effect:
  *   - Its parameters are known exactly. SQLite shows them as SQL text, which will do for integers, BLOBs and NULL. There
  *     a REAL is rounded and a TEXT ends at its first NUL. A query with a TEXT has its parameters copied, if it was read to
  *     its end and SQLite has sqlite3_transfer_bindings.
- *   - It uses no virtual table, and no function but the plain aggregates. The program's own must not run twice.
+ *   - It uses only the main database, no virtual table, and no function but the plain aggregates. The program's own must
+ *     not run twice.
  *   - Its rows are few.
- * In any other case, and without memory, the answer is no. Used under the connection's mutex. */
+ * In any other case, and without memory, the answer is no.
+ *
+ * Recording changes none of the program's values. Used under the connection's mutex. */
 #ifndef DUST_EXT_CONN_RERUN_H
 #define DUST_EXT_CONN_RERUN_H
 
@@ -24,7 +27,8 @@ struct rerun {
     int n_values;
     uint8_t *rows; /* each value as its type, its length and its bytes */
     size_t n_bytes, capacity;
-    bool is_whole; /* the program has read it to its end */
+    bool is_whole;         /* it was not reset: it has run to its end, or to an error, which the hook is not told */
+    uint32_t n_operations; /* that SQLite has executed for it; while it runs, the statement's count at its start */
 };
 
 /* The query begins; stands on a row; ends or is reset. The last may run a statement. */
@@ -38,7 +42,8 @@ void rerun_forget(struct sqlite_lib *lib, struct rerun *r);
 /* The statement to run, with its parameters bound, or NULL. It reads no table. The caller finalizes it. */
 sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *r);
 
-/* Runs that statement as far as the program did. */
-bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt);
+/* Runs that statement as far as the program did, and resets it. False if a row differs, or there is an error. Otherwise
+ * *n_operations gets what the run took. */
+bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt, uint32_t *n_operations);
 
 #endif

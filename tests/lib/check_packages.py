@@ -83,7 +83,8 @@ def needed(plan: Plan) -> list[str]:
     if is_whole and "archive" in suites:
         packages += ["libfaketime", "openssl"]
     if is_whole and "run" in suites:
-        packages += ["curl", "git", "iproute2", "jq", "s6", *RAILS, *ROUNDCUBE]
+        packages += ["curl", "git", "iproute2", "jq", "python3-pyqt5.qtsql", "libqt5sql5-sqlite", "s6",
+                     *RAILS, *ROUNDCUBE]
     if is_whole and ("http" in suites or "changes" in suites):
         packages += BROWSER
     if "packages" in suites:

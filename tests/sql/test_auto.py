@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 import seeds
-from cluster import LIB, PYTHON, SLOW, child_env, scaled
+from cluster import LIB, PYTHON, SLOW, SqlError, child_env, scaled
 
 FILL = """CREATE TABLE t(k INTEGER PRIMARY KEY, v, name TEXT); CREATE TABLE log(x);
           INSERT INTO t VALUES(1, 0, 'one'), (2, 0, 'two'); PRAGMA dust_transactions = auto"""
@@ -256,6 +256,142 @@ def test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later(m
     assert m.error("SELECT v FROM t").name == "SQLITE_ABORT"
     m.sql("ROLLBACK")
     assert m.sql("SELECT v FROM t") == [(5,), (5,)]
+
+
+def test_a_trace_callback_that_is_set_midway_never_gives_the_transaction_another_snapshot(m):
+    m.sql("BEGIN")
+    m.sql("SELECT v FROM t")
+    m.call("trace", conn="main")
+    m.sql("UPDATE t SET v = 5", conn="other")
+    for sql in "SELECT v FROM t", "SELECT v FROM t", "UPDATE t SET v = 1":
+        assert m.error(sql).name == "SQLITE_ABORT"
+
+
+BESIDE_A_CURSOR = """
+import sqlite3
+conn.execute("CREATE TEMP TABLE IF NOT EXISTS scratch AS SELECT 1 UNION SELECT 2")
+conn.create_function("nested", 0, lambda: len([conn.execute(q).fetchall() for q in ("SELECT 1", "SELECT v FROM t")]))
+uses = {
+    "prepare": lambda: conn.execute("SELECT missing FROM t"),
+    "blob": lambda: conn.blobopen("t", "name", 1, readonly=True).close(),
+    "backup": lambda: conn.backup(sqlite3.connect(":memory:")),
+    "function": lambda: conn.execute("SELECT nested()").fetchall(),
+}
+cursor = conn.execute(arg["cursor"])
+conn.execute("BEGIN")
+result = conn.execute("SELECT v FROM t WHERE k = 1").fetchall()
+conns["other"].execute("UPDATE t SET v = 50")
+for step in uses[arg["use"]], lambda: conn.execute("UPDATE t SET v = 1"):
+    try:
+        step()
+    except sqlite3.Error as e:
+        result.append(e.sqlite_errorname)
+conn.rollback()
+"""
+
+
+@pytest.mark.parametrize("cursor", ["SELECT 1", "SELECT * FROM scratch"])
+@pytest.mark.parametrize("use", ["prepare", "blob", "backup", "function"])
+def test_an_unfinished_statement_does_not_cost_the_snapshot(m, cursor, use):
+    errors = ["SQLITE_ERROR"] * (use == "prepare") + ["SQLITE_BUSY_SNAPSHOT"]
+    assert m.py(BESIDE_A_CURSOR, {"cursor": cursor, "use": use}) == [[0], *errors]
+
+
+HIDDEN_READ = """
+import sqlite3
+reads = {"backup": lambda: conn.backup(sqlite3.connect(":memory:")), "nothing": lambda: None,
+         "blob": lambda: conn.blobopen("t", "name", 3, readonly=True).close()}
+conn.execute("BEGIN")
+conn.execute("SELECT x FROM log").fetchall()
+if arg["when"] == "before":
+    reads[arg["read"]]()
+rows = conn.execute("SELECT v FROM t WHERE k < 3")
+if arg["when"] == "between rows":
+    reads[arg["read"]]()
+rows.fetchall()
+conns["other"].execute("UPDATE t SET name = 'changed' WHERE k = 3")
+"""
+
+
+@pytest.mark.parametrize("read, when", [("nothing", "before"), ("backup", "before"), ("backup", "between rows"),
+                                        ("blob", "between rows")])
+def test_equal_rows_do_not_vouch_for_another_read_of_the_same_page(m, read, when):
+    m.sql("INSERT INTO t VALUES(3, 0, 'three')")
+    m.py(HIDDEN_READ, {"read": read, "when": when})
+    if read == "nothing":
+        m.sql("INSERT INTO log VALUES(1)")
+    else:
+        assert m.error("INSERT INTO log VALUES(1)").name == "SQLITE_BUSY_SNAPSHOT"
+
+
+@pytest.mark.parametrize("query", ["SELECT sum(v) FROM t GROUP BY v > 0 HAVING v > 0",
+                                   "SELECT k FROM t WHERE v > 0 LIMIT (SELECT iif FROM one)"])
+def test_a_query_that_failed_does_not_count_as_one_without_rows(m, query):
+    m.script("UPDATE t SET v = 1 << 62; CREATE VIEW one AS SELECT CASE WHEN v THEN 'x' ELSE 1 END AS iif FROM t")
+    m.sql("BEGIN")
+    m.error(query)
+    m.sql("UPDATE t SET v = 0", conn="other")
+    assert m.sql(query, conn="other") == []
+    assert m.error("INSERT INTO log VALUES(1)").name == "SQLITE_BUSY_SNAPSHOT"
+
+
+@pytest.mark.parametrize("hide", ["CREATE TEMP TABLE log(x)", "CREATE TEMP VIEW log AS SELECT -x AS x FROM main.log"])
+def test_a_name_that_is_hidden_behind_a_view_does_not_hide_a_change(m, hide):
+    m.sql("CREATE TEMP VIEW taken AS SELECT x FROM log WHERE x > 0")
+    m.sql("BEGIN")
+    assert m.sql("SELECT * FROM taken") == []
+    m.sql("INSERT INTO log VALUES(1)", conn="other")
+    m.sql(hide)
+    assert m.error("UPDATE t SET v = 1").name == "SQLITE_BUSY_SNAPSHOT"
+
+
+@pytest.mark.parametrize("encoding", ["UTF-8", "UTF-16le", "UTF-16be"])
+def test_the_whole_of_a_text_is_compared(box, encoding):
+    m = box.member("m").create()
+    m.script("PRAGMA encoding = '%s'; %s; UPDATE t SET name = '東京都港区一'" % (encoding, FILL))
+    m.open(m.path, conn="other", timeout=0)
+    assert m.one("PRAGMA encoding") == encoding
+    assert write_after(m, "SELECT name FROM t", "UPDATE t SET v = 1") is None
+    assert write_after(m, "SELECT name FROM t", "UPDATE t SET name = '東京都港区二'") == "SQLITE_BUSY_SNAPSHOT"
+
+
+CLEARED = """
+import ctypes
+sqlite, stmt = ctypes.CDLL("libsqlite3.so.0"), ctypes.c_void_p()
+db = ctypes.c_void_p.from_address(id(conn) + object.__basicsize__)
+conn.execute("BEGIN")
+sqlite.sqlite3_prepare_v2(db, b"SELECT count(*) FROM t WHERE name = ?", -1, ctypes.byref(stmt), None)
+sqlite.sqlite3_bind_text(stmt, 1, b"new", -1, ctypes.c_void_p(-1))
+result = [sqlite.sqlite3_step(stmt), sqlite.sqlite3_clear_bindings(stmt), sqlite.sqlite3_step(stmt)]
+sqlite.sqlite3_finalize(stmt)
+"""
+
+
+def test_parameters_that_were_cleared_are_not_taken_for_the_querys(m):
+    assert m.py(CLEARED) == [100, 0, 101]
+    m.sql("INSERT INTO t VALUES(3, 0, 'new')", conn="other")
+    assert m.error("INSERT INTO t VALUES(4, 0, 'new')").name == "SQLITE_BUSY_SNAPSHOT"
+
+
+def test_a_query_of_many_pages_moves_and_writes_on_the_head(m):
+    m.script("""WITH n(k) AS (SELECT 3 UNION ALL SELECT k + 1 FROM n WHERE k < 900)
+                INSERT INTO t SELECT k, 0, printf('%d %200s', k % 50, '') FROM n; CREATE INDEX by_name ON t(name)""")
+    m.sql("BEGIN")
+    assert len(m.sql("SELECT v FROM t WHERE name BETWEEN ? AND ?", "7", "8")) == 18
+    m.sql("UPDATE t SET v = 1 WHERE k % 50 = 8", conn="other")
+    m.sql("UPDATE t SET v = v + 2 WHERE k % 50 IN (7, 8)")
+    m.sql("COMMIT")
+    assert m.sql("SELECT v, count(*) FROM t WHERE v GROUP BY v", conn="other") == [(2, 18), (3, 18)]
+    assert m.one("PRAGMA integrity_check") == "ok"
+
+
+def test_a_restore_into_a_transaction_that_has_read_is_refused(m):
+    m.sql("BEGIN")
+    m.sql("SELECT v FROM t")
+    with pytest.raises(SqlError):
+        m.py("connect(':memory:').execute('CREATE TABLE u(x)').connection.backup(conn)")
+    m.sql("ROLLBACK")
+    assert m.one("SELECT count(*) FROM t") == 2
 
 
 def test_interleaved_transactions_are_serializable(box):

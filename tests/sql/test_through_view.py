@@ -45,6 +45,7 @@ LEFT_OUT = {
     "It needs dust's URI parameters or PRAGMAs, or that dust refuses one of SQLite's. The view sees neither.": (BOTH, [
         "test_consistency_in_the_uri", "test_consistency", "test_no_reading_without_a_snapshot",
         "test_a_refused_commit", "test_an_unknown_outcome", "test_no_journal_by_way_of_another_database",
+        "test_a_named_rollback_to_a_savepoint_leaves_no_transaction_of_dusts_open",
     ]),
     "It tests transactions=auto, which works inside the program's SQLite.": (BOTH, [
         "test_a_write_follows_only_what_still_holds", "test_a_blob_that_was_missing_during_a_query_counts_as_read",
@@ -58,6 +59,14 @@ LEFT_OUT = {
         "test_writing_only_other_databases_neither_takes_nor_needs_the_lock",
         "test_a_write_after_a_temporary_one_follows_only_what_still_holds",
         "test_a_refusal_after_a_temporary_write_makes_the_query_take_the_lock",
+        "test_a_trace_callback_that_is_set_midway_never_gives_the_transaction_another_snapshot",
+        "test_an_unfinished_statement_does_not_cost_the_snapshot",
+        "test_equal_rows_do_not_vouch_for_another_read_of_the_same_page",
+        "test_a_query_that_failed_does_not_count_as_one_without_rows",
+        "test_a_name_that_is_hidden_behind_a_view_does_not_hide_a_change", "test_the_whole_of_a_text_is_compared",
+        "test_parameters_that_were_cleared_are_not_taken_for_the_querys",
+        "test_a_query_of_many_pages_moves_and_writes_on_the_head",
+        "test_a_restore_into_a_transaction_that_has_read_is_refused",
     ]),
     "It tests transactions=immediate, which works inside the program's SQLite.": (BOTH, [
         "test_concurrent_transactions_that_read_first_all_succeed", "test_a_read_waits_for_a_slow_commit_before_it",

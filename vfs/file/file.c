@@ -125,11 +125,15 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
         if (f->upgrade.is_recording && !pinned) {
             upgrade_note(f, pgno, first_page);
         }
-        if (f->upgrade.is_refused) {
+        if (f->upgrade.is_refused && !first_page) {
             rc = upgrade_refuse(f);
             break;
         }
-        rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_guarded(f, pgno, within, part, buf, first_page);
+        if (f->upgrade.reads_old && !first_page) {
+            rc = upgrade_read_old(f, pgno, within, part, buf);
+        } else {
+            rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_guarded(f, pgno, within, part, buf, first_page);
+        }
         f->snap_lost = write_is_active(f->write_state) && rc == SQLITE_BUSY_SNAPSHOT;
         f->torn = f->torn || (write_is_active(f->write_state) && rc != SQLITE_OK);
         if (rc == SQLITE_IOERR_CORRUPTFS) {

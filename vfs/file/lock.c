@@ -266,8 +266,8 @@ static int lock_shared(struct dfile *f)
     if (atomic_load_explicit(&f->db->left, memory_order_relaxed)) {
         return file_refuse_left(f);
     }
-    if (upgrade_is_parked(f) && (rc = upgrade_resume(f)) != SQLITE_OK) {
-        return rc;
+    if (upgrade_is_parked(f)) {
+        upgrade_resume(f);
     }
     if (upgrade_is_parked(f)) {
         f->before_read = f->upgrade.locks_early && f->has_turn;
@@ -438,8 +438,9 @@ static int lock_reserved(struct dfile *f)
         f->loss = LOSS_REPORTED;
         return file_refuse(f, DUST_VOID, "this connection's transaction has failed, and is gone: roll back and retry all of it");
     }
-    if (f->upgrade.is_refused) {
-        return upgrade_refuse(f);
+    rc = upgrade_check_write(f);
+    if (rc != SQLITE_OK) {
+        return rc;
     }
     if (f->before_read && waiting_has_lost(f, &lost)) {
         store_head(f->store, &head);

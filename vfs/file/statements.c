@@ -43,6 +43,16 @@ bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
     return is_running(lib->api, conn, true);
 }
 
+bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
+        if (lib->api->stmt_busy(s) && !lib->api->stmt_readonly(s)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *conn)
 {
     const sqlite3_api_routines *api = lib->api;

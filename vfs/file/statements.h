@@ -18,6 +18,9 @@ bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 /* A query returns rows and writes nothing. */
 bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
+/* A statement that may write, or a BLOB that is open for writing. */
+bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+
 /* One that may write, and has SQL text; NULL if there is none. */
 sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *conn);
 

@@ -44,7 +44,7 @@ void upgrade_note(struct dfile *f, uint32_t pgno, bool is_first_page)
 
     u->saw_first_page = u->saw_first_page || is_first_page;
     u->n_reads += !is_first_page;
-    if (pgno == 1) {
+    if (pgno == 1 || u->is_comparing) {
         return;
     }
     if (u->n_pages < PAGES_MAX) {
@@ -90,31 +90,42 @@ bool upgrade_keeps_snapshot(struct dfile *f)
 }
 
 /* Decides whether a parked file goes on with its old snapshot when SQLite locks it again. */
-int upgrade_resume(struct dfile *f)
+void upgrade_resume(struct dfile *f)
 {
     struct head_info newest;
 
     /* The transaction has ended meanwhile, so this lock gets a new snapshot. */
     if (f->lib->api->get_autocommit(f->conn) != 0) {
         upgrade_end(f);
-        return SQLITE_OK;
+        return;
     }
     if (f->upgrade.is_announced || !statements_sql_is_running(f->lib, f->conn)) {
-        return SQLITE_OK;
+        return;
     }
 
-    /* The hook has not seen this statement begin, so it may belong to a new transaction. That must not read an old
-     * snapshot. */
+    /* The hook has not seen this statement begin. If it belongs to the same transaction, it must not get another
+     * snapshot, and if it belongs to a new one, it must not read an old one. SQLite still gets its lock, because only
+     * the unlock shows where the transaction ends. */
     store_agreed(f->store, &newest);
     f->upgrade.is_recording = false;
-    if (newest.seq == f->snap.seq && f->consistency != CONSISTENCY_LINEARIZABLE) {
-        return SQLITE_OK;
+    if (newest.seq != f->snap.seq || f->consistency == CONSISTENCY_LINEARIZABLE) {
+        f->upgrade.is_refused = f->upgrade.was_unannounced = true;
+        f->pager_seq = UINT64_MAX; /* so that no page comes from SQLite's cache */
     }
-    upgrade_end(f);
-    file_refuse(f, DUST_STALE,
-        "the program set a trace callback during a transaction, which transactions=auto cannot follow: roll back and "
-        "retry");
-    return SQLITE_ABORT; /* after SQLITE_BUSY_SNAPSHOT, SQLite would silently try again on a new snapshot */
+}
+
+int upgrade_check_write(struct dfile *f)
+{
+    if (f->upgrade.is_refused) {
+        return upgrade_refuse(f);
+    }
+
+    /* Only the backup API writes without a statement. SQLite refuses it in a transaction that has read, but cannot see
+     * that a parked one has. */
+    if (f->upgrade.keeps_snapshot && !statements_write_is_running(f->lib, f->conn)) {
+        return file_refuse(f, DUST_MISUSE, "destination database is in use: end its transaction before a restore");
+    }
+    return SQLITE_OK;
 }
 
 /* ---- moving ---- */
@@ -180,6 +191,7 @@ bool upgrade_try(struct dfile *f)
     f->upgrade.old = f->snap;
     swap_slots(f);
     file_pin_to_write(f);
+    f->speculation.read_seq = 0;
     if (store_state(f->store) == STORE_LIVE && all_hold(f, &first_page, 1)) {
         return true;
     }
@@ -192,11 +204,38 @@ bool upgrade_pages_hold(struct dfile *f, uint32_t from, uint32_t to)
     return BUG(UPGRADE) || all_hold(f, f->upgrade.pages + from, to - from);
 }
 
-void upgrade_accept(struct dfile *f)
+bool upgrade_can_read_old(const struct dfile *f)
 {
-    store_unpin(f->store, &f->upgrade.old);
-    f->upgrade.is_recording = false;
-    f->speculation.read_seq = 0;
+    return f->upgrade.old.n_pages <= f->snap.n_pages; /* SQLite takes a page beyond the end for corruption */
+}
+
+void upgrade_compare_on(struct dfile *f, bool is_old)
+{
+    empty_cache(f);
+    f->upgrade.is_comparing = true;
+    f->upgrade.reads_old = is_old;
+}
+
+int upgrade_read_old(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf)
+{
+    int rv = store_read(f->store, &f->upgrade.old, pgno, offset, n, buf, file_read_base, f);
+
+    return rv == DUST_OK ? SQLITE_OK : SQLITE_ABORT; /* after an I/O error, SQLite would roll back */
+}
+
+void upgrade_accept(struct dfile *f, bool holds)
+{
+    struct upgrade *u = &f->upgrade;
+
+    store_unpin(f->store, &u->old);
+    u->is_recording = u->is_comparing = u->reads_old = false;
+    u->is_refused = !holds;
+
+    /* Every further read has to reach the file, and no later transaction may find a page of the old snapshot. */
+    if (!holds) {
+        empty_cache(f);
+        f->pager_seq = UINT64_MAX;
+    }
 }
 
 void upgrade_cancel(struct dfile *f)
@@ -210,6 +249,12 @@ void upgrade_cancel(struct dfile *f)
 
 int upgrade_refuse(struct dfile *f)
 {
+    if (f->upgrade.was_unannounced) {
+        file_refuse(f, DUST_STALE,
+            "the program set a trace callback during a transaction, which transactions=auto cannot follow: roll back "
+            "and retry");
+        return SQLITE_ABORT;
+    }
     return file_refuse(f, DUST_STALE,
         "another transaction has changed what this one had read: roll back and retry. Use BEGIN IMMEDIATE to wait for "
         "the write lock before reading");
