@@ -317,6 +317,59 @@ bool copy_is_stale(struct copy *c)
     return is_stale;
 }
 
+bool copy_source_has(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    uint8_t source[PAGE_SIZE_MAX];
+    int error;
+
+    pthread_mutex_lock(&c->mutex);
+    error = unlock(c, offset + n <= c->size ? read_source(c, source, n, offset) : ERANGE);
+    if (offset == 0 && n >= HEADER_BYTES) {
+        memcpy(source + AT_COUNTER, bytes + AT_COUNTER, sizeof(uint32_t));
+        memcpy(source + AT_VALID_FOR, bytes + AT_VALID_FOR, HEADER_BYTES - AT_VALID_FOR);
+    }
+    return error == 0 && memcmp(source, bytes, n) == 0;
+}
+
+/* Takes the leaves of the source's free list out of a set of pages, which counts from 0. A trunk page of that list has the
+ * number of the next, the count of its leaves, and their numbers. The list may be damaged. */
+static void remove_free_pages(struct copy *c, struct block_set *pages, uint32_t page_size, uint8_t *page)
+{
+    int error = read_source(c, page, sizeof(uint32_t), AT_FREE);
+
+    for (uint64_t left = c->size / page_size; error == 0 && get_be32(page) != 0 && left > 0; left--) {
+        error = read_source(c, page, page_size, (uint64_t)(get_be32(page) - 1) * page_size);
+        for (size_t i = 0; error == 0 && i < get_be32(page + 4) && 8 + 4 * i < page_size; i++) {
+            uint64_t leaf = get_be32(page + 8 + 4 * i) - 1;
+
+            block_set_remove(pages, leaf, leaf + 1);
+        }
+    }
+}
+
+bool copy_has_source_pages(struct copy *c, uint32_t page_size, uint8_t *page)
+{
+    struct block_set pages = {.count = 0};
+    bool is_equal = true;
+    uint64_t end;
+
+    pthread_mutex_lock(&c->mutex);
+    end = block_after(c->size);
+    for (uint64_t at = 0; is_equal && (at = block_set_next(&c->changed, at, end)) < end; at++) {
+        is_equal = block_set_add(&pages, at * BLOCK_BYTES / page_size, ((at + 1) * BLOCK_BYTES - 1) / page_size + 1);
+    }
+    remove_free_pages(c, &pages, page_size, page);
+    end = c->size / page_size;
+    unlock(c, 0);
+    for (uint64_t at = 0; is_equal && (at = block_set_next(&pages, at, end)) < end; at++) {
+        size_t n = page_size;
+
+        is_equal = copy_read(c, page, &n, at * page_size) == 0 && n == page_size && copy_source_has(c, page, n, at * n);
+    }
+    block_set_free(&pages);
+    return is_equal;
+}
+
 /* Copies each changed block from the source into the file, in runs, and gives the file the source's size. */
 int copy_update(struct copy *c)
 {

@@ -75,6 +75,12 @@ int copy_truncate(struct copy *c, uint64_t size);
 
 bool copy_is_stale(struct copy *c);
 
+/* Does the source have these bytes, up to a page of them? The header's counters and SQLite's version are not compared. */
+bool copy_source_has(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset);
+
+/* Does the file have each page that is in use in the source, by that comparison? `page` is room for one. */
+bool copy_has_source_pages(struct copy *c, uint32_t page_size, uint8_t *page);
+
 /* Makes the file equal to the source. Nobody may be reading a stale block. */
 int copy_update(struct copy *c);
 

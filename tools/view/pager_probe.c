@@ -31,7 +31,7 @@ enum { STATEMENT_CONNECTION, STATEMENT_NEXT = 2, STATEMENT_POINTERS = 4 };
 enum { DB_BTREE = 1, DB_FIELDS = 4 };
 enum { BTREE_CONNECTION, BTREE_SHARED, BTREE_TRANSACTION };
 
-enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_TRUNCATE = 3, JOURNAL_WAL = 5, JOURNAL_MODE_MAX = 5 };
+enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_OFF = 2, JOURNAL_TRUNCATE = 3, JOURNAL_WAL = 5 };
 enum { STATE_LOCKED = 2, STATE_FINISHED = 5 }; /* the states after the first, up to the second, have changes */
 
 #define TRANSACTION_READ 1
@@ -64,7 +64,7 @@ static uint64_t field_of(const struct pager *p, uint64_t pointer, size_t field)
 static bool read_settings(const struct pager *p, uint64_t pager, uint8_t out[PAGER_BYTES])
 {
     return caller_read(p->caller, p->base + pager + p->width, out, PAGER_BYTES) && out[PAGER_EXCLUSIVE] <= 1 &&
-           out[PAGER_JOURNAL_MODE] <= JOURNAL_MODE_MAX && out[PAGER_USES_JOURNAL] <= 1 && out[PAGER_NO_SYNC] <= 1;
+           out[PAGER_JOURNAL_MODE] <= JOURNAL_WAL && out[PAGER_USES_JOURNAL] <= 1 && out[PAGER_NO_SYNC] <= 1;
 }
 
 /* Follows the pointers from the page's buffer to its Pager, on the assumption that a pointer has `width` bytes. */
@@ -91,6 +91,7 @@ static bool probe(struct pager *out, const struct caller *c, size_t page_size, u
         return false;
     }
     p.is_exclusive = settings[PAGER_EXCLUSIVE] != 0;
+    p.has_journal = settings[PAGER_JOURNAL_MODE] != JOURNAL_OFF;
     p.flushes = settings[PAGER_NO_SYNC] == 0;
     *out = p;
     return true;

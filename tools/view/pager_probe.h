@@ -9,6 +9,7 @@
 /* SQLite's state for one database of one connection. */
 struct pager {
     bool is_exclusive; /* PRAGMA locking_mode */
+    bool has_journal;  /* PRAGMA journal_mode is not OFF */
     bool flushes;      /* PRAGMA synchronous is not OFF */
 
     const struct caller *caller;

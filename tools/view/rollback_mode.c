@@ -5,12 +5,12 @@
  * does not commit, the view puts the old pages back itself. The journal is a private file that only the program reads.
  *
  * After its last write SQLite flushes the file, or ends the journal, or only lowers its lock, depending on its settings. The
- * first of these commits, and SQLite reports the failure of each. A rollback makes the same calls, but leaves the change
- * counter as it was. With locking_mode=EXCLUSIVE only the first transaction advances that counter. The later ones have no
- * grant, and are committed in any case: after a rollback they change nothing. With a super-journal, see attached.c.
+ * first of these commits, and SQLite reports the failure of each. With a super-journal, see attached.c. A rollback makes the
+ * same calls. So a transaction is dropped without an error only if the copy has the old bytes again, and is otherwise
+ * committed or fails. Outside a transaction, a write begins one unless the version that is shown has its bytes already.
  *
- * The transaction that leaves WAL mode changes only the header. It stays in the view, so it needs no majority and conflicts
- * with nothing. The member's file has no journal mode, so a note in the data directory keeps it for the next view. */
+ * A transaction that leaves WAL mode is no different. But the member's file has no journal mode, so it has nothing to commit
+ * if it changes nothing else. A note in the data directory keeps the mode for the next view. */
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
@@ -40,11 +40,12 @@ static void set_form(struct view *v, struct header_form form)
     v->is_mode_noted = !form.is_wal;
 }
 
-/* Leaves WAL mode when the program writes a header that says so, without a commit in the cluster. The program's page
- * may be older than the version that is shown. The counter that it sees next makes it empty its cache. */
+/* The change counter means nothing in WAL mode, so it goes on from the one that the program writes. */
 int rollback_mode_enter(struct view *v, const uint8_t *header)
 {
-    int error = v->state < VIEW_ACQUIRING && view_is_locked_exclusively(v) ? copy_update(&v->copy) : EIO;
+    uint32_t counter_offset =
+        header != NULL ? header_change_counter(header) - v->facts.counter : v->form.counter_offset;
+    int error = v->state < VIEW_ACQUIRING ? copy_update(&v->copy) : EIO;
 
     if (error == 0) {
         error = copy_mark(&v->copy, 0, HEADER_BYTES, false);
@@ -53,7 +54,7 @@ int rollback_mode_enter(struct view *v, const uint8_t *header)
         return error;
     }
     v->is_exclusive = false;
-    set_form(v, (struct header_form){.counter_offset = header_change_counter(header) + 1 - v->facts.counter});
+    set_form(v, (struct header_form){.counter_offset = counter_offset});
     return copy_update(&v->copy);
 }
 
@@ -215,10 +216,9 @@ bool rollback_mode_is_writing(const struct view *v, const struct caller *c)
     return v->state == VIEW_WRITING && is_writers(v, c);
 }
 
-/* Returns whether the program has advanced the change counter, which tells a commit from a rollback. */
-static bool has_new_counter(const struct view *v)
+static bool has_shown_counter(const struct view *v, const uint8_t *header)
 {
-    return v->txn.has_header && header_change_counter(v->txn.header) != v->txn.parent_counter + v->form.counter_offset;
+    return header_change_counter(header) == v->facts.counter + v->form.counter_offset;
 }
 
 /* Checks that the header's number of pages fits the copy's length. SQLite has given the file its full size by now. */
@@ -274,12 +274,29 @@ static int commit(struct view *v, const struct caller *c)
     return 0;
 }
 
+/* Ends a transaction that SQLite has committed or rolled back. `is_whole`: it cannot have left a part in the file.
+ *
+ * A connection that has kept its lock from the last transaction has no grant, and does not advance the change counter. What
+ * it leaves in the file is committed in any case: after a rollback that changes nothing. */
+static int finish(struct view *v, const struct caller *c, bool is_whole)
+{
+    bool has_new_counter = v->txn.has_header && !has_shown_counter(v, v->txn.header);
+
+    if (v->txn.has_written && (has_new_counter || (v->txn.was_resumed && is_whole))) {
+        return commit(v, c);
+    }
+    if (!v->txn.has_written || copy_has_source_pages(&v->copy, v->facts.page_size, v->frame)) {
+        return drop_transaction(v, 0);
+    }
+    view_complain(v, EIO,
+        "a transaction was undone, because dust cannot tell whether it has ended in a commit or a rollback. Configure "
+        "the program to use a journal_mode other than OFF");
+    return view_keep_answer(v, c, drop_transaction(v, EIO));
+}
+
 int rollback_mode_finish(struct view *v, const struct caller *c)
 {
-    if (!rollback_mode_is_writing(v, c)) {
-        return 0;
-    }
-    return has_new_counter(v) || (v->txn.was_resumed && v->txn.has_written) ? commit(v, c) : drop_transaction(v, 0);
+    return rollback_mode_is_writing(v, c) ? finish(v, c, true) : 0;
 }
 
 /* ---- locks ---- */
@@ -329,7 +346,7 @@ static int lock_shared(struct view *v, const struct caller *c)
         if ((int)c->args[0] != v->txn.fd || !is_writers(v, c)) {
             return EAGAIN;
         }
-        return has_new_counter(v) ? commit(v, c) : drop_transaction(v, 0);
+        return finish(v, c, !v->txn.cannot_roll_back);
     }
     view_move(v, false);
     view_keep_quiet(v);
@@ -417,20 +434,13 @@ int rollback_mode_lock(struct view *v, const struct caller *c, const struct floc
 
 /* ---- writes ---- */
 
-/* Returns whether a write only puts back what the copy has already, as SQLite's rollback does after a failure. The
- * counters in the header may differ, because the program's page is from its cache. */
-static bool restores_old_page(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+/* Returns whether a write outside a transaction leaves the file as it is. That is so for SQLite's rollback after a failure,
+ * because the view has put the old pages back itself, and for a first page that only leaves WAL mode. */
+static bool changes_nothing(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    size_t got = n;
+    bool may_repeat = offset == 0 ? n >= HEADER_BYTES && has_shown_counter(v, bytes) : v->is_undoing;
 
-    if (copy_read(&v->copy, v->frame, &got, offset) != 0 || got != n) {
-        return false;
-    }
-    if (offset == 0 && n >= HEADER_BYTES) {
-        memcpy(v->frame + AT_COUNTER, bytes + AT_COUNTER, sizeof(uint32_t));
-        memcpy(v->frame + AT_VALID_FOR, bytes + AT_VALID_FOR, HEADER_BYTES - AT_VALID_FOR);
-    }
-    return memcmp(v->frame, bytes, n) == 0;
+    return may_repeat && copy_source_has(&v->copy, bytes, n, offset);
 }
 
 /* Returns why the view would not see the end of this transaction, or NULL if it will. A writer without a journal file
@@ -458,6 +468,7 @@ static int check_end_is_seen(struct view *v, const struct caller *c, size_t n, u
     struct pager pager;
 
     if (pager_probe(&pager, c, n, offset / n + 1)) {
+        v->txn.cannot_roll_back = !pager.has_journal;
         return view_refuse_if(v, why_end_is_hidden(v, &pager));
     }
     if (v->txn.has_written) {
@@ -472,13 +483,13 @@ static int check_end_is_seen(struct view *v, const struct caller *c, size_t n, u
  * commit begin with the first page, except with locking_mode=EXCLUSIVE. */
 static int check_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    bool is_first = !v->txn.has_written || offset == 0;
+    bool may_begin_commit = !v->txn.has_written || offset == 0 || v->txn.was_resumed;
     int error = view_refuse_if(v, written_check_page(bytes, n, offset));
 
-    if (error == 0 && is_first && !v->has_journal) {
+    if (error == 0 && may_begin_commit && !v->has_journal) {
         error = check_end_is_seen(v, c, n, offset);
     }
-    if (error == 0 && (is_first || v->txn.was_resumed)) {
+    if (error == 0 && may_begin_commit) {
         error = view_check_attached(v, c, n, offset / n + 1);
     }
     return error;
@@ -506,10 +517,8 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
     struct err e;
     int error;
 
-    /* After a failure the view has put the old pages back itself, so the writes of SQLite's rollback have nothing to
-     * do. */
-    if (n <= 1 || (v->state != VIEW_WRITING && v->is_undoing && restores_old_page(v, bytes, n, offset))) {
-        return 0; /* with a single byte, SQLite only allocates space */
+    if (v->state != VIEW_WRITING && changes_nothing(v, bytes, n, offset)) {
+        return 0;
     }
     if (v->state != VIEW_WRITING) {
         error = begin_without_grant(v, c);
@@ -548,11 +557,12 @@ int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *b
     return 0;
 }
 
-/* After a commit the copy has its size already, and before the first write the program only allocates space. */
+/* Before the first write the program only allocates space, and after a commit the copy has its size already. If another
+ * database fails then, SQLite undoes that commit from its journal, and the first page that it writes next has the size. */
 int rollback_mode_truncate(struct view *v, uint64_t size)
 {
     if (v->state != VIEW_WRITING || !v->txn.has_written) {
-        return 0;
+        return size >= v->facts.size || (v->has_journal && size != 0) ? 0 : view_refuse_stray_write(v);
     }
     if (size == 0) {
         v->txn.has_header = false; /* the rollback of a first transaction has no old page to put back */

@@ -13,7 +13,7 @@
 #define WAL_FRAME_HEADER_BYTES 24U
 
 /* Fields of the database header. */
-enum { AT_WRITE_VERSION = 18, AT_READ_VERSION = 19, AT_COUNTER = 24, AT_PAGES = 28, AT_VALID_FOR = 92 };
+enum { AT_WRITE_VERSION = 18, AT_READ_VERSION = 19, AT_COUNTER = 24, AT_PAGES = 28, AT_FREE = 32, AT_VALID_FOR = 92 };
 
 /* The bytes that are locked in the database file. */
 #define LOCK_BYTE_PENDING 0x40000000

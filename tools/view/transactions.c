@@ -65,6 +65,12 @@ int view_refuse_unlocked_write(struct view *v)
         "nolock=1, and with SQLite's usual VFS");
 }
 
+int view_refuse_stray_write(struct view *v)
+{
+    return view_complain(v, EIO,
+        "a write was refused, because it is no part of one of SQLite's transactions. Change the database with SQL");
+}
+
 int view_refuse_if(struct view *v, const char *reason)
 {
     return reason != NULL ? view_complain(v, EIO, reason) : 0;

@@ -437,7 +437,7 @@ static int write_journal(struct view *v, const struct caller *c, const uint8_t *
     }
     v->has_journal = true;
     error = write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset);
-    if (error == 0 && !v->form.is_wal) {
+    if (error == 0) {
         rollback_mode_note_journal(v, n, offset);
     }
     return error;
@@ -452,6 +452,16 @@ static bool is_answered(struct view *v, const struct caller *c)
     }
     v->answered.call.thread = 0;
     return false;
+}
+
+/* SQLite allocates space by writing single zeros beyond the end of the database, which change nothing that it can read. */
+static int allocate(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    uint8_t present = 0;
+    size_t got = n;
+    int error = copy_read(&v->copy, &present, &got, offset);
+
+    return error != 0 || memcmp(bytes, &present, n) == 0 ? error : view_refuse_stray_write(v);
 }
 
 /* With journal_mode=PERSIST, SQLite clears the journal after the commit. Only the program reads that file. */
@@ -482,6 +492,8 @@ int view_write(
         error = view_refuse_cut_off(v);
     } else if (file == VIEW_JOURNAL) {
         error = write_journal(v, c, bytes, n, offset);
+    } else if (file == VIEW_DATABASE && n <= 1) {
+        error = allocate(v, bytes, n, offset);
     } else if (v->form.is_wal) {
         error = wal_mode_write(v, c, file, bytes, n, offset);
     } else if (file == VIEW_DATABASE) {
@@ -520,7 +532,8 @@ int view_sync(struct view *v, const struct caller *c, enum view_file file)
     pthread_mutex_lock(&v->mutex);
     if (view_is_repeated(v, c)) {
         error = v->answered.error;
-    } else if (file == VIEW_DATABASE && !v->form.is_wal && v->txn.has_written && !v->super_journal.is_named) {
+    } else if (file == VIEW_DATABASE && !v->form.is_wal && v->txn.has_written && (int)c->args[0] == v->txn.fd &&
+               !v->super_journal.is_named) {
         /* With a rollback journal, this flush ends the transaction. The private files themselves are never flushed. */
         error = rollback_mode_finish(v, c);
     }

@@ -21,6 +21,7 @@
  *   - The call that commits returns only when a majority has the transaction. Otherwise it fails.
  *   - In WRITING, the program sees the parent of the transaction, or a newer version. If it is newer, the parent check
  *     rejects the transaction.
+ *   - A write to the database is part of a commit, or repeats or restores committed bytes, or fails.
  *   - Only the view writes to the database file, the WAL and the journal.
  *
  * Failure cases

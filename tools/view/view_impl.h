@@ -52,6 +52,7 @@ struct view_transaction {
     pid_t process;                /* once it has written */
     uint8_t header[HEADER_BYTES]; /* as the program wrote it last */
     bool has_header;
+    bool cannot_roll_back; /* journal_mode=OFF */
 };
 
 /* The thread that has asked for SQLite's checkpoint lock. */
@@ -61,7 +62,8 @@ struct checkpointer {
     uint64_t since_ms;
 };
 
-/* A call that must not be carried out twice. It is kept until the writer makes another, or has lost its lock. */
+/* A call that must not be carried out twice. It is kept until the writer makes another, or has lost its lock. Equal arguments
+ * do not mean equal bytes, so only the failure of a write may be kept. */
 struct answered_call {
     struct caller call; /* its thread is 0 if there is none */
     int error;
@@ -249,6 +251,7 @@ bool view_grant_is_old(const struct view *v);
 void view_tick_transaction(struct view *v);
 
 int view_refuse_unlocked_write(struct view *v);
+int view_refuse_stray_write(struct view *v);
 
 /* Takes the result of a check in written.h. Returns 0 for NULL. */
 int view_refuse_if(struct view *v, const char *reason);
@@ -297,7 +300,7 @@ int wal_mode_truncate(struct view *v, enum view_file file, uint64_t size);
 
 /* ---- rollback_mode.c ---- */
 
-/* For the program's write of a header that leaves WAL mode. */
+/* Before the first write of a transaction that leaves WAL mode. `header` is NULL unless that is of the first page. */
 int rollback_mode_enter(struct view *v, const uint8_t *header);
 
 /* Writes what differs into the copy, if no connection has a lock on it, and shows this version. */

@@ -6,7 +6,9 @@
  * write lock, but not the cluster's.
  *
  * With locking_mode=EXCLUSIVE a connection holds the database's EXCLUSIVE lock instead of any in the index, and may keep an
- * index of its own. The view then counts the frames itself, and begins a new WAL when that lock has gone. */
+ * index of its own. The view then counts the frames itself, and begins a new WAL when that lock has gone.
+ *
+ * A checkpoint writes only to the copy. Any other write to the database's file belongs to a transaction that leaves WAL mode. */
 #include <errno.h>
 #include <unistd.h>
 
@@ -68,6 +70,9 @@ bool wal_mode_settle(struct view *v)
     if (view_grant_is_old(v) && wal_index_lock(&v->index)) {
         wal_index_unlock(&v->index);
         end_writing(v);
+    }
+    if (v->has_journal && !view_is_locked_exclusively(v)) { /* its writer has died as it left WAL mode */
+        rollback_mode_forget_journal(v);
     }
     if (!v->is_exclusive || view_is_locked_exclusively(v)) {
         return true;
@@ -471,6 +476,20 @@ static bool is_checkpointing(const struct view *v)
     return has_checkpointer(v) || view_is_locked_exclusively(v);
 }
 
+/* Returns whether this page is from a checkpoint, and so has been committed. With the EXCLUSIVE lock it may instead be from
+ * a transaction that leaves WAL mode. That has closed the WAL, and may spill other pages before its header says so. A
+ * checkpoint's page is not always the newest, as beside a reader with unix-excl. */
+static bool is_from_checkpoint(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    if (has_checkpointer(v)) {
+        return true;
+    }
+    if (offset == 0 && bytes[AT_READ_VERSION] == 1) {
+        return false;
+    }
+    return copy_source_has(&v->copy, bytes, n, offset) || view_count_open(v, c, VIEW_WAL, 1) != 0;
+}
+
 /* Handles a write in WAL mode: to the WAL, where it may commit, or to the database's file. */
 int wal_mode_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
@@ -485,20 +504,15 @@ int wal_mode_write(
     if (!is_checkpointing(v)) {
         return view_refuse_unlocked_write(v);
     }
-    if (n <= 1) {
-        return 0; /* with a single byte, SQLite only allocates space */
-    }
     error = view_refuse_if(v, written_check_page(bytes, n, offset));
     if (error != 0) {
         return error;
     }
-
-    /* A header whose read version is 1 means that the program leaves WAL mode. */
-    if (offset != 0 || bytes[AT_READ_VERSION] != 1) {
+    if (is_from_checkpoint(v, c, bytes, n, offset)) {
         return copy_write(&v->copy, bytes, n, offset);
     }
-    error = rollback_mode_enter(v, bytes);
-    return v->form.is_wal ? error : view_keep_answer(v, c, error);
+    error = rollback_mode_enter(v, offset == 0 ? bytes : NULL);
+    return error == 0 ? rollback_mode_write(v, c, bytes, n, offset) : view_keep_answer(v, c, error);
 }
 
 /* Otherwise the WAL is shortened only by the view, which knows what is still needed. */
