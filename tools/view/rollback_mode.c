@@ -45,7 +45,7 @@ int rollback_mode_enter(struct view *v, const uint8_t *header)
 {
     uint32_t counter_offset =
         header != NULL ? header_change_counter(header) - v->facts.counter : v->form.counter_offset;
-    int error = v->state < VIEW_ACQUIRING ? copy_update(&v->copy) : EIO;
+    int error = v->state < VIEW_ACQUIRING && view_is_locked_exclusively(v) ? copy_update(&v->copy) : EIO;
 
     if (error == 0) {
         error = copy_mark(&v->copy, 0, HEADER_BYTES, false);
