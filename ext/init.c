@@ -14,6 +14,7 @@
 
 #include "ext/conn/adopt.h"
 #include "ext/conn/conn.h"
+#include "ext/conn/program_trace.h"
 #include "ext/conn/vfs_hooks.h"
 #include "ext/dust.h"
 #include "ext/member/registry.h"
@@ -99,6 +100,7 @@ static void init_lib(struct sqlite_lib *lib)
     lib->base = lib->api->vfs_find(NULL);
     vfs_init(lib);
     vfs_replace_unix(lib);
+    program_trace_start(lib);
 }
 
 /* Keeps the shared object that contains this copy of SQLite in memory. A member outlives its connections and goes on

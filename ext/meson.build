@@ -44,6 +44,7 @@ dustext_sources = files(
   'conn/enroll.c',
   'conn/lookup.c',
   'conn/lost_transaction.c',
+  'conn/program_trace.c',
   'conn/queries.c',
   'conn/rerun.c',
   'conn/savepoint.c',

@@ -8,8 +8,8 @@
  * With transactions=immediate, the first query of a transaction takes the write lock in the same way. A query may also
  * have to wait for an earlier transaction to commit (queries.h).
  *
- * All of this only makes things better: a host program may take the trace hook for itself, and then the file methods
- * do without (vfs/file/file.c). */
+ * All of this only makes things better: a host program with a static SQLite may take the trace hook for itself
+ * (program_trace.h), and then the file methods do without (vfs/file/file.c). */
 #include "ext/conn/conn.h"
 
 #include <pthread.h>
@@ -22,6 +22,7 @@
 #include "ext/conn/auto_mode.h"
 #include "ext/conn/checkpoint_pragma.h"
 #include "ext/conn/lost_transaction.h"
+#include "ext/conn/program_trace.h"
 #include "ext/conn/queries.h"
 #include "ext/conn/savepoint.h"
 #include "ext/conn/vacuum.h"
@@ -502,6 +503,7 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
 {
     struct conn *c = ctx;
 
+    program_trace_call(c, event, p, x);
     switch (event) {
     case SQLITE_TRACE_STMT:
         on_statement(c, p, x);
@@ -513,7 +515,7 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
         }
         break;
     case SQLITE_TRACE_ROW:
-        if (!c->inside) {
+        if (!c->inside && c->rows_reasons != 0) {
             queries_row(c, p);
             auto_mode_row(c, p);
         }
@@ -533,13 +535,20 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
     return 0;
 }
 
+void conn_set_hook(struct conn *c)
+{
+    unsigned events = SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE | (c->rows_reasons != 0 ? SQLITE_TRACE_ROW : 0);
+
+    c->lib->api->trace_v2(c->db, events | c->program_trace.events, on_trace, c);
+}
+
 void conn_trace_rows(struct conn *c, enum rows_reason reason, bool on)
 {
-    unsigned events = SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, before = c->rows_reasons;
+    unsigned before = c->rows_reasons;
 
     c->rows_reasons = on ? before | reason : before & ~(unsigned)reason;
     if (c->rows_reasons != before) {
-        c->lib->api->trace_v2(c->db, c->rows_reasons != 0 ? events | SQLITE_TRACE_ROW : events, on_trace, c);
+        conn_set_hook(c);
     }
 }
 
@@ -556,7 +565,7 @@ void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db)
     c->files = f;
     c->maybe_exclusive = true;
     if (!c->hooked && lib->api->trace_v2 != NULL) {
-        lib->api->trace_v2(db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, on_trace, c);
+        conn_set_hook(c);
         c->hooked = true;
     }
 }
@@ -574,6 +583,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
 {
     struct conn *c = f->conn != NULL ? conn_find(f->conn) : NULL;
 
+    (void)lib;
     if (c == NULL) {
         return;
     }
@@ -587,7 +597,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
         c->writer = c->locker = c->unguarded = c->interrupted = NULL;
         if (!c->end_told) { /* nothing else would forget it: it was open before dust was loaded, say */
             if (c->hooked) {
-                lib->api->trace_v2(c->db, 0, NULL, NULL);
+                program_trace_restore(c);
             }
             conn_forget(c);
         }

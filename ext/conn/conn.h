@@ -10,6 +10,14 @@
 /* Why the statement hook is told of each row. That costs time, so it is off while there is no reason. */
 enum rows_reason { ROWS_FOR_AUTO_MODE = 1, ROWS_FOR_RETURNING = 2 };
 
+/* The trace callback that the program has set (program_trace.h). */
+struct program_trace {
+    unsigned events;
+    int (*callback)(unsigned event, void *argument, void *p, void *x);
+    void (*legacy_callback)(void *argument, const char *sql);
+    void *argument;
+};
+
 struct conn {
     struct conn *next;
     struct sqlite_lib *lib;
@@ -23,6 +31,7 @@ struct conn {
     void *unguarded;  /* likewise, the statement that may read uncommitted pages (queries.h) */
     void *release;    /* likewise, one that may be a RELEASE */
     void *interrupted; /* likewise, the query whose wait for a commit has failed (queries.h) */
+    struct program_trace program_trace;
     unsigned rows_reasons; /* a set of enum rows_reason */
     bool has_lost;    /* its transaction was rolled back, and the program may not know (lost_transaction.h) */
     struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
@@ -42,6 +51,9 @@ void conn_forget(struct conn *c);
 
 /* From within a statement: is it to end, by sqlite3_interrupt()? SQLite before 3.41 tells only other statements. */
 bool conn_interrupted(struct conn *c);
+
+/* Sets the statement hook, for the events that dust and the program need now. */
+void conn_set_hook(struct conn *c);
 
 /* From within the statement hook: adds or removes a reason to tell it of each row. */
 void conn_trace_rows(struct conn *c, enum rows_reason reason, bool on);

@@ -23,6 +23,7 @@ import time
 
 import cells
 import leases
+from take_hook import take_hook
 
 ACCOUNTS = 8
 START = 100
@@ -121,7 +122,7 @@ class Client(threading.Thread):
             c.speculative, c.mode = speculative, mode
             c.execute("PRAGMA dust_consistency = " + level)
             if self.random.random() < self.hookless:
-                c.set_trace_callback(lambda sql: None)  # the statement hook is the program's
+                take_hook(c)
             self.conns[level] = c
         return c
 

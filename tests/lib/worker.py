@@ -83,6 +83,14 @@ def do_load(a):
     return version
 
 
+def replace_hook(c):
+    """Leaves the connection without dust's statement hook. A program with its own SQLite has none."""
+    with open("/proc/self/maps") as maps:
+        if "libsqlite3.so" in maps.read():
+            from take_hook import take_hook
+            take_hook(c)
+
+
 def connect(path, uri=False, timeout=30.0, trace=False, load=None, functions=True, isolation=None):
     c = sqlite3.connect(path, uri=uri, timeout=timeout, isolation_level=isolation, check_same_thread=False,
                         cached_statements=32)
@@ -93,7 +101,7 @@ def connect(path, uri=False, timeout=30.0, trace=False, load=None, functions=Tru
         if functions:
             c.create_function("my_function", -1, lambda *args: "%d:%s" % (os.getpid(), args))
         if trace:
-            c.set_trace_callback(lambda sql: None)
+            replace_hook(c)
     except BaseException:
         c.close()
         raise
@@ -124,7 +132,7 @@ def do_script(a):
 
 
 def do_trace(a):
-    conns[a["conn"]].set_trace_callback((lambda sql: None) if a.get("on", True) else None)
+    replace_hook(conns[a["conn"]])
 
 
 def do_py(a):

@@ -170,6 +170,9 @@ int client_read_state(sqlite3 *db, struct state *s)
 
 /* ---- one client ---- */
 
+/* A pointer that is stored before dust is loaded is not redirected, so it replaces dust's hook as a static SQLite does. */
+static int (*volatile take_hook)(sqlite3 *, unsigned, int (*)(unsigned, void *, void *, void *), void *) = sqlite3_trace_v2;
+
 static int own_trace(unsigned event, void *ctx, void *p, void *x)
 {
     (void)event;
@@ -228,7 +231,7 @@ static bool open_db(struct client *c)
     snprintf(text, sizeof text, "PRAGMA dust_consistency=%s; PRAGMA dust_freshness=%d", levels[c->level], FRESHNESS_MS);
     c->hooked = chance_below(100) >= client_habits.hookless;
     if (!c->hooked) {
-        sqlite3_trace_v2(c->db, SQLITE_TRACE_STMT, own_trace, NULL);
+        take_hook(c->db, SQLITE_TRACE_STMT, own_trace, NULL);
     }
     if (sqlite3_exec(c->db, text, NULL, NULL, NULL) != SQLITE_OK ||
         (chance(1500) && statements_make_temp(&c->session) != SQLITE_OK) ||

@@ -26,8 +26,6 @@ def test_other_transactions_without_sql_are_not_taken_for_one(m):
             blob.write(b"abcd")
         """)
     assert not m.one(LAST)
-    m.py("""
-        conn.set_trace_callback(lambda sql: None)
-        conn.executescript("BEGIN; CREATE TABLE u(x); COMMIT")
-        """)
+    m.call("trace")
+    m.script("BEGIN; CREATE TABLE u(x); COMMIT")
     assert "restore" not in (m.one(LAST) or "")

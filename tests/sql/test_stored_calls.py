@@ -74,7 +74,7 @@ def test_a_replicated_schema_does_not_change_the_cluster(box):
         a.sql("CREATE TABLE t%d(x, y DEFAULT (%s))" % (i, call))
         b.sql("CREATE TEMP TABLE u%d(x, y DEFAULT (%s))" % (i, call))
     box.settle(a, b)
-    b.py("conns['main'].set_trace_callback(lambda sql: None)")  # which replaces dust's hook
+    b.call("trace")  # which replaces dust's hook
     for i, call in enumerate(calls):
         for table in ("t%d" % i, "u%d" % i):
             assert REFUSED.search(b.error("INSERT INTO %s(x) VALUES(1)" % table).text), call
