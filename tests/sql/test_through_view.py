@@ -78,6 +78,7 @@ LEFT_OUT = {
     "It tests the SQL in the log, which comes from dust's statement hook.": (BOTH, [
         "test_a_restore_is_named", "test_other_transactions_without_sql_are_not_taken_for_one",
     ]),
+    "It starts its own program, also in the view.": (BOTH, ["test_random_programs"]),
     "It needs the program itself to be the member's host or client.": (BOTH, [
         "test_attached_program_with_a_long_name", "test_replaced_while_it_runs",
     ]),

@@ -1,0 +1,171 @@
+"""Judges what a program has seen, by making its calls again on a plain file in WAL mode.
+
+Each connection has a twin there, and the calls come in the same order. Every code and every row has to be the same. SQLite lets
+a transaction write only on top of the version that it has read, and one at a time. So each that commits runs as if alone, in the
+order of the commits, and each other read sees one committed version.
+
+Three things may differ:
+  - A call may be refused (program_driver.is_refusal). The twin leaves it out, and rolls back if the program has been rolled back.
+    After that, dust accepts the program's own ROLLBACK.
+  - Settings have no effect on results, so the twin ignores them.
+  - With transactions=auto, a transaction may move to a later version, once. The replay then begins again, and puts off all
+    that the transaction has read until that moment. It has to see the same there."""
+import contextlib
+import functools
+import os
+import sqlite3
+
+import program_calls
+from capi import DONE, ROW
+from program_driver import ERROR, NONE, NOT_MADE, WRITING, Connection, is_refusal
+
+OUTSIDE = -1  # the connection of another process
+
+
+class Violation(Exception):
+    """`kind` stays the same while a sequence is shortened. `at` is the index of the call, if there is one."""
+
+    def __init__(self, kind, details="", at=None):
+        super().__init__("%s: %s" % (kind, details))
+        self.kind, self.at = kind, at
+
+
+@functools.cache
+def first_file(encoding):
+    with contextlib.closing(sqlite3.connect(":memory:")) as db:
+        db.executescript(program_calls.schema(encoding))
+        data = db.serialize()
+    return data[:18] + b"\2\2" + data[20:]  # WAL mode
+
+
+def content(path):
+    try:
+        with contextlib.closing(sqlite3.connect(path)) as db:
+            db.execute("PRAGMA synchronous = OFF")
+            found = {name: db.execute("PRAGMA " + name).fetchall() for name in ("integrity_check", "user_version", "encoding")}
+            for kind, name, sql in db.execute("SELECT type, name, sql FROM sqlite_master").fetchall():
+                found[name] = sql, db.execute("SELECT * FROM %s ORDER BY rowid" % name).fetchall() if kind == "table" else None
+            return found
+    except sqlite3.DatabaseError as error:
+        return {"integrity_check": str(error)}
+
+
+def compare_files(backup, plain):
+    found, expected = content(backup), content(plain)
+    if found["integrity_check"] != [("ok",)]:
+        raise Violation("the backup is damaged", found["integrity_check"])
+    for name in sorted(found.keys() | expected.keys()):
+        if found.get(name) != expected.get(name):
+            short = [repr(side.get(name)).replace("\\x00", "")[:600] for side in (found, expected)]
+            raise Violation("the backup differs", "%s is %s, but on the plain file %s" % (name, *short))
+
+
+class Twin(Connection):
+    def __init__(self, path, encoding):
+        super().__init__(path, encoding)
+        self.first_read = None  # the index of the call that took its snapshot
+        self.settings = set()  # the cursors that stand for a change of the journal mode
+        self.was_rolled_back = False  # by a refusal, since its last ROLLBACK
+
+    def open(self):
+        super().open()
+        self.sql("PRAGMA synchronous = OFF")
+
+    def is_refused(self, name, arguments, seen):
+        """Besides refusals, these errors depend on what the twin does not share: the journal mode, or an outdated schema."""
+        if seen.code == ERROR and name in ("sql", "start", "step", "reset", "end"):
+            return arguments[0] in self.settings or arguments[0].startswith("ALTER")
+        return is_refusal(seen.code)
+
+    def follow_refusal(self, name, arguments, seen):
+        self.was_rolled_back |= seen.rolled_back
+        if seen.rolled_back and self.state(None) == WRITING:
+            self.do(name, *arguments)  # if this commits, the veto makes it roll back as the program has
+        if arguments and arguments[0] in self.slots:
+            self.end(arguments[0])
+        if seen.rolled_back and (self.state(None) == WRITING or self.is_in_transaction()):
+            self.sql("BEGIN")
+            self.sql("ROLLBACK")
+
+    def follow(self, name, arguments, seen):
+        """Makes the call that has given the program `seen`. Returns its own answer if that differs."""
+        if seen.code == NOT_MADE or name == "set":
+            return None
+        if name == "start":
+            self.settings.discard(arguments[0])
+            if "journal_mode" in arguments[1]:
+                self.settings.add(arguments[0])
+                arguments = [arguments[0], "PRAGMA main.journal_mode" if seen.rows == ["writes"] else "SELECT 1", *arguments[2:]]
+        if arguments[:1] == ["ROLLBACK"] and seen.code == DONE and self.was_rolled_back:
+            self.sql("BEGIN")
+        self.was_rolled_back &= arguments[:1] != ["ROLLBACK"]
+        if name == "sql" and arguments[0].startswith("ALTER"):
+            self.sql("SELECT * FROM nothing_")  # an unknown name brings the schema up to date, which ALTER does not
+        self.vetoes = seen.rolled_back and seen.code not in (0, ROW, DONE)  # SQLite also rolls back to prepare anew
+        if self.is_refused(name, arguments, seen):
+            self.follow_refusal(name, arguments, seen)
+            own = seen._replace(autocommit=not self.is_in_transaction())
+        else:
+            own = self.do(name, *arguments)
+        self.vetoes = False
+        has_same_rows = own.rows == seen.rows or (arguments and arguments[0] in self.settings)
+        return None if has_same_rows and (own.code, own.autocommit) == (seen.code, seen.autocommit) else own
+
+    def follow_snapshot(self, at, seen):
+        """A call that the twin has left out may have begun a read transaction."""
+        if seen.state != NONE and self.state() == NONE:
+            self.sql("PRAGMA main.schema_version")
+        if self.state() == NONE:
+            self.first_read = None
+        elif self.first_read is None:
+            self.first_read = at
+
+
+def first_difference(path, encoding, trace, order):
+    """The index of the call, the twin's answer, and the index of the call that took the twin's snapshot. Or None."""
+    with open(path, "wb") as file:
+        file.write(first_file(encoding))
+    twins = {}
+    try:
+        for at in order:
+            (name, c, *arguments), seen = trace[at]
+            twin = twins.get(c) or twins.setdefault(c, Twin(path, encoding))
+            if c == OUTSIDE:
+                own = twin.do(name, *arguments)
+                own = own if own.code != DONE else None
+            else:
+                own = twin.follow(name, arguments, seen)
+            if own is not None:
+                return at, own, twin.first_read
+            twin.follow_snapshot(at, seen)
+        return None
+    finally:
+        for twin in twins.values():
+            twin.close()
+
+
+def moved(trace, order, first_read, at):
+    """The order in which a transaction's calls from `first_read` on wait until the call `at`, or until its end if that is earlier.
+    A transaction holds the write lock from its move on, so any later moment in it has the same version."""
+    own = [i for i in range(first_read, at + 1) if trace[i][0][1] == trace[at][0][1]]
+    last = next((i for i in own if trace[i][1].autocommit), at)
+    waiting = [i for i in own if i < last]
+    rest = [i for i in order if i not in waiting]
+    return rest[:rest.index(last)] + waiting + rest[rest.index(last):]
+
+
+def replay(path, encoding, trace, may_move):
+    """Leaves the final version in the file. `trace` has each call with its answer. Returns how many transactions have moved."""
+    order, moves = list(range(len(trace))), set()
+    while difference := first_difference(path, encoding, trace, order):
+        at, own, first_read = difference
+        (name, _, *arguments), seen = trace[at]
+        new_order = moved(trace, order, first_read, at) if may_move and first_read not in moves | {None} else order
+        if new_order == order:
+            kind = "other rows" if own.code == seen.code else "code %d in place of %d" % (seen.code, own.code)
+            kind += " after its transaction has moved" if first_read in moves else ""
+            raise Violation("%s %s gave %s" % (name, arguments[:2], kind),
+                            "the plain file gives %d %s %s" % (own.code, own.rows, own.message), at)
+        order = new_order
+        moves.add(first_read)
+    return len(moves)
