@@ -24,8 +24,8 @@ def schema(encoding):
     rows = ", ".join("(%d, 100, '%s', zeroblob(%d))" % (i + 1, stem + ENDS[0], 5000 if i == 2 else 40)
                      for i, stem in enumerate(STEMS[1:]))
     return f"""PRAGMA encoding = '{encoding}';
-        CREATE TABLE a{TABLE}; INSERT INTO a VALUES {rows}; CREATE TABLE b{TABLE}; INSERT INTO b VALUES {rows};
-        CREATE TABLE log(what); CREATE VIEW total AS SELECT sum(n) AS n FROM a;
+        CREATE TABLE stock{TABLE}; INSERT INTO stock VALUES {rows}; CREATE TABLE orders{TABLE}; INSERT INTO orders VALUES {rows};
+        CREATE TABLE log(what); CREATE VIEW total AS SELECT sum(n) AS n FROM stock;
         CREATE TABLE pictures(body); INSERT INTO pictures VALUES(zeroblob(50000))"""
 
 
@@ -43,12 +43,12 @@ class Generator:
         self.r = r = random.Random(seed)
         self.tag = " -- %d" % seed  # dust remembers conflicts by the text of a query, which would carry over to other sequences
         self.calls, self.open = [], set()
-        self.tables = r.choice([["a"], ["a"], ["a", "b"]])
+        self.tables = r.choice([["stock"], ["stock"], ["stock", "orders"]])
         self.stem = r.choice(STEMS)
         self.readings = READINGS if r.random() < 0.25 else READINGS[:1]
         self.is_overtaken = seed % OVERTAKEN_EVERY == 0
         self.has_view = r.random() < 0.3
-        self.queries = [self.new_query() for _ in range(r.choice([1, 2, 3, 6]))]
+        self.queries, self.conflicting = zip(*(self.new_query() for _ in range(r.choice([1, 1, 2, 4]))))
 
     def add(self, *call):
         self.calls.append(list(call))
@@ -62,22 +62,29 @@ class Generator:
         return self.stem + self.r.choice(ENDS)
 
     def new_query(self):
+        """A query, and a write that changes its result."""
         r = self.r
-        t = "seen" if self.has_view and r.random() < 0.7 else r.choice(self.tables)
-        return r.choice([
-            (f"SELECT id, n FROM {t} ORDER BY id", []),
-            (f"SELECT name FROM {t} ORDER BY id DESC", []),
-            (f"SELECT n FROM {t} WHERE id = ?", [r.randint(1, 4)]),
-            (f"SELECT name FROM {t} WHERE id = ?", [r.randint(1, 3)]),
-            (f"SELECT count(*) FROM {t} WHERE name = ?", [self.name()]),
-            (f"SELECT count(*) FROM {t} WHERE name = ? OR n < ?", [self.name(), 99.5]),
-            (f"SELECT id FROM {t} WHERE n <> 100 ORDER BY id", []),
-            (f"SELECT * FROM {t} ORDER BY id", []),
+        table, name, rowid = r.choice(self.tables), self.name(), r.choice([1, 1, 2, 3, 4])
+        t = "seen" if self.has_view and table == "stock" else table
+        reduce = f"UPDATE main.{table} SET n = n - 1 WHERE id = ?", [rowid]
+        rename = f"UPDATE main.{table} SET name = substr(name, 1, length(name) - 1) || ? WHERE id = ?", [ENDS[1], rowid]
+        insert = f"INSERT INTO main.{table}(n, name) VALUES(100, ?)", [name]
+        sql, values, write = r.choice([
+            (f"SELECT id, n FROM {t} ORDER BY id", [], r.choice([reduce, insert])),
+            (f"SELECT name FROM {t} ORDER BY id DESC", [], rename),
+            (f"SELECT n FROM {t} WHERE id = ?", [rowid], r.choice([reduce, rename])),
+            (f"SELECT name FROM {t} WHERE id = ?", [rowid], rename),
+            (f"SELECT count(*) FROM {t} WHERE name = ?", [name], insert),
+            (f"SELECT count(*) FROM {t} WHERE name = ? OR n < ?", [name, 99.5], r.choice([reduce, insert])),
+            (f"SELECT id FROM {t} WHERE n <> 100 ORDER BY id", [], reduce),
+            (f"SELECT * FROM {t} ORDER BY id", [], r.choice([reduce, rename])),
             # An integer overflow, for as long as the two rows add up to 200 or more.
-            (f"SELECT 1 WHERE (SELECT sum(n + {2 ** 62 - 100}) FROM {t} WHERE id <= 2) < 0", []),
-            r.choice([("SELECT n FROM total", []), ("SELECT count(*) FROM log", []), ("PRAGMA user_version", []),
-                      ("SELECT name FROM sqlite_master ORDER BY 1", []), ("SELECT what FROM log ORDER BY rowid", [])]),
+            (f"SELECT 1 WHERE (SELECT sum(n + {2 ** 62 - 100}) FROM {t} WHERE id <= 2) < 0", [], reduce),
+            r.choice([("SELECT n FROM total", [], reduce), ("PRAGMA user_version", [], ("PRAGMA user_version = 10", [])),
+                      ("SELECT name FROM sqlite_master ORDER BY 1", [], ("CREATE TABLE IF NOT EXISTS extra(x)", [])),
+                      ("SELECT what FROM log ORDER BY rowid", [], ("INSERT INTO log VALUES(?)", [name]))]),
         ])
+        return (sql + self.tag, values), write
 
     def new_write(self):
         r = self.r
@@ -113,21 +120,27 @@ class Generator:
     # ---- the kinds of call, each on the connection c ----
 
     def query(self, c):
-        sql, values = self.r.choice(self.queries)
-        self.sql(c, sql + self.tag, values)
+        self.sql(c, *self.r.choice(self.queries))
 
     def write(self, c):
         self.sql(c, *self.new_write())
 
+    def conflicting_write(self, c):
+        self.sql(c, *self.r.choice(self.conflicting))
+
+    def grow(self, c):
+        """A write that changes the first page, by more than its counter."""
+        self.sql(c, "INSERT INTO main.stock(n, body) VALUES(100, zeroblob(9000))")
+
     def cursor(self, c):
         """A query that is left open."""
         sql, values = self.r.choice(self.queries)
-        self.start(c, sql + self.tag, values, self.r.choice([1, 1, 2, ALL]))
+        self.start(c, sql, values, self.r.choice([1, 1, 2, ALL]))
 
     def interrupted_query(self, c):
         """A query with something else between two of its rows."""
         sql, values = self.r.choice(self.queries)
-        slot = self.start(c, sql + self.tag, values, 1)
+        slot = self.start(c, sql, values, 1)
         self.r.choice([lambda c: self.add("clear", c, slot), lambda c: self.add("clear", c, slot), self.backup, self.backup,
                        self.blob, self.failure, self.query, self.use_cursor])(c)
         self.add("step", c, slot, ALL)
@@ -148,25 +161,30 @@ class Generator:
 
     def failure(self, c):
         """A statement that fails to prepare or to run, at least until the schema changes."""
-        self.sql(c, self.r.choice(["SELECT bonus FROM a", "SELECT bonus FROM a", "SELECT * FROM extra", "SELEC 1",
-                                   "SELECT json(name) FROM a", "INSERT INTO extra VALUES(1)", "RELEASE nothing_"]))
+        self.sql(c, self.r.choice(["SELECT bonus FROM stock", "SELECT bonus FROM stock", "SELECT * FROM extra", "SELEC 1",
+                                   "SELECT json(name) FROM stock", "INSERT INTO extra VALUES(1)", "RELEASE nothing_"]))
 
     def function(self, c):
-        inner = self.r.choice(["SELECT n FROM a", "SELECT 1; SELECT n FROM a", "SELECT bonus FROM a", "SELECT count(*) FROM log"])
-        self.sql(c, self.r.choice(["SELECT query(?)", "SELECT id, query(?) FROM b ORDER BY id"]), [inner])
+        inner = self.r.choice(["SELECT n FROM stock", "SELECT 1; SELECT n FROM stock", "SELECT bonus FROM stock", "SELECT count(*) FROM log"])
+        self.sql(c, self.r.choice(["SELECT query(?)", "SELECT id, query(?) FROM orders ORDER BY id"]), [inner])
 
     def change_schema(self, c):
         self.sql(c, self.r.choice([
-            "CREATE TABLE IF NOT EXISTS extra(x)", "DROP TABLE IF EXISTS extra", "ALTER TABLE main.a ADD COLUMN bonus DEFAULT 5",
-            "ALTER TABLE main.a DROP COLUMN bonus", "CREATE INDEX IF NOT EXISTS main.by_name ON a(name)",
+            "CREATE TABLE IF NOT EXISTS extra(x)", "DROP TABLE IF EXISTS extra", "ALTER TABLE main.stock ADD COLUMN bonus DEFAULT 5",
+            "ALTER TABLE main.stock DROP COLUMN bonus", "CREATE INDEX IF NOT EXISTS main.by_name ON stock(name)",
             "DROP INDEX IF EXISTS by_name", "PRAGMA user_version = %d" % self.r.randint(1, 9), "VACUUM",
-            "CREATE TRIGGER IF NOT EXISTS main.logged AFTER UPDATE ON a BEGIN INSERT INTO log VALUES(new.n); END"]))
+            "CREATE TRIGGER IF NOT EXISTS main.logged AFTER UPDATE ON stock BEGIN INSERT INTO log VALUES(new.n); END"]))
+
+    def hide(self, c):
+        """A temporary table or view with the name of one in the database."""
+        t = self.r.choice(self.tables)
+        self.sql(c, self.r.choice([f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}", f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}",
+                                   f"CREATE TEMP VIEW IF NOT EXISTS {t} AS SELECT * FROM main.orders"]))
 
     def temporary(self, c):
         t = self.r.choice(self.tables)
         self.sql(c, self.r.choice([
-            f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}", f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}",
-            f"CREATE TEMP VIEW IF NOT EXISTS {t} AS SELECT * FROM main.b", f"DROP TABLE IF EXISTS temp.{t}",
+            f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}", f"DROP TABLE IF EXISTS temp.{t}",
             f"INSERT INTO scratch SELECT n FROM {t} ORDER BY id", "INSERT INTO scratch VALUES(3)",
             "CREATE TEMP TRIGGER IF NOT EXISTS copied AFTER INSERT ON scratch BEGIN INSERT INTO log VALUES(new.x); END"]))
 
@@ -204,7 +222,7 @@ class Generator:
             self.sql(c, "ROLLBACK" if chance < 0.18 else "COMMIT")
 
     def outside(self, c):
-        self.add("outside", c, *self.r.choice([("UPDATE a SET n = n - 1", []), ("INSERT INTO log VALUES(?)", [self.name()])]))
+        self.add("outside", c, *self.r.choice([("UPDATE stock SET n = n - 1", []), ("INSERT INTO log VALUES(?)", [self.name()])]))
 
     def journal_mode(self, c):
         """Not OFF, with which SQLite leaves the result of a rollback undefined."""
@@ -229,7 +247,7 @@ class Generator:
         if self.r.random() < 0.3:
             self.add("set", c, "PRAGMA cache_size = %d" % self.r.choice([2, 10]))
         if self.has_view:
-            self.sql(c, "CREATE TEMP VIEW seen AS SELECT * FROM a")
+            self.sql(c, "CREATE TEMP VIEW seen AS SELECT * FROM stock")
         if self.r.random() < 0.3:
             self.sql(c, "CREATE TEMP TABLE scratch AS SELECT 1 AS x UNION SELECT 2")
 
@@ -244,7 +262,7 @@ class Generator:
 
     def reads(self):
         return [self.cursor, self.interrupted_query, self.interrupted_query, self.idle_cursor, self.use_cursor, self.failure,
-                self.function, self.temporary, self.blob, self.backup, self.savepoint]
+                self.function, self.temporary, self.hide, self.blob, self.backup, self.savepoint]
 
     def others(self):
         return [self.returning, self.change_schema, self.change_schema, self.restore, self.outside, self.reconnect, self.checkpoint]
@@ -255,18 +273,18 @@ class Generator:
     def conflicts(self, n):
         """Transactions that read and then write, while other connections commit."""
         r = self.r
-        kinds = self.some(self.reads(), 4)
-        rival = [self.write] * 8 + self.some(self.others(), 2)
+        kinds = self.some(self.reads(), 3)
+        rival = [self.conflicting_write] * 6 + [self.write] * 4 + self.some(self.others(), 2)
         for _ in range(r.randint(2, 4)):
             c, other = r.sample(range(n), 2)
             if r.random() < 0.4:
-                r.choice(kinds + [self.idle_cursor])(c)
+                r.choice(kinds + [self.idle_cursor] * 2)(c)
             self.begin(c)
             for _ in range(r.randint(1, 2)):
                 r.choice(kinds + [self.query] * len(kinds))(c)
             for _ in range(r.randint(1, 2)):
                 r.choice(rival)(other)
-            for _ in range(r.choice([0, 0, 1, 1, 2])):
+            for _ in range(r.choice([0, 1, 1, 2])):
                 r.choice(kinds)(c)
             self.write(c)
             if r.random() < 0.3:
@@ -278,7 +296,8 @@ class Generator:
 
     def settings(self, n):
         """Writes between changes of the modes, mostly on one connection, because others would prevent many of those."""
-        kinds = self.modes() * 2 + [self.write] * 4 + self.some(self.reads() + self.others() + [self.transaction] * 4, 3)
+        kinds = self.modes() + self.some(self.modes(), 3) + [self.write, self.write, self.grow]
+        kinds += self.some(self.reads() + self.others() + [self.transaction] * 4, 2)
         for _ in range(self.r.randint(12, 30)):
             self.r.choice(kinds)(0 if self.r.random() < 0.85 else n - 1)
 

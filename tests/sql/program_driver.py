@@ -241,7 +241,7 @@ class Connection:
         copy = Connection(":memory:", self.encoding)
         code, rows = self.copy(self, copy), []
         if code == DONE:
-            rows = [brief(repr(copy.script("SELECT * FROM a; SELECT * FROM b; SELECT * FROM log")).encode())]
+            rows = [brief(repr(copy.script("SELECT * FROM stock; SELECT * FROM orders; SELECT * FROM log")).encode())]
         copy.close()
         return code, rows
 

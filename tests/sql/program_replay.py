@@ -16,7 +16,7 @@ import os
 import sqlite3
 
 import program_calls
-from capi import DONE, ROW
+from capi import DONE
 from program_driver import ERROR, NONE, NOT_MADE, WRITING, Connection, is_refusal
 
 OUTSIDE = -1  # the connection of another process
@@ -77,13 +77,16 @@ class Twin(Connection):
             return arguments[0] in self.settings or arguments[0].startswith("ALTER")
         return is_refusal(seen.code)
 
+    def has_something_to_undo(self):
+        return self.state(None) == WRITING or self.is_in_transaction()
+
     def follow_refusal(self, name, arguments, seen):
         self.was_rolled_back |= seen.rolled_back
         if seen.rolled_back and self.state(None) == WRITING:
             self.do(name, *arguments)  # if this commits, the veto makes it roll back as the program has
         if arguments and arguments[0] in self.slots:
             self.end(arguments[0])
-        if seen.rolled_back and (self.state(None) == WRITING or self.is_in_transaction()):
+        if seen.rolled_back and self.has_something_to_undo():
             self.sql("BEGIN")
             self.sql("ROLLBACK")
 
@@ -101,7 +104,9 @@ class Twin(Connection):
         self.was_rolled_back &= arguments[:1] != ["ROLLBACK"]
         if name == "sql" and arguments[0].startswith("ALTER"):
             self.sql("SELECT * FROM nothing_")  # an unknown name brings the schema up to date, which ALTER does not
-        self.vetoes = seen.rolled_back and seen.code not in (0, ROW, DONE)  # SQLite also rolls back to prepare anew
+
+        # SQLite also rolls back a statement of its own accord, to prepare it again. That has nothing to undo.
+        self.vetoes = seen.rolled_back and self.has_something_to_undo()
         if self.is_refused(name, arguments, seen):
             self.follow_refusal(name, arguments, seen)
             own = seen._replace(autocommit=not self.is_in_transaction())
@@ -154,18 +159,25 @@ def moved(trace, order, first_read, at):
     return rest[:rest.index(last)] + waiting + rest[rest.index(last):]
 
 
+def describe(call):
+    name, _, *arguments = call
+    return " ".join([name, *(word for word in arguments[:2] if isinstance(word, str))])
+
+
 def replay(path, encoding, trace, may_move):
     """Leaves the final version in the file. `trace` has each call with its answer. Returns how many transactions have moved."""
-    order, moves = list(range(len(trace))), set()
+    order = list(range(len(trace)))
+    moves = {}  # for the first read of each such transaction, the call that shows the move
     while difference := first_difference(path, encoding, trace, order):
         at, own, first_read = difference
-        (name, _, *arguments), seen = trace[at]
-        new_order = moved(trace, order, first_read, at) if may_move and first_read not in moves | {None} else order
+        first_read = at if first_read is None else first_read
+        call, seen = trace[at]
+        new_order = moved(trace, order, first_read, at) if may_move and first_read not in moves else order
         if new_order == order:
-            kind = "other rows" if own.code == seen.code else "code %d in place of %d" % (seen.code, own.code)
-            kind += " after its transaction has moved" if first_read in moves else ""
-            raise Violation("%s %s gave %s" % (name, arguments[:2], kind),
-                            "the plain file gives %d %s %s" % (own.code, own.rows, own.message), at)
-        order = new_order
-        moves.add(first_read)
+            kind = "`%s` gave %s" % (describe(call), "other rows" if own.code == seen.code else "the code %d" % seen.code)
+            if first_read in moves:
+                later, its_answer = trace[moves[first_read]]
+                kind += ", judged by the version on which `%s` gave the code %d" % (describe(later), its_answer.code)
+            raise Violation(kind, "the plain file gives %d %s %s" % (own.code, own.rows, own.message), at)
+        order, moves[first_read] = new_order, at
     return len(moves)

@@ -44,7 +44,8 @@ class Site:
         elif way != CONTROL:
             command = [cluster.DUST, "run", "--data", "data", "--bind", cluster.address(), "--no-restart",
                        *(["--builtin-sqlite", "--", "env", "-u", "LD_PRELOAD"] if way == "view" else ["--"]), *command]
-        self.program = cluster.Process(self.box, command, {"DUST_IDLE_TIMEOUT": "%d" % (idle_timeout_s * 1000)}, "program")
+        options = {"DUST_IDLE_TIMEOUT": "%d" % (idle_timeout_s * 1000), "DUST_SCRUB_INTERVAL": "1h"}
+        self.program = cluster.Process(self.box, command, options, "program")
 
     def close(self):
         try:
