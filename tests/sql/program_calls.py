@@ -14,6 +14,7 @@ STEMS = ["administrator", "日本語のテキストです", "Привет, ми�
 ENDS = "あい"
 TABLE = "(id INTEGER PRIMARY KEY, n, name, body)"
 CURSORS, BLOBS = ["q0", "q1"], ["b0"]
+JOURNAL_MODES = ["MEMORY", "DELETE", "TRUNCATE", "PERSIST"]  # not OFF, with which SQLite leaves a rollback undefined
 ALL = 1000  # rows
 READINGS = ["utf8", "utf16", "size16", "stored"]  # of a text: see program_driver.text
 OVERTAKEN_EVERY = 200  # seeds. That abort takes half a second.
@@ -47,6 +48,8 @@ class Generator:
         self.stem = r.choice(STEMS)
         self.readings = READINGS if r.random() < 0.25 else READINGS[:1]
         self.is_overtaken = seed % OVERTAKEN_EVERY == 0
+        self.journal_modes = ["WAL", *r.choices(JOURNAL_MODES, [5, 2, 1, 1], k=2)]
+        self.unfinished_pragmas = r.choice([0, 0, 0.5])
         self.has_view = r.random() < 0.3
         self.queries, self.conflicting = zip(*(self.new_query() for _ in range(r.choice([1, 1, 2, 4]))))
 
@@ -117,6 +120,10 @@ class Generator:
             self.open.remove((c, slot))
             self.add("end", c, slot)
 
+    def end_all(self, c):
+        for slot in CURSORS + BLOBS:
+            self.end(c, slot)
+
     # ---- the kinds of call, each on the connection c ----
 
     def query(self, c):
@@ -141,8 +148,14 @@ class Generator:
         """A query with something else between two of its rows."""
         sql, values = self.r.choice(self.queries)
         slot = self.start(c, sql, values, 1)
-        self.r.choice([lambda c: self.add("clear", c, slot), lambda c: self.add("clear", c, slot), self.backup, self.backup,
-                       self.blob, self.failure, self.query, self.use_cursor])(c)
+        self.r.choice([self.backup, self.backup, self.blob, self.failure, self.query, self.use_cursor])(c)
+        self.add("step", c, slot, ALL)
+
+    def rebound_query(self, c):
+        """A query whose parameters are cleared or bound again before it has ended."""
+        sql, values = self.r.choice([query for query in self.queries if query[1]] or self.queries)
+        slot = self.start(c, sql, values, 1)
+        self.add(*self.r.choice([("clear", c, slot), ("clear", c, slot), ("bind", c, slot, [self.name()])]))
         self.add("step", c, slot, ALL)
 
     def idle_cursor(self, c):
@@ -225,9 +238,9 @@ class Generator:
         self.add("outside", c, *self.r.choice([("UPDATE stock SET n = n - 1", []), ("INSERT INTO log VALUES(?)", [self.name()])]))
 
     def journal_mode(self, c):
-        """Not OFF, with which SQLite leaves the result of a rollback undefined."""
-        sql = "PRAGMA main.journal_mode = " + self.r.choice(["MEMORY", "MEMORY", "MEMORY", "DELETE", "WAL", "TRUNCATE", "PERSIST"])
-        if self.r.random() < 0.2:
+        """Often the PRAGMA is left unfinished, so that SQLite commits it together with later writes."""
+        sql = "PRAGMA main.journal_mode = " + self.r.choice(self.journal_modes)
+        if self.r.random() < self.unfinished_pragmas:
             self.start(c, sql, [], 1)
         else:
             self.add("set", c, sql)
@@ -238,7 +251,7 @@ class Generator:
         self.add("set", c, "PRAGMA main.locking_mode = " + ("EXCLUSIVE" if (c, "lock") in self.open else "NORMAL"))
 
     def synchronous(self, c):
-        self.add("set", c, "PRAGMA synchronous = " + self.r.choice(["OFF", "OFF", "OFF", "NORMAL", "FULL"]))
+        self.add("set", c, "PRAGMA synchronous = " + self.r.choice(["OFF", "OFF", "NORMAL", "FULL"]))
 
     def checkpoint(self, c):
         self.add("set", c, "PRAGMA main.wal_checkpoint(%s)" % self.r.choice(["PASSIVE", "RESTART", "TRUNCATE"]))
@@ -252,8 +265,7 @@ class Generator:
             self.sql(c, "CREATE TEMP TABLE scratch AS SELECT 1 AS x UNION SELECT 2")
 
     def reconnect(self, c):
-        for slot in CURSORS + BLOBS:
-            self.end(c, slot)
+        self.end_all(c)
         self.open.discard((c, "lock"))
         self.add("reopen", c)
         self.connect(c)
@@ -261,7 +273,7 @@ class Generator:
     # ---- the themes ----
 
     def reads(self):
-        return [self.cursor, self.interrupted_query, self.interrupted_query, self.idle_cursor, self.use_cursor, self.failure,
+        return [self.cursor, self.interrupted_query, self.rebound_query, self.idle_cursor, self.use_cursor, self.failure,
                 self.function, self.temporary, self.hide, self.blob, self.backup, self.savepoint]
 
     def others(self):
@@ -273,7 +285,7 @@ class Generator:
     def conflicts(self, n):
         """Transactions that read and then write, while other connections commit."""
         r = self.r
-        kinds = self.some(self.reads(), 3)
+        kinds = self.some(self.reads() + [self.hide] * 8 * self.has_view, 3)
         rival = [self.conflicting_write] * 6 + [self.write] * 4 + self.some(self.others(), 2)
         for _ in range(r.randint(2, 4)):
             c, other = r.sample(range(n), 2)
@@ -296,10 +308,16 @@ class Generator:
 
     def settings(self, n):
         """Writes between changes of the modes, mostly on one connection, because others would prevent many of those."""
-        kinds = self.modes() + self.some(self.modes(), 3) + [self.write, self.write, self.grow]
-        kinds += self.some(self.reads() + self.others() + [self.transaction] * 4, 2)
-        for _ in range(self.r.randint(12, 30)):
-            self.r.choice(kinds)(0 if self.r.random() < 0.85 else n - 1)
+        r = self.r
+        kinds = [self.write, self.write, self.grow] + self.some(self.reads() + self.others() + [self.transaction] * 4, 2)
+        for _ in range(r.randint(4, 9)):
+            c = 0 if r.random() < 0.85 else n - 1
+            for change in self.some(self.modes(), 3):
+                change(c)
+            for _ in range(r.randint(1, 2)):
+                r.choice(kinds)(c)
+            if r.random() < 0.5:
+                self.end_all(c)
 
     def transaction(self, c):
         self.begin(c)
