@@ -1,11 +1,11 @@
 """The calls of a random program: sequence(seed). program_run.py describes the whole model.
 
-A call is a list: the name of a method of program_driver.Connection, the number of the connection, and the arguments. Two
-names belong to program_run.py: `outside` and `overtake`. Any call may come at any time, so a sequence stays valid when some are
-left out.
+A call is a list: the name of a method of program_driver.Connection, the number of the connection, and the arguments.
+Two names belong to program_run.py: `outside` and `overtake`. Any call may come at any time, so a sequence stays
+valid when some are left out.
 
-Faults need several rare calls to meet. So each sequence has a theme, draws from a few kinds of call only, and has few rows,
-names and statements, so that a write often changes what a query has read."""
+Faults need several rare calls to meet. So each sequence has a theme, draws from a few kinds of call only, and has
+few rows, names and statements, so that a write often changes what a query has read."""
 import dataclasses
 import random
 
@@ -15,6 +15,7 @@ ENDS = "あい"
 TABLE = "(id INTEGER PRIMARY KEY, n, name, body)"
 CURSORS, BLOBS = ["q0", "q1"], ["b0"]
 JOURNAL_MODES = ["MEMORY", "DELETE", "TRUNCATE", "PERSIST"]  # not OFF, with which SQLite leaves a rollback undefined
+CONFLICTS = ["ABORT", "FAIL", "ROLLBACK", "REPLACE"]
 ALL = 1000  # rows
 READINGS = ["utf8", "utf16", "size16", "stored"]  # of a text: see program_driver.text
 OVERTAKEN_EVERY = 200  # seeds. That abort takes half a second.
@@ -25,7 +26,8 @@ def schema(encoding):
     rows = ", ".join("(%d, 100, '%s', zeroblob(%d))" % (i + 1, stem + ENDS[0], 5000 if i == 2 else 40)
                      for i, stem in enumerate(STEMS[1:]))
     return f"""PRAGMA encoding = '{encoding}';
-        CREATE TABLE stock{TABLE}; INSERT INTO stock VALUES {rows}; CREATE TABLE orders{TABLE}; INSERT INTO orders VALUES {rows};
+        CREATE TABLE stock{TABLE}; INSERT INTO stock VALUES {rows};
+        CREATE TABLE orders{TABLE}; INSERT INTO orders VALUES {rows};
         CREATE TABLE log(what); CREATE VIEW total AS SELECT sum(n) AS n FROM stock;
         CREATE TABLE pictures(body); INSERT INTO pictures VALUES(zeroblob(50000))"""
 
@@ -42,7 +44,7 @@ class Sequence:
 class Generator:
     def __init__(self, seed):
         self.r = r = random.Random(seed)
-        self.tag = " -- %d" % seed  # dust remembers conflicts by the text of a query, which would carry over to other sequences
+        self.tag = " -- %d" % seed  # dust remembers conflicts by a query's text, also from one sequence to the next
         self.calls, self.open = [], set()
         self.tables = r.choice([["stock"], ["stock"], ["stock", "orders"]])
         self.stem = r.choice(STEMS)
@@ -83,7 +85,8 @@ class Generator:
             (f"SELECT * FROM {t} ORDER BY id", [], r.choice([reduce, rename])),
             # An integer overflow, for as long as the two rows add up to 200 or more.
             (f"SELECT 1 WHERE (SELECT sum(n + {2 ** 62 - 100}) FROM {t} WHERE id <= 2) < 0", [], reduce),
-            r.choice([("SELECT n FROM total", [], reduce), ("PRAGMA user_version", [], ("PRAGMA user_version = 10", [])),
+            r.choice([("SELECT n FROM total", [], reduce),
+                      ("PRAGMA user_version", [], ("PRAGMA user_version = 10", [])),
                       ("SELECT name FROM sqlite_master ORDER BY 1", [], ("CREATE TABLE IF NOT EXISTS extra(x)", [])),
                       ("SELECT what FROM log ORDER BY rowid", [], ("INSERT INTO log VALUES(?)", [name]))]),
         ])
@@ -95,13 +98,14 @@ class Generator:
         return r.choice([
             (f"UPDATE {t} SET n = n + ? WHERE id = ?", [r.choice([-7, -1, 50]), r.randint(1, 3)]),
             (f"UPDATE {t} SET n = n - 1", []),
-            (f"UPDATE {t} SET name = substr(name, 1, length(name) - 1) || ? WHERE id <= ?", [r.choice(ENDS), r.randint(1, 3)]),
-            (f"INSERT INTO {t}(n, name, body) VALUES(100, ?, zeroblob(?))", [self.name(), r.choice([10, 10, 9000, 60000])]),
+            (f"UPDATE {t} SET name = substr(name, 1, length(name) - 1) || ? WHERE id <= ?",
+             [r.choice(ENDS), r.randint(1, 3)]),
+            (f"INSERT INTO {t}(n, name, body) VALUES(100, ?, zeroblob(?))",
+             [self.name(), r.choice([10, 10, 9000, 60000])]),
             (f"INSERT INTO {t}(n, name) VALUES(100, ?)", [self.name()]),
             ("INSERT INTO log VALUES(?)", [self.name()]),
             r.choice([(f"DELETE FROM {t} WHERE id = ?", [r.randint(1, 4)]), ("DELETE FROM log", []),
-                      (f"INSERT OR {r.choice(['ABORT', 'FAIL', 'ROLLBACK', 'REPLACE'])} INTO {t}(id, n) VALUES(9, 1), (?, 2)",
-                       [r.randint(2, 5)]),
+                      (f"INSERT OR {r.choice(CONFLICTS)} INTO {t}(id, n) VALUES(9, 1), (?, 2)", [r.randint(2, 5)]),
                       (f"UPDATE {t} SET n = n + query('SELECT count(*) FROM log') % 10", [])]),
         ])
 
@@ -170,20 +174,24 @@ class Generator:
                   lambda: self.add("bind", c, slot, [r.choice([self.name(), r.randint(1, 3)])])])()
 
     def returning(self, c):
-        self.start(c, f"UPDATE main.{self.r.choice(self.tables)} SET n = n + 1 RETURNING id, n, name", [], self.r.choice([1, ALL]))
+        self.start(c, f"UPDATE main.{self.r.choice(self.tables)} SET n = n + 1 RETURNING id, n, name", [],
+                   self.r.choice([1, ALL]))
 
     def failure(self, c):
         """A statement that fails to prepare or to run, at least until the schema changes."""
-        self.sql(c, self.r.choice(["SELECT bonus FROM stock", "SELECT bonus FROM stock", "SELECT * FROM extra", "SELEC 1",
-                                   "SELECT json(name) FROM stock", "INSERT INTO extra VALUES(1)", "RELEASE nothing_"]))
+        self.sql(c, self.r.choice(["SELECT bonus FROM stock", "SELECT bonus FROM stock", "SELECT * FROM extra",
+                                   "SELEC 1", "SELECT json(name) FROM stock", "INSERT INTO extra VALUES(1)",
+                                   "RELEASE nothing_"]))
 
     def function(self, c):
-        inner = self.r.choice(["SELECT n FROM stock", "SELECT 1; SELECT n FROM stock", "SELECT bonus FROM stock", "SELECT count(*) FROM log"])
+        inner = self.r.choice(["SELECT n FROM stock", "SELECT 1; SELECT n FROM stock", "SELECT bonus FROM stock",
+                               "SELECT count(*) FROM log"])
         self.sql(c, self.r.choice(["SELECT query(?)", "SELECT id, query(?) FROM orders ORDER BY id"]), [inner])
 
     def change_schema(self, c):
         self.sql(c, self.r.choice([
-            "CREATE TABLE IF NOT EXISTS extra(x)", "DROP TABLE IF EXISTS extra", "ALTER TABLE main.stock ADD COLUMN bonus DEFAULT 5",
+            "CREATE TABLE IF NOT EXISTS extra(x)", "DROP TABLE IF EXISTS extra",
+            "ALTER TABLE main.stock ADD COLUMN bonus DEFAULT 5",
             "ALTER TABLE main.stock DROP COLUMN bonus", "CREATE INDEX IF NOT EXISTS main.by_name ON stock(name)",
             "DROP INDEX IF EXISTS by_name", "PRAGMA user_version = %d" % self.r.randint(1, 9), "VACUUM",
             "CREATE TRIGGER IF NOT EXISTS main.logged AFTER UPDATE ON stock BEGIN INSERT INTO log VALUES(new.n); END"]))
@@ -191,15 +199,16 @@ class Generator:
     def hide(self, c):
         """A temporary table or view with the name of one in the database."""
         t = self.r.choice(self.tables)
-        self.sql(c, self.r.choice([f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}", f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}",
-                                   f"CREATE TEMP VIEW IF NOT EXISTS {t} AS SELECT * FROM main.orders"]))
+        self.sql(c, self.r.choice([f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}"] * 2 + [
+            f"CREATE TEMP VIEW IF NOT EXISTS {t} AS SELECT * FROM main.orders"]))
 
     def temporary(self, c):
         t = self.r.choice(self.tables)
         self.sql(c, self.r.choice([
             f"CREATE TEMP TABLE IF NOT EXISTS {t}{TABLE}", f"DROP TABLE IF EXISTS temp.{t}",
             f"INSERT INTO scratch SELECT n FROM {t} ORDER BY id", "INSERT INTO scratch VALUES(3)",
-            "CREATE TEMP TRIGGER IF NOT EXISTS copied AFTER INSERT ON scratch BEGIN INSERT INTO log VALUES(new.x); END"]))
+            "CREATE TEMP TRIGGER IF NOT EXISTS copied AFTER INSERT ON scratch "
+            "BEGIN INSERT INTO log VALUES(new.x); END"]))
 
     def blob(self, c):
         r, slot = self.r, BLOBS[0]
@@ -224,7 +233,7 @@ class Generator:
         self.sql(c, self.r.choice(["BEGIN"] * 8 + ["SAVEPOINT s", "BEGIN IMMEDIATE", "BEGIN EXCLUSIVE"]))
 
     def finish(self, c):
-        """Ends a transaction. The commit hook refuses some commits, and in a few another process takes the write lock away."""
+        """Ends a transaction. The commit hook refuses some commits, and a few lose the write lock."""
         chance = self.r.random()
         if self.is_overtaken:
             self.is_overtaken = False
@@ -235,7 +244,8 @@ class Generator:
             self.sql(c, "ROLLBACK" if chance < 0.18 else "COMMIT")
 
     def outside(self, c):
-        self.add("outside", c, *self.r.choice([("UPDATE stock SET n = n - 1", []), ("INSERT INTO log VALUES(?)", [self.name()])]))
+        self.add("outside", c, *self.r.choice([("UPDATE stock SET n = n - 1", []),
+                                               ("INSERT INTO log VALUES(?)", [self.name()])]))
 
     def journal_mode(self, c):
         """Often the PRAGMA is left unfinished, so that SQLite commits it together with later writes."""
@@ -273,11 +283,12 @@ class Generator:
     # ---- the themes ----
 
     def reads(self):
-        return [self.cursor, self.interrupted_query, self.rebound_query, self.idle_cursor, self.use_cursor, self.failure,
-                self.function, self.temporary, self.hide, self.blob, self.backup, self.savepoint]
+        return [self.cursor, self.interrupted_query, self.rebound_query, self.idle_cursor, self.use_cursor,
+                self.failure, self.function, self.temporary, self.hide, self.blob, self.backup, self.savepoint]
 
     def others(self):
-        return [self.returning, self.change_schema, self.change_schema, self.restore, self.outside, self.reconnect, self.checkpoint]
+        return [self.returning, self.change_schema, self.change_schema, self.restore, self.outside, self.reconnect,
+                self.checkpoint]
 
     def modes(self):
         return [self.journal_mode, self.locking_mode, self.synchronous]
@@ -309,7 +320,8 @@ class Generator:
     def settings(self, n):
         """Writes between changes of the modes, mostly on one connection, because others would prevent many of those."""
         r = self.r
-        kinds = [self.write, self.write, self.grow] + self.some(self.reads() + self.others() + [self.transaction] * 4, 2)
+        kinds = [self.write, self.write, self.grow]
+        kinds += self.some(self.reads() + self.others() + [self.transaction] * 4, 2)
         for _ in range(r.randint(4, 9)):
             c = 0 if r.random() < 0.85 else n - 1
             for change in self.some(self.modes(), 3):

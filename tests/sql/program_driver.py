@@ -1,7 +1,7 @@
 """Makes the calls of program_calls.py through SQLite's C interface, and says what each has seen.
 
-As a program, with the database's path, this is the application under test: it answers requests that come as lines of JSON.
-program_replay.py uses the same class on a plain file."""
+As a program, with the database's path, this is the application under test: it answers requests that come as lines of
+JSON. program_replay.py uses the same class on a plain file."""
 import collections
 import ctypes as C
 import functools
@@ -15,7 +15,8 @@ from capi import DONE, I, L, P, ROW, S, sqlite
 
 for result, name, arguments in [
         (I, "bind_int64", [P, I, L]), (I, "bind_double", [P, I, C.c_double]), (I, "clear_bindings", [P]),
-        (I, "bind_text64", [P, I, S, C.c_ulonglong, P, C.c_ubyte]), (I, "column_bytes16", [P, I]), (P, "column_text16", [P, I]),
+        (I, "bind_text64", [P, I, S, C.c_ulonglong, P, C.c_ubyte]), (I, "column_bytes16", [P, I]),
+        (P, "column_text16", [P, I]),
         (I, "extended_errcode", [P]), (I, "stmt_readonly", [P])]:
     function = getattr(capi.lib, "sqlite3_" + name)
     function.restype, function.argtypes = result, arguments
@@ -189,7 +190,7 @@ class Connection:
         return answer
 
     def start(self, slot, sql, values, n, reading):
-        """Text is bound in the database's encoding, or SQLite would make a copy, which `clear` would free under the query."""
+        """Binds text in the database's encoding. Otherwise SQLite makes a copy, which `clear` frees while in use."""
         code, stmt = self.prepare(sql)
         if code != 0:
             return code, []
@@ -199,7 +200,8 @@ class Connection:
         if code not in (ROW, DONE):
             self.end(slot)
         elif "journal_mode" in sql:
-            rows = ["reads" if sqlite.stmt_readonly(stmt) else "writes"]  # the latter puts off the commits of other statements
+            # Where the PRAGMA counts as a write, other statements do not commit until it has ended.
+            rows = ["reads" if sqlite.stmt_readonly(stmt) else "writes"]
         return code, rows
 
     def step(self, slot, n):
@@ -223,7 +225,9 @@ class Connection:
         code = self.noted(sqlite.blob_open(self.db, b"main", table.encode(), b"body", rowid, writes, C.byref(blob)))
         if code == 0:
             self.slots[slot] = blob
-        return BUSY if self.message == "database is locked" else code, []  # SQLite says ERROR if it cannot read the schema
+
+        # SQLite says ERROR if it is locked out of the schema.
+        return BUSY if self.message == "database is locked" else code, []
 
     def read(self, slot):
         data = C.create_string_buffer(sqlite.blob_bytes(self.slots[slot]))
@@ -266,9 +270,11 @@ class Program:
             self.host = Connection(uri, "UTF-8")  # keeps the member running
 
     def begin(self, encoding, journal_mode, n):
+        """Puts the first version back, and opens the connections."""
         first = Connection(self.path, encoding)
-        sqlite.busy_timeout(first.db, 60000)
-        for call in [("set", "PRAGMA journal_mode = delete"), ("restore",), ("reopen",), ("set", "PRAGMA journal_mode = " + journal_mode)]:
+        for call in [("set", "PRAGMA journal_mode = delete"), ("restore",), ("reopen",),
+                     ("set", "PRAGMA journal_mode = " + journal_mode)]:
+            sqlite.busy_timeout(first.db, 60000)
             answer = first.do(*call)
             assert answer.code in (0, DONE), (call, answer)
         first.close()

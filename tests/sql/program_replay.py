@@ -1,18 +1,17 @@
 """Judges what a program has seen, by making its calls again on a plain file in WAL mode.
 
-Each connection has a twin there, and the calls come in the same order. Every code and every row has to be the same. SQLite lets
-a transaction write only on top of the version that it has read, and one at a time. So each that commits runs as if alone, in the
-order of the commits, and each other read sees one committed version.
+Each connection has a twin there, and the calls come in the same order. Every code and every row has to be the same.
+SQLite lets a transaction write only on top of the version that it has read, and one at a time. So each that commits
+runs as if alone, in the order of the commits, and each other read sees one committed version.
 
 Three things may differ:
-  - A call may be refused (program_driver.is_refusal). The twin leaves it out, and rolls back if the program has been rolled back.
-    After that, dust accepts the program's own ROLLBACK.
+  - A call may be refused (program_driver.is_refusal). The twin leaves it out, and rolls back if the program has been
+    rolled back. After that, dust accepts the program's own ROLLBACK.
   - Settings have no effect on results, so the twin ignores them.
-  - With transactions=auto, a transaction may move to a later version, once. The replay then begins again, and puts off all
-    that the transaction has read until that moment. It has to see the same there."""
+  - With transactions=auto, a transaction may move to a later version, once. The replay then begins again, and puts off
+    all that the transaction has read until that moment. It has to see the same there."""
 import contextlib
 import functools
-import os
 import sqlite3
 
 import program_calls
@@ -42,9 +41,11 @@ def content(path):
     try:
         with contextlib.closing(sqlite3.connect(path)) as db:
             db.execute("PRAGMA synchronous = OFF")
-            found = {name: db.execute("PRAGMA " + name).fetchall() for name in ("integrity_check", "user_version", "encoding")}
+            found = {name: db.execute("PRAGMA " + name).fetchall()
+                     for name in ("integrity_check", "user_version", "encoding")}
             for kind, name, sql in db.execute("SELECT type, name, sql FROM sqlite_master").fetchall():
-                found[name] = sql, db.execute("SELECT * FROM %s ORDER BY rowid" % name).fetchall() if kind == "table" else None
+                rows = db.execute("SELECT * FROM %s ORDER BY rowid" % name) if kind == "table" else []
+                found[name] = sql, list(rows)
             return found
     except sqlite3.DatabaseError as error:
         return {"integrity_check": str(error)}
@@ -72,7 +73,7 @@ class Twin(Connection):
         self.sql("PRAGMA synchronous = OFF")
 
     def is_refused(self, name, arguments, seen):
-        """Besides refusals, these errors depend on what the twin does not share: the journal mode, or an outdated schema."""
+        """Also errors that depend on what the twin does not share: the journal mode, or an outdated schema."""
         if seen.code == ERROR and name in ("sql", "start", "step", "reset", "end"):
             return arguments[0] in self.settings or arguments[0].startswith("ALTER")
         return is_refusal(seen.code)
@@ -98,7 +99,8 @@ class Twin(Connection):
             self.settings.discard(arguments[0])
             if "journal_mode" in arguments[1]:
                 self.settings.add(arguments[0])
-                arguments = [arguments[0], "PRAGMA main.journal_mode" if seen.rows == ["writes"] else "SELECT 1", *arguments[2:]]
+                harmless = "PRAGMA main.journal_mode" if seen.rows == ["writes"] else "SELECT 1"
+                arguments = [arguments[0], harmless, *arguments[2:]]
         if arguments[:1] == ["ROLLBACK"] and seen.code == DONE and self.was_rolled_back:
             self.sql("BEGIN")
         self.was_rolled_back &= arguments[:1] != ["ROLLBACK"]
@@ -150,8 +152,8 @@ def first_difference(path, encoding, trace, order):
 
 
 def moved(trace, order, first_read, at):
-    """The order in which a transaction's calls from `first_read` on wait until the call `at`, or until its end if that is earlier.
-    A transaction holds the write lock from its move on, so any later moment in it has the same version."""
+    """The order in which a transaction's calls from `first_read` on wait until the call `at`, or until its end if that is
+    earlier. A transaction holds the write lock from its move on, so any later call has that version."""
     own = [i for i in range(first_read, at + 1) if trace[i][0][1] == trace[at][0][1]]
     last = next((i for i in own if trace[i][1].autocommit), at)
     waiting = [i for i in own if i < last]
@@ -165,7 +167,7 @@ def describe(call):
 
 
 def replay(path, encoding, trace, may_move):
-    """Leaves the final version in the file. `trace` has each call with its answer. Returns how many transactions have moved."""
+    """Leaves the final version in the file. `trace` has each call with its answer. Returns the number of moves."""
     order = list(range(len(trace)))
     moves = {}  # for the first read of each such transaction, the call that shows the move
     while difference := first_difference(path, encoding, trace, order):
@@ -174,7 +176,8 @@ def replay(path, encoding, trace, may_move):
         call, seen = trace[at]
         new_order = moved(trace, order, first_read, at) if may_move and first_read not in moves else order
         if new_order == order:
-            kind = "`%s` gave %s" % (describe(call), "other rows" if own.code == seen.code else "the code %d" % seen.code)
+            kind = "`%s` gave " % describe(call)
+            kind += "other rows" if own.code == seen.code else "the code %d" % seen.code
             if first_read in moves:
                 later, its_answer = trace[moves[first_read]]
                 kind += ", judged by the version on which `%s` gave the code %d" % (describe(later), its_answer.code)

@@ -1,10 +1,10 @@
 """A seeded model of a program: random calls of SQLite's on several connections, in each of the WAYS to use dust.
 
-program_calls.py makes a sequence from a seed, program_driver.py runs it on a member, and program_replay.py judges what it saw
-by a plain file. After each sequence, `dust backup` has to equal that file. This file runs the processes, and shortens a sequence
-that fails. test_program.py runs a few hundred. For more:
+program_calls.py makes a sequence from a seed, program_driver.py runs it on a member, and program_replay.py judges
+what it saw by a plain file. After each sequence, `dust backup` has to equal that file. This file runs the processes,
+and shortens a sequence that fails. test_program.py runs a few hundred. For more:
 
-    DUST_LIB=build/libdust.so DUST_TMP=/dev/shm /usr/bin/python3 tests/sql/program_run.py auto --first 1 --count 20000"""
+    DUST_TMP=/dev/shm /usr/bin/python3 tests/sql/program_run.py auto --first 1 --count 20000"""
 import argparse
 import collections
 import dataclasses
@@ -16,12 +16,12 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-import cluster
-import program_calls
-import program_replay
-from capi import DONE
-from program_driver import IOERR, NOT_MADE, WRITING, Answer, is_refusal
-from program_replay import OUTSIDE, Violation
+import cluster  # noqa: E402
+import program_calls  # noqa: E402
+import program_replay  # noqa: E402
+from capi import DONE  # noqa: E402
+from program_driver import IOERR, NOT_MADE, WRITING, Answer, is_refusal  # noqa: E402
+from program_replay import OUTSIDE, Violation  # noqa: E402
 
 WAYS = ["extension", "auto", "view"]
 CONTROL = "plain"  # a way without dust, in which a violation is a mistake of the model's
@@ -63,7 +63,8 @@ class Site:
             raise Violation("the program hangs", "".join(self.program.stderr[-20:]))
         line = pipes.stdout.readline()
         if not line:
-            raise Violation("the program has ended", "with %s\n%s" % (self.program.end(), "".join(self.program.stderr[-20:])))
+            raise Violation("the program has ended",
+                            "with %s\n%s" % (self.program.end(), "".join(self.program.stderr[-20:])))
         return json.loads(line)
 
     def make(self, calls):
@@ -92,7 +93,7 @@ class Site:
         return ["sql", OUTSIDE, sql, values], Answer(DONE, [], True, 0, False, "")
 
     def close_if_pinned(self, sequence):
-        """With a rollback journal or exclusive locking, the view may keep another process's commit from open connections."""
+        """With a rollback journal or exclusive locking, the view may keep others' commits from open connections."""
         if sequence.changes_modes:
             self.make(closing_calls(sequence))
 
@@ -102,8 +103,8 @@ class Site:
             self.trace += filter(None, [self.write_outside(sql, values, 0)])
 
     def overtake(self, sequence, c, query):
-        """Aborts a commit in the cluster: the transaction is idle until it has lost the write lock to the other process. That
-        one's commit comes later in the trace, because the transaction never sees it."""
+        """Aborts a commit in the cluster: the transaction is idle until it has lost the write lock to the other
+        process. That one's commit comes later in the trace, because the transaction never sees it."""
         seen = self.make([["sql", c, "BEGIN"], ["sql", c, "INSERT INTO main.log VALUES('overtaken')"]])
         if seen.code != DONE or self.way == CONTROL:
             return
@@ -138,8 +139,8 @@ class Site:
         path = self.box.path("backup.db")
         if os.path.exists(path):
             os.unlink(path)
-        done = subprocess.run([cluster.DUST, "backup", self.path, path], env=cluster.child_env(), capture_output=True, text=True,
-                              timeout=DEADLINE_S * cluster.SLOW)
+        done = subprocess.run([cluster.DUST, "backup", self.path, path], env=cluster.child_env(), capture_output=True,
+                              text=True, timeout=DEADLINE_S * cluster.SLOW)
         if done.returncode != 0:
             raise Violation("the backup is damaged", done.stderr)
         return path
@@ -177,7 +178,8 @@ def is_overtaken(sequence):
 
 def closing_calls(sequence):
     slots = program_calls.CURSORS + program_calls.BLOBS
-    return [call for c in range(sequence.connections) for call in [*(["end", c, slot] for slot in slots), ["reopen", c]]]
+    return [call for c in range(sequence.connections)
+            for call in [*(["end", c, slot] for slot in slots), ["reopen", c]]]
 
 
 class Model:
@@ -206,7 +208,8 @@ class Model:
         # After a long wait, a transaction may have lost the lock at a moment that the replay does not know.
         if idle_s == SHORT_IDLE_S and site.calls_s >= idle_s:
             self.counts["too slow to be overtaken"] += 1
-            return self.check(dataclasses.replace(sequence, calls=[call for call in sequence.calls if call[0] != "overtake"]))
+            calls = [call for call in sequence.calls if call[0] != "overtake"]
+            return self.check(dataclasses.replace(sequence, calls=calls))
         return violation
 
     def shortened(self, sequence, violation):
@@ -248,7 +251,8 @@ def main():
     options = parser.parse_args()
     began, failed = time.monotonic(), 0
     with Model(options.way) as model:
-        for failed, text in enumerate(model.failures(range(options.first, options.first + options.count), options.shorten), 1):
+        seeds = range(options.first, options.first + options.count)
+        for failed, text in enumerate(model.failures(seeds, options.shorten), 1):
             print(text, end="\n\n", flush=True)
             if failed == options.failures:
                 break
