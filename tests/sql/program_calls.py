@@ -248,9 +248,10 @@ class Generator:
                                                ("INSERT INTO log VALUES(?)", [self.name()])]))
 
     def journal_mode(self, c):
-        """Often the PRAGMA is left unfinished, so that SQLite commits it together with later writes."""
+        """Often the PRAGMA is left unfinished, so that SQLite commits it together with later writes. Not the one that
+        enters WAL mode: SQLite has no journal for those writes, and cannot roll them back even on a plain file."""
         sql = "PRAGMA main.journal_mode = " + self.r.choice(self.journal_modes)
-        if self.r.random() < self.unfinished_pragmas:
+        if self.r.random() < self.unfinished_pragmas and not sql.endswith("WAL"):
             self.start(c, sql, [], 1)
         else:
             self.add("set", c, sql)

@@ -78,6 +78,7 @@ class Connection:
         self.path, self.encoding = path, encoding
         self.vetoes = self.rolled_back = False
         self.slots, self.readings, self.bound, self.message = {}, {}, [], ""
+        self.settings = set()  # the slots whose latest cursor is one of PRAGMA journal_mode
         self.callbacks = capi.ASKED(lambda _: self.vetoes), capi.TOLD(self.on_rollback), capi.FUNCTION(self.on_query)
         self.open()
 
@@ -120,8 +121,9 @@ class Connection:
             code, rows = NOT_MADE, []
         else:
             code, rows = getattr(self, name)(*arguments)
-        if has_slot and is_refusal(code) and arguments[0] in self.slots:
-            self.end(arguments[0])
+        if has_slot and arguments[0] in self.slots:
+            if is_refusal(code) or (code == ERROR and arguments[0] in self.settings):
+                self.end(arguments[0])
         return Answer(code, rows, not self.is_in_transaction(), self.state(), self.rolled_back, self.message)
 
     def noted(self, code):
@@ -191,6 +193,7 @@ class Connection:
 
     def start(self, slot, sql, values, n, reading):
         """Binds text in the database's encoding. Otherwise SQLite makes a copy, which `clear` frees while in use."""
+        (self.settings.add if "journal_mode" in sql else self.settings.discard)(slot)
         code, stmt = self.prepare(sql)
         if code != 0:
             return code, []
@@ -199,7 +202,7 @@ class Connection:
         code, rows = self.step(slot, n)
         if code not in (ROW, DONE):
             self.end(slot)
-        elif "journal_mode" in sql:
+        elif slot in self.settings:
             # Where the PRAGMA counts as a write, other statements do not commit until it has ended.
             rows = ["reads" if sqlite.stmt_readonly(stmt) else "writes"]
         return code, rows

@@ -65,7 +65,6 @@ class Twin(Connection):
     def __init__(self, path, encoding):
         super().__init__(path, encoding)
         self.first_read = None  # the index of the call that took its snapshot
-        self.settings = set()  # the cursors that stand for a change of the journal mode
         self.was_rolled_back = False  # by a refusal, since its last ROLLBACK
 
     def open(self):
@@ -74,8 +73,12 @@ class Twin(Connection):
 
     def is_refused(self, name, arguments, seen):
         """Also errors that depend on what the twin does not share: the journal mode, or an outdated schema."""
-        if seen.code == ERROR and name in ("sql", "start", "step", "reset", "end"):
-            return arguments[0] in self.settings or arguments[0].startswith("ALTER")
+        if seen.code == ERROR and name == "sql":
+            return arguments[0].startswith("ALTER")
+        if seen.code == ERROR and name == "start":
+            return "journal_mode" in arguments[1]
+        if seen.code == ERROR and name in ("step", "reset", "end"):
+            return arguments[0] in self.settings
         return is_refusal(seen.code)
 
     def has_something_to_undo(self):
@@ -95,12 +98,9 @@ class Twin(Connection):
         """Makes the call that has given the program `seen`. Returns its own answer if that differs."""
         if seen.code == NOT_MADE or name == "set":
             return None
-        if name == "start":
-            self.settings.discard(arguments[0])
-            if "journal_mode" in arguments[1]:
-                self.settings.add(arguments[0])
-                harmless = "PRAGMA main.journal_mode" if seen.rows == ["writes"] else "SELECT 1"
-                arguments = [arguments[0], harmless, *arguments[2:]]
+        if name == "start" and "journal_mode" in arguments[1]:
+            harmless = "PRAGMA main.journal_mode" if seen.rows == ["writes"] else "SELECT 'journal_mode'"
+            arguments = [arguments[0], harmless, *arguments[2:]]
         if arguments[:1] == ["ROLLBACK"] and seen.code == DONE and self.was_rolled_back:
             self.sql("BEGIN")
         self.was_rolled_back &= arguments[:1] != ["ROLLBACK"]
