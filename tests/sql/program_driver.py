@@ -25,7 +25,8 @@ for result, name, arguments in [
 INTEGER, FLOAT, TEXT, BLOB = 1, 2, 3, 4
 NONE, READING, WRITING = 0, 1, 2  # of sqlite3_txn_state
 ERROR, ABORT, BUSY, IOERR, VETOED = 1, 4, 5, 10, 531
-NOT_MADE = -1  # as a call's code: its cursor or handle is not open
+NOT_MADE = -1  # as a call's code: it does not apply, as when its cursor is not open
+ON_OPEN_SLOT = {"step", "reset", "clear", "bind", "end", "read", "write", "move"}  # a slot has a cursor or BLOB handle
 
 # `code` is SQLite's. `rows` are what the call has read. The other fields describe the connection afterwards.
 Answer = collections.namedtuple("Answer", "code rows autocommit state rolled_back message")
@@ -113,17 +114,28 @@ class Connection:
     def is_in_transaction(self):
         return not sqlite.get_autocommit(self.db)
 
+    def can_make(self, name, arguments):
+        if name in ON_OPEN_SLOT:
+            return arguments[0] in self.slots
+        if name in ("start", "blob"):
+            return arguments[0] not in self.slots
+        if name == "reopen":
+            return not self.slots
+
+        # After SAVEPOINT, a BEGIN IMMEDIATE that fails and ROLLBACK TO, plain SQLite 3.40 can find the database empty.
+        return not (name == "sql" and arguments[0].startswith("BEGIN ") and self.is_in_transaction())
+
+    def is_spent(self, slot, code):
+        """The program closes a cursor or handle after an error that its twin in the replay may not get."""
+        if slot in program_calls.BLOBS and code == ABORT:
+            return True
+        return is_refusal(code) or (code == ERROR and slot in self.settings)
+
     def do(self, name, *arguments):
-        """Makes a call. A cursor or handle that has been refused is closed."""
         self.rolled_back, self.message = False, ""
-        has_slot = name in ("step", "reset", "clear", "bind", "end", "read", "write", "move")
-        if has_slot != (arguments[0] in self.slots if has_slot or name in ("start", "blob") else False):
-            code, rows = NOT_MADE, []
-        else:
-            code, rows = getattr(self, name)(*arguments)
-        if has_slot and arguments[0] in self.slots:
-            if is_refusal(code) or (code == ERROR and arguments[0] in self.settings):
-                self.end(arguments[0])
+        code, rows = getattr(self, name)(*arguments) if self.can_make(name, arguments) else (NOT_MADE, [])
+        if name in ON_OPEN_SLOT and arguments[0] in self.slots and self.is_spent(arguments[0], code):
+            self.end(arguments[0])
         return Answer(code, rows, not self.is_in_transaction(), self.state(), self.rolled_back, self.message)
 
     def noted(self, code):
@@ -256,8 +268,6 @@ class Connection:
         return self.copy(first_version(self.encoding), self), []
 
     def reopen(self):
-        if self.slots:
-            return NOT_MADE, []
         self.close()
         self.open()
         return 0, []

@@ -16,7 +16,7 @@ import sqlite3
 
 import program_calls
 from capi import DONE
-from program_driver import ERROR, NONE, NOT_MADE, WRITING, Connection, is_refusal
+from program_driver import ABORT, ERROR, NONE, NOT_MADE, WRITING, Connection, is_refusal
 
 OUTSIDE = -1  # the connection of another process
 
@@ -65,6 +65,7 @@ class Twin(Connection):
     def __init__(self, path, encoding):
         super().__init__(path, encoding)
         self.first_read = None  # the index of the call that took its snapshot
+        self.may_have_expired = False  # its BLOB handle, by a write whose commit was refused
         self.was_rolled_back = False  # by a refusal, since its last ROLLBACK
 
     def open(self):
@@ -72,13 +73,15 @@ class Twin(Connection):
         self.sql("PRAGMA synchronous = OFF")
 
     def is_refused(self, name, arguments, seen):
-        """Also errors that depend on what the twin does not share: the journal mode, or an outdated schema."""
+        """Also errors that depend on what the twin lacks: the journal mode, an outdated schema, a refused write."""
         if seen.code == ERROR and name == "sql":
             return arguments[0].startswith("ALTER")
         if seen.code == ERROR and name == "start":
             return "journal_mode" in arguments[1]
         if seen.code == ERROR and name in ("step", "reset", "end"):
             return arguments[0] in self.settings
+        if seen.code == ABORT and name in ("read", "write", "move") and self.may_have_expired:
+            return True
         return is_refusal(seen.code)
 
     def has_something_to_undo(self):
@@ -86,6 +89,7 @@ class Twin(Connection):
 
     def follow_refusal(self, name, arguments, seen):
         self.was_rolled_back |= seen.rolled_back
+        self.may_have_expired = True
         if seen.rolled_back and self.state(None) == WRITING:
             self.do(name, *arguments)  # if this commits, the veto makes it roll back as the program has
         if arguments and arguments[0] in self.slots:
@@ -98,6 +102,7 @@ class Twin(Connection):
         """Makes the call that has given the program `seen`. Returns its own answer if that differs."""
         if seen.code == NOT_MADE or name == "set":
             return None
+        self.may_have_expired &= name != "blob"
         if name == "start" and "journal_mode" in arguments[1]:
             harmless = "PRAGMA main.journal_mode" if seen.rows == ["writes"] else "SELECT 'journal_mode'"
             arguments = [arguments[0], harmless, *arguments[2:]]
