@@ -121,6 +121,8 @@ class Connection:
             return arguments[0] not in self.slots
         if name == "reopen":
             return not self.slots
+        if name == "restore":
+            return not self.settings & self.slots.keys()  # beside that PRAGMA, it can damage a plain file too
 
         # After SAVEPOINT, a BEGIN IMMEDIATE that fails and ROLLBACK TO, plain SQLite 3.40 can find the database empty.
         return not (name == "sql" and arguments[0].startswith("BEGIN ") and self.is_in_transaction())

@@ -20,7 +20,7 @@ import cluster  # noqa: E402
 import program_calls  # noqa: E402
 import program_replay  # noqa: E402
 from capi import DONE  # noqa: E402
-from program_driver import IOERR, NOT_MADE, WRITING, Answer, is_refusal  # noqa: E402
+from program_driver import BUSY, IOERR, NOT_MADE, WRITING, Answer, is_refusal  # noqa: E402
 from program_replay import OUTSIDE, Violation  # noqa: E402
 
 WAYS = ["extension", "auto", "view"]
@@ -153,13 +153,20 @@ class Site:
             if seen.code & 0xff == IOERR:
                 raise Violation("an I/O error", seen.code, at)
 
+    def judged_as(self, sequence, call, seen):
+        """A connection that another one locks out cannot update its schema. SQLite then says that a name is unknown."""
+        may_lock_out = self.way in ("view", CONTROL) and sequence.changes_modes and sequence.connections > 1
+        is_unknown = call[0] in ("sql", "start") and seen.message.startswith(("no such table", "no such column"))
+        return seen._replace(code=BUSY) if may_lock_out and is_unknown else seen
+
     def check(self, sequence):
         """Returns the violation, if there is one. The site is then of no further use."""
         plain = self.box.path("plain.db")
         try:
             self.record(sequence)
             self.check_io_errors(sequence)
-            self.counts["moves"] += program_replay.replay(plain, sequence.encoding, self.trace, self.way == "auto")
+            trace = [(call, self.judged_as(sequence, call, seen)) for call, seen in self.trace]
+            self.counts["moves"] += program_replay.replay(plain, sequence.encoding, trace, self.way == "auto")
             program_replay.compare_files(self.backup(), plain)
         except Violation as violation:
             violation.trace = self.trace

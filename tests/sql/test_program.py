@@ -7,7 +7,7 @@ import seeds
 from cluster import scaled
 from program_calls import OVERTAKEN_EVERY
 
-QUICK, SOAK = 800, 3000  # sequences in each way
+QUICK, SOAK = 1200, 3000  # sequences in each way. CI runs a quarter of QUICK.
 
 
 @pytest.mark.parametrize("way", program_run.WAYS)
