@@ -157,8 +157,8 @@ def first_difference(path, encoding, trace, order):
 
 
 def moved(trace, order, first_read, at):
-    """The order in which a transaction's calls from `first_read` on wait until the call `at`, or until its end if that is
-    earlier. A transaction holds the write lock from its move on, so any later call has that version."""
+    """The order in which a transaction's calls from `first_read` on wait until the call `at`, or until its end if that
+    is earlier. A transaction holds the write lock from its move on, so any later call has that version."""
     own = [i for i in range(first_read, at + 1) if trace[i][0][1] == trace[at][0][1]]
     last = next((i for i in own if trace[i][1].autocommit), at)
     waiting = [i for i in own if i < last]
