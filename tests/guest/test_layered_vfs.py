@@ -97,3 +97,15 @@ def test_a_refused_commit_leaves_nothing_in_the_cache(box, layer, synchronous):
     assert m.sql("SELECT a FROM t", conn=conn) == [("another writer",)]
     m.sql(INSERT, conn=conn)
     assert m.one(INTACT) == 1 and m.one("PRAGMA integrity_check") == "ok"
+
+
+@pytest.mark.parametrize("synchronous, warnings", [("FULL", 0), ("OFF", 1)])
+def test_a_commit_whose_failure_sqlite_would_ignore_gets_a_warning(box, layer, synchronous, warnings):
+    """Two plain files make SQLite use a super-journal."""
+    m = prepare(box.member("a").create(), layer)
+    conn = through(m, "holds-last", synchronous)
+    for name in "one", "two":
+        m.sql("ATTACH ? AS " + name, box.path(name + ".db"), conn=conn)
+    m.script("BEGIN; CREATE TABLE one.a(x); CREATE TABLE two.b(x); %s; COMMIT" % INSERT, conn=conn)
+    assert m.one(INTACT) == 1
+    assert m.one("SELECT count(*) FROM dust_status WHERE value LIKE '%cannot report a failure%'") == warnings

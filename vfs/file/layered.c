@@ -104,6 +104,11 @@ bool layered_postpone(struct dfile *f)
         !has_layer(f)) {
         return false;
     }
+    if (f->layered.commit == LAYERED_SHARED && f->joint.has_super_journal) {
+        report_warning(&f->db->report,
+            "SQLite cannot report a failure of this commit: it spans several files, under a VFS on top of dust's that "
+            "passes on no xSync. Set PRAGMA synchronous=FULL for the replicated database");
+    }
     f->layered.commit = LAYERED_DUE;
     return true;
 }

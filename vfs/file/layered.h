@@ -16,6 +16,7 @@
  *   - The commit fails in xUnlock. SQLite has dropped its journal by then, so it is made to drop its cache instead.
  *   - The layer hides SQLite's file controls, so that a commit cannot be told from a failed rollback: xUnlock fails.
  *   - An attached file has inherited locking_mode=EXCLUSIVE, so that no xUnlock would come: the mode is reset.
+ *   - A commit with a super-journal gets no xSync, so SQLite ignores its result: dust logs a warning.
  *   - The layer writes after it has passed on the xSync of a shared commit: the commit reports that it is incomplete.
  *
  * Under the mutex of the connection. */
