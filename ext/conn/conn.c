@@ -381,20 +381,16 @@ static void have_something_to_roll_back(struct conn *c, const char *sql)
 
 /* A RELEASE that was to commit, and could not: SQLite has rolled back, but keeps the savepoint. Another RELEASE, as of
  * a program that tries again when the database is locked, would be an "ok" for nothing. */
-static void end_savepoint(struct conn *c, sqlite3_stmt *stmt)
+static void end_savepoint(struct conn *c)
 {
-    const char *sql;
-    bool undone = false, refused = false;
+    bool undone = false;
 
     for (struct dfile *f = c->files; f != NULL; f = f->next) {
         undone = undone || f->undone;
-        refused = refused || f->refused;
-        f->undone = f->refused = false;
+        f->undone = false;
     }
     if (undone && c->lib->api->get_autocommit(c->db) == 0) {
         savepoint_end(c);
-    } else if (refused && (sql = c->lib->api->sql(stmt)) != NULL) {
-        c->rollback_due = is_commit(sql);
     }
 }
 
@@ -412,7 +408,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
             return; /* dust's own statement */
         }
         sets_mode = sets_mode || g->saw_journal_mode;
-        g->undone = g->refused = false; /* by what was no statement: a backup into it that was given up */
+        g->undone = false; /* by what was no statement: a backup into it that was given up */
         file_drop_torn_pages(g);
     }
     if (c->savepoint_due && !is_inner(c, stmt, sql)) {
@@ -421,7 +417,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     if (may_begin_with(sql, 'R') && !is_inner(c, stmt, sql)) {
         c->release = stmt;
     }
-    if (c->has_lost && !is_inner(c, stmt, sql) && lost_transaction_before(c, stmt, sql)) {
+    if (!is_inner(c, stmt, sql) && lost_transaction_before(c, stmt, sql)) {
         for_each_file(c, pragma_begin_read);
     }
     have_something_to_roll_back(c, sql);
@@ -478,7 +474,8 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 static void on_end(struct conn *c, sqlite3_stmt *stmt)
 {
     if (!c->inside) {
-        end_savepoint(c, stmt);
+        end_savepoint(c);
+        lost_transaction_check(c, stmt);
     }
     c->release = c->release == stmt ? NULL : c->release;
     queries_end(c, stmt);

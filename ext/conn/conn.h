@@ -35,7 +35,9 @@ struct conn {
     unsigned rows_reasons; /* a set of enum rows_reason */
     bool has_lost;    /* its transaction was rolled back, and the program may not know (lost_transaction.h) */
     struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
-    bool rollback_due; /* the last statement was a COMMIT that has rolled back: a ROLLBACK may follow */
+    void *in_transaction; /* the last statement, until it ends, if it began inside a transaction */
+    bool retries_by_savepoint; /* with has_lost: the statement that failed was a RELEASE */
+    bool rollback_due; /* the last statement has reported a rollback: a ROLLBACK may follow */
     bool savepoint_due; /* a failed RELEASE has left its savepoint (savepoint.h) */
     bool inside;      /* one of our own nested statements is running */
     bool maybe_exclusive; /* a dust file may have been opened so: see end_modes */

@@ -6,7 +6,7 @@ runs as if alone, in the order of the commits, and each other read sees one comm
 
 Three things may differ:
   - A call may be refused (program_driver.is_refusal). The twin leaves it out, and rolls back if the program has been
-    rolled back. After that, dust accepts the program's own ROLLBACK.
+    rolled back. After that, dust accepts the program's own ROLLBACK, and a failed COMMIT leaves an empty transaction.
   - Settings have no effect on results, so the twin ignores them.
   - With transactions=auto, a transaction may move to a later version, once. The replay then begins again, and puts off
     all that the transaction has read until that moment. It has to see the same there."""
@@ -116,7 +116,8 @@ class Twin(Connection):
         self.vetoes = seen.rolled_back and self.has_something_to_undo()
         if self.is_refused(name, arguments, seen):
             self.follow_refusal(name, arguments, seen)
-            own = seen._replace(autocommit=not self.is_in_transaction())
+            has_lost_commit = seen.rolled_back and arguments[:1] == ["COMMIT"]
+            own = seen if has_lost_commit else seen._replace(autocommit=not self.is_in_transaction())
         else:
             own = self.do(name, *arguments)
         self.vetoes = False

@@ -1,4 +1,4 @@
-"""A RELEASE that fails to commit ends its savepoint, so that a second one cannot report success."""
+"""After a RELEASE or a COMMIT that fails to commit, a second one cannot report success."""
 import contextlib
 
 import pytest
@@ -38,7 +38,7 @@ def start(box, name, options):
 
 def assert_ended(m, conn):
     assert "no such savepoint" in m.error("RELEASE s", conn=conn).text
-    assert not m.py("result = conn.in_transaction", conn=conn)
+    assert "no transaction is active" in m.error("COMMIT", conn=conn).text
 
 
 @pytest.mark.parametrize("trace, code", [(False, "SQLITE_BUSY_SNAPSHOT"), (True, "SQLITE_IOERR_WRITE")])
@@ -50,7 +50,8 @@ def test_a_refused_commit(box, trace, code):
     failure = m.error("RELEASE s", conn="slow")
     assert_ended(m, "slow")
     assert failure.name == code
-    m.script("SAVEPOINT s; INSERT INTO t VALUES('second'); RELEASE s", conn="slow")
+    for sql in "SAVEPOINT s", "INSERT INTO t VALUES('second')", "RELEASE s":
+        m.sql(sql, conn="slow")
     assert m.sql("SELECT v FROM t") == [("first",), ("second",)]
 
 
@@ -79,3 +80,44 @@ def test_an_unknown_outcome(box, how):
     else:
         assert a.py(INTERRUPTED, a.path, conn="writer") == "SQLITE_IOERR_COMMIT_ATOMIC"
     assert_ended(a, "writer")
+
+
+@pytest.fixture
+def lost(box):
+    """A member whose connection `slow` has just had a COMMIT fail."""
+    m = start(box, "a", "idle_timeout=500ms")
+    m.again(conn="slow")
+    m.script("CREATE TEMP TABLE scratch(v); BEGIN; INSERT INTO t VALUES('lost')", conn="slow")
+    m.sql("INSERT INTO t VALUES('first')")
+    assert m.error("COMMIT", conn="slow").name == "SQLITE_BUSY_SNAPSHOT"
+    return m
+
+
+def assert_commit_fails(m):
+    with pytest.raises(SqlError, match="no transaction is active"):
+        m.py("conn.commit()", conn="slow")
+
+
+def test_only_a_refused_write_ends_the_loss(lost):
+    m = lost
+    m.sql("PRAGMA dust_transactions = immediate", conn="slow")
+    for n, sql in enumerate(["INSERT INTO scratch VALUES(1)", "SAVEPOINT s", "SELECT v FROM t", "PRAGMA user_version"]):
+        m.sql(sql, conn="slow")
+        assert_commit_fails(m)
+        m.sql("INSERT INTO t VALUES(?)", n)
+        assert m.one("SELECT count(*) FROM t", conn="slow") == n + 2
+    m.py("conns['unfinished'] = conn.execute('SELECT v FROM t')", conn="slow")
+    assert_commit_fails(m)
+    m.py("conns.pop('unfinished').close()", conn="slow")
+    assert m.error("INSERT INTO t VALUES('refused')", conn="slow", timeout=20).name == "SQLITE_BUSY_SNAPSHOT"
+    m.sql("INSERT INTO t VALUES('second')", conn="slow")
+    assert m.sql("SELECT v FROM t WHERE v > ''") == [("first",), ("second",)]
+    assert m.sql("SELECT v FROM scratch", conn="slow") == [(1,)]
+
+
+@pytest.mark.parametrize("script", ["ROLLBACK; %s", "BEGIN; %s; COMMIT", "BEGIN IMMEDIATE; %s; END",
+                                    "SELECT dust_outcome('" + "1" * 32 + "'); %s"])
+def test_a_program_that_knows_of_the_loss_goes_on(lost, script):
+    for sql in (script % "INSERT INTO t VALUES('second')").split(";"):
+        lost.sql(sql, conn="slow")
+    assert lost.sql("SELECT v FROM t") == [("first",), ("second",)]

@@ -46,6 +46,7 @@ LEFT_OUT = {
         "test_consistency_in_the_uri", "test_consistency", "test_no_reading_without_a_snapshot",
         "test_a_refused_commit", "test_an_unknown_outcome", "test_no_journal_by_way_of_another_database",
         "test_a_named_rollback_to_a_savepoint_leaves_no_transaction_of_dusts_open",
+        "test_only_a_refused_write_ends_the_loss", "test_a_program_that_knows_of_the_loss_goes_on",
     ]),
     "It tests transactions=auto, which works inside the program's SQLite.": (BOTH, [
         "test_a_write_follows_only_what_still_holds", "test_a_blob_that_was_missing_during_a_query_counts_as_read",

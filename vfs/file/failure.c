@@ -62,6 +62,7 @@ int file_fail(struct dfile *f, const struct err *e, bool committing)
 
     f->last = *e;
     f->last_us = clock_us();
+    f->has_failed = true;
     if (!f->forked && e->code != DUST_BUSY && e->code != DUST_STALE && e->code != DUST_VOID) {
         bool meets_drop = e->code == DUST_UNKNOWN && atomic_load(&f->db->left);
 

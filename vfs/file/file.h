@@ -138,7 +138,8 @@ struct dfile {
     bool torn;      /* The write transaction could not read a page, so a statement may have stopped partway. */
     bool snap_lost; /* It is torn because its snapshot is gone, and reads no more pages. */
     bool undone;    /* The last write transaction ended without being accepted. The statement hook clears this. */
-    bool refused;   /* SQLite got an error for a commit. The statement hook clears this. */
+    bool refused;   /* SQLite got an error for a commit, or has rolled back after one of dust's. Likewise. */
+    bool has_failed; /* dust has recorded an error. Likewise. */
     enum loss loss;
     struct snap next_snap;
     struct vid next_id; /* of the version committed */

@@ -622,6 +622,7 @@ static void end_writing(struct dfile *f)
         txn_reset(&f->txn);
     }
     f->undone = f->write_state != WRITE_ACCEPTED;
+    f->refused = f->refused || (f->undone && f->has_failed);
     if (f->pager_differs) {
         f->pager_seq = UINT64_MAX;
     }

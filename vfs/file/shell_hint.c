@@ -13,12 +13,14 @@
  * each other sooner than this. */
 #define RETRY_WITHIN_MS 2000
 
+static bool is_shell(void)
+{
+    return strcmp(program_invocation_short_name, "sqlite3") == 0;
+}
+
 static bool is_interactive_shell(void)
 {
-    if (strcmp(program_invocation_short_name, "sqlite3") != 0) {
-        return false;
-    }
-    return isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+    return is_shell() && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
 }
 
 void shell_hint_no_majority(struct dfile *f)
@@ -40,4 +42,13 @@ void shell_hint_no_majority(struct dfile *f)
             vid_hex(&f->unknown, hex));
     }
     (void)dprintf(STDERR_FILENO, "%s\n", hint.text);
+}
+
+void shell_hint_failed_commit(const struct dfile *f, const char *sql)
+{
+    /* A statement that is typed or comes from a script has a semicolon. */
+    if (is_shell() && strcmp(sql, "COMMIT") == 0) {
+        (void)dprintf(
+            STDERR_FILENO, "dust: the commit failed: %s\n", f->has_failed ? f->last.text : "roll back and retry");
+    }
 }
