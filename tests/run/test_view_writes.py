@@ -103,6 +103,27 @@ def test_a_write_beside_the_unfinished_pragma_fails_after_another_commit(box, me
         assert_same(member, program, mode)
 
 
+def test_spilled_pages_are_no_checkpoint_although_the_program_has_the_wal_open(box, member):
+    member.sql(ROWS)
+    program = through_view(box, member.path)
+    reopen(program, member, "wal")
+    program.sql(UPDATE)
+    program.py("sys.wal = open(arg + '-wal', 'r+b')", member.path)
+    assert program.py(BESIDE_PRAGMA, ["delete", "UPDATE t SET x = zeroblob(3000)"]) is None
+    assert member.sql("SELECT DISTINCT x FROM t") == [(bytes(3000),)]
+
+
+def test_two_attached_databases_leave_wal_mode_together(box, member):
+    """SQLite uses a super-journal for that."""
+    program = through_view(box, member.path)
+    program.open(member.path)
+    program.sql("ATTACH ? AS side", box.path("side.db"))
+    program.script("PRAGMA journal_mode = wal; CREATE TABLE side.u(x); " + UPDATE)
+    assert program.one("PRAGMA journal_mode = delete") == program.one("PRAGMA side.journal_mode") == "delete"
+    program.sql(UPDATE)
+    assert_same(member, program)
+
+
 def test_an_update_after_a_query_that_outlasts_the_pragma_commits(box, member):
     """SQLite keeps its lock for the query, and so does not look at the change counter again."""
     member.sql(ROWS)

@@ -72,7 +72,7 @@ int view_commit_part(struct view *v, const struct caller *c, const char *name, c
     pthread_mutex_lock(&v->mutex);
     if (view_is_repeated(v, c)) {
         error = v->answered.error;
-    } else if (!names(v, name) || !rollback_mode_is_writing(v, c)) {
+    } else if (!names(v, name) || !(rollback_mode_is_writing(v, c) || v->super_journal.is_unchanged)) {
         error = EIO;
     } else {
         error = rollback_mode_finish(v, c);

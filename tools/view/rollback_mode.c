@@ -183,6 +183,7 @@ void rollback_mode_note_journal(struct view *v, size_t n, uint64_t offset)
     if (written_names_super_journal(last, length, v->super_journal.name)) {
         v->super_journal.magic_at = offset;
         v->super_journal.is_named = true;
+        v->super_journal.is_unchanged = false;
     }
 }
 
@@ -514,10 +515,13 @@ static int begin_without_grant(struct view *v, const struct caller *c)
  * none. */
 int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
+    bool is_unchanged;
     struct err e;
     int error;
 
-    if (v->state != VIEW_WRITING && changes_nothing(v, bytes, n, offset)) {
+    is_unchanged = v->state != VIEW_WRITING && changes_nothing(v, bytes, n, offset);
+    v->super_journal.is_unchanged = is_unchanged && !v->is_undoing;
+    if (is_unchanged) {
         return 0;
     }
     if (v->state != VIEW_WRITING) {

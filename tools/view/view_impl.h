@@ -72,6 +72,7 @@ struct answered_call {
 /* The one that the program's journal names (attached.c). */
 struct super_journal {
     atomic_bool is_named;
+    bool is_unchanged; /* this part only leaves WAL mode, and so has begun no transaction */
     char name[NAME_MAX + 1];
     uint64_t magic_at; /* the offset of the journal's last field */
 };

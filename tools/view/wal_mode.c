@@ -476,6 +476,22 @@ static bool is_checkpointing(const struct view *v)
     return has_checkpointer(v) || view_is_locked_exclusively(v);
 }
 
+/* Returns whether a frame of the WAL has these bytes for the page at this offset. */
+static bool is_in_wal(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    size_t size = WAL_FRAME_HEADER_BYTES + v->facts.page_size;
+
+    if (n != v->facts.page_size) {
+        return false;
+    }
+    for (uint32_t i = 1; pread(v->fds[VIEW_WAL], v->frame, size, (off_t)frame_offset(v, i)) == (ssize_t)size; i++) {
+        if (get_be32(v->frame) == offset / n + 1 && memcmp(v->frame + WAL_FRAME_HEADER_BYTES, bytes, n) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns whether this page is from a checkpoint, and so has been committed. With the EXCLUSIVE lock it may instead be from
  * a transaction that leaves WAL mode. That has closed the WAL, and may spill other pages before its header says so. A
  * checkpoint's page is not always the newest, as beside a reader with unix-excl. */
@@ -487,7 +503,10 @@ static bool is_from_checkpoint(struct view *v, const struct caller *c, const uin
     if (offset == 0 && bytes[AT_READ_VERSION] == 1) {
         return false;
     }
-    return copy_source_has(&v->copy, bytes, n, offset) || view_count_open(v, c, VIEW_WAL, 1) != 0;
+    if (copy_source_has(&v->copy, bytes, n, offset)) {
+        return true;
+    }
+    return view_count_open(v, c, VIEW_WAL, 1) != 0 && is_in_wal(v, bytes, n, offset);
 }
 
 /* Handles a write in WAL mode: to the WAL, where it may commit, or to the database's file. */
