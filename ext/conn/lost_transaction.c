@@ -56,11 +56,18 @@ static bool has_refused_a_write(const struct conn *c)
 void lost_transaction_abandon(struct conn *c)
 {
     conn_run(c, "ROLLBACK");
-
-    /* If it is still open, it holds the program's changes, and must not be taken for the stand-in. */
     if (!is_in_transaction(c)) {
         set_loss(c, LOSS_NO_READS);
         c->retries_by_savepoint = false;
+        return;
+    }
+
+    /* An authorizer has refused the ROLLBACK. The transaction gets no page any more, and cannot commit. */
+    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+        if (write_is_active(f->write_state)) {
+            f->torn = f->snap_lost = true;
+            file_drop_torn_pages(f);
+        }
     }
 }
 

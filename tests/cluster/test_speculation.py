@@ -193,6 +193,18 @@ def test_a_query_that_sqlite_prepares_again(impatient, setting, write, query):
     assert s.sql("SELECT n FROM cold") == [(1,)]
 
 
+def test_a_query_that_sqlite_prepares_again_where_an_authorizer_forbids_a_rollback(box):
+    s = Scene(box, "host", 400)
+    s.reader.py("conn.set_authorizer(lambda _, what, *rest: sqlite3.SQLITE_DENY * (what == 'ROLLBACK'))", conn="reader")
+    s.sql("SELECT n FROM hot")
+    s.writer.sql("CREATE TABLE later(x)")
+    s.sql("UPDATE cold SET n = 0")
+    with s.uncommitted():
+        s.sql("BEGIN IMMEDIATE")
+        s.sql("UPDATE hot SET n = n + 1")
+        assert s.error("SELECT n FROM hot") in FAILS
+
+
 def test_a_blob_while_returning_is_unfinished(impatient):
     impatient.writer.sql("UPDATE long SET padding = 'old'")
     with impatient.uncommitted("UPDATE long SET padding = 'new'"):
