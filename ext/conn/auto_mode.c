@@ -400,6 +400,10 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         upgrade_record(f);
         (void)count_fetches(c);
         conn_trace_rows(c, ROWS_FOR_AUTO_MODE, true);
+    } else if (upgrade_is_parked(f) && f->upgrade.n_reads == r->counted.n_read) {
+        /* Since the parking, SQLite has fetched at most its first page, which is compared in any case. */
+        upgrade_drop_first_page(f);
+        (void)count_fetches(c);
     }
     r->newest = stmt;
     r->newest_from = f->upgrade.n_reads;
@@ -486,6 +490,7 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 void auto_mode_nested(struct conn *c)
 {
     if (c->reads != NULL) {
+        c->files->upgrade.is_announced = true;
         fix_at_this_step(c);
     }
 }
@@ -499,6 +504,9 @@ void auto_mode_row(struct conn *c, sqlite3_stmt *stmt)
         rerun_row(c->lib, &r->steps[r->n_parked].rerun, stmt);
     } else if (r != NULL) {
         rerun_forget(c->lib, &r->steps[r->n_parked].rerun);
+    }
+    if (r != NULL && c->files != NULL) {
+        upgrade_note_return(c->files, NULL);
     }
 }
 
@@ -532,9 +540,7 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
         r->running = NULL;
         park_if_possible(c, stmt);
     }
-
-    /* A statement that reads no table, such as SELECT 1, can stay unfinished while the file is parked. */
-    c->files->upgrade.is_announced = upgrade_is_parked(c->files) && !is_only_one_running(c, stmt);
+    upgrade_note_return(c->files, stmt);
 }
 
 /* ---- moving ---- */

@@ -246,14 +246,18 @@ def test_a_refusal_after_a_temporary_write_makes_the_query_take_the_lock(m, befo
         m.sql("ROLLBACK")
 
 
-def test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later(m):
-    m.sql("BEGIN")
-    m.sql("SELECT v FROM t")
+@pytest.mark.parametrize("query", ["SELECT v FROM t", "PRAGMA user_version"])
+@pytest.mark.parametrize("cursor_at", [None, 0, 2])
+def test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later(m, query, cursor_at):
+    for at, sql in enumerate(["BEGIN", "SELECT v FROM t", ""]):
+        if at == cursor_at:
+            m.py("sys.cursor = conn.execute('SELECT 1')")
+        m.sql(sql)
     m.call("trace", conn="main")
     m.sql("COMMIT")
-    m.sql("UPDATE t SET v = 5", conn="other")
+    m.script("UPDATE t SET v = 5; PRAGMA user_version = 5", conn="other")
     m.sql("BEGIN")
-    assert m.error("SELECT v FROM t").name == "SQLITE_ABORT"
+    assert m.error(query).name == "SQLITE_ABORT"
     m.sql("ROLLBACK")
     assert m.sql("SELECT v FROM t") == [(5,), (5,)]
 
@@ -299,7 +303,12 @@ def test_an_unfinished_statement_does_not_cost_the_snapshot(m, cursor, use):
 
 HIDDEN_READ = """
 import sqlite3
-reads = {"backup": lambda: conn.backup(sqlite3.connect(":memory:")), "nothing": lambda: None,
+def check_schema():
+    try:
+        conn.execute("SELECT missing FROM t")
+    except sqlite3.Error:
+        pass
+reads = {"backup": lambda: conn.backup(sqlite3.connect(":memory:")), "nothing": lambda: None, "schema": check_schema,
          "blob": lambda: conn.blobopen("t", "name", 3, readonly=True).close()}
 conn.execute("BEGIN")
 conn.execute("SELECT x FROM log").fetchall()
@@ -313,12 +322,12 @@ conns["other"].execute("UPDATE t SET name = 'changed' WHERE k = 3")
 """
 
 
-@pytest.mark.parametrize("read, when", [("nothing", "before"), ("backup", "before"), ("backup", "between rows"),
-                                        ("blob", "between rows")])
+@pytest.mark.parametrize("read, when", [("nothing", "before"), ("schema", "before"), ("backup", "before"),
+                                        ("backup", "between rows"), ("blob", "between rows")])
 def test_equal_rows_do_not_vouch_for_another_read_of_the_same_page(m, read, when):
     m.sql("INSERT INTO t VALUES(3, 0, 'three')")
     m.py(HIDDEN_READ, {"read": read, "when": when})
-    if read == "nothing":
+    if read in ("nothing", "schema"):
         m.sql("INSERT INTO log VALUES(1)")
     else:
         assert m.error("INSERT INTO log VALUES(1)").name == "SQLITE_BUSY_SNAPSHOT"

@@ -125,7 +125,7 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
         if (f->upgrade.is_recording && !pinned) {
             upgrade_note(f, pgno, first_page);
         }
-        if (f->upgrade.is_refused && !first_page) {
+        if (f->upgrade.is_refused) {
             rc = upgrade_refuse(f);
             break;
         }

@@ -28,14 +28,16 @@ unsigned statements_count_running(const struct sqlite_lib *lib, sqlite3 *conn)
     return count;
 }
 
-bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
+uint64_t statements_fingerprint(const struct sqlite_lib *lib, sqlite3 *conn, const sqlite3_stmt *except)
 {
+    uint64_t sum = 0;
+
     for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
-        if (lib->api->stmt_busy(s) && lib->api->sql(s) != NULL) {
-            return true;
+        if (s != except && lib->api->stmt_busy(s) && lib->api->sql(s) != NULL) {
+            sum += (uintptr_t)s * (1 + (uint64_t)lib->api->stmt_status(s, SQLITE_STMTSTATUS_RUN, 0));
         }
     }
-    return false;
+    return sum;
 }
 
 bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn)

@@ -5,6 +5,7 @@
 #define DUST_VFS_FILE_STATEMENTS_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "vfs/file/lib.h"
 #include "vfs/file/sqltext.h"
@@ -12,8 +13,9 @@
 bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 unsigned statements_count_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
-/* As statements_any_is_running, without open BLOBs, which are statements without SQL text. */
-bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+/* A number that stands for the present runs of the statements but `except`; 0 if none is running. It leaves out open
+ * BLOBs, which are statements without SQL text. */
+uint64_t statements_fingerprint(const struct sqlite_lib *lib, sqlite3 *conn, const sqlite3_stmt *except);
 
 /* A query returns rows and writes nothing. */
 bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);

@@ -77,6 +77,21 @@ bool upgrade_park(struct dfile *f, void (*commit)(void *ctx), void *ctx)
     return true;
 }
 
+void upgrade_note_return(struct dfile *f, const sqlite3_stmt *ended)
+{
+    f->upgrade.is_announced = false;
+    if (upgrade_is_parked(f)) {
+        f->upgrade.unfinished = statements_fingerprint(f->lib, f->conn, ended);
+    }
+}
+
+void upgrade_drop_first_page(struct dfile *f)
+{
+    if (f->upgrade.saw_first_page) {
+        empty_cache(f);
+    }
+}
+
 /* Within a transaction SQLite also locks and unlocks to check its schema, when it prepares a statement. */
 bool upgrade_keeps_snapshot(struct dfile *f)
 {
@@ -93,19 +108,20 @@ bool upgrade_keeps_snapshot(struct dfile *f)
 void upgrade_resume(struct dfile *f)
 {
     struct head_info newest;
+    uint64_t running;
 
     /* The transaction has ended meanwhile, so this lock gets a new snapshot. */
     if (f->lib->api->get_autocommit(f->conn) != 0) {
         upgrade_end(f);
         return;
     }
-    if (f->upgrade.is_announced || !statements_sql_is_running(f->lib, f->conn)) {
+    running = f->upgrade.is_announced ? 0 : statements_fingerprint(f->lib, f->conn, NULL);
+    if (running == 0 || running == f->upgrade.unfinished) {
         return;
     }
 
     /* The hook has not seen this statement begin. If it belongs to the same transaction, it must not get another
-     * snapshot, and if it belongs to a new one, it must not read an old one. SQLite still gets its lock, because only
-     * the unlock shows where the transaction ends. */
+     * snapshot, and if it belongs to a new one, it must not read an old one. */
     store_agreed(f->store, &newest);
     f->upgrade.is_recording = false;
     if (newest.seq != f->snap.seq || f->consistency == CONSISTENCY_LINEARIZABLE) {
@@ -251,8 +267,8 @@ int upgrade_refuse(struct dfile *f)
 {
     if (f->upgrade.was_unannounced) {
         file_refuse(f, DUST_STALE,
-            "the program set a trace callback during a transaction, which transactions=auto cannot follow: roll back "
-            "and retry");
+            "the program set a trace callback during a transaction, which transactions=auto cannot follow: roll back, "
+            "and run a query outside a transaction");
         return SQLITE_ABORT;
     }
     return file_refuse(f, DUST_STALE,

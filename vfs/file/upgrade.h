@@ -24,7 +24,8 @@
  *   - The host process has changed: the transaction does not move.
  *   - The process forks: in the child a parked transaction is refused, as any other open one (forked.h).
  *   - The program replaces the statement hook while the file is parked. Nothing then says where its transaction ends, so
- *     the next statement goes on only if the snapshot is still the newest. Otherwise the transaction is refused.
+ *     the next statement goes on only if the snapshot is still the newest. Otherwise it is refused, and so is
+ *     every further one until one runs outside a transaction.
  *
  * Used by the connection's thread only. */
 #ifndef DUST_VFS_FILE_UPGRADE_H
@@ -33,6 +34,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "vfs/file/lib.h"
 #include "vfs/store/store.h"
 
 struct dfile;
@@ -45,7 +47,7 @@ struct upgrade {
     bool saw_first_page;  /* since the cache was last emptied */
     bool keeps_snapshot;  /* when SQLite unlocks */
     bool is_parking;      /* the hook's own COMMIT is running */
-    bool is_announced;    /* the hook has seen the running statements begin */
+    bool is_announced;    /* the hook has seen the statement begin that SQLite is executing */
     bool is_comparing;    /* the running queries show their rows to nobody */
     bool reads_old;       /* they read from `old`, except for SQLite's first page */
     bool locks_early;     /* the next read takes the write lock, as with transactions=immediate */
@@ -53,6 +55,7 @@ struct upgrade {
     bool was_unannounced; /* the reason for that is that the program has replaced the hook */
     bool is_lost;         /* the hook could not begin the transaction again; outlasts upgrade_end */
     bool has_asked_to_write; /* SQLite has, whatever the answer was */
+    uint64_t unfinished;     /* the fingerprint of the running statements when the program last got control */
     struct snap old;         /* between upgrade_try and its outcome */
 };
 
@@ -66,6 +69,13 @@ void upgrade_note(struct dfile *f, uint32_t pgno, bool is_first_page);
 bool upgrade_park(struct dfile *f, void (*commit)(void *ctx), void *ctx);
 
 bool upgrade_is_parked(const struct dfile *f);
+
+/* The program gets control: a statement stands on a row, or `ended` has ended. One that reads no table, such as SELECT 1,
+ * can stay unfinished while the file is parked. */
+void upgrade_note_return(struct dfile *f, const sqlite3_stmt *ended);
+
+/* Before a query. Drops SQLite's first page if a check of the schema has left it in the cache. */
+void upgrade_drop_first_page(struct dfile *f);
 
 /* For lock.c. SQLite gives up its lock: does the snapshot stay? */
 bool upgrade_keeps_snapshot(struct dfile *f);
