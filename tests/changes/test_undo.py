@@ -238,6 +238,19 @@ def test_full_text_indexes_are_right_afterwards(box):
     assert a.member.one("SELECT v FROM own5_config WHERE k = 'rank'") == "bm25(2.0)"
 
 
+def test_a_later_row_that_the_index_leaves_out_is_a_conflict_until_a_rebuild(box):
+    a = Archived(box, SEARCH)
+    index = a.commit("DELETE FROM posts WHERE id = 1")
+    a.commit("DELETE FROM outer5 WHERE rowid = 2")
+    assert "outer5: the full-text index leaves out rows" in a.not_undone(index)
+    a.commit("INSERT INTO outer5(outer5) VALUES('rebuild')")
+    head = a.member.head()
+    assert "COMMIT" in a.undo(index, "--sql") and a.member.head() == head
+    a.undo(index, "--apply")
+    check_indexes(a, "red", [1, 2])
+    assert "undone already" in a.not_undone(index)
+
+
 def test_an_index_that_was_created_since_is_rebuilt(box):
     a = Archived(box, "CREATE TABLE t(id INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'fox')")
     index = a.commit("DELETE FROM t")

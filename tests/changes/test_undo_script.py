@@ -196,3 +196,20 @@ def test_an_undo_of_one_table_leaves_another_that_was_altered(tmp_path):
     f.mistake("DELETE FROM t; ALTER TABLE other ADD y; UPDATE other SET y = 2; PRAGMA user_version = 3")
     assert f.drive("apply", f.live, "t").returncode == 0
     assert f.rows("SELECT count(*), x, y, user_version FROM t, other, pragma_user_version") == [(3, 1, 2, 3)]
+
+
+def test_a_generated_column_that_is_named_rowid(tmp_path):
+    f = Files(tmp_path, "CREATE TABLE t(x, rowid AS (1)); INSERT INTO t VALUES('a'), ('b')")
+    f.mistake("UPDATE t SET x = 'c' WHERE x = 'a'")
+    path = f.copy("diffed", f.before)
+    assert run_script("python", path, f.drive("diff").stdout) == (True, "")
+    assert everything(path) == everything(f.after)
+    assert f.undo() == "" and f.rows("SELECT _rowid_, x FROM t") == [(1, "a"), (2, "b")]
+
+
+@pytest.mark.parametrize("name", ["dust_checks", "dust_sequences", "dust_old_0"])
+def test_a_table_that_is_named_like_a_temporary_one_of_the_undo(tmp_path, name):
+    f = Files(tmp_path, f"CREATE TABLE {name}(x); CREATE UNIQUE INDEX i ON {name}(x); INSERT INTO {name} VALUES(1); "
+                        f"CREATE TRIGGER added AFTER INSERT ON {name} BEGIN SELECT 1; END")
+    f.mistake(f"DELETE FROM {name}; DROP INDEX i")
+    assert f.undo() == "" and everything(f.live) == everything(f.before)

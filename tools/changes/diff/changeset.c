@@ -7,6 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/changes/diff/full_text.h"
+#include "tools/changes/diff/virtual.h"
 #include "tools/changes/rows/files.h"
 #include "tools/common/unnamed_file.h"
 
@@ -20,6 +22,7 @@ struct spooled {
 };
 
 enum pass_kind {
+    PASS_SURVEY, /* only notes which tables have changed */
     PASS_CHANGES,
     PASS_REFILL, /* from an empty database */
     PASS_ALTERED /* backwards: the decoder sees the values of an added column, but not those of a dropped one */
@@ -80,6 +83,19 @@ const struct changed_table *changeset_table(const struct changeset *c, const cha
     return NULL;
 }
 
+bool changeset_changes_content(const struct changeset *c, const struct db_objects *all, const struct db_object *index)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        const struct db_object *o = &all->at[i], *target = objects_namesake(&c->to, o);
+
+        if ((changeset_table(c, o->name) != NULL || (target != NULL && changeset_creates(c, target))) &&
+            object_reads(all, objects_find(all, index->content), o, VIEW_DEPTH_MAX)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool table_is_prefilled(const struct changed_table *t)
 {
     return t->stored->kind == KIND_SQLITE_TABLE ||
@@ -94,7 +110,7 @@ bool table_is_default_config(const struct changed_table *t)
 
 int name_hidden_rowid(const struct db_table *d, const char **out, struct err *e)
 {
-    *out = d->n_key == 0 ? db_table_rowid_name(d) : NULL;
+    *out = d->n_key == 0 ? db_table_rowid_name(d, true) : NULL;
     if (d->n_key != 0 || *out != NULL) {
         return DUST_OK;
     }
@@ -270,6 +286,13 @@ static int begin_table(struct pass *p, const char *name, struct err *e)
         return out_of_memory(e);
     }
 
+    if (p->kind == PASS_SURVEY) {
+        if (o != NULL) {
+            c->to.at[(o->owner != NULL ? o->owner : o) - c->to.at].has_changed = true;
+        }
+        return DUST_OK;
+    }
+
     /* A table that an undo gives its old definition back has a pass of its own, and is left out of the others. */
     is_altered = o != NULL && altered_table(c, o) != NULL;
     if (p->kind == PASS_ALTERED) {
@@ -344,9 +367,15 @@ static int on_row(void *user, const struct row_change *decoded, struct err *e)
     const struct row_change *change = p->kind == PASS_ALTERED ? &reversed : decoded;
     struct changeset *c = p->set;
     uint8_t which = (change->before != NULL ? HAS_BEFORE : 0) | (change->after != NULL ? HAS_AFTER : 0);
+    const struct db_object *renumbered = decoded->is_renumbered ? objects_find(&c->to, change->table) : NULL;
+    int rv;
+
+    if (renumbered != NULL && renumbered->rowid_use == ROWIDS_UNUSED && p->kind != PASS_SURVEY) {
+        return DUST_OK;
+    }
 
     /* The decoder reports the rows of a table together, so another name means that the next table begins. */
-    int rv = p->table == NULL || strcmp(p->table, change->table) != 0 ? begin_table(p, change->table, e) : DUST_OK;
+    rv = p->table == NULL || strcmp(p->table, change->table) != 0 ? begin_table(p, change->table, e) : DUST_OK;
 
     if (rv != DUST_OK || !p->is_wanted) {
         return rv;
@@ -446,7 +475,7 @@ static int run_pass(struct changeset *c, enum pass_kind kind, struct err *e)
 {
     struct pass p = {.set = c, .kind = kind};
     struct change_sink sink = {on_schema, on_row, &p};
-    unsigned flags = COMPARE_SHOWS_INTERNAL | COMPARE_BY_DECLARED_KEY;
+    unsigned flags = COMPARE_SHOWS_INTERNAL | COMPARE_BY_DECLARED_KEY | COMPARE_SHOWS_RENUMBERED;
     int rv = kind == PASS_ALTERED
                  ? compare_files(c->to_path, c->from_path, flags, c->temp_dir, &sink, e)
                  : compare_files(kind == PASS_REFILL ? NULL : c->from_path, c->to_path, flags, c->temp_dir, &sink, e);
@@ -538,6 +567,20 @@ static int add_altered_tables(struct changeset *c, struct err *e)
     return rv;
 }
 
+/* Finds out what the virtual tables need, if there are any. That decides which rows the other passes keep. */
+static int survey(struct changeset *c, struct err *e)
+{
+    bool has_virtual = false;
+    int rv;
+
+    for (size_t i = 0; i < c->to.n; i++) {
+        c->to.at[i].has_changed = objects_twin(&c->from, &c->to.at[i]) == NULL;
+        has_virtual = has_virtual || object_is_virtual(&c->to.at[i]);
+    }
+    rv = has_virtual ? run_pass(c, PASS_SURVEY, e) : DUST_OK;
+    return rv == DUST_OK ? full_text_plan(c, e) : rv;
+}
+
 /* Compares the two versions, and stores every changed row in a temporary file. */
 int changeset_load(struct changeset *c, struct err *e)
 {
@@ -545,6 +588,9 @@ int changeset_load(struct changeset *c, struct err *e)
 
     if (rv == DUST_OK) {
         rv = open_file(c, e);
+    }
+    if (rv == DUST_OK) {
+        rv = survey(c, e);
     }
     if (rv == DUST_OK) {
         rv = run_pass(c, PASS_CHANGES, e);

@@ -2,10 +2,11 @@
  *
  * The rows wait in a temporary file, so memory holds one row at a time. A table whose definition differs is dropped and
  * created again, and all of its rows count as inserts. An undo has to keep later rows, so there only those that differ
- * count. Rows are paired by their declared key, so a new hidden rowid alone is no change.
+ * count. Rows are paired by their declared key, so a new hidden rowid alone is no change, unless a virtual table may
+ * refer to it.
  *
- * A full-text index is never written page by page. One with content of its own gets the rows through its virtual table,
- * and one with external content is rebuilt. Other virtual tables get the rows of their shadow tables. */
+ * A full-text table with content of its own gets the rows through its virtual table, and one with external content is
+ * rebuilt if full_text.h allows that. Other virtual tables get the rows of their shadow tables. */
 #ifndef DUST_TOOLS_CHANGES_DIFF_CHANGESET_H
 #define DUST_TOOLS_CHANGES_DIFF_CHANGESET_H
 
@@ -74,6 +75,9 @@ bool changeset_creates(const struct changeset *c, const struct db_object *o);
 
 /* For an object of `to`: do the shadow tables of this virtual table differ? */
 bool changeset_changes_index(const struct changeset *c, const struct db_object *o);
+
+/* For an index of external content among `all`: does the set change what that table or view holds? */
+bool changeset_changes_content(const struct changeset *c, const struct db_objects *all, const struct db_object *index);
 
 /* Is it a table whose changed rows the set would have? */
 bool changeset_writes(const struct changeset *c, const struct db_object *o);

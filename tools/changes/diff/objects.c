@@ -21,7 +21,8 @@ int sql_failure(sqlite3 *db, struct err *e)
 
 int version_open(const char *path, sqlite3 **out, struct err *e)
 {
-    int rc = sqlite3_open_v2(path != NULL ? path : ":memory:", out, SQLITE_OPEN_READONLY, "unix");
+    /* The check of a full-text index is an INSERT, although it writes nothing. */
+    int rc = sqlite3_open_v2(path != NULL ? path : ":memory:", out, SQLITE_OPEN_READWRITE, "unix");
 
     /* Definitions that only a newer SQLite can parse are then no error. */
     if (rc == SQLITE_OK) {

@@ -17,19 +17,26 @@ enum object_kind {
     KIND_SHADOW,       /* a table in which a virtual table keeps its data */
     KIND_FTS,          /* a full-text table with content of its own */
     KIND_EXTERNAL_FTS, /* one that indexes another table */
-    KIND_VIRTUAL,      /* any other virtual table, and a full-text table without content */
+    KIND_VIRTUAL,      /* any other virtual table, and a full-text table that cannot be made from its content */
     KIND_INDEX,
     KIND_TRIGGER
 };
+
+/* Does a virtual table refer to a table's hidden rowids? */
+enum rowid_use { ROWIDS_UNUSED, ROWIDS_MAY_BE_USED, ROWIDS_USED };
 
 struct db_object {
     enum object_kind kind;
     char *type, *name, *table, *sql; /* as in sqlite_schema */
     char *module;                    /* of a virtual table */
-    char *content;                   /* of KIND_EXTERNAL_FTS: the table or view that it indexes */
+    char *content;                   /* of an index of external content: that table or view */
     const struct db_object *owner;   /* of KIND_SHADOW */
     bool has_sequence;               /* it has a row in sqlite_sequence */
     int64_t sequence;
+
+    /* A changeset with virtual tables sets these in its `to`. */
+    bool has_changed; /* its rows or its definition differ, whatever --table says */
+    enum rowid_use rowid_use;
 };
 
 enum { N_PRAGMAS = 2 };

@@ -317,10 +317,11 @@ static bool needs_rebuild(const struct changeset *c, const struct db_object *ind
 {
     const struct changed_table *t = changeset_table(c, index->content);
 
-    /* With --table, changes of the index may have been left out. With a separate key, the script may give rows other
-     * rowids. */
-    return changeset_changes_index(c, index) ||
-           (t != NULL && (c->only_tables != NULL || db_table_has_separate_key(t->definition)));
+    /* With --table, changes of the index may have been left out. With a separate key, or through a view of such a table,
+     * the script may give rows other rowids. */
+    return changeset_changes_index(c, index) || changeset_creates(c, index) ||
+           (changeset_changes_content(c, &c->to, index) &&
+               (c->only_tables != NULL || t == NULL || db_table_has_separate_key(t->definition)));
 }
 
 /* Prints what follows the rows: the rebuilds of full-text indexes, the sequences and the pragmas. */
@@ -417,6 +418,14 @@ static int print_all(struct script *s, struct err *e)
     print_rest(s);
     print_verdict(s);
     statement(s, "COMMIT");
+
+    /* A connection that has a virtual table open does not notice its own writes to the shadow tables. */
+    for (size_t i = 0; i < c->to.n; i++) {
+        if (c->to.at[i].kind == KIND_VIRTUAL && changeset_changes_index(c, &c->to.at[i])) {
+            statement(s, "PRAGMA writable_schema = RESET");
+            break;
+        }
+    }
     return script_flush(s->text, e);
 }
 

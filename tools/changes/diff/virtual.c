@@ -30,6 +30,30 @@ bool sql_mentions(const char *sql, const char *name)
     return is_found;
 }
 
+bool triggers_mention(const struct db_objects *all, const char *word, const char *other)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        const struct db_object *o = &all->at[i];
+
+        if (o->kind == KIND_TRIGGER && sql_mentions(o->sql, word) && (other == NULL || sql_mentions(o->sql, other))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool object_reads(
+    const struct db_objects *all, const struct db_object *o, const struct db_object *table, unsigned depth)
+{
+    for (size_t i = 0; o != NULL && o->kind == KIND_VIEW && depth != 0 && i < all->n; i++) {
+        if (&all->at[i] != o && sql_mentions(o->sql, all->at[i].name) &&
+            object_reads(all, &all->at[i], table, depth - 1)) {
+            return true;
+        }
+    }
+    return o == table;
+}
+
 /* Compressed content cannot be written back through the virtual table, so it counts as none. */
 int virtual_describe(struct db_object *o, struct err *e)
 {

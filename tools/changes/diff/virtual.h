@@ -10,4 +10,12 @@ int virtual_describe(struct db_object *o, struct err *e);
 /* Is the name a word of the statement? */
 bool sql_mentions(const char *sql, const char *name);
 
+/* Is there a trigger that has both words? The second may be NULL. */
+bool triggers_mention(const struct db_objects *all, const char *word, const char *other);
+
+/* Is `o`, which may be NULL, that table or a view of it? Views count as deep as `depth`. */
+#define VIEW_DEPTH_MAX 4
+bool object_reads(
+    const struct db_objects *all, const struct db_object *o, const struct db_object *table, unsigned depth);
+
 #endif

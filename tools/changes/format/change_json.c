@@ -175,7 +175,7 @@ static void put_key(struct out *o, const struct row *row)
     if (row->table->n_key != 0) {
         put_columns(o, row, row->table->key, row->table->n_key);
     } else {
-        const char *name = db_table_rowid_name(row->table);
+        const char *name = db_table_rowid_name(row->table, false);
 
         put(o, "{");
         put_string(o, name != NULL ? name : "rowid");

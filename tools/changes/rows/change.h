@@ -15,7 +15,8 @@ struct row {
 struct row_change {
     const char *table; /* its name afterwards, unless it was dropped */
     const struct row *before, *after;
-    bool is_internal; /* one of SQLite's own tables, or one in which a virtual table keeps its index */
+    bool is_internal;   /* one of SQLite's own tables, or one in which a virtual table keeps its index */
+    bool is_renumbered; /* only its hidden rowid differs */
 };
 
 /* A new object has no `before`, and a dropped one no `after`. user_version and application_id have the type "pragma". */

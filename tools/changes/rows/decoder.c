@@ -108,6 +108,7 @@ static int compare_table(
     struct table_pair pair = {.before.file = &c->before,
         .after.file = &c->after,
         .pairs_by_declared_key = c->db->pairs_by_declared_key,
+        .shows_renumbered = c->db->shows_renumbered,
         .marks = &c->decoder->marks,
         .parents = &c->db->parents,
         .sink = c->sink};

@@ -13,7 +13,7 @@ struct decoder;
 /* To be stored with the parents, which are good only for the same number. With 1, some of the user's tables had none. */
 #define PARENTS_VERSION 2u
 
-/* What is kept about one database from one transaction to the next. It begins as zeros but for the first three fields. */
+/* What is kept about one database from one transaction to the next. It begins as zeros but for the first four fields. */
 struct tracked_db {
     struct page_parents parents;
     bool shows_internal; /* report the rows of internal tables too */
@@ -22,6 +22,7 @@ struct tracked_db {
      * alone counts, unless it has a NULL: a new rowid is no change, and an update can have two rowids. Keys are compared
      * to the byte, whatever their collation. If the key has other columns than before, no row is the same. */
     bool pairs_by_declared_key;
+    bool shows_renumbered; /* with that: report a new rowid alone too */
 
     bool has_parents;         /* `parents` describes the latest version. A caller that stores them stores this too */
     struct db_schema *schema; /* of the latest version, or NULL */

@@ -53,7 +53,8 @@ int compare_files(const char *before, const char *after, unsigned flags, const c
     struct buffer parents = {.data = NULL};
     struct tracked_db db = {.parents = memory_parents(&parents),
         .shows_internal = (flags & COMPARE_SHOWS_INTERNAL) != 0,
-        .pairs_by_declared_key = (flags & COMPARE_BY_DECLARED_KEY) != 0};
+        .pairs_by_declared_key = (flags & COMPARE_BY_DECLARED_KEY) != 0,
+        .shows_renumbered = (flags & COMPARE_SHOWS_RENUMBERED) != 0};
     struct decoder *decoder = decoder_new(temp_dir);
     int rv = decoder != NULL ? open_file(&old, e) : out_of_memory(e);
 

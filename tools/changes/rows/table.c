@@ -17,6 +17,8 @@ enum { INDEX_XINFO_FIELD = 0, INDEX_XINFO_COLUMN = 1, INDEX_XINFO_IS_KEY = 5 };
 enum { INDEX_LIST_NAME = 1, INDEX_LIST_ORIGIN = 3 };
 enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 };
 
+static const char *const rowid_names[] = {"rowid", "_rowid_", "oid", NULL};
+
 struct definer {
     sqlite3 *db;
     struct db_table *table;
@@ -112,6 +114,13 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     struct db_table *t = d->table;
     unsigned i = t->n_columns;
     struct db_column *longer;
+
+    for (unsigned n = 0; rowid_names[n] != NULL; n++) {
+        unsigned bit = sqlite3_stricmp(name, rowid_names[n]) == 0 ? 1u << n : 0;
+
+        t->all_names |= bit;
+        t->stored_names |= hidden != HIDDEN_VIRTUAL ? bit : 0;
+    }
 
     /* A virtual generated column has no field in the record. */
     if (hidden == HIDDEN_VIRTUAL) {
@@ -373,19 +382,8 @@ unsigned db_table_fields(const struct db_table *t)
     return n;
 }
 
-const char *db_table_rowid_name(const struct db_table *t)
+const char *db_table_rowid_name(const struct db_table *t, bool in_sql)
 {
-    static const char *const names[] = {"rowid", "_rowid_", "oid"};
-
-    for (size_t n = 0; n < sizeof names / sizeof *names; n++) {
-        unsigned i = 0;
-
-        while (i < t->n_columns && sqlite3_stricmp(t->columns[i].name, names[n]) != 0) {
-            i++;
-        }
-        if (i == t->n_columns) {
-            return names[n];
-        }
-    }
-    return NULL;
+    /* The lowest bit that is clear is that of the first free name. */
+    return rowid_names[__builtin_ctz(~(in_sql ? t->all_names : t->stored_names))];
 }

@@ -20,6 +20,7 @@ struct db_table {
     unsigned n_columns;
     struct db_column *columns; /* in the order of SELECT *, without virtual generated columns, which are not stored */
     bool has_rowid;
+    unsigned stored_names, all_names; /* a bit for each name of the rowid that a stored column, or any, has taken */
 
     /* The INTEGER PRIMARY KEY, or the primary key of a table WITHOUT ROWID, as indexes into `columns`. Any other table
      * has none, and its rows are stored by their rowid. */
@@ -48,7 +49,8 @@ int db_table_define_encoded(const char *name, const char *sql, int encoding, str
 /* How many fields of a record are used. A key can have a column twice. */
 unsigned db_table_fields(const struct db_table *t);
 
-/* "rowid", or another name for it if a column has taken that one. NULL: columns have taken all three. */
-const char *db_table_rowid_name(const struct db_table *t);
+/* "rowid", or another name for it if a column has taken that one. NULL: columns have taken all three. Virtual generated
+ * columns count only `in_sql`. */
+const char *db_table_rowid_name(const struct db_table *t, bool in_sql);
 
 #endif

@@ -38,8 +38,8 @@ static bool is_stored_alike(const struct table_diff *d, const struct btree_cell 
 static int report(struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new, struct err *e)
 {
     const struct table_pair *p = d->pair;
-    struct row_change change = {
-        p->name, old != NULL ? &d->old_record.row : NULL, new != NULL ? &d->new_record.row : NULL, p->is_internal};
+    struct row_change change = {p->name, old != NULL ? &d->old_record.row : NULL,
+        new != NULL ? &d->new_record.row : NULL, p->is_internal, false};
     bool is_equal = false;
     int rv = old != NULL ? record_decode(&d->old_record, p->before.table, old, e) : DUST_OK;
 
@@ -48,8 +48,9 @@ static int report(struct table_diff *d, const struct btree_cell *old, const stru
     }
     if (rv == DUST_OK && old != NULL && new != NULL) {
         rv = column_map_compare(&d->columns, change.before, change.after, &is_equal, e);
+        change.is_renumbered = is_equal && p->shows_renumbered && old->rowid != new->rowid;
     }
-    return rv == DUST_OK && !is_equal ? p->sink->row(p->sink->user, &change, e) : rv;
+    return rv == DUST_OK && (!is_equal || change.is_renumbered) ? p->sink->row(p->sink->user, &change, e) : rv;
 }
 
 static int begin_walks(struct table_diff *d, const struct page_parents *parents, struct err *e)

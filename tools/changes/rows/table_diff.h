@@ -18,7 +18,7 @@ struct table_pair {
     struct table_side before, after;
     const char *name;
     bool is_internal;
-    bool pairs_by_declared_key; /* as in struct tracked_db */
+    bool pairs_by_declared_key, shows_renumbered; /* as in struct tracked_db */
     struct marks *marks;
     const struct page_parents *parents;
     const struct change_sink *sink;

@@ -196,10 +196,15 @@ void attempt_insert(struct attempt *a, const char *about, const char *format, ..
 /* Creates a table or another object of the schema from its stored SQL. */
 void attempt_create(struct attempt *a, const struct db_object *o)
 {
+    /* Without "main.", which SQLite does not store, an index or a trigger would go to a temporary table of its table's
+     * name. */
+    const char *keyword = o->kind == KIND_INDEX || o->kind == KIND_TRIGGER ? strstr(o->sql, object_keyword(o)) : NULL;
+    int n = keyword != NULL ? (int)(keyword - o->sql) + (int)strlen(object_keyword(o)) + 1 : 0;
+    const char *sql = n > 0 && o->sql[n - 1] == ' ' ? attempt_text(a, "%.*smain.%s", n, o->sql, o->sql + n) : o->sql;
     sqlite3_str *condition;
 
     if (a->script == NULL) {
-        attempt_run(a, "%s", o->sql);
+        attempt_run(a, "%s", sql);
         return;
     }
     if (a->rv == DUST_OK) {
@@ -207,7 +212,7 @@ void attempt_create(struct attempt *a, const struct db_object *o)
     }
 
     /* A shell may change the text, or go on after an error, so the script checks what was stored. */
-    attempt_change(a, "%s%s", o->sql, definition_ending(o));
+    attempt_change(a, "%s%s", sql, definition_ending(o));
     condition = sqlite3_str_new(NULL);
     append_is_defined(condition, o, a->live.encoding);
     attempt_expect(a, attempt_text(a, "%s: the %s could not be created, or " CHANGED_TEXT, o->name, o->type), "%s",

@@ -2,14 +2,17 @@
 
 #include <string.h>
 
+#include "tools/changes/diff/full_text.h"
 #include "tools/changes/diff/script_text.h"
 #include "tools/changes/diff/virtual.h"
 #include "tools/changes/undo/undo_rows.h"
 #include "tools/changes/undo/undo_script.h"
 #include "tools/changes/undo/violations.h"
 
-#define VIEW_DEPTH_MAX 4
 #define BY_HAND "`dust restore` with the index before it gives the old data to copy from"
+#define INDEX_HAS_CHANGED                                                                                              \
+    "%s: the full-text index leaves out rows or text written since, which a rebuild would add. If it should have "     \
+    "them, rebuild it first. Otherwise, " BY_HAND
 
 /* ---- the plan ---- */
 
@@ -50,9 +53,9 @@ static int check_reversible(const struct changeset *c, struct err *e)
                 later == NULL ? "renamed" : "altered", o->name);
         }
         if (o->kind == KIND_VIRTUAL && later != NULL && changeset_changes_index(c, o)) {
-            return err_set(e, DUST_REFUSED,
-                "the transaction has changed the virtual table %s, whose rows cannot be told from its index. " BY_HAND,
-                o->name);
+            return err_set(e, DUST_REFUSED, "the transaction has changed the virtual table %s, %s. " BY_HAND, o->name,
+                o->content != NULL ? "whose index differed from its content, so a rebuild would be wrong"
+                                   : "whose rows cannot be told from its index");
         }
     }
     return DUST_OK;
@@ -259,36 +262,50 @@ static void create_objects(struct attempt *a, enum object_kind first, enum objec
     }
 }
 
-/* Does the undo change what this table or view holds? Views count as deep as `depth`. */
-static bool is_changed(const struct attempt *a, const struct db_objects *now, const char *name, unsigned depth)
+/* Decides whether the undo affects an index of external content, or that content. */
+static bool is_affected(const struct attempt *a, const struct db_objects *now, const struct db_object *index)
 {
-    const struct db_object *o = objects_find(now, name), *old = objects_find(&a->set->to, name);
+    const struct db_object *old = objects_twin(&a->set->to, index);
 
-    if (o == NULL || changeset_table(a->set, name) != NULL || (old != NULL && changeset_creates(a->set, old))) {
-        return o != NULL;
-    }
-    for (size_t i = 0; o->kind == KIND_VIEW && depth != 0 && i < now->n; i++) {
-        if (&now->at[i] != o && sql_mentions(o->sql, now->at[i].name) &&
-            is_changed(a, now, now->at[i].name, depth - 1)) {
-            return true;
-        }
-    }
-    return false;
+    return index->kind == KIND_EXTERNAL_FTS && objects_find(now, index->content) != NULL &&
+           (changeset_changes_content(a->set, now, index) ||
+               (old != NULL && (changeset_changes_index(a->set, old) || changeset_creates(a->set, old))));
 }
 
-/* Rebuilds each full-text index with external content whose content or index the undo affects. */
-static void rebuild_indexes(struct attempt *a, const struct db_objects *now)
+/* Decides whether an affected index is rebuilt, and records a conflict if later writes leave no right choice. */
+static bool plan_rebuild(struct attempt *a, const struct db_object *index)
 {
-    for (size_t i = 0; i < now->n; i++) {
-        const struct db_object *o = &now->at[i], *old = objects_twin(&a->set->to, o);
+    const struct changeset *c = a->set;
+    const struct db_object *old = objects_twin(&c->to, index);
+    const char *cause = attempt_text(a, INDEX_HAS_CHANGED, index->name);
+    bool has_triggers = triggers_mention(&a->live, index->name, NULL);
+    bool is_new = objects_twin(&c->from, index) == NULL;
+    int64_t unindexed = is_new ? 0 : index_count_unindexed(c->from_db, index);
 
-        if (o->kind == KIND_EXTERNAL_FTS && objects_find(now, o->content) != NULL &&
-            (is_changed(a, now, o->content, VIEW_DEPTH_MAX) ||
-                (old != NULL && (changeset_changes_index(a->set, old) || changeset_creates(a->set, old))))) {
-            a->outcome->rebuilt++;
-            attempt_insert(a, o->name, REBUILD_SQL, o->name, o->name);
+    /* The index was not whole, and the transaction has left it alone. So does the undo, unless it may have been rebuilt
+     * from the wrong rows since. */
+    if (old != NULL && old->kind == KIND_VIRTUAL) {
+        bool has_become_whole =
+            !index_is_whole(c->from_db, &c->from, index, "") && index_is_whole(a->db, &a->live, index, a->mark);
+
+        if (has_become_whole && has_triggers) {
+            conflict(
+                a, "%s: the full-text index left rows out, and may have been rebuilt since. " BY_HAND, index->name);
         }
+        return has_become_whole;
     }
+
+    /* An index that nothing keeps in step is only ever rebuilt. Any other may leave later rows out on purpose. */
+    if (objects_twin(&a->live, index) == NULL || !(has_triggers || (old != NULL && old->has_changed))) {
+        return true;
+    }
+    if ((is_new || index_is_whole(c->from_db, &c->from, index, "")) &&
+        !index_is_whole(a->db, &a->live, index, a->mark)) {
+        conflict(a, "%s", cause);
+    } else if (unindexed >= 0 && index_count_unindexed(a->db, index) >= 0) {
+        attempt_expect(a, cause, UNINDEXED_SQL " <= %lld", index->content, index->name, (long long)unindexed);
+    }
+    return true;
 }
 
 /* Notes in temp.dust_sequences the least value that each sequence must have after the undo. */
@@ -378,16 +395,20 @@ static void write_all(struct attempt *a)
     const struct changeset *c = a->set;
     struct db_objects now = foresee_objects(a);
     struct table_undo *tables = attempt_alloc(a, c->n_tables * sizeof *tables);
+    bool *is_rebuilt = attempt_alloc(a, now.n * sizeof(bool));
     struct violations violations;
 
     if (a->rv != DUST_OK) {
         return;
     }
 
-    /* These three look at the database before anything has changed. */
+    /* These look at the database before anything has changed. */
     violations_before(&violations, a, &now);
     note_sequences(a, &now);
     check_unwritten(a);
+    for (size_t i = 0; i < now.n; i++) {
+        is_rebuilt[i] = is_affected(a, &now, &now.at[i]) && plan_rebuild(a, &now.at[i]);
+    }
 
     /* The triggers go first, so that none fires. Rows are checked and taken out while their tables still exist. */
     drop_objects(a, KIND_INDEX, KIND_TRIGGER);
@@ -402,7 +423,12 @@ static void write_all(struct attempt *a)
 
     /* The triggers come back only when all rows are in place. */
     create_objects(a, KIND_INDEX, KIND_TRIGGER);
-    rebuild_indexes(a, &now);
+    for (size_t i = 0; i < now.n; i++) {
+        if (is_rebuilt[i]) {
+            a->outcome->rebuilt++;
+            attempt_insert(a, now.at[i].name, REBUILD_SQL, now.at[i].name, now.at[i].name);
+        }
+    }
     raise_sequences(a);
     set_pragmas(a);
     violations_after(&violations);

@@ -353,6 +353,25 @@ static void check_keys_are_free(const struct table_undo *w)
     }
 }
 
+/* Returns a condition: a virtual table may refer to the staged row by its rowid. Where only the application knows, that
+ * holds if the undo writes a full-text row with the same one. */
+static const char *is_referred_to(const struct table_undo *w)
+{
+    struct attempt *a = w->attempt;
+    const char *condition = w->table->stored->rowid_use == ROWIDS_USED ? "1" : "0";
+
+    /* After a conflict, the full-text rows may not have been staged. */
+    for (size_t i = 0; a->outcome->n_conflicts == 0 && i < a->set->n_tables; i++) {
+        const struct changed_table *t = &a->set->tables[i];
+
+        if (object_is_fts_content(t->stored)) {
+            condition =
+                attempt_text(a, "%s OR s.id IN (SELECT c0 FROM temp.dust_old_%u)", condition, staging_number(a, t));
+        }
+    }
+    return condition;
+}
+
 /* Gives each row that is to come back a rowid that is free. */
 static void choose_rowids(const struct table_undo *w)
 {
@@ -366,6 +385,13 @@ static void choose_rowids(const struct table_undo *w)
         " AND (EXISTS (SELECT 1 FROM %s t WHERE t.%s = s.id) OR s.id IN (SELECT w.id FROM %s w JOIN %s o "
         "USING(n) WHERE o.id IS NULL))",
         w->name, rowid, w->now_rows, old);
+
+    if (w->table->stored->rowid_use != ROWIDS_UNUSED) {
+        attempt_run(a,
+            "UPDATE %s AS s SET state = 'another row has taken its rowid since, which a virtual table may refer to' "
+            "WHERE %s AND (%s)",
+            old, is_taken, is_referred_to(w));
+    }
 
     /* The command knows from the log that a transaction is undone already. A script that runs twice has only the
      * rows. */

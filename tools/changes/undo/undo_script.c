@@ -87,7 +87,7 @@ static void expect_same_trigger_order(struct attempt *a)
 }
 
 /* Adds checks that the script's connection has the settings that the statements rely on. A temporary table with the
- * name of one in the database would get its triggers and indexes. */
+ * name of one in the database could be written in its place. */
 static void expect_plain_connection(struct attempt *a)
 {
     attempt_expect(a, "foreign keys could not be turned off. Run the script outside a transaction",
@@ -96,7 +96,7 @@ static void expect_plain_connection(struct attempt *a)
         "NOT (SELECT * FROM pragma_ignore_check_constraints)");
     attempt_expect(a, "a temporary trigger or table is in the way. Run the script on a new connection",
         "NOT EXISTS (SELECT 1 FROM temp.sqlite_master WHERE type = 'trigger' OR lower(name) IN "
-        "(SELECT lower(name) FROM main.sqlite_master))");
+        "(SELECT lower(name) FROM main.sqlite_master EXCEPT SELECT 'dust_checks'))");
     attempt_expect(a, "the database has another encoding", "hex('a') = %Q",
         a->live.encoding == SQLITE_UTF8      ? "61"
         : a->live.encoding == SQLITE_UTF16LE ? "6100"

@@ -49,7 +49,7 @@ static bool is_mismatched(sqlite3 *db, const char *table)
  * rowid, and otherwise by the rowid. */
 static void append_row_name(sqlite3_str *out, const struct db_table *d, int encoding)
 {
-    const char *rowid = db_table_rowid_name(d);
+    const char *rowid = db_table_rowid_name(d, true);
 
     if (!db_table_has_separate_key(d) || rowid == NULL) {
         sqlite3_str_appendall(out, "coalesce(' rowid=' || f.rowid, '')");
