@@ -97,6 +97,8 @@ class Twin(Connection):
         if seen.rolled_back and self.has_something_to_undo():
             self.sql("BEGIN")
             self.sql("ROLLBACK")
+        if arguments[:1] == ["RELEASE s"] and not seen.autocommit and not self.is_in_transaction():
+            self.sql("SAVEPOINT s")  # after an I/O error SQLite rolls back, but keeps the savepoint
 
     def follow(self, name, arguments, seen):
         """Makes the call that has given the program `seen`. Returns its own answer if that differs."""
