@@ -240,8 +240,9 @@ static const struct store_check {
     {FINDING_ADVICE, CHECK_FILES_UNFLUSHED,
         "SELECT member, printf('These files have changed in a way that commits do not wait for: %s', " SKIPPED(
             "kind = 4 AND " OF_HOLDER),
-        "That is a mapping without msync, or a write from outside `dust run`. dust has stored them since, but a "
-        "failover can lose their last changes, as a power cut can. Let the program flush them. To see the lag:",
+        "That is a mapping without msync, or a write from outside `dust run`, through a hard link or with O_TMPFILE. "
+        "dust has stored them since, but a failover can lose their last changes, as a power cut can. Let the program "
+        "flush them. To see the lag:",
         "status"},
     {FINDING_ADVICE, CHECK_FILES_SET_ASIDE,
         "SELECT id, printf('Member %d at %s has set aside files, such as %s', id, address, set_aside) FROM " OTHERS

@@ -8,35 +8,105 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
+#include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/clock.h"
 
 #define MOUNTS "/proc/self/mounts"
-#define LISTING_MS 1000U
-#define LISTING_REST_MS 3U /* more for each entry */
+#define COMPARISON_MS 10000U /* from one beginning to the next, at least */
+#define EARLY_COMPARISON_MS 1000U
+#define SLICE_US 4000U
+#define SLICE_SHARE 50U /* the slices take one part in so many of the time */
+#define REREAD_MS 10U   /* for each file, besides its bytes */
 #define MOUNTS_MS 1000U
 #define MAPPINGS_MS 10000U
 #define RETRY_MS 5000U
 #define RETRY_REST_MS 10U /* more for each path */
 
-static void list_everything(struct sync *s, struct capture *c)
+/* SQLite and LMDB keep their locks in mapped files, whose content means nothing after a crash. */
+static bool is_table_of_locks(const char *path)
 {
-    for (unsigned i = 0; i < s->n_directories; i++) {
-        watcher_mark(s, &c->watcher, s->directories[i].key, CHANGE_BELOW);
+    return fnmatch("*-shm", path, 0) == 0 || fnmatch("*-lock", path, 0) == 0 || fnmatch("*/lock.mdb", path, 0) == 0;
+}
+
+/* ---- the comparison ---- */
+
+/* Returns whether a file with a provisional fingerprint may be read now, and if so counts its cost. Time that was not
+ * used for that can be saved up for one period. */
+static bool may_reread(struct blind_spots *b, const struct stat *st)
+{
+    uint64_t now_ms = clock_ms();
+
+    if (b->next_reread_ms > now_ms) {
+        return false;
+    }
+    if (b->next_reread_ms + COMPARISON_MS < now_ms) {
+        b->next_reread_ms = now_ms - COMPARISON_MS;
+    }
+    b->next_reread_ms += REREAD_MS + (uint64_t)(st->st_size / VERIFY_BYTES_PER_MS);
+    return true;
+}
+
+/* Has the file at the cursor verified between cuts, unless `recorded` proves that it is unchanged. Only a regular file
+ * can change without an event. */
+static void compare_file(struct sync *s, struct blind_spots *b, struct capture *c, int64_t recorded)
+{
+    struct location at;
+    int64_t present;
+
+    if (skipped_is_unreadable(s, b->cursor) || !paths_locate(s, b->cursor, &at)) {
+        return;
+    }
+    close(at.parent);
+    present = fingerprint_of(&at.st);
+    if (recorded == present || !S_ISREG(at.st.st_mode) || (is_table_of_locks(at.key) && at.st.st_nlink == 1)) {
+        return;
+    }
+    if (large_files_find(&c->large, at.key) != NULL || skipped_is_frozen(s, at.key, present)) {
+        return;
+    }
+    if (!fingerprint_matches(recorded, &at.st) && (b->is_last || at.st.st_size > SYNC_FILE_MAX)) {
+        watcher_mark(s, &c->watcher, at.key, CHANGE_DUE);
+    } else if (!fingerprint_matches(recorded, &at.st) || may_reread(b, &at.st)) {
+        large_files_note(s, &c->large, &at, LARGE_UNVERIFIED);
     }
 }
 
-/* Has all directories listed again if a write may have gone through a hard link that no longer exists. Most names that
- * come and go are temporary files, so the more entries there are, the rarer this is. A listing would restart the pass
- * over an unstored file. */
+/* Moves the cursor to the next record, and compares that. Returns false, with an empty cursor, after the last. */
+static bool compare_next(struct sync *s, struct blind_spots *b, struct capture *c)
+{
+    sqlite3_stmt *row = sql_query(&s->manifest,
+        "SELECT path, fingerprint FROM record WHERE path > ? AND NOT is_gone ORDER BY path", "k", b->cursor);
+    int64_t recorded = row != NULL ? sqlite3_column_int64(row, 1) : FINGERPRINT_NONE;
+
+    snprintf(b->cursor, sizeof b->cursor, "%s", row != NULL ? sql_text(row, 0) : "");
+    sqlite3_reset(row);
+    compare_file(s, b, c, recorded);
+    skipped_catch(s, b->cursor, SKIP_UNREADABLE);
+    return row != NULL;
+}
+
+/* Does a slice of the comparison if one is due, or a whole one when the program has ended. It begins early if a write
+ * may have gone through a hard link that no longer exists. */
 static void look_for_missed_writes(struct sync *s, struct blind_spots *b, struct capture *c, bool is_last)
 {
-    if (!c->may_have_missed || large_files_have_chunks(&c->large) || (!is_last && clock_ms() < b->next_listing_ms)) {
+    uint64_t began_us = clock_us(), period_ms = c->may_have_missed ? EARLY_COMPARISON_MS : COMPARISON_MS;
+    bool is_due = b->cursor[0] != '\0' || clock_ms() >= b->compared_ms + period_ms;
+
+    if (b->is_last || (!is_last && (!is_due || began_us < b->next_slice_us))) {
         return;
     }
-    c->may_have_missed = false;
-    b->next_listing_ms = clock_ms() + LISTING_MS + LISTING_REST_MS * (uint64_t)s->stored.n_entries;
-    list_everything(s, c);
+    if (b->cursor[0] == '\0' || is_last) {
+        b->cursor[0] = '\0';
+        b->compared_ms = clock_ms();
+        b->is_last = is_last;
+        c->may_have_missed = false;
+    }
+    while (compare_next(s, b, c) && (is_last || clock_us() - began_us < SLICE_US)) {
+        sync_keep_alive(s);
+    }
+    b->is_last = is_last && sync_ok(s); /* after a failure it is repeated */
+    b->next_slice_us = began_us + SLICE_SHARE * (clock_us() - began_us);
 }
 
 /* ---- mounts ---- */
@@ -75,7 +145,9 @@ static void look_at_mounts(struct sync *s, struct blind_spots *b, struct capture
     hash = hash_of_mounts(s);
     if (hash != b->mounts_hash) {
         b->mounts_hash = hash;
-        list_everything(s, c);
+        for (unsigned i = 0; i < s->n_directories; i++) {
+            watcher_mark(s, &c->watcher, s->directories[i].key, CHANGE_BELOW);
+        }
     }
 }
 
@@ -85,12 +157,6 @@ struct mapping_look {
     struct sync *sync;
     struct capture *capture;
 };
-
-/* SQLite and LMDB keep their locks in mapped files, whose content means nothing after a crash. */
-static bool is_table_of_locks(const char *path)
-{
-    return fnmatch("*-shm", path, 0) == 0 || fnmatch("*-lock", path, 0) == 0 || fnmatch("*/lock.mdb", path, 0) == 0;
-}
 
 /* Schedules a mapped file to be compared with the manifest, because stores into a mapping cause no event. A program
  * that flushes its mapping says itself when the file is to be stored. */
@@ -125,7 +191,7 @@ static void retry_path(struct sync *s, const char *key, void *watcher)
 
 void blind_spots_open(struct sync *s, struct blind_spots *b)
 {
-    *b = (struct blind_spots){.mounts = open(MOUNTS, O_RDONLY | O_CLOEXEC)};
+    *b = (struct blind_spots){.mounts = open(MOUNTS, O_RDONLY | O_CLOEXEC), .compared_ms = clock_ms()};
     b->mounts_hash = hash_of_mounts(s);
     b->next_mappings_ms = clock_ms() + MAPPINGS_MS;
     b->next_retry_ms = clock_ms() + RETRY_MS;
@@ -139,7 +205,7 @@ void blind_spots_close(struct blind_spots *b)
     b->mounts = -1;
 }
 
-/* Runs each search for unreported changes that is due: for writes through hard links, new mounts, mapped files, and
+/* Runs each search for unreported changes that is due: for missed writes, new mounts, mapped files, and
  * paths that could not be read. */
 void blind_spots_look(struct sync *s, struct blind_spots *b, struct capture *c, bool is_last)
 {

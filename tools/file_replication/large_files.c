@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "tools/file_replication/chunks.h"
@@ -14,7 +15,6 @@
 #define SLICE_BYTES (1 << 20)
 #define QUIET_MS 1000U
 #define OVERDUE_MS 30000U
-#define VERIFY_BYTES_PER_MS 10000 /* so that verifying takes about a hundredth of the time */
 
 struct large_file *large_files_find(const struct large_files *all, const char *key)
 {
@@ -119,6 +119,7 @@ static bool read_slice(struct sync *s, struct large_file *f, const struct locati
         file_entry_clear(&f->entry);
         file_entry_set_status(&f->entry, &at->st);
         f->st = at->st;
+        f->began_s = time(NULL);
         f->has_changed = false;
         f->has_chunks = f->kind == LARGE_UNSTORED;
     }
@@ -160,12 +161,15 @@ static void end_unverified_pass(struct sync *s, struct large_files *all, struct 
         watcher_mark(s, w, f->key, CHANGE_DUE | CHANGE_UNSEEN);
         f->is_ready = true;
     } else if (is_at_rest && file_entry_is_equal(&known.entry, &f->entry)) {
-        manifest_put(s, at, &known.entry, fingerprint_of(&at->st), false);
+        manifest_put(s, at, &known.entry, fingerprint_as_read(&at->st, f->began_s * NS_PER_S), false);
         large_files_forget(all, at->key);
     } else if (is_at_rest || is_finishing) {
         f->is_ready = true; /* its time has changed, or another pass would not end either */
     } else {
-        /* The file has changed during the pass, which therefore proves nothing about its end. */
+        /* The file has changed since the last cut, so the pass proves nothing about its end. No event may have told. */
+        if (!f->has_changed) {
+            watcher_mark(s, w, f->key, CHANGE_UNSEEN);
+        }
         f->next_pass_ms = clock_ms() + QUIET_MS + (uint64_t)(f->entry.size / VERIFY_BYTES_PER_MS);
         file_entry_clear(&f->entry);
     }

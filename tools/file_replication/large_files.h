@@ -1,7 +1,8 @@
 /* large_files - the files that are read between cuts, a slice at a time, so that no commit waits for them.
  *
  * An *unstored* file is over --files-max, and has never been stored or flushed. Its chunks go ahead, and the store's table `unstored`
- * names it meanwhile. For an *unverified* one, a cut has relied on what is known of its writers (reading.h).
+ * names it meanwhile. For an *unverified* one, a cut has relied on what is known of its writers (reading.h), or
+ * a write may have had no event (blind_spots.h).
  *
  *   waiting ──▶ a pass from its beginning to its end
  *   an unstored file's pass ──it has not changed meanwhile, or cannot wait──▶ ready ──a cut──▶ stored
@@ -18,6 +19,7 @@
 #include "tools/file_replication/watcher.h"
 
 #define REREAD_BYTES_PER_MS 100000 /* reading a file again takes about a tenth of a rest at this rate */
+#define VERIFY_BYTES_PER_MS 10000  /* so that verifying takes about a hundredth of the time */
 
 enum large_kind { LARGE_UNSTORED, LARGE_UNVERIFIED };
 
@@ -29,6 +31,7 @@ struct large_file {
     bool has_chunks;            /* that no entry refers to yet */
     struct file_entry entry;    /* as far as the pass has come */
     struct stat st;             /* when it began */
+    int64_t began_s;            /* by the wall clock */
     struct stat noted;          /* at its last change */
     uint64_t since_ms, changed_ms, next_pass_ms;
     char key[];

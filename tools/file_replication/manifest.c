@@ -11,7 +11,8 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
 
-#define DIRECTORY_FIELDS 4U /* of a fingerprint: the inode, the mode, the owner and the group */
+#define WRITEBACK_NS (60 * NS_PER_S) /* by default, the kernel writes a dirty page back within 35 s */
+#define DIRECTORY_FIELDS 4U          /* of a fingerprint: the inode, the mode, the owner and the group */
 #define MIXER UINT64_C(0x9e3779b97f4a7c15)
 
 /* The record of a file that is gone keeps its content while it is dirty, in case the file was only renamed. */
@@ -258,6 +259,18 @@ int64_t fingerprint_of(const struct stat *st)
     return (int64_t)(hash | 1);
 }
 
+int64_t fingerprint_as_read(const struct stat *st, int64_t read_ns)
+{
+    bool is_provisional = S_ISREG(st->st_mode) && nanoseconds_of(st->st_ctim) > read_ns - WRITEBACK_NS;
+
+    return fingerprint_of(st) - is_provisional;
+}
+
+bool fingerprint_matches(int64_t recorded, const struct stat *st)
+{
+    return (recorded | 1) == fingerprint_of(st);
+}
+
 struct file_record manifest_get(struct sync *s, const char *key)
 {
     sqlite3_stmt *row = sql_query(&s->manifest,
@@ -274,8 +287,8 @@ struct file_record manifest_get(struct sync *s, const char *key)
 
 bool manifest_has_fingerprint(struct sync *s, const struct location *at)
 {
-    return sql_run(&s->manifest, "SELECT fingerprint FROM record WHERE path = ? AND NOT is_gone", "k", at->key) ==
-           fingerprint_of(&at->st);
+    return fingerprint_matches(
+        sql_run(&s->manifest, "SELECT fingerprint FROM record WHERE path = ? AND NOT is_gone", "k", at->key), &at->st);
 }
 
 void manifest_put(

@@ -4,6 +4,9 @@
  * A record has the file's entry, and a *fingerprint* of its status. A file with that fingerprint has that content, and need not be
  * read. On the holder, a record is *dirty* until the store has it.
  *
+ * A fingerprint is *provisional* if the file was read soon after a change. A second write within one step of the clock keeps the
+ * file's times, and so does a store into a mapped page that the kernel has not written back yet. blind_spots.h reads it again.
+ *
  * Failure cases
  *   - It is lost, corrupt or behind: the files are read, and those that differ from the store are set aside.
  *   - The machine has lost power: the fingerprints of files that may not have been flushed are forgotten.
@@ -15,7 +18,7 @@
 
 #include "tools/file_replication/entry.h"
 
-/* In place of a fingerprint, which is odd. */
+/* In place of a fingerprint, which is odd, or one less if it is provisional. */
 #define FINGERPRINT_NONE 0       /* the file has to be read */
 #define FINGERPRINT_UNVERIFIED 2 /* the same, except for the holder that has made the record (large_files.h) */
 
@@ -43,6 +46,10 @@ void manifest_add_directory(struct sync *s, struct sync_directory *d);
 void manifest_read_boot_id(char out[BOOT_ID_SIZE]);
 
 int64_t fingerprint_of(const struct stat *st);
+
+/* For content that was read no earlier than `read_ns`. It may be provisional. The second function accepts that too. */
+int64_t fingerprint_as_read(const struct stat *st, int64_t read_ns);
+bool fingerprint_matches(int64_t recorded, const struct stat *st);
 
 struct file_record manifest_get(struct sync *s, const char *key);
 bool manifest_has_fingerprint(struct sync *s, const struct location *at);

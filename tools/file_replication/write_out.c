@@ -357,7 +357,7 @@ static struct file_entry recognise(struct sync *s, struct location *at, const st
     bool may_be_either =
         !S_ISREG(at->st.st_mode) || at->st.st_size == known.entry.size || at->st.st_size == wanted->size;
 
-    if (known.fingerprint == fingerprint_of(&at->st)) {
+    if (fingerprint_matches(known.fingerprint, &at->st)) {
         return known.entry;
     }
     if (may_be_either) {
