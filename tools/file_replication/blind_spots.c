@@ -16,8 +16,8 @@
 #define COMPARISON_MS 10000U /* from one beginning to the next, at least */
 #define EARLY_COMPARISON_MS 1000U
 #define SLICE_US 4000U
-#define SLICE_SHARE 50U /* the slices take one part in so many of the time */
-#define REREAD_MS 10U   /* for each file, besides its bytes */
+#define SLICE_REST_US 200000U
+#define REREAD_MS 10U /* for each file, besides its bytes */
 #define MOUNTS_MS 1000U
 #define MAPPINGS_MS 10000U
 #define RETRY_MS 5000U
@@ -106,7 +106,7 @@ static void look_for_missed_writes(struct sync *s, struct blind_spots *b, struct
         sync_keep_alive(s);
     }
     b->is_last = is_last && sync_ok(s); /* after a failure it is repeated */
-    b->next_slice_us = began_us + SLICE_SHARE * (clock_us() - began_us);
+    b->next_slice_us = clock_us() + SLICE_REST_US;
 }
 
 /* ---- mounts ---- */
