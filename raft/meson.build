@@ -108,6 +108,7 @@ dustraft_sources = files(
   'transfer/receiver.c',
   'transfer/sender.c',
 
+  'membership/address_sign.c',
   'membership/admit.c',
   'membership/bootstrap.c',
   'membership/change.c',

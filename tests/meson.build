@@ -237,7 +237,7 @@ if get_option('b_sanitize') == 'none'
     # sim/net.c
     'nn_socket', 'nn_close', 'nn_setsockopt', 'nn_getsockopt', 'nn_bind', 'nn_connect', 'nn_shutdown', 'nn_send',
     'nn_recv', 'nn_errno', 'nn_strerror', 'nn_get_statistic', 'nn_allocmsg', 'nn_freemsg',
-    'socket_leads_to',
+    'socket_leads_to', 'address_sign_update', 'address_sign_may_be_counted',
     # sim/posix.c
     'open64', 'close', 'read', 'write', 'pread64', 'pwrite64', 'fstat64', 'stat64', 'ftruncate64', 'truncate64',
     'fallocate64', 'posix_fallocate64', 'fsync', 'fdatasync', 'fchmod', 'fcntl64', 'unlink', 'rename', 'mkdir',

@@ -380,6 +380,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     if (opt->bootstrap_expect == 0) {
         superseded_watch(&opt->self, content.n_pages > 1 || new_cluster_has_databases(path));
     }
+    opt->listens = !bootstrapping && !o->follows_single && superseded_may_be_called(&opt->self);
     rv = store_format(db->store, content.page_size, &opt->self.cluster, 0, content.n_pages, e);
     if (rv == DUST_OK) {
         rv = database_sums_open(db, &opt->self.cluster, 0, e); /* made when the marks are */

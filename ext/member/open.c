@@ -357,6 +357,7 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
             op->o.keyfile = old->keyfile;
         }
     }
+    op->o.follows_single = strcmp(op->o.bind, old->self.bind) == 0;
 
     /* DUST_EXISTS: the old member's host process may still have the address. */
     while ((rv = op->o.join != NULL ? join(op, e) : start(op, e)) == DUST_EXISTS && clock_ms() < until) {

@@ -40,6 +40,7 @@ struct start_options {
     /* Join as a voter, but do not get promoted while this process is the host. For a process that exits soon. */
     bool vote_later;
     bool is_deferred;            /* the file is missing, and is to begin as a placeholder (first_use.h) */
+    bool follows_single;         /* `bind` was the address of a member that was alone, and is replaced now */
     bool keep_variables;         /* the variables of SCOPE_KEPT change what an existing member keeps */
     uint8_t source[OPTIONS_MAX]; /* an enum option_source for each row of the table */
 };

@@ -79,6 +79,7 @@ struct node_options {
 
     /* NODE_BOOTSTRAP only. */
     uint32_t n_pages; /* in the existing database, which gets the header marker */
+    bool listens;     /* for calls of a former cluster, before it begins (membership/superseded.h) */
 };
 
 /* The values are part of the wire format (struct change_request). */

@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "raft/core/state.h"
+#include "raft/membership/address_sign.h"
 #include "raft/membership/clone_check.h"
 #include "raft/net/messages.h"
 
@@ -22,6 +23,18 @@ void superseded_watch(struct member *self, bool has_data)
     self->founded_on_data = has_data;
 }
 
+bool superseded_may_be_called(const struct member *self)
+{
+    const char *address = self->address[0] != '\0' ? self->address : self->bind;
+    struct address own;
+
+    /* A recovery is meant to replace the callers, and nobody knows a port that the kernel has yet to choose. */
+    if (!vid_none(&self->recovered_from) || address_parse(address, &own, NULL) != DUST_OK || own.port == 0) {
+        return false;
+    }
+    return address_sign_may_be_counted(address);
+}
+
 static bool is_from_leader(const struct wire_head *h, const struct wire_body *b)
 {
     return h->type == RAFT_IO_APPEND_ENTRIES || h->type == RAFT_IO_INSTALL_SNAPSHOT ||
@@ -30,10 +43,20 @@ static bool is_from_leader(const struct wire_head *h, const struct wire_body *b)
 
 void superseded_check(struct node *n, const struct wire_head *from, const struct wire_body *body)
 {
+    bool is_alone = n->opt.listens || (n->running && n->raft.configuration.n == 1);
     struct err e;
 
-    if (!n->running || n->self.founded == 0 || n->raft.configuration.n != 1 || from->to == 0 || from->from == 0 ||
+    if (!is_alone || n->self.founded == 0 || from->to == 0 || from->from == 0 ||
         wall_clock_s() > n->self.founded + JUST_BEGUN_S || (n->self.founded_on_data && !is_from_leader(from, body))) {
+        return;
+    }
+    if (n->opt.listens) {
+        err_set(&e, DUST_REFUSED,
+            "this new cluster has stopped before its first write, because another cluster counts its address as a "
+            "member's. To rejoin that one, start an empty database with join=%s (or --join). To begin a separate "
+            "cluster, stop that one or use another address than %s",
+            from->address, n->address);
+        n->events->fail(n, &e);
         return;
     }
     n->self.superseded = true;

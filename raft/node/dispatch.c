@@ -278,6 +278,11 @@ static bool shows_it_hears(const struct node *n, const struct wire_head *h, cons
 /* Decides whether a message is passed on, and notes what it shows about its sender. */
 static bool admit(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
+    if (n->opt.listens) { /* there is no cluster yet, and a process that joins asks again */
+        superseded_check(n, h, b);
+        return false;
+    }
+
     /* A process that joins has no identity to check yet. */
     if (h->type == WIRE_NOTE &&
         (b->note.kind == RPC_JOIN || b->note.kind == RPC_JOIN_REPLY || b->note.kind == RPC_PROBE_REPLY)) {
@@ -367,6 +372,9 @@ void dispatch_stale(void *ctx, void *data, size_t len)
     struct wire_body b;
 
     if (!n->stopping && !n->self.refused && wire_decode(data, len, &h, &b, NULL) == DUST_OK) {
+        if (n->opt.listens) { /* a candidate would call again only after an election timeout */
+            superseded_check(n, &h, &b);
+        }
         wire_body_free(&h, &b);
         peers_greet(n->peers, h.address);
     }

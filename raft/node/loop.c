@@ -29,12 +29,15 @@
 #include "raft/lease/lease_member.h"
 #include "raft/lease/read_lease_leader.h"
 #include "raft/lease/read_lease_member.h"
+#include "raft/membership/address_sign.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/roles.h"
+#include "raft/membership/superseded.h"
+#include "raft/node/node_impl.h"
 #include "raft/node/parts.h"
 #include "raft/node/restart.h"
 #include "raft/replication/applier.h"
@@ -60,6 +63,7 @@ struct event_loop {
     uv_timer_t tick;
     uv_prepare_t before_sleep;
     struct clock_watch clocks;
+    struct address_sign sign;
 
     /* libraft's state at the last loop_check_raft. */
     raft_term seen_term;
@@ -206,6 +210,7 @@ static void tick_instance(struct node *n)
     roles_tick(n);
     spares_tick(n);
     abandoned_tick(n);
+    address_sign_update(&n->event_loop->sign, n);
     reports_tick(n);
     named_locks_publish(n);
     clocks_tick(&n->event_loop->clocks, n->db);
@@ -230,6 +235,12 @@ static void on_tick(uv_timer_t *timer)
     n->ticks++;
     n->ticked_ms = clock_ms();
     if (n->stopping) {
+        return;
+    }
+    if (n->opt.listens) {
+        if (n->state == NODE_STARTING && n->ticks * TICK_MS >= SUPERSEDED_LISTEN_MS) {
+            node_end_listening(n);
+        }
         return;
     }
     bootstrap_tick(n);
@@ -289,6 +300,7 @@ void loop_start(struct node *n)
 
 void loop_close(struct node *n)
 {
+    address_sign_release(&n->event_loop->sign);
     node_close_handle((uv_handle_t *)&n->event_loop->tick);
     node_close_handle((uv_handle_t *)&n->event_loop->before_sleep);
 }

@@ -235,6 +235,40 @@ static void shut_down(struct node *n)
     }
 }
 
+/* The last step of a start that is no join. */
+static int begin_member(struct node *n, struct err *e)
+{
+    int rv;
+
+    if (n->opt.mode == NODE_BOOTSTRAP) {
+        /* In this order: cut short after any step, ext/member/resume.c finishes it. */
+        rv = member_save(n->db->dir, &n->self, e);
+        if (rv == DUST_OK) {
+            rv = database_begin(n->db, &n->self.cluster, n->opt.n_pages, e);
+        }
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    rv = node_begin_raft(n, e);
+    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch &&
+        !n->forming) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
+        node_set_up(n);
+    }
+    return rv;
+}
+
+void node_end_listening(struct node *n)
+{
+    struct err e;
+
+    n->opt.listens = false;
+    if (begin_member(n, &e) != DUST_OK) {
+        node_fail(n, &e);
+        shut_down(n);
+    }
+}
+
 static int start_on_loop(struct node *n, struct err *e)
 {
     struct peers_options po = {.bind = n->self.bind,
@@ -299,22 +333,7 @@ static int start_on_loop(struct node *n, struct err *e)
         join_start(n);
         return DUST_OK;
     }
-    if (n->opt.mode == NODE_BOOTSTRAP) {
-        /* In this order: cut short after any step, ext/member/resume.c finishes it. */
-        rv = member_save(n->db->dir, &n->self, e);
-        if (rv == DUST_OK) {
-            rv = database_begin(n->db, &n->self.cluster, n->opt.n_pages, e);
-        }
-        if (rv != DUST_OK) {
-            return rv;
-        }
-    }
-    rv = node_begin_raft(n, e);
-    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch &&
-        !n->forming) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
-        node_set_up(n);
-    }
-    return rv;
+    return n->opt.listens ? DUST_OK : begin_member(n, e);
 }
 
 static void run_loop(struct node *n)

@@ -8,6 +8,9 @@
 /* Allocate the state of the event loop thread. NULL: out of memory. */
 struct node_thread *node_thread_new(void);
 
+/* No former cluster has called (membership/superseded.h): begin the new one. */
+void node_end_listening(struct node *n);
+
 /* Load the log and start a libraft instance. */
 int node_begin_raft(struct node *n, struct err *e);
 

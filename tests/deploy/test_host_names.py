@@ -309,3 +309,13 @@ def test_a_member_is_named_by_its_address_or_host(site, key):
         assert f"Member {b} " in site.run("demote", site.path("a"), name)
     assert f"Member {d} " in site.run("remove", "third:40002", site.path("a"))
     assert site.sql("a", "SELECT dust_remove('127.0.1.3')") == [[c]]
+
+
+def test_a_wiped_first_member_is_refused_at_an_address_that_is_not_loopback(site, key):
+    site.ip("add", "10.9.0.1")
+    site.start("a", "--bind", "10.9.0.1:4001", *key)
+    site.start("b", "--bind", "10.9.0.1:4002", "--join", "10.9.0.1:4001", *key)
+    site.sql("b", "CREATE TABLE t(x)")
+    site.kill("a")
+    assert "join=10.9.0.1:4002" in site.run("start", site.path("new"), "--bind", "10.9.0.1:4001", *key, code=1)
+    assert not os.path.exists(site.path("new") + "-dust")

@@ -2,11 +2,13 @@
 import os
 import shutil
 import signal
+import socket
+import subprocess
 
 import pytest
 
 import tool
-from cluster import SLOW, address, copy_folder, wait_until
+from cluster import LIB, SHELL, SLOW, address, child_env, copy_folder, wait_until
 
 
 class Three:
@@ -217,6 +219,70 @@ def test_a_wiped_first_member_stops_and_says_how_to_rejoin(three):
     three.start(0, join=three.addresses[1:]).ready()
     three.wait_for_voters()
     three.all_write()
+
+
+def listens(own):
+    host, port = own.split(":")
+    with socket.socket() as s:
+        return s.connect_ex((host, int(port))) == 0
+
+
+def first_start(way, path, own, key):
+    """A command that begins a cluster, and writes to it if it can."""
+    write, flags = "CREATE TABLE lost(x)", ["--bind", own, *key]
+    uri = f"file:{path}?vfs=dust&bind={own}" + "".join("&keyfile=" + file for file in key[1:])
+    return {"extension": [SHELL, "-bail", ":memory:", ".log stderr", ".load " + LIB, ".open " + uri, write,
+                          "SELECT dust_id()"],
+            "start": [tool.DUST, "start", path, *flags],
+            "serve": [tool.DUST, "serve", path, *flags],
+            "run": [tool.DUST, "run", "--db", path, *flags, "--", SHELL, "-bail", path, write]}[way]
+
+
+@pytest.mark.parametrize("three", [True, False], indirect=True)
+def test_a_wiped_first_member_is_refused_before_it_writes(three):
+    """The others have just lost their leader, and each time they are silent until the new member listens."""
+    others = [serve.p for serve in three.serves[1:]]
+    path, own = three.paths[0], three.addresses[0]
+    three.lose_disk(0)
+    for way in "extension", "start", "serve", "run":
+        for other in others:
+            other.send_signal(signal.SIGSTOP)
+        with subprocess.Popen(first_start(way, path, own, three.key), env=child_env(), text=True,
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as p:
+            try:
+                wait_until("it listens", lambda: p.poll() is not None or listens(own))
+                with pytest.raises(subprocess.TimeoutExpired):
+                    p.wait(0.5)
+            finally:
+                for other in others:
+                    other.send_signal(signal.SIGCONT)
+            said = p.communicate(timeout=60 * SLOW)[0]
+        assert p.returncode != 0 and not os.path.exists(path + "-dust/member"), (way, said)
+        assert "before its first write" in said and "join=" in said, (way, said)
+    three.start(0, join=three.addresses[1:]).ready()
+    three.wait_for_voters()
+    three.all_write()
+
+
+def test_a_first_start_that_is_killed_while_it_listens_keeps_its_data_and_listens_again(box):
+    a, b, c = box.cluster(3)
+    a.kill9()
+    b.one("SELECT dust_id()")
+    path = box.path("seed.db")
+    subprocess.run([SHELL, path, "CREATE TABLE t AS SELECT 'seed' AS x"], check=True)
+    for member in b, c:
+        os.kill(member.pid, signal.SIGSTOP)
+    try:
+        first = tool.Serve(path, "--bind", a.address)
+        wait_until("it listens", lambda: listens(a.address))
+        first.end(signal.SIGKILL)
+    finally:
+        for member in b, c:
+            os.kill(member.pid, signal.SIGCONT)
+    b.sql("CREATE TABLE t(x)")  # data yields only to a leader
+    assert "before its first write" in tool.run("start", path, "--bind", a.address, code=None)
+    tool.run("start", path, "--bind", address())
+    assert rows(path) == ["seed"]
 
 
 def test_serve_logs_only_the_reason_when_its_member_has_failed(three):

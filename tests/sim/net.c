@@ -284,6 +284,8 @@ int __wrap_nn_errno(void);
 const char *__wrap_nn_strerror(int error);
 uint64_t __wrap_nn_get_statistic(int s, int statistic);
 bool __wrap_socket_leads_to(const char *address);
+void __wrap_address_sign_update(void *sign, const void *node);
+bool __wrap_address_sign_may_be_counted(const char *address);
 void *__wrap_nn_allocmsg(size_t size, int type);
 int __wrap_nn_freemsg(void *msg);
 
@@ -313,6 +315,18 @@ uint64_t __wrap_nn_get_statistic(int s, int statistic)
         leases_disconnected(sockets[s].to);
     }
     return sockets[s].connected || sockets[s].believed;
+}
+
+/* The simulated machines share no kernel, so they cannot see each other's locks. A first start always listens. */
+void __wrap_address_sign_update(void *sign, const void *node)
+{
+    (void)sign, (void)node;
+}
+
+bool __wrap_address_sign_may_be_counted(const char *address)
+{
+    (void)address;
+    return true;
 }
 
 bool __wrap_socket_leads_to(const char *address)
