@@ -28,6 +28,11 @@ static bool is_set_by_variable(const struct flag *flag)
     return flag->variable != NULL && !typed_is_blank(getenv(flag->variable));
 }
 
+static bool is_given(const struct request *r, const struct flag *flag)
+{
+    return !typed_is_blank(r->given[flag_number(flag)]) || is_set_by_variable(flag);
+}
+
 /* ---- the lines ---- */
 
 static bool is_relative_path(const struct flag *flag, const char *value)
@@ -90,6 +95,26 @@ static int take_lines(struct request *r, take_value_fn take)
         }
     }
     return rv;
+}
+
+/* A full disk or a template can leave a file without flags. Refuses it if the program would then run without a member.
+ * Returns an exit code. */
+static int check_has_flags(const struct request *r)
+{
+    const struct flag *db = flag_of(r->command, "--db"), *data = flag_of(r->command, "--data");
+
+    for (unsigned i = 0; i < config.n; i++) {
+        if (config.lines[i].name != NULL) {
+            return EXIT_OK;
+        }
+    }
+    if (r->command->id == COMMAND_RUN && !is_given(r, db) && !is_given(r, data)) {
+        return complain(EXIT_USAGE, "%s has no flags, so nothing would be replicated. Put them back", path);
+    }
+    if (command_is_among(r->command, "run serve")) {
+        log_warning("%s has no flags. Put them back, or leave out --config", path);
+    }
+    return EXIT_OK;
 }
 
 /* ---- the member ---- */
@@ -195,6 +220,7 @@ int config_flags_apply(struct request *r, take_value_fn take)
         return complain(EXIT_USAGE, "%s", e.text);
     }
     r->config_path = path;
-    rv = take_lines(r, take);
+    rv = check_has_flags(r);
+    rv = rv == EXIT_OK ? take_lines(r, take) : rv;
     return rv == EXIT_OK && lacks_member(r) ? add_member(r) : rv;
 }
