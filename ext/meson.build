@@ -35,6 +35,7 @@ dustext_sources = files(
   'member/replaced.c',
   'member/restoring.c',
   'member/resume.c',
+  'member/stayed_plain.c',
 
   'conn/adopt.c',
   'conn/attached.c',

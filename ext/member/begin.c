@@ -554,7 +554,7 @@ int begin_joined(
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = environment_check_join(path, o, e);
+    rv = environment_check_join(lib, path, o, e);
     rv = rv == DUST_OK ? open_database(db, o, opt->bootstrap_expect != 0, &content, e) : rv;
     rv = rv == DUST_OK ? check_content(db, &content, opt, e) : rv;
     rv = rv == DUST_OK ? root_load(path, root, e) : rv;

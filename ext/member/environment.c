@@ -12,6 +12,7 @@
 #include "ext/member/opener.h"
 #include "ext/member/option_table.h"
 #include "ext/member/registry.h"
+#include "ext/member/stayed_plain.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/key.h"
 #include "raft/identity/label.h"
@@ -22,7 +23,10 @@
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/similar.h"
 #include "vfs/util/typed.h"
+
+#define TYPO_EDITS 2 /* two letters that have changed places */
 
 static const char *variable(const char *name)
 {
@@ -31,9 +35,47 @@ static const char *variable(const char *name)
     return typed_is_blank(value) ? NULL : value;
 }
 
-/* A program may open a database for each request, so each kind of warning is logged once in a process. */
-static void warn_once(struct sqlite_lib *lib, atomic_bool *done, const char *path, const char *why)
+/* Tells of a file that stays plain, unless that is left to the command or to the library of `dust run`. */
+static void note_plain(const char *path, const char *why, bool is_typo)
 {
+    if (&dust_opener == NULL && variable("LIBDUST_RUN_COMMAND") == NULL) {
+        stayed_plain_note(path, why, variable("DUST_DB"), variable("DUST_BIND"), is_typo);
+    }
+}
+
+/* Logs a doubt about a new member. A program also gets it on stderr, since few show SQLite's log. */
+static void warn_aloud(struct sqlite_lib *lib, const struct err *doubt)
+{
+    sqlite_api_logf(lib, SQLITE_WARNING, "%s", doubt->text);
+    if (&dust_opener == NULL) {
+        (void)dprintf(STDERR_FILENO, "dust: %s\n", doubt->text);
+    }
+}
+
+/* Is there an unknown variable whose name is nearly `known`? Then *e says so. */
+static bool has_misspelling_of(const char *known, struct err *e)
+{
+    char name[OPTION_NAME_MAX];
+
+    for (char **entry = environ; entry != NULL && *entry != NULL; entry++) {
+        snprintf(name, sizeof name, "%.*s", (int)strcspn(*entry, "="), *entry);
+        if (similar_edits(name, known) <= TYPO_EDITS && misspelled_variable(*entry, e)) {
+            err_set(e, DUST_MISUSE, "%s is not set, and dust does not know %s. Check the spelling", known, name);
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool resembles_name(void *name, const char *pattern)
+{
+    return similar_edits(name, patterns_file_name(pattern)) <= TYPO_EDITS;
+}
+
+/* A program may open a database for each request, so each kind of warning is logged once in a process. */
+static void warn_once(struct sqlite_lib *lib, atomic_bool *done, const char *path, const char *why, bool is_typo)
+{
+    note_plain(path, why, is_typo);
     if (!atomic_exchange(done, true)) {
         sqlite_api_logf(lib, SQLITE_WARNING, "not replicated, because %s: %s", why, path);
     }
@@ -124,19 +166,26 @@ static int read_for_new_member(struct sqlite_lib *lib, const char *path, struct 
 {
     static atomic_bool no_pattern, unused, elsewhere, no_bind;
     const char *list = variable("DUST_DB"), *bind = variable("DUST_BIND"), *join = variable("DUST_JOIN");
+    struct err typo;
     int rv;
 
     if (list == NULL) {
         if (o->bind != NULL) {
             warn_unused(lib, &unused, path, "DUST_DB is not set");
+        } else if (has_misspelling_of("DUST_DB", &typo)) {
+            warn_once(lib, &no_pattern, path, typo.text, true);
         } else if (bind != NULL || join != NULL) {
-            warn_once(lib, &no_pattern, path, "DUST_BIND and DUST_JOIN have no effect without DUST_DB");
+            warn_once(lib, &no_pattern, path, "DUST_BIND and DUST_JOIN have no effect without DUST_DB", false);
         }
         return DUST_OK;
     }
     if (!patterns_match(list, path)) {
+        bool is_typo = patterns_visit(list, resembles_name, (void *)patterns_file_name(path));
+
         if (o->bind == NULL && patterns_match_name(list, patterns_file_name(path))) {
-            warn_once(lib, &elsewhere, path, "DUST_DB matches the file's name but not its directory");
+            warn_once(lib, &elsewhere, path, "DUST_DB matches the file's name but not its directory", is_typo);
+        } else if (o->bind == NULL) {
+            note_plain(path, "DUST_DB does not match it, and the program has opened no member. Check DUST_DB", is_typo);
         }
         return DUST_OK;
     }
@@ -149,15 +198,20 @@ static int read_for_new_member(struct sqlite_lib *lib, const char *path, struct 
             path);
     }
     if (o->bind == NULL && bind == NULL) {
-        warn_once(lib, &no_bind, path, "DUST_DB has no effect without DUST_BIND");
+        warn_once(lib, &no_bind, path, "DUST_DB has no effect without DUST_BIND", true);
         return DUST_OK;
     }
+    stayed_plain_settle();
     if (has_own_address(lib, list, path, o)) {
         return DUST_OK;
     }
     rv = read_variables(list, o, e);
     if (rv == DUST_OK && o->join == NULL && getenv("DUST_JOIN") != NULL) {
         sqlite_api_logf(lib, SQLITE_WARNING, "DUST_JOIN is empty, so a new cluster is started for %s", path);
+    }
+    if (rv == DUST_OK && o->join == NULL && has_misspelling_of("DUST_JOIN", &typo)) {
+        err_add(&typo, ". Without a join, %s begins a new cluster", path);
+        warn_aloud(lib, &typo);
     }
     return rv;
 }
@@ -318,6 +372,7 @@ int environment_read_for_member(
     bool complete;
     int rv;
 
+    stayed_plain_settle();
     warn_of_misspelled_variables(lib);
 
     /* The variables for kept options apply to any member, unless DUST_DB is set and means other files. */
@@ -345,10 +400,30 @@ int environment_read_for_member(
     return rv;
 }
 
-int environment_check_join(const char *path, const struct start_options *o, struct err *e)
+/* Any file of the right name joins as the cluster's database, also one that the program uses for something else. */
+static void warn_of_leading_wildcard(struct sqlite_lib *lib, const char *path, const struct start_options *o)
+{
+    static atomic_bool done;
+    const char *list = variable("DUST_DB");
+    bool is_chosen =
+        list != NULL && !options_in_uri(o, "join") && options_given(o, "join") && patterns_match(list, path);
+    bool is_named = &dust_opener != NULL && dust_opener != OPENER_RUN; /* on the command line */
+    struct err doubt;
+
+    if (is_chosen && !is_named && patterns_match_anywhere(list) && !atomic_exchange(&done, true)) {
+        err_set(&doubt, DUST_MISUSE,
+            "a pattern in DUST_DB (--db) begins with *, so dust cannot tell whether %s is the file that is meant to "
+            "join. Begin the pattern with a directory",
+            path);
+        warn_aloud(lib, &doubt);
+    }
+}
+
+int environment_check_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct err *e)
 {
     OFF_STACK(char, other, PATH_SIZE);
 
+    warn_of_leading_wildcard(lib, path, o);
     if (o->patterns == NULL || !find_other(path, o->patterns, other)) {
         return DUST_OK;
     }

@@ -34,7 +34,8 @@ bool environment_root(const char *path, char out[PATH_SIZE]);
 int environment_read_for_member(
     struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e);
 
-/* Returns DUST_REFUSED if o->patterns also match a member of another name, to which `path` has not been added. */
-int environment_check_join(const char *path, const struct start_options *o, struct err *e);
+/* Returns DUST_REFUSED if o->patterns also match a member of another name, to which `path` has not been added. Warns
+ * if a pattern that matches in any directory has chosen the file. */
+int environment_check_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct err *e);
 
 #endif

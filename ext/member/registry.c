@@ -28,6 +28,7 @@
 #include "ext/member/leave.h"
 #include "ext/member/option_table.h"
 #include "ext/member/resume.h"
+#include "ext/member/stayed_plain.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/owning_member.h"
@@ -335,6 +336,7 @@ void registry_add(struct hosted *h, const char *address)
 {
     assert(h->first == NULL); /* added databases have a registry of their own */
     assert(h->next == NULL);
+    stayed_plain_settle();
     snprintf(h->address, sizeof h->address, "%s", address);
     pthread_mutex_lock(&registry.list);
     h->next = atomic_load(&registry.first);

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from cluster import LIB, PYTHON, SHELL, SLOW, address, child_env
-from tool import DUST, run
+from cluster import LIB, PYTHON, SHELL, SLOW, Process, address, child_env, wait_until
+from tool import DUST, Serve, run
 
 WRITER = """
 #include <sqlite3.h>
@@ -57,6 +57,110 @@ def test_patterns(box, pattern):
 def test_mistakes_are_told(box, env, said, member):
     assert said in shell(box, "app.db", env)
     assert os.path.exists(box.path("app.db-dust")) == member
+
+
+def program(steps):
+    """The command of a program that loads dust. Its steps can call write(NAME), and child(STEPS) through a shell."""
+    return [PYTHON, "-c", f"""
+import os, sqlite3, subprocess, sys
+loader = sqlite3.connect(":memory:")
+loader.enable_load_extension(True)
+loader.load_extension({LIB!r})
+def write(name):
+    sqlite3.connect(name, timeout=30).executescript("CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(1)")
+def child(steps):
+    subprocess.run(["sh", "-c", '"$@"; exit $?', "sh", *sys.orig_argv[:3], steps], check=True)
+exec(sys.argv[1])""", steps]
+
+
+def stderr_of(box, env, steps="write('app.db')"):
+    p = subprocess.run(program(steps), text=True, capture_output=True, cwd=box.dir, env=child_env(env),
+                       timeout=60 * SLOW)
+    assert p.returncode == 0, p.stderr
+    return p.stderr
+
+
+ANY_PORT = {"DUST_BIND": "127.0.0.1:0"}
+
+
+@pytest.mark.parametrize("env, why", [
+    ({"DUST_DB": "ap.db", **ANY_PORT}, "does not match"),
+    ({"DUST_DB": "production.sqlite", **ANY_PORT}, "does not match"),
+    ({"DUST_DB": "ap.db"}, "does not match"),
+    ({"DUST_DB": "dtaa/app.db", **ANY_PORT}, "not its directory"),
+    ({"DUST_BD": "app.db"}, "does not know DUST_BD"),
+    ({"DUSTDB": "app.db", **ANY_PORT}, "without DUST_DB"),
+    ({"DUST_DB": "app.db", "DUST_BNID": "127.0.0.1:0"}, "without DUST_BIND")])
+def test_a_database_that_stays_plain_is_named_on_stderr(box, env, why):
+    line, = stderr_of(box, env, "write('app.db'); write('app.db'); os.fork() or sys.exit(); os.wait()").splitlines()
+    assert line.startswith(f"dust: {box.path('app.db')} is not replicated, because ") and why in line
+
+
+def test_a_server_is_told_of_a_typing_error_while_it_runs(box):
+    server = Process(box, ["env", "--chdir", box.dir, "DUST_DB=ap.db", "DUST_BIND=" + address(),
+                           *program("write('cache.db'); write('app.db'); sys.stdin.read()")])
+    wait_until("it is told", lambda: server.stderr)
+    assert server.end() == 0
+    line, = server.stderr
+    assert "/app.db is not replicated" in line
+
+
+def test_a_database_is_named_if_the_variables_mean_another_member(box):
+    env = {"DUST_DB": "other.db", "DUST_BIND": address()}
+    assert stderr_of(box, env, "write('other.db')") == ""
+    assert "app.db is not replicated" in stderr_of(box, env)
+    serve = Serve(box.path("other.db")).ready()
+    try:
+        assert stderr_of(box, env) == ""  # a helper beside the member
+        assert "app.db is not replicated" in stderr_of(box, {**env, "DUST_BIND": address()})
+    finally:
+        serve.end()
+
+
+@pytest.mark.parametrize("pattern", ["data/app.db", "data/*.db", "*/data/app.db"])
+def test_a_correct_program_is_told_nothing(box, pattern):
+    os.mkdir(box.path("data"))
+    env = {"DUST_DB": pattern, "DUST_BIND": address()}
+    helper = """child("write('cache.db')")"""
+    steps = f"write('cache.db'); write('app.db'); {helper}; write('data/app.db'); write('log.db'); {helper}"
+    for _ in "first start", "restart":
+        assert stderr_of(box, env, steps) == ""
+    assert os.path.isdir(box.path("data/app.db-dust"))
+    assert stderr_of(box, {}, "write('cache.db')") == ""
+
+
+def test_a_misspelled_join_is_named_on_stderr(box):
+    said = stderr_of(box, {"DUST_DB": "app.db", "DUST_JION": address(), **ANY_PORT})
+    assert "does not know DUST_JION" in said and "begins a new cluster" in said
+
+
+@pytest.mark.parametrize("way", ["extension", "run"])
+def test_a_join_through_a_leading_wildcard_is_warned_of(box, way):
+    leader = cluster_of(box, "app.db")
+
+    def said(name, pattern):
+        os.makedirs(box.path(name), exist_ok=True)
+        env = {**joining(leader, pattern), "DUST_ROLE": "standby"}
+        if way == "extension":
+            return stderr_of(box, env, f"write('{name}/app.db')")
+        return run("run", "--", SHELL, name + "/app.db", "SELECT * FROM t", env=env, cwd=box.dir, code=None)
+
+    assert said("a", "*/a/app.db").count("begins with *") == 1
+    assert "begins with *" not in said("a", "*/a/app.db")  # it is a member now
+    assert "begins with *" not in said("b", "b/app.db")
+    assert leader.one("SELECT count(*) FROM dust_members") == 3
+
+
+@pytest.mark.parametrize("text", ["", "\n  \n", "# --db /srv/app.db\n"])
+def test_a_file_without_flags_is_refused_or_named(box, text):
+    with open(os.open(box.path("app.flags"), os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
+        f.write(text)
+    config, writer = ["--config", box.path("app.flags")], ["--", SHELL, "app.db", "CREATE TABLE t(x)"]
+    assert "app.flags has no flags" in run("run", *config, *writer, code=2, cwd=box.dir)
+    assert "app.flags has no flags" in run("serve", *config, code=2, cwd=box.dir)
+    assert not os.path.exists(box.path("app.db"))
+    said = run("run", *config, *writer, env={"DUST_DB": "app.db", "DUST_BIND": address()}, code=None, cwd=box.dir)
+    assert "app.flags has no flags" in said and os.path.isdir(box.path("app.db-dust"))
 
 
 def test_run_warns_of_a_missing_option(box):

@@ -126,6 +126,7 @@ def test_sqlite_never_writes_to_a_plain_file(site):
 @NEEDS_EXTENSION
 def test_without_the_view_only_the_systems_sqlite_can_write(site):
     m = site.start("--trap", "none")
+    m.says("dust does not see a Go or static program")
     m.commit()
     with pytest.raises(SqlError, match="CalledProcessError"):
         m.shell(f'{static_sqlite.python("debian")} -S -c "{WRITE}" own')

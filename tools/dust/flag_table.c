@@ -161,7 +161,8 @@ static const struct flag own_flags[] = {
     {"--trap", "OPENS", "run", COMMAND(TEXT, trap), .initial = "all", .variable = "DUST_TRAP",
         .help = "which opens the view looks at: all, sqlite or none",
         .more = "With `sqlite`, the program may use io_uring, but [a copy can be stale](files.md#go-and-static-programs). "
-                "With `none` there is no view, so set-user-ID helpers work, and only the system's SQLite can write."},
+                "With `none` there is no view, so set-user-ID helpers work, and only the system's SQLite can write. "
+                "dust then does not see Go and static programs."},
     {"--lock", "NAME", "run", COMMAND(TEXT, lock), .repeat = REPEAT_WARNS,
         .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
