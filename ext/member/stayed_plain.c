@@ -43,32 +43,42 @@ static bool is_described_and_in_use(void *ctx, const char *path)
            (stat(DATA_FILE(path, DATA_MEMBER), &st) == 0 && st.st_mtime > note->noted_s);
 }
 
-/* Copies the first line of /proc/PID/NAME that has `text`. Returns false if there is none. */
-static bool find_line(long pid, const char *name, const char *text, char line[PATH_SIZE])
+/* Looks for `text` in /proc/PID/NAME, whose items end with `end`. Returns the number after it, or 0 if there is none.
+ * Returns -1 without the text. */
+static long find_in_process(long pid, const char *name, char end, const char *text)
 {
-    bool is_found = false;
+    char path[64], *item = NULL;
+    size_t size = 0;
+    long number = -1;
     FILE *file;
 
-    snprintf(line, PATH_SIZE, "/proc/%ld/%s", pid, name);
-    file = fopen(line, "re");
-    while (file != NULL && !is_found && fgets(line, PATH_SIZE, file) != NULL) {
-        is_found = strstr(line, text) != NULL;
+    snprintf(path, sizeof path, "/proc/%ld/%s", pid, name);
+    file = fopen(path, "re");
+    if (file == NULL) {
+        return -1;
     }
-    if (file != NULL) {
-        fclose(file);
+    while (number < 0 && getdelim(&item, &size, end, file) > 0) {
+        const char *found = strstr(item, text);
+
+        number = found != NULL ? labs(strtol(found + strlen(text), NULL, 10)) : -1;
     }
-    return is_found;
+    free(item);
+    fclose(file);
+    return number;
 }
 
-static bool has_ancestor_with_dust(void)
+/* Has this process inherited the variables from one that has loaded dust? */
+static bool is_child_of_program(const struct plain_note *note)
 {
-    char line[PATH_SIZE];
-    long pid = getppid();
+    const char *variable = note->patterns[0] != '\0' ? "DUST_DB=" : "DUST_BIND=";
 
-    while (pid > 0 && !find_line(pid, "maps", "/libdust.", line)) {
-        pid = find_line(pid, "status", "PPid:\t", line) ? strtol(line + strlen("PPid:"), NULL, 10) : 0;
+    for (long pid = getppid(); pid > 0; pid = find_in_process(pid, "status", '\n', "PPid:")) {
+        if (find_in_process(pid, "environ", '\0', variable) >= 0 &&
+            find_in_process(pid, "maps", '\n', "/libdust.") >= 0) {
+            return true;
+        }
     }
-    return pid > 0;
+    return false;
 }
 
 __attribute__((destructor)) static void say(void)
@@ -79,7 +89,7 @@ __attribute__((destructor)) static void say(void)
         return;
     }
     if (matches_visit_members(note->patterns, REACH_PATTERNS, is_described_and_in_use, note) ||
-        (!note->is_typo && has_ancestor_with_dust())) {
+        (!note->is_typo && is_child_of_program(note))) {
         return;
     }
     if (!atomic_exchange(&is_settled, true)) {

@@ -5,8 +5,8 @@
  *   nothing noted ──a file stays plain──▶ noted ──exit, or 2 s if it looks like a typing error──▶ said
  *   any ──the process opens a member, or tries to──▶ settled: nothing is said
  *
- * Nor is anything said for a helper of a program: the member that the variables describe is in use, or an ancestor has
- * loaded dust. The command and `dust run` have messages of their own.
+ * Nor is anything said for a helper of a program: the member that the variables describe is in use, or they come from an
+ * ancestor that has loaded dust. The command and `dust run` have messages of their own.
  *
  * Failure: the process is killed first, or ends by _exit(). Then only SQLite's log has the warning. Any thread. */
 #ifndef DUST_EXT_MEMBER_STAYED_PLAIN_H

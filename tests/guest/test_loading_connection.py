@@ -46,7 +46,7 @@ def test_joins_a_cluster(box, before):
     first = box.member("first").create()
     first.sql("CREATE TABLE t(x)")
     first.sql("INSERT INTO t VALUES(0)")
-    assert load(box.path("app.db"), asking(DUST_JOIN=first.address), before) == "[(2, 2)]"
+    assert load(box.path("app.db"), asking(DUST_DB=box.path("app.db"), DUST_JOIN=first.address), before) == "[(2, 2)]"
     assert first.one("SELECT count(*) FROM t") == 2
 
 
