@@ -25,9 +25,11 @@ static int peek_at(struct dfile *f, uint32_t pgno, const uint8_t *page)
     uint64_t sum;
 
     store_base(f->store, &base);
-    return !sums_peek(&f->peek, f->db->dir, &base.id, pgno, &sum) || sum == 0 || sum == page_sum(page, f->db->page_size)
-               ? SQLITE_OK
-               : SQLITE_CORRUPT;
+    if (!sums_peek(&f->peek, f->db->dir, &base.id, pgno, &sum) || sum == 0) {
+        /* Only the sum tells a page from one that a later host has written, once page 1 has been rolled back. */
+        return store_state(f->store) == STORE_LIVE ? SQLITE_OK : SQLITE_BUSY_SNAPSHOT;
+    }
+    return sum == page_sum(page, f->db->page_size) ? SQLITE_OK : SQLITE_CORRUPT;
 }
 
 /* The host that the store is of has ended, and a later one has written app.db since: it changes page 1 first. */
