@@ -93,6 +93,7 @@ dustvfs_sources = files(
   'file/agreed.c',
   'file/binding.c',
   'file/broken.c',
+  'file/checkpoint_reader.c',
   'file/cksumvfs.c',
   'file/direct.c',
   'file/failure.c',

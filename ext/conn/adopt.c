@@ -10,6 +10,7 @@
 #include "ext/member/permission.h"
 #include "ext/util/pragma.h"
 #include "vfs/file/broken.h"
+#include "vfs/file/checkpoint_reader.h"
 #include "vfs/file/private_cache.h"
 #include "vfs/util/data_scope.h"
 
@@ -19,6 +20,14 @@ static void use_dust_journal(struct conn *c, const struct dfile *f)
 {
     if (file_uses_dust_vfs(f)) {
         c->lib->api->exec(c->db, "PRAGMA main.journal_mode=DELETE", NULL, NULL, NULL);
+    }
+}
+
+/* The switch reads the schema without waiting for the member to catch up. SQLite would answer "no such table" from it. */
+static void forget_unconfirmed_schema(struct conn *c, const struct dfile *f)
+{
+    if (f->store == NULL || !store_caught_up(f->store)) {
+        c->lib->api->exec(c->db, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
     }
 }
 
@@ -80,6 +89,7 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     api->finalize(stmt);
     if (memory) {
         use_dust_journal(c, file_of(file));
+        forget_unconfirmed_schema(c, file_of(file));
     }
     c->inside = false;
     if (!memory) {
@@ -108,6 +118,20 @@ static int refuse_at_first_read(struct conn *c, const struct err *why)
     return broken_replace(c->lib, file, why);
 }
 
+/* For a user who may only read. It stays a plain connection, which the header marker makes read-only. */
+static int stay_at_checkpoint(struct conn *c, struct err *e)
+{
+    sqlite3_file *file = NULL;
+    const char *unmet;
+    int rv = permission_check_level(c->lib, c->lib->api->db_filename(c->db, "main"), &unmet, e);
+
+    c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    if (rv == DUST_OK && checkpoint_reader_wrap(c->lib, file, unmet) != SQLITE_OK) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    return rv;
+}
+
 /* Switches a connection that was opened without dust, if its database is a member's or is to become one. */
 int adopt_if_member(struct conn *c, struct err *e)
 {
@@ -120,7 +144,7 @@ int adopt_if_member(struct conn *c, struct err *e)
         return DUST_OK;
     }
     if (permission_of(path) != PERMISSION_WRITE) {
-        return DUST_OK; /* it stays a plain connection, which the header marker makes read-only */
+        return stay_at_checkpoint(c, e);
     }
     rv = enroll_open(c, path, &h, e);
     if (rv == DUST_VERSION && data_scope_has(path) && !registry_is_member_path(path)) {

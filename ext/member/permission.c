@@ -8,6 +8,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "ext/member/kept.h"
+#include "ext/member/opener.h"
+#include "ext/member/option_table.h"
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
@@ -112,11 +115,44 @@ int permission_refuse(const char *path, struct err *e)
         path);
 }
 
-/* Finds out what a new connection may do. If it can only read the last checkpoint, this logs why, or fails if the URI
+/* Gets a connection's level from its URI, the variable or the member's kept options, in that order. */
+static enum consistency level_of(struct sqlite_lib *lib, const char *name)
+{
+    const char *text = lib->api->uri_parameter(name, "consistency");
+    OFF_STACK(char, first, FIRST_PATH_SIZE);
+    OFF_STACK(char, dir, DATA_PATH_SIZE);
+    struct start_options o;
+    bool is_added = label_exists(name) && owning_member_by_label(name, first, NULL) == DUST_OK && first[0] != '\0';
+
+    start_options_init(&o);
+    if (text != NULL) {
+        (void)option_parse(option_named("consistency"), FORM_PARAMETER, text, &o, NULL);
+    }
+    (void)kept_read(data_dir(dir, DATA_PATH_SIZE, is_added ? first : name), &o, NULL); /* this user may be shut out */
+    return o.db.consistency;
+}
+
+int permission_check_level(struct sqlite_lib *lib, const char *name, const char **unmet, struct err *e)
+{
+    enum consistency level = level_of(lib, name);
+    struct err why;
+
+    *unmet = level == CONSISTENCY_LINEARIZABLE ? "linearizable" : level == CONSISTENCY_FRESH ? "fresh" : NULL;
+
+    /* The command sets the level of each of its connections, and dust_backup() reads at that of its caller. */
+    if (*unmet == NULL || &dust_opener != NULL || registry_in_function) {
+        return DUST_OK;
+    }
+    permission_refuse(name, &why);
+    return err_set(
+        e, DUST_REFUSED, "consistency=%s: %s. To read the checkpoint, use consistency=stale", *unmet, why.text);
+}
+
+/* Finds out what a new connection may do. If it can only read the last checkpoint, this logs why, or fails if its level
  * asks for current data. */
 int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e)
 {
-    const char *level;
+    const char *unmet;
     struct err why;
 
     *out = permission_of(name);
@@ -124,11 +160,10 @@ int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission
         return DUST_OK;
     }
     ownership_follow_directory(name); /* any other connection does this once it has reached the member */
-    permission_refuse(name, &why);
-    level = lib->api->uri_parameter(name, "consistency");
-    if (level != NULL && (strcasecmp(level, "linearizable") == 0 || strcasecmp(level, "fresh") == 0)) {
-        return err_set(e, DUST_REFUSED, "consistency=%s: %s", level, why.text);
+    if (permission_check_level(lib, name, &unmet, e) != DUST_OK) {
+        return DUST_REFUSED;
     }
+    permission_refuse(name, &why);
     sqlite_api_logf(lib, SQLITE_NOTICE, "%s", why.text);
     return DUST_OK;
 }

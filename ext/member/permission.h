@@ -15,8 +15,11 @@
 /* For the database at this full path. PERMISSION_WRITE if it is no member's, or if that cannot be told. Any thread. */
 enum permission permission_of(const char *path);
 
-/* host.permission: permission_of, but it fails if the URI asks for a consistency level that the last checkpoint
- * cannot give. */
+/* For a connection that reads the last checkpoint. *unmet gets the name of its consistency level if the checkpoint cannot
+ * give that, and otherwise NULL. A program's connection is then refused with DUST_REFUSED, but none of dust's own. */
+int permission_check_level(struct sqlite_lib *lib, const char *name, const char **unmet, struct err *e);
+
+/* host.permission: permission_of, and permission_check_level if that applies. */
 int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e);
 
 /* Sets *e to the reason why a connection with PERMISSION_READ_CHECKPOINT cannot reach the member. */

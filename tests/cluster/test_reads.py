@@ -1,11 +1,12 @@
 """What a read may show at each level, and what becomes of a transaction whose outcome was unknown."""
 import contextlib
+import os
 import threading
 import time
 
 import pytest
 
-from cluster import SLOW, SqlError, plain, scaled, wait_until
+from cluster import LIB, SLOW, SqlError, hold_up_checkpoint, plain, scaled, wait_until
 from deadline import within
 
 
@@ -499,3 +500,21 @@ def test_outcome_of_others(box):
     b.sql("ROLLBACK")
     c.sql("INSERT INTO t(v) VALUES(2)")  # a fence is a transaction like any other
     box.same_files(a, b, c)
+
+
+def test_the_connection_that_loads_dust_keeps_no_old_schema(box):
+    """After a power loss and without a majority, the member cannot know whether the table was committed."""
+    a, b = box.cluster(2)
+    box.same_files(a, b)
+    reader = hold_up_checkpoint(b)
+    b.sql("CREATE TABLE later(x)")
+    b.kill9()
+    a.kill9()
+    reader.close()
+    os.truncate(b.path + "-dust/promise", 0)
+    program = box.worker("program", load=False)
+    program.open(b.path, load=LIB, timeout=0)
+    assert program.error("SELECT * FROM later").name == "SQLITE_BUSY"
+    a.restart()
+    program.sql("PRAGMA busy_timeout = 30000")
+    assert program.sql("SELECT * FROM later") == []

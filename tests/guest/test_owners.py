@@ -175,6 +175,47 @@ for name in (path, "file:%s?mode=ro" % path):
         assert os.stat(box.path(name)).st_mode & 0o077 == 0
 
 
+@pytest.mark.parametrize("level", ["fresh", "linearizable"])
+def test_a_user_who_may_only_read_asks_for_current_data(site, box, level):
+    site.create(0o644)
+    added = box.path("data/added.db")
+    site.python(OWNER, 'attempt("CREATE TABLE t AS SELECT 1 AS x", "file:%s?member=" + path)' % added)
+    read = 'print(attempt("SELECT * FROM t", "file:%s?%s"))'
+    assert site.python(STRANGER, """
+c = sqlite3.connect(":memory:")
+c.execute("ATTACH ? AS other", (path,))
+try:
+    c.execute("PRAGMA other.dust_consistency = %s")
+except sqlite3.Error as e:
+    print("last checkpoint" in str(e))
+print(attempt("PRAGMA dust_consistency = %s"), attempt("PRAGMA dust_consistency = stale"))
+""" % (level, level)) == ["True", "SQLITE_ERROR []"]
+
+    # The connection that loads dust.
+    for parameter, pragma in (("consistency=" + level, "user_version"), ("", "dust_consistency = " + level)):
+        done = site.run(STRANGER, "sqlite3", "-bail", "file:%s?%s" % (site.path, parameter),
+                        ".load %s/libdust.so" % site.bin, "PRAGMA " + pragma, "SELECT * FROM t")
+        assert done.stdout == "" and "last checkpoint" in done.stderr, done
+    assert "last checkpoint" in site.dust(STRANGER, "sql", "--consistency", level, "SELECT 1", site.path, code=1)
+
+    def only_stale_reads_work(copy):
+        for path in (site.path, added):
+            assert site.python(STRANGER, read % (path, "")) != ["[(1,)]"]
+            assert site.python(STRANGER, read % (path, "consistency=stale")) == ["[(1,)]"]
+        assert "last checkpoint" in site.dust(STRANGER, "sql", "SELECT * FROM t", site.path, code=1)
+        assert "last checkpoint" in site.dust(STRANGER, "backup", box.path(copy), site.path, code=1)
+        assert site.dust(STRANGER, "sql", "--stale", "SELECT * FROM t", site.path).split() == ["x", "1"]
+        backup = """print(len(attempt("SELECT dust_backup('%s')", "file:%s?consistency=stale")))"""
+        assert site.python(STRANGER, backup % (box.path(copy), site.path)) == ["1"]
+        site.dust(STRANGER, "status", site.path)
+
+    site.env["DUST_CONSISTENCY"] = level
+    only_stale_reads_work("first.db")
+    site.serve(OWNER)  # it keeps the level
+    del site.env["DUST_CONSISTENCY"]
+    only_stale_reads_work("second.db")
+
+
 def test_a_read_only_directory(site):
     site.create(0o644)
     os.chmod(os.path.dirname(site.path), 0o555)

@@ -4,6 +4,7 @@
 
 #include "tools/backup/backup_point.h"
 #include "tools/common/complain.h"
+#include "tools/dust/checkpoint_status.h"
 #include "tools/dust/query.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/pack_files.h"
@@ -21,7 +22,7 @@ static int open_pack(const struct request *r, const char *pack, sqlite3 **db)
         return sqlite3_open_v2(dropped, db, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix");
     }
     rc = sqlite3_open_v2(pack, db, SQLITE_OPEN_READWRITE, "dust");
-    if (rc != SQLITE_OK) {
+    if (rc != SQLITE_OK || is_checkpoint_only(*db)) {
         return rc;
     }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "vfs/file/broken.h"
+#include "vfs/file/checkpoint_reader.h"
 #include "vfs/file/file.h"
 #include "vfs/file/journals.h"
 #include "vfs/file/memjournal.h"
@@ -80,6 +81,13 @@ static int use_placeholder(struct sqlite_lib *lib, sqlite3_file *file, int flags
     return SQLITE_CANTOPEN;
 }
 
+static int open_checkpoint(struct sqlite_lib *lib, const char *name, sqlite3_file *file, int flags, int *out_flags)
+{
+    int rc = lib->base->xOpen(lib->base, name, file, flags, out_flags);
+
+    return rc == SQLITE_OK ? checkpoint_reader_wrap(lib, file, NULL) : rc; /* SQLite closes it after a failure */
+}
+
 static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags, int *out_flags)
 {
     struct sqlite_lib *lib = lib_of(vfs);
@@ -106,7 +114,10 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         if (may != PERMISSION_WRITE) {
             flags = (flags & ~(SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE)) | SQLITE_OPEN_READONLY;
         }
-        if (rv == DUST_OK && may != PERMISSION_READ_CHECKPOINT) {
+        if (rv == DUST_OK && may == PERMISSION_READ_CHECKPOINT) {
+            return open_checkpoint(lib, name, file, flags, out_flags);
+        }
+        if (rv == DUST_OK) {
             opening++;
             rv = lib->host->open(lib, path, flags, &db, &consistency, &e);
             opening--;
