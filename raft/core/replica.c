@@ -82,14 +82,6 @@ void replicas_refuse_writes(struct node *n, int code)
     }
 }
 
-void replicas_caught_up(struct node *n)
-{
-    n->is_caught_up = true;
-    FOR_EACH_REPLICA (r, n) {
-        database_caught_up(r->db);
-    }
-}
-
 void replicas_strayed(struct node *n)
 {
     n->is_caught_up = false;

@@ -70,9 +70,8 @@ bool replicas_leased_to(const struct node *n, raft_id member);
 /* Returns the writer that has held a write lock for longest. Its `grant` is 0 if no database has a writer. */
 struct turn_holder replicas_oldest_writer(const struct node *n);
 
-/* What happens to the member happens to all its databases: turn_refuse, database_caught_up and database_strayed. */
+/* What happens to the member happens to all its databases: turn_refuse and database_strayed. */
 void replicas_refuse_writes(struct node *n, int code);
-void replicas_caught_up(struct node *n);
 void replicas_strayed(struct node *n);
 
 #endif

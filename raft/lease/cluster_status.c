@@ -264,6 +264,8 @@ bool cluster_status_read_state(struct node *n, const struct lease_state *state)
     if (state->leader_ready && !state->disputed) { /* until then it does not know what was committed before its term */
         uint64_t index = state->early_index > state->commit_index ? state->early_index : state->commit_index;
 
+        divergence_offered(
+            n, &(struct history_point){state->applied_index, state->applied_version}, state->commit_index);
         read_index_leader_heard(n, index, state->member_clock_ms, state->majority_age_ms);
     }
     return check_members(n, state);

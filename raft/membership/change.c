@@ -577,6 +577,7 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
         (notice.verdict == REMOVED_ASK && ask_what_is_agreed(n, from, &notice))) {
         return;
     }
+    replicas_strayed(n); /* its data is no longer updated, so only a `stale` read may have it */
     if (notice.verdict == REMOVED_UNKNOWN && fsm_rest(n) > agreed) {
         err_set(&e, DUST_REFUSED,
             "this member was removed from its cluster while it was down, too long ago to tell which of its last log "
@@ -603,12 +604,12 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
         return;
     }
     err_set(&e, DUST_REFUSED,
-        "this member was removed from its cluster: its data is read-only and no longer updated. Run SELECT "
-        "dust_leave() to turn the file into a plain database; or delete this database and its state directory %s, and "
-        "join again",
+        "this member was removed from its cluster and no longer takes part. To read its old data, use "
+        "consistency=stale or --stale. Run SELECT dust_leave() to turn the file into a plain database; or delete this "
+        "database and its state directory %s, and join again",
         n->db->dir);
-    replicas_caught_up(n); /* there is nothing more to come */
     atomic_store(&n->removed, true);
+    replicas_strayed(n); /* a read may have been confirmed meanwhile */
     n->events->fail(n, &e);
 }
 

@@ -15,13 +15,17 @@
  * Invariants
  *   - A member stops only if a majority of the voters has a history other than its own.
  *   - While its history is unconfirmed or disputed, the leader proposes no transaction and confirms no read.
+ *   - A member that has started serves only `stale` reads until it has compared itself with a confirmed point that
+ *     covers the committed part of the log that it has loaded.
  *
  * Failure cases
  *   - Neither history has a majority, because voters are down or evenly split: the dispute lasts until more voters
  *     report, or until the operator removes a member.
  *   - A report is ahead of the leader, or older than the leader remembers: it is ignored, and the next one counts.
  *   - A voter applies nothing, because it waits for a repair, or it runs 0.1.0: after an election timeout of such reports
- *     the leader no longer waits for it. Only then can a diverged leader acknowledge a commit.
+ *     the leader no longer waits for it. Only then can a diverged leader acknowledge a commit. Likewise, a follower waits
+ *     for such a point for an election timeout, and then takes the newest. If it cannot compare that one, because a
+ *     database of its own waits for a repair, its reads go ahead, and later points are compared as they come.
  *   - A member of an older release reports nothing, and so counts for neither side. A leader of an older release sends
  *     its own point unconfirmed, and a follower that differs stops. */
 #include "raft/membership/divergence.h"
@@ -33,6 +37,7 @@
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/proposer.h"
+#include "raft/replication/read_index.h"
 
 struct witness {
     raft_id id;
@@ -47,6 +52,11 @@ struct witness {
 struct divergence {
     struct witness witnesses[MAX_MEMBERS];
     bool is_sound; /* a majority shares what this process has loaded from disk */
+
+    /* The comparison that reads wait for after a start. */
+    enum { FIRST_UNCHOSEN, FIRST_CHOSEN, FIRST_COMPARED } first_state;
+    struct history_point first;
+    uint64_t first_heard_ms; /* when a leader that was ready first sent a point; 0: none has */
 };
 
 struct divergence *divergence_new(void)
@@ -108,6 +118,38 @@ void divergence_check(struct node *n, const struct history_point *confirmed)
         (unsigned long long)n->self.id, n->db->dir);
     replicas_strayed(n);
     n->events->fail(n, &e);
+}
+
+void divergence_applied(struct node *n)
+{
+    struct divergence *d = n->divergence;
+
+    /* The pages of a snapshot are read before libraft has installed it. */
+    if (d->first_state != FIRST_CHOSEN ||
+        (n->raft.last_applied < d->first.index && store_applied(n->db->store) < d->first.index)) {
+        return;
+    }
+    d->first_state = FIRST_COMPARED;
+    divergence_check(n, &d->first);
+    if (n->state != NODE_FAILED) {
+        read_index_compared(n);
+    }
+}
+
+/* The point is kept until it is applied, because a member that is behind could never compare the newest one. */
+void divergence_offered(struct node *n, const struct history_point *confirmed, raft_index commit)
+{
+    struct divergence *d = n->divergence;
+    bool covers = confirmed->index >= n->loaded_index || confirmed->index >= commit;
+
+    if (d->first_heard_ms == 0) {
+        d->first_heard_ms = node_now(n);
+    }
+    if (d->first_state == FIRST_UNCHOSEN && (covers || node_now(n) - d->first_heard_ms >= n->raft.election_timeout)) {
+        d->first = *confirmed;
+        d->first_state = FIRST_CHOSEN;
+    }
+    divergence_applied(n);
 }
 
 /* ---- on the leader ---- */
@@ -205,6 +247,9 @@ static void confirm(struct node *n)
             w->id == n->self.id || vid_equal(&w->last.version, &head.id) || (w->is_stuck && w->differs_from == 0);
     }
     n->unconfirmed = sharing <= count / 2;
+    if (!n->unconfirmed) {
+        read_index_compared(n);
+    }
 }
 
 /* Keeps the member's last report, and notices if it has stayed at one index for an election timeout. */

@@ -29,6 +29,11 @@ struct history_point divergence_confirmed(const struct node *n);
 /* On any member: the leader has sent its confirmed point. Fails this member if its own version differs. */
 void divergence_check(struct node *n, const struct history_point *confirmed);
 
+/* On any member: a leader that is ready has sent its confirmed point and its commit index; more entries have been
+ * applied. These make the first comparison after a start, which reads wait for. */
+void divergence_offered(struct node *n, const struct history_point *confirmed, raft_index commit);
+void divergence_applied(struct node *n);
+
 /* The leader or the term has changed: forget all reports. */
 void divergence_reset(struct node *n);
 

@@ -203,9 +203,11 @@ static void entries_left_run(struct node *n, struct job *job)
     const struct replica *r = replica_find(n, call->arg[0]);
     uint64_t count = 0;
 
-    if (!n->running || n->stopping) {
+    if (atomic_load(&n->removed)) {
+        count = 0; /* it has applied all that it knows to be committed */
+    } else if (!n->running || n->stopping) {
         count = n->loaded_index == 0 ? NODE_LOG_UNREAD : 0;
-    } else if (r != NULL && !atomic_load(&n->removed) && !(n->is_caught_up && has_leader(n) && !applier_paused(r))) {
+    } else if (r != NULL && !(n->is_caught_up && has_leader(n) && !applier_paused(r))) {
         count = log_replay_entries_left(r);
     }
     call_answer(call, DUST_OK, NULL, count, NULL);

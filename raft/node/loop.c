@@ -32,6 +32,7 @@
 #include "raft/membership/address_sign.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
+#include "raft/membership/divergence.h"
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
@@ -120,6 +121,7 @@ void loop_check_raft(struct node *n)
     }
     FOR_EACH_REPLICA (r, n) {
         if (applier_follow_log(r)) {
+            divergence_applied(n);
             read_index_applied(n);
         }
     }

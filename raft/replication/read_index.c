@@ -554,7 +554,7 @@ void read_index_applied(struct node *n)
 {
     struct read_index *r = n->read_index;
 
-    if (r->reported_ms == 0 || !has_applied(n, r->reported_commit)) {
+    if (r->reported_ms == 0 || !has_applied(n, r->reported_commit) || !atomic_load(&r->is_compared)) {
         return;
     }
 
@@ -576,6 +576,12 @@ void read_index_applied(struct node *n)
         }
     }
     r->reported_ms = 0;
+}
+
+void read_index_compared(struct node *n)
+{
+    atomic_store(&n->read_index->is_compared, true);
+    read_index_applied(n);
 }
 
 /* ---- SQL threads ---- */
@@ -604,16 +610,20 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
             timeout_ms);
     }
 
-    /* Pages without trusted checksums are not read until they have been compared with another member's. */
-    while (atomic_load(&r->db->verifying)) {
+    /* Neither the history nor pages without trusted checksums are read until they have been compared with others'. */
+    while (atomic_load(&r->db->verifying) || !atomic_load(&r->node->read_index->is_compared)) {
         if (clock_ms() >= until) {
-            return err_set(e, DUST_BUSY,
-                "this member has lost its page checksums, and is comparing its database with another member's. Try "
-                "again, or use another member");
+            return err_set(e, DUST_BUSY, "this member %s. Try again, or use another member",
+                atomic_load(&r->db->verifying)
+                    ? "has lost its page checksums, and is comparing its database with another member's"
+                    : "has not yet compared its history with the majority's");
         }
         nanosleep(&(struct timespec){.tv_nsec = VERIFY_POLL_NS}, NULL);
     }
     database_caught_up(r->db);
+    if (atomic_load(&r->node->removed)) {
+        database_strayed(r->db); /* the removal has overtaken this read, which must not let later ones pass */
+    }
     return DUST_OK;
 }
 

@@ -62,6 +62,10 @@ void read_index_fail(struct node *n, int code, const char *text);
  * age_ms before that it knew for certain that it was still the leader. */
 void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms, uint64_t age_ms);
 
+/* What this member has loaded from disk was not found to differ from the majority's. Only `stale` reads go ahead
+ * before that. */
+void read_index_compared(struct node *n);
+
 /* More entries have been applied. */
 void read_index_applied(struct node *n);
 

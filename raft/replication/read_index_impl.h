@@ -34,6 +34,8 @@ struct read_index {
     raft_id prompt_leader; /* the last leader that was heard, if it has FEATURE_OVERLAPPING_READS; else 0 */
     uint64_t sent_ms;      /* when the round's messages were last sent */
 
+    _Atomic bool is_compared; /* see read_index_compared. Any thread reads it */
+
     /* Freshness, by clock_boot_ms(). */
     _Atomic uint64_t fresh_ms; /* everything committed at this time is applied; 0: not known. Any thread reads it */
     uint64_t reported_ms;      /* becomes fresh_ms once reported_commit is applied; 0: no report is pending */

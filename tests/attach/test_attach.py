@@ -406,9 +406,11 @@ def test_a_host_without_its_lock_and_its_address(box):
     all the same, as long as it lives."""
     a, b, c = three(box)
     a.sql("SELECT dust_remove(?)", c.id())
+    c.sql("PRAGMA dust_consistency = stale")
     wait_until("it knows", lambda: "was removed" in str(c.status().get("failure")))
     c.py("open(arg).close()", c.path + "-dust/host")
     w = attach(box, c, "w")
+    w.sql("PRAGMA dust_consistency = stale")
     assert status(w)["host_pid"] == c.pid
     for m in (w, c):
         assert m.one("SELECT count(*) FROM counter") == 3
@@ -1039,13 +1041,36 @@ def test_removed(box):
     """Writers are told so, here as with the host, and why."""
     a, b, c = three(box)
     w = attach(box, c, "w")
+    for m in (c, w):
+        assert m.one("SELECT count(*) FROM counter") == 3
     a.sql("SELECT dust_remove(?)", c.id())
     wait_until("c knows", lambda: c.role() == "failed")
     for m in (c, w):
         assert m.error("INSERT INTO counter VALUES(8, 8)").name == "SQLITE_READONLY"
         assert "no longer takes part" in m.one("SELECT dust_status('connection_error')")
         assert "was removed from its cluster" in m.one("SELECT dust_status('failure')")
+        m.sql("PRAGMA dust_consistency = stale")
         assert m.one("SELECT count(*) FROM counter") == 3
+
+
+def test_a_page_without_a_checksum_is_not_read_after_its_host_has_died(box):
+    """A later host may have written it, and have died too. Its checkpoint is rolled back page 1 first."""
+    a = box.member("a").create()
+    a.sql("CREATE TABLE filler AS SELECT zeroblob(3000000)")  # the reader keeps the checksums around page 1
+    a.script("CREATE TABLE t AS SELECT 'of the snapshot' AS x; SELECT dust_checkpoint()")
+    w = attach(box, a, "w")
+    w.sql("BEGIN")
+    w.sql("PRAGMA user_version")
+    w.freeze()
+    a.kill9()
+    w.thaw()
+    w.open(a.path, conn="other")
+    wait_until("it is the host", lambda: w.one("SELECT dust_status('host_pid')", conn="other") == w.pid)
+    with open(a.path + "-dust/sums", "r+b") as sums, open(a.path, "r+b") as file:
+        sums.write(bytes(os.path.getsize(sums.name)))
+        file.seek(file.read().index(b"of the snapshot"))
+        file.write(b"of a later host")
+    assert w.error("SELECT x FROM t").name == "SQLITE_BUSY_SNAPSHOT"
 
 
 def test_many_come_and_go(box):

@@ -357,6 +357,7 @@ def test_removed_while_it_was_down(box, small_disk):
     assert c.error("SELECT count(*) FROM t").name == "SQLITE_BUSY"
     os.unlink(os.path.join(disk, "more"))
     wait_until("it knows", lambda: c.role() == "failed")
+    c.sql("PRAGMA dust_consistency = stale")
     assert c.one("SELECT count(*) FROM t") == 100
 
 

@@ -514,8 +514,8 @@ def test_an_entry_that_cannot_be_applied(box):
     assert rows_of(c)[0] == "one"
 
 
-def test_another_history(box):
-    """What is in one member's log never was in its cluster. It says so, and does not serve it."""
+def with_another_history(box):
+    """Three members that are down. The second one's log has the row 'never' where the others have 'agreed'."""
     a, b, c = members = box.cluster(3)
     a.sql("CREATE TABLE t(v TEXT)")
     box.same_files(*members)
@@ -538,6 +538,28 @@ def test_another_history(box):
         m.kill9()
     reader.close()
     replace(b, lambda data: never)
+    return members
+
+
+def test_another_history_is_not_read_before_it_is_compared(box):
+    a, b, c = with_another_history(box)
+    restart(a, c, b)
+    seen = b.py("""
+        import sqlite3
+        seen = set()
+        while conn.execute("SELECT dust_role()").fetchone() != ("failed",):
+            try:
+                seen.update(v for v, in conn.execute("SELECT v FROM t"))
+            except sqlite3.Error:
+                pass
+        result = sorted(seen)
+    """)
+    assert seen == []
+
+
+def test_another_history(box):
+    """What is in one member's log never was in its cluster. It says so, and does not serve it."""
+    a, b, c = with_another_history(box)
     restart(a, b, c)
     wait_until("b has failed", lambda: b.role() == "failed")
     b.error("SELECT * FROM t")

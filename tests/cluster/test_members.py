@@ -16,6 +16,12 @@ def roles(m):
     return {r[0]: r[1] for r in m.sql("SELECT address, role FROM dust_members")}
 
 
+def rows_once_removed(m):
+    wait_until("it knows", lambda: m.one("SELECT dust_status('removed')"))
+    m.sql("PRAGMA dust_consistency = stale")
+    return m.one("SELECT count(*) FROM t")
+
+
 @pytest.mark.sanitize
 def test_grow_and_shrink(box):
     a = box.member("a").create()
@@ -205,7 +211,7 @@ def test_removed_while_it_was_down(box, long):
         wait_until("the log is cut", is_cut, 60)
     a.one("SELECT dust_remove(?)", number)
     b.restart()
-    assert b.one("SELECT count(*) FROM t") == 10
+    assert rows_once_removed(b) == 10
     assert "left the cluster" in b.one("SELECT dust_leave()")
     assert plain(b.path, "SELECT count(*) FROM t") == [(10,)]
 
@@ -243,7 +249,7 @@ def test_leader_removed_while_it_was_down(box):
     c.restart()
     b.one("SELECT dust_remove(?)", number)
     a.restart()
-    assert a.one("SELECT count(*) FROM t") == 10
+    assert rows_once_removed(a) == 10
     assert "left the cluster" in a.one("SELECT dust_leave()")
     assert plain(a.path, "SELECT count(*) FROM t") == [(10,)]
 
@@ -274,7 +280,7 @@ def test_removed_long_ago_while_it_was_down(box, leaders):
         wait_until("the logs are cut", lambda: cut(last), 60)
     c.restart()
     if leaders < 2:
-        assert c.one("SELECT count(*) FROM t") == 10
+        assert rows_once_removed(c) == 10
         return
     c.error("SELECT * FROM t")
     assert "dust_recover" in c.error("SELECT dust_leave()").text

@@ -557,7 +557,7 @@ class Run:
             for m in self.members:
                 role = m.ask("SELECT dust_role()", 30)
                 if role == "failed":
-                    why = m.ask("SELECT value FROM dust_status WHERE name = 'failure'")
+                    why = m.ask("SELECT dust_status('failure')")
                     self.counts["reopened"] = self.counts.get("reopened", 0) + 1
                     if m in self.leaving and why and "was removed from its cluster" in why:
                         self.say("%s was removed after all; joins again" % m.name)

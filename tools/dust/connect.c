@@ -85,6 +85,17 @@ static bool is_plain(sqlite3 *db)
     return !has_level && !is_checkpoint_only(db);
 }
 
+static bool was_removed(sqlite3 *db)
+{
+    return one_int(db, "SELECT dust_status('removed')", 0) != 0;
+}
+
+/* Each reads, so that what is wrong is known. The first does not load the schema, which may be out of date. */
+static char *read_first(const struct request *r, sqlite3 *db)
+{
+    return one_text(db, r->only_reads ? "PRAGMA user_version" : "SELECT dust_id() FROM temp.pragma_user_version", NULL);
+}
+
 static int opened(const struct request *r, const char *path, const char *level, int rc, sqlite3 **db)
 {
     char *id = NULL;
@@ -112,9 +123,11 @@ static int opened(const struct request *r, const char *path, const char *level, 
         if (r->own_level == NULL) { /* not for a user's SQL */
             schema_ignore_errors(*db);
         }
-        /* Each reads, so that what is wrong is known. The first does not load the schema, which may be out of date. */
-        id = one_text(*db,
-            r->only_reads ? "PRAGMA user_version" : "SELECT dust_id() FROM temp.pragma_user_version", NULL);
+        id = read_first(r, *db);
+        if (id == NULL && sqlite3_errcode(*db) == SQLITE_CANTOPEN && r->command->id == COMMAND_LEAVE) {
+            sqlite3_exec(*db, STALE, NULL, NULL, NULL); /* a removed member leaves with what it has */
+            id = read_first(r, *db);
+        }
         rc = id != NULL ? SQLITE_OK : sqlite3_errcode(*db);
     }
     if (id == NULL) {
@@ -333,6 +346,15 @@ static bool leader_known(const struct request *r, sqlite3 *db)
     }
 }
 
+static int give_up(sqlite3 **db, const char *path)
+{
+    int rv = complain_sql(*db, path);
+
+    sqlite3_close(*db);
+    *db = NULL;
+    return rv;
+}
+
 int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db)
 {
     struct request reading = *r;
@@ -347,6 +369,9 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         return rv;
     }
     if (is_checkpoint_only(*db)) {
+        if (!r->stale && sqlite3_exec(*db, own_level, NULL, NULL, NULL) != SQLITE_OK) {
+            return give_up(db, path);
+        }
         log_notice("%s: this user may not write to the member, and sees it as of its last checkpoint", path);
         return EXIT_OK;
     }
@@ -355,7 +380,7 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         return EXIT_OK;
     }
     /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
-    confirm = leader_known(r, *db);
+    confirm = leader_known(r, *db) || was_removed(*db);
     sqlite3_exec(*db, own_level, NULL, NULL, NULL);
     sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
     if (!may_be_stale) {
@@ -363,11 +388,10 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
     }
     rv = confirm ? sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL) : SQLITE_OK;
     deadline_end();
-    if (rv != SQLITE_OK && !may_be_stale) {
-        rv = complain_sql(*db, path);
-        sqlite3_close(*db);
-        *db = NULL;
-        return rv;
+
+    /* On a removed member, a user's SQL may call dust_leave(), which reads nothing. */
+    if (rv != SQLITE_OK && !may_be_stale && !(r->command->id == COMMAND_SQL && rv == SQLITE_CANTOPEN)) {
+        return give_up(db, path);
     }
     sqlite3_busy_timeout(*db, r->timeout_ms);
     if (r->stale) {

@@ -56,7 +56,8 @@ int complain_sql(sqlite3 *db, const char *what)
     char *said = sqlite3_mprintf("%s", sqlite3_errmsg(db)), *why = NULL;
 
     /* SQLite has only a fixed text for these errors, so ask dust for the cause. */
-    if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_IOERR_COMMIT_ATOMIC) {
+    if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_CANTOPEN ||
+        rc == SQLITE_IOERR_COMMIT_ATOMIC) {
         why = reason(db);
     }
     strip_extension_prefix(said);

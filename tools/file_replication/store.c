@@ -172,6 +172,8 @@ bool sync_open_in_member(
 
 bool sync_store_open_part(struct sync *s, const char *path, int flags, struct sql *out, struct err *e)
 {
+    bool was_removed;
+
     if (!sync_open_in_member(s->settings, path, flags, out, e)) {
         return false;
     }
@@ -181,7 +183,11 @@ bool sync_store_open_part(struct sync *s, const char *path, int flags, struct sq
     }
     sync_store_fence_part(out, 0);
     sqlite3_busy_timeout(out->db, BUSY_MS);
-    return sql_script(out, "PRAGMA dust_consistency = local; PRAGMA secure_delete = OFF; PRAGMA temp_store = MEMORY");
+
+    /* A removed member cannot take the lock. It writes out the files that it has, for `dust leave`. */
+    was_removed = sql_run(out, "SELECT dust_status('removed')", "") != 0;
+    return sql_script(out, was_removed ? "PRAGMA dust_consistency = stale" : "PRAGMA dust_consistency = local") &&
+           sql_script(out, "PRAGMA secure_delete = OFF; PRAGMA temp_store = MEMORY");
 }
 
 void sync_store_fence_part(struct sql *part, uint64_t token)

@@ -114,8 +114,8 @@ bool view_retire_if_obsolete(struct view *v)
     if (!v->is_retired && is_obsolete(v)) {
         v->is_retired = true;
         if (view_is_lent(v)) {
-            view_cut_off(v, "the database was dropped, renamed or replaced while the program had it open. Those "
-                            "connections fail until they are closed");
+            view_cut_off(v, "the database was dropped, renamed or replaced while the program had it open, or its "
+                            "member was removed. Those connections fail until they are closed");
         }
         pthread_mutex_lock(&v->copy.mutex);     /* this may use the file, as the copy does */
         member_api->set_shown(v->shown, false); /* a schema change would wait for this view */

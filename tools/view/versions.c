@@ -217,7 +217,9 @@ bool view_move(struct view *v, bool is_granting)
     newest = view_spare_file(v);
     if (member_api->pin(newest, &e) != DUST_OK) {
         view_complain(v, 0, e.text);
-        if (member_api->has_left(newest)) {
+
+        /* These two codes come from a member that was removed, or has diverged. */
+        if (member_api->has_left(newest) || e.code == DUST_REFUSED || e.code == DUST_CORRUPT) {
             view_cut_off(v, e.text);
         }
         return false;

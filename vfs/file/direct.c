@@ -124,7 +124,7 @@ bool direct_is_newest(struct dfile *f)
 {
     struct head_info newest;
 
-    if (!is_readable(f)) {
+    if (!is_readable(f) || (f->consistency != CONSISTENCY_STALE && !store_caught_up(f->store))) {
         return false;
     }
     store_agreed(f->store, &newest);

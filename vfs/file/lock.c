@@ -134,7 +134,9 @@ static int confirm_read(struct dfile *f, int level)
         return SQLITE_OK;
     }
     rv = file_fail(f, &e, false);
-    return rv == SQLITE_READONLY ? SQLITE_CANTOPEN : rv; /* it is reading that is refused */
+    return rv == SQLITE_READONLY && (f->conn == NULL || statements_running_write(f->lib, f->conn) == NULL)
+               ? SQLITE_CANTOPEN /* it is reading that is refused */
+               : rv;
 }
 
 int file_confirm_snapshot(struct dfile *f)
