@@ -113,13 +113,39 @@ On other systems, install the equivalents of these Debian packages:
     fi
 }
 
+# dust_with_progress LABEL LOG COMMAND...: run the command, and append its output to LOG. Every three seconds, print the
+# label with ninja's count of steps, or else with the seconds so far.
+dust_with_progress() {
+    local label=$1 log=$2
+    shift 2
+    (
+        set -o pipefail
+        "$@" </dev/null 2>&1 | tee -a "$log" | dust_show_progress "$label"
+    )
+}
+
+dust_show_progress() {
+    local begun=$SECONDS shown=$SECONDS steps='' line
+
+    # A status above 128 means that no line has come in time.
+    while IFS= read -r -t 0.5 line || [ $? -gt 128 ]; do
+        if [[ $line =~ ^\[([0-9]+)/([0-9]+)\] ]]; then
+            steps="${BASH_REMATCH[1]} of ${BASH_REMATCH[2]} steps, "
+        fi
+        if ((SECONDS - shown >= ${dust_progress_seconds:-3})); then
+            shown=$SECONDS
+            dust_say "    $1: $steps$((SECONDS - begun)) s"
+        fi
+    done
+}
+
 # dust_apt ARGUMENT...: run apt-get as root, and exit if it fails. Appends to build/apt.log.
 dust_apt() {
     local sudo=()
 
     [ "$(id -u)" = 0 ] || sudo=(sudo)
-    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 "$@" \
-        </dev/null >>"$dust_root/build/apt.log" 2>&1 || {
+    dust_with_progress "apt-get $1" "$dust_root/build/apt.log" \
+        "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 "$@" || {
         tail -30 "$dust_root/build/apt.log" >&2
         dust_die "apt-get failed (build/apt.log)"
     }
@@ -160,6 +186,19 @@ dust_install() {
     dust_apt install -y --no-install-recommends "${missing[@]}"
 }
 
+dust_run_meson() {
+    local dir=$1
+    shift
+    if [ ! -f "$dir/build.ninja" ]; then
+        # meson refuses a folder that has a broken build in it, not one with a log.
+        rm -rf "$dir/meson-private" "$dir/meson-info"
+        meson setup "$@" "$dir" "$dust_root"
+    elif [ $# -gt 0 ]; then
+        # The second command brings meson's list of tests up to date.
+        meson configure "$@" "$dir" && ninja -C "$dir" build.ninja
+    fi
+}
+
 # dust_configure DIR [meson options]: set the folder up, or apply the options to a folder that is set up already. Starts
 # DIR/build.log.
 dust_configure() {
@@ -167,24 +206,11 @@ dust_configure() {
     shift
     log=$dir/build.log
     mkdir -p "$dir"
-    {
-        if [ ! -f "$dir/build.ninja" ]; then
-            # meson refuses a folder that has a broken build in it, not one with a log.
-            rm -rf "$dir/meson-private" "$dir/meson-info"
-            meson setup "$@" "$dir" "$dust_root"
-        elif [ $# -gt 0 ]; then
-            # The second command brings meson's list of tests up to date.
-            meson configure "$@" "$dir" && ninja -C "$dir" build.ninja
-        fi
-    } </dev/null >"$log" 2>&1 || {
+    : >"$log"
+    dust_with_progress "${dir##*/}: configuring" "$log" dust_run_meson "$dir" "$@" || {
         tail -40 "$log" >&2
         return 1
     }
-}
-
-# dust_show_progress NAME: read ninja's output, and print a line after every 200 steps.
-dust_show_progress() {
-    sed -nuE "s,^\[([0-9]*[02468]00)/([0-9]+)\] .*,    $1: \1 of \2 steps,p"
 }
 
 # dust_compile DIR [targets]: build what has changed; everything, if no target is named. Appends to DIR/build.log.
@@ -192,10 +218,7 @@ dust_compile() {
     local dir=$1 log
     shift
     log=$dir/build.log
-    (
-        set -o pipefail
-        ninja -C "$dir" "$@" </dev/null 2>&1 | tee -a "$log" | dust_show_progress "${dir##*/}"
-    ) || {
+    dust_with_progress "${dir##*/}" "$log" ninja -C "$dir" "$@" || {
         grep -E -A 12 'error|FAILED|undefined reference' "$log" | head -80 >&2
         if grep -q 'warnings being treated as errors' "$log"; then
             dust_say "tools/check makes warnings errors in $dir. To build despite them: meson configure -Dwerror=false $dir" >&2
@@ -204,22 +227,23 @@ dust_compile() {
     }
 }
 
-# dust_build_product DIR: build the libraries and the command. Warnings are errors, as in `tools/check full`, which then does
-# not compile them again. If another compiler finds something to warn of, the product is built all the same.
+# dust_build_product DIR [TARGET]: build the libraries and the command, or only that target. Warnings are errors, as in
+# `tools/check full`, which then does not compile them again. If another compiler finds something to warn of, the product is built
+# all the same.
 dust_build_product() {
-    local dir=$1
+    local dir=$1 target=${2:-product}
     if [ -f "$dir/build.ninja" ]; then
         dust_configure "$dir"
     else
         dust_configure "$dir" -Dwerror=true
     fi || return 1
-    if ninja -C "$dir" product </dev/null >>"$dir/build.log" 2>&1; then
+    if dust_with_progress "${dir##*/}" "$dir/build.log" ninja -C "$dir" "$target"; then
         return 0
     fi
     if grep -q -e -Werror= -e -Werror, -e 'warnings being treated as errors' "$dir/build.log"; then
         dust_configure "$dir" -Dwerror=false || return 1
     fi
-    dust_compile "$dir" product
+    dust_compile "$dir" "$target"
 }
 
 # dust_unpack_last_release DIR: put that release's tree there, for its tests. They share this tree's downloads in build/.
