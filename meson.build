@@ -27,12 +27,11 @@ add_project_arguments(
 )
 
 if get_option('bug') != 'none'
-  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade', 'fence', 'pass', 'barrier', 'closes', 'drain', 'expiry', 'successor', 'unshown', 'overtaken'] # as numbered in vfs/util/bug.h
-  foreach number : range(bugs.length())
-    if bugs[number] == get_option('bug')
-      add_project_arguments('-DDUST_BUG=@0@'.format(number), language: 'c')
-    endif
-  endforeach
+  bug = 'BUG_' + get_option('bug').to_upper()
+  if not import('fs').read('vfs/util/bug.h').contains('#define ' + bug + ' ')
+    error('vfs/util/bug.h lists no bug named ' + get_option('bug'))
+  endif
+  add_project_arguments('-DDUST_BUG=' + bug, language: 'c')
   warning('this build loses data on purpose: bug=' + get_option('bug'))
 endif
 
