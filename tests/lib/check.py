@@ -1,8 +1,8 @@
 """Builds dust and runs its tests; called by tools/check, which installs what every check needs.
 
 check_plan.py reads the arguments, check_tiers.py says which tier has which test, and check_schedule.py which tests run
-side by side. If there are later builds, they and the lint get the processor time that the tests leave. So do
-the simulations.
+side by side. All builds end before the first test begins. The lint and the simulations get the processor time that the
+tests leave, and end before the quiet tests begin.
 """
 import contextlib
 import dataclasses
@@ -13,7 +13,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 
 import check_audit
 import check_builds
@@ -28,6 +28,7 @@ import check_results
 import check_schedule
 import check_seeds
 import check_skips
+import check_tiers
 import fresh_root
 from check_builds import ROOT, Build
 from check_results import Record, Result, say, suite_of
@@ -73,17 +74,17 @@ class Check:
         programs = check_meson.programs(build)
         wanted = [program for test, program in programs.items() if self.plan.includes(build.name, test)]
         if wanted and not self.python_suites(build):
-            return [*wanted, "tests/autoext"]  # for Build.find_prefix
+            return wanted + ["tests/autoext"] * (build.name in check_builds.RUNTIMES)  # for Build.find_prefix
         targets = json.loads((build.path / "meson-info/intro-targets.json").read_text())
         files = [os.path.relpath(os.path.realpath(file), build.path.resolve())
                  for target in targets if target["build_by_default"] for file in target["filename"]]
         return wanted + [file for file in files if file not in programs.values()]
 
-    def make(self, build: Build, is_background: bool = False) -> bool:
+    def make(self, build: Build) -> bool:
         """Whether the build can be tested."""
         with self.step(f"{build.name}: compiling in {build.path.name}/"):
             build.clear_logs()
-            is_built = build.configure() and build.compile(self.targets(build), is_background)
+            is_built = build.configure() and build.compile(self.targets(build))
         if not is_built:
             self.fail(build.name, f"does not build ({build.path.name}/build.log)")
         elif not build.find_prefix():
@@ -176,31 +177,33 @@ class Check:
                 self.fail("", "cannot install the packages that the tests need: " + " ".join(packages))
             check_packages.fetch(self.plan)
 
-    def run_simulations(self, build: Build, made: Future[bool]) -> None:
-        if made.result():
-            self.run_programs(build, "sim")
+    def count_left_out(self, build: Build) -> None:
+        """CI says how much of the full tier it has not run."""
+        cases, _ = check_pytest.collect(build, PYTHON_SUITES)
+        tests = [(case.id, case.marks) for case in cases] + [(test, []) for test in check_meson.programs(build)]
+        n = sum(check_tiers.runs("second", name, *test) for name in check_tiers.BUILD_SUITES for test in tests)
+        self.steps.append(f"left out: {n} tests and programs of the second tier. `tools/check second` runs them")
 
     def run(self) -> None:
-        with ThreadPoolExecutor(1) as installer, ThreadPoolExecutor(1) as background:
-            installed = installer.submit(self.install)
-            made = [background.submit(self.make, build, build is not self.builds[0]) for build in self.builds]
-            jobs = [background.submit(self.run_lint)] if self.plan.lint else []
-            jobs += [background.submit(self.run_simulations, *pair) for pair in zip(self.builds, made)]
+        with ThreadPoolExecutor(1) as background:
+            installed = background.submit(self.install)
+            usable = [build for build in self.builds if self.make(build)]
             installed.result()
-            usable = []
-            for build, is_made in zip(self.builds, made):
-                if is_made.result():
-                    usable.append(build)
-                    os.sync()  # or the members' flushes would wait for the disk to write the downloads and the build
-                    self.run_python(build)
-                    self.run_programs(build, "unit")
-                    self.run_programs(build, "fuzz")
-            if self.plan.tier in ("full", "short", "rest"):
+            os.sync()  # or the members' flushes would wait for the disk to write the downloads and the builds
+            jobs = [background.submit(self.run_lint)] if self.plan.lint else []
+            jobs += [background.submit(self.run_programs, build, "sim") for build in usable]
+            for build in usable:
+                self.run_python(build)
+                self.run_programs(build, "unit")
+                self.run_programs(build, "fuzz")
+            if self.plan.tier in check_tiers.TIERS:
                 self.run_failed_seeds(usable)
-            for build, tests in self.quiet_tests:
-                self.run_queue(build, "quiet", tests)
             for job in jobs:
                 job.result()
+        for build, tests in self.quiet_tests:
+            self.run_queue(build, "quiet", tests)
+        if self.plan.tier == "rest" and self.builds[0] in usable and self.plan.only is None:
+            self.count_left_out(self.builds[0])
         if self.plan.audit and not self.builds and self.make(build := Build.named("assert")):
             self.audit(build)
         for build in usable:
@@ -264,7 +267,7 @@ def prepare(args: list[str]) -> tuple[check_plan.Plan, Record]:
         raise check_plan.UsageError(f"DUST_SEED must be a positive number, not {text!r}")
     short = check_results.load(ROOT) if plan.tier == "rest" else None
     if short is not None and short.args == [] and short.has_ended:
-        return plan, Record(["full"], int(text), results=short.results)
+        return plan, Record(["full"], int(text), results=short.results)  # `failed` then finds the tests of both
     return plan, Record(args, int(text))
 
 

@@ -18,6 +18,7 @@ SANITIZED = [*WITH_ASSERTIONS, "-Db_lundef=false", "-Dbench=false"]
 OPTIONS = {
     "normal": ["-Dwerror=true", "-Dtests=true"],
     "assert": [*WITH_ASSERTIONS, "-Dwerror=true"],
+    "cowsql": ["-Db_ndebug=false", "-Doptimization=0", "-Ddebug=false", "-Dbench=false", "-Dwerror=true"],
     "asan": [*SANITIZED, "-Db_sanitize=address,undefined"],
     "tsan": [*SANITIZED, "-Db_sanitize=thread"],
     "compatibility": [*WITH_ASSERTIONS, "-Dwerror=true"],
@@ -35,10 +36,9 @@ def in_background(argv: Sequence[str]) -> list[str]:
     return ["setsid", "--wait", "sh", "-c", LOWER_PRIORITY + '; exec "$@"', "sh", *argv]
 
 
-def shell(function: str, *args: str, is_background: bool = False) -> bool:
+def shell(function: str, *args: str) -> bool:
     """Calls a function of tools/dev/lib.sh, and returns whether it succeeded."""
     argv = ["bash", "-c", '. tools/dev/lib.sh; "$@"', "bash", function, *args]
-    argv = in_background(argv) if is_background else argv
     return subprocess.run(argv, cwd=ROOT, stdin=subprocess.DEVNULL).returncode == 0
 
 
@@ -81,6 +81,11 @@ class Build:
         options = OPTIONS[self.name]
         if self.name == "compatibility" and not shell("dust_unpack_last_release", str(self.tests_root)):
             return False
+        if self.name == "cowsql":
+            fetched = subprocess.run([ROOT / "tools/dev/fetch-cowsql"], stdout=subprocess.PIPE, text=True)
+            if fetched.returncode != 0:
+                return False
+            options = [*options, "-Dpkg_config_path=" + fetched.stdout.strip()]
         if self.name == "assert":
             self.path.mkdir(exist_ok=True)
             handler = self.path / "assertion_report.o"
@@ -89,8 +94,8 @@ class Build:
             options = [*options, f"-Dc_link_args={[str(handler)]}"]
         return shell("dust_configure", str(self.path), *options)
 
-    def compile(self, targets: Sequence[str], is_background: bool = False) -> bool:
-        return shell("dust_compile", str(self.path), *targets, is_background=is_background)
+    def compile(self, targets: Sequence[str]) -> bool:
+        return shell("dust_compile", str(self.path), *targets)
 
     def find_prefix(self) -> bool:
         """Whether the programs of this build run here. On some kernels, sanitizers need fixed addresses."""

@@ -1,5 +1,6 @@
 """Turns the arguments of tools/check into a plan: which builds, which suites, and how much of each."""
 import os
+import subprocess
 import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -13,8 +14,10 @@ PARTS = [*SOAK, "analyzer", "debian13"]
 USAGE = f"""\
 usage: tools/check                        the short tier: the quick linters, and a sample of the tests
        tools/check full                   the lint, and every test once, with assertions and fixed seeds
-       tools/check rest                   what full has beyond the short tier; .ci/run runs one after the other
-       tools/check soak PART              one part of what CI does not run; run all before a release
+       tools/check rest                   the rest of the first tier; .ci/run runs it after the short tier
+       tools/check second [COMMIT]        the second tier, which completes full; with a commit, only its suites for
+                                          the folders that have changed since
+       tools/check soak PART              one part of what full does not run; run all before a release
        tools/check failed                 what failed in the last check of this tree
        tools/check times                  show the last check's times, and keep them in tests/times.txt
        tools/check tiers                  count the tests of each tier, and compare their times with the budget
@@ -72,8 +75,26 @@ class Plan:
 
 
 def _tier(tier: str) -> Plan:
-    lint_args = {"short": ["--tidy=no"], "rest": ["--tidy=only", "--no-analyzer"], "full": ["--no-analyzer"]}
-    return Plan(TIER_SUITES[tier], tier, lint=True, lint_args=lint_args[tier], audit=tier != "rest")
+    lint_args = {"short": ["--tidy=no"], "rest": ["--tidy=only", "--no-analyzer", "--unreleased"],
+                 "second": ["--tidy=only", "--no-analyzer"], "full": ["--no-analyzer"]}
+    return Plan(TIER_SUITES[tier], tier, lint=True, lint_args=lint_args[tier], audit=tier in ("short", "full"))
+
+
+def _changed_paths(commit: str) -> list[str]:
+    """Also those that are not committed yet."""
+    paths = []
+    for args in ["diff", "--name-only", "--no-renames", commit, "--"], ["ls-files", "--others", "--exclude-standard"]:
+        done = subprocess.run(["git", *args], cwd=check_tiers.TESTS.parent, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise UsageError(f"cannot tell what has changed since {commit}: {done.stderr.strip()}")
+        paths += done.stdout.splitlines()
+    return paths
+
+
+def _second_since(commit: str) -> Plan:
+    wanted = check_tiers.suites_for(_changed_paths(commit))
+    builds = {build: [suite for suite in suites if suite in wanted] for build, suites in TIER_SUITES["second"].items()}
+    return Plan({build: suites for build, suites in builds.items() if suites}, "second")
 
 
 def _soak(args: Sequence[str]) -> Plan:
@@ -105,10 +126,12 @@ def parse(args: Sequence[str]) -> Plan:
         return _tier("short")
     if args[0] == "soak":
         return _soak(args[1:])
-    for word in ("full", "rest", "failed", "times"):
+    if args[0] == "second" and len(args) == 2:
+        return _second_since(args[1])
+    for word in ("full", "rest", "second", "failed", "times"):
         if word in args and len(args) > 1:
             raise UsageError(f'"{word}" takes no other argument')
-    if args[0] in ("full", "rest"):
+    if args[0] in ("full", "rest", "second"):
         return _tier(args[0])
     builds = [arg for arg in args if arg in BUILD_SUITES]
     suites = [arg for arg in args if arg in SUITES]

@@ -18,6 +18,7 @@ SUITES = PROGRAM_SUITES + PYTHON_SUITES
 BUILD_SUITES = {
     "assert": [suite for suite in SUITES if suite != "packages"],
     "normal": SUITES,
+    "cowsql": ["unit"],  # only COWSQL_TEST
     "asan": ["unit", "fuzz", "sql", "cluster", "attach", "run", "http", "archive", "changes", "faults"],
     "tsan": ["unit", "fuzz", "cluster", "attach", "faults"],
     # It runs the last release's version of these.
@@ -26,7 +27,35 @@ BUILD_SUITES = {
 # Under a sanitizer, these suites run only their tests with the mark "sanitize".
 PARTLY_SANITIZED = ["cluster", "attach", "run", "faults"]
 
-# What CI does not run, and why. The entries are as in smoke.txt.
+COWSQL_TEST = "unit/driver"
+
+# The full tier is the first, which CI runs, and the second. The second has these tests, those with the mark "quiet",
+# and the builds other than "assert" and "cowsql". The entries are as in smoke.txt.
+SECOND_TIER = [
+    "sim/node", "tests/changes/", "tests/clients/", "tests/deploy/", "tests/faults/", "tests/http/", "tests/nth/",
+    "tests/tools/", "tests/archive/test_worst_days.py", "tests/cluster/test_databases_restart.py",
+    "tests/cluster/test_large.py", "tests/run/test_own_load.py", "tests/run/test_remedies.py",
+    "tests/run/test_fail_closed.py::test_a_writer_that_is_hidden_at_each_call",
+]
+FIRST_TIER_TOO = ["tests/faults/test_faults.py::test_mixed[3]",
+                  "tests/faults/test_faults.py::test_a_server_that_hangs_and_crashes"]
+
+# The suites whose second tier a change needs, by the beginning of its path. The first entry that fits counts. A test's
+# file needs its own suite, and any other path all suites.
+CORE = ["unit", "fuzz", "sim", "cluster", "attach", "nth", "faults"]
+SUITES_OF_FOLDER = {
+    **dict.fromkeys(["vfs/", "raft/"], CORE),
+    "ext/": [*CORE, "guest", "clients"],
+    "tools/http/": ["unit", "fuzz", "http", "clients"],
+    **dict.fromkeys(["tools/archive/", "tools/changes/"], ["unit", "fuzz", "archive", "changes"]),
+    **dict.fromkeys([f"tools/{folder}/" for folder in ("database_file", "doctor", "file_replication", "pause",
+                                                       "preload", "run", "setup", "view")],
+                    ["unit", "fuzz", "run", "faults"]),
+    **dict.fromkeys(["tools/packaging/", "tools/dev/"], ["clients", "deploy", "tools"]),
+    **dict.fromkeys(["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md"], ["docs", "clients", "deploy"]),
+}
+
+# What the full tier does not run, and why. The entries are as in smoke.txt.
 SOAK_ONLY = {
     "tests/packages/": "It builds every package and boots an Arm machine, which takes more than an hour.",
     "tests/sql/test_through_view_old.py": "It repeats test_through_view.py with another version of SQLite.",
@@ -61,22 +90,43 @@ def is_named(test: str, entries: Iterable[str]) -> bool:
 def can_run(build: str, test: str, marks: Sequence[str] = ()) -> bool:
     suite = suite_of(test)
     needs_mark = build in ("asan", "tsan") and suite in PARTLY_SANITIZED
+    if build == "cowsql":
+        return test == COWSQL_TEST
     return suite in BUILD_SUITES[build] and (not needs_mark or "sanitize" in marks)
 
 
-def is_short(build: str, test: str) -> bool:
+def is_short(build: str, test: str, marks: Sequence[str] = ()) -> bool:
     is_quick_program = suite_of(test) in ("unit", "fuzz") and test not in ONLY_SANITIZED
     return build == "assert" and (is_quick_program or is_named(test, smoke_list()))
 
 
-def is_full(build: str, test: str) -> bool:
+def is_full(build: str, test: str, marks: Sequence[str] = ()) -> bool:
     if build == "assert":
         return not is_named(test, [*SOAK_ONLY, *ONLY_SANITIZED])
-    return build == "asan" or is_named(test, ON_RELEASE_BUILD)
+    return build in ("asan", "cowsql") or is_named(test, ON_RELEASE_BUILD)
 
 
-def is_rest(build: str, test: str) -> bool:
-    return is_full(build, test) and not is_short(build, test)
+def is_second(build: str, test: str, marks: Sequence[str] = ()) -> bool:
+    if not is_full(build, test) or is_short(build, test) or build == "cowsql":
+        return False
+    return build != "assert" or (not is_named(test, FIRST_TIER_TOO) and
+                                 ("quiet" in marks or is_named(test, SECOND_TIER)))
+
+
+def is_rest(build: str, test: str, marks: Sequence[str] = ()) -> bool:
+    """The first tier, less the short one."""
+    return is_full(build, test) and not is_short(build, test) and not is_second(build, test, marks)
+
+
+def suites_for(paths: Iterable[str]) -> set[str]:
+    """The suites whose second tier has to run after a change of these files."""
+    suites = set()
+    for path in paths:
+        if path.startswith("tests/") and path.split("/")[1] in SUITES:
+            suites.add(path.split("/")[1])
+        else:
+            suites.update(next((named for start, named in SUITES_OF_FOLDER.items() if path.startswith(start)), SUITES))
+    return suites
 
 
 class Part(NamedTuple):
@@ -91,12 +141,14 @@ _parts.read(TESTS / "soak.ini")
 SOAK = {name: Part(part["build"], part["tests"].split(),
                    read_list(TESTS / "corrected.txt") if part["build"] == "compatibility" else part["except"].split())
         for name, part in _parts.items() if name != _parts.default_section}
-TIERS = {"short": is_short, "full": is_full, "rest": is_rest}
+TIERS = {"short": is_short, "rest": is_rest, "second": is_second, "full": is_full}
 
 # The suites in which each tier and part has tests, so that no other is built or collected.
-_FULL = {"assert": BUILD_SUITES["assert"], "normal": ["guest", "docs"], "asan": ["unit", "fuzz"]}
+_SECOND = {"assert": BUILD_SUITES["assert"], "normal": ["guest", "docs"], "asan": ["unit", "fuzz"]}
+_IN_REST = [suite for suite in BUILD_SUITES["assert"] if f"tests/{suite}/" not in SECOND_TIER or suite == "faults"]
 TIER_SUITES = {
-    "short": {"assert": _FULL["assert"]}, "full": _FULL, "rest": _FULL,
+    "short": {"assert": BUILD_SUITES["assert"]}, "rest": {"assert": _IN_REST, "cowsql": ["unit"]},
+    "second": _SECOND, "full": {**_SECOND, "cowsql": ["unit"]},
     **{name: {part.build: sorted(set(map(suite_of, part.entries)))} for name, part in SOAK.items()},
 }
 
@@ -107,4 +159,4 @@ def runs(tier: str, build: str, test: str, marks: Sequence[str] = ()) -> bool:
         return False
     if part := SOAK.get(tier):
         return is_named(test, part.entries) and not is_named(test, part.left_out)
-    return TIERS[tier](build, test)
+    return TIERS[tier](build, test, marks)

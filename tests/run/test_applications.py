@@ -25,7 +25,8 @@ from process_tree import is_running, signal_all
 sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
 from faults import Network  # noqa: E402
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users,
+              pytest.mark.quiet]
 
 NOBODY = 65534
 PAUSE_S = 60
@@ -191,7 +192,7 @@ class ApplicationSite(Site):
 
 
 # Temporal exits if its start takes over a minute, as it can beside the other tests.
-@pytest.fixture(params=[Gitea, pytest.param(Temporal, marks=pytest.mark.quiet), MediaWiki, Rails],
+@pytest.fixture(params=[Gitea, Temporal, MediaWiki, Rails],
                 ids=lambda application: application.__name__.lower())
 def site(box, only_loopback, request):
     name = request.param.program

@@ -19,6 +19,7 @@ from process_tree import is_running
 from test_recipes import PAGE
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users,
+              pytest.mark.quiet,
               pytest.mark.skipif(not shutil.which("mailman"), reason="needs tools/dev/install-mailman")]
 
 LIST = "notes@example.com"

@@ -17,6 +17,8 @@ from manual import ROOT, blocks, section, table_rows
 from process_tree import signal_all, tree
 from programs import said
 
+pytestmark = pytest.mark.quiet
+
 PAGE = "".join((ROOT / "docs" / name).read_text() for name in ("applications.md", "recipes.md"))
 
 

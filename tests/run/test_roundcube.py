@@ -19,6 +19,7 @@ ROUNDCUBE = "/var/lib/roundcube"
 MODULES = Path("/usr/lib/apache2/modules")
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users,
+              pytest.mark.quiet,
               pytest.mark.skipif(not os.path.isdir(ROUNDCUBE), reason="Debian's roundcube-core is not installed")]
 
 ENTRYPOINT = """#!/bin/bash -e

@@ -20,7 +20,8 @@ from cluster import ROOT, SLOW, scaled, wait_until
 from machines import Site, share_programs
 from test_applications import NOBODY, ApplicationMachine
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users,
+              pytest.mark.quiet]
 
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 ASSETS = "/api/v1/repos/ann/notes/issues/1/assets"

@@ -12,6 +12,8 @@ from cluster import PYTHON, scaled, wait_until
 from storage_engines import ENGINES
 from sync_machines import FILES, WAYS, SyncSite
 
+pytestmark = pytest.mark.quiet
+
 
 def reports(process, word):
     return [json.loads(line.removeprefix(word)) for line in process.stderr if line.startswith(word)]

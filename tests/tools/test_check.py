@@ -55,24 +55,44 @@ def test_arguments_select_whole_suites(args, builds, lint):
     assert plan_of(args) == check_plan.Plan(builds, lint=lint)
 
 
-@pytest.mark.parametrize("test, marks, short, rest, parts", [
-    (IN_SMOKE_LIST, [], "assert", "", "compatibility-cluster release-cluster"),
-    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "compatibility-cluster release-cluster asan-cluster tsan"),
-    (ORDINARY, [], "", "assert", "compatibility-cluster release-services asan-services"),
-    ("tests/docs/test_examples.py::test_it", [], "assert", "normal", "release-programs"),
-    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "compatibility release-services asan-sql"),
-    ("tests/packages/test_deb.py::test_it", [], "", "", "packages"),
-    ("tests/packages/test_static.py::test_it", [], "", "", "static"),
-    ("tests/packages/test_static.py::test_passes_the_suite[run]", [], "", "", "static-run"),
-    ("unit/store", [], "assert", "asan", "release-cluster tsan"),
-    ("unit/checkpoint", [], "", "asan", "release-cluster tsan"),
-    ("fuzz/wire", [], "assert", "asan", "explore release-cluster asan-cluster tsan"),
-    ("sim/node", [], "", "assert", "explore"),
+@pytest.mark.parametrize("test, marks, short, rest, second, parts", [
+    (IN_SMOKE_LIST, [], "assert", "", "", "compatibility-cluster release-cluster"),
+    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "", "compatibility-cluster release-cluster asan-cluster tsan"),
+    (ORDINARY, [], "", "assert", "", "compatibility-cluster release-services asan-services"),
+    (ORDINARY, ["quiet"], "", "", "assert", "compatibility-cluster release-services asan-services"),
+    ("tests/http/test_new.py::test_it", [], "", "", "assert", "compatibility release-services asan-services"),
+    ("tests/faults/test_faults.py::test_mixed[3]", [], "", "assert", "", "explore release-cluster"),
+    ("tests/faults/test_faults.py::test_mixed[5]", [], "", "", "assert", "explore release-cluster"),
+    ("tests/docs/test_examples.py::test_it", [], "assert", "", "normal", "release-programs"),
+    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "", "compatibility release-services asan-sql"),
+    ("tests/packages/test_deb.py::test_it", [], "", "", "", "packages"),
+    ("tests/packages/test_static.py::test_it", [], "", "", "", "static"),
+    ("tests/packages/test_static.py::test_passes_the_suite[run]", [], "", "", "", "static-run"),
+    ("unit/store", [], "assert", "", "asan", "release-cluster tsan"),
+    ("unit/checkpoint", [], "", "", "asan", "release-cluster tsan"),
+    ("unit/driver", [], "assert", "cowsql", "asan", "release-cluster tsan"),
+    ("fuzz/wire", [], "assert", "", "asan", "explore release-cluster asan-cluster tsan"),
+    ("sim/guard", [], "", "assert", "", "explore"),
+    ("sim/node", [], "", "", "assert", "explore"),
 ])
-def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, parts):
-    assert [builds_for(args, test, marks) for args in ("", "rest")] == [short, rest]
-    assert sorted(builds_for("full", test, marks).split()) == sorted(f"{short} {rest}".split())
+def test_the_builds_on_which_each_tier_runs_a_test(test, marks, short, rest, second, parts):
+    assert [builds_for(args, test, marks) for args in ("", "rest", "second")] == [short, rest, second]
+    assert sorted(builds_for("full", test, marks).split()) == sorted(f"{short} {rest} {second}".split())
     assert [part for part in check_plan.PARTS if builds_for("soak " + part, test, marks)] == parts.split()
+
+
+@pytest.mark.parametrize("paths, needed, not_needed", [
+    (["tools/http/server.c"], {"http"}, {"sim", "changes"}),
+    (["raft/node/loop.c", "tests/changes/test_undo.py"], {"sim", "faults", "changes"}, {"http"}),
+    (["docs/clients.md"], {"clients"}, {"sim"}),
+    (["tests/lib/cluster.py"], set(check_tiers.SUITES), set()),
+    (["tools/a_new_folder/file.c"], set(check_tiers.SUITES), set()),
+])
+def test_the_second_tier_of_a_change(monkeypatch, paths, needed, not_needed):
+    monkeypatch.setattr(check_plan, "_changed_paths", lambda commit: paths)
+    plan = plan_of("second abc123")
+    assert needed - {"packages"} <= set(plan.builds["assert"]) and not_needed.isdisjoint(plan.builds["assert"])
+    assert not plan.includes("assert", ORDINARY)
 
 
 def test_the_short_tier_makes_one_build():
@@ -81,7 +101,8 @@ def test_the_short_tier_makes_one_build():
 
 @pytest.mark.parametrize("args, lint_args, has_audit, has_new_seeds", [
     ("", ["--tidy=no"], True, False), ("full", ["--no-analyzer"], True, False),
-    ("rest", ["--tidy=only", "--no-analyzer"], False, False), ("soak analyzer", ["--tidy=only"], False, False),
+    ("rest", ["--tidy=only", "--no-analyzer", "--unreleased"], False, False),
+    ("second", ["--tidy=only", "--no-analyzer"], False, False), ("soak analyzer", ["--tidy=only"], False, False),
     ("soak explore", False, False, True), ("soak compatibility", False, False, False),
     ("lint tiers", [], True, False), ("normal", False, False, False)])
 def test_the_steps_beside_the_tests(args, lint_args, has_audit, has_new_seeds):
@@ -115,7 +136,7 @@ def test_the_manual_lists_every_part_of_the_soak_tier():
 @pytest.mark.parametrize("args, message", [
     ("clutser", "unknown argument"), ("lint missing.c", "no such file"), ("soak", "one of the parts"),
     ("soak asan", "one of the parts"), ("full http", "takes no other argument"),
-    ("tsan http", "only these suites")])
+    ("tsan http", "only these suites"), ("second no-such-commit", "cannot tell what has changed")])
 def test_bad_arguments_are_rejected(args, message):
     done = run(sys.executable, "-B", "tests/lib/check.py", *args.split())
     assert done.returncode == 2 and message in done.stdout and "usage:" in done.stdout
@@ -131,7 +152,8 @@ def test_help_names_the_tiers_and_suites():
 
 def findings_for(monkeypatch, functions, ids, smoke=(), soak_only=None):
     monkeypatch.setattr(check_tiers, "smoke_list", lambda: smoke)
-    monkeypatch.setattr(check_tiers, "ON_RELEASE_BUILD", [])
+    for name in "ON_RELEASE_BUILD", "SECOND_TIER", "FIRST_TIER_TOO":
+        monkeypatch.setattr(check_tiers, name, [])
     monkeypatch.setattr(check_tiers, "SOAK_ONLY", soak_only or {})
     counts, findings = check_audit.audit_python(functions, [Case(test, "", [], place) for test, place in ids.items()])
     of_parts = {entry for part in check_tiers.SOAK.values() for entry in part.entries} - set(smoke)
