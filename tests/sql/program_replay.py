@@ -111,8 +111,8 @@ class Twin(Connection):
         if arguments[:1] == ["ROLLBACK"] and seen.code == DONE and self.was_rolled_back:
             self.sql("BEGIN")
         self.was_rolled_back &= arguments[:1] != ["ROLLBACK"]
-        if name == "sql" and arguments[0].startswith("ALTER"):
-            self.sql("SELECT * FROM nothing_")  # an unknown name brings the schema up to date, which ALTER does not
+        if name == "sql" and arguments[0].startswith(("ALTER", "DROP INDEX")):
+            self.sql("SELECT * FROM nothing_")  # an unknown name brings the schema up to date, which these may not
 
         # SQLite also rolls back a statement of its own accord, to prepare it again. That has nothing to undo.
         self.vetoes = seen.rolled_back and self.has_something_to_undo()

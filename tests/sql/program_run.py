@@ -28,6 +28,8 @@ CONTROL = "plain"  # a way without dust, in which a violation is a mistake of th
 DRIVER = [cluster.PYTHON, "-S", os.path.join(os.path.dirname(os.path.abspath(__file__)), "program_driver.py")]
 SHORT_IDLE_S, LONG_IDLE_S = 0.5, 3600  # values of idle_timeout. dust accepts no shorter one.
 DEADLINE_S = 60
+LEASE = "SELECT dust_status('read_lease')"
+LEASE_S = 0.2  # a commit that takes longer may have stopped waiting for the view
 
 
 class Site:
@@ -82,7 +84,10 @@ class Site:
         self.outsider = self.outsider or self.box.worker("outsider", load=self.way != CONTROL)
         self.outsider.open(self.path, timeout=wait_s)
         try:
+            began = time.monotonic()
             self.outsider.sql(sql, *values)
+            is_prompt = time.monotonic() - began < LEASE_S
+            self.had_lease = is_prompt and self.way == "view" and self.outsider.one(LEASE) == "held"
         except cluster.SqlError as error:
             if not error.name.startswith("SQLITE_BUSY"):
                 raise Violation("another process cannot write", error) from None
@@ -100,7 +105,13 @@ class Site:
     def outside(self, sequence, _, sql, values):
         self.close_if_pinned(sequence)
         if WRITING not in {call[1]: seen.state for call, seen in self.trace}.values():
-            self.trace += filter(None, [self.write_outside(sql, values, 0)])
+            entry = self.write_outside(sql, values, 0)
+
+            # Without a read lease, as on an overloaded machine, the view may show a commit late to open connections.
+            if entry and self.way == "view" and not self.had_lease:
+                self.make(closing_calls(sequence))
+                self.counts["commits without a lease"] += 1
+            self.trace += filter(None, [entry])
 
     def overtake(self, sequence, c, query):
         """Aborts a commit in the cluster: the transaction is idle until it has lost the write lock to the other
