@@ -8,7 +8,7 @@
  *   RPC_READ_LEASE          member to leader: what it shows, and every RENEW_MS a request
  *   RPC_READ_LEASE_ANSWER   leader to member: a grant or a refusal, or what the other holders show
  *
- *   off ──there are other members, and none runs an older release──▶ idle
+ *   off ──there are other members or views, and no member runs an older release──▶ idle
  *   idle ──somebody reads──▶ asking: readers wait
  *   asking, waived, held ──it shows the index of a grant──▶ held
  *   asking ──no leader, no answer in time, or a refusal──▶ waived: readers go on with what the member has
@@ -173,6 +173,16 @@ static bool count_commits(struct node *n)
     return true;
 }
 
+static bool has_following_view(const struct node *n)
+{
+    FOR_EACH_REPLICA (r, n) {
+        if (mirrors_are_following(r->db->store)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Has the lease cost the other members' writers more than it has saved this member's readers? */
 static bool is_wasted(const struct node *n, uint64_t now)
 {
@@ -184,12 +194,7 @@ static bool is_wasted(const struct node *n, uint64_t now)
     }
 
     /* Not every read through a view is seen here, so the lease may be in use after all. */
-    FOR_EACH_REPLICA (r, n) {
-        if (mirrors_are_following(r->db->store)) {
-            return false;
-        }
-    }
-    return true;
+    return !has_following_view(n);
 }
 
 /* Asks for a lease when somebody has read, and gives it back when it no longer pays. */
@@ -443,7 +448,10 @@ void read_lease_member_poll(struct node *n)
         forget_requests(m);
     }
     if (is_tick || !m->is_possible) {
-        m->is_possible = n->raft.configuration.n > 1 && !features_known_to_lack(n, FEATURE_READ_LEASE);
+        /* The only member needs a lease too if it has a view, which could miss the commit of another process. */
+        bool is_needed = n->raft.configuration.n > 1 || has_following_view(n);
+
+        m->is_possible = is_needed && !features_known_to_lack(n, FEATURE_READ_LEASE);
     }
     if (m->is_possible && n->state != NODE_FAILED) {
         keep_lease(n, now);
