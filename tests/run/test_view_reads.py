@@ -336,7 +336,7 @@ def test_locks_of_the_open_file(box, member, mode, level):
 
 
 def test_the_only_members_view_shows_a_commit_that_has_returned(box):
-    """Beside an unfinished query, SQLite begins to read without a system call. So the commit has to wait for the view."""
+    """Beside an unfinished query, SQLite begins to read without a system call, so the commit has to wait."""
     m = box.member("m").create()
     m.script("CREATE TABLE t(x); INSERT INTO t VALUES(0), (0), (0)")
     program = through_view(box, m.path)

@@ -41,6 +41,6 @@ def test_a_simulation_that_is_stuck_has_found_nothing(totals, is_found):
 
 
 def test_each_bug_is_in_the_source_and_has_a_test():
-    source = subprocess.run(["grep", "-rhoE", r"\bBUG\([A-Z]+\)", "--include=*.c", "vfs", "raft", "ext", "tools"],
+    source = subprocess.run(["grep", "-rhoE", r"\bBUG[(_][A-Z]+", "--include=*.c", "vfs", "raft", "ext", "tools"],
                             cwd=ROOT, capture_output=True, text=True).stdout
-    assert sorted(hunt.BUGS) == sorted(hunt.FINDERS) == sorted(set(re.findall(r"\((\w+)\)", source.lower())))
+    assert sorted(hunt.BUGS) == sorted(hunt.FINDERS) == sorted(set(re.findall(r"bug.(\w+)", source.lower())))

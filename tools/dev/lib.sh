@@ -120,15 +120,18 @@ dust_with_progress() {
     shift 2
     (
         set -o pipefail
-        "$@" </dev/null 2>&1 | tee -a "$log" | dust_show_progress "$label"
+        "$@" </dev/null 2>&1 | dust_show_progress "$label" 3>>"$log"
     )
 }
 
+# dust_show_progress LABEL: copy the input to descriptor 3, and print the progress.
 dust_show_progress() {
-    local begun=$SECONDS shown=$SECONDS steps='' line
+    local begun=$SECONDS shown=$SECONDS steps='' line status=0
 
-    # A status above 128 means that no line has come in time.
-    while IFS= read -r -t 0.5 line || [ $? -gt 128 ]; do
+    # The status of read is 1 at the end of the input, and above 128 if no whole line has come in time.
+    while [ $status != 1 ]; do
+        IFS= read -r -t 0.5 line && status=0 line+=$'\n' || status=$?
+        printf '%s' "$line" >&3
         if [[ $line =~ ^\[([0-9]+)/([0-9]+)\] ]]; then
             steps="${BASH_REMATCH[1]} of ${BASH_REMATCH[2]} steps, "
         fi
