@@ -135,7 +135,7 @@ dust_show_progress() {
         if [[ $line =~ ^\[([0-9]+)/([0-9]+)\] ]]; then
             steps="${BASH_REMATCH[1]} of ${BASH_REMATCH[2]} steps, "
         fi
-        if ((SECONDS - shown >= ${dust_progress_seconds:-3})); then
+        if ((SECONDS - shown >= ${PROGRESS_SECONDS:-3})); then
             shown=$SECONDS
             dust_say "    $1: $steps$((SECONDS - begun)) s"
         fi
