@@ -18,7 +18,7 @@ SANITIZED = [*WITH_ASSERTIONS, "-Db_lundef=false", "-Dbench=false"]
 OPTIONS = {
     "normal": ["-Dwerror=true", "-Dtests=true"],
     "assert": [*WITH_ASSERTIONS, "-Dwerror=true"],
-    "cowsql": ["-Db_ndebug=false", "-Doptimization=0", "-Ddebug=false", "-Dbench=false", "-Dwerror=true"],
+    "cowsql": ["-Db_ndebug=false", "-Doptimization=1", "-Ddebug=false", "-Dbench=false", "-Dwerror=true"],
     "asan": [*SANITIZED, "-Db_sanitize=address,undefined"],
     "tsan": [*SANITIZED, "-Db_sanitize=thread"],
     "compatibility": [*WITH_ASSERTIONS, "-Dwerror=true"],
