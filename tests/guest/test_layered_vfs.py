@@ -95,6 +95,7 @@ def test_a_refused_commit_leaves_nothing_in_the_cache(box, layer, synchronous):
     m.sql("INSERT INTO t VALUES('another writer')")  # it gets the write lock after idle_timeout
     assert m.error("COMMIT", conn=conn).name == "SQLITE_BUSY_SNAPSHOT"
     assert m.sql("SELECT a FROM t", conn=conn) == [("another writer",)]
+    m.sql("ROLLBACK", conn=conn)
     m.sql(INSERT, conn=conn)
     assert m.one(INTACT) == 1 and m.one("PRAGMA integrity_check") == "ok"
 

@@ -180,6 +180,7 @@ def test_main_and_attached(box):
     w.error("COMMIT")
     assert "split_commits" in w.one("SELECT dust_status('connection_error')")
     assert w.sql("SELECT * FROM main.t UNION ALL SELECT * FROM b.t") == []
+    w.sql("ROLLBACK")
     w.script("BEGIN IMMEDIATE; INSERT INTO b.t VALUES(1); COMMIT")
     w.sql("DETACH b")
     w.open(box.path("a.db"), uri=True)
