@@ -37,6 +37,7 @@ struct conn {
     struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
     void *in_transaction; /* the last statement, until it ends, if it began inside a transaction */
     bool retries_by_savepoint; /* with has_lost: the statement that failed was a RELEASE */
+    bool has_gone_on; /* with has_lost: a statement other than COMMIT has run since */
     bool rollback_due; /* the last statement has reported a rollback: a ROLLBACK may follow */
     bool savepoint_due; /* a failed RELEASE has left its savepoint (savepoint.h) */
     bool inside;      /* one of our own nested statements is running */

@@ -10,6 +10,7 @@
 static void set_loss(struct conn *c, enum loss loss)
 {
     c->has_lost = loss != LOSS_NONE;
+    c->has_gone_on = c->has_gone_on && c->has_lost;
     for (struct dfile *f = c->files; f != NULL; f = f->next) {
         f->loss = loss;
     }
@@ -43,7 +44,7 @@ static void begin_stand_in(struct conn *c)
     }
 }
 
-static bool has_refused_a_write(const struct conn *c)
+static bool is_reported(const struct conn *c)
 {
     for (const struct dfile *f = c->files; f != NULL; f = f->next) {
         if (f->loss == LOSS_REPORTED) {
@@ -124,8 +125,11 @@ static void act_on_statement(struct conn *c, const char *sql)
         end_stand_in(c);
         if (is_in_transaction(c)) {
             c->lib->api->interruptx(c->db);
+        } else if (c->has_gone_on) {
+            set_loss(c, LOSS_REPORTED);
         }
     } else {
+        c->has_gone_on = true;
         begin_stand_in(c);
     }
 }
@@ -144,7 +148,7 @@ bool lost_transaction_before(struct conn *c, sqlite3_stmt *stmt, const char *sql
 
 void lost_transaction_after(struct conn *c)
 {
-    if (!has_refused_a_write(c)) {
+    if (!is_reported(c)) {
         end_stand_in(c);
         begin_stand_in(c);
         return;

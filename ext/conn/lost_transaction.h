@@ -7,7 +7,9 @@
  *   ROLLBACK         ends the stand-in, and the state
  *   BEGIN            the hook ends both first. So it does for a call of dust_outcome, and for a SAVEPOINT after a
  *                    failed RELEASE
- *   COMMIT           fails as it does outside a transaction; the state stays
+ *   COMMIT           fails as it does outside a transaction. The state stays, however often a loop repeats it. But after
+ *                    other statements it is the program's second error, and ends the state: a pool may have handed
+ *                    the connection on without a ROLLBACK
  *   a write here     fails with SQLITE_BUSY_SNAPSHOT. That is the program's second error, and ends the state
  *   anything else    runs in the stand-in; the state stays
  *

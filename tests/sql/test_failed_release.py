@@ -98,21 +98,32 @@ def assert_commit_fails(m):
         m.py("conn.commit()", conn="slow")
 
 
-def test_only_a_refused_write_ends_the_loss(lost):
+def test_other_statements_do_not_end_the_loss(lost):
     m = lost
     m.sql("PRAGMA dust_transactions = immediate", conn="slow")
     for n, sql in enumerate(["INSERT INTO scratch VALUES(1)", "SAVEPOINT s", "SELECT v FROM t", "PRAGMA user_version"]):
         m.sql(sql, conn="slow")
-        assert_commit_fails(m)
         m.sql("INSERT INTO t VALUES(?)", n)
         assert m.one("SELECT count(*) FROM t", conn="slow") == n + 2
-    m.py("conns['unfinished'] = conn.execute('SELECT v FROM t')", conn="slow")
-    assert_commit_fails(m)
-    m.py("conns.pop('unfinished').close()", conn="slow")
     assert m.error("INSERT INTO t VALUES('refused')", conn="slow", timeout=20).name == "SQLITE_BUSY_SNAPSHOT"
     m.sql("INSERT INTO t VALUES('second')", conn="slow")
     assert m.sql("SELECT v FROM t WHERE v > ''") == [("first",), ("second",)]
     assert m.sql("SELECT v FROM scratch", conn="slow") == [(1,)]
+
+
+def test_a_loop_of_commits_never_succeeds(lost):
+    for _ in range(5):
+        assert_commit_fails(lost)
+
+
+@pytest.mark.parametrize("sql", ["INSERT INTO scratch VALUES(1)", "SAVEPOINT s", "SELECT v FROM t", "PRAGMA user_version"])
+def test_the_next_user_of_a_pooled_connection_is_the_last_to_fail(lost, sql):
+    lost.py("conns['unfinished'] = conn.execute(%r)" % sql, conn="slow")
+    assert_commit_fails(lost)
+    lost.py("conns.pop('unfinished').close()", conn="slow")
+    lost.py("conn.execute('SELECT v FROM t').fetchall(), conn.commit()", conn="slow")
+    lost.sql("INSERT INTO t VALUES('second')", conn="slow")
+    assert lost.sql("SELECT v FROM t") == [("first",), ("second",)]
 
 
 @pytest.mark.parametrize("script", ["ROLLBACK; %s", "BEGIN; %s; COMMIT", "BEGIN IMMEDIATE; %s; END",

@@ -53,7 +53,7 @@ enum loss {
     LOSS_NONE,
     LOSS_NO_READS, /* nor writes */
     LOSS_NO_WRITES,
-    LOSS_REPORTED /* the same, and one has been refused */
+    LOSS_REPORTED /* the same, and the program is getting its second error */
 };
 
 struct dfile {
