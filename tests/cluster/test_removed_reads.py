@@ -5,7 +5,7 @@ import os
 import pytest
 
 import tool
-from cluster import DUST, PYTHON, Process, SqlError, hold_up_checkpoint, plain, wait_until
+from cluster import DUST, PYTHON, SHELL, Process, SqlError, hold_up_checkpoint, plain, wait_until
 
 READ = "SELECT x FROM t"
 
@@ -70,6 +70,15 @@ def test_the_command(box, is_running, way_out):
     tool.run(*{"leave": ["leave", b.path], "sql": ["sql", "SELECT dust_leave()", b.path],
                "recover": ["recover", "--force", b.path, result]}[way_out])
     assert plain(result, READ) == [("old",)]
+
+
+def test_a_kept_level_does_not_let_a_backup_pass(box):
+    a, b = box.cluster(2)
+    b.sql("CREATE TABLE t AS SELECT 'old' AS x")
+    remove(a, b)
+    b.end()
+    assert tool.run("run", "--consistency", "stale", "--db", b.path, "--", SHELL, b.path, READ).split()[-1] == "old"
+    assert "--stale" in tool.run("backup", box.path("refused.db"), b.path, code=1)
 
 
 READER = """

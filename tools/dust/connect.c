@@ -381,7 +381,9 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
     }
     /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
     confirm = leader_known(r, *db) || was_removed(*db);
-    sqlite3_exec(*db, own_level, NULL, NULL, NULL);
+
+    /* A level that the member keeps is for its programs. It must not make a backup of old data look current. */
+    sqlite3_exec(*db, r->command->id == COMMAND_BACKUP && was_removed(*db) ? LOCAL : own_level, NULL, NULL, NULL);
     sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
     if (!may_be_stale) {
         deadline_begin(r, path, NO_ANSWER);

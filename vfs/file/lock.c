@@ -360,7 +360,7 @@ static const char *no_turn(int code)
         return "this member is shutting down";
     case DUST_REFUSED:
         return "cannot write: this member is offline and no longer takes part in its cluster. SELECT "
-               "dust_status('failure') shows why; reads still work";
+               "dust_status('failure') shows why";
     case DUST_MOVED:
         return "cannot write: this member's database file or state directory was removed, renamed or replaced. Move it "
                "back (see dust_status for details); reads still work";
