@@ -181,3 +181,11 @@ def test_ordinary_operations_log_no_error(box, command, webhook):
     with clients(members.https):
         operate(box, members)
     assert not members.errors(), "\n".join(members.errors())
+
+
+def test_a_failed_start_logs_only_its_cause(box):
+    with open(box.path("key"), "w") as f:
+        f.write("no key\n")
+    os.chmod(box.path("key"), 0o600)
+    said = tool.run("serve", box.path("a.db"), "--bind", address(), "--keyfile", box.path("key"), code=1)
+    assert all("is not a key" in line for line in said.splitlines()), said

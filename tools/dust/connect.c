@@ -98,9 +98,10 @@ static char *read_first(const struct request *r, sqlite3 *db)
 
 static int opened(const struct request *r, const char *path, const char *level, int rc, sqlite3 **db)
 {
+    bool is_open = rc == SQLITE_OK;
     char *id = NULL;
 
-    if (rc == SQLITE_OK) {
+    if (is_open) {
         sqlite3_busy_timeout(*db, r->timeout_ms);
         if (r->own_level != NULL && (id = one_text(*db, "PRAGMA dust_consistency", NULL)) != NULL) {
             snprintf(r->own_level, OWN_LEVEL_SIZE, "PRAGMA dust_consistency = %s", id);
@@ -131,7 +132,7 @@ static int opened(const struct request *r, const char *path, const char *level, 
         rc = id != NULL ? SQLITE_OK : sqlite3_errcode(*db);
     }
     if (id == NULL) {
-        rc = *db != NULL ? complain_sql(*db, path) : complain(EXIT_FAILED, "out of memory");
+        rc = is_open ? complain_sql(*db, path) : complain_open(*db, path);
         sqlite3_close(*db);
         *db = NULL;
         return rc != EXIT_OK ? rc : EXIT_FAILED;

@@ -50,14 +50,14 @@ bool complain_of_key_file(const char *failure)
 }
 
 /* Prints the connection's last error with its cause, and returns the exit code for it. */
-int complain_sql(sqlite3 *db, const char *what)
+static int complain_with_cause(sqlite3 *db, const char *what, bool is_open)
 {
     int rc = sqlite3_extended_errcode(db);
     char *said = sqlite3_mprintf("%s", sqlite3_errmsg(db)), *why = NULL;
 
     /* SQLite has only a fixed text for these errors, so ask dust for the cause. */
-    if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_CANTOPEN ||
-        rc == SQLITE_IOERR_COMMIT_ATOMIC) {
+    if (is_open && ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_CANTOPEN ||
+                       rc == SQLITE_IOERR_COMMIT_ATOMIC)) {
         why = reason(db);
     }
     strip_extension_prefix(said);
@@ -73,6 +73,16 @@ int complain_sql(sqlite3 *db, const char *what)
     sqlite3_free(said);
     sqlite3_free(why);
     return exit_code(rc);
+}
+
+int complain_sql(sqlite3 *db, const char *what)
+{
+    return complain_with_cause(db, what, true);
+}
+
+int complain_open(sqlite3 *db, const char *what)
+{
+    return db != NULL ? complain_with_cause(db, what, false) : complain(EXIT_FAILED, "out of memory");
 }
 
 static sqlite3_stmt *statement(sqlite3 *db, const char *sql, const char *arg)

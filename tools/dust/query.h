@@ -11,6 +11,9 @@
 /* Complain about what this connection was last told. */
 int complain_sql(sqlite3 *db, const char *what);
 
+/* The same for a failed open, whose handle can run no statement. */
+int complain_open(sqlite3 *db, const char *what);
+
 /* The exit code for an error of SQLite's. */
 int exit_code(int rc);
 
