@@ -55,3 +55,4 @@ def test_two_members_on_one_connection(box):
         assert a.error("COMMIT").name == UNKNOWN
         follower.thaw()
         assert named(a, "main") in a.one("SELECT dust_status('connection_error')")
+        a.sql("ROLLBACK")

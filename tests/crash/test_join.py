@@ -103,9 +103,9 @@ def test_join(box, opener, recording, only):
     losses.check(points(5), lambda point, folder: look(opener, point, folder))
 
 
-def read_only(opener, path):
+def read_only(opener, path, other):
     """It was removed from the cluster before it had put its file in order. What such a member says to do is done."""
-    (_, error), = opener.open((path, [("SELECT dust_leave()", [])]))
+    _, (_, error) = opener.open((other, [IDS]), (path, [("SELECT dust_leave()", [])]))
     assert error is None, error
     (rows, error), = opener.open((path, WRITE + [CHECK, IDS]))
     assert error is None, error
@@ -131,8 +131,8 @@ def look_leave(opener, point, folder, leaver, stays):
     rows, error = answers[1]
     if error is None:
         assert rows[-2] == [["ok"]] and {r[0] for r in rows[-1]} <= ids
-    elif "SQLITE_READONLY" in error:
-        read_only(opener, left)
+    elif "SQLITE_READONLY" in error or error == "SQLITE_CANTOPEN: unable to open database file":
+        read_only(opener, left, there)
     else:
         assert "was interrupted" in error and "delete" in error, error
 
