@@ -269,6 +269,9 @@ int owning_member_of_file(
     if (rv == DUST_MOVED && by_moved_label(path, s, first)) {
         return DUST_OK;
     }
+    if (rv == DUST_MOVED) { /* the host may have followed the move, and rewritten the label, between the two looks */
+        rv = owning_member_by_label(path, first, e);
+    }
 
     /* A corrupt label leaves the decision to the other rules, so that the option `member` can take its place. */
     if (rv != DUST_CORRUPT && rv != DUST_NOTFOUND) {
