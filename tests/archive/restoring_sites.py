@@ -33,12 +33,13 @@ class Application(Process):
         wait_until("the application opens the database", lambda: not self.alive() or is_waiting())
         return self
 
-    def result(self):
-        """Its output, or None if it has failed."""
+    def result(self, warning=None):
+        """Its output, or None if it has failed, or has printed anything but one line with that warning."""
         output = self.p.stdout.read()
         status = self.end()
         self._err.join()
-        return output.strip() if status == 0 and not self.stderr else None
+        is_expected = [warning in line for line in self.stderr] == [True] if warning else not self.stderr
+        return output.strip() if status == 0 and is_expected else None
 
 
 class RestoringSite(Site):

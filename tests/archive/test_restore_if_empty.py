@@ -208,7 +208,7 @@ def test_a_member_without_tables_is_empty_too(box, url):
 def test_what_an_application_created_before_the_start_is_refused(box, url, is_member):
     site = lost_site(box, url)
     env = {"DUST_BIND": site.addresses[0]} if is_member else None
-    assert Application(box, site.paths[0], START_UP, env).result() == "0"
+    assert Application(box, site.paths[0], START_UP, env).result(None if is_member else "is not replicated") == "0"
     before = snapshot_of(url)
     assert "was not restored" in refused(*site.lines[0]) and snapshot_of(url) == before
     remove_member(site.paths[0])
