@@ -78,6 +78,9 @@ def test_a_kept_level_does_not_let_a_backup_pass(box):
     remove(a, b)
     b.end()
     assert tool.run("run", "--consistency", "stale", "--db", b.path, "--", SHELL, b.path, READ).split()[-1] == "old"
+    b.restart()
+    wait_until("it knows again", lambda: b.role() == "failed")
+    assert b.sql(READ) == [("old",)]
     assert "--stale" in tool.run("backup", box.path("refused.db"), b.path, code=1)
 
 

@@ -360,7 +360,7 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
 {
     struct request reading = *r;
     char own_level[OWN_LEVEL_SIZE] = LOCAL;
-    bool confirm;
+    bool confirm, ignores_kept_level;
     int rv;
 
     reading.only_reads = true;
@@ -384,7 +384,8 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
     confirm = leader_known(r, *db) || was_removed(*db);
 
     /* A level that the member keeps is for its programs. It must not make a backup of old data look current. */
-    sqlite3_exec(*db, r->command->id == COMMAND_BACKUP && was_removed(*db) ? LOCAL : own_level, NULL, NULL, NULL);
+    ignores_kept_level = r->command->id == COMMAND_BACKUP && confirm && strcmp(own_level, STALE) == 0;
+    sqlite3_exec(*db, ignores_kept_level ? LOCAL : own_level, NULL, NULL, NULL);
     sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
     if (!may_be_stale) {
         deadline_begin(r, path, NO_ANSWER);
