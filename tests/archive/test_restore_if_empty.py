@@ -168,7 +168,7 @@ def test_an_application_waits_for_dust_restore(box, fake_s3):
     application = Application(box, site.paths[0], START_UP).has_tried()
     assert "another process is restoring" in refused("restore", S3, site.paths[0])
     download.release()
-    assert restoring.p.wait(60 * SLOW) == 0 and application.result() == "1"
+    assert restoring.p.wait(60 * SLOW) == 0 and application.result("is not replicated") == "1"
 
 
 def test_a_program_without_dust_that_writes_during_the_restore_keeps_its_file(box, fake_s3):

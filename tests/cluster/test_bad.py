@@ -578,7 +578,7 @@ def test_two_dust_databases_in_one_transaction(box):
         e = w.error("COMMIT", conn="a")
     except Exception as x:
         e = x
-        w.sql("ROLLBACK", conn="a")
+    w.sql("ROLLBACK", conn="a")
     print(e.name, e)
     for name in "ab":
         assert w.one("SELECT count(*) FROM t", conn=name) == 0

@@ -77,6 +77,7 @@ def test_a_transaction_writes_to_one_database(box):
     a.sql("INSERT INTO main.t VALUES (1)")
     a.sql("INSERT INTO x.t VALUES (1)")
     a.error("COMMIT")
+    a.sql("ROLLBACK")
     a.script("DELETE FROM main.t; INSERT INTO main.t VALUES (1); INSERT INTO x.t SELECT x + 1 FROM main.t")
     assert values(a, "x.db") == [2]
 
