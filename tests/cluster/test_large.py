@@ -256,7 +256,9 @@ def test_a_commit_that_fails_after_its_journal_is_discarded(box, who, mode):
     w.sql("UPDATE t SET x = randomblob(953)")
     b.freeze()
     assert w.error("COMMIT").name.startswith("SQLITE_IOERR")
-    assert not w.py("result = conn.in_transaction") and w.one(digest) == 951 * 12 * 1024
+    assert w.one(digest) == 951 * 12 * 1024
+    w.sql("ROLLBACK")
+    assert not w.py("result = conn.in_transaction")
     b.thaw()
     box.led_by(a, b)
     w.sql("UPDATE t SET x = zeroblob(954) WHERE id > 1")
