@@ -116,7 +116,8 @@ def test_a_loop_of_commits_never_succeeds(lost):
         assert_commit_fails(lost)
 
 
-@pytest.mark.parametrize("sql", ["INSERT INTO scratch VALUES(1)", "SAVEPOINT s", "SELECT v FROM t", "PRAGMA user_version"])
+@pytest.mark.parametrize("sql", ["INSERT INTO scratch VALUES(1)", "SAVEPOINT s", "SELECT v FROM t",
+                                 "PRAGMA user_version"])
 def test_the_next_user_of_a_pooled_connection_is_the_last_to_fail(lost, sql):
     lost.py("conns['unfinished'] = conn.execute(%r)" % sql, conn="slow")
     assert_commit_fails(lost)
