@@ -1,7 +1,8 @@
 /* program_trace - lets a program set a trace hook without taking dust's.
  *
- * SQLite has one hook for a connection, and does not tell who has it. So calls of sqlite3_trace_v2 and sqlite3_trace are
- * redirected to dust (vfs/util/rebind.h), which keeps the program's callback and calls it from its own hook.
+ * A connection has only one trace callback, and SQLite has no function that returns the current one. So calls of
+ * sqlite3_trace_v2 and sqlite3_trace are redirected to dust (vfs/util/rebind.h), which keeps the program's callback and
+ * calls it from its own hook.
  *
  * Failure case: a SQLite that is linked statically is not reached. The program's hook then replaces dust's. */
 #ifndef DUST_EXT_CONN_PROGRAM_TRACE_H

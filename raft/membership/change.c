@@ -606,7 +606,7 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     err_set(&e, DUST_REFUSED,
         "this member was removed from its cluster and no longer takes part. To read its old data, use "
         "consistency=stale or --stale. Run SELECT dust_leave() to turn the file into a plain database; or delete this "
-        "database and its state directory %s (with --data, the whole directory), and join again",
+        "database and its state directory %s (with --data, move the data directory aside), and join again",
         n->db->dir);
     atomic_store(&n->removed, true);
     replicas_strayed(n); /* a read may have been confirmed meanwhile */
