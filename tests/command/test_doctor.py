@@ -1,6 +1,5 @@
 """`dust doctor` on real clusters. tests/unit/tools/test_findings.c has each rule at its limit, and
 tests/run/test_remedies.py follows each remedy."""
-import glob
 import json
 import os
 import shlex
@@ -80,10 +79,12 @@ def test_what_is_no_member_cannot_be_examined(box):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-def test_a_user_without_permission_is_not_told_to_kill_the_member(box):
+@pytest.mark.parametrize("suffixes", [[""], ["", "-dust/socket"]], ids=["database", "both"])
+def test_a_user_without_permission_is_not_told_to_kill_the_member(box, suffixes):
     member = box.member("a").create()
-    for path in [member.path, *glob.glob(member.path + "-dust/socket")]:
-        os.chown(path, 1234, 1234)
+    wait_until("the member has its socket", lambda: os.path.exists(member.path + "-dust/socket"))
+    for suffix in suffixes:
+        os.chown(member.path + suffix, 1234, 1234)
     done = subprocess.run(["setpriv", "--bounding-set", "-dac_override", DUST, "doctor", member.path], env=child_env(),
                           capture_output=True, text=True, timeout=60 * SLOW)
     assert (done.returncode, done.stdout) == (3, "") and "a user who may write to it" in done.stderr

@@ -200,7 +200,7 @@ def test_a_terminal_does_not_show_the_invitation(site):
         os.write(ours, b"y\n")
         read_until(b"dust run --config")
     os.close(ours)
-    assert setup.returncode == 0 and b"invitation-1" not in shown
+    assert setup.returncode == 0 and site.invitation.strip()[:30].encode() not in shown
 
 
 def test_what_is_refused_changes_nothing(site):

@@ -197,6 +197,14 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     return rv;
 }
 
+/* A running member answers only a user who may write to both its socket and its database. */
+static bool lacks_permission(const char *first)
+{
+    bool may_connect = faccessat(AT_FDCWD, DATA_FILE(first, DATA_SOCKET), W_OK, AT_EACCESS) == 0;
+
+    return (!may_connect || faccessat(AT_FDCWD, first, W_OK, AT_EACCESS) != 0) && errno == EACCES;
+}
+
 /* Gathers the findings of a member: from its tables if it answers, and otherwise from its data directory. */
 int examine_member(const struct request *r, const char *path, bool prints_checks, struct findings *found)
 {
@@ -214,7 +222,7 @@ int examine_member(const struct request *r, const char *path, bool prints_checks
         return complain(
             EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give a member's database or directory", path);
     }
-    if (faccessat(AT_FDCWD, DATA_FILE(first, DATA_SOCKET), W_OK, AT_EACCESS) != 0 && errno == EACCES) {
+    if (lacks_permission(first)) {
         return complain(EXIT_FAILED, "cannot examine %s: run this as a user who may write to it", path);
     }
     findings_of_old_commits(first, found);
