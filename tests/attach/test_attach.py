@@ -124,7 +124,7 @@ def test_surface(box):
     with pytest.raises(SqlError) as e:
         value(w, "SELECT dust_start('127.0.0.1:1')")
     assert "already" in e.value.text
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="UNIQUE"):
         w.call("sql", conn="main", sql="INSERT INTO counter VALUES(7, 8)", params=[])  # a constraint
     assert value(w, "SELECT dust_transfer(?)", b.id()) == b.id()
     wait_until("b leads", lambda: b.one("SELECT dust_role()") == "leader", 20)
@@ -749,7 +749,7 @@ def test_host_that_stands_still(box):
     w.open(a.path, conn="wrote", timeout=1)
     w.sql("DELETE FROM t", conn="wrote")
     a.freeze()
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="SQLITE_BUSY"):
         w.sql("INSERT INTO t VALUES(2)", conn="wrote", timeout=25)
     with pytest.raises(SqlError) as e:  # as docs/sqlite-differences.md says
         w.sql("SELECT dust_status('connection_error')", conn="wrote", timeout=25)

@@ -141,7 +141,7 @@ def test_killed_on_a_full_disk(box, small_disk):
     fill(disk)
     a.restart()
     a.sql("PRAGMA dust_consistency = stale")
-    assert a.one("SELECT count(*) FROM t") >= 0
+    assert a.one("SELECT count(*) FROM t") <= len(acked) + 1  # it reads, and invents no row
     os.unlink(os.path.join(disk, "filler"))
     goes_on(a, acked)
     a.sql("PRAGMA dust_consistency = local")
@@ -172,7 +172,7 @@ def test_killed_on_a_full_disk_while_another_is_attached(box, small_disk):
         assert e.name in ("SQLITE_BUSY_SNAPSHOT", "SQLITE_IOERR"), e
     assert r.end() == 0
     wait_until("it hosts", lambda: w.one("SELECT value FROM dust_status WHERE name = 'host_pid'") == w.pid)
-    assert w.one("SELECT count(*) FROM t") >= 0
+    assert w.one("SELECT count(*) FROM t") <= len(acked) + 1  # it reads, and invents no row
     os.unlink(os.path.join(disk, "filler"))
     goes_on(w, acked)
     w.sql("PRAGMA dust_consistency = local")

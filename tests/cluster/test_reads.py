@@ -246,7 +246,7 @@ def one_on_its_way(leader, others, sql="INSERT INTO t(v) VALUES('first')"):
         first = leader.start("sql", conn="first", sql=sql)
         wait_until("on its way", lambda: leader.one("SELECT dust_status('in_flight')") == 1)
         yield
-        with pytest.raises(SqlError):
+        with pytest.raises(SqlError, match="SQLITE_IOERR_COMMIT_ATOMIC"):
             leader.get(first)
     finally:
         for m in others:
@@ -312,7 +312,7 @@ def test_what_is_not_agreed_in_the_header_is_not_copied(box, copy):
     leader.sql("ATTACH ? AS other", box.path("other.db"), conn="second")
     leader.sql("CREATE TABLE other.t(v)", conn="second")
     with one_on_its_way(leader, others, "PRAGMA user_version = 7" if "user" in copy else "PRAGMA application_id = 7"):
-        with pytest.raises(SqlError):
+        with pytest.raises(SqlError, match="SQLITE_INTERRUPT"):
             for sql in copy.split("; "):
                 leader.sql(sql, conn="second")
     assert leader.sql("SELECT v FROM other.t", conn="second") == []

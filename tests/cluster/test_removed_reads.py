@@ -18,7 +18,7 @@ def remove(by, member):
 def assert_only_stale_reads(worker, conn="main"):
     for level in ("local", "fresh", "linearizable"):
         worker.sql("PRAGMA dust_consistency = " + level, conn=conn)
-        with pytest.raises(SqlError):
+        with pytest.raises(SqlError, match="SQLITE_CANTOPEN|SQLITE_READONLY"):
             worker.sql(READ, conn=conn)
     worker.sql("PRAGMA dust_consistency = local", conn=conn)
     assert worker.error(READ, conn=conn).name == "SQLITE_CANTOPEN"
@@ -146,5 +146,5 @@ def test_killed_after_a_snapshot_transfer(box):
     a.one("SELECT dust_remove(?)", number)
     c.restart()
     wait_until("it knows", lambda: c.role() == "failed")
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="SQLITE_CANTOPEN"):
         print(c.sql(READ))

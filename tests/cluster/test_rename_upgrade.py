@@ -47,7 +47,7 @@ def test_the_old_release_neither_joins_nor_misreads_the_log(box, compacted):
     assert "has renamed a database" in str(late.open_error(late.path))
     assert a.end() == 0
     old = box.member("a", path=a.path, addr=a.address, env=a.env, load=False)
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="newer version of dust"):
         start(old, OLD).again(timeout=2.0)
         old.sql("INSERT INTO filler VALUES (1)")
     old.kill9()

@@ -74,7 +74,7 @@ class Scene:
             m.restart()
         self.followers[0].sql("UPDATE cold SET n = 7")
         self.leader.thaw()
-        with pytest.raises(SqlError):
+        with pytest.raises(SqlError, match="SQLITE_BUSY|SQLITE_IOERR_COMMIT_ATOMIC"):
             self.writer.get(self.earlier)
 
 
@@ -186,7 +186,7 @@ def test_a_query_that_sqlite_prepares_again(impatient, setting, write, query):
             except sqlite3.Error as e:
                 result = e.sqlite_errorname
         """, query, conn="reader") == "SQLITE_INTERRUPT"
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="no transaction is active"):
         s.reader.py("conn.commit()", conn="reader")
     s.sql("ROLLBACK")
     s.sql("UPDATE cold SET n = n + 1")

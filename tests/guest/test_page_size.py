@@ -148,7 +148,7 @@ def test_it_needs_news_of_every_member(box):
     assert "was ignored" in a.one("SELECT dust_status('connection_error')")
     assert a.one("PRAGMA page_size") == 4096
     path = source(box, 1024)
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="SQLITE_READONLY"):
         a.py(RESTORE, arg=path)
     assert "every member" in a.one("SELECT dust_status('connection_error')")
     assert a.sql("SELECT * FROM sqlite_master") == []

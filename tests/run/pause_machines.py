@@ -5,6 +5,7 @@ import shlex
 import tool
 from cluster import PYTHON, wait_until
 from machines import Machine, Site
+from settling import settle
 
 APPLICATION = """
 import glob, json, os, signal, sqlite3, sys
@@ -98,13 +99,8 @@ class PauseSite(Site):
         for machine in self:
             machine.start(env=env)
         assert self.next_start() == OLD
-        self.await_voters()
+        settle(self)
         return self.holder
-
-    def await_voters(self):
-        query = ("SELECT count(*) FROM dust_members m JOIN dust_starts s ON member = id WHERE role = 'voter' AND "
-                 "m.state = 'up' AND version IS NOT NULL AND kind = 'lock' AND s.state != 'stopped'")
-        wait_until("all vote", lambda: self.holder.rows(query) == [[len(self)]], 60, 0.2)
 
     def next_start(self):
         """What the application finds when it next starts."""
@@ -115,12 +111,12 @@ class PauseSite(Site):
 
     def fail_over(self):
         """A single member restarts instead."""
-        self.await_voters()
+        settle(self)
         former = self.holder.kill()
         if len(self) == 1:
             former.start()
         found = self.next_start()
         if len(self) > 1:
             former.start()
-            self.await_voters()
+            settle(self)
         return found

@@ -5,6 +5,7 @@ import tool
 from cluster import PYTHON, free_port, wait_until
 from data_machines import make_database
 from machines import Machine, Site
+from settling import settle
 
 SERVER = f"""#!{PYTHON}
 import os, signal, socket, sqlite3, sys, time
@@ -82,5 +83,5 @@ class SetupSite(Site):
         for machine in self[1:]:
             machine.join(self.invitation)
             machine.start()
-        self[0].await_rows("SELECT count(*) FROM dust_members WHERE role = 'voter'", [[3]])
+        settle(self)
         return self

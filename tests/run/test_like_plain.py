@@ -77,7 +77,7 @@ def test_names_in_a_cluster_that_is_being_upgraded(box):
         m.dust = tool.DUST
         m.start()
         m.says("replicating ")
-        with pytest.raises(SqlError):
+        with pytest.raises(SqlError, match="every member to be upgraded"):
             m.query(NAMES[0], "CREATE TABLE t(x)")
         assert list(m.data.glob("gone.db-dropped-*")) and listing(m) == ["app.db", "travel-journal"]
 

@@ -14,6 +14,7 @@ from cluster import DUST, PYTHON, SLOW, address, plain, wait_until
 from machines import Machine, Site
 from manual import ROOT, blocks
 from services import is_ready
+from settling import settle
 
 # For each line that it is sent, it writes a file, and a row into each database.
 SERVER = f"""#!{PYTHON}
@@ -114,8 +115,7 @@ def machines(box, n, databases=ONE):
 def running(box, n, flags, databases):
     """The first of them runs the server, which has taken an order for tea."""
     group = [m.start(f"dust run {flags} -- ./server") for m in machines(box, n, databases)]
-    for m in group:
-        m.await_voters(n)
+    settle(group)
     first = wait_until("a server runs", lambda: [m for m in group if "server: runs" in m.log()], 90)[0]
     first.order("tea")
     return [first, *(m for m in group if m is not first)]
@@ -212,8 +212,8 @@ def test_recovering_a_directory(box, flags, databases):
     other.type(clear)
     for m in lost, other:
         m.start(f"dust run {flags} -- ./server")
+    settle(group)
     for m in group:
-        m.await_voters(3)
         wait_until("it has all databases", lambda m=m: all((m.folder / f"{name}-dust").exists() for name in databases))
         assert all(items(m, name) == ["tea", "milk"] for name in databases)
         if has_files:

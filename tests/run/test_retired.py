@@ -4,6 +4,7 @@ import json
 import pytest
 
 from cluster import SLOW, address, plain, wait_until
+from settling import settle
 from test_operator_tasks import ONE, SEVERAL, WITH_DATA, items, machines, running
 
 USUAL = f"dust run {WITH_DATA} -- ./server"
@@ -33,8 +34,7 @@ def serving(box, n=3):
     for m in group:
         m.env["DUST_ELECTION"] = f"{int(500 * SLOW)}ms"
         m.start(SERVE)
-    for m in group:
-        m.await_voters(n)
+    settle(group)
     write(group[0], "tea")
     assert all(items(m, *ONE) == ["tea"] for m in group)
     return group
@@ -72,8 +72,8 @@ def test_two_machines_that_were_cut_off_join_by_the_printed_remedies(box):
         m.start(USUAL)
     survivor.order("sugar")
 
+    settle(group)
     for m in group:
-        m.await_voters(3)
         wait_until("it has all", lambda m=m: (m.data / "sugar").exists() and (m.data / "sub/more.db-dust").exists(), 60)
         assert all(items(m, name) == ["tea", "milk", "sugar"] for name in SEVERAL)
         assert all((m.data / item).read_text() == item for item in ["tea", "milk"])

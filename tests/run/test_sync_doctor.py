@@ -99,7 +99,7 @@ def test_a_holder_whose_disk_fails(box):
     holder = SyncSite(box, 1).start(*FILES, env=slow_watcher(box))
     (holder.folder / "broken").touch()
     assert holder.run.py(FLUSH, "data/f") == errno.EIO
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="SQLITE_IOERR"):
         holder.commit()
     assert finding(holder, "files_blocked", "f: Input/output error")["level"] == "critical"
     (holder.folder / "broken").unlink()

@@ -397,7 +397,7 @@ def test_a_query_of_many_pages_moves_and_writes_on_the_head(m):
 def test_a_restore_into_a_transaction_that_has_read_is_refused(m):
     m.sql("BEGIN")
     m.sql("SELECT v FROM t")
-    with pytest.raises(SqlError):
+    with pytest.raises(SqlError, match="SQLITE_ERROR"):
         m.py("connect(':memory:').execute('CREATE TABLE u(x)').connection.backup(conn)")
     m.sql("ROLLBACK")
     assert m.one("SELECT count(*) FROM t") == 2

@@ -194,7 +194,7 @@ def test_no_journal_by_way_of_another_database(beside):
         m.sql("COMMIT", conn="p")
 
     if m.trace:
-        with pytest.raises(SqlError):
+        with pytest.raises(SqlError, match="SQLITE_ERROR"):
             write()
         assert "journal_mode" in m.one("SELECT dust_status('connection_error')", conn="p")
         assert m.sql("SELECT x FROM t") == []
