@@ -177,13 +177,13 @@ endforeach
 decoder = declare_dependency(include_directories: root, link_with: dustchanges, dependencies: [sqlite3, libsodium, threads])
 decoder_driver = executable('decoder_driver', 'changes/decoder_driver.c', dependencies: decoder)
 undo_driver = executable('undo_driver', 'changes/undo_driver.c', dependencies: [decoder, cc.find_library('m')])
-foreach name : ['decoder', 'sorter']
+foreach name : ['decoder', 'sorter', 'structure']
   test(name, executable('test_' + name, 'unit/tools/test_' + name + '.c', dependencies: [cmocka, decoder]),
     suite: 'unit',
     timeout: 300,
   )
 endforeach
-foreach name : ['cursor', 'rows', 'virtual_table']
+foreach name : ['cursor', 'rows', 'structure', 'virtual_table']
   test(name, executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', dependencies: decoder),
     args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000', '--keep', 'fuzz_' + name + '.input'],
     protocol: 'tap',

@@ -1076,6 +1076,24 @@ static void row_change_seeds(void)
         save("rows");
         sqlite3_close(db);
     }
+    for (int vacuum = 0; vacuum <= 2; vacuum += 2) {
+        char *sql = sqlite3_mprintf("PRAGMA page_size = 512; PRAGMA auto_vacuum = %d; CREATE TABLE t(a);"
+                                    "CREATE INDEX i ON t(a); CREATE TABLE w(k PRIMARY KEY) WITHOUT ROWID;" ROWS(24)
+                                    "INSERT INTO t SELECT zeroblob(iif(n = 7, 1100, 40 + n)) FROM s;"
+                                    "INSERT INTO w VALUES (1); DELETE FROM t WHERE rowid > 14 OR rowid = 3", vacuum);
+        sqlite3_int64 size;
+        uint8_t *file;
+        sqlite3 *db;
+
+        check(sqlite3_open(":memory:", &db) == SQLITE_OK && sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK);
+        file = sqlite3_serialize(db, "main", &size, 0);
+        len = 0;
+        add(file, (size_t)size);
+        save("structure");
+        sqlite3_free(file);
+        sqlite3_free(sql);
+        sqlite3_close(db);
+    }
 }
 
 /* ---- view ---- */

@@ -1,7 +1,7 @@
 # Row changes: the decoder and the feed. The command and the HTTP server use them.
 dustchanges = static_library('dustchanges',
   'rows/btree.c', 'rows/columns.c', 'rows/decoder.c', 'rows/files.c', 'rows/marks.c', 'rows/memory_parents.c',
-  'rows/record.c', 'rows/schema.c', 'rows/sorter.c', 'rows/subtrees.c', 'rows/table.c', 'rows/table_diff.c',
+  'rows/record.c', 'rows/schema.c', 'rows/sorter.c', 'rows/structure.c', 'rows/subtrees.c', 'rows/table.c', 'rows/table_diff.c',
   'rows/tree_walk.c', 'rows/value.c', 'rows/virtual_table.c',
   'format/change_json.c', 'format/cursor.c',
   'feed/blocks.c', 'feed/catch_up.c', 'feed/events.c', 'feed/feed.c', 'feed/follower.c', 'feed/reader.c', 'feed/render.c',

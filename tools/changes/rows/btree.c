@@ -17,11 +17,6 @@ enum page_type { INDEX_INTERIOR = 2, TABLE_INTERIOR = 5, INDEX_LEAF = 10, TABLE_
 enum { AT_PAGE_SIZE = 16, AT_RESERVED_SIZE = 20, AT_ENCODING = 56, AT_USER_VERSION = 60, AT_APPLICATION_ID = 68 };
 enum { AT_CELL_COUNT = 3, AT_RIGHT_CHILD = 8 };
 
-static unsigned get_be16(const uint8_t *p)
-{
-    return (unsigned)p[0] << 8 | p[1];
-}
-
 /* Reads and checks the header of one version of a database. An empty file is valid, and has no pages. */
 int db_file_open(struct db_file *f, const struct db_version *version, struct err *e)
 {
