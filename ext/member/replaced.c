@@ -206,7 +206,7 @@ bool replaced_has_predecessor(const char *path)
 
 void replaced_put_back(const char *path, const struct predecessor *old)
 {
-    (void)renameat2(AT_FDCWD, old->dir, AT_FDCWD, DATA_DIR(path), RENAME_NOREPLACE);
+    (void)path_move_to_free_name(old->dir, DATA_DIR(path));
 }
 
 /* ---- a member of a larger cluster fetches its pages again ---- */

@@ -3,6 +3,7 @@ import pytest
 
 from cluster import wait_until
 from data_machines import DataSite, make_database
+from test_sync_odd_paths import AS_ROOT, mount  # noqa: F401
 
 
 @pytest.mark.parametrize("n, way", [(1, []), (2, ["--builtin-sqlite"])], ids=["alone", "two"])
@@ -31,3 +32,19 @@ def test_files_and_databases_can_be_copied_back(box, n, way):
         wait_until("only the files are stored", lambda: holder.stored() == {"photo": 5, "x-dropped-2026": 8192})
         assert [path.name for path in holder.data.glob("*-dropped-*")] == ["x-dropped-2026"]
         assert ".deleted-dust" not in holder.run.py("import os; result = os.listdir('data')")
+
+
+@AS_ROOT
+def test_a_volume_in_the_directory_keeps_its_files_too(box, mount):  # noqa: F811
+    with DataSite(box, 2) as site:
+        for m in site:
+            for folder in m.data / "uploads", m.folder / "volume":
+                folder.mkdir()
+            mount("--bind", m.folder / "volume", m.data / "uploads")
+        holder = site.start()
+        keeper, = site.besides(holder)
+        holder.shell("printf deleted > uploads/a; printf replaced > uploads/b")
+        keeper.await_files_of(holder)
+        holder.shell("cd uploads; rm a; printf new > c; mv c b")
+        keeper.await_files_of(holder)
+        assert {path.read_text() for path in keeper.data.glob(".deleted-dust/*/uploads/*")} == {"deleted", "replaced"}

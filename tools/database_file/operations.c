@@ -255,7 +255,7 @@ static int put_back(const struct file_rules *rules, const char *file, const char
     bool is_new = placeholder_exists(to), has_moved = is_new && move(to, spare_name(to, spare)) == 0;
     int error = content_replace(rules, to, file, is_new ? &(uint32_t){0} : NULL);
 
-    if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
+    if (has_moved && (error == 0 || path_move_to_free_name(spare, to) != 0)) {
         unlink(spare);
     }
     return error;
@@ -366,7 +366,7 @@ static int rename_in_cluster(const struct file_rules *rules, const char *from, c
      * the name is still free. */
     has_moved = move(to, spare_name(to, spare)) == 0;
     error = cluster_rename(rules, first_database(from, first), from, to);
-    if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
+    if (has_moved && (error == 0 || path_move_to_free_name(spare, to) != 0)) {
         unlink(spare);
     }
     if (error == 0) {

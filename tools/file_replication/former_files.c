@@ -1,5 +1,6 @@
 #include "tools/file_replication/former_files.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -62,6 +63,9 @@ void former_files_keep(
     }
     rv = wanted->mode == 0 ? renameat(at->parent, at->name, parent, at->name)
                            : linkat(at->parent, at->name, parent, at->name, 0);
+    if (rv != 0 && errno == EXDEV) {
+        rv = set_aside_copy(s, at, parent, wanted->mode == 0);
+    }
     close(parent);
     if (rv == 0) {
         paths_look(s, at);

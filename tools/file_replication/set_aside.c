@@ -25,7 +25,7 @@ const char *set_aside_path(const struct sync *s, const struct sync_directory *d,
     return out;
 }
 
-/* Returns 0 or an errno value, as do the next two. */
+/* Returns 0 or an errno value, as does the next one. */
 static int copy_bytes(struct sync *s, int from, int to)
 {
     ssize_t n;
@@ -56,8 +56,7 @@ static int copy_regular(struct sync *s, const struct location *at, int directory
     return error;
 }
 
-/* Moves a file or a link by copying and deleting it. No rename crosses a mount, even one of the same file system. */
-static int move_by_copy(struct sync *s, const struct location *at, int directory)
+int set_aside_copy(struct sync *s, const struct location *at, int directory, bool moves)
 {
     char target[PATH_MAX] = "";
     int error = EXDEV;
@@ -69,10 +68,10 @@ static int move_by_copy(struct sync *s, const struct location *at, int directory
     }
 
     /* The copy's name has to be on the disk before the original is deleted. */
-    if (error == 0 && (fsync(directory) != 0 || unlinkat(at->parent, at->name, 0) != 0)) {
+    if (error == 0 && (fsync(directory) != 0 || (moves && unlinkat(at->parent, at->name, 0) != 0))) {
         error = errno;
     }
-    if (error != 0) {
+    if (error != 0 && error != EEXIST) {
         unlinkat(directory, patterns_file_name(at->key), 0);
     }
     return error;
@@ -99,7 +98,7 @@ static bool move_aside(struct sync *s, const struct location *at, time_t time_s,
         error = renameat(at->parent, at->name, parent, name) == 0 ? 0 : errno;
     }
     if (error == EXDEV) {
-        error = move_by_copy(s, at, parent);
+        error = set_aside_copy(s, at, parent, true);
     }
     close(parent);
     errno = error;

@@ -19,6 +19,9 @@ struct set_aside {
 /* The file keeps the name in its key, even if it has PARTIAL_NAME now. This clears at->st.st_mode, or fails. */
 void set_aside(struct sync *s, struct set_aside *pass, struct location *at);
 
+/* Copies a file or a link into a directory, since no rename or link crosses a mount. Returns 0 or an errno value. */
+int set_aside_copy(struct sync *s, const struct location *at, int directory, bool moves);
+
 /* Where the files of this directory are set aside: beside the databases, or in it if that is another file system. */
 const char *set_aside_path(const struct sync *s, const struct sync_directory *d, char out[FULL_PATH_SIZE]);
 

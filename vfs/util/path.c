@@ -1,8 +1,12 @@
 #include "vfs/util/path.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 static bool copy_out(const char *real, char out[PATH_SIZE])
 {
@@ -32,4 +36,18 @@ bool path_resolve(const char *path, char out[PATH_SIZE])
     is_resolved = copy_out(realpath(path, buffer), out);
     atomic_flag_clear(&is_taken);
     return is_resolved;
+}
+
+int path_move_to_free_name(const char *from, const char *to)
+{
+    int result = renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE);
+
+    if (result == 0 || (errno != EINVAL && errno != ENOSYS)) {
+        return result;
+    }
+    if (lstat(to, &(struct stat){0}) == 0) {
+        errno = EEXIST;
+        return -1;
+    }
+    return rename(from, to);
 }

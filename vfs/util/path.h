@@ -27,4 +27,7 @@ static inline int path_check(const char *path, struct err *e)
 /* As realpath. False if that fails, or if the result is too long. `out` may be `path`. */
 bool path_resolve(const char *path, char out[PATH_SIZE]);
 
+/* As rename(), but it fails with EEXIST if the name is taken. Without the file system's help, it can only look first. */
+int path_move_to_free_name(const char *from, const char *to);
+
 #endif

@@ -248,13 +248,6 @@ static int remove_stale_journals(const char *path, struct err *e)
 }
 
 /* These return as rename() does. */
-static int move_to_free_name(const char *placeholder, const char *path)
-{
-    int result = renameat2(AT_FDCWD, placeholder, AT_FDCWD, path, RENAME_NOREPLACE);
-
-    return result != 0 && (errno == EINVAL || errno == ENOSYS) ? rename(placeholder, path) : result;
-}
-
 static int move_over_empty_file(const char *placeholder, const char *path)
 {
     int fd = open(placeholder, O_PATH | O_NOFOLLOW | O_CLOEXEC);
@@ -271,7 +264,8 @@ static int move(const char *placeholder, const char *path, enum occupant occupan
     if (occupant == OCCUPANT_ITSELF) {
         return unlink(placeholder);
     }
-    return occupant == OCCUPANT_EMPTY ? move_over_empty_file(placeholder, path) : move_to_free_name(placeholder, path);
+    return occupant == OCCUPANT_EMPTY ? move_over_empty_file(placeholder, path)
+                                      : path_move_to_free_name(placeholder, path);
 }
 
 /* Renames the placeholder to app.db, and flushes both directories. Under a hold. DUST_AGAIN: it may work in a
