@@ -139,9 +139,11 @@ bindir_to_libdir = run_command('realpath', '-m', '-s', '--relative-to', bindir, 
 # The command and its libraries are linked here, because they have to be in one folder of the build with libdust.so.
 # Once installed, the command looks for that relative to itself, so that the tree can be staged or moved, and then in
 # the configured folder.
+command_mark = '-Wl,--export-dynamic-symbol=dust_command_mark'
 dust_command = executable('dust', dust_command_sources, loading_sources, ext_copies,
   include_directories: root,
   link_with: [dustchanges, dustdoctor, dustcommon, layers], # the last for what keys and marks look like
+  link_args: command_mark,
   dependencies: [dust, sqlite3, libsodium, xxhash, seccomp_headers, threads, cc.find_library('dl', required: false)],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
@@ -151,7 +153,7 @@ if standalone
   executable('dust-with-sqlite',
     objects: dust_command.extract_all_objects(recursive: false),
     link_with: [dustchanges, dustdoctor, dustcommon, layers],
-    link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so and libdust-archive.so
+    link_args: [command_mark, '-Wl,--export-dynamic-symbol=sqlite3_*'], # for libdust-http.so and libdust-archive.so
     dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, xxhash, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
     install: true,

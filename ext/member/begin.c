@@ -123,6 +123,7 @@ static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, 
     if (api->open_v2(path, &db, flags, lib->base->zName) != SQLITE_OK ||
         api->busy_timeout(db, PREPARE_BUSY_MS) != SQLITE_OK ||
         (rv = cksumvfs_check_connection(lib, db, e)) != DUST_OK ||
+        pragma_skip_unknown_definitions(lib, db) != SQLITE_OK ||
         api->exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK ||
         pragma_create_first_page(lib, db) != SQLITE_OK) {
         int code = api->errcode(db) == SQLITE_NOTADB ? DUST_VERSION : DUST_REFUSED;

@@ -25,6 +25,7 @@
 #include "ext/member/registry.h"
 #include "ext/member/restoring.h"
 #include "ext/util/folder.h"
+#include "ext/util/pragma.h"
 #include "raft/identity/database_name.h"
 #include "vfs/file/lib.h"
 #include "vfs/format/lineage.h"
@@ -101,7 +102,11 @@ static int open_plain(struct sqlite_lib *lib, const char *path, sqlite3 **db)
 {
     int rc = lib->api->open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, lib->base->zName);
 
-    return rc == SQLITE_OK ? lib->api->busy_timeout(*db, BUSY_MS) : rc;
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    lib->api->busy_timeout(*db, BUSY_MS);
+    return pragma_skip_unknown_definitions(lib, *db);
 }
 
 static int count_tables(struct sqlite_lib *lib, sqlite3 *db, int *tables)

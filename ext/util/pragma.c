@@ -2,6 +2,7 @@
 
 #include <sqlite3ext.h>
 #include <stddef.h>
+#include <string.h>
 
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
@@ -17,6 +18,16 @@ int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
     }
     api->finalize(stmt);
     return n;
+}
+
+int pragma_skip_unknown_definitions(struct sqlite_lib *lib, sqlite3 *db)
+{
+    /* The setting would hide a damaged or a short file too, so it is made only for this error. */
+    if (lib->api->exec(db, "SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL) != SQLITE_OK &&
+        strstr(lib->api->errmsg(db), "malformed database schema") != NULL) {
+        return lib->api->db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    }
+    return SQLITE_OK; /* the caller's own statement meets any other error again */
 }
 
 /* Notes in the header of a new database that its page size is only SQLite's default, and not the program's choice. */

@@ -9,6 +9,9 @@
 /* Runs `sql` and returns the first column of its first row as an integer. Returns 0 if it fails or returns no row. */
 int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql);
 
+/* For a connection of dust's own: if its SQLite cannot parse a definition in the schema, it leaves that out from now on. */
+int pragma_skip_unknown_definitions(struct sqlite_lib *lib, sqlite3 *db);
+
 /* Writes page 1 of the main database if the database is empty. Otherwise it only reads the database, which makes the
  * connection release a lock that it has kept. Returns a SQLite result code; sqlite3_errmsg(db) has the message. */
 int pragma_create_first_page(struct sqlite_lib *lib, sqlite3 *db);

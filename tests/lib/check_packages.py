@@ -15,7 +15,7 @@ BY_SUITE = {
     "cluster": ["e2fsprogs"],
     "deploy": ["ca-certificates"],
     "faults": ["python3-dev"],
-    "run": ["busybox-static", "rsync", "restic", "strace"],
+    "run": ["busybox-static", "rsync", "restic", "strace", "zstd"],
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.

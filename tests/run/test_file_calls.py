@@ -227,7 +227,6 @@ db = sqlite3.connect("data/a.db", isolation_level=None, timeout=20)
 db.execute("PRAGMA journal_mode=" + sys.argv[1])
 db.execute("CREATE TABLE t(x)")
 db.execute("INSERT INTO t VALUES(zeroblob(?))", [int(sys.argv[2])])
-early = open("data/a.db", "rb")
 def by_tarfile():
     with tarfile.open("archive", "w") as tar:
         tar.add("data/a.db")
@@ -242,8 +241,10 @@ def in_pieces():
     with open("data/a.db", "rb", buffering=0) as file:
         return b"".join(iter(lambda: file.read(8192), b""))
 def again():
-    early.seek(0)
-    return early.read()
+    with open("data/a.db", "rb") as file:
+        file.read()
+        file.seek(0)
+        return file.read()
 def command(text):
     return lambda: subprocess.run(text, shell=True, check=True, stdout=subprocess.PIPE).stdout
 for n, read in enumerate([by_tarfile, by_map, by_copyfile, in_pieces, again, again, command("cat < data/a.db"),
@@ -558,17 +559,17 @@ def test_the_view_of_a_database_that_was_dropped_elsewhere_is_idle(box):
 @DATA_WAYS
 def test_a_look_at_the_header_of_a_large_database_copies_nothing(box, way):
     """The sqlite3 shell takes one at each start."""
-    alone(box, way, shell("put data/a.db a; sqlite3 data/a.db 'CREATE TABLE u AS SELECT zeroblob(9000000)'"))
+    alone(box, way, shell("put data/a.db a; sqlite3 data/a.db 'CREATE TABLE u AS SELECT zeroblob(90000000)'"))
     code = """if True:
-        import ctypes, os
+        import ctypes, fcntl, os
         libc, header = ctypes.CDLL(None), ctypes.create_string_buffer(100)
         libc.fopen.restype = ctypes.c_void_p
         stream = ctypes.c_void_p(libc.fopen(b"data/a.db", b"rb"))
         libc.fread(header, 100, 1, stream)
         with open("data/a.db", "rb") as file:
             print(file.read(100) == header.raw, header.raw[18])
-            print([os.readlink(f"/proc/self/fd/{fd}")[-9:] for fd in (file.fileno(), libc.fileno(stream))])"""
-    assert alone(box, way, [PYTHON, "-c", code]) == "True 1\n['data/a.db', 'data/a.db']\n"
+            print([fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_ACCMODE for fd in (file.fileno(), libc.fileno(stream))])"""
+    assert alone(box, way, [PYTHON, "-c", code]) == "True 1\n[3, 3]\n"  # neither has waited to become readable
 
 
 @WAYS

@@ -137,8 +137,8 @@ def test_a_descriptor_by_its_path_is_the_programs_own(box, member):
     assert program.sql("SELECT count(*) FROM t") == [(1,)]
 
 
-@pytest.mark.parametrize("how, n_rows", [("late", 2), ("again", 2), ("lock", 2), ("pause", 1)])
-def test_a_commit_after_the_open(box, member, reader, how, n_rows):
+@pytest.mark.parametrize("how", ["late", "again", "lock", "pause"])
+def test_a_commit_after_the_open_is_not_in_the_copy(box, member, reader, how):
     with open(box.path("copy"), "w") as copy, start_in_view(member, reader, how, member.path, stdout=copy) as run:
         assert "open\n" in run.stderr
         member.sql(GROW)
@@ -149,7 +149,7 @@ def test_a_commit_after_the_open(box, member, reader, how, n_rows):
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         run.communicate("\n")
     assert run.returncode == 0
-    assert rows_in_copy(box.path("copy"), is_plain=how != "lock") == n_rows
+    assert rows_in_copy(box.path("copy"), is_plain=how != "lock") == 1
 
 
 def test_an_archive_of_a_database_that_has_shrunk(box, member):
@@ -240,8 +240,9 @@ def test_a_sqlite_that_has_the_members_own_file_reads_every_commit(member, other
     assert counts_beside_commits(member, "env", other_build, member.path, "ro", "-", flags=[])[0] == ["4", "5", "6"]
 
 
-@LIBRARY
-def test_a_sqlite_that_was_taken_for_a_copier_fails(member, other_build, prefix):
-    counts, errors = counts_beside_commits(member, *prefix, other_build, member.path, "ro", "cpr")
+def test_a_sqlite_that_was_taken_for_a_copier_never_reads_an_old_version(member, other_build):
+    """The view gives it the member's file at its first lock. The preloaded library cannot, and refuses that."""
+    assert counts_beside_commits(member, "env", "-i", other_build, member.path, "ro", "cpr")[0] == ["1", "2", "3"]
+    counts, errors = counts_beside_commits(member, other_build, member.path, "ro", "cpr")
     assert counts == ["access permission denied"] * 3
     assert len(re.findall("cannot be locked, because dust took the program", errors)) == 1

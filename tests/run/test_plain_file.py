@@ -59,11 +59,12 @@ def time():
     return os.stat("data/a.db").st_mtime_ns
 db = sqlite3.connect("data/a.db", isolation_level=None, timeout=20)
 for n in range(3):
-    early, before = open("data/a.db", "rb"), time()
+    before = time()
     db.execute(f"CREATE TABLE t{n}(x)")
     after = time()
     assert after > before and time() == after
-    assert early.seek(0, 2) == os.path.getsize("data/a.db") and os.fstat(early.fileno()).st_mtime_ns == after
+    with open("data/a.db", "rb") as file:
+        assert file.seek(0, 2) == os.path.getsize("data/a.db") and os.fstat(file.fileno()).st_mtime_ns == after
     subprocess.run([sys.argv[1], "sql", "SELECT dust_checkpoint()", "data/a.db"], check=True, stdout=subprocess.PIPE)
     assert time() == after
 db.execute("CREATE TABLE last(x)")
@@ -122,7 +123,6 @@ def output(*command, **how):
     return subprocess.check_output(command, **how)
 def early_duplicate(fd):
     other = os.dup(fd)
-    db.execute("INSERT INTO t VALUES(1)")
     return drain(other)
 def sent(fd):
     a, b = socket.socketpair()

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "ext/util/folder.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
@@ -33,6 +34,7 @@ static uint64_t sum_of_store_versions(const struct backup_point *p)
 static int begin_reads(struct backup_point *p)
 {
     for (int i = 0; i < p->n; i++) {
+        schema_ignore_errors(p->dbs[i]);
         if (sqlite3_prepare_v2(p->dbs[i], "SELECT count(*) FROM sqlite_master", -1, &p->reads[i], NULL) != SQLITE_OK ||
             sqlite3_step(p->reads[i]) != SQLITE_ROW) {
             return complain_sql(p->dbs[i], sqlite3_db_filename(p->dbs[i], "main"));

@@ -22,6 +22,7 @@
 #include "tools/backup/undo_choice.h"
 #include "tools/backup/undo_marks.h"
 #include "tools/changes/undo/undo.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
 #include "tools/dust/member_options.h"
@@ -115,6 +116,9 @@ static int check_not_undone(const struct session *s, struct err *e)
     }
     if (rv == DUST_OK && add_recent_undos(s, &all) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot look for earlier undos in the member's log: %s", sqlite3_errmsg(s->db));
+        if (schema_is_unknown_to(e->text)) {
+            err_add(e, ". " OWN_SQLITE_ADVICE, sqlite3_libversion());
+        }
     }
     if (rv == DUST_OK && tables->n == 0) {
         rv = check_table_not_undone(s, NULL, &all, e);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "ext/dust.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -51,6 +52,7 @@ static int connect_to(const char *path, int flags, sqlite3 **db)
         return rc;
     }
     sqlite3_file_control(*db, "main", FCNTL_NO_READ_LEASE, NULL);
+    schema_ignore_errors(*db);
     return sqlite3_busy_timeout(*db, BUSY_MS);
 }
 

@@ -11,11 +11,11 @@
 #include <unistd.h>
 
 #include "raft/identity/placement_lock.h"
+#include "tools/changes/rows/structure.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
-#include "tools/common/soundness.h"
 #include "tools/database_file/cluster.h"
 #include "tools/database_file/late_arrivals.h"
 #include "tools/database_file/names.h"
@@ -73,11 +73,14 @@ static int read_header(struct content *c, struct err *e)
     return rv;
 }
 
-static int read_newest_header(struct content *c, struct err *e)
+int content_pin(struct content *c)
 {
-    int rv = member_api->pin_confirmed(c->member.f, e);
+    struct err e;
 
-    return rv == DUST_OK ? read_header(c, e) : rv;
+    if (c->is_locked || (member_api->pin_confirmed(c->member.f, &e) == DUST_OK && read_header(c, &e) == DUST_OK)) {
+        return 0;
+    }
+    return cluster_complain("copy", c->path, &e);
 }
 
 int content_open(struct content *c, const struct file_rules *rules, const char *path)
@@ -137,58 +140,56 @@ void content_refresh(struct content *c)
 
 /* ---- reading ---- */
 
-/* Writes the pinned version into a plain file. */
-static int copy_pages(struct dfile *f, const char *path, int fd)
+/* Writes a part of the pinned version into a plain file. With `is_for_program`, as content_copy_part says. */
+static int copy_pages(struct content *c, int fd, uint64_t from, uint64_t to, bool is_for_program)
 {
-    uint64_t size = member_api->size(f);
     uint8_t *piece = malloc(PIECE_BYTES);
     int error = piece != NULL ? 0 : ENOMEM;
     struct err e;
 
-    for (uint64_t at = 0; error == 0 && at < size; at += PIECE_BYTES) {
-        size_t n = size - at < PIECE_BYTES ? (size_t)(size - at) : PIECE_BYTES;
+    for (uint64_t at = from; error == 0 && at < to; at += PIECE_BYTES) {
+        size_t n = to - at < PIECE_BYTES ? (size_t)(to - at) : PIECE_BYTES;
 
-        errno = ENOSPC; /* for a short write */
-        if (member_api->read(f, piece, n, at, &e) != DUST_OK) {
-            error = cluster_complain("copy", path, &e);
+        if (member_api->read(c->member.f, piece, n, at, &e) != DUST_OK) {
+            error = cluster_complain("copy", c->path, &e);
             break;
         }
         if (at == 0 && header_is_placeholder(piece)) { /* only a member's file may have that counter */
             header_advance(piece);
         }
+        if (at == 0 && is_for_program) {
+            plain_notes_restore_header(c->path, piece);
+        }
+        errno = ENOSPC; /* for a short write */
         if (pwrite(fd, piece, n, (off_t)at) != (ssize_t)n) {
-            error = system_error("write a copy of", path);
+            error = system_error("write a copy of", c->path);
         }
     }
     free(piece);
     return error;
 }
 
-int content_copy(struct content *c, int fd)
+int content_copy_part(struct content *c, int fd, uint64_t from, uint64_t to)
 {
-    struct err e;
-    int error;
+    return copy_pages(c, fd, from, to, true);
+}
 
-    if (!c->is_locked && read_newest_header(c, &e) != DUST_OK) {
-        return cluster_complain("copy", c->path, &e);
+static int copy_newest(struct content *c, int fd, bool is_for_program)
+{
+    int error = content_pin(c);
+
+    if (error == 0) {
+        error = copy_pages(c, fd, 0, member_api->size(c->member.f), is_for_program);
     }
-    error = copy_pages(c->member.f, c->path, fd);
     if (!c->is_locked) {
         member_api->release(c->member.f);
     }
     return error;
 }
 
-int content_copy_for_program(struct content *c, int fd)
+int content_copy(struct content *c, int fd)
 {
-    int error = content_copy(c, fd);
-    uint8_t header[HEADER_SIZE];
-
-    if (error != 0 || pread(fd, header, sizeof header, 0) != sizeof header ||
-        !plain_notes_restore_header(c->path, header)) {
-        return error;
-    }
-    return pwrite(fd, header, sizeof header, 0) == sizeof header ? 0 : system_error("write a copy of", c->path);
+    return copy_newest(c, fd, false);
 }
 
 /* Saves the database as a new plain file, and deletes that again if it cannot be completed and flushed. */
@@ -201,7 +202,7 @@ int content_export(struct content *c, const char *to)
         return system_error("create", to);
     }
     ownership_copy(c->path, fd);
-    error = content_copy_for_program(c, fd);
+    error = copy_newest(c, fd, true);
     if (error == 0 && fsync(fd) != 0) {
         error = system_error("flush", to);
     }
@@ -291,64 +292,47 @@ static uint64_t pages_of(const uint8_t *header, uint64_t file_size)
     return has_count ? header_n_pages(header) : (file_size + header_page_size(header) - 1) / header_page_size(header);
 }
 
-/* Runs the integrity check on a plain file, and puts the first finding into `why`. */
-static bool passes_check(const char *file, char why[CONTENT_FINDING_SIZE])
+static int read_file(void *fd, uint64_t offset, void *out, size_t len, struct err *e)
 {
-    sqlite3_str *s = sqlite3_str_new(NULL);
-    sqlite3_stmt *check = NULL;
-    const char *finding;
-    sqlite3 *db = NULL;
-    char *uri;
-    int rc;
-
-    /* The path becomes a URI for the sake of `immutable`, which keeps SQLite from creating or playing back a journal
-     * beside the file. */
-    sqlite3_str_appendall(s, "file:");
-    for (const char *c = file; *c != '\0'; c++) {
-        sqlite3_str_appendf(s, strchr("%?#", *c) != NULL ? "%%%02x" : "%c", *c);
-    }
-    sqlite3_str_appendall(s, "?immutable=1");
-    uri = sqlite3_str_finish(s);
-    rc = uri != NULL ? sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, "unix") : SQLITE_NOMEM;
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_exec(db, "PRAGMA cell_size_check = ON", NULL, NULL, NULL);
-    }
-    if (rc == SQLITE_OK) {
-        rc = soundness_check(db, &check);
-    }
-    finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(db);
-    snprintf(why, CONTENT_FINDING_SIZE, "%s", finding != NULL ? finding : "out of memory");
-    sqlite3_finalize(check);
-    sqlite3_close(db);
-    sqlite3_free(uri);
-    return rc == SQLITE_ROW && strcmp(why, "ok") == 0;
+    errno = EIO; /* for a short read */
+    return pread(*(int *)fd, out, len, (off_t)offset) == (ssize_t)len ? DUST_OK : err_sys(e, errno, "cannot read it");
 }
 
-/* Decides whether a file may become a database's content, by its header, its size, and SQLite's integrity check. */
+static int check_file(int fd, struct err *e)
+{
+    struct db_version version = {.read = read_file, .user = &fd};
+    uint8_t header[HEADER_SIZE] = {0};
+    struct stat st;
+
+    if (fd < 0 || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || pread(fd, header, sizeof header, 0) < 0) {
+        return err_set(e, DUST_IO, "it is not a file that can be read");
+    }
+
+    /* SQLite takes an empty file for an empty database. */
+    if (st.st_size == 0) {
+        return DUST_OK;
+    }
+    if (!header_valid(header)) {
+        return err_set(e, DUST_CORRUPT, "it has no SQLite header");
+    }
+    version.size = pages_of(header, (uint64_t)st.st_size) * header_page_size(header);
+    if (version.size > (uint64_t)st.st_size) {
+        return err_set(e, DUST_CORRUPT, "it is shorter than its header says");
+    }
+    return structure_check(&version, e);
+}
+
 bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
 {
     int fd = open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    uint8_t header[HEADER_SIZE] = {0};
-    struct stat st;
-    bool is_read = fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && pread(fd, header, sizeof header, 0) >= 0;
+    struct err e = {.text = ""};
+    int rv = check_file(fd, &e);
 
     if (fd >= 0) {
         close(fd);
     }
-
-    /* SQLite takes an empty file for an empty database. */
-    if (is_read && st.st_size == 0) {
-        return true;
-    }
-    if (!is_read || !header_valid(header)) {
-        snprintf(why, CONTENT_FINDING_SIZE, is_read ? "it has no SQLite header" : "it is not a file that can be read");
-        return false;
-    }
-    if (pages_of(header, (uint64_t)st.st_size) * header_page_size(header) > (uint64_t)st.st_size) {
-        snprintf(why, CONTENT_FINDING_SIZE, "it is shorter than its header says");
-        return false;
-    }
-    return passes_check(file, why);
+    snprintf(why, CONTENT_FINDING_SIZE, "%.*s", CONTENT_FINDING_SIZE - 1, e.text);
+    return rv == DUST_OK;
 }
 
 int content_refuse_unsound(const char *path, const char *why)

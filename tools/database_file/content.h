@@ -40,10 +40,12 @@ void content_refresh(struct content *c);
 /* Writes the newest version into an empty file, as a plain database. */
 int content_copy(struct content *c, int fd);
 
-/* The same, but a database that has not changed since its import gets the bytes that it had before. `fd` has to be readable. */
-int content_copy_for_program(struct content *c, int fd);
+/* Holds on to the newest version until the close, and writes a part of that. A database that has not changed since its import gets
+ * the bytes that it had before. */
+int content_pin(struct content *c);
+int content_copy_part(struct content *c, int fd, uint64_t from, uint64_t to);
 
-/* The same into a new file, durably, with the database's owner and mode. */
+/* Writes all of the newest version so into a new file, durably, with the database's owner and mode. */
 int content_export(struct content *c, const char *to);
 
 /* Replaces the content by that of a sound file in one transaction, and releases the write lock. With -1 for the file, the database
@@ -67,7 +69,7 @@ void content_unmark_copy(const char *path);
 /* Brings the member's own file up to date. */
 int content_checkpoint(const struct file_rules *rules, const char *path);
 
-/* Is this file empty, or a database that passes SQLite's integrity check? `why` gets the finding. */
+/* Is this file empty, or a database whose pages are sound (tools/changes/rows/structure.h)? `why` gets the finding. */
 #define CONTENT_FINDING_SIZE 256
 bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE]);
 

@@ -15,14 +15,13 @@
 #include "tools/common/first_database.h"
 #include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
-#include "tools/common/unnamed_file.h"
 #include "tools/database_file/content.h"
 #include "tools/database_file/operations.h"
 #include "tools/database_file/overwrite.h"
 #include "tools/database_file/settle.h"
+#include "tools/database_file/snapshot.h"
 #include "tools/database_file/staging.h"
 #include "vfs/file/fencing.h"
-#include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
 
 /* Builds the rules from the variables that `dust run` has set for the program. */
@@ -49,44 +48,33 @@ static struct file_rules read_rules(void)
     return rules;
 }
 
-/* Writes the newest version of the database into `fd`. The copy is at least as new as *version. */
-static int copy_newest(const struct file_rules *rules, const char *path, int fd, struct vid *version)
-{
-    struct head_facts facts = {.n_pages = 0};
-    struct content c;
-    int error = content_open(&c, rules, path);
+static struct snapshot *snapshot;
 
-    if (error == 0) {
-        (void)head_facts_read(AT_FDCWD, path, &facts);
-        *version = facts.version;
-        error = content_copy_for_program(&c, fd);
-    }
-    if (error == 0 && c.is_empty && ftruncate(fd, 0) != 0) {
-        error = errno;
-    }
-    content_close(&c);
-    return error;
-}
-
-/* Copies the database into an unnamed file, and answers with a descriptor of it. */
-static int take_snapshot(const struct file_rules *rules, const char *path, struct helper_answer *answer)
+/* Begins a snapshot, and answers with a descriptor of it through which the program cannot write. That has a lock, for
+ * is_still_open. */
+static int take_snapshot(
+    const struct file_rules *rules, const char *path, off_t small_bytes, struct helper_answer *answer)
 {
-    int fd = open_unnamed(DATA_DIR(path)), error = fd >= 0 ? 0 : errno;
+    int error = snapshot_begin(rules, path, small_bytes, false, &snapshot);
     char link[32];
 
     if (error != 0) {
         return error;
     }
-
-    /* The program gets a second descriptor, through which it cannot write. */
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    error = copy_newest(rules, path, fd, &answer->version);
-    answer->fd = error == 0 ? open(link, O_RDONLY | O_CLOEXEC) : -1;
-    if (error == 0 && answer->fd < 0) {
-        error = errno;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", snapshot_descriptor(snapshot));
+    answer->fd = open(link, O_RDONLY | O_CLOEXEC);
+    if (answer->fd < 0) {
+        return errno;
     }
-    close(fd);
-    return error;
+    return snapshot_is_finished(snapshot) ? 0 : snapshot_pin_file(answer->fd, F_RDLCK);
+}
+
+static bool is_still_open(void *unused, int fd)
+{
+    struct flock lock = {.l_type = F_WRLCK};
+
+    (void)unused;
+    return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
 /* Runs the operation that the arguments name (helper.h), and returns its result. */
@@ -117,7 +105,7 @@ static int carry_out(char **argv, struct helper_answer *answer)
         settle_at_exit(&rules);
         return 0;
     case HELPER_SNAPSHOT:
-        return take_snapshot(&rules, path, answer);
+        return take_snapshot(&rules, path, number != 0 ? number : INT64_MAX, answer);
     case HELPER_CHECKPOINT:
         return content_checkpoint(&rules, path);
     default:
@@ -152,7 +140,7 @@ static int answer_call(char **argv)
     return is_sent ? EXIT_OK : EXIT_FAILED;
 }
 
-/* Answers an open that may start a watcher. The program waits for this process to exit, so the work is done by a child,
+/* Answers an open that may start a watcher or a snapshot. The program waits for this process to exit, so the work is done by a child,
  * which can stay. A SIGTERM for the program's processes does not end that child, because the file may be complete. */
 static int answer_and_watch(char **argv)
 {
@@ -175,10 +163,11 @@ static int answer_and_watch(char **argv)
     signal(SIGTERM, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
     rv = answer_call(argv);
-    if (staging_is_watching()) {
+    if (staging_is_watching() || (snapshot != NULL && !snapshot_is_finished(snapshot))) {
         (void)!write(stays[1], "", 1);
         staging_await_watchers();
     }
+    snapshot_end(snapshot, is_still_open, NULL);
     return rv;
 }
 
@@ -187,5 +176,9 @@ int helper_main(int argc, char **argv)
     if (argc != 6) {
         return complain(EXIT_USAGE, HELPER_ARGUMENT " is only for dust's own use. Run `dust help`");
     }
-    return argv[2][0] == HELPER_OVERWRITE ? answer_and_watch(argv) : answer_call(argv);
+    return argv[2][0] == HELPER_OVERWRITE || argv[2][0] == HELPER_SNAPSHOT ? answer_and_watch(argv) : answer_call(argv);
 }
+
+/* See tools/preload/command_mark.h. */
+extern const char dust_command_mark;
+__attribute__((visibility("default"))) const char dust_command_mark = 1;

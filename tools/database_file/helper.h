@@ -6,14 +6,13 @@
  * Standard input is a socket, which gets one `struct helper_answer`, and maybe a descriptor. If the helper cannot be started or
  * dies, there is no answer, and the program's call fails with EIO. This is private: both sides are of the same version.
  *
- * A helper that has started a watcher (staging.h) leaves a process behind, which exits when the watcher ends. */
+ * A helper that has started a watcher (staging.h) or a large snapshot (snapshot.h) leaves a process behind, which exits when that ends. */
 #ifndef DUST_TOOLS_DATABASE_FILE_HELPER_H
 #define DUST_TOOLS_DATABASE_FILE_HELPER_H
 
 #include <stdint.h>
 
 #include "tools/database_file/rules.h"
-#include "vfs/format/vid.h"
 
 #define HELPER_ARGUMENT "--file-operation"
 #define HELPER_WATCHER_NAME "dust-staging"    /* of that process */
@@ -30,14 +29,14 @@ enum helper_operation {
     HELPER_CLOSED = 'c',
     HELPER_SETTLE = 's', /* the number is an event of pending.h */
     HELPER_EXIT = 'e',
-    HELPER_SNAPSHOT = 'p', /* it answers with a descriptor for reading, and a version */
+    HELPER_SNAPSHOT = 'p', /* … the size above which the answer, a descriptor, is of an unfinished one; or 0 */
     HELPER_CHECKPOINT = 'k',
 };
 
 struct helper_answer {
-    int error; /* as in operations.h */
-    int fd;    /* -1, or closed on exec */
-    struct vid version;
+    int error;          /* as in operations.h */
+    int fd;             /* -1, or closed on exec */
+    uint8_t unused[16]; /* a program that was started before an upgrade expects this size */
 };
 
 /* In the command. Returns an exit code. */

@@ -365,3 +365,9 @@ const char *names_directory_of(const char *path, char out[PATH_SIZE])
     out[n] = '\0';
     return out;
 }
+
+bool names_is_permission_tool(const char *program, bool follows_owners)
+{
+    return strcmp(program, "chmod") == 0 || strcmp(program, "setfacl") == 0 ||
+           (!follows_owners && (strcmp(program, "chown") == 0 || strcmp(program, "chgrp") == 0));
+}

@@ -81,4 +81,8 @@ uint64_t names_hash(const char *path);
 /* `out` may be `path`. */
 const char *names_directory_of(const char *path, char out[PATH_SIZE]);
 
+/* Does a program of this name have to find dust's hidden files too? Its listing comes before any call that would show that.
+ * `follows_owners`: dust sees its changes of owner, and passes them on (handover.h). */
+bool names_is_permission_tool(const char *program, bool follows_owners);
+
 #endif

@@ -17,6 +17,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -86,6 +87,7 @@ static int make_whole(const struct adoption *a)
     if (has_companion(a->aside, "-wal") || has_companion(a->aside, "-journal")) {
         content_unmark_copy(a->aside);
         if (sqlite3_open_v2(a->aside, &db, SQLITE_OPEN_READWRITE, "unix") != SQLITE_OK ||
+            schema_ignore_errors(db) != SQLITE_OK ||
             sqlite3_exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK) {
             rv = complain_sql(db, a->path);
         }

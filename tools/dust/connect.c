@@ -11,6 +11,7 @@
 #include "ext/member/option_table.h"
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"

@@ -10,6 +10,7 @@
 #include "tools/backup/archive_readers.h"
 #include "tools/backup/one_file.h"
 #include "tools/backup/subcommands.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -60,6 +61,7 @@ static int copied(const struct request *r, const char *from, const char *to)
         rv = complain_sql(db, from);
     } else {
         sqlite3_busy_timeout(db, r->timeout_ms);
+        schema_ignore_errors(db);
         rv = copy_to(db, "restoring", to, false);
     }
     dust_opener = OPENER_COMMAND;

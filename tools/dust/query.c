@@ -3,6 +3,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
 
@@ -65,6 +66,9 @@ static int complain_with_cause(sqlite3 *db, const char *what, bool is_open)
     if (what == NULL || !complain_of_key_file(said)) {
         log_notice("%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "",
             said != NULL ? said : "out of memory", why != NULL ? ": " : "", why != NULL ? why : "");
+    }
+    if (rc == SQLITE_CORRUPT_INDEX || (said != NULL && schema_is_unknown_to(said))) {
+        log_notice(OWN_SQLITE_ADVICE, sqlite3_libversion());
     }
     if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {
         log_notice("the transaction may or may not have committed. Before you retry it, run "

@@ -5,6 +5,7 @@
 
 #include "raft/databases/file_copy.h"
 #include "raft/identity/database_name.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/member_path.h"
 #include "tools/file_replication/manifest.h"
 #include "vfs/disk/checkpoint.h"
@@ -158,6 +159,7 @@ static int stage_with_journal(struct paused_directory *p, const struct paused_da
         return rv;
     }
     if (sqlite3_open_v2(staged, &db, SQLITE_OPEN_READWRITE, "unix") != SQLITE_OK ||
+        schema_ignore_errors(db) != SQLITE_OK ||
         sqlite3_exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK) {
         rv = err_set(&p->e, DUST_REFUSED,
             "%s does not fit the -wal or -journal file beside it: %s. Put back a complete copy. " OR_USE_CLUSTER,

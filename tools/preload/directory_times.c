@@ -3,7 +3,9 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdint.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -16,6 +18,7 @@
 
 /* By descriptor. */
 static struct directory {
+    atomic_flag is_in_use; /* a thread that finds it so hides nothing */
     struct stat shown;
     uint64_t digest;
 } directories[DIRECTORIES];
@@ -68,28 +71,52 @@ static bool has_same_identity_and_rights(const struct stat *a, const struct stat
            a->st_gid == b->st_gid;
 }
 
-static bool has_same_change_time(const struct stat *a, const struct stat *b)
+static bool is_same_time(struct timespec a, struct timespec b)
 {
-    return a->st_ctim.tv_sec == b->st_ctim.tv_sec && a->st_ctim.tv_nsec == b->st_ctim.tv_nsec;
+    return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
 }
 
-void directory_times_hide_own_changes(int fd, struct stat *st)
+/* dust changes only a directory below the member's, and with a state directory in it, which counts as a link on most file systems. */
+static bool may_have_own_files(int fd, const struct stat *st)
 {
-    struct directory *known = &directories[(unsigned)fd % DIRECTORIES];
+    char dir[PATH_SIZE], top[PATH_SIZE];
+
+    if (program.member == NULL || st->st_nlink == 2 || !program_path_of(fd, dir)) {
+        return false;
+    }
+    names_directory_of(program.member, top);
+    return strncmp(dir, top, strlen(top)) == 0;
+}
+
+static void hide_own_changes(struct directory *known, int fd, struct stat *st)
+{
     bool is_known = has_same_identity_and_rights(&known->shown, st);
     uint64_t digest;
 
-    if (is_known && has_same_change_time(&known->shown, st) && known->shown.st_size == st->st_size) {
+    if (is_known && is_same_time(known->shown.st_ctim, st->st_ctim) && known->shown.st_size == st->st_size) {
         return;
     }
     if (!digest_listing(fd, &digest)) {
         return;
     }
-    if (is_known && digest == known->digest) {
+
+    /* A change of entries sets both times. If they differ, the program has set one itself. */
+    if (is_known && digest == known->digest && is_same_time(st->st_mtim, st->st_ctim)) {
         st->st_mtim = known->shown.st_mtim;
         st->st_ctim = known->shown.st_ctim;
         st->st_size = known->shown.st_size;
     } else {
-        *known = (struct directory){.shown = *st, .digest = digest};
+        known->shown = *st;
+        known->digest = digest;
+    }
+}
+
+void directory_times_hide_own_changes(int fd, struct stat *st)
+{
+    struct directory *known = &directories[(unsigned)fd % DIRECTORIES];
+
+    if (may_have_own_files(fd, st) && !atomic_flag_test_and_set(&known->is_in_use)) {
+        hide_own_changes(known, fd, st);
+        atomic_flag_clear(&known->is_in_use);
     }
 }

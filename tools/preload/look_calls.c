@@ -74,7 +74,7 @@ int look_at_stat(int result, int dirfd, const char *path, struct stat *st, void 
     int saved = errno;
 
     note_if_missing(result, dirfd, path, caller);
-    if (program.is_tar && result == 0 && is_descriptor && S_ISDIR(st->st_mode) && program_enter(NULL)) {
+    if (result == 0 && is_descriptor && S_ISDIR(st->st_mode) && program_enter(NULL)) {
         directory_times_hide_own_changes(dirfd, st);
         return program_leave(0, saved);
     }
@@ -95,6 +95,7 @@ int look_at_stat(int result, int dirfd, const char *path, struct stat *st, void 
             (void)fstatat(dirfd, path, st, 0);
         }
         adjust(dirfd, path, st);
+        opened_describe_path(st);
         is_gone = is_deleted(dirfd, path);
     }
     return program_leave(is_gone ? -1 : 0, is_gone ? ENOENT : saved);

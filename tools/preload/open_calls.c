@@ -118,6 +118,23 @@ static int open_to_write(const char *file, int flags, int mode)
     return fd;
 }
 
+/* This library's own open() for reading would pass the view's filter. */
+static int open_trapped(const char *file, int flags, int mode)
+{
+    int fd, lowest;
+
+    while ((fd = (int)syscall(SYS_openat, (long)AT_FDCWD, file, (long)flags, (long)mode)) < 0 && errno == EINTR) {
+    }
+
+    /* Only an unfinished snapshot needs the view's number, whose calls are trapped. */
+    if (fd < 0 || !opened_is_finished_snapshot(fd)) {
+        return fd;
+    }
+    lowest = fcntl(fd, (flags & O_CLOEXEC) != 0 ? F_DUPFD_CLOEXEC : F_DUPFD, 0);
+    (void)fail(fd, errno);
+    return lowest;
+}
+
 /* Opens a member's file for a reader that is not SQLite, and puts a snapshot in its place (opened.h). */
 static int open_to_read(const char *file, int flags, int mode)
 {
@@ -126,7 +143,10 @@ static int open_to_read(const char *file, int flags, int mode)
     if (error == 0 && names_is_deleted(file)) {
         error = (flags & O_CREAT) != 0 && unlink(DATA_FILE(file, DATA_DELETED)) == 0 ? 0 : ENOENT;
     }
-    fd = error == 0 ? open(file, flags | NOT_SQLITES, mode) : fail(-1, error);
+    if (error != 0) {
+        return fail(-1, error);
+    }
+    fd = program.has_view ? open_trapped(file, flags | NOT_SQLITES, mode) : open(file, flags | NOT_SQLITES, mode);
     open_sign_give(file);
     error = fd >= 0 && !placeholder_exists(file) ? opened_for_reading(fd, file, flags) : 0;
     return error == 0 ? fd : fail(fd, error);
@@ -281,10 +301,14 @@ static bool open_here(int dirfd, const char *path, int flags, int mode, void *ca
         return true;
     }
     if (is_extension) {
+        program.has_sqlite = true;
         *fd = open_for_extension(dirfd, path, flags, mode);
         return true;
     }
     outcome = look_at_open(dirfd, path, flags, mode, caller, fd);
+    if (outcome == OPEN_PASSED_ON && (flags & O_NOFOLLOW) != 0) {
+        program.has_sqlite = true;
+    }
     if (outcome == OPEN_OTHER_FILE && marked_open(dirfd, path, flags, fd)) {
         *fd = hide_folder(*fd, path, flags, caller);
         return true;

@@ -4,27 +4,24 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "tools/database_file/helper.h"
 #include "tools/database_file/names.h"
 #include "tools/database_file/pending.h"
+#include "tools/database_file/snapshot.h"
 #include "tools/preload/program.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/open_sign.h"
-#include "vfs/util/plain_notes.h"
+#include "vfs/util/untrapped.h"
 
 #define ENTRIES 64
-#define LARGE_BYTES ((uint64_t)4 << 20)
-#define FIRST_BYTES 131072 /* the largest buffer with which a language's library looks at a header */
-#define TAG SIGURG         /* for F_SETSIG, which has no effect without a lease */
+#define SMALL_BYTES (16 << 20) /* a system call that this library does not see can read only a finished snapshot */
+#define TAG SIGURG             /* for F_SETSIG, which has no effect without a lease */
 
-/* A SQLite begins a transaction with this read. It takes no lock first if another of its connections has one. */
-#define COUNTER_AT 24
-#define COUNTER_READ_BYTES 16
-
-enum state { FREE, CLAIMED, SNAPSHOT, REAL, WRITING };
+enum state { FREE, CLAIMED, SNAPSHOT, REAL, INHERITED, WRITING };
 
 static struct entry {
     _Atomic enum state state;
@@ -32,9 +29,8 @@ static struct entry {
     dev_t device; /* of what the descriptor leads to */
     ino_t inode;
     struct stat shown;
-    struct vid version;          /* of a snapshot */
-    uint8_t header[HEADER_SIZE]; /* as it was read from the real file */
-    bool may_write, stays_real, has_tag, is_inherited;
+    bool may_write, has_tag, is_unused;
+    int source;  /* a readable descriptor of a helper's unfinished snapshot, or -1 */
     int lock_fd; /* the real file, for flock(); -1 until then */
     char path[PATH_SIZE];
 } entries[ENTRIES];
@@ -61,7 +57,7 @@ static bool is_valid(const struct entry *e)
 static void recover_real_file(struct entry *e)
 {
     if (e->state == SNAPSHOT && e->has_tag && fcntl(e->fd, F_GETSIG) == TAG) {
-        e->state = REAL;
+        e->state = INHERITED;
     }
 }
 
@@ -81,16 +77,24 @@ static unsigned long long bit_of(int fd)
     return 1ULL << ((unsigned)fd % 64);
 }
 
-/* `state` is the one that the entry has had. The program may have closed the descriptor, and used its number again. */
-static void close_lock(struct entry *e, enum state state)
+/* The program may have closed the descriptor, and used its number again. */
+static void close_own(int fd, dev_t device, ino_t inode)
 {
     struct stat st;
 
-    if (state != FREE && e->lock_fd >= 0 && fstat(e->lock_fd, &st) == 0 && st.st_ino == e->shown.st_ino &&
-        st.st_dev == e->shown.st_dev) {
-        close(e->lock_fd);
+    if (fd >= 0 && fstat(fd, &st) == 0 && st.st_ino == inode && st.st_dev == device) {
+        close(fd);
     }
-    e->lock_fd = -1;
+}
+
+/* `state` is the one that the entry has had. */
+static void close_others(struct entry *e, enum state state)
+{
+    if (state != FREE) {
+        close_own(e->lock_fd, e->shown.st_dev, e->shown.st_ino);
+        close_own(e->source, e->device, e->inode);
+    }
+    e->lock_fd = e->source = -1;
 }
 
 /* The bit is cleared first, so that an entry which another thread adds meanwhile keeps it. */
@@ -98,7 +102,7 @@ static void release(struct entry *gone)
 {
     int fd = gone->fd;
 
-    close_lock(gone, CLAIMED);
+    close_others(gone, CLAIMED);
     gone->state = FREE;
     opened_bits &= ~bit_of(fd);
     for (const struct entry *e = entries; e < entries + ENTRIES; e++) {
@@ -118,9 +122,8 @@ static struct entry *claim(int fd)
 
             if (is_free && atomic_compare_exchange_strong(&e->state, &state, CLAIMED)) {
                 e->fd = fd;
-                close_lock(e, state);
-                e->stays_real = e->has_tag = e->is_inherited = e->may_write = false;
-                memset(e->header, 0, sizeof e->header);
+                close_others(e, state);
+                e->has_tag = e->may_write = e->is_unused = false;
                 return e;
             }
         }
@@ -135,8 +138,8 @@ static void publish(struct entry *e, enum state state)
     (void)fstat(e->fd, &st);
     e->device = st.st_dev;
     e->inode = st.st_ino;
-    e->shown.st_size = state == SNAPSHOT ? st.st_size : e->shown.st_size;
-    if (state == REAL) {
+    e->shown.st_size = state == INHERITED ? e->shown.st_size : st.st_size;
+    if (state == REAL || state == INHERITED) {
         e->has_tag = fcntl(e->fd, F_SETSIG, TAG) == 0;
     }
     e->state = state;
@@ -157,60 +160,86 @@ static int replace(int fd, int other)
     return error;
 }
 
-static int give_real_file(int fd, const char *path)
-{
-    int other = open(path, O_RDONLY | O_CLOEXEC);
-
-    open_sign_give(path);
-    return other >= 0 ? replace(fd, other) : errno;
-}
-
-static bool is_up_to_date(const char *path)
+/* Gives the program the member's own file, after a checkpoint, and keeps further ones out. */
+static int pin_real_file(struct entry *e)
 {
     struct head_facts facts;
+    bool is_behind = head_facts_read(AT_FDCWD, e->path, &facts) && !facts.is_in_file;
+    int error = is_behind ? helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0).error : 0;
+    int other = error == 0 ? open(e->path, O_RDONLY | O_CLOEXEC) : -1;
 
-    return !head_facts_read(AT_FDCWD, path, &facts) || facts.is_in_file;
+    open_sign_give(e->path);
+    if (error == 0) {
+        error = other >= 0 ? replace(e->fd, other) : errno;
+    }
+    if (error == 0) {
+        error = snapshot_pin_file(e->fd, F_RDLCK);
+    }
+    if (error == 0) {
+        publish(e, REAL);
+    }
+    return error;
 }
 
-static void renew_time(struct entry *e)
+static int reopen(int fd, int flags)
 {
+    char link[32];
+
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return open(link, flags | O_CLOEXEC);
+}
+
+/* Puts a helper's snapshot in the place of the real file. */
+static int take_snapshot(struct entry *e)
+{
+    struct helper_answer answer = helper_ask(HELPER_SNAPSHOT, e->path, NULL, SMALL_BYTES);
+    int unreadable = -1;
     struct stat st;
 
-    if (stat(e->path, &st) == 0) {
-        head_facts_adjust(AT_FDCWD, e->path, &st);
-        e->shown.st_mtim = st.st_mtim;
-    }
-}
-
-/* Puts a snapshot of the newest version in the place of the descriptor. The program has read up to `offset` already. */
-static int take_snapshot(struct entry *e, off_t offset)
-{
-    struct helper_answer answer = helper_ask(HELPER_SNAPSHOT, e->path, NULL, 0);
-    uint8_t header[HEADER_SIZE];
-
     if (answer.error != 0) {
+        return pin_real_file(e);
+    }
+    if (fstat(answer.fd, &st) == 0 && (st.st_mode & SNAPSHOT_UNFINISHED) != 0) {
+        unreadable = reopen(answer.fd, O_NO_ACCESS);
+    }
+    if (unreadable >= 0) {
+        e->source = answer.fd;
+        fcntl(e->source, F_SETFD, fcntl(e->fd, F_GETFD));
+    } else if ((answer.error = snapshot_await(answer.fd)) != 0) {
+        close(answer.fd);
         return answer.error;
     }
-
-    /* If the header has changed since the program read it, the rest would not fit what it has. */
-    if (offset != 0 && header_valid(e->header) &&
-        (pread(answer.fd, header, sizeof header, 0) != sizeof header ||
-            memcmp(header, e->header, sizeof header) != 0)) {
-        close(answer.fd);
-        return EIO;
+    answer.error = replace(e->fd, unreadable >= 0 ? unreadable : answer.fd);
+    if (answer.error == 0) {
+        publish(e, SNAPSHOT);
     }
-    answer.error = replace(e->fd, answer.fd);
-    e->version = answer.version;
-    renew_time(e);
-    publish(e, answer.error == 0 ? SNAPSHOT : REAL);
     return answer.error;
 }
 
-/* Registers a reader's descriptor, and puts a snapshot in its place, or the checkpointed real file if the database is
- * large. */
+/* Takes the status that the program is to see from now on. */
+static void note_status(struct entry *e)
+{
+    (void)stat(e->path, &e->shown);
+    head_facts_adjust(AT_FDCWD, e->path, &e->shown);
+}
+
+static bool is_snapshot(int fd, struct stat *st)
+{
+    return syscall(SYS_newfstatat, fd, "", st, UNTRAPPED | AT_EMPTY_PATH) == 0 && snapshot_is(st);
+}
+
+bool opened_is_finished_snapshot(int fd)
+{
+    struct stat st;
+
+    return is_snapshot(fd, &st) && (st.st_mode & SNAPSHOT_UNFINISHED) == 0;
+}
+
+/* Registers a reader's descriptor, and puts a snapshot in its place unless the view has given one. */
 int opened_for_reading(int fd, const char *path, int flags)
 {
     struct entry *e = claim(fd);
+    struct stat st;
     int error = 0;
 
     if (e == NULL) {
@@ -218,23 +247,13 @@ int opened_for_reading(int fd, const char *path, int flags)
     }
     snprintf(e->path, sizeof e->path, "%s", path);
     e->may_write = (flags & O_ACCMODE) == O_RDWR;
-    (void)fstat(fd, &e->shown);
-    head_facts_adjust(AT_FDCWD, path, &e->shown);
-    if ((uint64_t)e->shown.st_size <= LARGE_BYTES) {
-        error = take_snapshot(e, 0);
-        if (error == 0) {
-            return 0;
-        }
-    } else if (!is_up_to_date(path)) {
-        error = helper_ask(HELPER_CHECKPOINT, path, NULL, 0).error;
+    e->is_unused = true;
+    note_status(e);
+    if (is_snapshot(fd, &st)) {
+        publish(e, SNAPSHOT);
+    } else {
+        error = take_snapshot(e);
     }
-
-    /* The real file serves for a large database, and for a small one whose snapshot has failed, if it has every
-     * commit. */
-    if (error == 0 || is_up_to_date(path)) {
-        error = give_real_file(fd, path);
-    }
-    publish(e, REAL);
     if (error != 0) {
         release(e);
     }
@@ -247,9 +266,8 @@ void opened_inherit(int fd, const char *path)
 
     if (e != NULL) {
         snprintf(e->path, sizeof e->path, "%s", path);
-        (void)fstat(fd, &e->shown);
-        e->is_inherited = true;
-        publish(e, REAL);
+        note_status(e);
+        publish(e, INHERITED);
     }
 }
 
@@ -261,90 +279,110 @@ void opened_duplicate(int fd, int other)
     if (twin != NULL) {
         memcpy(twin->path, e->path, sizeof twin->path);
         twin->shown = e->shown;
-        twin->version = e->version;
-        twin->stays_real = e->stays_real;
         publish(twin, e->state);
     }
 }
 
-static bool has_newer_version(const struct entry *e)
+static bool is_unfinished(int fd)
 {
-    struct head_facts facts;
+    return (fcntl(fd, F_GETFL) & O_ACCMODE) == O_NO_ACCESS;
+}
+
+/* Waits for a snapshot, and makes its descriptor readable. `source` is readable already, and is closed. */
+static int finish_from(int fd, int source)
+{
+    if (source < 0) {
+        return errno;
+    }
+    if (snapshot_await(source) != 0) {
+        close(source);
+        return EIO;
+    }
+    return replace(fd, source);
+}
+
+void opened_finish_inherited(int fd)
+{
     struct stat st;
 
-    if (stat(e->path, &st) != 0 || st.st_ino != e->shown.st_ino || names_is_deleted(e->path)) {
-        return false; /* an open file keeps its content when its name goes */
+    if (is_unfinished(fd) && fstat(fd, &st) == 0 && snapshot_is(&st)) {
+        (void)finish_from(fd, reopen(fd, O_RDONLY));
     }
-    return !head_facts_read(AT_FDCWD, e->path, &facts) || !vid_equal(&facts.version, &e->version);
 }
 
-/* Prepares a read of the real file: takes a snapshot unless the read is only of the first bytes, for which a checkpoint
- * is enough. */
-static int prepare_real_read(struct entry *e, off_t offset, size_t n, bool may_patch)
+/* Makes all of the version readable through the program's descriptor. */
+static int finish(struct entry *e)
 {
-    bool is_brief = may_patch && offset < FIRST_BYTES && n <= FIRST_BYTES - (size_t)offset;
     int error = 0;
 
-    if (!e->stays_real && !is_brief) {
-        error = take_snapshot(e, offset);
-    } else if (offset < HEADER_SIZE && !is_up_to_date(e->path)) {
-        error = helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0).error;
+    e->is_unused = false;
+    if (e->state == INHERITED) {
+        note_status(e);
+        error = take_snapshot(e);
     }
-    if (error != 0 && error != EIO && is_up_to_date(e->path)) {
-        e->stays_real = true; /* a snapshot is not tried again for each read */
-        return 0;
+    if (error != 0 || !is_unfinished(e->fd)) {
+        return error;
     }
-    return error;
+    if (e->source >= 0) {
+        return finish_from(e->fd, dup(e->source));
+    }
+    return syscall(SYS_readv, e->fd, NULL, 0) == 0 ? 0 : errno; /* the view does it for this call */
 }
 
-/* Makes sure that a read gets a current and consistent version, by taking or renewing the snapshot if that is due. */
-int opened_before_read(int fd, off_t offset, size_t n, bool may_patch, off_t *patch_at)
+int opened_before_read(int fd)
 {
     struct entry *e = find(fd);
-    int error;
 
-    *patch_at = -1;
+    return e != NULL && e->state != WRITING ? finish(e) : 0;
+}
+
+/* Makes a read of the first bytes of an unfinished snapshot, or of the real file's header, which has a marker to hide. */
+bool opened_read(int fd, void *out, size_t n, off_t offset, ssize_t *n_read)
+{
+    struct entry *e = find(fd);
+    off_t at = offset >= 0 ? offset : lseek(fd, 0, SEEK_CUR);
+    bool is_brief = at < SNAPSHOT_FIRST_BYTES && n <= SNAPSHOT_FIRST_BYTES - (size_t)at;
+
     if (e == NULL || e->state == WRITING) {
-        return 0;
+        return false;
     }
-    offset = offset >= 0 ? offset : lseek(fd, 0, SEEK_CUR);
-
-    /* A snapshot is renewed only when the reader starts over. At any other read, it would get parts of two versions. */
-    if (e->state == SNAPSHOT) {
-        bool begins = offset == 0 || (offset == COUNTER_AT && n == COUNTER_READ_BYTES);
-
-        return begins && has_newer_version(e) ? take_snapshot(e, 0) : 0;
+    e->is_unused = false;
+    if (e->state != SNAPSHOT || !is_brief) {
+        errno = finish(e);
+        *n_read = -1;
+        if (errno != 0 || e->state != REAL || at >= HEADER_SIZE) {
+            return errno != 0;
+        }
+    } else if (e->source < 0) {
+        return false;
     }
-    error = prepare_real_read(e, offset, n, may_patch);
-
-    /* The real file has the header marker, which opened_after_read hides from the program. */
-    *patch_at = e->state == REAL && offset < HEADER_SIZE ? offset : -1;
-    return error;
-}
-
-void opened_after_read(int fd, void *bytes, size_t n, off_t offset)
-{
-    struct entry *e = find(fd);
-
-    mark_hide(bytes, (size_t)offset, n);
-    if (e != NULL && offset == 0 && n >= HEADER_SIZE) {
-        plain_notes_restore_header(e->path, bytes);
-        memcpy(e->header, bytes, HEADER_SIZE);
+    *n_read = pread(e->state == REAL ? fd : e->source, out, n, at);
+    if (*n_read > 0 && offset < 0) {
+        lseek(fd, at + *n_read, SEEK_SET);
     }
+    if (*n_read > 0 && e->state == REAL) {
+        mark_hide(out, (size_t)at, (size_t)*n_read);
+    }
+    return true;
 }
 
 int opened_for_lock(int fd)
 {
     struct entry *e = find(fd);
 
-    if (e == NULL || e->state == WRITING) {
+    /* As with `flock 3`, the lock on an inherited descriptor is for the parent. */
+    if (e == NULL || e->state == WRITING || e->state == INHERITED) {
         return fd;
     }
-    if (e->state == REAL && e->is_inherited) { /* as with `flock 3`, the lock is for the parent */
+    if (e->state == REAL && e->is_unused) { /* it may be kept for long, and only for its lock */
+        (void)snapshot_pin_file(fd, F_UNLCK);
+        e->state = INHERITED;
         return fd;
     }
+    e->is_unused = false;
     if (e->lock_fd < 0) {
-        e->lock_fd = open(e->path, O_RDONLY | ((fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0));
+        e->lock_fd = (int)syscall(SYS_openat, untrapped_directory(AT_FDCWD), e->path,
+            O_RDONLY | ((fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0));
         open_sign_give(e->path);
     }
     return e->lock_fd;
@@ -374,6 +412,9 @@ int opened_turn_to_writing(int fd, int other)
     }
     error = replace(fd, other);
     if (error == 0 && e != NULL) {
+        close_own(e->source, e->device, e->inode);
+        e->source = -1;
+        e->is_unused = false;
         e->may_write = false;
         publish(e, WRITING);
     }
@@ -386,22 +427,19 @@ void opened_describe(int fd, struct stat *st)
 {
     struct entry *e = find(fd);
 
-    if (e == NULL || e->state == WRITING) {
-        return;
-    }
-    if (e->state == REAL) {
-        e->shown.st_size = st->st_size;
+    if (e != NULL && e->state != WRITING) {
         *st = e->shown;
-        head_facts_adjust(AT_FDCWD, e->path, st);
-        return;
+        st->st_blocks = (st->st_size + 511) / 512;
     }
+}
 
-    /* The next read would renew the snapshot, so do that now, or the size would not fit the content. */
-    if (lseek(fd, 0, SEEK_CUR) == 0 && has_newer_version(e)) {
-        (void)take_snapshot(e, 0); /* the read reports a failure */
+void opened_describe_path(struct stat *st)
+{
+    for (struct entry *e = entries; opened_bits != 0 && !program.has_sqlite && e < entries + ENTRIES; e++) {
+        if (e->state > CLAIMED && e->is_unused && e->shown.st_ino == st->st_ino && e->shown.st_dev == st->st_dev) {
+            opened_describe(e->fd, st);
+        }
     }
-    *st = e->shown;
-    st->st_blocks = (st->st_size + 511) / 512;
 }
 
 /* ---- writing ---- */
@@ -417,11 +455,11 @@ void opened_for_writing(int fd, const char *path)
     }
 }
 
-bool opened_is_real(int fd)
+bool opened_needs_library(int fd)
 {
     const struct entry *e = find(fd);
 
-    return e != NULL && e->state == REAL;
+    return e != NULL && (e->state == REAL || is_unfinished(fd));
 }
 
 bool opened_is_written(int fd)

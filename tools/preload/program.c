@@ -18,6 +18,7 @@
 #include "tools/database_file/late_arrivals.h"
 #include "tools/database_file/names.h"
 #include "tools/database_file/pending.h"
+#include "tools/preload/command_mark.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
@@ -87,32 +88,20 @@ static bool note_ending(void *unused, const char *pattern)
     return false;
 }
 
-static bool is_one_of(const char *name, const char *const *names)
-{
-    while (*names != NULL && strcmp(*names, name) != 0) {
-        names++;
-    }
-    return *names != NULL;
-}
-
 /* Fills in `program`, before this library's other constructors run. */
 __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(void)
 {
-    static const char *const commands[] = {"dust", "dust-with-sqlite", NULL};
-    static const char *const permission_tools[] = {"chmod", "setfacl", NULL};
-    static const char *const tars[] = {"tar", "gtar", NULL};
     static char member[PATH_SIZE];
     int saved = errno;
     char dir[PATH_SIZE];
     const char *text;
     struct stat st;
 
-    if (getenv(HELPER_VARIABLE) == NULL || is_one_of(program_invocation_short_name, commands) || !copy_environment()) {
+    if (getenv(HELPER_VARIABLE) == NULL || is_in_command() || !copy_environment()) {
         return;
     }
     program.patterns = program_variable("DUST_DB");
-    program.changes_permissions = is_one_of(program_invocation_short_name, permission_tools);
-    program.is_tar = is_one_of(program_invocation_short_name, tars);
+    program.changes_permissions = names_is_permission_tool(program_invocation_short_name, true);
     if (program.patterns != NULL) {
         patterns_visit(program.patterns, note_ending, NULL);
     }

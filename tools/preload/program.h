@@ -23,7 +23,7 @@ struct program_facts {
     bool has_glibc;           /* the static command's library also runs with musl */
     _Atomic bool has_dust;    /* libdust is loaded */
     bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
-    bool is_tar;              /* see directory_times.h */
+    _Atomic bool has_sqlite;  /* a SQLite seems to have opened a database */
     dev_t device;             /* of the member's directory */
     ino_t folder;
 

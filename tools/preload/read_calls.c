@@ -20,61 +20,51 @@
 
 #define CLONE_FILE 0x40049409UL /* FICLONE */
 #define LOWEST_DESCRIPTORS 8
-#define ALL_BYTES ((size_t)-1)
 
 /* ---- reading ---- */
 
 /* False, with errno, if the read is to fail. */
-static bool may_read(int fd, off_t offset, size_t n, off_t *patch_at)
+static bool may_read(int fd)
 {
     int saved = errno, error;
-    off_t unused;
 
     if (!opened_has(fd) || !program_enter(NULL)) {
         return true;
     }
-    error = opened_before_read(fd, offset, n, patch_at != NULL, patch_at != NULL ? patch_at : &unused);
+    error = opened_before_read(fd);
     return program_leave(error, error != 0 ? error : saved) == 0;
 }
 
-static ssize_t patch(int fd, void *bytes, ssize_t n, off_t offset)
+static bool read_here(int fd, void *out, size_t n, off_t offset, ssize_t *n_read)
 {
     int saved = errno;
+    bool is_done;
 
-    if (offset >= 0 && n > 0 && program_enter(NULL)) {
-        opened_after_read(fd, bytes, (size_t)n, offset);
-        program_leave(0, saved);
+    if (!program_enter(NULL)) {
+        return false;
     }
-    return n;
+    is_done = opened_read(fd, out, n, offset, n_read);
+    return program_leave(is_done, is_done && *n_read < 0 ? errno : saved);
 }
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
 #define READ(name, parameters, arguments, offset)                                                                      \
     INTERPOSE(ssize_t, name, parameters)                                                                               \
     {                                                                                                                  \
-        off_t at = -1;                                                                                                 \
-        ssize_t done;                                                                                                  \
+        ssize_t n_read = -1;                                                                                           \
                                                                                                                        \
-        if (!opened_has(fd)) {                                                                                         \
-            return next_##name() arguments;                                                                            \
-        }                                                                                                              \
-        done = may_read(fd, offset, n, &at) ? next_##name() arguments : -1;                                            \
-        return patch(fd, out, done, at);                                                                               \
+        return opened_has(fd) && read_here(fd, out, n, offset, &n_read) ? n_read : next_##name() arguments;            \
     }
-#define READ_ANY(type, failure, name, parameters, arguments, offset)                                                   \
+#define READ_ANY(type, failure, name, parameters, arguments)                                                           \
     INTERPOSE(type, name, parameters)                                                                                  \
     {                                                                                                                  \
-        return !opened_has(fd) || may_read(fd, offset, ALL_BYTES, NULL) ? next_##name() arguments : (failure);         \
+        return !opened_has(fd) || may_read(fd) ? next_##name() arguments : (failure);                                  \
     }
-#define COPY(name, parameters, arguments, offset, to)                                                                  \
+#define COPY(name, parameters, arguments, to)                                                                          \
     INTERPOSE(ssize_t, name, parameters)                                                                               \
     {                                                                                                                  \
-        if (opened_has(fd) && !may_read(fd, offset, ALL_BYTES, NULL)) {                                                \
-            return -1;                                                                                                 \
-        }                                                                                                              \
-        return flush_calls_after_copy(next_##name() arguments, to, CALLER);                                            \
+        return may_read(fd) ? flush_calls_after_copy(next_##name() arguments, to, CALLER) : -1;                        \
     }
-#define AT(pointer) ((pointer) != NULL ? *(pointer) : -1)
 /* NOLINTEND(bugprone-macro-parentheses) */
 
 /* clang-format off */
@@ -84,29 +74,28 @@ READ(pread, (int fd, void *out, size_t n, off_t a), (fd, out, n, a), a)
 READ(pread64, (int fd, void *out, size_t n, off_t a), (fd, out, n, a), a)
 READ(__pread_chk, (int fd, void *out, size_t n, off_t a, size_t b), (fd, out, n, a, b), a)
 READ(__pread64_chk, (int fd, void *out, size_t n, off_t a, size_t b), (fd, out, n, a, b), a)
-READ_ANY(ssize_t, -1, preadv2, (int fd, const void *a, int b, off_t c, int d), (fd, a, b, c, d), c)
-READ_ANY(ssize_t, -1, preadv64v2, (int fd, const void *a, int b, off_t c, int d), (fd, a, b, c, d), c)
-READ_ANY(ssize_t, -1, readv, (int fd, const void *a, int b), (fd, a, b), -1)
-READ_ANY(ssize_t, -1, preadv, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
-READ_ANY(ssize_t, -1, preadv64, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
-COPY(sendfile, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b), a)
-COPY(sendfile64, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b), a)
-COPY(splice, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a), b)
-COPY(copy_file_range, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a), b)
-READ_ANY(void *, MAP_FAILED, mmap, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
-READ_ANY(void *, MAP_FAILED, mmap64, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
+READ_ANY(ssize_t, -1, preadv2, (int fd, const void *a, int b, off_t c, int d), (fd, a, b, c, d))
+READ_ANY(ssize_t, -1, preadv64v2, (int fd, const void *a, int b, off_t c, int d), (fd, a, b, c, d))
+READ_ANY(ssize_t, -1, readv, (int fd, const void *a, int b), (fd, a, b))
+READ_ANY(ssize_t, -1, preadv, (int fd, const void *a, int b, off_t c), (fd, a, b, c))
+READ_ANY(ssize_t, -1, preadv64, (int fd, const void *a, int b, off_t c), (fd, a, b, c))
+COPY(sendfile, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), a)
+COPY(sendfile64, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), a)
+COPY(splice, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), b)
+COPY(copy_file_range, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), b)
+READ_ANY(void *, MAP_FAILED, mmap, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e))
+READ_ANY(void *, MAP_FAILED, mmap64, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e))
 
 INTERPOSE(int, ioctl, (int fd, unsigned long request, long argument))
 /* clang-format on */
 {
-    return request != CLONE_FILE || may_read((int)argument, 0, ALL_BYTES, NULL) ? next_ioctl()(fd, request, argument)
-                                                                                : -1;
+    return request != CLONE_FILE || may_read((int)argument) ? next_ioctl()(fd, request, argument) : -1;
 }
 
-/* A seek to the end is a way to learn the size. */
+/* An unfinished snapshot has holes. */
 static bool may_seek(int fd, int whence)
 {
-    return whence == SEEK_SET || whence == SEEK_CUR || may_read(fd, -1, 0, &(off_t){0});
+    return whence < SEEK_DATA || may_read(fd);
 }
 
 INTERPOSE(off_t, lseek, (int fd, off_t offset, int whence))
@@ -121,11 +110,11 @@ INTERPOSE(off_t, lseek64, (int fd, off_t offset, int whence))
 
 /* ---- streams ---- */
 
-static bool is_real(int fd)
+static bool needs_library(int fd)
 {
     int saved = errno;
 
-    return opened_has(fd) && program_enter(NULL) && program_leave(opened_is_real(fd), saved);
+    return opened_has(fd) && program_enter(NULL) && program_leave(opened_needs_library(fd), saved);
 }
 
 static ssize_t read_for_stream(void *fd, char *out, size_t n)
@@ -144,7 +133,7 @@ static int close_for_stream(void *fd)
     return close((int)(intptr_t)fd);
 }
 
-/* The C library reads an ordinary stream's descriptor itself, so that needs a snapshot at once. But the sqlite3 shell, for one, only
+/* The C library reads an ordinary stream's descriptor itself, so that needs a finished snapshot. But the sqlite3 shell, for one, only
  * looks at the header. So a large database gets a stream that reads through this library. Only glibc lets that have a descriptor. */
 FILE *read_open_stream(int fd)
 {
@@ -152,7 +141,7 @@ FILE *read_open_stream(int fd)
         .read = read_for_stream, .seek = seek_for_stream, .close = close_for_stream};
     FILE *stream;
 
-    if (!program.has_glibc || !is_real(fd)) {
+    if (!program.has_glibc || !needs_library(fd)) {
         return fdopen(fd, "r"); // NOLINT(clang-analyzer-unix.StdCLibraryFunctions): the caller has opened it
     }
     stream = fopencookie((void *)(intptr_t)fd, "r", functions); // NOLINT(performance-no-int-to-ptr)
@@ -172,34 +161,11 @@ int read_descriptor_of(FILE *stream)
     return fd;
 }
 
-/* Such a stream reads in small pieces, and a commit between them would fail a long read. The pieces report any failure. */
-static void prepare_stream(FILE *stream, size_t n)
-{
-    int fd = n > BUFSIZ ? read_descriptor_of(stream) : -1;
-
-    if (is_real(fd)) {
-        (void)may_read(fd, -1, n, &(off_t){0});
-    }
-}
-
-/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
-#define READ_STREAM(name, parameters, arguments)                                                                       \
-    INTERPOSE(size_t, name, parameters)                                                                                \
-    {                                                                                                                  \
-        prepare_stream(stream, (size) * (n));                                                                          \
-        return next_##name() arguments;                                                                                \
-    }
-/* NOLINTEND(bugprone-macro-parentheses) */
-#undef fread_unlocked
-READ_STREAM(fread, (void *out, size_t size, size_t n, FILE *stream), (out, size, n, stream))
-READ_STREAM(fread_unlocked, (void *out, size_t size, size_t n, FILE *stream), (out, size, n, stream))
-READ_STREAM(__fread_chk, (void *out, size_t a, size_t size, size_t n, FILE *stream), (out, a, size, n, stream))
-
 /* ---- passing a descriptor on ---- */
 
 bool read_may_pass_on(int fd)
 {
-    return may_read(fd, -1, ALL_BYTES, NULL);
+    return may_read(fd);
 }
 
 INTERPOSE(FILE *, fdopen, (int fd, const char *mode))
@@ -293,6 +259,7 @@ static void note_if_database(int fd)
 {
     char file[PATH_SIZE];
 
+    opened_finish_inherited(fd);
     if (!program_path_of(fd, file) || !names_is_database(file)) {
         return;
     }

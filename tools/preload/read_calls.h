@@ -1,5 +1,5 @@
 /* read_calls - a program's reads of a database's file (opened.h), and the calls that pass its descriptor to a reader whom this
- * library does not see. Those take the snapshot first. Any thread, outside program_enter. */
+ * library does not see. Those wait for the whole snapshot. Any thread, outside program_enter. */
 #ifndef DUST_TOOLS_PRELOAD_READ_CALLS_H
 #define DUST_TOOLS_PRELOAD_READ_CALLS_H
 

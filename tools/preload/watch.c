@@ -19,6 +19,7 @@
 #undef _FORTIFY_SOURCE   /* it would define open() inline */
 #undef _FILE_OFFSET_BITS /* it would rename open() to open64() */
 #include "tools/preload/watch.h"
+#include "tools/preload/command_mark.h"
 
 #include <dlfcn.h>
 #include <errno.h>
@@ -160,7 +161,7 @@ static void name_if_not_replicated(const char *journal, const char *suffix)
 
     snprintf(path, sizeof path, "%.*s", (int)(strlen(journal) - strlen(suffix)), journal);
     if (list != NULL && !is_member(path) && !patterns_match(list, path) && strstr(path, DATA_SUFFIX "/") == NULL &&
-        strcmp(program_invocation_short_name, "dust") != 0) {
+        !is_in_command()) {
         name_once(path);
     }
 }
@@ -273,8 +274,7 @@ static void use_if_placeholder(const char *path, int flags)
     const int sqlites = O_RDWR | O_CREAT | O_NOFOLLOW;
     int saved = errno;
 
-    if ((flags & (sqlites | O_EXCL | O_TRUNC)) == sqlites && path != NULL && path[0] == '/' &&
-        strcmp(program_invocation_short_name, "dust") != 0) {
+    if ((flags & (sqlites | O_EXCL | O_TRUNC)) == sqlites && path != NULL && path[0] == '/' && !is_in_command()) {
         (void)placeholder_use(path, NULL);
     }
     errno = saved;

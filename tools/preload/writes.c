@@ -1,4 +1,5 @@
 #include "tools/preload/writes.h"
+#include "tools/preload/command_mark.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -62,7 +63,7 @@ __attribute__((constructor)) static void find_member(void)
 {
     const char *path = getenv(LOCAL_FILES_VARIABLE);
 
-    if (path != NULL && path[0] == '/' && strcmp(program_invocation_short_name, "dust") != 0) {
+    if (path != NULL && path[0] == '/' && !is_in_command()) {
         snprintf(member, sizeof member, "%s", path);
     }
 }

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "raft/util/address.h"
+#include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -126,6 +127,7 @@ static void *take_leadership(void *path)
 
     if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, "dust") == SQLITE_OK) {
         sqlite3_file_control(db, "main", FCNTL_NO_READ_LEASE, NULL);
+        schema_ignore_errors(db);
         sqlite3_exec(db, "SELECT dust_transfer(dust_id()) WHERE dust_role() = 'follower'", NULL, NULL, NULL);
     }
     sqlite3_close(db);

@@ -328,18 +328,6 @@ bool caller_has_lock(const struct caller *c, int fd)
     return has_lock;
 }
 
-bool caller_has_record_lock(const struct caller *c, int fd, off_t start)
-{
-    char field[PROC_PATH_SIZE], *line;
-    bool has_lock;
-
-    snprintf(field, sizeof field, " %lld ", (long long)start); /* only the lines of locks have spaces */
-    line = find_descriptor_line(c, fd, field);
-    has_lock = line != NULL;
-    free(line);
-    return has_lock;
-}
-
 int caller_flags(const struct caller *c, int fd)
 {
     char *line = find_descriptor_line(c, fd, "flags:");

@@ -68,9 +68,6 @@ bool caller_offset(const struct caller *c, int fd, uint64_t *out);
 bool caller_has_lock(const struct caller *c, int fd);
 bool caller_may_write_through(const struct caller *c, int fd);
 
-/* Has it locked a range that begins at this byte? */
-bool caller_has_record_lock(const struct caller *c, int fd, off_t start);
-
 /* The flags that it was opened with, and O_CLOEXEC; or -1. */
 int caller_flags(const struct caller *c, int fd);
 

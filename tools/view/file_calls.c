@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/database_file/snapshot.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/flushes.h"
 #include "tools/view/listing.h"
@@ -104,16 +105,16 @@ static int64_t take_lock(const struct caller *c, struct target t, const struct f
     return error == 0 ? view_lock(t.shown->view, c, t.file, lock) : -error;
 }
 
-/* SQLite's read lock on a descriptor that is not a view's. If it becomes one, the result is as that of `identify`. */
+/* SQLite's read lock, or its read of the counter, on a descriptor that is not a view's. If it becomes one, the result is as that of `identify`. */
 static int64_t lock_other_file(struct view_table *list, const struct caller *c, struct target *t)
 {
     struct reader reader;
 
-    if (!reader_identify(list, c, (int)c->args[0], &reader)) {
+    if (!reader_identify(list, c, (int)c->args[0], &reader) || (c->call != SYS_fcntl && !reader.is_snapshot)) {
         return ANSWER_PASS;
     }
     if (!reader_may_be_sqlite(&reader)) {
-        return reader_lock(&reader);
+        return reader_lock(&reader, true);
     }
     return path_open_view_at(list, c, reader.path, reader.fd) >= 0 ? identify(list, c, reader.fd, t) : -EIO;
 }
@@ -153,7 +154,7 @@ static bool hand_back(const struct caller *c, const struct view_entry *s)
 {
     return caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
            view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 &&
-           real_file_give(c, s->path, (int)c->args[0], O_CLOEXEC) >= 0;
+           real_file_give(c, s->path, (int)c->args[0], O_CLOEXEC, false) >= 0;
 }
 
 static bool find_offset(const struct caller *c, uint64_t *offset)
@@ -229,8 +230,10 @@ static int64_t on_map(const struct caller *c, const struct view_entry *s)
     return !may_write && view_has_range(s->view, 0, ALL_BYTES, false) ? ANSWER_PASS : -ENODEV;
 }
 
-/* Answers with the status of the real file, which programs compare with what they find at the path, and with this size. */
-static int64_t describe_as(struct view_table *list, const struct caller *c, const char *path, off_t size, dev_t added)
+/* Answers with the status of the real file, which programs compare with what they find at the path, and with this size. Unless
+ * `time` is NULL, it replaces the times too. */
+static int64_t describe_as(struct view_table *list, const struct caller *c, const char *path, off_t size,
+    const struct timespec *time, dev_t added)
 {
     struct statx extended;
     struct stat st;
@@ -240,6 +243,10 @@ static int64_t describe_as(struct view_table *list, const struct caller *c, cons
             return -errno;
         }
         extended.stx_size = (uint64_t)size;
+        if (time != NULL) {
+            extended.stx_mtime = (struct statx_timestamp){.tv_sec = time->tv_sec, .tv_nsec = (uint32_t)time->tv_nsec};
+            extended.stx_ctime = extended.stx_mtime;
+        }
         return reply(list, c, c->args[4], &extended, sizeof extended);
     }
     if (stat(path, &st) != 0) {
@@ -247,6 +254,9 @@ static int64_t describe_as(struct view_table *list, const struct caller *c, cons
     }
     st.st_size = size;
     st.st_dev += added;
+    if (time != NULL) {
+        st.st_ctim = st.st_mtim = *time;
+    }
     return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
 }
 
@@ -263,7 +273,7 @@ static int64_t describe(struct view_table *list, const struct caller *c, const s
     if (fstat(view_descriptor(s->view, VIEW_DATABASE), &copy) != 0) {
         return -errno;
     }
-    return describe_as(list, c, s->path, copy.st_size, has_own_device ? (dev_t)(uint32_t)c->args[0] << 32 : 0);
+    return describe_as(list, c, s->path, copy.st_size, NULL, has_own_device ? (dev_t)(uint32_t)c->args[0] << 32 : 0);
 }
 
 static int64_t on_truncate(const struct caller *c, struct target t)
@@ -311,6 +321,9 @@ static int64_t on_data(struct view_table *list, const struct caller *c, struct t
         return describe(list, c, t.shown);
     case SYS_fcntl:
         return (int)c->args[1] == F_GET_SHARED ? view_share(t.shown->view, c, (int)c->args[2]) : on_duplicate(c, t);
+    case SYS_flock:
+    case SYS_lseek:
+        return ANSWER_PASS;
     case SYS_readv:
     case SYS_preadv:
     case SYS_preadv2:
@@ -351,10 +364,14 @@ static int64_t on_other_file(struct view_table *list, const struct caller *c, in
     case SYS_fstat:
     case SYS_newfstatat:
     case SYS_statx:
-        if (reader_identify(list, c, fd, &reader) && reader.is_snapshot) {
-            return describe_as(list, c, reader.path, reader.size, 0);
+        if (reader_identify(list, c, fd, &reader) && reader.is_snapshot && reader.has_name) {
+            const struct timespec time = snapshot_time(&reader.status);
+
+            return describe_as(list, c, reader.path, reader.status.st_size, &time, 0);
         }
         return ANSWER_PASS;
+    case SYS_flock:
+        return reader_identify(list, c, fd, &reader) ? reader_lock(&reader, false) : ANSWER_PASS;
     default:
         return reader_identify(list, c, fd, &reader) ? reader_read(&reader) : ANSWER_PASS;
     }
@@ -402,6 +419,9 @@ int64_t file_call(struct view_table *list, const struct caller *c)
         return on_copy(list, c, (int)c->args[0], (int)c->args[2]);
     }
     answer = identify(list, c, fd, &t);
+    if (t.shown == NULL && answer == ANSWER_PASS && reader_reads_counter(c)) {
+        answer = lock_other_file(list, c, &t);
+    }
     if (t.shown == NULL) {
         return answer == ANSWER_PASS && command != F_GET_SHARED ? on_other_file(list, c, fd) : answer;
     }

@@ -92,7 +92,7 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
 #endif
     };
     static const struct call_argument reads[] = {{SYS_read, 0}, {SYS_pread64, 0}, {SYS_readv, 0}, {SYS_preadv, 0},
-        {SYS_sendfile, 1}, {SYS_splice, 0}, {SYS_copy_file_range, 0}};
+        {SYS_sendfile, 1}, {SYS_splice, 0}, {SYS_copy_file_range, 0}, {SYS_flock, 0}};
 
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
         trap_range(c, f, changes[i], 0, DATABASES, NULL);
@@ -106,6 +106,7 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++) {
         trap_range(c, f, reads[i].call, reads[i].argument, RANGE_PARTIAL, NULL);
     }
+    trap_range(c, f, SYS_lseek, 0, RANGE_PARTIAL, &SCMP_A2(SCMP_CMP_GE, SEEK_DATA));
     trap_range(c, f, SYS_read, 0, RANGE_DATABASE, &SCMP_A2(SCMP_CMP_EQ, HEADER_BYTES)); /* see hand_back */
     trap_range(c, f, SYS_pread64, 0, RANGE_DATABASE, &SCMP_A2(SCMP_CMP_EQ, HEADER_BYTES));
 

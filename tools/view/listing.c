@@ -57,16 +57,10 @@ static size_t keep_visible(const char *patterns, const char *dir, char *entries,
 /* Returns whether the caller has to see dust's files too. dust itself does, and so does a tool such as `chown -R`. */
 static bool needs_all_names(const struct caller *c)
 {
-    static const char *const permission_tools[] = {"chown", "chgrp", "chmod", "setfacl"};
     char name[NAME_MAX];
 
     caller_program_name(c, name);
-    for (size_t i = 0; i < sizeof permission_tools / sizeof permission_tools[0]; i++) {
-        if (strcmp(name, permission_tools[i]) == 0) {
-            return true;
-        }
-    }
-    return caller_is_command(c) || caller_has_dust(c);
+    return names_is_permission_tool(name, false) || caller_is_command(c) || caller_has_dust(c);
 }
 
 /* ---- opening ---- */

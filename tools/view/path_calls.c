@@ -35,8 +35,6 @@
 #include "vfs/util/run_variables.h"
 #include "vfs/util/sync_names.h"
 
-#define LIBRARY_FLAGS (O_RDWR | O_NOCTTY) /* the preloaded library's open of a file that it replaces by a snapshot */
-
 /* Cuts the suffix of a database's other files off the path. */
 static enum view_file split_suffix(char *path)
 {
@@ -339,13 +337,12 @@ static int64_t open_for_others(
             path);
     }
 
-    /* A 32-bit process has no trapped reads, and the preloaded library makes its own snapshot. Both get the real
-     * file. */
-    if (!c->is_32_bit && (flags & LIBRARY_FLAGS) != LIBRARY_FLAGS) {
+    /* A 32-bit process has no trapped reads, so it gets the real file. */
+    if (!c->is_32_bit) {
         return reader_open(list, c, path, flags, may_be_sqlite);
     }
     error = reader_update_file(list, path);
-    return error != 0 ? -error : real_file_give(c, path, -1, flags & O_CLOEXEC);
+    return error != 0 ? -error : real_file_give(c, path, -1, flags & O_CLOEXEC, true);
 }
 
 /* Answers an open whose path cannot be read, by its flags alone. Flags that no SQLite uses cannot lead to a commit, and
@@ -428,7 +425,7 @@ static bool is_old_sqlites_part(struct view_table *list, const struct caller *c,
     return has_database;
 }
 
-/* A reader's descriptor would do, but it costs a checkpoint of the member's file and a trap for each page. */
+/* A reader's descriptor would do, but it costs a snapshot and a trap for each page. */
 static bool can_skip_reader(struct view_table *list, const struct caller *c, const char *path)
 {
     struct view_entry *s = list->known_by_flags == caller_process(c) ? view_table_at(list, path) : NULL;

@@ -2,24 +2,25 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/common/complain.h"
-#include "tools/common/unnamed_file.h"
 #include "tools/database_file/content.h"
 #include "tools/database_file/names.h"
-#include "tools/database_file/sqlite_opens.h"
+#include "tools/database_file/snapshot.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "tools/view/sqlite_file.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/thread.h"
 
-#define SNAPSHOT_MARK S_ISVTX         /* in the mode of the unnamed file */
-#define MAY_BE_SQLITE_MARK O_NOFOLLOW /* in the flags of the real file's descriptor */
+#define SMALL_BYTES ((off_t)4 << 20)
+#define MAY_BE_SQLITE_MARK O_DSYNC /* in the flags of a snapshot's descriptor, where it has no effect */
+#define COUNTER_READ_BYTES 16
 #define PROC_PATH_SIZE 64
 
 int reader_update_file(const struct view_table *list, const char *path)
@@ -34,109 +35,117 @@ int reader_update_file(const struct view_table *list, const char *path)
 
 /* ---- snapshots ---- */
 
-/* Puts the file in the place of the reader's descriptor, at the same offset and for reading only. */
-static int hand_over(const struct reader *r, int snapshot)
+static int reopen(int fd, int flags)
 {
-    bool closes_on_exec = (caller_flags(r->caller, r->fd) & O_CLOEXEC) != 0;
     char link[PROC_PATH_SIZE];
-    int64_t answer = -EIO;
-    uint64_t offset;
-    int fd;
 
-    snprintf(link, sizeof link, "/proc/self/fd/%d", snapshot);
-    fd = open(link, O_RDONLY | O_CLOEXEC);
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return open(link, flags | O_CLOEXEC);
+}
+
+/* Puts a new descriptor of the snapshot in the place of the reader's. Returns an answer. */
+static int64_t hand_over(const struct reader *r, int snapshot, int access, uint64_t offset)
+{
+    int fd = reopen(snapshot, access | (r->flags & MAY_BE_SQLITE_MARK));
+    int64_t answer;
+
     if (fd < 0) {
-        return errno;
+        return -errno;
     }
-    if (caller_offset(r->caller, r->fd, &offset) && lseek(fd, (off_t)offset, SEEK_SET) >= 0) {
-        answer = caller_give(r->caller, fd, r->fd, closes_on_exec);
-    }
+    lseek(fd, (off_t)offset, SEEK_SET);
+    answer = caller_give(r->caller, fd, r->fd, (r->flags & O_CLOEXEC) != 0);
     close(fd);
-    return answer >= 0 ? 0 : (int)-answer;
+    return answer;
 }
 
-/* Writes the snapshot into `fd`, marks it as one, and hands it to the reader. A reader may have taken the size already,
- * so the snapshot is no shorter than the file that it replaces. */
-static int write_snapshot(const struct reader *r, struct content *content, int fd)
-{
-    int error = content_copy_for_program(content, fd);
-    struct stat real;
+struct filler {
+    struct view_table *list;
+    struct snapshot *snapshot;
+    struct caller process;
+    int fd;
+};
 
-    if (error != 0) {
-        return error;
-    }
-    if (lseek(fd, 0, SEEK_END) < r->size && ftruncate(fd, r->size) != 0) {
-        return errno;
-    }
-    if (stat(r->path, &real) != 0 || fchmod(fd, (real.st_mode & ACCESSPERMS) | SNAPSHOT_MARK) != 0) {
-        return errno;
-    }
-    return hand_over(r, fd);
+static bool is_still_open(void *filler, int snapshot)
+{
+    const struct filler *f = filler;
+    struct stat own, its;
+
+    return !f->list->is_closing && fstat(snapshot, &own) == 0 && caller_stat(&f->process, f->fd, &its) &&
+           its.st_dev == own.st_dev && its.st_ino == own.st_ino;
 }
 
-static bool has_newest(const struct reader *r, struct content *content)
+static void *fill(void *filler)
 {
-    int fd = caller_open_descriptor(r->caller, r->fd, O_RDONLY);
-    bool is_same;
+    struct filler *f = filler;
 
-    if (fd < 0) {
+    snapshot_end(f->snapshot, is_still_open, f);
+    f->list->n_filling--;
+    free(f);
+    return NULL;
+}
+
+/* Starts a thread that copies the rest, and ends the snapshot. */
+static bool start_filler(const struct reader *r, struct snapshot *snapshot)
+{
+    struct filler *f = malloc(sizeof *f);
+    pthread_t thread;
+
+    if (f == NULL) {
         return false;
     }
-    content_refresh(content);
-    is_same = content_counter_in(fd) == content->counter;
-    close(fd);
-    return is_same;
-}
-
-/* Gives the reader a snapshot of the newest version, unless it has that already. Returns 0 or an errno value. */
-static int renew_snapshot(const struct reader *r)
-{
-    struct content content;
-    int error = content_open(&content, &r->list->settings.rules, r->path);
-
-    if (error == 0 && !(r->is_snapshot && has_newest(r, &content))) {
-        int fd = open_unnamed(DATA_DIR(r->path));
-
-        error = fd >= 0 ? write_snapshot(r, &content, fd) : errno;
-        if (fd >= 0) {
-            close(fd);
-        }
+    *f = (struct filler){r->list, snapshot, {.thread = caller_process(r->caller)}, r->fd};
+    r->list->n_filling++;
+    if (thread_begin(&thread, fill, f) != 0) {
+        r->list->n_filling--;
+        free(f);
+        return false;
     }
-    content_close(&content);
-    return error;
+    pthread_detach(thread);
+    return true;
 }
 
 /* ---- opening ---- */
 
-static off_t size_of(const char *path)
+static int64_t give_snapshot(const struct reader *r)
 {
-    struct stat st;
+    /* An archiver whose stat() dust does not see has taken the size of the member's own file. The library's opens have this flag. */
+    bool pads = (r->flags & O_NOCTTY) == 0;
+    struct snapshot *s;
+    int64_t answer = -snapshot_begin(&r->list->settings.rules, r->path, SMALL_BYTES, pads, &s);
 
-    return stat(path, &st) == 0 ? st.st_size : 0;
+    if (answer == 0) {
+        answer = hand_over(r, snapshot_descriptor(s), snapshot_is_finished(s) ? O_RDONLY : O_NO_ACCESS, 0);
+    }
+    if (answer < 0 || snapshot_is_finished(s)) {
+        snapshot_end(s, NULL, NULL);
+    } else if (!start_filler(r, s)) {
+        snapshot_end(s, NULL, NULL);
+        answer = -ENOMEM;
+    }
+    return answer;
 }
 
-/* Gives a reader without SQLite a descriptor whose reads are trapped: of the member's file after a checkpoint, or else
- * of a snapshot. */
+static int64_t give_real_file(const struct reader *r, bool pins)
+{
+    int error = reader_update_file(r->list, r->path);
+
+    return error != 0 ? -error : real_file_give(r->caller, r->path, r->fd, r->flags & O_CLOEXEC, pins);
+}
+
 int64_t reader_open(struct view_table *list, const struct caller *c, const char *path, int flags, bool may_be_sqlite)
 {
-    struct reader r = {.list = list, .caller = c, .size = size_of(path)};
-    int error = reader_update_file(list, path);
-    bool has_shrunk = size_of(path) < r.size;
+    struct reader r = {.list = list, .caller = c, .flags = flags & ~MAY_BE_SQLITE_MARK};
     int64_t answer = descriptors_reserve(list->settings.filter, c, RANGE_PARTIAL);
 
     if (answer < 0) {
         return answer;
     }
     r.fd = (int)answer;
+    r.flags |= may_be_sqlite ? MAY_BE_SQLITE_MARK : 0;
     snprintf(r.path, sizeof r.path, "%s", path);
-    answer = real_file_give(c, path, r.fd, (flags & O_CLOEXEC) | (may_be_sqlite ? MAY_BE_SQLITE_MARK : 0));
-
-    /* The real file will not do if it could not be brought up to date, or is shorter than the reader may have been
-     * told. */
-    if (answer >= 0 && !may_be_sqlite && (error != 0 || has_shrunk)) {
-        bool has_snapshot = renew_snapshot(&r) == 0;
-
-        answer = has_snapshot || error == 0 ? answer : -error;
+    answer = give_snapshot(&r);
+    if (answer < 0) {
+        answer = give_real_file(&r, true);
     }
     if (answer < 0) {
         /* The number has been reserved in the caller already, and only the program could close it. */
@@ -170,94 +179,101 @@ bool reader_identify(struct view_table *list, const struct caller *c, int fd, st
         !S_ISREG(st.st_mode)) {
         return false;
     }
-    *out = (struct reader){.list = list, .caller = c, .fd = fd, .size = st.st_size};
-    out->is_snapshot = st.st_nlink == 0 && (st.st_mode & SNAPSHOT_MARK) != 0;
+    *out = (struct reader){.list = list, .caller = c, .fd = fd, .flags = caller_flags(c, fd), .status = st};
+    out->is_snapshot = snapshot_is(&st);
     if (!caller_path_of(c, fd, out->path) || (out->is_snapshot && !cut_to_database(out->path))) {
         return false;
     }
-    if (strlen(out->path) > DATABASE_PATH_MAX || !names_is_database(out->path) || stat(out->path, &real) != 0) {
-        return false; /* an open file keeps its content when its name goes */
+    out->has_name =
+        strlen(out->path) <= DATABASE_PATH_MAX && names_is_database(out->path) && stat(out->path, &real) == 0;
+    if (!out->has_name) {
+        return out->is_snapshot; /* an open file keeps its content when its name goes */
     }
     return out->is_snapshot || (real.st_dev == st.st_dev && real.st_ino == st.st_ino && !caller_has_dust(c));
 }
 
 bool reader_may_be_sqlite(const struct reader *r)
 {
-    return !r->is_snapshot && (caller_flags(r->caller, r->fd) & MAY_BE_SQLITE_MARK) != 0;
+    return r->has_name && (r->flags & MAY_BE_SQLITE_MARK) != 0;
 }
 
-/* Finds the offset at which the trapped call would read: in an argument, behind a pointer, or else in the
- * descriptor. */
-static bool find_offset(const struct reader *r, uint64_t *offset)
+bool reader_reads_counter(const struct caller *c)
+{
+    return c->call == SYS_pread64 && c->args[3] == AT_COUNTER && c->args[2] == COUNTER_READ_BYTES;
+}
+
+/* Answers a read of the first bytes. Only the kernel can advance an offset, so a read() leaves a new descriptor behind. */
+static int64_t read_first_bytes(const struct reader *r, int snapshot, uint64_t offset)
 {
     const struct caller *c = r->caller;
-    uint64_t pointer = 0;
+    char *bytes = malloc(SNAPSHOT_FIRST_BYTES);
+    int64_t n = bytes != NULL ? pread(snapshot, bytes, c->args[2], (off_t)offset) : -1;
 
-    *offset = UINT64_MAX;
-    if (c->call == SYS_pread64 || c->call == SYS_preadv || c->call == SYS_preadv2) {
-        *offset = c->args[3];
-    } else if (c->call == SYS_mmap) {
-        *offset = c->args[5];
-    } else if (c->call == SYS_sendfile) {
-        pointer = c->args[2];
-    } else if (c->call == SYS_splice || c->call == SYS_copy_file_range) {
-        pointer = c->args[1];
+    if (n < 0 || !caller_write(c, c->args[1], bytes, (size_t)n)) {
+        n = -errno;
+    } else if (c->call == SYS_read && hand_over(r, snapshot, O_NO_ACCESS, offset + (uint64_t)n) < 0) {
+        n = -EIO;
     }
-    if (pointer != 0) {
-        return caller_read(c, pointer, offset, sizeof *offset);
-    }
-    return *offset != UINT64_MAX || caller_offset(c, r->fd, offset);
+    free(bytes);
+    return n;
 }
 
-/* SQLite reads the header before it takes a lock. Other programs check the first bytes, which have no marker. */
-static bool only_looks_at_header(const struct caller *c, uint64_t offset)
+/* Answers a call on a descriptor that allows no reading yet. */
+static int64_t read_unfinished(const struct reader *r, int snapshot, uint64_t position)
 {
-    if (c->call == SYS_pread64) {
-        return offset + c->args[2] <= HEADER_BYTES;
+    const struct caller *c = r->caller;
+    uint64_t offset = c->call == SYS_pread64 ? c->args[3] : position;
+    int64_t answer;
+
+    if ((c->call == SYS_read || c->call == SYS_pread64) && offset < SNAPSHOT_FIRST_BYTES &&
+        c->args[2] <= SNAPSHOT_FIRST_BYTES - offset) {
+        return read_first_bytes(r, snapshot, offset);
     }
-    return c->call == SYS_read && offset + c->args[2] <= AT_WRITE_VERSION;
+    answer = -snapshot_await(snapshot);
+    if (answer == 0) {
+        answer = hand_over(r, snapshot, O_RDONLY, position);
+    }
+    return answer < 0 ? answer : ANSWER_PASS;
 }
 
-/* Prepares a reader's read: at the beginning of the file, it gets a snapshot of the newest version, or else the real
- * file is brought up to date. SQLite begins each transaction at the change counter, so that counts as the beginning
- * too. */
 int64_t reader_read(struct reader *r)
 {
-    uint64_t offset;
-    bool stays_real;
-    int error = 0;
+    uint64_t position;
+    int witness, snapshot;
+    int64_t answer;
 
-    if (!find_offset(r, &offset)) {
-        return -errno;
-    }
-    if (offset > AT_COUNTER || (caller_flags(r->caller, r->fd) & (O_ACCMODE | O_PATH)) != O_RDONLY) {
+    if ((r->flags & O_ACCMODE) != O_NO_ACCESS || !r->is_snapshot) {
         return ANSWER_PASS;
     }
-    if (r->is_snapshot && !caller_may_read(r->caller, r->path)) {
-        return ANSWER_PASS; /* the mark of a snapshot proves no right to a newer one */
-    }
-    if (!r->is_snapshot && caller_has_record_lock(r->caller, r->fd, LOCK_BYTE_SHARED)) {
-        return ANSWER_PASS; /* it was brought up to date for that lock, which keeps checkpoints out */
-    }
 
-    /* A look at the header is not worth a copy, and replacing a locked descriptor would release its lock. */
-    stays_real = !r->is_snapshot && (only_looks_at_header(r->caller, offset) || caller_has_lock(r->caller, r->fd));
-    if (!stays_real) {
-        error = renew_snapshot(r);
+    /* The caller may have become a user who cannot open the file itself. */
+    witness = caller_open_descriptor(r->caller, r->fd, O_PATH);
+    snapshot = witness >= 0 ? reopen(witness, O_RDONLY | O_NOATIME) : -1;
+    answer =
+        snapshot >= 0 && caller_offset(r->caller, r->fd, &position) ? read_unfinished(r, snapshot, position) : -EIO;
+    if (snapshot >= 0) {
+        close(snapshot);
     }
-    if (stays_real || (error != 0 && !r->is_snapshot)) {
-        error = reader_update_file(r->list, r->path);
+    if (witness >= 0) {
+        close(witness);
     }
-    return error == 0 ? ANSWER_PASS : -error;
+    return answer;
 }
 
-int64_t reader_lock(const struct reader *r)
+int64_t reader_lock(const struct reader *r, bool is_sqlites)
 {
+    uint64_t position = 0;
+
     if (!r->is_snapshot) {
-        return reader_update_file(r->list, r->path) == 0 ? ANSWER_PASS : -EAGAIN;
+        return !is_sqlites || reader_update_file(r->list, r->path) == 0 ? ANSWER_PASS : -EAGAIN;
     }
-    if (view_table_is_new_warning(r->list, DATA_DIR(r->path))) {
-        log_notice(TAKEN_FOR_COPIER, r->path);
+
+    /* One who has begun to copy keeps that version. The mark of a snapshot proves no right to another. */
+    if (!r->has_name || (!is_sqlites && caller_offset(r->caller, r->fd, &position) && position != 0)) {
+        return ANSWER_PASS;
     }
-    return -EPERM;
+    if (!caller_may_read(r->caller, r->path)) {
+        return -EACCES;
+    }
+    return give_real_file(r, false) >= 0 ? ANSWER_PASS : -EAGAIN;
 }

@@ -1,22 +1,20 @@
-/* readers - serves a process that reads a database's file without SQLite and without dust's library, such as a static `tar`.
+/* readers - serves a process that reads a database's file without SQLite, such as `tar`.
  *
- * It gets a descriptor whose reads and locks are trapped. That leads to the member's own file at first, so that flock(), a clone of
- * the file and a look at its header need no copy. But that file has the header marker, and the next checkpoint would change it
- * under the reader. So a read from the beginning puts a snapshot in its place: a plain, unnamed copy of the newest version. The
- * descriptor is all the state that there is.
+ * Its open gets a snapshot (tools/database_file/snapshot.h), under a number whose reads and locks are trapped. The descriptor is all
+ * the state that there is. A lock would keep nobody out of a private copy, so it brings the file that others use.
  *
- *   open ──a checkpoint──▶ real ──a read from the beginning, or dup()──▶ snapshot ──the same, after a commit──▶ snapshot
- *   real ──SQLite's read lock──▶ the view, if the open had SQLite's flags; otherwise real, after a checkpoint
+ *   open ──▶ snapshot
+ *   snapshot ──SQLite's read lock──▶ the view, if the open had SQLite's flags; otherwise real, after a checkpoint
+ *   snapshot ──flock() before the first read──▶ real, after a checkpoint
  *
- * Invariant: a read from the beginning returns a version with every commit that this member had when the read began.
+ * Invariant: the snapshot has every commit that this member had at the open.
  *
  * Failure cases
- *   - No checkpoint can be made, because a plain SQLite is reading: the open gives a snapshot.
- *   - The disk has no room for a snapshot, or the reader has locked the real file: it keeps that, after a checkpoint.
- *   - Neither works: the call fails, and stderr says why.
- *   - The database has shrunk since the last checkpoint: an archiver has taken the old size from stat(), so the open gives a
- *     snapshot that is padded to it. SQLite ignores the padding.
- *   - SQLite's lock on a snapshot would keep nothing out: it fails, and stderr says why.
+ *   - The disk has no room for a snapshot: the reader gets the real file after a checkpoint, and keeps further ones out.
+ *   - That does not work either: the open fails, and stderr says why.
+ *   - The database has shrunk since the last checkpoint: an archiver has taken the old size from stat(), so the snapshot is padded
+ *     to it. SQLite ignores the padding.
+ *   - The process that made the open has closed it, while its child has not, and the snapshot is unfinished: the child's reads fail.
  *
  * Any thread. */
 #ifndef DUST_TOOLS_VIEW_READERS_H
@@ -28,9 +26,10 @@
 struct reader {
     struct view_table *list;
     const struct caller *caller;
-    int fd;
+    int fd, flags;
     bool is_snapshot;
-    off_t size;
+    bool has_name; /* the database is still at `path` */
+    struct stat status;
     char path[PATH_MAX]; /* of the database */
 };
 
@@ -43,11 +42,14 @@ int64_t reader_open(struct view_table *list, const struct caller *c, const char 
 /* Is this descriptor, which is not a view's, a reader's? */
 bool reader_identify(struct view_table *list, const struct caller *c, int fd, struct reader *out);
 
-/* Was it opened with `may_be_sqlite`, and has nothing but the header been read? */
+/* Was it opened with `may_be_sqlite`? */
 bool reader_may_be_sqlite(const struct reader *r);
 
-/* These answer a call that reads or duplicates the descriptor, and SQLite's read lock. */
+/* Is the call the read with which SQLite begins a transaction? It takes no lock first if another of its connections has one. */
+bool reader_reads_counter(const struct caller *c);
+
+/* These answer a call that reads or duplicates the descriptor, and SQLite's read lock or an flock(). */
 int64_t reader_read(struct reader *r);
-int64_t reader_lock(const struct reader *r);
+int64_t reader_lock(const struct reader *r, bool is_sqlites);
 
 #endif

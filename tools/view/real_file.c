@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/database_file/snapshot.h"
 #include "vfs/util/open_sign.h"
 #include "vfs/util/thread.h"
 
@@ -14,6 +15,7 @@ struct request {
     const char *path;
     int fd;
     int flags;
+    bool pins;
     int64_t answer;
 };
 
@@ -27,13 +29,15 @@ static void *give(void *arg)
                   : -1;
 
     open_sign_give(r->path);
-    r->answer = own < 0 ? -errno : caller_give(r->caller, own, r->fd, (r->flags & O_CLOEXEC) != 0);
+    r->answer = own < 0 || (r->pins && snapshot_pin_file(own, F_RDLCK) != 0)
+                    ? -errno
+                    : caller_give(r->caller, own, r->fd, (r->flags & O_CLOEXEC) != 0);
     return NULL;
 }
 
-int64_t real_file_give(const struct caller *c, const char *path, int fd, int flags)
+int64_t real_file_give(const struct caller *c, const char *path, int fd, int flags, bool pins)
 {
-    struct request request = {c, path, fd, flags, -ENOMEM};
+    struct request request = {c, path, fd, flags, pins, -ENOMEM};
     pthread_t thread;
 
     if (thread_begin(&thread, give, &request) == 0) {

@@ -8,7 +8,7 @@
 #include "tools/view/caller.h"
 
 /* It takes the place of the caller's descriptor `fd`, or is a new one if that is -1. The flags are added to O_RDONLY.
- * Returns an answer. */
-int64_t real_file_give(const struct caller *c, const char *path, int fd, int flags);
+ * With `pins`, it keeps checkpoints out until it is closed. Returns an answer. */
+int64_t real_file_give(const struct caller *c, const char *path, int fd, int flags, bool pins);
 
 #endif

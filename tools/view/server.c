@@ -322,12 +322,16 @@ void server_stop(struct server *s)
     }
     pthread_mutex_lock(&s->mutex);
     s->is_stopping = true;
+    s->list.is_closing = true;
     pthread_cond_broadcast(&s->is_needed);
     pthread_mutex_unlock(&s->mutex);
     for (unsigned i = 0; i < s->n_threads; i++) {
         do { /* the signal may come just before the thread begins to wait */
             pthread_kill(s->threads[i], SERVER_SIGNAL);
         } while (pthread_tryjoin_np(s->threads[i], NULL) == EBUSY && poll(NULL, 0, 1) >= 0);
+    }
+    while (s->list.n_filling != 0) { /* each ends after its present step */
+        poll(NULL, 0, 1);
     }
     view_table_free(&s->list);
     close(s->listener);

@@ -54,6 +54,8 @@ struct view_table {
     atomic_bool has_failed;          /* see fail_closed.h */
     atomic_bool has_confirmed_reads; /* a view has had them */
     atomic_bool has_had_too_many;
+    atomic_bool is_closing;
+    atomic_uint n_filling;        /* threads that finish a reader's snapshot, until is_closing (readers.h) */
     atomic_uint n_flushing;       /* threads that wait for the files of --files (flushes.h) */
     _Atomic pid_t known_by_flags; /* the last process whose SQLite has shown no names (sqlite_opens.h) */
     struct named *named;          /* under `warning`: the files that a warning was printed for */

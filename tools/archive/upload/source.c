@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "tools/common/any_schema.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/wall_clock.h"
 
@@ -22,7 +23,7 @@ static int open_path(const char *path, sqlite3 **db, struct err *e)
     static const char settings[] = "PRAGMA dust_consistency = stale; PRAGMA dust_transactions = deferred";
 
     if (sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE, "dust") != SQLITE_OK ||
-        sqlite3_exec(*db, settings, NULL, NULL, NULL) != SQLITE_OK) {
+        schema_ignore_errors(*db) != SQLITE_OK || sqlite3_exec(*db, settings, NULL, NULL, NULL) != SQLITE_OK) {
         return failed(db, e);
     }
     return DUST_OK;

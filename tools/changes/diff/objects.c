@@ -7,6 +7,7 @@
 #include "tools/archive/util/buffer.h"
 #include "tools/changes/diff/virtual.h"
 #include "tools/changes/rows/virtual_table.h"
+#include "tools/common/any_schema.h"
 
 const char *const pragma_names[N_PRAGMAS] = {"user_version", "application_id"};
 
@@ -16,6 +17,11 @@ int sql_failure(sqlite3 *db, struct err *e)
     int code = rc == SQLITE_ERROR ? DUST_REFUSED : rc == SQLITE_BUSY ? DUST_BUSY : DUST_IO;
 
     err_set(e, code, "%s", sqlite3_errmsg(db));
+
+    /* An index seems corrupt to a SQLite whose function or collation is not the one that has ordered it. */
+    if (sqlite3_extended_errcode(db) == SQLITE_CORRUPT_INDEX || schema_is_unknown_to(sqlite3_errmsg(db))) {
+        err_add(e, ". " OWN_SQLITE_ADVICE, sqlite3_libversion());
+    }
     return code;
 }
 
@@ -26,7 +32,7 @@ int version_open(const char *path, sqlite3 **out, struct err *e)
 
     /* Definitions that only a newer SQLite can parse are then no error. */
     if (rc == SQLITE_OK) {
-        rc = sqlite3_db_config(*out, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+        rc = schema_ignore_errors(*out);
     }
     return rc == SQLITE_OK ? DUST_OK : sql_failure(*out, e);
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/any_schema.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/functions.h"
 #include "tools/http/sql/sandbox.h"
@@ -396,6 +397,9 @@ const char *session_error(struct session *s)
     if (s->sandbox.refusal != NULL) {
         add_cause(s, s->sandbox.refusal);
         s->sandbox.refusal = NULL;
+    } else if (schema_is_unknown_to(s->error)) {
+        snprintf(s->error + strlen(s->error), sizeof s->error - strlen(s->error), ". " OWN_SQLITE_ADVICE,
+            sqlite3_libversion());
     } else if (code == SQLITE_ERROR) {
         add_cause(s, function_refusal_behind(s->error, s->kind == SESSION_WRITE));
     } else if (code == SQLITE_BUSY || code == SQLITE_IOERR || code == SQLITE_FULL || code == SQLITE_CANTOPEN) {
