@@ -23,7 +23,7 @@
 #include "tools/dust/subcommands.h"
 #include "tools/dust/temporary.h"
 #include "tools/pause/lost_state.h"
-#include "tools/pause/pause_hold.h"
+#include "tools/pause/paused_commands.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/run.h"
 #include "tools/setup/subcommands.h"
@@ -124,9 +124,6 @@ static int run_command(int argc, char **argv)
         complain_with_times();
         return helper_main(argc, argv);
     }
-    if (strcmp(argv[1], HOLD_ARGUMENT) == 0) {
-        return pause_hold_main();
-    }
     r.command = command_named(argv[1]);
     if (r.command == NULL) {
         return complain(EXIT_USAGE, NO_SUBCOMMAND, argv[1]);
@@ -139,11 +136,12 @@ static int run_command(int argc, char **argv)
         lost_state_init(argv);
     }
     rv = read_request(&r, argc, argv);
-    if (rv == EXIT_OK) {
-        temporary_choose(&r); /* first, because SQLite reads its variable only once */
-        rv = pause_hold_begin(&r);
-    }
     if (rv != EXIT_OK) {
+        return rv;
+    }
+    temporary_choose(&r); /* first, because SQLite reads its variable only once */
+    rv = paused_commands_look(&r);
+    if (rv != COMMAND_GOES_ON) {
         return rv;
     }
     if (command_runs_program(r.command)) {
@@ -160,7 +158,6 @@ static int run_command(int argc, char **argv)
         return rv;
     }
     rv = runs[r.command->id](&r);
-    pause_hold_end();
     if (r.json && !r.follow) {
         print_json_end();
     }

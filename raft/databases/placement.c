@@ -1049,6 +1049,10 @@ int placement_park(struct placement *p, const char *former, struct err *e)
     OFF_STACK(struct paths, paths, 2);
     int rv = root_fix(p->first->path, e);
 
+    if (is_handed_out(p) && exists(p->first->dir, "/" PARKED_MARK)) {
+        return rv;
+    }
+
     /* A label counts as this database's only if it has the placement's name, and the files still have the former one.
      * So they are examined through a copy of the placement under that name. */
     *at = *p;

@@ -9,6 +9,8 @@ from settling import settle
 
 APPLICATION = """
 import glob, json, os, signal, sqlite3, sys
+if os.path.exists("broken") or os.path.exists("../broken"):
+    sys.exit(9)
 found, connections = {}, []
 for path in glob.glob("data/**/*.db", recursive=True):
     connections.append(db := sqlite3.connect(path, timeout=30, isolation_level=None))

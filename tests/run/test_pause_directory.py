@@ -14,6 +14,7 @@ import seeds
 from cluster import SCALE, plain, wait_until
 from machines import share_programs
 from pause_machines import INSTALL, NEW, OLD, UPGRADE, PauseSite, create
+from test_sync_odd_paths import AS_ROOT, mount  # noqa: F401
 
 STEPS = 32  # more than a pause and a resume have
 
@@ -52,19 +53,26 @@ def test_a_refusal_changes_nothing_and_names_its_remedy(one):
             ("rm -r data/*", "is empty"),
             ("truncate -s 5000 data/sub/queue.db; sqlite3 data/app.db 'DELETE FROM t'", "not a sound SQLite database"),
             ("cp -a whole data/", "inside the data directory"),
-            ("echo frames >data/app.db-wal", "is left over"),
+            ("echo frames >data/app.db-wal; sleep 0.02; cp kept/app.db data", "is left over"),
             ("rm -r data/sub; ln -s ../kept/sub data/sub", "symbolic link")]:
         m.shell(mistake)
         before = m.shell("find data/ -path 'data/.*' -prune -o -type f -exec md5sum {} +")
         assert words in m.dust("resume", code=1)
-        assert "cannot be collected" in m.dust("exec", "--", "true", code=1)
+        m.dust("exec", "--", "true")
         assert m.shell("find data/ -path 'data/.*' -prune -o -type f -exec md5sum {} +") == before
         assert m.rows("SELECT name, head FROM dust_databases") == heads
         m.shell("rm -rf data/*; cp -a kept/* data")
 
     with contextlib.closing(sqlite3.connect(m.data / "app.db", isolation_level=None)) as migration:
+        migration.execute("PRAGMA journal_mode = DELETE")
+        assert "a process has" in m.dust("resume", code=1)
         migration.execute("BEGIN IMMEDIATE")
         assert f"the process {os.getpid()} is still using" in m.dust("resume", code=1)
+    job = m.spawn(m.command, "exec", "data", "--", "sh", "-c", "echo working >&2; exec cat")
+    m.says("working").processes.pop()
+    assert "is still at work" in m.dust("resume", code=1)
+    job.kill9()
+    m.shell("cp kept/app.db data")
 
     assert "has changed" not in m.dust("resume")
     assert one.next_start() == OLD
@@ -114,24 +122,64 @@ def test_a_pause_after_a_database_was_overwritten_outside_dust(three, how):
     assert three.fail_over() == expected
 
 
-def test_commands_in_a_pause_replicate_and_leave_plain_files(three):
+def test_commands_in_a_pause_use_the_plain_files(three):
     m = three.holder
     other = three.besides(m)[0]
     insert = "data/app.db \"INSERT INTO t VALUES('%s')\"\n"
     m.dust("pause")
-    m.shell("sqlite3 " + insert % "plain" + "dust sql " + insert % "sql" + "sqlite3 " + insert % "again")
-    m.stop()
-    m.shell("dust exec data -- sqlite3 " + insert % "exec" + "sqlite3 " + insert % "mine")
-    committed = ["old", "plain", "sql", "again", "exec"]
-    other.shell("dust sql " + insert % "theirs")
-    assert other.rows("SELECT x FROM t", "data/app.db") == [[x] for x in [*committed, "theirs"]]
+    with contextlib.closing(sqlite3.connect(m.data / "app.db", isolation_level=None)) as migration:
+        migration.execute("PRAGMA journal_mode = MEMORY")
+        m.shell("dust sql " + insert % "sql" + "dust backup data copy/; dust backup data/app.db copy.db")
+        m.stop()
+        m.shell("dust exec data -- sqlite3 " + insert % "exec")
+        m.start().says("is paused on this machine")
+        migration.execute("INSERT INTO t VALUES('plain')")
+    assert plain(m.file("copy/app.db"), "SELECT x FROM t") == plain(m.file("copy.db"), "SELECT x FROM t")
+    assert plain(m.file("copy.db"), "SELECT x FROM t") == [("old",), ("sql",)]
+    assert m.shell("cd copy; find . ! -type d | sort").split() == [
+        "./app.db", "./sub/queue.db", "./sub/upload.txt", "./version.txt"]
+    assert "Run `dust resume` first" in m.shell("! dust drop data/sub/queue.db 2>&1")
+    assert other.rows("SELECT x FROM t", "data/app.db") == [["old"]]
+    m.dust("resume")
+    assert three.next_start()["app.db"] == ["old", "sql", "exec", "plain"]
 
-    m.start().says("is paused on this machine")
-    wait_until("that is known", lambda: ["paused"] in other.rows("SELECT state FROM dust_starts"), every=0.2)
+
+def test_a_commit_on_another_machine_in_a_pause_is_a_conflict(three):
+    m = three.holder
+    other = three.besides(m)[0]
+    m.dust("pause")
+    m.shell("sqlite3 data/app.db \"INSERT INTO t VALUES('mine')\"")
+    other.shell("dust sql data/app.db \"INSERT INTO t VALUES('theirs')\"")
+    wait_until("that has arrived", lambda: m.rows("SELECT name, head FROM dust_databases WHERE name = 'app.db'") ==
+               other.rows("SELECT name, head FROM dust_databases WHERE name = 'app.db'"), every=0.2)
     assert "both here and on another machine" in other.dust("resume", code=1)
     m.dust("resume", "--use", "cluster")
-    assert three.next_start()["app.db"] == [*committed, "theirs"]
+    assert three.next_start()["app.db"] == ["old", "theirs"]
     assert ("mine",) in plain(set_aside(m, "app.db"), "SELECT x FROM t")
+
+
+def test_the_journal_mode_passes_through_a_pause(one):
+    m = one.holder
+    for before, after in ("wal", "delete"), ("delete", "wal"), ("wal", "wal"):
+        m.dust("pause")
+        assert plain(m.data / "sub/queue.db", "PRAGMA journal_mode") == [("wal",)]
+        m.shell("test -e data/own || sqlite3 data/own 'PRAGMA journal_mode = WAL; CREATE TABLE t(x)'")
+        assert plain(m.data / "own", "PRAGMA journal_mode") == [(before,)]
+        plain(m.data / "own", "PRAGMA journal_mode = " + after)
+        m.dust("resume")
+        assert m.dust("exec", "--", "sqlite3", "data/own", "PRAGMA journal_mode").split()[0] == after
+
+
+@AS_ROOT
+def test_a_mounted_database_is_refused_before_the_pause(box, mount):  # noqa: F811
+    with PauseSite(box, 1) as site:
+        m = site[0]
+        m.shell(create("host.db", "old") + "touch data/app.db")
+        mount("--bind", m.folder / "host.db", m.data / "app.db")
+        m.start()
+        assert site.next_start() == {"app.db": ["old"]}
+        assert "Mount its directory" in m.dust("pause", code=1)
+        assert m.rows("SELECT state FROM dust_locks") == [["held"]]
 
 
 def test_a_pause_that_ends_without_its_machine_sets_the_changes_aside(three):
@@ -161,18 +209,17 @@ def test_a_wiped_machine_gets_the_clusters_data_on_request(three):
     assert three.next_start() == OLD
 
 
-@pytest.mark.parametrize("is_stopped", [True, False])
-def test_a_member_that_leaves_in_a_pause_passes_its_changes_on(three, is_stopped):
+def test_a_member_that_leaves_in_a_pause_keeps_its_changes(three):
     m = three.holder
     m.dust("pause")
     m.shell(UPGRADE)
-    if is_stopped:
-        m.stop()
+    assert "Run `dust resume` first" in m.dust("leave", code=1)
+    m.stop()
     said = m.dust("leave")
-    assert "left the cluster" in said and not re.search("warning|error|not be", said), said
+    assert "left the cluster" in said and "stay on this machine" in said, said
     assert plain(m.data / "app.db", "DELETE FROM t RETURNING x") == [("old",), ("new",)]
     three.besides(m)[0].dust("resume")
-    assert three.next_start() == NEW
+    assert three.next_start() == OLD
 
 
 @pytest.mark.other_users

@@ -341,7 +341,7 @@ static int pause_row(struct lock_claim *h, struct err *e)
         row->member = h->seen.member;
         row->token = h->seen.index;
         row->since_us = wall_clock_us();
-        row->lease_ms = LEASE_MIN_MS;
+        row->lease_ms = 0; /* no program has run with this token */
     }
     row->state = LOCK_PAUSED;
     row->next = 0;
@@ -362,6 +362,38 @@ int claim_set_paused(struct lock_claim *h, bool is_paused, struct err *e)
         row->state = LOCK_HELD;
     }
     return end_change(h, rv, e);
+}
+
+/* Asks the holder to stop by accepting a move to nobody. Its release then leaves a reservation that no member may take for a lease. */
+int claim_pause_here(struct lock_claim *h, struct err *e)
+{
+    int rv = begin_change(h, e);
+    struct lock_row *row = own_row(h);
+
+    if (rv != DUST_OK || row == NULL || (row->member == h->seen.member && !lock_is_moving(row))) {
+        return end_change(h, rv == DUST_OK ? pause_row(h, e) : rv, e);
+    }
+    if (row->state == LOCK_PAUSED) {
+        return end_change(h,
+            err_set(e, DUST_EXISTS,
+                "the application is paused on member %llu, another machine. Work there, or run `dust resume` first",
+                (unsigned long long)row->member),
+            e);
+    }
+    if ((row->state == LOCK_RESERVED && row->next == 0) ||
+        (row->token == h->watched && h->silence_ms >= row->lease_ms)) {
+        lock_table_remove(&h->seen.table, row);
+        return end_change(h, pause_row(h, e), e);
+    }
+    if (lock_is_moving(row)) {
+        member_api->release(h->file.f);
+    } else {
+        row->state = LOCK_ACCEPTED;
+        row->next = 0;
+        (void)end_change(h, DUST_OK, e);
+    }
+    (void)watch_holder(h, row);
+    return err_set(e, DUST_AGAIN, "member %llu has not stopped the program yet", (unsigned long long)row->member);
 }
 
 int claim_take_over_pause(struct lock_claim *h, struct err *e)

@@ -81,6 +81,10 @@ int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct
 /* For `dust pause` and `dust resume`. A lock that nobody holds is paused on this member. DUST_AGAIN: it is moving. */
 int claim_set_paused(struct lock_claim *h, bool is_paused, struct err *e);
 
+/* Pauses the lock on this member, once its holder has stopped the program and stored its files, or has expired. Repeat it until then.
+ * DUST_EXISTS: it is paused on another member. */
+int claim_pause_here(struct lock_claim *h, struct err *e);
+
 /* Makes a paused lock this member's to take. The caller has seen that its member has left the cluster. */
 int claim_take_over_pause(struct lock_claim *h, struct err *e);
 

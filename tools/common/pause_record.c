@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 
 #include "raft/util/smallfile.h"
@@ -57,6 +58,13 @@ static uint64_t identity_of(const char *path)
         return st.stx_ino;
     }
     return st.stx_ino + ((uint64_t)st.stx_btime.tv_sec << 32U) + st.stx_btime.tv_nsec;
+}
+
+static void read_boot_id(char out[PAUSE_TEXT_SIZE])
+{
+    if (smallfile_read("/proc/sys/kernel/random/boot_id", out, PAUSE_TEXT_SIZE - 1, &(size_t){0}, NULL) != DUST_OK) {
+        out[0] = '\0';
+    }
 }
 
 static time_t stamp_time(uint64_t token)
@@ -115,19 +123,61 @@ bool pause_find_saved_store(const char *first, char out[DATA_PATH_SIZE])
     return tree_walk(directory, 1, stop_at_saved_store, out);
 }
 
+bool pause_record_had_power_cut(const struct pause_record *record)
+{
+    char boot[PAUSE_TEXT_SIZE];
+
+    read_boot_id(boot);
+    return !record->is_flushed && (boot[0] == '\0' || strcmp(boot, record->boot) != 0);
+}
+
 bool pause_state_is_suspect(const char *first)
 {
     struct pause_record record;
     int rv = pause_record_load(first, &record, NULL);
     bool is_suspect = rv == DUST_CORRUPT;
 
+    /* An entrypoint's chown after a power cut changes the pulse too, and must not pass the remains off as a roll-back. */
     if (rv == DUST_OK) {
         is_suspect = record.identity != identity_of(DATA_FILE(first, PAUSE_RECORD)) ||
-                     !pause_stamp_is_intact(first, record.token) || is_pulse_restored(first) ||
+                     !pause_stamp_is_intact(first, record.token) ||
+                     (is_pulse_restored(first) && !pause_record_had_power_cut(&record)) ||
                      pause_find_saved_store(first, (char[DATA_PATH_SIZE]){0});
     }
     pause_record_clear(&record);
     return is_suspect;
+}
+
+/* ---- commands that use the plain files ---- */
+
+static int lock_stamp(const char *first, int flags, int operation)
+{
+    int fd = open(DATA_FILE(first, PAUSE_STAMP), O_RDONLY | O_NOFOLLOW | flags);
+
+    if (fd >= 0 && flock(fd, operation) != 0) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+bool pause_keep_open(const char *first)
+{
+    int fd = pause_record_exists(first) ? lock_stamp(first, 0, LOCK_SH) : -1;
+    struct pause_record record = {.n_databases = 0};
+    bool is_open = fd >= 0 && pause_record_load(first, &record, NULL) == DUST_OK && record.phase == PAUSE_OPEN &&
+                   !record.is_inherited && !pause_record_had_power_cut(&record);
+
+    pause_record_clear(&record);
+    if (fd >= 0 && !is_open) {
+        close(fd);
+    }
+    return is_open;
+}
+
+int pause_lock_out_jobs(const char *first)
+{
+    return lock_stamp(first, O_CLOEXEC, LOCK_EX | LOCK_NB);
 }
 
 /* ---- reading ---- */
@@ -203,7 +253,12 @@ static int read_record(FILE *file, struct pause_record *out)
 
 int pause_record_load(const char *first, struct pause_record *out, struct err *e)
 {
-    const char *path = DATA_FILE(first, PAUSE_RECORD);
+    return pause_record_load_from(first, PAUSE_RECORD, out, e);
+}
+
+int pause_record_load_from(const char *first, const char *name, struct pause_record *out, struct err *e)
+{
+    const char *path = data_file((char[DATA_PATH_SIZE]){0}, DATA_PATH_SIZE, first, "%s", name);
     FILE *file = fopen(path, "re");
     int rv;
 
@@ -245,7 +300,17 @@ static bool write_record(FILE *file, const struct pause_record *r)
 
 int pause_record_save(const char *first, struct pause_record *record, struct err *e)
 {
-    const char *fresh = DATA_FILE(first, PAUSE_RECORD ".new");
+    if (!pause_record_exists(first) && !set_stamp(first, record->token)) {
+        return err_sys(e, errno, "cannot set the time of %s", DATA_FILE(first, PAUSE_STAMP));
+    }
+    unlink(DATA_FILE(first, LEFT_RECORD));
+    return pause_record_save_as(first, PAUSE_RECORD, record, e);
+}
+
+int pause_record_save_as(const char *first, const char *name, struct pause_record *record, struct err *e)
+{
+    const char *fresh = data_file((char[DATA_PATH_SIZE]){0}, DATA_PATH_SIZE, first, "%s.new", name);
+    const char *path = data_file((char[DATA_PATH_SIZE]){0}, DATA_PATH_SIZE, first, "%s", name);
     int fd = ownership_open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC);
     FILE *file = fd >= 0 ? fdopen(fd, "w") : NULL;
     int rv = DUST_OK;
@@ -254,9 +319,8 @@ int pause_record_save(const char *first, struct pause_record *record, struct err
         return err_sys(e, errno, "cannot create %s", fresh);
     }
     record->identity = identity_of(fresh);
-    if (!pause_record_exists(first) && !set_stamp(first, record->token)) {
-        rv = err_sys(e, errno, "cannot set the time of %s", DATA_FILE(first, PAUSE_STAMP));
-    } else if (!write_record(file, record) || rename(fresh, DATA_FILE(first, PAUSE_RECORD)) != 0) {
+    read_boot_id(record->boot);
+    if (!write_record(file, record) || rename(fresh, path) != 0) {
         rv = err_sys(e, errno, "cannot write %s", fresh);
     }
     fclose(file);

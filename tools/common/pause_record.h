@@ -20,6 +20,7 @@
 #include "vfs/util/hand_out_mark.h"
 
 #define PAUSE_RECORD PAUSE_FILE_PREFIX "record"
+#define LEFT_RECORD SYNC_FILE_PREFIX "left" /* tools/pause/left_databases.h */
 #define PAUSE_PULSE PAUSE_FILE_PREFIX "pulse"
 #define PAUSE_STAMP SYNC_FILE_PREFIX "exec.lock"
 #define PAUSE_TEXT_SIZE 4096
@@ -48,7 +49,7 @@ struct pause_record {
     enum pause_phase phase;
     uint64_t token;        /* of the lock when the record was made */
     uint64_t is_flushed;   /* a power cut cannot have damaged the directory */
-    uint64_t is_inherited; /* this member has joined during the pause, and found the directory as it is */
+    uint64_t is_inherited; /* dust has not handed the directory out, but found it as it is */
     uint64_t had_files;
     uint64_t identity; /* of the record's own file */
     char boot[PAUSE_TEXT_SIZE];
@@ -64,6 +65,19 @@ int pause_record_load(const char *first, struct pause_record *out, struct err *e
 
 /* Saves it durably. The first time, that also sets the stamp. */
 int pause_record_save(const char *first, struct pause_record *record, struct err *e);
+
+/* The same for another file of this format, without the stamp. */
+int pause_record_load_from(const char *first, const char *name, struct pause_record *out, struct err *e);
+int pause_record_save_as(const char *first, const char *name, struct pause_record *record, struct err *e);
+
+/* Is the directory open, with plain files? If so, `dust resume` is refused until this process and its children have ended. */
+bool pause_keep_open(const char *first);
+
+/* For the resume: returns a descriptor that keeps such processes waiting until it is closed, or -1 if there is one. */
+int pause_lock_out_jobs(const char *first);
+
+/* May the machine have lost power since the record was saved, before the directory was flushed? An unknown boot is another one. */
+bool pause_record_had_power_cut(const struct pause_record *record);
 
 /* Appends a database with a copy of this name. NULL: out of memory. */
 struct paused_database *pause_record_add(struct pause_record *record, const char *name);
@@ -82,7 +96,13 @@ bool pause_state_is_suspect(const char *first);
 /* Begins the problem in the start record of a `dust run` that could not hand its directory out. */
 #define NOT_PLAIN_TEXT "the databases are not plain files, and need `dust exec`"
 
-/* For such a member, with its directory twice. */
+/* For a directory that dust has found changed, with its path twice. */
+#define FOUND_CHANGED_TEXT                                                                                             \
+    "the data in %s was replaced while dust was stopped, so the application does not start on this machine. To make "  \
+    "it "                                                                                                              \
+    "the cluster's data, run `dust resume %s`. To set it aside and keep the cluster's, add `--use cluster`"
+
+/* For a member with suspect state, likewise. */
 #define SUSPECT_STATE_TEXT                                                                                             \
     "dust's own state in %s was deleted or replaced by a copy, so the member does not use it. When the directory is "  \
     "complete and the service is started, run `dust resume %s` on this machine"

@@ -24,6 +24,7 @@
 #include "tools/dust/schema.h"
 #include "vfs/file/other_members.h"
 
+#define PLAIN_BUSY_MS 30000
 #define LEADER_WAIT_MS 1500
 #define LOCAL "PRAGMA dust_consistency = local" /* whatever level the member keeps */
 #define OWN_LEVEL_SIZE 64
@@ -421,6 +422,15 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
         sqlite3_free(why);
     }
     return rv;
+}
+
+int open_plain(const char *path, sqlite3 **db)
+{
+    if (sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, "unix") != SQLITE_OK) {
+        return give_up(db, path);
+    }
+    sqlite3_busy_timeout(*db, PLAIN_BUSY_MS);
+    return EXIT_OK;
 }
 
 int open_running(const struct request *r, const char *path, sqlite3 **db)

@@ -35,6 +35,9 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db);
 /* The same for a member that is known to be running: it neither waits for a leader nor says that there is none. */
 int open_running(const struct request *r, const char *path, sqlite3 **db);
 
+/* Open a file that a pause has handed out, without dust. */
+int open_plain(const char *path, sqlite3 **db);
+
 /* Open it so that it becomes one: with the request's bind, join and so on as parameters. */
 int open_new(const struct request *r, const char *path, sqlite3 **db);
 

@@ -11,7 +11,10 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/pause_record.h"
+#include "tools/common/shell_word.h"
 #include "tools/common/text.h"
+#include "tools/database_file/names.h"
 #include "tools/doctor/findings.h"
 #include "tools/doctor/local_findings.h"
 #include "tools/doctor/protection.h"
@@ -23,6 +26,7 @@
 #include "tools/dust/empty_directories.h"
 #include "tools/dust/loose_copy.h"
 #include "tools/dust/query.h"
+#include "tools/dust/ready.h"
 #include "tools/file_replication/excluded_path.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
@@ -197,6 +201,26 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     return rv;
 }
 
+/* Adds a finding for a directory that waits for `dust resume`, outside a pause. Returns whether its member waits too. */
+static bool examine_pause(const char *first, struct findings *found)
+{
+    bool is_lost = ready_host_pid(first) == 0 && pause_state_is_suspect(first);
+    struct pause_record record;
+    char dir[PATH_SIZE];
+
+    if ((pause_record_load(first, &record, NULL) == DUST_OK && record.is_inherited) || is_lost) {
+        names_directory_of(first, dir);
+        findings_add(found,
+            (struct finding){FINDING_CRITICAL, CHECK_PROGRAM_PAUSED, 0,
+                sqlite3_mprintf("The data in %s was replaced, so the application does not start on this machine", dir),
+                sqlite3_mprintf("To set it aside and keep the cluster's, add `--use cluster`. To make it the cluster's "
+                                "data, start the service and run:"),
+                sqlite3_mprintf("dust resume %z", shell_word(dir))});
+    }
+    pause_record_clear(&record);
+    return is_lost;
+}
+
 /* A running member answers only a user who may write to both its socket and its database. */
 static bool lacks_permission(const char *first)
 {
@@ -226,7 +250,7 @@ int examine_member(const struct request *r, const char *path, bool prints_checks
         return complain(EXIT_FAILED, "cannot examine %s: run this as a user who may write to it", path);
     }
     findings_of_old_commits(first, found);
-    if (findings_of_retired_member(path, first, found)) {
+    if (findings_of_retired_member(path, first, found) || examine_pause(first, found)) {
         return EXIT_OK;
     }
 

@@ -13,6 +13,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
+#include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
@@ -91,6 +92,12 @@ static bool is_directory(const char *path)
     return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
+static enum tree_step stop_at_database(void *unused, const char *path, enum tree_kind kind)
+{
+    (void)unused;
+    return kind == TREE_FILE && names_is_plain_database(path) ? TREE_STOP : TREE_ENTER;
+}
+
 /* Decides whether the import enters a directory. It skips dust's own, and those of another cluster's member. */
 static enum tree_step visit_directory(struct import *im, const char *path)
 {
@@ -98,7 +105,8 @@ static enum tree_step visit_directory(struct import *im, const char *path)
     size_t len = strlen(path);
 
     if (len > strlen(DATA_SUFFIX) && strcmp(path + len - strlen(DATA_SUFFIX), DATA_SUFFIX) == 0 &&
-        !is_data_directory(path) && !is_directory_of_copies(path)) {
+        !is_data_directory(path) && !is_directory_of_copies(path) &&
+        tree_walk(path, UINT_MAX, stop_at_database, NULL)) {
         say(im,
             "warning: databases below %s are not replicated, because names that end in -dust are for state directories",
             path);

@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/pause_record.h"
 #include "tools/common/sync_status.h"
 #include "tools/doctor/findings.h"
 #include "tools/doctor/silent_findings.h"
@@ -184,6 +185,10 @@ static int open_for_sql(struct request *r, const char *path, const char *sql, sq
     bool is_new = !is_member(path) && !names_directory(path) && directory_member_above(path, first);
     bool only_reads = intent == SQL_READS || (intent == SQL_VACUUMS && is_new), is_in_cluster = false;
 
+    if (is_new && (!only_reads || access(path, F_OK) == 0) && pause_keep_open(first)) {
+        r->stale = false;
+        return open_plain(path, db);
+    }
     if (only_reads) {
         connect_only_to_read();
     }

@@ -10,6 +10,7 @@
 #include "tools/file_replication/manifest.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/plain_notes.h"
 
 #define PIECE_BYTES 65536U
 
@@ -29,14 +30,14 @@ static int for_each(struct paused_directory *p, enum pause_finding finding, step
 
 /* ---- freeing the paths ---- */
 
-/* Deletes the plain file, whose content the member or the stage has. One that was changed after the comparison, as while
+/* Deletes the plain file, whose content the member or the stage has. One that was changed or opened after the comparison, as while
  * `dust run` was down, gets another name instead. */
 static int free_path(struct paused_directory *p, const struct paused_database *d)
 {
     const char *path = OWN_PATH(p, d, ""), *late = OWN_PATH(p, d, ".changed-in-pause");
-    struct stat st;
+    uint64_t now = paused_fingerprint(p, d);
 
-    if (lstat(path, &st) == 0 && (uint64_t)fingerprint_of(&st) != d->compared) {
+    if (now != 0 && (now != d->compared || paused_check_unused(path, &p->e) != DUST_OK)) {
         resume_request_tell(&p->request, "%s was changed too late to be collected, and is now %s.", path, late);
         (void)paused_move(OWN_PATH(p, d, "-wal"), OWN_PATH(p, d, ".changed-in-pause-wal"), NULL);
         return paused_move(path, late, &p->e);
@@ -179,6 +180,7 @@ static int commit_changed(struct paused_directory *p, const struct paused_databa
     if (error != 0) {
         return err_sys(&p->e, error, "cannot commit %s", path);
     }
+    plain_notes_set_rollback_mode(path, !paused_is_in_wal_mode(staged));
     unlink(staged);
     return DUST_OK;
 }
@@ -211,6 +213,21 @@ static int drop_deleted(struct paused_directory *p, const struct paused_database
     return DUST_OK;
 }
 
+/* If the database was replaced on every machine, no member has pages to commit on top of. It begins anew then. */
+static int commit_or_start_over(struct paused_directory *p, const struct paused_database *d)
+{
+    int rv = commit_changed(p, d);
+
+    if (rv == DUST_OK || !p->record.is_inherited) {
+        return rv;
+    }
+    rv = drop_deleted(p, d);
+    if (rv == DUST_OK) {
+        rv = commit_changed(p, d);
+    }
+    return rv == DUST_OK ? import_moved(p, d) : rv;
+}
+
 int collect_databases(struct paused_directory *p)
 {
     int rv = paused_save(p, PAUSE_COLLECTING);
@@ -223,7 +240,7 @@ int collect_databases(struct paused_directory *p)
         rv = for_each(p, FOUND_UNCHANGED, move_back);
     }
     if (rv == DUST_OK) {
-        rv = for_each(p, FOUND_CHANGED, commit_changed);
+        rv = for_each(p, FOUND_CHANGED, commit_or_start_over);
     }
     if (rv == DUST_OK) {
         rv = for_each(p, FOUND_NEW, import_moved);

@@ -13,23 +13,10 @@
 #include "vfs/util/data_scope.h"
 #include "vfs/util/tree.h"
 
+#define STILL_WRITTEN "%s is still being written. Run `dust resume` again afterwards"
 #define OR_USE_CLUSTER "To go on with the data from before the pause instead, add `--use cluster`"
 
 /* ---- the directory as a whole ---- */
-
-static bool is_sqlite_file(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    uint8_t header[HEADER_SIZE];
-    bool is_so;
-
-    if (fd < 0) {
-        return false;
-    }
-    is_so = pread(fd, header, sizeof header, 0) == sizeof header && header_valid(header);
-    close(fd);
-    return is_so;
-}
 
 /* What was there before the pause is no mistake of the operator's. */
 struct search {
@@ -99,27 +86,6 @@ int comparison_check_layout(const char *directory, bool had_files, time_t since_
 
 /* ---- one database ---- */
 
-/* A connection in WAL mode holds a lock for as long as it is open, and any other during its transactions. */
-static int check_unused(struct paused_directory *p, const char *path)
-{
-    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    struct flock lock = {.l_type = F_WRLCK};
-    bool is_locked;
-
-    if (fd < 0) {
-        err_sys(&p->e, errno, "cannot read %s", path);
-        err_add(&p->e, ". Give it to the user %u with chown, and run `dust resume` again", (unsigned)geteuid());
-        return DUST_REFUSED;
-    }
-    is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    close(fd);
-    if (is_locked) {
-        return err_set(&p->e, DUST_REFUSED, "the process %d is still using %s. Let it end, and run `dust resume` again",
-            (int)lock.l_pid, path);
-    }
-    return DUST_OK;
-}
-
 static int copy_part(struct paused_directory *p, const struct paused_database *d, const char *suffix)
 {
     const char *path = OWN_PATH(p, d, suffix), *staged = STAGED_PATH(p, d, suffix);
@@ -150,7 +116,7 @@ static int stage_with_journal(struct paused_directory *p, const struct paused_da
         return rv;
     }
 
-    /* The header marker would keep SQLite from changing the journal mode. */
+    /* The header marker would keep SQLite from writing. */
     if (has_marks(staged, false)) {
         return checkpoint_recover(sqlite3_vfs_find("unix"), staged, &p->e);
     }
@@ -160,7 +126,7 @@ static int stage_with_journal(struct paused_directory *p, const struct paused_da
     }
     if (sqlite3_open_v2(staged, &db, SQLITE_OPEN_READWRITE, "unix") != SQLITE_OK ||
         schema_ignore_errors(db) != SQLITE_OK ||
-        sqlite3_exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK) {
+        sqlite3_exec(db, "PRAGMA schema_version; PRAGMA wal_checkpoint(TRUNCATE)", NULL, NULL, NULL) != SQLITE_OK) {
         rv = err_set(&p->e, DUST_REFUSED,
             "%s does not fit the -wal or -journal file beside it: %s. Put back a complete copy. " OR_USE_CLUSTER,
             OWN_PATH(p, d, ""), sqlite3_errmsg(db));
@@ -169,23 +135,35 @@ static int stage_with_journal(struct paused_directory *p, const struct paused_da
     return rv;
 }
 
-/* SQLite gives a database the WAL flag before it writes a WAL. So beside a file without the flag, a WAL is what a failed
- * migration has left, and applying it would undo the roll-back. */
+static int64_t ns_between(struct timespec from, struct timespec to)
+{
+    return nanoseconds_of(to) - nanoseconds_of(from);
+}
+
+/* A WAL may be what a failed migration has left, and applying it would undo the roll-back. That is certain beside a file that is not in
+ * WAL mode. It is likely if SQLite has written the WAL here, and the database's file has changed afterwards. */
 static int check_wal_belongs(struct paused_directory *p, const struct paused_database *d)
 {
-    enum { AT_READ_VERSION = 19, WAL_VERSION = 2 };
-    int fd = open(OWN_PATH(p, d, ""), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-    uint8_t version = 0;
-    struct stat wal;
+    const char *path = OWN_PATH(p, d, ""), *wal_path = OWN_PATH(p, d, "-wal");
+    struct stat file, wal;
 
-    (void)!pread(fd, &version, 1, AT_READ_VERSION);
-    close(fd);
-    if (version == WAL_VERSION || stat(OWN_PATH(p, d, "-wal"), &wal) != 0 || wal.st_size == 0) {
+    if (stat(wal_path, &wal) != 0 || wal.st_size == 0 || stat(path, &file) != 0) {
         return DUST_OK;
     }
-    return err_set(&p->e, DUST_REFUSED,
-        "%s is left over from the database that was there before. Delete it, and run `dust resume` again",
-        OWN_PATH(p, d, "-wal"));
+    if (!paused_is_in_wal_mode(path)) {
+        return err_set(&p->e, DUST_REFUSED,
+            "%s is left over from the database that was there before. Delete it, and run `dust resume` again",
+            wal_path);
+    }
+    if (p->request.choice != USE_DIRECTORY && ns_between(wal.st_mtim, wal.st_ctim) == 0 &&
+        ns_between(wal.st_ctim, file.st_ctim) > 0) {
+        return err_set(&p->e, DUST_REFUSED,
+            "%s is older than its database. If that was put back, the WAL is left over: delete it, and run `dust "
+            "resume` "
+            "again. To apply it, add `--use directory`",
+            wal_path);
+    }
+    return DUST_OK;
 }
 
 static int stage_changed(struct paused_directory *p, const struct paused_database *d)
@@ -246,13 +224,14 @@ static int check_path(struct paused_directory *p, const char *path)
             "the application's user may not write beside %s. Run `chown -R %u:%u %s`, and `dust resume` again", path,
             (unsigned)geteuid(), (unsigned)getegid(), p->path);
     }
-    return check_unused(p, path);
+    return paused_check_unused(path, &p->e);
 }
 
 static int compare(struct paused_directory *p, struct paused_database *d)
 {
     const char *path = OWN_PATH(p, d, "");
     struct stat st, after;
+    uint64_t before = paused_fingerprint(p, d);
     bool is_gone = lstat(path, &st) != 0 ? errno == ENOENT || errno == ENOTDIR : S_ISDIR(st.st_mode);
     int rv;
 
@@ -271,11 +250,26 @@ static int compare(struct paused_directory *p, struct paused_database *d)
     if (rv != DUST_OK) {
         return rv;
     }
-    if (lstat(path, &after) != 0 || content_has_changed(&st, &after)) {
-        return err_set(&p->e, DUST_REFUSED, "%s is still being written. Run `dust resume` again afterwards", path);
+
+    /* Staging by a link changes the fingerprint, but happens only to a file without a WAL. */
+    d->compared = paused_fingerprint(p, d);
+    if (lstat(path, &after) != 0 || content_has_changed(&st, &after) ||
+        (paused_has_journal(p, d) && d->compared != before)) {
+        return err_set(&p->e, DUST_REFUSED, STILL_WRITTEN, path);
     }
-    d->compared = (uint64_t)fingerprint_of(&after);
     return DUST_OK;
+}
+
+/* Checking a large database takes long, and the others may have been used meanwhile. */
+static int check_again(struct paused_directory *p, const struct paused_database *d)
+{
+    if (d->finding == FOUND_DELETED) {
+        return DUST_OK;
+    }
+    if (paused_fingerprint(p, d) != d->compared) {
+        return err_set(&p->e, DUST_REFUSED, STILL_WRITTEN, OWN_PATH(p, d, ""));
+    }
+    return paused_check_unused(OWN_PATH(p, d, ""), &p->e);
 }
 
 /* ---- databases under new names ---- */
@@ -310,7 +304,7 @@ static bool note_if_moved(void *directory, const char *path, bool is_state_direc
     if (is_state_directory || lstat(path, &st) != 0 || !may_have_moved_to(p, name, &st)) {
         return true;
     }
-    d = data_scope_has(path) && is_sqlite_file(path) ? pause_record_add(&p->record, name) : NULL;
+    d = data_scope_has(path) && paused_is_database(path) ? pause_record_add(&p->record, name) : NULL;
     if (d != NULL) {
         d->finding = FOUND_NEW;
     }
@@ -339,6 +333,9 @@ int comparison_run(struct paused_directory *p)
     for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {
         rv = compare(p, &p->record.databases[i]);
         has_deleted = has_deleted || p->record.databases[i].finding == FOUND_DELETED;
+    }
+    for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {
+        rv = check_again(p, &p->record.databases[i]);
     }
     if (rv != DUST_OK) {
         paused_clear_stage(p);

@@ -6,11 +6,14 @@
 #include <sys/statvfs.h>
 #include <time.h>
 
+#include "ext/util/folder.h"
 #include "raft/identity/member.h"
+#include "raft/util/smallfile.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/file_replication/manifest.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/plain_notes.h"
 
 #define SPARE_BYTES (16 << 20) /* for the member's log */
 #define MEGABYTE 1000000
@@ -33,15 +36,14 @@ static void note_peers(struct paused_directory *p)
 
     snprintf(peers->others, sizeof peers->others, "%s", others != NULL ? others : "");
     sqlite3_free(others);
-    peers->others_have_majority = (uint64_t)one_int(
-        p->member, "SELECT 2 * sum(id != dust_id()) > count(*) FROM temp.dust_members WHERE role = 'voter'", 0);
+    peers->others_have_majority = (uint64_t)one_int(p->member, OTHERS_HAVE_MAJORITY, 0);
     if (member_load(DATA_DIR(p->first), &self, NULL) == DUST_OK) {
         snprintf(peers->bind, sizeof peers->bind, "%s", self.bind);
     }
 }
 
-/* Begins a record with the application's databases. One whose path another file has counts as changed from the start. */
-static int begin_record(struct paused_directory *p)
+/* A database whose path another file has counts as changed from the start. */
+int hand_out_begin_record(struct paused_directory *p, bool is_handed_out)
 {
     enum { PATH, ID, INDEX, IS_BLOCKED };
     sqlite3_stmt *row = NULL;
@@ -49,7 +51,8 @@ static int begin_record(struct paused_directory *p)
 
     pause_record_clear(&p->record);
     p->record.token = p->rules.token;
-    p->record.had_files = paused_has_files(p->path, false);
+    p->record.had_files = !is_handed_out || paused_has_files(p->path, false);
+    p->record.is_inherited = !is_handed_out;
     note_peers(p);
     sqlite3_prepare_v2(p->member, "SELECT path, id, idx, state = 'blocked' " APPLICATIONS_DATABASES, -1, &row, NULL);
     while ((rc = sqlite3_step(row)) == SQLITE_ROW) {
@@ -73,6 +76,26 @@ static int begin_record(struct paused_directory *p)
 
 /* ---- the copies ---- */
 
+int hand_out_check_mounts(sqlite3 *member, struct err *e)
+{
+    sqlite3_stmt *row = NULL;
+    int rv = DUST_OK;
+
+    sqlite3_prepare_v2(member, "SELECT path " APPLICATIONS_DATABASES, -1, &row, NULL);
+    while (rv == DUST_OK && sqlite3_step(row) == SQLITE_ROW) {
+        const char *path = (const char *)sqlite3_column_text(row, 0);
+        struct statx st;
+
+        if (statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, 0, &st) == 0 &&
+            (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+            rv = err_set(e, DUST_REFUSED,
+                "%s is mounted as a single file, which a pause cannot replace. Mount its directory instead", path);
+        }
+    }
+    sqlite3_finalize(row);
+    return rv;
+}
+
 /* A disk that fills up would stop the member too, so the room is checked first. */
 static int check_room(struct paused_directory *p)
 {
@@ -86,8 +109,7 @@ static int check_room(struct paused_directory *p)
     return DUST_OK;
 }
 
-/* Writes the database's content to a new plain file, with its owner, mode and times. Returns an errno value. The copy is
- * not flushed, because none is trusted after a power cut. */
+/* Writes the database's content to a new plain file, durably, with its owner, mode, times and journal mode. Returns an errno value. */
 static int write_copy(struct content *database, const char *to)
 {
     int fd = open(to, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600), error;
@@ -98,8 +120,12 @@ static int write_copy(struct content *database, const char *to)
     }
     ownership_copy(database->path, fd);
     error = content_copy(database, fd);
+    paused_set_wal_mode(fd, !plain_notes_is_rollback_mode(database->path));
     if (stat(database->path, &st) == 0) {
         (void)futimens(fd, (struct timespec[]){st.st_atim, st.st_mtim});
+    }
+    if (error == 0 && fsync(fd) != 0) {
+        error = errno;
     }
     close(fd);
     return error;
@@ -162,7 +188,7 @@ static int place_copy(struct paused_directory *p, struct paused_database *d)
         d->inode = st.st_ino;
         d->fingerprint = (uint64_t)fingerprint_of(&st);
     }
-    return rv;
+    return rv == DUST_OK ? folder_flush_parent(path, &p->e) : rv;
 }
 
 static int for_each_copy(struct paused_directory *p, int (*step)(struct paused_directory *, struct paused_database *))
@@ -189,9 +215,12 @@ static void await_later_time(const struct paused_directory *p)
 
 int hand_out(struct paused_directory *p)
 {
-    int rv = begin_record(p);
+    int rv = hand_out_begin_record(p, true);
 
     paused_clear_stage(p);
+    if (rv == DUST_OK) {
+        rv = hand_out_check_mounts(p->member, &p->e);
+    }
     if (rv == DUST_OK) {
         rv = check_room(p);
     }
@@ -218,14 +247,31 @@ int hand_out(struct paused_directory *p)
 
 int hand_out_inherit(struct paused_directory *p)
 {
-    int rv = begin_record(p);
+    uint64_t stamp = p->record.token;
+    int rv = hand_out_begin_record(p, false);
 
+    p->record.token = stamp;
+    if (rv == DUST_OK) {
+        rv = paused_save(p, PAUSE_OPEN);
+    }
+    return rv == DUST_OK ? paused_set_mark(p, true) : rv;
+}
+
+/* The marks come first, so that the member never looks at a path again. All databases become plain, also those that were not replaced,
+ * because the member's would move on with the cluster. */
+int hand_out_as_found(struct paused_directory *p)
+{
+    int rv = smallfile_save(DATA_DIR(p->first), PARKED_MARK, "", 0, &p->e);
+
+    if (rv == DUST_OK) {
+        rv = smallfile_save(DATA_DIR(p->first), HAND_OUT_MARK, "", 0, &p->e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
-    p->record.is_inherited = p->record.had_files = true;
-    rv = paused_save(p, PAUSE_OPEN);
-    return rv == DUST_OK ? paused_set_mark(p, true) : rv;
+    paused_strip_labels(p->path, &p->request);
+    p->record.phase = PAUSE_OPEN;
+    return paused_flush(p);
 }
 
 /* ---- discarding ---- */

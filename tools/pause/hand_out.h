@@ -4,13 +4,25 @@
 
 #include "tools/pause/paused_directory.h"
 
+#define OTHERS_HAVE_MAJORITY                                                                                           \
+    "SELECT 2 * sum(id != dust_id() AND state = 'up') > count(*) FROM temp.dust_members WHERE role = 'voter'"
+
+/* Begins a record with the application's databases. Unless they are to be handed out, it is an inherited one. */
+int hand_out_begin_record(struct paused_directory *p, bool is_handed_out);
+
+/* Refuses a database that is a mount point. */
+int hand_out_check_mounts(sqlite3 *member, struct err *e);
+
 /* Replaces each database with a plain copy, and leaves the record open. After a failure there is no record, or one that
  * is to be discarded. */
 int hand_out(struct paused_directory *p);
 
 /* For a member that has joined during the pause: opens the directory as the operator has left it, without the databases
- * that the member has fetched. */
+ * that the member has fetched. A further call lists the cluster's databases anew. */
 int hand_out_inherit(struct paused_directory *p);
+
+/* The same before the member starts, with the record that the caller has. */
+int hand_out_as_found(struct paused_directory *p);
 
 /* Deletes the untouched copies and the record. File replication then sets aside whatever differs from the cluster's
  * data, and that lets the databases move back. */

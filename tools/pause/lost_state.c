@@ -10,10 +10,12 @@
 #include "raft/identity/member.h"
 #include "tools/common/complain.h"
 #include "tools/common/former_content.h"
+#include "tools/common/member_path.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/restored.h"
 #include "tools/pause/comparison.h"
+#include "tools/pause/left_databases.h"
 #include "vfs/util/tree.h"
 
 #define VARIABLE "LIBDUST_LOST_STATE" /* REJOINED; or the cluster's id, and the fields of struct pause_peers */
@@ -156,6 +158,7 @@ struct loss {
     char first[PAUSE_TEXT_SIZE], aside[PATH_MAX];
     struct vid cluster; /* zeros if it is not known */
     bool knows_peers;
+    bool goes_on; /* it was a cluster of one whose databases were replaced, so it does not wait */
     struct pause_peers peers;
     struct resume_request request;
     struct err e;
@@ -182,6 +185,7 @@ static void find_peers(struct loss *l)
         l->knows_peers =
             l->r->bind == NULL || strcmp(l->r->bind, record.peers.bind) == 0 || record.peers.others[0] == '\0';
         l->peers = record.peers;
+        l->goes_on = record.is_inherited && record.peers.others[0] == '\0';
     }
     pause_record_clear(&record);
 }
@@ -189,6 +193,24 @@ static void find_peers(struct loss *l)
 static bool can_rejoin(const struct loss *l)
 {
     return l->knows_peers ? l->peers.others_have_majority != 0 : l->r->join != NULL;
+}
+
+static bool check_database(void *loss, const char *path, bool is_state_directory)
+{
+    struct loss *l = loss;
+    char why[CONTENT_FINDING_SIZE], wal[PAUSE_PATH_SIZE];
+
+    /* The pages of a database with a WAL or a journal need not fit together without it. */
+    snprintf(wal, sizeof wal, "%s%s", path, paused_is_in_wal_mode(path) ? "-wal" : "-journal");
+    if (is_state_directory || !paused_is_database(path) || access(wal, F_OK) == 0 || content_is_sound(path, why)) {
+        return true;
+    }
+    err_set(&l->e, DUST_REFUSED,
+        "%s is not a sound SQLite database: %s. Put back a complete copy, and run `dust resume`. To go on as it is, "
+        "add "
+        "`--use directory`",
+        path, why);
+    return false;
 }
 
 static int check_request(struct loss *l)
@@ -212,7 +234,12 @@ static int check_request(struct loss *l)
         return DUST_OK;
     }
     rv = comparison_check_layout(directory, true, 0, &l->e);
-    if (rv != DUST_OK || was_alone || can_rejoin(l)) {
+    if (rv == DUST_OK && was_alone) {
+        l->e.code = DUST_OK;
+        paused_visit(directory, check_database, l);
+        return l->e.code;
+    }
+    if (rv != DUST_OK || can_rejoin(l)) {
         return rv;
     }
     return err_set(&l->e, DUST_REFUSED,
@@ -281,6 +308,17 @@ static void add_missing_options(const struct loss *l)
 
 static void await_sound_request(struct loss *l)
 {
+    if (l->goes_on) {
+        log_warning("the application does not start: %s", l->e.text);
+    } else {
+        log_warning(SUSPECT_STATE_TEXT
+            ". That makes the directory the cluster's data. With `--use cluster`, it fetches the "
+            "cluster's instead",
+            l->r->data, l->r->data);
+    }
+    signal(SIGTERM, exit_in_order); /* process 1 of a container ignores it otherwise */
+    port_keeper_set_greeting(LOST_STATE_GREETING);
+    port_keeper_start(l->r->bind != NULL ? l->r->bind : l->peers.bind);
     for (;; poll(NULL, 0, LOOK_MS)) {
         (void)waitpid(-1, NULL, WNOHANG); /* the former process's launcher */
         if (!resume_request_take(&l->request, l->r->data)) {
@@ -308,26 +346,23 @@ int lost_state_await_resume(const struct request *r)
 
     l = (struct loss){.r = r, .request = NO_RESUME_REQUEST};
     snprintf(l.first, sizeof l.first, "%s/" DIRECTORY_MEMBER, r->data);
+    left_databases_check(real_path(l.first, (char[REAL_PATH_SIZE]){0}));
     if (!is_lost(l.first)) {
         return EXIT_OK;
     }
     if (r->no_wait) {
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, r->data, r->data);
     }
-    log_warning(SUSPECT_STATE_TEXT
-        ". That makes the directory the cluster's data. With `--use cluster`, it fetches the "
-        "cluster's instead",
-        r->data, r->data);
-    signal(SIGTERM, exit_in_order); /* process 1 of a container ignores it otherwise */
     find_peers(&l);
-    port_keeper_set_greeting(LOST_STATE_GREETING);
-    port_keeper_start(r->bind != NULL ? r->bind : l.peers.bind);
-    await_sound_request(&l);
+    if (!l.goes_on || check_request(&l) != DUST_OK) {
+        await_sound_request(&l);
+    }
     if (set_state_aside(&l) != DUST_OK) {
         resume_request_tell(&l.request, "`dust run` has to be started again: %s", l.e.text);
         return EXIT_FAILED;
     }
-    resume_request_tell(&l.request, "dust's own state was deleted or replaced, so this machine %s.",
+    resume_request_tell(&l.request, "%s, so this machine %s.",
+        l.goes_on ? "The data was replaced" : "dust's own state was deleted or replaced",
         can_rejoin(&l) ? "joins its cluster again" : "begins a new cluster with the directory");
     add_missing_options(&l);
     snprintf(start.passed_on, sizeof start.passed_on, VARIABLE "=%s", can_rejoin(&l) ? REJOINED : "");

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <poll.h>
+#include <signal.h>
 
 #include "raft/databases/file_copy.h"
 #include "raft/identity/database_name.h"
@@ -11,14 +12,19 @@
 #include "raft/util/smallfile.h"
 #include "tools/common/first_database.h"
 #include "tools/common/former_content.h"
+#include "tools/common/member_path.h"
 #include "tools/file_replication/manifest.h"
 #include "vfs/disk/checkpoint.h"
+#include "vfs/format/mark.h"
+#include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/plain_notes.h"
 #include "vfs/util/tree.h"
 
 #define STAGED_PREFIX PAUSE_FILE_PREFIX "staged-"
 #define PARKING_MS 30000U /* without progress */
 #define PARKING_LOOK_MS 5
+#define AT_VERSIONS 18 /* the two bytes of the header that say whether a database is in WAL mode */
 
 /* ---- one database ---- */
 
@@ -54,6 +60,17 @@ int paused_look_up(struct paused_directory *p, uint64_t id, char path[PAUSE_PATH
     return rv;
 }
 
+static bool read_header(const char *path, uint8_t header[HEADER_SIZE])
+{
+    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    bool is_read = fd >= 0 && pread(fd, header, HEADER_SIZE, 0) == HEADER_SIZE;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_read;
+}
+
 static bool has_content(const char *path)
 {
     struct stat st;
@@ -66,14 +83,66 @@ bool paused_has_journal(const struct paused_directory *p, const struct paused_da
     return has_content(OWN_PATH(p, d, "-wal")) || has_content(OWN_PATH(p, d, "-journal"));
 }
 
+bool paused_is_database(const char *path)
+{
+    uint8_t header[HEADER_SIZE];
+
+    return read_header(path, header) && header_valid(header);
+}
+
+void paused_set_wal_mode(int fd, bool is_wal)
+{
+    const uint8_t versions[] = {is_wal ? 2 : 1, is_wal ? 2 : 1};
+
+    (void)!pwrite(fd, versions, sizeof versions, AT_VERSIONS);
+}
+
+bool paused_is_in_wal_mode(const char *path)
+{
+    uint8_t header[HEADER_SIZE];
+
+    return read_header(path, header) && header[AT_VERSIONS + 1] == 2;
+}
+
+/* A connection with a rollback journal holds no lock between its transactions, but the kernel grants no lease beside it. A file of
+ * another user's gets no lease at all. */
+int paused_check_unused(const char *path, struct err *e)
+{
+    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    struct flock lock = {.l_type = F_WRLCK};
+    bool is_locked, is_open;
+
+    if (fd < 0) {
+        err_sys(e, errno, "cannot read %s", path);
+        err_add(e, ". Give it to the user %u with chown, and run `dust resume` again", (unsigned)geteuid());
+        return DUST_REFUSED;
+    }
+    is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    is_open = fcntl(fd, F_SETSIG, SIGURG) == 0 && fcntl(fd, F_SETLEASE, F_WRLCK) != 0 && errno == EAGAIN;
+    close(fd);
+    if (is_locked) {
+        return err_set(e, DUST_REFUSED, "the process %d is still using %s. Let it end, and run `dust resume` again",
+            (int)lock.l_pid, path);
+    }
+    return is_open ? err_set(e, DUST_REFUSED,
+                         "a process has %s open, which `fuser` can name. Let it end, and run `dust resume` again", path)
+                   : DUST_OK;
+}
+
+uint64_t paused_fingerprint(const struct paused_directory *p, const struct paused_database *d)
+{
+    struct stat file, wal;
+    bool has_wal = lstat(OWN_PATH(p, d, "-wal"), &wal) == 0 && wal.st_size != 0;
+
+    if (lstat(OWN_PATH(p, d, ""), &file) != 0) {
+        return 0;
+    }
+    return (uint64_t)fingerprint_of(&file) + (has_wal ? (uint64_t)fingerprint_of(&wal) : 0);
+}
+
 bool paused_is_untouched(const struct paused_directory *p, const struct paused_database *d)
 {
-    struct stat st;
-
-    if (lstat(OWN_PATH(p, d, ""), &st) != 0) {
-        return false;
-    }
-    return (uint64_t)fingerprint_of(&st) == d->fingerprint && !paused_has_journal(p, d);
+    return d->fingerprint != 0 && paused_fingerprint(p, d) == d->fingerprint && !paused_has_journal(p, d);
 }
 
 void paused_delete_database(const char *path)
@@ -114,7 +183,6 @@ int paused_move(const char *from, const char *to, struct err *e)
 int paused_save(struct paused_directory *p, enum pause_phase phase)
 {
     p->record.phase = phase;
-    manifest_read_boot_id(p->record.boot);
     return pause_record_save(p->first, &p->record, &p->e);
 }
 
@@ -157,6 +225,7 @@ int paused_set_mark(struct paused_directory *p, bool is_marked)
     int rv = DUST_OK;
 
     if (!is_marked) {
+        unlink(DATA_FILE(p->first, PARKED_MARK));
         unlink(DATA_FILE(p->first, HAND_OUT_MARK));
         rv = folder_flush(DATA_DIR(p->first), &p->e);
     } else if (!hand_out_is_marked(p->first)) {
@@ -169,6 +238,9 @@ int paused_set_mark(struct paused_directory *p, bool is_marked)
         rv = await_parking(member.f, &p->e);
     }
     member_file_close(&member);
+    if (rv == DUST_OK && is_marked && access(DATA_FILE(p->first, PARKED_MARK), F_OK) != 0) {
+        rv = smallfile_save(DATA_DIR(p->first), PARKED_MARK, "", 0, &p->e);
+    }
 
     /* A host process of an older release has never followed the mark. */
     return rv == DUST_VERSION && !is_marked ? DUST_OK : rv;
@@ -267,7 +339,9 @@ static bool strip_label(void *stripping, const char *path, bool is_state_directo
 {
     const struct stripping *s = stripping;
     char database[PAUSE_PATH_SIZE] = "", first[PAUSE_PATH_SIZE];
-    bool was_in_use;
+    struct head_facts facts;
+    bool is_wal;
+    int fd;
 
     if (!is_state_directory) {
         return true;
@@ -282,8 +356,8 @@ static bool strip_label(void *stripping, const char *path, bool is_state_directo
         strlen(first) > strlen(s->directory) + strlen("/" DIRECTORY_MEMBER)) {
         return true;
     }
-    was_in_use = access(DATA_FILE(database, DATA_PAGES), F_OK) == 0;
-    if (was_in_use) {
+    is_wal = has_marks(database, false) && !plain_notes_is_rollback_mode(database);
+    if (head_facts_read(AT_FDCWD, database, &facts) && !facts.is_in_file) {
         resume_request_tell(s->request,
             "%s was copied while it was in use, so it may lack the commits of the last few seconds before that.",
             database);
@@ -295,6 +369,10 @@ static bool strip_label(void *stripping, const char *path, bool is_state_directo
     tree_walk(path, 1, delete_matching, (char[]){"*"});
     rmdir(path);
     content_unmark_copy(database);
+    if (is_wal && (fd = open(database, O_WRONLY | O_NOFOLLOW | O_CLOEXEC)) >= 0) {
+        paused_set_wal_mode(fd, true);
+        close(fd);
+    }
     return true;
 }
 

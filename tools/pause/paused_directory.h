@@ -37,6 +37,17 @@ int paused_look_up(struct paused_directory *p, uint64_t id, char path[PAUSE_PATH
 /* Does a journal or a WAL with content lie beside its file? */
 bool paused_has_journal(const struct paused_directory *p, const struct paused_database *d);
 
+/* The first two go by a plain file's header. */
+bool paused_is_database(const char *path);
+bool paused_is_in_wal_mode(const char *path);
+void paused_set_wal_mode(int fd, bool is_wal);
+
+/* Refuses a file that any process has open. */
+int paused_check_unused(const char *path, struct err *e);
+
+/* Of its file and its WAL; 0 if it is gone. */
+uint64_t paused_fingerprint(const struct paused_directory *p, const struct paused_database *d);
+
 /* Is its file still the copy that was handed out? */
 bool paused_is_untouched(const struct paused_directory *p, const struct paused_database *d);
 

@@ -1,6 +1,7 @@
 /* dust exec DIR -- COMMAND: a command that uses the data of `dust run --data`, with its settings, its user and its lock.
  *
  *   it is a part of the program already        It replaces this process.
+ *   a pause has handed the directory out       It replaces this process too, and uses the plain files.
  *   a `dust run` is on this machine            It borrows the lock's token (lending.h), and has a view of its own.
  *   there is none                              It runs as under `dust run --no-wait`, and so takes the lock for one run.
  *
@@ -20,6 +21,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/pause_record.h"
 #include "tools/database_file/flush_request.h"
 #include "tools/database_file/settle.h"
 #include "tools/dust/host_log.h"
@@ -48,8 +50,7 @@ struct borrowing {
     const struct launch_plan *plan;
     const char *first;
     struct launcher launcher;
-    int socket; /* -1: it is not connected */
-    bool is_in_pause;
+    int socket;  /* -1: it is not connected */
     bool is_cut; /* the last run was stopped because of the lock */
 };
 
@@ -94,18 +95,8 @@ static int await_token(struct borrowing *b, uint64_t *token)
                                        "doctor` says why");
         }
         hear_from_lender(b, &news);
-        if (!waits && news.is_paused && news.is_recalled) {
-            return complain(EXIT_FAILED, "the paused directory cannot be collected as it is, and the log of `dust run` "
-                                         "says why. Its databases are plain files, so use them without dust");
-        }
-
-        /* Collecting takes as long as the changes need. */
-        if (!waits && news.is_paused && news.token == 0 && until_ms != UINT64_MAX) {
-            lending_say(b->socket, LOAN_REQUEST);
-            until_ms = UINT64_MAX;
-        }
-        if (b->socket < 0 && until_ms == UINT64_MAX) {
-            until_ms = 0;
+        if (!waits && news.is_paused && news.token == 0) {
+            return complain(EXIT_BUSY, "a pause is beginning or ending, so the command was not started. Run it again");
         }
         if (waits && news.is_paused) { /* it hangs up, or the lender would count it as running */
             news.token = 0;
@@ -114,21 +105,7 @@ static int await_token(struct borrowing *b, uint64_t *token)
         }
     }
     *token = news.token;
-    b->is_in_pause = news.is_paused;
     return EXIT_OK;
-}
-
-/* In a pause, the operator's next command expects plain databases again. */
-static void return_token(struct borrowing *b)
-{
-    struct loan_news news;
-
-    if (b->is_in_pause && !b->is_cut) {
-        lending_say(b->socket, LOAN_RETURN);
-        while (signals_stop_signal() == 0 && lending_receive(b->socket, LOOK_MS, &news) != LOAN_LENDER_GONE) {
-        }
-    }
-    hang_up(b);
 }
 
 /* ---- one run ---- */
@@ -207,7 +184,7 @@ static int run_while_wanted(struct borrowing *b)
             return signals_stop_signal();
         }
         status = run_with_token(b, token);
-        return_token(b);
+        hang_up(b);
     } while (b->is_cut && b->plan->host.request->waits);
     return status;
 }
@@ -243,6 +220,13 @@ static bool is_part_of_program(const char *first)
     const char *locked_path = fence != NULL ? strchr(fence, ':') : NULL;
 
     return data_scope_is_set() && locked_path != NULL && strcmp(locked_path + 1, first) == 0;
+}
+
+static int replace_process(char **command)
+{
+    execvp(command[0], command);
+    return complain(
+        errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", command[0], strerror(errno));
 }
 
 /* Makes and exports the plan of a `dust run --no-wait` with the recorded settings. Returns an exit code. */
@@ -282,7 +266,7 @@ static int choose_user(struct request *r, const char *directory, const char *fir
     return user_become(record->st_uid);
 }
 
-/* Runs `dust exec`: finds the directory's member and its recorded settings, and starts the command in one of the three
+/* Runs `dust exec`: finds the directory's member and its recorded settings, and starts the command in one of the
  * ways at the top of this file. */
 int run_exec(struct request *r)
 {
@@ -300,9 +284,7 @@ int run_exec(struct request *r)
             EXIT_NO_MEMBER, "'%s' is not a member's directory. Name the one that `dust run --data` has", directory);
     }
     if (is_part_of_program(first)) {
-        execvp(r->args[0], r->args);
-        return complain(
-            errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", r->args[0], strerror(errno));
+        return replace_process(r->args);
     }
     if (!data_record_load(first, r, &record)) {
         return complain(EXIT_FAILED,
@@ -310,6 +292,9 @@ int run_exec(struct request *r)
     }
 
     rv = choose_user(r, directory, first, &record);
+    if (rv == EXIT_OK && !r->waits && pause_keep_open(first)) {
+        return replace_process(r->args);
+    }
     if (rv == EXIT_OK) {
         rv = make_plan(&plan, r, first);
     }

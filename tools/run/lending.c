@@ -29,7 +29,6 @@ enum { LENDER_BYTE, SERVICE_BYTE };
 struct borrower {
     int socket;
     bool has_token;
-    char said; /* the last of enum loan_word, or 0 */
     struct loan_news told;
 };
 
@@ -140,54 +139,13 @@ static void remove_borrower(struct borrower *b)
     *b = lender.borrowers[--lender.n];
 }
 
-/* Reads what the borrowers have said, and removes those that have hung up. */
+/* Removes the borrowers that have hung up. */
 static void hear_borrowers(void)
 {
     for (unsigned i = lender.n; i-- > 0;) {
-        struct borrower *b = &lender.borrowers[i];
-        ssize_t n;
+        ssize_t n = recv(lender.borrowers[i].socket, &(char){0}, 1, 0);
 
-        while ((n = recv(b->socket, &b->said, 1, 0)) == 1) {
-            b->has_token = b->has_token && b->said != LOAN_RETURN;
-        }
-        if (n == 0 || errno != EAGAIN) {
-            remove_borrower(b);
-        }
-    }
-}
-
-static bool is_requesting(const struct borrower *b)
-{
-    return b->said == LOAN_REQUEST && !b->has_token;
-}
-
-bool lending_has_requests(void)
-{
-    hear_borrowers();
-    for (unsigned i = 0; i < lender.n; i++) {
-        if (is_requesting(&lender.borrowers[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
-void lending_refuse_requests(void)
-{
-    const struct loan_news refusal = {.is_paused = true, .is_recalled = true};
-
-    for (struct borrower *b = lender.borrowers; b < lender.borrowers + lender.n; b++) {
-        if (is_requesting(b)) {
-            (void)send(b->socket, &refusal, sizeof refusal, MSG_NOSIGNAL);
-            b->said = 0;
-        }
-    }
-}
-
-void lending_dismiss_returned(void)
-{
-    for (unsigned i = lender.n; i-- > 0;) {
-        if (lender.borrowers[i].said == LOAN_RETURN) {
+        if (n == 0 || (n < 0 && errno != EAGAIN)) {
             remove_borrower(&lender.borrowers[i]);
         }
     }
@@ -213,7 +171,7 @@ void lending_tell(struct loan_news news)
     for (struct borrower *b = lender.borrowers; b < lender.borrowers + lender.n; b++) {
         bool is_new = memcmp(&b->told, &news, sizeof news) != 0;
 
-        if (is_new && b->said != LOAN_RETURN && send(b->socket, &news, sizeof news, MSG_NOSIGNAL) == sizeof news) {
+        if (is_new && send(b->socket, &news, sizeof news, MSG_NOSIGNAL) == sizeof news) {
             b->told = news;
             b->has_token = b->has_token || news.token != 0;
         }
@@ -285,9 +243,4 @@ enum loan_event lending_receive(int socket, int timeout_ms, struct loan_news *ou
         return LOAN_QUIET;
     }
     return recv(socket, out, sizeof *out, 0) == sizeof *out ? LOAN_NEWS : LOAN_LENDER_GONE;
-}
-
-void lending_say(int socket, enum loan_word word)
-{
-    (void)send(socket, &(char){word}, 1, MSG_NOSIGNAL);
 }

@@ -4,9 +4,6 @@
  *
  *   waiting ──the files are ready on this machine──▶ granted ──the program is stopping──▶ recalled ──it hangs up──▶ gone
  *
- * While a pause has handed the directory out, a borrower has to request the token, and the lender collects the directory first.
- * The borrower returns it afterwards, and waits until the lender has handed the directory out again and hangs up.
- *
  * Invariants
  *   - A token is lent only between the settling of the files and their last cut, so that cut has the command's files too.
  *   - One process at a time has the socket. It holds a lock on a file beside it.
@@ -29,7 +26,7 @@ struct loan_news {
     uint64_t token;  /* not 0: the command may start */
     uint64_t holder; /* another member that holds the lock, or 0 */
     uint64_t is_recalled;
-    uint64_t is_paused; /* a single command may start, but no worker. With `is_recalled`, its request is refused */
+    uint64_t is_paused; /* a single command may start, but no worker */
 };
 
 /* ---- the lender ---- */
@@ -47,12 +44,6 @@ bool lending_has_borrowers(void);
 /* Hangs up on those. */
 void lending_end_loans(void);
 
-bool lending_has_requests(void);
-void lending_refuse_requests(void);
-
-/* Hangs up on the borrowers that have returned the token. */
-void lending_dismiss_returned(void);
-
 /* The program is not to run again, so another process may become the lender. */
 void lending_close(void);
 
@@ -63,9 +54,6 @@ int lending_connect(const char *first);
 
 /* Has a process the socket, or is it about to listen on it? */
 bool lending_has_lender(const char *first);
-
-enum loan_word { LOAN_REQUEST = 1, LOAN_RETURN };
-void lending_say(int socket, enum loan_word word);
 
 enum loan_event { LOAN_QUIET, LOAN_NEWS, LOAN_LENDER_GONE };
 enum loan_event lending_receive(int socket, int timeout_ms, struct loan_news *out);

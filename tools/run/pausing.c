@@ -15,6 +15,7 @@
 #include "tools/pause/collect.h"
 #include "tools/pause/comparison.h"
 #include "tools/pause/hand_out.h"
+#include "tools/pause/left_databases.h"
 #include "tools/pause/lost_state.h"
 #include "tools/pause/state_watch.h"
 #include "tools/run/lending.h"
@@ -36,10 +37,12 @@ static struct {
     bool is_possible, has_record;
     bool is_resuming; /* the pause ends once the directory is collected */
     bool has_failed_to_hand_out, had_power_cut;
+    bool is_claiming;      /* `dust resume` is bringing the lock here for an inherited directory */
+    int jobs_lock;         /* see pause_lock_out_jobs */
     uint64_t unsettled_ms; /* since when the collected files have failed to be stored */
     step_fn step;
     int result;
-} pausing = {.directory.request.socket = -1};
+} pausing = {.directory.request.socket = -1, .jobs_lock = -1};
 
 /* ---- steps ---- */
 
@@ -82,18 +85,26 @@ static int run_step(step_fn step)
     return pausing.result;
 }
 
+static void let_jobs_in(void)
+{
+    if (pausing.jobs_lock >= 0) {
+        close(pausing.jobs_lock);
+    }
+    pausing.jobs_lock = -1;
+}
+
 /* Tells whoever has asked why a step has failed. */
 static void refuse(void)
 {
     struct paused_directory *p = &pausing.directory;
 
     log_warning("the application stays paused: %s", p->e.text);
-    if (p->request.socket < 0 && !lending_has_requests()) {
+    let_jobs_in();
+    if (p->request.socket < 0) {
         run_record_note_refusal(pausing.loop.record, p->e.text);
     }
     resume_request_answer(&p->request, p->e.text);
-    lending_refuse_requests();
-    pausing.is_resuming = false;
+    pausing.is_resuming = pausing.is_claiming = false;
 }
 
 /* Repeats the change until it has a majority. Returns false if the lock is lost first. */
@@ -117,6 +128,7 @@ static bool discard(void)
     if (run_step(hand_out_discard) != DUST_OK) {
         return false;
     }
+    let_jobs_in();
     pausing.has_record = false;
     kept_edits_end(pausing.directory.first, pausing.loop.claim->name);
     sync_set_mode(SYNC_ORDINARY);
@@ -197,14 +209,12 @@ static int begin_as_new_member(void)
 static int begin_with_record(struct paused_directory *p)
 {
     enum pause_phase phase = p->record.phase;
-    char boot[BOOT_ID_SIZE];
 
     if (pause_state_is_suspect(p->first)) {
         lost_state_remember(p->first, &p->record);
         lost_state_restart();
     }
-    manifest_read_boot_id(boot);
-    if (strcmp(boot, p->record.boot) != 0 && !p->record.is_flushed) {
+    if (pause_record_had_power_cut(&p->record)) {
         log_warning(POWER_CUT_TEXT);
         pausing.had_power_cut = true;
         phase = PAUSE_DISCARDING;
@@ -229,6 +239,7 @@ int pausing_begin(struct pausing_settings settings)
     if (!pausing.is_possible) {
         return EXIT_OK;
     }
+    left_databases_start(p->first);
     sync_set_mode(SYNC_SUSPENDED);
     rv = pause_record_load(p->first, &p->record, &p->e);
     if (rv == DUST_OK) {
@@ -247,6 +258,9 @@ int pausing_begin(struct pausing_settings settings)
     if (p->record.phase == PAUSE_OPEN) {
         state_watch_start(p);
     }
+    if (p->record.phase == PAUSE_OPEN && p->record.is_inherited && !lost_state_has_rejoined()) {
+        log_warning(FOUND_CHANGED_TEXT, p->path, p->path);
+    }
     return EXIT_OK;
 }
 
@@ -256,7 +270,7 @@ static bool give_way(void)
 {
     static const char text[] =
         "the application is not paused on this machine, so its directory does not count. " SET_ASIDE_TEXT
-        " To use that data, run `dust pause`, and put it on the machine that this names";
+        " To use that data, run `dust pause` here, and put it back";
     struct paused_directory *p = &pausing.directory;
 
     (void)resume_request_take(&p->request, p->path);
@@ -268,10 +282,65 @@ static bool give_way(void)
     return true;
 }
 
+/* The cluster may have gone on beside an inherited directory, which `dust resume` is to take whole all the same. */
+static int check_directory(struct paused_directory *p)
+{
+    int rv = DUST_OK;
+
+    if (p->record.is_inherited && p->request.socket < 0) {
+        return err_set(&p->e, DUST_REFUSED,
+            "the paused machine has other data in its directory. To use that, run `dust resume` there. To keep the "
+            "cluster's, run `dust resume --use cluster` there");
+    }
+    if (pausing.jobs_lock < 0 && (pausing.jobs_lock = pause_lock_out_jobs(p->first)) < 0) {
+        return err_set(&p->e, DUST_REFUSED,
+            "a `dust exec`, `dust sql` or `dust backup` is still at work. Let it end, and run `dust resume` again");
+    }
+    if (p->record.is_inherited) {
+        rv = hand_out_inherit(p);
+    }
+    return rv == DUST_OK ? comparison_run(p) : rv;
+}
+
+bool pausing_keeps_from_lock(void)
+{
+    const struct lock_row *row = lock_table_find(&pausing.loop.claim->seen.table, pausing.loop.claim->name);
+    const struct pause_record *record = &pausing.directory.record;
+
+    return pausing.has_record && record->is_inherited && record->phase == PAUSE_OPEN &&
+           (row == NULL || row->state != LOCK_PAUSED || row->member != pausing.loop.claim->seen.member);
+}
+
+/* For an inherited directory, while the lock is not paused here. The checks come before the program is stopped elsewhere. */
+static void follow_request(struct paused_directory *p)
+{
+    int rv;
+
+    if (!resume_request_take(&p->request, p->path)) {
+        return;
+    }
+    if (p->request.choice == USE_CLUSTER) {
+        resume_request_tell(&p->request, SET_ASIDE_TEXT);
+        resume_request_answer(&p->request, discard() ? NULL : p->e.text);
+        return;
+    }
+    pausing.is_claiming = pausing.is_claiming || run_step(check_directory) == DUST_OK;
+    rv = pausing.is_claiming ? claim_pause_here(pausing.loop.claim, &p->e) : DUST_REFUSED;
+    if (rv == DUST_REFUSED || rv == DUST_EXISTS) {
+        refuse();
+    }
+    pausing.is_claiming = pausing.is_claiming && rv != DUST_OK;
+}
+
 void pausing_follow_lock(void)
 {
     struct lock_claim *claim = pausing.loop.claim;
     const struct lock_row *row = lock_table_find(&claim->seen.table, claim->name);
+
+    if (pausing_keeps_from_lock()) {
+        follow_request(&pausing.directory);
+        return;
+    }
 
     /* A member that is applying its log may show a holder from before the pause. */
     if (pausing.has_record && row != NULL && row->member != claim->seen.member &&
@@ -307,7 +376,7 @@ static int bring_member_to_rest(struct paused_directory *p)
     return rv == DUST_OK ? checkpoint_all(p) : rv;
 }
 
-/* Waits for `dust resume`, or for a command that needs the databases. Returns false if the lock is to be released. */
+/* Waits for `dust resume`. Returns false if the lock is to be released. */
 static bool await_request(void)
 {
     struct paused_directory *p = &pausing.directory;
@@ -317,28 +386,18 @@ static bool await_request(void)
             return false;
         }
         lending_tell((struct loan_news){.is_paused = true});
-        lending_dismiss_returned();
         pausing.is_resuming = resume_request_take(&p->request, p->path) || !pausing.loop.claim->is_paused;
 
         /* No other member may start the program until everything is committed. */
         if (!pausing.loop.claim->is_paused) {
             return set_paused(true);
         }
-        if (pausing.is_resuming || lending_has_requests()) {
-            break;
+        if (pausing.is_resuming) {
+            return true;
         }
     }
-    return true;
-}
-
-static int check_directory(struct paused_directory *p)
-{
-    if (p->record.is_inherited && p->request.socket < 0) {
-        return err_set(&p->e, DUST_REFUSED,
-            "the paused machine has joined again, with other data in its directory. To use that, run `dust resume` "
-            "there. To keep the cluster's, run `dust resume --use cluster` there");
-    }
-    return comparison_run(p);
+    log_warning("the directory is paused, so the program was not started. Run `dust resume` first");
+    return false;
 }
 
 /* Waits until the directory has passed its checks, or is to be discarded. Returns as await_request. */
@@ -359,9 +418,6 @@ static bool stay_open(void)
             return true;
         }
         refuse();
-        if (!pausing.loop.claim->waits) {
-            break;
-        }
     }
     return false;
 }
@@ -385,7 +441,7 @@ bool pausing_collect(void)
         return true;
     }
     if (!pausing.loop.claim->is_paused) {
-        return give_way() || refuse_for_now();
+        return !pausing_keeps_from_lock() && (give_way() || refuse_for_now());
     }
     if (p->record.phase == PAUSE_OPEN && !stay_open()) {
         return false;
@@ -403,6 +459,7 @@ bool pausing_collect(void)
     if (run_step(collect_databases) != DUST_OK) {
         return refuse_for_now();
     }
+    let_jobs_in();
     sync_set_mode(SYNC_COLLECTING);
     return true;
 }
@@ -492,6 +549,7 @@ void pausing_end(void)
     struct paused_directory *p = &pausing.directory;
 
     state_watch_stop();
+    left_databases_stop();
 
     /* The flush lets the operator's changes outlast a reboot. */
     if (pausing.has_record && p->record.phase == PAUSE_OPEN && run_step(paused_flush) != DUST_OK) {

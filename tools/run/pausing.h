@@ -31,7 +31,11 @@ void pausing_claim_backup(const char *first, const char *lock);
 /* Before the files are first followed. Returns an exit code. */
 int pausing_begin(struct pausing_settings settings);
 
-/* While this member waits for the lock: takes the directory back if another member has ended the pause. */
+/* Has the directory other data than the cluster, without a pause for it? Then this member leaves the lock to the others. */
+bool pausing_keeps_from_lock(void);
+
+/* While this member waits for the lock: serves `dust resume` for such a directory, and takes one back whose pause another member has
+ * ended. */
 void pausing_follow_lock(void);
 
 /* After a failure to take the lock: a member that the others refuse as an older copy waits for `dust resume`. */

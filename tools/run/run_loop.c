@@ -89,6 +89,11 @@ static bool is_paused(const struct loop *l)
     return l->claim.token != 0 && l->claim.is_paused && l->claim.waits;
 }
 
+static bool has_data(const struct loop *l)
+{
+    return sync_may_take_lock() && (l->claim.name == NULL || !pausing_keeps_from_lock());
+}
+
 /* Tells the member the program's state, and gets its advice in return. An unchanged state is sent only now and then. */
 static void report(struct loop *l, enum program_state state)
 {
@@ -105,7 +110,7 @@ static void report(struct loop *l, enum program_state state)
 
     /* This tells the other members whether they may pass the lock to this one. */
     l->report.is_candidate =
-        l->claim.waits && sync_may_take_lock() && supervision_is_candidate(&l->supervision, l->report.restart_age_s);
+        l->claim.waits && has_data(l) && supervision_is_candidate(&l->supervision, l->report.restart_age_s);
     rv = member_api->report_program(l->claim.file.f, &l->report, &l->advice);
     l->reported_ms = clock_ms();
     l->has_left = l->has_left || (rv == DUST_CLOSED && keeps_serving(l) && !is_member(l->first));
@@ -177,10 +182,6 @@ static bool tick_while_waiting(void *ctx)
     if (l->claim.name != NULL) {
         uint64_t holder = holder_of(&l->claim);
 
-        if (holder != l->claim.seen.member) {
-            lending_dismiss_returned();
-        }
-
         /* A waiting `dust exec` gives up when it hears that another member holds the lock. */
         lending_tell((struct loan_news){.holder = holder != l->claim.seen.member && l->claim.token == 0 ? holder : 0});
     }
@@ -199,7 +200,7 @@ static unsigned reluctance_ms(const struct loop *l)
 /* Tries once to take the lock, as far as the member and its files are fit for it. Returns as claim_try. */
 static int try_lock(struct loop *l, struct err *e)
 {
-    bool has_files = sync_may_take_lock();
+    bool has_files = has_data(l);
 
     /* Report first, so that the member knows of the program before it has the lock (see run_loop.h). */
     (void)tick_while_waiting(l);
@@ -645,7 +646,6 @@ static void watch(struct loop *l, struct run *run)
 
     /* The commands of `dust exec` may run for as long as the program does, and stop together with it. */
     lending_tell((struct loan_news){.token = is_stopping ? 0 : l->claim.token, .is_recalled = is_stopping});
-    lending_dismiss_returned();
     if (l->report.state == PROGRAM_RUNNING && clock_ms() - run->began_ms >= DESCRIBE_AFTER_MS) {
         describe_data(l);
     }
@@ -895,13 +895,12 @@ static bool await_resume(struct loop *l)
             l->may_start_ms = clock_ms();
             return true;
         }
-        if (is_paused(l) && pausing_hands_out() && !lending_has_requests() && !lending_has_borrowers()) {
+        if (is_paused(l) && pausing_hands_out() && !lending_has_borrowers()) {
             hand_directory_out(l);
             return false;
         }
         l->settings.tick(l->settings.ctx);
         report(l, PROGRAM_PAUSED);
-        lending_dismiss_returned();
         lending_tell((struct loan_news){.token = l->claim.token, .is_paused = true});
         poll(NULL, 0, CLAIM_LOOK_MS);
     }

@@ -12,6 +12,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/processes.h"
 #include "tools/dust/stop.h"
+#include "tools/pause/left_databases.h"
 #include "tools/run/reload_watch.h"
 #include "tools/view/server.h"
 #include "vfs/util/clock.h"
@@ -270,6 +271,7 @@ static void at_the_very_end(int code, void *unused)
 {
     (void)code;
     (void)unused;
+    left_databases_finish();
     if (state.fatal_signal != 0) {
         die_of(state.fatal_signal);
     }

@@ -24,6 +24,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/subcommands.h"
+#include "tools/pause/hand_out.h"
 #include "tools/pause/lost_state.h"
 #include "tools/pause/resume_request.h"
 #include "tools/run/lending.h"
@@ -38,16 +39,24 @@
 #define SETTINGS_MS 1000U
 #define SERVICE_START_MS 5000U /* `systemctl start` returns before `dust run` is at work */
 
-static int set_paused(struct program_lock *p, const struct request *r, bool is_paused)
+enum lock_change { PAUSE_HERE, PAUSE_AT_HOLDER, END_PAUSE };
+
+static int change_lock(struct program_lock *p, const struct request *r, enum lock_change change)
 {
     uint64_t until_ms = clock_ms() + timeout_ms_of(r);
     struct err e;
     int rv;
 
-    while ((rv = claim_set_paused(&p->claim, is_paused, &e)) != DUST_OK && rv != DUST_TOOBIG && clock_ms() < until_ms) {
-        poll(NULL, 0, LOOK_MS);
+    for (;; poll(NULL, 0, LOOK_MS)) {
+        rv = change == PAUSE_HERE ? claim_pause_here(&p->claim, &e)
+                                  : claim_set_paused(&p->claim, change != END_PAUSE, &e);
+        if (rv == DUST_OK || rv == DUST_EXISTS) {
+            return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+        }
+        if (rv == DUST_TOOBIG || clock_ms() >= until_ms) {
+            return complain(EXIT_BUSY, "cannot change the lock %s: %s", p->claim.name, e.text);
+        }
     }
-    return rv == DUST_OK ? EXIT_OK : complain(EXIT_BUSY, "cannot change the lock %s: %s", p->claim.name, e.text);
 }
 
 static bool has_state(const struct machine *m, const char *state)
@@ -118,6 +127,38 @@ static void warn_of_replaced_databases(const struct program_lock *p, const char 
     pause_record_clear(&record);
 }
 
+/* Can this machine have the pause? One whose program has just failed can. Otherwise it has to be ready for the lock. */
+static bool is_fit(struct program_lock *p, const struct machine *self)
+{
+    return has_state(self, "ready") || self->n_failures != 0 || program_lock_row(p).member == p->self ||
+           is_handed_out(p);
+}
+
+/* Pauses the lock on this machine, or at its holder if no `dust run` for the program is here. Returns an exit code. */
+static int pause_lock(struct program_lock *p, const struct request *r)
+{
+    uint64_t until_ms = clock_ms() + timeout_ms_of(r);
+    struct machine self = program_lock_machine(p, p->self);
+    struct err e;
+
+    if (!lending_has_lender(sqlite3_db_filename(p->db, "main")) &&
+        (has_state(&self, "") || has_state(&self, "stopped"))) {
+        return change_lock(p, r, PAUSE_AT_HOLDER);
+    }
+    if (hand_out_check_mounts(p->db, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    for (; !is_fit(p, &self); self = program_lock_machine(p, p->self)) {
+        if (clock_ms() >= until_ms) {
+            return complain(EXIT_BUSY,
+                "this machine is not ready to run the application, so nothing was paused. See `dust doctor`, or "
+                "run `dust pause` on another");
+        }
+        poll(NULL, 0, LOOK_MS);
+    }
+    return change_lock(p, r, PAUSE_HERE);
+}
+
 /* Marks the lock as paused, and waits until its holder has stopped the program. Returns an exit code. */
 static int pause_program(struct program_lock *p, const struct request *r)
 {
@@ -125,7 +166,7 @@ static int pause_program(struct program_lock *p, const struct request *r)
     struct machine m;
 
     if (rv == EXIT_OK) {
-        rv = set_paused(p, r, true);
+        rv = pause_lock(p, r);
     }
     if (rv != EXIT_OK) {
         return rv;
@@ -148,6 +189,12 @@ static int pause_program(struct program_lock *p, const struct request *r)
         print_line(
             "Its databases here are plain SQLite files now. `dust resume` replicates what the directory then holds.");
         warn_of_replaced_databases(p, r->args[0]);
+        if (one_int(p->db, "SELECT count(*) > 1 FROM temp.dust_members", 0) &&
+            !one_int(p->db, OTHERS_HAVE_MAJORITY, 1)) {
+            log_warning(
+                "the other voters that are up have no majority without this one. Do not delete or replace dust's "
+                "hidden files, whose names begin with .member or .dust");
+        }
     } else {
         print_line(
             "Changes to its files are kept, but its databases are still in dust's hands. Write or replace them only "
@@ -247,7 +294,7 @@ static int check_may_resume(const struct program_lock *p, const struct request *
     return EXIT_OK;
 }
 
-/* Waits until the application is up. It may start on any member, if it fails where it was paused. */
+/* Waits until the application is up. That is no success on another member, if the paused one was to run it. */
 static int await_start(struct program_lock *p, const struct request *r, const struct machine *paused)
 {
     const char *lack = "no member has taken the lock";
@@ -259,7 +306,12 @@ static int await_start(struct program_lock *p, const struct request *r, const st
         /* The token tells the record of this run from that of an earlier one. */
         if (m.is_up && m.token == row.token && (lack = machine_lacks(&m, "")) == NULL) {
             print_line("The application runs on %s.", machine_name(&m));
-            return EXIT_OK;
+            if (m.id == paused->id || !paused->is_up || !has_state(paused, "paused")) {
+                return EXIT_OK;
+            }
+            m = program_lock_machine(p, paused->id);
+            return complain(EXIT_FAILED, "it has not stayed on %s, where it was paused%s%s. See `dust doctor` there",
+                machine_name(paused), m.problem[0] != '\0' ? ", because " : "", m.problem);
         }
 
         /* A new failure on the paused machine ends the wait, because the operator's change may be its cause. */
@@ -294,7 +346,7 @@ static int resume_program(struct program_lock *p, const struct request *r)
     m = await_pause(p, r, program_lock_row(p).member);
     rv = check_may_resume(p, r, &m);
     if (rv == EXIT_OK) {
-        rv = set_paused(p, r, false);
+        rv = change_lock(p, r, END_PAUSE);
     }
     return rv == EXIT_OK ? await_start(p, r, &m) : rv;
 }
@@ -367,6 +419,10 @@ static int ask_dust_run(const struct request *r, enum resume_choice choice, bool
     struct err refusal;
     int listener;
 
+    if (access(directory, F_OK) != 0 && errno == ENOENT) {
+        return complain(
+            EXIT_NO_MEMBER, "%s does not exist. Check the path, or put the directory back first", directory);
+    }
     listener = never_hands_out(directory) || runs_as_usual(first) ? -1 : resume_listen(directory);
     if (listener < 0) {
         return EXIT_OK;
@@ -380,8 +436,8 @@ static int ask_dust_run(const struct request *r, enum resume_choice choice, bool
     if (outcome == RESUME_UNDER_WAY) {
         return complain(EXIT_BUSY,
             "the member has not come back yet, and the log of `dust run` says why. Run this again to wait longer. "
-            "Check that its --join lists the other members. If they have lost their data, start them with empty "
-            "directories, and restart this service");
+            "Check that its --join lists the other members. If they have no majority without this one, start those "
+            "that are down, or run `dust recover --in-place` on one that has its data");
     }
     return EXIT_OK;
 }
@@ -415,6 +471,8 @@ int run_resume(struct request *r)
     if (rv == EXIT_OK && has_resumed && program_lock_row(&p).state != LOCK_PAUSED) {
         struct machine self = program_lock_machine(&p, p.self);
 
+        /* With the cluster's data, the program need not have moved here. */
+        snprintf(self.state, sizeof self.state, "%s", choice != USE_CLUSTER ? "paused" : "");
         rv = await_start(&p, r, &self);
     } else if (rv == EXIT_OK) {
         rv = resume_program(&p, r);

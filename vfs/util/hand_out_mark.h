@@ -12,6 +12,8 @@
 
 #define PAUSE_FILE_PREFIX SYNC_FILE_PREFIX "paused."
 #define HAND_OUT_MARK PAUSE_FILE_PREFIX "out"
+#define PARKED_MARK                                                                                                    \
+    PAUSE_FILE_PREFIX "parked" /* every database has left its path, so what is there is the operator's */
 
 #define HANDED_OUT_TEXT "the application is paused on this machine, so this is a plain file until `dust resume`"
 
