@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import PYTHON, scaled
+from cluster import PYTHON, scaled, wait_until
 from machines import Machine
 from test_opens import RESTIC, build, repository  # noqa: F401
 
@@ -32,6 +32,7 @@ READERS = {
     "rsync": "rsync data/app.db copy",
     "cat": "cat data/app.db > copy",
     "inherited": "exec 3< data/app.db; cat /dev/fd/3 > copy",
+    "in turns": "exec 3< data/app.db; (head -c 100 <&3; cat <&3) > copy",
     "restic": f"{RESTIC} backup data/app.db; {RESTIC} dump latest data/app.db > copy",
     **{how: f'"$0" {how} data/app.db | cat > copy' for how in ("splice", "sendfile", "mmap", "sandbox", "header")},
     **{"static " + how: f'"$1" {how} data/app.db | cat > copy' for how in ("splice", "mmap", "header")},
@@ -114,3 +115,14 @@ def test_another_program_may_have_the_commands_name(box):
         subprocess.run(["cp", "/bin/cat", m.file("dust")], check=True)
         m.output_of(*job, "sh", "-c", "./dust data/app.db > copy")
         assert_one_version(Path(m.file("copy")))
+
+
+def test_without_room_for_a_copy_a_reader_gets_the_members_own_file(box, small_disk):
+    disk = small_disk("m", 600, 1)
+    with busy(box, "data", 60_000_000) as (m, job):
+        wait_until("it is in the file", lambda: os.stat(m.file("data/app.db")).st_blocks * 512 > 60_000_000)
+        room = os.statvfs(disk)
+        m.output_of("fallocate", "-l", str(room.f_bavail * room.f_frsize - 50_000_000), "more")
+        for _ in range(3):
+            m.output_of(*job, "cp", "data/app.db", box.path("copy"))
+            assert_one_version(box.path("copy"))

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/syscall.h>
@@ -14,11 +15,13 @@
 #include "tools/preload/program.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/head_facts.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/open_sign.h"
 #include "vfs/util/untrapped.h"
 
 #define ENTRIES 64
 #define SMALL_BYTES (16 << 20) /* a system call that this library does not see can read only a finished snapshot */
+#define NEW_MS 1000U           /* zstd asks for the size by the path, while another thread has begun to read */
 #define TAG SIGURG             /* for F_SETSIG, which has no effect without a lease */
 
 enum state { FREE, CLAIMED, SNAPSHOT, REAL, INHERITED, WRITING };
@@ -30,6 +33,7 @@ static struct entry {
     ino_t inode;
     struct stat shown;
     bool may_write, has_tag, is_unused;
+    uint64_t opened_ms;
     int source;  /* a readable descriptor of a helper's unfinished snapshot, or -1 */
     int lock_fd; /* the real file, for flock(); -1 until then */
     char path[PATH_SIZE];
@@ -164,10 +168,12 @@ static int replace(int fd, int other)
 static int pin_real_file(struct entry *e)
 {
     struct head_facts facts;
-    bool is_behind = head_facts_read(AT_FDCWD, e->path, &facts) && !facts.is_in_file;
-    int error = is_behind ? helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0).error : 0;
-    int other = error == 0 ? open(e->path, O_RDONLY | O_CLOEXEC) : -1;
+    int error = snapshot_pin_file(e->fd, F_UNLCK), other; /* the view may have pinned it already */
 
+    if (error == 0 && head_facts_read(AT_FDCWD, e->path, &facts) && !facts.is_in_file) {
+        error = helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0).error;
+    }
+    other = error == 0 ? open(e->path, O_RDONLY | O_CLOEXEC) : -1;
     open_sign_give(e->path);
     if (error == 0) {
         error = other >= 0 ? replace(e->fd, other) : errno;
@@ -248,6 +254,7 @@ int opened_for_reading(int fd, const char *path, int flags)
     snprintf(e->path, sizeof e->path, "%s", path);
     e->may_write = (flags & O_ACCMODE) == O_RDWR;
     e->is_unused = true;
+    e->opened_ms = clock_ms();
     note_status(e);
     if (is_snapshot(fd, &st)) {
         publish(e, SNAPSHOT);
@@ -327,6 +334,26 @@ static int finish(struct entry *e)
         return finish_from(e->fd, dup(e->source));
     }
     return syscall(SYS_readv, e->fd, NULL, 0) == 0 ? 0 : errno; /* the view does it for this call */
+}
+
+/* Finishing puts another open file in a descriptor's place. If a child did that, it would no longer share its parent's offset. */
+static void finish_before_fork(void)
+{
+    int saved = errno;
+
+    if (opened_bits != 0 && program_enter(NULL)) {
+        for (struct entry *e = entries; e < entries + ENTRIES; e++) {
+            if (e->state == SNAPSHOT && is_valid(e)) {
+                (void)finish(e);
+            }
+        }
+        program_leave(0, saved);
+    }
+}
+
+__attribute__((constructor)) static void watch_forks(void)
+{
+    pthread_atfork(finish_before_fork, NULL, NULL);
 }
 
 int opened_before_read(int fd)
@@ -436,7 +463,9 @@ void opened_describe(int fd, struct stat *st)
 void opened_describe_path(struct stat *st)
 {
     for (struct entry *e = entries; opened_bits != 0 && !program.has_sqlite && e < entries + ENTRIES; e++) {
-        if (e->state > CLAIMED && e->is_unused && e->shown.st_ino == st->st_ino && e->shown.st_dev == st->st_dev) {
+        bool is_new = e->is_unused || clock_ms() - e->opened_ms < NEW_MS;
+
+        if (e->state > CLAIMED && is_new && e->shown.st_ino == st->st_ino && e->shown.st_dev == st->st_dev) {
             opened_describe(e->fd, st);
         }
     }

@@ -141,6 +141,17 @@ static void test_it_refuses_what_sqlite_refuses(void **state)
     assert_true(n_refused > 300);
 }
 
+static void test_it_refuses_a_table_without_a_definition(void **state)
+{
+    size_t size;
+    uint8_t *file = make(settings[1], CONTENT, &size);
+
+    (void)state;
+    memset(memmem(file, size, "CREATE TABLE t", strlen("CREATE TABLE t")), 0, 9);
+    assert_false(is_sound(file, size));
+    sqlite3_free(file);
+}
+
 /* Each state on the way has other free blocks, fragments and depths. */
 static void test_it_passes_whatever_sqlite_writes(void **state)
 {
@@ -175,6 +186,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_it_refuses_what_sqlite_refuses),
+        cmocka_unit_test(test_it_refuses_a_table_without_a_definition),
         cmocka_unit_test(test_it_passes_whatever_sqlite_writes),
     };
 

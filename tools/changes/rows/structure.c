@@ -275,7 +275,9 @@ static int check_kind(struct check *c, const struct btree_cell *row, bool has_ro
     }
     text[n] = '\0';
     if (strncmp(text, "index", strlen("index")) == 0) {
-        fits = !has_rowids;
+        fits = !has_rowids && (strcasestr(text, "CREATE ") != NULL || strstr(text, "sqlite_autoindex_") != NULL);
+    } else if (strcasestr(text, "CREATE TABLE") == NULL) { /* SQLite stores every definition with this beginning */
+        fits = false;
     } else if (has_rowids) {
         fits = n < strlen(ending) || strcasecmp(text + n - strlen(ending), ending) != 0;
     } else {
