@@ -171,7 +171,7 @@ def test_the_journal_mode_passes_through_a_pause(one):
 
 
 @AS_ROOT
-def test_a_mounted_database_is_refused_before_the_pause(box, mount):  # noqa: F811
+def test_a_mounted_database_is_refused_before_anything_changes(box, mount):  # noqa: F811
     with PauseSite(box, 1) as site:
         m = site[0]
         m.shell(create("host.db", "old") + "touch data/app.db")
@@ -179,7 +179,8 @@ def test_a_mounted_database_is_refused_before_the_pause(box, mount):  # noqa: F8
         m.start()
         assert site.next_start() == {"app.db": ["old"]}
         assert "Mount its directory" in m.dust("pause", code=1)
-        assert m.rows("SELECT state FROM dust_locks") == [["held"]]
+        m.dust("resume")
+        assert site.next_start() == {"app.db": ["old"]}
 
 
 def test_a_pause_that_ends_without_its_machine_sets_the_changes_aside(three):

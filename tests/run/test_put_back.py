@@ -101,3 +101,25 @@ def test_the_pause_is_where_it_is_typed(box):
         (m.folder / "broken").touch()
         assert "runs on" not in m.dust("resume", code=1).partition("dust:")[2]
         wait_until("another runs it", lambda: any(each.new_reports() for each in site.besides(m)))
+
+
+def test_a_pause_after_a_restart_needs_no_word_from_a_machine_that_is_down(box):
+    with PauseSite(box, 3) as site:
+        holder = site.form()
+        lost, other = site.besides(holder)
+        for m in lost, other, holder:
+            m.kill()
+        holder.start()
+        other.start()
+        site.next_start()
+        assert "paused on" in holder.dust("pause")
+
+
+def test_a_copy_that_was_put_too_deep_is_set_aside_with_its_state(box):
+    with PauseSite(box, 1) as site:
+        m = site.form()
+        m.dust("pause")
+        m.shell("cp -a data copy; cp -a copy data/nested")
+        assert "copy of a whole data directory" in m.dust("resume", code=1)
+        m.dust("resume", "--use", "cluster")
+        assert site.next_start() == OLD and not list(m.data.glob("nested/.member*"))

@@ -21,8 +21,8 @@ const struct command command_table[COMMANDS] = {
     {COMMAND_PAUSE, "pause", "DIR", 1, 1, NULL,
         "stop the application without a failover",
         "The pause lasts until `dust resume`, also across restarts. Meanwhile the\n"
-        "databases on the machine that ran the application are plain SQLite files. You\n"
-        "can copy, change or replace its directory with any tool."},
+        "databases on this machine are plain SQLite files. You can copy, change or\n"
+        "replace its directory with any tool."},
     {COMMAND_RESUME, "resume", "DIR", 1, 1, NULL,
         "start the application again after `dust pause`",
         "What the paused machine's directory holds becomes the cluster's data, and the\n"

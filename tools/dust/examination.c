@@ -28,6 +28,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/file_replication/excluded_path.h"
+#include "tools/pause/lost_state.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -204,7 +205,9 @@ static int examine(const struct request *r, const char *path, bool prints_checks
 /* Adds a finding for a directory that waits for `dust resume`, outside a pause. Returns whether its member waits too. */
 static bool examine_pause(const char *first, struct findings *found)
 {
-    bool is_lost = ready_host_pid(first) == 0 && pause_state_is_suspect(first);
+    bool is_hidden = strcmp(patterns_file_name(first), DIRECTORY_MEMBER) == 0;
+    bool is_lost =
+        ready_host_pid(first) == 0 && (pause_state_is_suspect(first) || (is_hidden && lost_state_is_refused(first)));
     struct pause_record record;
     char dir[PATH_SIZE];
 

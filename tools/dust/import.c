@@ -106,7 +106,7 @@ static enum tree_step visit_directory(struct import *im, const char *path)
 
     if (len > strlen(DATA_SUFFIX) && strcmp(path + len - strlen(DATA_SUFFIX), DATA_SUFFIX) == 0 &&
         !is_data_directory(path) && !is_directory_of_copies(path) &&
-        tree_walk(path, UINT_MAX, stop_at_database, NULL)) {
+        tree_walk(path, UINT_MAX, stop_at_database, NULL) && !is_data_directory(path)) { /* a join may be creating it */
         say(im,
             "warning: databases below %s are not replicated, because names that end in -dust are for state directories",
             path);

@@ -189,7 +189,8 @@ static int stage_changed(struct paused_directory *p, const struct paused_databas
     return rv;
 }
 
-/* Refuses a change that would overwrite what another machine has committed during the pause. */
+/* Refuses a change that would overwrite what another machine has committed during the pause. An inherited directory replaces
+ * whatever the cluster has, whose program may still be running. */
 static int check_conflict(struct paused_directory *p, const struct paused_database *d)
 {
     uint64_t index = d->index;
@@ -198,7 +199,7 @@ static int check_conflict(struct paused_directory *p, const struct paused_databa
     if (rv != DUST_OK && rv != DUST_NOTFOUND) {
         return rv;
     }
-    if (index == d->index || p->request.choice == USE_DIRECTORY) {
+    if (index == d->index || p->record.is_inherited || p->request.choice == USE_DIRECTORY) {
         return DUST_OK;
     }
     return err_set(&p->e, DUST_REFUSED,

@@ -9,6 +9,7 @@
 #include "ext/util/folder.h"
 #include "raft/identity/member.h"
 #include "raft/util/smallfile.h"
+#include "tools/common/former_content.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/file_replication/manifest.h"
@@ -76,7 +77,7 @@ int hand_out_begin_record(struct paused_directory *p, bool is_handed_out)
 
 /* ---- the copies ---- */
 
-int hand_out_check_mounts(sqlite3 *member, struct err *e)
+static int check_mounts(sqlite3 *member, struct err *e)
 {
     sqlite3_stmt *row = NULL;
     int rv = DUST_OK;
@@ -219,7 +220,7 @@ int hand_out(struct paused_directory *p)
 
     paused_clear_stage(p);
     if (rv == DUST_OK) {
-        rv = hand_out_check_mounts(p->member, &p->e);
+        rv = check_mounts(p->member, &p->e);
     }
     if (rv == DUST_OK) {
         rv = check_room(p);
@@ -295,6 +296,23 @@ static void move_back_if_free(struct paused_directory *p, const struct paused_da
     }
 }
 
+/* A copy of this member's state that was put one level too deep would pass for a second member. */
+static bool remove_copied_state(void *directory, const char *path, bool is_state_directory)
+{
+    const struct paused_directory *p = directory;
+    char aside[PATH_MAX], first[PAUSE_PATH_SIZE];
+    struct member own, other;
+
+    if (is_state_directory && member_load(path, &other, NULL) == DUST_OK &&
+        member_load(DATA_DIR(p->first), &own, NULL) == DUST_OK && vid_equal(&own.cluster, &other.cluster) &&
+        own.id == other.id && former_content_path(p->first, "copied-state-of-dust", aside) &&
+        rename(path, aside) == 0) {
+        snprintf(first, sizeof first, "%.*s", (int)(strlen(path) - strlen(DATA_SUFFIX)), path);
+        unlink(first);
+    }
+    return true;
+}
+
 int hand_out_discard(struct paused_directory *p)
 {
     int rv;
@@ -302,6 +320,7 @@ int hand_out_discard(struct paused_directory *p)
     /* The deletions below must not be taken for the operator's after a kill. */
     rv = paused_save(p, PAUSE_DISCARDING);
     if (rv == DUST_OK && hand_out_is_marked(p->first) && paused_set_mark(p, true) == DUST_OK) {
+        paused_visit(p->path, remove_copied_state, p);
         paused_strip_labels(p->path, &p->request);
     }
     for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {

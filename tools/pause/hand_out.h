@@ -10,9 +10,6 @@
 /* Begins a record with the application's databases. Unless they are to be handed out, it is an inherited one. */
 int hand_out_begin_record(struct paused_directory *p, bool is_handed_out);
 
-/* Refuses a database that is a mount point. */
-int hand_out_check_mounts(sqlite3 *member, struct err *e);
-
 /* Replaces each database with a plain copy, and leaves the record open. After a failure there is no record, or one that
  * is to be discarded. */
 int hand_out(struct paused_directory *p);

@@ -84,12 +84,26 @@ static bool is_handed_out(const struct program_lock *p)
 
 /* ---- pausing ---- */
 
+/* The version of a member that is down is forgotten at a restart. But the store of files got this format only once all had 0.6.0. */
+static bool has_store_of_packs(const struct program_lock *p)
+{
+    const char *first = sqlite3_db_filename(p->db, "main");
+    const char *path = formatted("%.*s" FILE_STORE_PREFIX "%s" FILE_STORE_SUFFIX,
+        (int)(patterns_file_name(first) - first), first, p->claim.name);
+    sqlite3 *store = NULL;
+    bool has = is_member(path) && open_in_member(first, path, &store) == SQLITE_OK &&
+               one_int(store, "SELECT format >= 2 FROM state", 0);
+
+    sqlite3_close(store);
+    return has;
+}
+
 /* Refuses a pause if no program uses the lock, or a member is too old to obey it. Returns an exit code. */
 static int check_may_pause(const struct program_lock *p)
 {
     static const char older[] = "SELECT group_concat(address, ', ') FROM temp.dust_members "
-                                "WHERE version GLOB '0.[1-5].*' OR version IS NULL";
-    const char *addresses = formatted("%z", one_text(p->db, older, NULL));
+                                "WHERE ifnull(version, ?) GLOB '0.[1-5].*'";
+    const char *addresses = formatted("%z", one_text(p->db, older, has_store_of_packs(p) ? "0.6.0" : "0.1.0"));
     char *known = one_text(p->db,
         "SELECT name FROM temp.dust_starts WHERE kind = 'lock' AND name = ?1 "
         "UNION SELECT name FROM temp.dust_locks WHERE state = 'paused' AND name = ?1",
@@ -139,14 +153,10 @@ static int pause_lock(struct program_lock *p, const struct request *r)
 {
     uint64_t until_ms = clock_ms() + timeout_ms_of(r);
     struct machine self = program_lock_machine(p, p->self);
-    struct err e;
 
     if (!lending_has_lender(sqlite3_db_filename(p->db, "main")) &&
         (has_state(&self, "") || has_state(&self, "stopped"))) {
         return change_lock(p, r, PAUSE_AT_HOLDER);
-    }
-    if (hand_out_check_mounts(p->db, &e) != DUST_OK) {
-        return complain(EXIT_FAILED, "%s", e.text);
     }
     for (; !is_fit(p, &self); self = program_lock_machine(p, p->self)) {
         if (clock_ms() >= until_ms) {
