@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/text_match.h"
+
 #define ROWS_MAX_BYTES 32768u
 #define ROWS_FIRST_BYTES 256u
 #define VALUE_HEAD_BYTES 5u
@@ -296,11 +298,6 @@ static bool bind_as_recorded(const sqlite3_api_routines *api, sqlite3_stmt *stmt
 }
 
 /* ---- what the query does ---- */
-
-static bool begins_with(const char *text, const char *start)
-{
-    return strncmp(text, start, strlen(start)) == 0;
-}
 
 /* May a plain query have the instruction on which this EXPLAIN listing stands? */
 static bool is_plain_instruction(const sqlite3_api_routines *api, sqlite3_stmt *listing)

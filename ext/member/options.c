@@ -5,6 +5,7 @@
 
 #include "ext/member/environment.h"
 #include "ext/member/option_table.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
 
 /* Reads the variables that apply to every member. Returns the first error, and still reads the valid ones. */
@@ -84,12 +85,7 @@ static bool is_sqlite_parameter(const char *name)
 {
     static const char *const own[] = {"vfs", "mode", "cache", "immutable", "nolock", "psow", "modeof", "8_3_names"};
 
-    for (size_t i = 0; i < sizeof own / sizeof own[0]; i++) {
-        if (strcmp(name, own[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return IS_AMONG(name, own);
 }
 
 /* Parses each URI parameter that is not SQLite's own, and remembers the first error. */

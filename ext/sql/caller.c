@@ -18,6 +18,7 @@
 #include <strings.h>
 
 #include "ext/util/target.h"
+#include "vfs/util/text_match.h"
 
 /* It takes any number of arguments. The sign makes it a syntax error where the name was a table's. */
 #define STAND_IN " +char"
@@ -31,12 +32,7 @@ static bool only_informs(const char *name)
     static const char *const names[] = {
         "dust_version", "dust_id", "dust_role", "dust_leader", "dust_head", "dust_index", "dust_status", "dust_wait"};
 
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (strcmp(name, names[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return IS_AMONG(name, names);
 }
 
 static bool is_name(struct token t, const char *name)

@@ -6,12 +6,9 @@
 #include <sys/statfs.h>
 #include <unistd.h>
 
-#define OVERLAYFS_TYPE 0x794c7630
+#include "vfs/util/text_match.h"
 
-static bool begins_with(const char *path, const char *prefix)
-{
-    return strncmp(path, prefix, strlen(prefix)) == 0;
-}
+#define OVERLAYFS_TYPE 0x794c7630
 
 /* Of an absolute path. */
 static void cut_last_name(char *path)

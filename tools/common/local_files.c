@@ -17,6 +17,7 @@
 #include "vfs/util/patterns.h"
 #include "vfs/util/run_variables.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/text_match.h"
 
 #define FILE_NAME DATA_SUFFIX "/" DATA_LOCAL_FILES
 #define DEPTH_MIN 3U /* of a directory that is not below the database's */
@@ -28,13 +29,6 @@
 static _Atomic uint64_t noted[CACHE_SIZE]; /* hashes of the directories that this process has dealt with */
 
 /* ---- what does not count ---- */
-
-static bool ends_with(const char *text, const char *suffix)
-{
-    size_t n = strlen(text), m = strlen(suffix);
-
-    return n >= m && strcmp(text + n - m, suffix) == 0;
-}
 
 static bool is_below(const char *path, const char *directory, size_t length)
 {

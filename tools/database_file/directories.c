@@ -26,6 +26,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 
 #define ANY_DEPTH 512
@@ -58,11 +59,6 @@ static enum tree_step move_set_aside(void *ctx, const char *path, enum tree_kind
     return TREE_NEXT;
 }
 
-static bool holds(const char *dir, const char *path)
-{
-    return strncmp(path, dir, strlen(dir)) == 0 && path[strlen(dir)] == '/';
-}
-
 /* Carries out an rmdir of a directory that has only hidden files, by moving those out of the way for the kernel. */
 int files_rmdir(const struct file_rules *rules, const char *dir)
 {
@@ -80,7 +76,7 @@ int files_rmdir(const struct file_rules *rules, const char *dir)
     } else if (!member_responsible_for(dir, first)) {
         return FILES_PASS;
     }
-    if (!holds(dir, first)) {
+    if (!path_is_below(first, dir)) {
         tree_walk(dir, 1, move_set_aside, &(struct dropped_copies_move){rules->patterns, first});
         return FILES_PASS;
     }
@@ -398,7 +394,7 @@ static enum tree_step import_file(void *ctx, const char *path, enum tree_kind ki
 /* Checks that the directory can be moved, and removes an empty one at the target. Returns 0 or an errno value. */
 static int make_room(const struct move *m)
 {
-    if (holds(m->from, m->to)) {
+    if (path_is_below(m->to, m->from)) {
         return EINVAL;
     }
     if (!names_share_device(m->from, m->to) || (m->n_staying != 0 && m->n_leaving != 0)) {
@@ -407,7 +403,7 @@ static int make_room(const struct move *m)
     if (access(m->to, F_OK) != 0) {
         return 0;
     }
-    if (m->rules->member != NULL && holds(m->to, m->rules->member)) {
+    if (m->rules->member != NULL && path_is_below(m->rules->member, m->to)) {
         return EXDEV;
     }
     return files_rmdir(m->rules, m->to) != FILES_PASS || rmdir(m->to) == 0 ? 0 : errno;
@@ -440,7 +436,7 @@ static enum tree_step move_entry(void *ctx, const char *path, enum tree_kind kin
 static int move_entries(struct move *m)
 {
     struct stat st;
-    int error = holds(m->from, m->to) ? EINVAL : cluster_confirm(m->rules, m->rules->member);
+    int error = path_is_below(m->to, m->from) ? EINVAL : cluster_confirm(m->rules, m->rules->member);
 
     if (error != 0 || !names_share_device(m->from, m->to)) {
         return error != 0 ? error : EXDEV;
@@ -511,7 +507,7 @@ static void finish_rename(const void *rules, const char *from, const char *to)
     struct move m = {.rules = rules, .from = from, .to = to, .is_resumed = true};
 
     /* This member's databases have the names that the log gives them, before any program starts. */
-    if (holds(from, to) || has_database(from) || !has_database(to)) {
+    if (path_is_below(to, from) || has_database(from) || !has_database(to)) {
         return;
     }
     log_notice("finishing the program's interrupted rename of %s to %s", from, to);

@@ -10,6 +10,7 @@
 
 #include "tools/dust/command_table.h"
 #include "tools/dust/flag_table.h"
+#include "vfs/util/text_match.h"
 
 #define SHELLS "bash zsh fish"
 
@@ -17,12 +18,7 @@ static bool takes_path(const struct flag *flag)
 {
     static const char *const arguments[] = {"FILE", "DIR", "PATH", "PATTERN"};
 
-    for (size_t i = 0; flag->argument != NULL && i < sizeof arguments / sizeof arguments[0]; i++) {
-        if (strcmp(flag->argument, arguments[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return flag->argument != NULL && IS_AMONG(flag->argument, arguments);
 }
 
 static bool has_choices(const struct flag *flag)

@@ -8,6 +8,7 @@
 #include "tools/dust/completion.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/text_match.h"
 
 #define NAME_COLUMNS 22
 #define LINE_COLUMNS 80
@@ -52,12 +53,7 @@ static const char *const main_flags[] = {"--data", "--bind", "--join", "--bootst
 
 static bool is_main_flag(const struct command *c, const struct flag *flag)
 {
-    for (size_t i = 0; c->id == COMMAND_RUN && i < MAIN_FLAGS; i++) {
-        if (strcmp(flag->name, main_flags[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return c->id == COMMAND_RUN && is_among_texts(flag->name, main_flags, MAIN_FLAGS);
 }
 
 static void print_group(const struct command *c, enum flag_group group, FILE *out)

@@ -6,18 +6,14 @@
 #include <unistd.h>
 
 #include "tools/common/utf8.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
 
 #define LOCAL_ARCHIVE "file://"
 
-static bool begins_with(const char *text, const char *prefix)
-{
-    return strncasecmp(text, prefix, strlen(prefix)) == 0;
-}
-
 static bool names_existing_file(const char *text)
 {
-    return access(begins_with(text, LOCAL_ARCHIVE) ? text + strlen(LOCAL_ARCHIVE) : text, F_OK) == 0;
+    return access(begins_with_any_case(text, LOCAL_ARCHIVE) ? text + strlen(LOCAL_ARCHIVE) : text, F_OK) == 0;
 }
 
 /* A shell takes a quoted command for one word. That can be meant for a path or a variable, but not for "curl -f URL". */
@@ -60,14 +56,14 @@ bool pasted_has_two_urls(const char *text)
 {
     bool has_inner_url = false;
 
-    if (begins_with(text, LOCAL_ARCHIVE) || begins_with(text, "s3://")) {
+    if (begins_with_any_case(text, LOCAL_ARCHIVE) || begins_with_any_case(text, "s3://")) {
         return strcasestr(text + 1, LOCAL_ARCHIVE) != NULL || strcasestr(text + 1, "s3://") != NULL;
     }
-    if (!begins_with(text, "http://") && !begins_with(text, "https://")) {
+    if (!begins_with_any_case(text, "http://") && !begins_with_any_case(text, "https://")) {
         return false;
     }
     for (const char *at = text + 1; *at != '\0'; at++) {
-        if (!begins_with(at, "http://") && !begins_with(at, "https://")) {
+        if (!begins_with_any_case(at, "http://") && !begins_with_any_case(at, "https://")) {
             continue;
         }
 

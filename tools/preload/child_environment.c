@@ -10,6 +10,7 @@
 #include "tools/preload/program.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
 
 #define COPY_PREFIX "LIBDUST_ADDED_"
@@ -50,11 +51,6 @@ struct changes {
 };
 
 /* ---- entries ---- */
-
-static bool begins_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 /* Returns whether the entry sets the variable `name`. Here and below, `name` may be followed by a value. */
 static bool has_name(const char *entry, const char *name)

@@ -22,6 +22,7 @@
 #include "vfs/file/fencing.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/text_match.h"
 
 #define CALLERS 128U
 #define FIRST_CONSTRUCTOR 101
@@ -39,11 +40,6 @@ enum origin { FROM_PROGRAM, FROM_DUST, FROM_SQLITE, FROM_WRAPPER, ORIGINS };
 static _Atomic uintptr_t callers[CALLERS];
 
 static bool endings[UCHAR_MAX + 1]; /* the last bytes that a name under the patterns can have */
-
-static bool begins_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 const char *program_variable(const char *name)
 {

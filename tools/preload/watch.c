@@ -42,6 +42,7 @@
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/refusals.h"
+#include "vfs/util/text_match.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define FILES_MAX 16
@@ -179,13 +180,6 @@ static struct watched *find(const char *path, const char *suffix)
     return NULL;
 }
 
-static bool has_suffix(const char *path, const char *suffix)
-{
-    size_t n = strlen(path), m = strlen(suffix);
-
-    return n >= m && strcmp(path + n - m, suffix) == 0;
-}
-
 /* Adds a file that has just been opened to the table, if it is a member or should become one. */
 static void start_watching(const char *path, int flags, int fd)
 {
@@ -194,7 +188,7 @@ static void start_watching(const char *path, int flags, int fd)
     struct stat st;
     unsigned i;
 
-    if (has_suffix(path, "-shm") || strstr(path, DATA_SUFFIX "/") != NULL || atomic_load(&n_files) >= FILES_MAX ||
+    if (ends_with(path, "-shm") || strstr(path, DATA_SUFFIX "/") != NULL || atomic_load(&n_files) >= FILES_MAX ||
         find(path, "") != NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
         return;
     }
@@ -228,7 +222,7 @@ static void opened(const char *path, int flags, int fd, void *caller)
         strlen(path) > DATABASE_PATH_MAX) {
         return;
     }
-    suffix = has_suffix(path, "-journal") ? "-journal" : has_suffix(path, "-wal") ? "-wal" : NULL;
+    suffix = ends_with(path, "-journal") ? "-journal" : ends_with(path, "-wal") ? "-wal" : NULL;
     if (suffix != NULL && (flags & O_CREAT) != 0) {
         name_if_not_replicated(path, suffix);
     }

@@ -15,6 +15,7 @@
 #include "tools/common/complain.h"
 #include "tools/dust/stop.h"
 #include "tools/setup/dialog.h"
+#include "vfs/util/text_match.h"
 
 #define VERSION "1-"
 #define LENGTH_DIGITS 4
@@ -56,12 +57,7 @@ bool invitation_carries(const char *name, const char *value)
         "--files-exclude", "--files-max", "--builtin-sqlite", "--trap", "--transactions", "--health-timeout",
         "--stop-timeout"};
 
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (strcmp(name, names[i]) == 0) {
-            return true;
-        }
-    }
-    return strcmp(name, "--health") == 0 && value != NULL && is_loopback_url(value);
+    return IS_AMONG(name, names) || (strcmp(name, "--health") == 0 && value != NULL && is_loopback_url(value));
 }
 
 /* ---- the format ---- */

@@ -16,6 +16,7 @@
 #include "tools/preload/version_mark.h"
 #include "tools/run/own_sqlite.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/text_match.h"
 
 #define CORE_LIBRARY "libdust.so"
 #define FIRST_LINE_SIZE 256
@@ -114,12 +115,7 @@ static bool is_launcher(const char *program)
     static const char *const names[] = {"sh", "ash", "bash", "dash", "zsh", "busybox", "env", "tini", "dumb-init",
         "catatonit", "su-exec", "setpriv", "runuser", "chroot", "nice", "timeout"};
 
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (strcmp(patterns_file_name(program), names[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return IS_AMONG(patterns_file_name(program), names);
 }
 
 enum fit preloading_fit(const char *program)

@@ -8,6 +8,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/text_match.h"
 
 #define WARNINGS_MAX 64U
 #define UNUSED_MAX 16U
@@ -191,13 +192,6 @@ static bool is_unused(const struct view_entry *s)
     return s->users == 0 && !view_is_lent(s->view);
 }
 
-static bool is_at_or_below(const struct view_entry *s, const char *path)
-{
-    size_t n = strlen(path);
-
-    return strncmp(s->path, path, n) == 0 && (s->path[n] == '\0' || s->path[n] == '/');
-}
-
 static void move_to(struct view_entry **to, struct view_entry **from)
 {
     struct view_entry *s = *from;
@@ -219,7 +213,7 @@ static void close_unused(struct view_table *list, const char *path)
     }
     list->has_had_too_many = list->has_had_too_many || n_unused >= UNUSED_MAX;
     for (struct view_entry **at = &list->first, *s; (s = *at) != NULL;) {
-        if ((path != NULL ? is_at_or_below(s, path) : n_unused >= UNUSED_MAX) && is_unused(s)) {
+        if ((path != NULL ? path_is_at_or_below(s->path, path) : n_unused >= UNUSED_MAX) && is_unused(s)) {
             move_to(&closing, at);
         } else {
             at = &s->next;

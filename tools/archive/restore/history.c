@@ -15,6 +15,7 @@
 #include "tools/archive/util/match.h"
 #include "tools/common/text.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/wall_clock.h"
 
 #define OBJECTS_BEFORE_INDEX 500 /* in which a large transaction of the range may have begun */
@@ -83,11 +84,6 @@ static const char *kind_of(const struct step *step)
     }
 }
 
-static bool is_below(const char *name, const char *directory)
-{
-    return strncmp(name, directory, strlen(directory)) == 0 && name[strlen(directory)] == '/';
-}
-
 /* Decides whether a record concerns one of the databases that the request names. */
 static bool is_chosen(const struct history *h, const struct step *step)
 {
@@ -109,7 +105,7 @@ static bool is_chosen(const struct history *h, const struct step *step)
     for (unsigned i = 0; i < h->request->end.databases->n; i++) {
         const char *name = h->request->end.databases->items[i];
 
-        if (step_may_concern(step, name) || is_below(name, step->renaming.to)) {
+        if (step_may_concern(step, name) || path_is_below(name, step->renaming.to)) {
             return true;
         }
     }

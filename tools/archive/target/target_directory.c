@@ -13,6 +13,7 @@
 
 #include "tools/archive/target/target.h"
 #include "tools/archive/util/new_file.h"
+#include "vfs/util/text_match.h"
 
 #define ROOT_MAX 1024
 
@@ -67,13 +68,6 @@ static int make_parents(char *path, size_t known, struct err *e)
 
 /* ---- file systems that are not mounted ---- */
 
-static bool is_within(const char *path, const char *directory)
-{
-    size_t n = strlen(directory);
-
-    return strncmp(path, directory, n) == 0 && (path[n] == '/' || path[n] == '\0');
-}
-
 /* Gives the deepest mount point of the table that holds the path, or "". */
 static void find_mount_point(const char *table, const char *path, char out[PATH_MAX])
 {
@@ -86,7 +80,7 @@ static void find_mount_point(const char *table, const char *path, char out[PATH_
         for (size_t n = strlen(entry.mnt_dir); n > 0 && entry.mnt_dir[n - 1] == '/'; n--) {
             entry.mnt_dir[n - 1] = '\0';
         }
-        if (is_within(path, entry.mnt_dir) && strlen(entry.mnt_dir) > strlen(out)) {
+        if (path_is_at_or_below(path, entry.mnt_dir) && strlen(entry.mnt_dir) > strlen(out)) {
             snprintf(out, PATH_MAX, "%s", entry.mnt_dir);
         }
     }

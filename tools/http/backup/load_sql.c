@@ -11,6 +11,7 @@
 #include "tools/http/sql/session.h"
 #include "tools/http/util/keywords.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/text_match.h"
 
 /* A dump has a statement for each row, so this is more than a request's body may have by default. */
 #define STATEMENT_BYTES ((size_t)128 << 20)
@@ -110,11 +111,6 @@ static bool run(struct load *l, const char *sql)
     return ok;
 }
 
-static bool begins_with(const char *sql, const char *start)
-{
-    return strncasecmp(sql, start, strlen(start)) == 0;
-}
-
 /* Checks that the row just written into sqlite_master declares one new virtual table, and that the schema still parses.
  * SQLite does not check a row that is written into sqlite_master, and a bad one would make the whole database
  * unreadable. */
@@ -171,12 +167,12 @@ static bool has_table(struct load *l, const char *name)
 /* Does the statement begin with these words and then this table's name, perhaps in quotes? */
 static bool acts_on(const char *sql, const char *words, const char *table)
 {
-    if (!begins_with(sql, words)) {
+    if (!begins_with_any_case(sql, words)) {
         return false;
     }
     sql += strlen(words);
     sql += *sql == '"' || *sql == '\'';
-    return begins_with(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
+    return begins_with_any_case(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
 }
 
 /* Makes sure that sqlite_sequence exists. A dump can use sqlite_sequence before any table has caused it to exist. SQL
@@ -206,11 +202,11 @@ static bool run_from_dump(struct load *l, const char *sql)
     sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL); /* undoes the PRAGMA in any other spelling */
 
     /* The dump's PRAGMA is skipped, because declare_virtual_table turns the setting on for one statement at a time. */
-    if (begins_with(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
+    if (begins_with_any_case(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
         return true;
     }
-    if (begins_with(sql, "INSERT INTO sqlite_master" VIRTUAL_TABLE_ROW) ||
-        begins_with(sql, "INSERT INTO sqlite_schema" VIRTUAL_TABLE_ROW)) {
+    if (begins_with_any_case(sql, "INSERT INTO sqlite_master" VIRTUAL_TABLE_ROW) ||
+        begins_with_any_case(sql, "INSERT INTO sqlite_schema" VIRTUAL_TABLE_ROW)) {
         return declare_virtual_table(l, sql);
     }
     if (acts_on(sql, "CREATE TABLE IF NOT EXISTS ", "sqlite_sequence") ||

@@ -1,0 +1,49 @@
+/* text_match - compares the beginnings and ends of texts and paths. It calls only string functions. Any thread. */
+#ifndef DUST_VFS_UTIL_TEXT_MATCH_H
+#define DUST_VFS_UTIL_TEXT_MATCH_H
+
+#include <stdbool.h>
+#include <string.h>
+#include <strings.h>
+
+static inline bool begins_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static inline bool begins_with_any_case(const char *text, const char *prefix)
+{
+    return strncasecmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static inline bool ends_with(const char *text, const char *suffix)
+{
+    size_t n = strlen(text), m = strlen(suffix);
+
+    return n >= m && strcmp(text + n - m, suffix) == 0;
+}
+
+/* Here and below, `directory` has no slash at its end. */
+static inline bool path_is_below(const char *path, const char *directory)
+{
+    return begins_with(path, directory) && path[strlen(directory)] == '/';
+}
+
+static inline bool path_is_at_or_below(const char *path, const char *directory)
+{
+    return strcmp(path, directory) == 0 || path_is_below(path, directory);
+}
+
+static inline bool is_among_texts(const char *text, const char *const *texts, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(text, texts[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+#define IS_AMONG(text, array) is_among_texts(text, array, sizeof(array) / sizeof *(array))
+
+#endif
