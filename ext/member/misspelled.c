@@ -7,7 +7,9 @@
 
 #include "ext/member/option_table.h"
 #include "vfs/util/similar.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
+#include "vfs/util/variables.h"
 
 #define PREFIX "DUST_"
 #define EDITS_MAX 2 /* the largest edit distance at which a known name is suggested */
@@ -25,26 +27,6 @@ static bool describes_a_service(const char *name, const char *value)
            (strstr(name, "_PORT") != NULL && strstr(value, "://") != NULL) || strstr(name, "_ENV_") != NULL;
 }
 
-/* The variables that are no options: DUST_DB, those of the archiver and the HTTP server, and those of the build and the
- * tests. */
-static bool has_another_use(const char *name)
-{
-    static const char *const others[] = {"DB", "ARCHIVE", "ARCHIVE_INTERVAL", "ARCHIVE_KEEP", "ARCHIVE_KEY",
-        "ARCHIVE_SNAPSHOT_EVERY", "RESTORE_IF_EMPTY", "AUTH", "HTTP", "HTTP_ADVERTISE", "HTTP_ALLOW_ORIGIN",
-        "HTTP_CERT", "HTTP_FOREIGN_KEYS", "HTTP_IDLE_TIMEOUT", "HTTP_KEY", "HTTP_MAX_BODY", "HTTP_MAX_CONNECTIONS",
-        "HTTP_MAX_DEPTH", "HTTP_MAX_HEADER", "HTTP_MAX_LOAD", "HTTP_STATEMENT_TIMEOUT", "AUTOEXT", "BUILD",
-        "CHECK_JOBS", "DIST", "FAULTS", "KEEP", "LIB", "LOCK_TOKEN", "LOG_FORMAT", "OTHER_LIB", "PRELOAD", "SCALE",
-        "SEED", "SLOW", "TESTING", "TMP", "VERSION", "CHANGES", "CHANGES_KEEP", "WEBHOOK", "TRAP", "FILES",
-        "FILES_EXCLUDE", "FILES_MAX", "DATA", "CONFIG_DIR", "SYSTEMD_ROOT"};
-
-    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
-        if (strncmp(name, PREFIX, strlen(PREFIX)) == 0 && strcmp(name + strlen(PREFIX), others[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Is `name` within a few edits of `known`, or does one begin with the other? */
 static bool resembles(const char *name, const char *known)
 {
@@ -58,6 +40,7 @@ static bool resembles(const char *name, const char *known)
  * name. */
 bool misspelled_variable(const char *entry, struct err *e)
 {
+    static const char *const all[] = {LIBRARY_VARIABLES, SECRET_FILE_VARIABLES, OTHER_VARIABLES};
     const char *value = strchr(entry, '=');
     char name[128], known[OPTION_NAME_MAX], similar[OPTION_NAME_MAX] = "";
 
@@ -65,7 +48,7 @@ bool misspelled_variable(const char *entry, struct err *e)
         return false;
     }
     snprintf(name, sizeof name, "%.*s", (int)(value - entry), entry);
-    if (has_another_use(name) || describes_a_service(name, value)) {
+    if (IS_AMONG(name, all) || describes_a_service(name, value)) {
         return false;
     }
 
@@ -73,9 +56,6 @@ bool misspelled_variable(const char *entry, struct err *e)
     for (size_t i = 0; i <= option_count; i++) {
         const char *one = i < option_count ? option_spelling(&option_table[i], FORM_VARIABLE, known) : "DUST_DB";
 
-        if (strcmp(name, one) == 0) {
-            return false;
-        }
         if (similar[0] == '\0' && resembles(name, one)) {
             snprintf(similar, sizeof similar, "%.*s", (int)sizeof similar - 1, one);
         }

@@ -97,6 +97,16 @@ def test_roots_tool_stays_root(box, way):
 
 
 @AS_ROOT
+def test_exec_does_not_take_the_path_of_the_users_file_for_a_secret(box):
+    with DataSite(box, 1) as site:
+        m = start_as(site, APP)
+        m.commit()
+        m.env.update(DUST_AUTH=str(m.folder / "users.json"), RESTIC_PASSWORD="hidden")
+        warning = m.exec("true").stderr
+        assert "RESTIC_PASSWORD" in warning and "DUST_AUTH" not in warning
+
+
+@AS_ROOT
 def test_root_restores_for_the_owner_of_the_directory(box):
     with DataSite(box, 1) as site:
         archive, new, elsewhere = (site[0].folder / name for name in ("archive", "new", "elsewhere"))

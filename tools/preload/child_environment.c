@@ -12,17 +12,13 @@
 #include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
+#include "vfs/util/variables.h"
 
 #define COPY_PREFIX "LIBDUST_ADDED_"
 #define KEPT_MAX 64U
 #define AFTER_PROGRAM_FACTS 102 /* the constructor's priority */
 
-/* DUST_KEYFILE is only a path. A child needs it if its open is what creates the member. */
-static const char *const options[] = {"DUST_DB", "DUST_BIND", "DUST_ADVERTISE", "DUST_JOIN", "DUST_BOOTSTRAP_EXPECT",
-    "DUST_ROLE", "DUST_KEYFILE", "DUST_MEMBER", "DUST_REFETCH", "DUST_CONSISTENCY", "DUST_STATEMENTS",
-    "DUST_TRANSACTIONS", "DUST_SPECULATIVE_READS", "DUST_SPLIT_COMMITS", "DUST_TIMEOUT", "DUST_JOIN_TIMEOUT",
-    "DUST_ELECTION", "DUST_REPLACE_AFTER", "DUST_IDLE_TIMEOUT", "DUST_LOCK_TIMEOUT", "DUST_CHECKPOINT_AGE",
-    "DUST_SCRUB_RATE", "DUST_SCRUB_INTERVAL", "DUST_LOCK_TOKEN", "DUST_LOG_FORMAT", NULL};
+static const char *const options[] = {LIBRARY_VARIABLES, NULL};
 
 static struct variable {
     char *entry;

@@ -13,6 +13,8 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "vfs/util/text_match.h"
+#include "vfs/util/variables.h"
 
 #define GROUPS_MAX 256U
 
@@ -89,13 +91,10 @@ static bool looks_secret(const char *entry, const char *name)
 {
     static const char *const signs[] = {
         "PASS", "_PW", "SECRET", "TOKEN", "KEY", "CRED", "AUTH", "PRIVATE", "COOKIE", "DSN"};
-    static const char *const paths[] = {
-        "DUST_KEYFILE", "DUST_ARCHIVE_KEY", "DUST_HTTP_KEY", "DUST_HTTP_AUTH", "SSH_AUTH_SOCK", "XAUTHORITY"};
+    static const char *const paths[] = {"DUST_KEYFILE", SECRET_FILE_VARIABLES, "SSH_AUTH_SOCK", "XAUTHORITY"};
 
-    for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
-        if (strcmp(name, paths[i]) == 0) {
-            return false;
-        }
+    if (IS_AMONG(name, paths)) {
+        return false;
     }
     for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
         if (strcasestr(name, signs[i]) != NULL) {
