@@ -31,6 +31,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/database_parts.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
@@ -211,19 +212,15 @@ void replaced_put_back(const char *path, const struct predecessor *old)
 
 /* ---- a member of a larger cluster fetches its pages again ---- */
 
-static const char *const suffixes[] = {"-journal", "-wal", "-shm", ""};
-
 /* Renames PATH-replaced and its companions to `path` followed by `ending`. */
 static int move_replaced(const char *path, const char *ending, struct err *e)
 {
     char from[NAME_SIZE], to[NAME_SIZE];
 
-    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
-        snprintf(from, sizeof from, "%s-replaced%s", path, suffixes[i]);
-        snprintf(to, sizeof to, "%s%s%s", path, ending, suffixes[i]);
-        if (rename(from, to) != 0 && errno != ENOENT) {
-            return err_sys(e, errno, "cannot rename %s to %s", from, to);
-        }
+    snprintf(from, sizeof from, "%s-replaced", path);
+    snprintf(to, sizeof to, "%s%s", path, ending);
+    if (!database_parts_move(from, to, sizeof from, PARTS_REPLACING)) {
+        return err_sys(e, errno, "cannot rename %s to %s", from, to);
     }
     return folder_flush_parent(path, e);
 }
@@ -268,12 +265,16 @@ int replaced_make_room(const char *path, struct err *e)
     if (exists && keep_earlier(path, e) != DUST_OK) {
         return DUST_IO;
     }
-    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
-        snprintf(from, sizeof from, "%s%s", path, suffixes[i]);
-        snprintf(to, sizeof to, "%s-replaced%s", path, suffixes[i]);
+    snprintf(from, sizeof from, "%s", path);
+    snprintf(to, sizeof to, "%s-replaced", path);
+    if (exists && !database_parts_move(from, to, sizeof from, PARTS_REPLACING)) {
+        return err_sys(e, errno, "cannot move %s aside", from);
+    }
 
-        /* A journal or a WAL without its database is deleted, or SQLite would apply it to the new file. */
-        if ((exists ? rename(from, to) : unlink(from)) != 0 && errno != ENOENT) {
+    /* A journal or a WAL without its database is deleted, or SQLite would apply it to the new file. */
+    for (size_t i = 1; !exists && i <= DATABASE_PARTS; i++) {
+        snprintf(from, sizeof from, "%s%s", path, database_parts[i % DATABASE_PARTS]);
+        if (unlink(from) != 0 && errno != ENOENT) {
             return err_sys(e, errno, "cannot move %s aside", from);
         }
     }

@@ -40,6 +40,7 @@
 #include "tools/file_replication/export.h"
 #include "vfs/disk/hostlock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/database_parts.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
@@ -96,10 +97,8 @@ static bool set_aside(struct in_place *p, const char *path, const char *suffix)
 
 static bool set_database_aside(struct in_place *p, const char *path)
 {
-    static const char *const suffixes[] = {"", "-journal", "-wal", "-shm"};
-
-    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
-        if (!set_aside(p, path, suffixes[i])) {
+    for (size_t i = 0; i < DATABASE_PARTS; i++) {
+        if (!set_aside(p, path, database_parts[i])) {
             return false;
         }
     }

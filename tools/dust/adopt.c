@@ -27,6 +27,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/database_parts.h"
 #include "vfs/util/path_kind.h"
 
 #define ASIDE_SIZE (REAL_PATH_SIZE + 32)
@@ -51,21 +52,11 @@ static void choose_free_name(const char *first, const char *path, const char *in
 /* Renames a database with its companions. It overwrites nothing. */
 static bool move(const char *from, const char *to)
 {
-    static const char *const suffixes[] = {"", "-journal", "-wal", "-shm"};
     char source[ASIDE_SIZE + 16], target[ASIDE_SIZE + 16];
 
-    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
-        snprintf(source, sizeof source, "%s%s", from, suffixes[i]);
-        snprintf(target, sizeof target, "%s%s", to, suffixes[i]);
-        if (access(target, F_OK) == 0) {
-            errno = EEXIST;
-            return false;
-        }
-        if (rename(source, target) != 0 && errno != ENOENT) {
-            return false;
-        }
-    }
-    return true;
+    snprintf(source, sizeof source, "%s", from);
+    snprintf(target, sizeof target, "%s", to);
+    return database_parts_move(source, target, sizeof source, PARTS_TO_FREE_NAMES);
 }
 
 static bool has_companion(const char *file, const char *suffix)

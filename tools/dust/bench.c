@@ -17,6 +17,7 @@
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/database_parts.h"
 
 #define CLIENTS_MAX 512
 #define STAGES_MAX 16
@@ -262,11 +263,10 @@ static int parse_clients(const char *text, int *list, int *n)
 
 static void remove_plain(const char *plain)
 {
-    static const char *const behind[] = {"", "-wal", "-shm", "-journal"};
     char path[4200];
 
-    for (size_t i = 0; i < sizeof behind / sizeof behind[0]; i++) {
-        snprintf(path, sizeof path, "%s%s", plain, behind[i]);
+    for (size_t i = 0; i < DATABASE_PARTS; i++) {
+        snprintf(path, sizeof path, "%s%s", plain, database_parts[i]);
         unlink(path);
     }
 }

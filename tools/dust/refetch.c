@@ -23,6 +23,7 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/database_parts.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/patterns.h"
 
@@ -31,19 +32,16 @@
 /* Renames the database and its companions to PATH-replaced. It overwrites nothing. Returns an exit code. */
 static int set_aside(const char *path)
 {
-    static const char *const suffixes[] = {"", "-journal", "-wal", "-shm"};
     char from[REAL_PATH_SIZE + 32], to[REAL_PATH_SIZE + 32];
     struct err e;
 
-    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
-        snprintf(from, sizeof from, "%s%s", path, suffixes[i]);
-        snprintf(to, sizeof to, "%s-replaced%s", path, suffixes[i]);
-        if (access(to, F_OK) == 0) {
+    snprintf(from, sizeof from, "%s", path);
+    snprintf(to, sizeof to, "%s-replaced", path);
+    if (!database_parts_move(from, to, sizeof from, PARTS_TO_FREE_NAMES)) {
+        if (errno == EEXIST) {
             return complain(EXIT_FAILED, "%s already exists and will not be overwritten. Move it away first", to);
         }
-        if (rename(from, to) != 0 && errno != ENOENT) {
-            return complain(EXIT_FAILED, "cannot rename %s to %s: %s", from, to, strerror(errno));
-        }
+        return complain(EXIT_FAILED, "cannot rename %s to %s: %s", from, to, strerror(errno));
     }
     print_line("Renamed %s to %s-replaced.", path, path);
     return folder_flush_parent(path, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);

@@ -257,8 +257,6 @@ static bool is_wanted(const char *patterns, const char *path)
            names_is_wanted(patterns, path);
 }
 
-const char *const database_parts[DATABASE_PARTS] = {"", "-journal", "-wal", "-shm"};
-
 const char *database_part_key(const char *database, size_t part, char out[KEY_SIZE])
 {
     snprintf(out, KEY_SIZE, "%s%s", database, database_parts[part]);

@@ -6,6 +6,7 @@
 #define DUST_TOOLS_FILE_REPLICATION_PATHS_H
 
 #include "tools/file_replication/context.h"
+#include "vfs/util/database_parts.h"
 #include "vfs/util/sync_names.h"
 
 #define FULL_PATH_SIZE (2 * PATH_MAX)
@@ -41,9 +42,7 @@ bool paths_fail(struct sync *s, const char *action, const char *key);
 /* Is it excluded, here or by the holder? It makes no system call. */
 bool paths_is_excluded(const struct sync *s, const char *key);
 
-/* The suffixes of a database's file, which has none, and of its journal, its WAL and its index. */
-#define DATABASE_PARTS 4U
-extern const char *const database_parts[DATABASE_PARTS];
+/* The key of one of database_parts. */
 const char *database_part_key(const char *database, size_t part, char out[KEY_SIZE]);
 
 /* Has the manifest a record of it, which is not that of a deletion? */
