@@ -68,8 +68,6 @@ bool name_lock_is_held(const char *path, enum name_purpose purpose)
     int directory = open_directory(path);
     bool is_held = is_locked_at(directory, path, purpose);
 
-    if (directory >= 0) {
-        close(directory);
-    }
+    fd_close(directory);
     return is_held;
 }

@@ -113,18 +113,14 @@ static int copy_plain(struct recovery *r, const char *from, const char *to, bool
 
     if (in.fd < 0 || fstat(in.fd, &st) != 0) {
         rv = errno == ENOENT && !needed ? DUST_OK : err_sys(e, errno, "cannot read %s", from);
-        if (in.fd >= 0) {
-            close(in.fd);
-        }
+        fd_close(in.fd);
         return rv;
     }
     in.size = st.st_size;
     out = fd_high(open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     rv = out < 0 ? err_sys(e, errno, "cannot create %s", to) : copy_to(r, &in, out, to, e);
     close(in.fd);
-    if (out >= 0) {
-        close(out);
-    }
+    fd_close(out);
     return rv;
 }
 
@@ -167,9 +163,7 @@ static int copy_named(struct recovery *r, const char *name, struct err *e)
         out = fd_high(open(r->dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, r->mode));
         r->made_file = out >= 0;
         rv = out < 0 ? err_sys(e, errno, "cannot create %s", r->dest) : copy_to(r, &in, out, r->dest, e);
-        if (out >= 0) {
-            close(out);
-        }
+        fd_close(out);
         if (rv == DUST_OK) {
             rv = copy_journal(r, name, e);
         }

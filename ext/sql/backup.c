@@ -122,9 +122,7 @@ static int finish(const char *partial, const char *dest, struct err *e)
     if (fd < 0 || !remove_marker(fd) || fsync(fd) != 0) {
         rv = err_sys(e, errno, "cannot flush %s", partial);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     if (rv != DUST_OK) {
         return rv;
     }

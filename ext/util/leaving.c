@@ -77,8 +77,6 @@ bool leaving_is_under_way(const char *dir)
     int fd = open_sign(dir);
     bool is_held = leaving_sees(fd, LEAVING_UNDER_WAY);
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return is_held;
 }

@@ -88,11 +88,7 @@ bool file_copy_is_equal(const char *a, const char *b)
     int fd_b = fd_high(open(b, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     bool is_equal = fd_a >= 0 && fd_b >= 0 && has_equal_bytes(fd_a, fd_b);
 
-    if (fd_a >= 0) {
-        close(fd_a);
-    }
-    if (fd_b >= 0) {
-        close(fd_b);
-    }
+    fd_close(fd_a);
+    fd_close(fd_b);
     return is_equal;
 }

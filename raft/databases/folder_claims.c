@@ -63,7 +63,7 @@ void folder_claims_release(struct node *n)
  * mount from its source. */
 static long mount_of(const char *dir)
 {
-    int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC), info;
+    int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
     char text[256] = "", path[64];
     const char *field;
 
@@ -71,12 +71,7 @@ static long mount_of(const char *dir)
         return -1;
     }
     snprintf(path, sizeof path, "/proc/self/fdinfo/%d", fd);
-    info = open(path, O_RDONLY | O_CLOEXEC);
-    if (info >= 0) {
-        // NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): a file in /proc does not block
-        (void)!read(info, text, sizeof text - 1);
-        close(info);
-    }
+    fd_read_start(path, 0, text, sizeof text - 1);
     close(fd);
     field = strstr(text, MOUNT_FIELD);
     return field != NULL ? strtol(field + strlen(MOUNT_FIELD), NULL, 10) : -1;

@@ -25,11 +25,10 @@ static bool is_parents(int fd, void *ctx)
     const struct replica *replica = db->rep.ctx;
     const struct node *node = replica != NULL ? replica->node : NULL;
     size_t n = strlen(db->dir);
-    char link[64], target[PATH_SIZE];
+    char target[PATH_SIZE];
     ssize_t len;
 
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    len = readlink(link, target, sizeof target);
+    len = readlink(FD_LINK(fd), target, sizeof target);
     return (len > 0 && (size_t)len > n && memcmp(target, db->dir, n) == 0 && target[n] == '/') ||
            is_claim(target, len) ||
            (len > 7 && memcmp(target, "socket:", 7) == 0 && node != NULL && db->id == 0 && node->peers != NULL &&

@@ -93,9 +93,7 @@ int log_file_make(struct log_file **out, const char *dir, unsigned number, bool 
     }
     fd = open_to_write(path, O_CREAT | O_EXCL);
     rv = fd < 0 ? errno : fill(fd, LOG_FILE_BYTES, for_large);
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     rv = rv != 0 ? err_sys(e, rv, "cannot create %s", smallfile_shown(path)) : folder_flush(dir, e);
     if (rv != DUST_OK) {
         if (fd >= 0) {
@@ -127,10 +125,7 @@ int log_file_open(struct log_file *f, const char *dir, struct err *e)
 
 void log_file_close(struct log_file *f)
 {
-    if (f->fd >= 0) {
-        close(f->fd);
-    }
-    f->fd = -1;
+    fd_release(&f->fd);
 }
 
 int log_file_look(struct log_file *f, const char *dir, struct err *e)
@@ -144,9 +139,7 @@ int log_file_look(struct log_file *f, const char *dir, struct err *e)
     }
     fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     rv = fd < 0 || fstat(fd, &st) != 0 ? err_sys(e, errno, "cannot examine %s", smallfile_shown(path)) : DUST_OK;
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     if (rv == DUST_OK && (!S_ISREG(st.st_mode) || (size_t)st.st_size > LOG_FILE_MAX)) {
         rv = err_set(e, DUST_CORRUPT, "%s is not a valid log file", smallfile_shown(path));
     }

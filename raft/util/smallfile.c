@@ -106,9 +106,7 @@ int folder_flush(const char *dir, struct err *e)
     if (fd < 0 || fsync(fd) != 0) {
         rv = err_sys(e, errno, "cannot flush the directory %s", smallfile_shown(dir));
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return rv;
 }
 

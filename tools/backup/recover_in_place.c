@@ -41,6 +41,8 @@
 #include "vfs/disk/hostlock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/database_parts.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
@@ -58,17 +60,10 @@ struct in_place {
 
 /* ---- moving ---- */
 
-static bool exists(const char *path)
-{
-    struct stat st;
-
-    return lstat(path, &st) == 0;
-}
-
 static bool move(struct in_place *p, const char *from, const char *to)
 {
     directory_make_parents(to);
-    if (exists(to)) {
+    if (file_exists(to)) {
         err_set(&p->error, DUST_EXISTS, "%s is in the way of %s", to, from);
     } else if (rename(from, to) != 0) {
         err_sys(&p->error, errno, "cannot move %s to %s", from, to);
@@ -82,7 +77,7 @@ static bool move_to_numbered(struct in_place *p, const char *from, const char *n
 
     do {
         snprintf(out, NAME_SIZE, "%s/" SET_ASIDE_NAME "/%s-%u", p->root.dir, name, ++n);
-    } while (exists(out));
+    } while (file_exists(out));
     return move(p, from, out);
 }
 
@@ -92,7 +87,7 @@ static bool set_aside(struct in_place *p, const char *path, const char *suffix)
 
     snprintf(from, sizeof from, "%s%s", path, suffix);
     snprintf(to, sizeof to, "%s%s%s", p->old, path + strlen(p->root.dir), suffix);
-    return !exists(from) || move(p, from, to);
+    return !file_exists(from) || move(p, from, to);
 }
 
 static bool set_database_aside(struct in_place *p, const char *path)
@@ -112,9 +107,7 @@ static bool flush(struct in_place *p)
     if (fd < 0 || syncfs(fd) != 0) {
         err_sys(&p->error, errno, "cannot flush %s", p->work);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return p->error.code == DUST_OK;
 }
 
@@ -185,7 +178,7 @@ static int stage(struct in_place *p, bool force, char **report)
     int rv;
 
     /* What an earlier run has staged may be out of date. It is moved away, because nothing is ever deleted. */
-    if (exists(p->work) && !move_to_numbered(p, p->work, "unfinished", name)) {
+    if (file_exists(p->work) && !move_to_numbered(p, p->work, "unfinished", name)) {
         return complain(EXIT_FAILED, "%s", p->error.text);
     }
     directory_make_parents(p->staged);
@@ -342,7 +335,7 @@ int recover_in_place(const struct request *r)
     }
 
     /* An earlier run was interrupted while switching if old/ exists, and the member's first database has gone. */
-    has_begun = exists(p.old) && !has_marks(p.first, false);
+    has_begun = file_exists(p.old) && !has_marks(p.first, false);
     (void)member_load(DATA_DIR(p.first), &p.self, NULL); /* the recovery explains a failure */
     if (!has_begun && (!p.self.retired || p.self.has_later_commits)) {
         rv = stage(&p, r->force, &report);

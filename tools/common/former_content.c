@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/hand_out_mark.h"
 #include "vfs/util/ownership.h"
 
@@ -83,9 +84,7 @@ bool former_content_path(const char *first, const char *name, char out[PATH_MAX]
         snprintf(top, sizeof top, "%.*s", (int)(slash - first), first);
     }
     parent = former_content_place(top, name, FORMER_VERSIONS_MAX, out);
-    if (parent >= 0) {
-        close(parent);
-    }
+    fd_close(parent);
     return parent >= 0;
 }
 
@@ -103,13 +102,9 @@ int64_t former_content_room(const char *path)
 
 static struct sizes read_sizes(const char *first)
 {
-    int fd = open(DATA_FILE(first, SIZES_FILE), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     struct sizes sizes = {.hour = 0};
 
-    if (fd >= 0) {
-        (void)!read(fd, &sizes, sizeof sizes);
-        close(fd);
-    }
+    fd_read_start(DATA_FILE(first, SIZES_FILE), O_NOFOLLOW | O_NONBLOCK, &sizes, sizeof sizes);
     return sizes;
 }
 

@@ -9,9 +9,8 @@
 #include "tools/common/member_path.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/patterns.h"
-
-#define SQLITE_MAGIC "SQLite format 3"
 
 bool has_reserved_name(const char *path)
 {
@@ -36,20 +35,11 @@ static bool has_usual_suffix(const char *path)
  * member's file is not opened here, because closing it would release this process's locks on it. */
 bool is_importable(const char *path)
 {
-    char magic[sizeof SQLITE_MAGIC];
     struct stat st;
-    bool is_sqlite;
-    int fd;
 
     if (has_reserved_name(path) || path_kind_of(path, &(struct path_rules){0}) == KIND_DUSTS || lstat(path, &st) != 0 ||
         !S_ISREG(st.st_mode) || is_member(path)) {
         return false;
     }
-    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
-    }
-    is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
-    close(fd);
-    return is_sqlite || (st.st_size == 0 && has_usual_suffix(path));
+    return file_has_sqlite_header(path) || (st.st_size == 0 && has_usual_suffix(path));
 }

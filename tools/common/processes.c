@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "vfs/util/fd.h"
 
 #define STAT_SIZE 512
 #define DEPTH_MAX 64U
@@ -20,15 +21,10 @@
 static const char *read_stat(pid_t pid, char text[STAT_SIZE])
 {
     const char *after_name;
-    ssize_t n = 0;
-    int fd;
+    ssize_t n;
 
     snprintf(text, STAT_SIZE, "/proc/%d/stat", (int)pid);
-    fd = open(text, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        n = read(fd, text, STAT_SIZE - 1);
-        close(fd);
-    }
+    n = fd_read_start(text, 0, text, STAT_SIZE - 1);
     text[n > 0 ? n : 0] = '\0';
 
     /* The name is in parentheses, and may contain some itself. */
@@ -156,14 +152,9 @@ bool thread_is_active(pid_t thread)
 static bool waits_for_signals(pid_t pid)
 {
     char path[64], function[128] = "";
-    int fd;
 
     snprintf(path, sizeof path, "/proc/%d/wchan", (int)pid);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        (void)!read(fd, function, sizeof function - 1);
-        close(fd);
-    }
+    fd_read_start(path, 0, function, sizeof function - 1);
     return strstr(function, "sigtimedwait") != NULL;
 }
 

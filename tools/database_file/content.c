@@ -26,6 +26,7 @@
 #include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/former_databases.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
@@ -328,9 +329,7 @@ bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
     struct err e = {.text = ""};
     int rv = check_file(fd, &e);
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     snprintf(why, CONTENT_FINDING_SIZE, "%.*s", CONTENT_FINDING_SIZE - 1, e.text);
     return rv == DUST_OK;
 }

@@ -14,6 +14,7 @@
 #include "tools/database_file/mappings.h"
 #include "tools/database_file/names.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 
 #define LOOK_MS 200 /* between two tests of whether the answer is still wanted */
 #define NO_SOCKET (-3)
@@ -90,9 +91,7 @@ static int connect_to(int fd, const char *first, unsigned number)
     do {
         error = connect(fd, (struct sockaddr *)&address, sizeof address) == 0 ? 0 : errno;
     } while (error == EINTR);
-    if (directory >= 0) {
-        close(directory);
-    }
+    fd_close(directory);
     return error;
 }
 
@@ -132,9 +131,7 @@ static int ask_holder(const struct flush_sender *sender, unsigned number, const 
     } else if (error == EMFILE || error == ENFILE || error == ENOMEM || error == ENOBUFS) {
         answer = FLUSH_NOT_SENT;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return answer;
 }
 

@@ -23,6 +23,7 @@
 #include "tools/database_file/staging.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 
 /* Builds the rules from the variables that `dust run` has set for the program. */
 static struct file_rules read_rules(void)
@@ -56,13 +57,11 @@ static int take_snapshot(
     const struct file_rules *rules, const char *path, off_t small_bytes, struct helper_answer *answer)
 {
     int error = snapshot_begin(rules, path, small_bytes, false, &snapshot);
-    char link[32];
 
     if (error != 0) {
         return error;
     }
-    snprintf(link, sizeof link, "/proc/self/fd/%d", snapshot_descriptor(snapshot));
-    answer->fd = open(link, O_RDONLY | O_CLOEXEC);
+    answer->fd = fd_reopen(snapshot_descriptor(snapshot), O_RDONLY);
     if (answer->fd < 0) {
         return errno;
     }
@@ -134,9 +133,7 @@ static int answer_call(char **argv)
     if (!is_sent && argv[2][0] == HELPER_OVERWRITE && answer.fd >= 0 && lseek(answer.fd, 0, SEEK_END) == 0) {
         (void)!ftruncate(answer.fd, 1); /* the caller has died in its open, which must not empty the database */
     }
-    if (answer.fd >= 0) {
-        close(answer.fd);
-    }
+    fd_close(answer.fd);
     return is_sent ? EXIT_OK : EXIT_FAILED;
 }
 

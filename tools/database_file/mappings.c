@@ -8,6 +8,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "vfs/util/fd.h"
 #include "vfs/util/untrapped.h"
 
 #define LINE_BYTES 2048
@@ -99,9 +100,7 @@ bool mappings_visit(int list, bool (*visit)(const struct mapping *m, void *ctx),
             goes_on = visit(&m, ctx);
         }
     }
-    if (reader.fd >= 0) {
-        close(reader.fd);
-    }
+    fd_close(reader.fd);
     return goes_on;
 }
 

@@ -12,12 +12,12 @@
 #include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
-#define SQLITE_MAGIC "SQLite format 3"
 #define HASH_BASIS UINT64_C(14695981039346656037)
 #define HASH_PRIME UINT64_C(1099511628211)
 
@@ -251,12 +251,9 @@ bool names_is_deleted_folder(const char *patterns, const char *member, const cha
 /* Recognises a SQLite database that dust does not replicate, by its first bytes. */
 bool names_is_plain_database(const char *path)
 {
-    char magic[sizeof SQLITE_MAGIC];
     struct stat st;
-    bool is_sqlite;
-    int fd;
 
-    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < (off_t)sizeof magic) {
+    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < (off_t)sizeof SQLITE_MAGIC) {
         return false;
     }
 
@@ -265,13 +262,7 @@ bool names_is_plain_database(const char *path)
     if (names_is_member(path) && !placeholder_exists(path)) {
         return false;
     }
-    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
-    }
-    is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
-    close(fd);
-    return is_sqlite;
+    return file_has_sqlite_header(path);
 }
 
 struct search {

@@ -20,19 +20,14 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/former_databases.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 
 #define SET_ASIDE_MAX 1000000U
-
-static bool exists(const char *path)
-{
-    struct stat st;
-
-    return lstat(path, &st) == 0;
-}
 
 static bool is_first(const char *path)
 {
@@ -74,9 +69,7 @@ static int empty_first(struct content *source)
     int error = content_commit(source, -1, NULL, &copied);
     int fd = error == 0 ? ownership_open(DATA_FILE(source->path, DATA_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC) : -1;
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return error;
 }
 
@@ -89,7 +82,7 @@ static int delete_first(const struct file_rules *rules, const char *path)
     int error;
 
     snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0", path);
-    for (unsigned i = 2; exists(aside) && i < SET_ASIDE_MAX; i++) {
+    for (unsigned i = 2; file_exists(aside) && i < SET_ASIDE_MAX; i++) {
         snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0.%u", path, i);
     }
     error = lock_and_copy(&source, rules, path, aside);
@@ -104,13 +97,9 @@ static int delete_first(const struct file_rules *rules, const char *path)
  * advances the change counter. */
 static bool has_version(const char *aside, uint32_t counter)
 {
-    int fd = open(aside, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     uint8_t header[HEADER_SIZE];
-    bool is_read = fd >= 0 && read(fd, header, sizeof header) == sizeof header;
+    bool is_read = fd_read_start(aside, O_NOFOLLOW, header, sizeof header) == sizeof header;
 
-    if (fd >= 0) {
-        close(fd);
-    }
     return is_read && header_change_counter(header) == counter + (mark_read(header, NULL) == MARK_NONE);
 }
 
@@ -128,7 +117,7 @@ static int drop_copied(struct content *source, const char *first, const char *co
 
     /* The file that the member sets aside has every commit before the drop, also if the write lock was lost. So it
      * replaces a copy that is older. */
-    if (!has_name || !exists(former_database_path(first, name, (uint64_t)id, aside))) {
+    if (!has_name || !file_exists(former_database_path(first, name, (uint64_t)id, aside))) {
         snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "%lld", source->path, (long long)id);
     }
     if (has_version(aside, source->counter) || (copy != NULL && rename(aside, copy) == 0)) {
@@ -167,7 +156,7 @@ int files_unlink(const struct file_rules *rules, const char *path)
     if (error != 0 || !names_is_member(path) || placeholder_exists(path)) {
         return error != 0 ? error : FILES_PASS;
     }
-    if (!exists(path) || names_is_deleted(path)) {
+    if (!file_exists(path) || names_is_deleted(path)) {
         return ENOENT;
     }
     if (late_arrivals_has(rules->member, rules->run, path)) { /* tar, install and `cp -f` delete what is in their way */
@@ -217,7 +206,7 @@ int files_link(const struct file_rules *rules, const char *from, const char *to)
     if (!names_rename_matters(rules->patterns, from, to)) {
         return FILES_PASS;
     }
-    if (exists(to) && !names_is_deleted(to)) {
+    if (file_exists(to) && !names_is_deleted(to)) {
         return EEXIST;
     }
     log_notice(
@@ -423,7 +412,7 @@ static int check_rename(const struct file_rules *rules, const char *from, const 
 int files_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
 {
     struct stat st;
-    bool had_target = exists(to) && !names_is_deleted(to);
+    bool had_target = file_exists(to) && !names_is_deleted(to);
     int error = settle_before(rules, PENDING_RELEASE, from);
 
     /* Files that were just written under either name are settled first, because that may turn them into databases. */

@@ -19,6 +19,7 @@
 #include "tools/database_file/staging.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 
 #define PARTIAL_S 3600
@@ -43,9 +44,7 @@ int settle_lock(const char *first, bool may_create)
         if (fd >= 0 && fstat(fd, &st) == 0 && st.st_nlink != 0) {
             return fd;
         }
-        if (fd >= 0) {
-            close(fd);
-        }
+        fd_close(fd);
     }
     return -1;
 }
@@ -174,12 +173,8 @@ static bool has_other_header(const char *path)
 {
     static const uint8_t zeros[HEADER_SIZE];
     uint8_t header[HEADER_SIZE];
-    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    bool is_read = fd >= 0 && read(fd, header, sizeof header) == sizeof header;
+    bool is_read = fd_read_start(path, O_NOFOLLOW | O_NONBLOCK, header, sizeof header) == sizeof header;
 
-    if (fd >= 0) {
-        close(fd);
-    }
     return is_read && !header_valid(header) && memcmp(header, zeros, sizeof zeros) != 0;
 }
 

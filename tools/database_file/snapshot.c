@@ -7,6 +7,7 @@
 #include "tools/common/unnamed_file.h"
 #include "tools/database_file/content.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 
 #define STEP_BYTES ((uint64_t)1 << 20)
 
@@ -100,9 +101,7 @@ void snapshot_end(struct snapshot *s, bool (*is_wanted)(void *ctx, int fd), void
     }
     while (!s->is_finished && is_wanted != NULL && is_wanted(ctx, s->fd) && copy_more(s, STEP_BYTES) == 0) {
     }
-    if (s->fd >= 0) {
-        close(s->fd);
-    }
+    fd_close(s->fd);
     content_close(&s->content);
     free(s);
 }

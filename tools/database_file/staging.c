@@ -15,6 +15,7 @@
 #include "tools/database_file/cluster.h"
 #include "tools/database_file/content.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/thread.h"
 
@@ -87,9 +88,7 @@ bool staging_is_untouched(const char *staged)
         n = pread(fd, block, sizeof block, at);
         is_blank = n >= 0 && memcmp(block, zeros, (size_t)n) == 0;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return is_blank;
 }
 

@@ -28,6 +28,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/database_parts.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/path_kind.h"
 
 #define ASIDE_SIZE (REAL_PATH_SIZE + 32)
@@ -111,9 +112,7 @@ static bool save_and_replace(const struct adoption *a, const char *former)
 
     if (fd < 0 || fstat(fd, &st) != 0) {
         complain(EXIT_FAILED, "cannot read %s: %s", a->aside, strerror(errno));
-        if (fd >= 0) {
-            close(fd);
-        }
+        fd_close(fd);
         return false;
     }
     error = content_open(&database, &a->rules, a->path);

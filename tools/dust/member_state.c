@@ -12,6 +12,7 @@
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/file_tests.h"
 
 #define CUT_OFF_WARNING_MS 5000U
 
@@ -112,16 +113,9 @@ static void read_members(struct member_state *s, const char *first, sqlite3 *db)
     rows_free(&rows);
 }
 
-static ino_t inode_of(const char *dir)
-{
-    struct stat st;
-
-    return stat(dir, &st) == 0 ? st.st_ino : 0;
-}
-
 void member_state_init(struct member_state *s, const char *first)
 {
-    *s = (struct member_state){.data_directory = inode_of(DATA_DIR(first))};
+    *s = (struct member_state){.data_directory = file_inode(DATA_DIR(first))};
 }
 
 /* Updates the role, and returns whether the database is still a member. The function answers even when the tables
@@ -148,7 +142,7 @@ void member_state_look(struct member_state *s, const char *first, sqlite3 *db)
     read_members(s, first, db);
 
     /* Without a connection, a leave shows only in that the data directory is gone or is another one. */
-    s->has_left = db != NULL ? !read_role(s, db) : s->data_directory == 0 || inode_of(dir) != s->data_directory;
+    s->has_left = db != NULL ? !read_role(s, db) : s->data_directory == 0 || file_inode(dir) != s->data_directory;
     host_log_divert(NULL);
     is_stopped = strcmp(s->role, "stopped") == 0;
     s->is_leaving = (is_stopped || strcmp(s->role, "failed") == 0) && leaving_is_under_way(dir);

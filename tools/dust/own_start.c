@@ -146,9 +146,7 @@ static void replace_file(void)
         close(fd);
         return;
     }
-    if (own.fd >= 0) {
-        close(own.fd);
-    }
+    fd_close(own.fd);
     own.fd = fd;
     own.is_outdated = false;
 }

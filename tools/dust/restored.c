@@ -40,6 +40,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/file_replication/export.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 
@@ -157,9 +158,7 @@ static int record_origin(const char *path, const struct vid *cluster, const char
     if (fd < 0 || pwrite(fd, origin, sizeof origin, ORIGIN_OFFSET) != sizeof origin || fsync(fd) != 0) {
         rv = err_sys(e, errno, "cannot write %s", path);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return rv;
 }
 
@@ -224,10 +223,7 @@ static bool lock_directory(const char *dir, int flags)
 
 static void unlock_directory(void)
 {
-    if (waiting_fd >= 0) {
-        close(waiting_fd);
-    }
-    waiting_fd = -1;
+    fd_release(&waiting_fd);
 }
 
 /* Deletes the directory of waiting databases. It loses its name at once, so that no part of it is ever taken for the

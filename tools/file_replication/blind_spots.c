@@ -11,6 +11,7 @@
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 
 #define MOUNTS "/proc/self/mounts"
 #define COMPARISON_MS 10000U /* from one beginning to the next, at least */
@@ -199,10 +200,7 @@ void blind_spots_open(struct sync *s, struct blind_spots *b)
 
 void blind_spots_close(struct blind_spots *b)
 {
-    if (b->mounts >= 0) {
-        close(b->mounts);
-    }
-    b->mounts = -1;
+    fd_release(&b->mounts);
 }
 
 /* Runs each search for unreported changes that is due: for missed writes, new mounts, mapped files, and

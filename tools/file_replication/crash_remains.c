@@ -8,6 +8,7 @@
 
 #include "tools/file_replication/entry.h"
 #include "tools/file_replication/skipped.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/hand_out_mark.h"
 
 #define READ_FLAGS (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
@@ -122,11 +123,7 @@ bool crash_remains_is_torn(const struct location *at, const char *whole)
     int file = openat(at->parent, at->name, READ_FLAGS), copy = openat(at->parent, whole, READ_FLAGS);
     bool is_torn = file >= 0 && has_only_bytes_of(file, copy);
 
-    if (file >= 0) {
-        close(file);
-    }
-    if (copy >= 0) {
-        close(copy);
-    }
+    fd_close(file);
+    fd_close(copy);
     return is_torn;
 }

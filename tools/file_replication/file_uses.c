@@ -10,6 +10,7 @@
 
 #include "tools/common/processes.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 
 #define LOOK_AGAIN_MS 1000U
 #define LOOK_SHARE 5U /* the rest after a look is so many times as long as the look */
@@ -149,15 +150,9 @@ static long flags_of_descriptor(pid_t process, const char *number)
 {
     char path[PROC_NAME_SIZE], text[PROC_NAME_SIZE] = "";
     const char *field;
-    int fd;
 
     snprintf(path, sizeof path, "/proc/%d/fdinfo/%s", (int)process, number);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return O_RDONLY;
-    }
-    (void)!read(fd, text, sizeof text - 1);
-    close(fd);
+    fd_read_start(path, 0, text, sizeof text - 1);
     field = strstr(text, FLAGS_FIELD);
     return field != NULL ? strtol(field + strlen(FLAGS_FIELD), NULL, OCTAL) : O_RDONLY;
 }

@@ -147,9 +147,7 @@ static bool write_regular(struct sync *s, const char *name, const struct file_en
     if (is_sound && ftruncate(fd, e->size) == 0 && write_out_status(fd, e)) {
         renameat(f->parent, PARTIAL_NAME, f->parent, name);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return true;
 }
 

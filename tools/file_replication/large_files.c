@@ -11,6 +11,7 @@
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 
 #define SLICE_BYTES (1 << 20)
 #define QUIET_MS 1000U
@@ -191,9 +192,7 @@ static void continue_pass(
         close(at.parent);
     }
     is_at_end = fd >= 0 && read_slice(s, f, &at, fd);
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     if (skipped_catch(s, key, SKIP_UNREADABLE)) {
         large_files_forget(all, key);
     } else if (fd < 0) {

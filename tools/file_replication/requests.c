@@ -17,6 +17,7 @@
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 
 #define SOCKET_TYPE (SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC)
@@ -157,10 +158,7 @@ void requests_fail(struct requests *all, int error)
 
 void requests_close(struct requests *all)
 {
-    if (all->listener >= 0) {
-        close(all->listener);
-    }
-    all->listener = -1;
+    fd_release(&all->listener);
     while (all->n > 0) {
         finish(all, &all->slots[0], UNANSWERED);
     }

@@ -10,6 +10,7 @@
 #include "tools/file_replication/paths.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/refusals.h"
 
 #define SMALLEST_PAGE 512
@@ -57,14 +58,11 @@ static void judge(struct sync *s, const struct unseen_commits *u, bool is_certai
 /* Returns false unless the file has SQLite's header. */
 static bool read_change_counter(const char *path, uint32_t *counter)
 {
-    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     char header[COUNTER_OFFSET + sizeof *counter] = "";
 
-    if (fd < 0) {
+    if (fd_read_start(path, O_NOFOLLOW | O_NONBLOCK, header, sizeof header) < 0) {
         return false;
     }
-    (void)!read(fd, header, sizeof header);
-    close(fd);
     memcpy(counter, header + COUNTER_OFFSET, sizeof *counter);
     return memcmp(header, MAGIC, sizeof MAGIC) == 0;
 }

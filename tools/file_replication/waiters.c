@@ -13,6 +13,7 @@
 #include "vfs/db/barrier.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 
 #define PROGRESS_MS 250U
@@ -55,9 +56,7 @@ bool waiters_open(struct sync *s, struct waiters *w, int events)
     if (directory < 0 || w->listener < 0 || !start_listening(w, &address)) {
         err_sys(sync_error(s), errno, "cannot listen on %s", path);
     }
-    if (directory >= 0) {
-        close(directory);
-    }
+    fd_close(directory);
     ownership_inherit(path);
 
     /* No cut has been made yet, so every commit has to ask. */
@@ -71,9 +70,7 @@ void waiters_close(struct waiters *w)
 
     waiters_set_busy(w, true);
     for (size_t i = 0; i < sizeof own / sizeof own[0]; i++) {
-        if (own[i] >= 0) {
-            close(own[i]);
-        }
+        fd_close(own[i]);
     }
     while (w->n > 0) {
         close(w->sockets[--w->n]);

@@ -11,6 +11,7 @@
 
 #include "tools/database_file/names.h"
 #include "vfs/util/bug.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 
 #define NAME_EVENTS (IN_CREATE | IN_DELETE | IN_MOVE)
@@ -40,9 +41,7 @@ void watcher_close(struct watcher *w)
     }
     free(w->watches);
     tdestroy(w->changes, free);
-    if (w->fd >= 0) {
-        close(w->fd);
-    }
+    fd_close(w->fd);
     *w = (struct watcher){.fd = -1};
 }
 

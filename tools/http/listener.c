@@ -13,6 +13,7 @@
 #include "tools/http/exchange.h"
 #include "tools/http/util/endpoint.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 
 #define EXCESS_CONNECTIONS 256u /* are accepted beyond the limit, to be told of it; any more are closed at once */
 #define STACK_BYTES ((size_t)4 << 20)
@@ -73,9 +74,7 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
         getsockname(fd, (struct sockaddr *)&bound, &size) != 0 || !describe((struct sockaddr *)&bound, size, &e)) {
         snprintf(error, HTTP_ERROR_MAX, "--http: cannot listen on %s: %s. Choose another address or port",
             s->options.listen, strerror(errno));
-        if (fd >= 0) {
-            close(fd);
-        }
+        fd_close(fd);
         return -1;
     }
     endpoint_format(&e, s->bound, sizeof s->bound);

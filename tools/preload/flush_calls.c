@@ -16,6 +16,7 @@
 #include "tools/database_file/mappings.h"
 #include "tools/preload/interpose.h"
 #include "tools/preload/program.h"
+#include "vfs/util/fd.h"
 
 #define DESCRIPTORS_MAX (1U << 20)
 #define WORD_BITS 64U
@@ -67,13 +68,11 @@ static bool describe(int dirfd, const char *path, int flags, struct stat *out)
 /* Returns 0 or an errno value. */
 static int await_descriptor(int fd, enum flush_kind kind, const struct stat *st)
 {
-    char link[sizeof "/proc/self/fd/-2147483648"];
     struct flush_request r;
     ssize_t n;
 
     flush_request_init(&r, kind, st);
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    n = readlink(link, r.path, sizeof r.path - 1);
+    n = readlink(FD_LINK(fd), r.path, sizeof r.path - 1);
     r.path[n > 0 ? n : 0] = '\0';
     return send_request(&r, NULL);
 }

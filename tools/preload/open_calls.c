@@ -20,6 +20,7 @@
 #include "tools/preload/program.h"
 #include "tools/preload/read_calls.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/open_sign.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/refusals.h"
@@ -41,9 +42,7 @@ static bool may_be_database(int dirfd, const char *path, int flags)
 
 static int fail(int fd, int error)
 {
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     errno = error;
     return -1;
 }

@@ -16,6 +16,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/open_sign.h"
 #include "vfs/util/untrapped.h"
 
@@ -187,14 +188,6 @@ static int pin_real_file(struct entry *e)
     return error;
 }
 
-static int reopen(int fd, int flags)
-{
-    char link[32];
-
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    return open(link, flags | O_CLOEXEC);
-}
-
 /* Puts a helper's snapshot in the place of the real file. */
 static int take_snapshot(struct entry *e)
 {
@@ -206,7 +199,7 @@ static int take_snapshot(struct entry *e)
         return pin_real_file(e);
     }
     if (fstat(answer.fd, &st) == 0 && (st.st_mode & SNAPSHOT_UNFINISHED) != 0) {
-        unreadable = reopen(answer.fd, O_NO_ACCESS);
+        unreadable = fd_reopen(answer.fd, O_NO_ACCESS);
     }
     if (unreadable >= 0) {
         e->source = answer.fd;
@@ -313,7 +306,7 @@ void opened_finish_inherited(int fd)
     struct stat st;
 
     if (is_unfinished(fd) && fstat(fd, &st) == 0 && snapshot_is(&st)) {
-        (void)finish_from(fd, reopen(fd, O_RDONLY));
+        (void)finish_from(fd, fd_reopen(fd, O_RDONLY));
     }
 }
 
@@ -562,14 +555,13 @@ static int settle(int witness, const char *file, bool is_asked)
 static int close_and_settle(int fd, int (*close_it)(void *ctx), void *ctx, bool is_asked)
 {
     struct entry *e = find(fd);
-    char link[32], file[PATH_SIZE];
+    char file[PATH_SIZE];
     int witness = -1, error;
 
     /* The path has to be found before the close. A descriptor with O_PATH keeps the file in reach, but not the writer's
      * lock. */
     if (e != NULL && e->state == WRITING && program_path_of(fd, file)) {
-        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-        witness = open(link, O_PATH | O_CLOEXEC);
+        witness = fd_reopen(fd, O_PATH);
     }
     if (e != NULL) {
         release(e);

@@ -20,6 +20,7 @@
 #include "tools/database_file/pending.h"
 #include "tools/preload/command_mark.h"
 #include "vfs/file/fencing.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
@@ -285,11 +286,10 @@ int program_leave(int result, int error)
 
 bool program_path_of(int fd, char out[PATH_SIZE])
 {
-    char link[32];
     ssize_t n;
 
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    n = fd == AT_FDCWD ? (getcwd(out, PATH_SIZE) != NULL ? (ssize_t)strlen(out) : -1) : readlink(link, out, PATH_SIZE);
+    n = fd == AT_FDCWD ? (getcwd(out, PATH_SIZE) != NULL ? (ssize_t)strlen(out) : -1)
+                       : readlink(FD_LINK(fd), out, PATH_SIZE);
     if (n <= 0 || n >= PATH_SIZE || out[0] != '/') {
         return false;
     }

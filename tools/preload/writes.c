@@ -9,17 +9,17 @@
 #include <unistd.h>
 
 #include "tools/common/local_files.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/path.h"
 
 static char member[PATH_SIZE]; /* empty: nothing is noted */
 
 static void note_descriptor(int fd, int flags)
 {
-    char link[32], path[PATH_SIZE];
+    char path[PATH_SIZE];
     ssize_t n;
 
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    n = readlink(link, path, sizeof path - 1);
+    n = readlink(FD_LINK(fd), path, sizeof path - 1);
     if (n > 0 && path[0] == '/') {
         path[n] = '\0';
         local_files_note(member, getenv("DUST_DB"), path, flags);

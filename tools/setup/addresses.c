@@ -15,6 +15,7 @@
 #include "tools/common/complain.h"
 #include "tools/setup/dialog.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 
 #define USUAL_PORT 4001U
 #define CALLERS_MS 5000U /* the leader connects again at least twice in this time */
@@ -176,9 +177,7 @@ const char *addresses_add_callers(const char *members, const char *own)
             break;
         }
     }
-    if (listener >= 0) {
-        close(listener);
-    }
+    fd_close(listener);
     return members;
 }
 

@@ -51,9 +51,7 @@ static int replace_file(const char *path, const char *text, mode_t mode, uid_t o
     if (!is_written) {
         complain(EXIT_FAILED, "cannot write %s: %s", path, strerror(errno));
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return is_written && folder_flush_parent(path, NULL) == DUST_OK ? EXIT_OK : EXIT_FAILED;
 }
 

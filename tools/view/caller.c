@@ -12,6 +12,7 @@
 
 #include "tools/view/filter.h"
 #include "tools/view/identity.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/untrapped.h"
 
 #define SMALLEST_PAGE 4096U
@@ -179,12 +180,10 @@ static int open_directory(const struct caller *c, int dirfd, const char *path, i
  * directory or in another mount namespace, a path may lead elsewhere. */
 bool descriptor_path(int fd, char out[PATH_MAX])
 {
-    char link[PROC_PATH_SIZE];
     struct stat theirs, own;
     ssize_t n;
 
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    n = readlink(link, out, PATH_MAX - 1);
+    n = readlink(FD_LINK(fd), out, PATH_MAX - 1);
     if (n < 0 || fstat(fd, &theirs) != 0) {
         return false;
     }
@@ -202,14 +201,12 @@ bool descriptor_path(int fd, char out[PATH_MAX])
 bool caller_path_of(const struct caller *c, int fd, char out[PATH_MAX])
 {
     int own = caller_open_descriptor(c, fd, O_PATH);
-    char link[PROC_PATH_SIZE];
     ssize_t n;
 
     if (own < 0) {
         return false;
     }
-    snprintf(link, sizeof link, "/proc/self/fd/%d", own);
-    n = readlink(link, out, PATH_MAX - 1);
+    n = readlink(FD_LINK(own), out, PATH_MAX - 1);
     close(own);
     if (n > 0) {
         out[n] = '\0';

@@ -8,6 +8,7 @@
 
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 
 #define SHOW_MS 5000U
 #define RETRY_SHOW_MS 20U
@@ -90,12 +91,10 @@ static struct locker **find(struct confirmed *r, pid_t process, int fd)
 static struct locker *find_or_add(struct view *v, pid_t process, int fd, enum view_file file)
 {
     struct locker **at = find(v->confirmed, process, fd);
-    char path[PROC_PATH_SIZE];
 
     if (*at == NULL && process != 0 && (*at = calloc(1, sizeof **at)) != NULL) {
         /* Opening the file again gives an open file description of its own, to which the locks belong. */
-        snprintf(path, sizeof path, "/proc/self/fd/%d", v->fds[file]);
-        **at = (struct locker){.process = process, .fd = fd, .own = open(path, O_RDWR | O_CLOEXEC)};
+        **at = (struct locker){.process = process, .fd = fd, .own = fd_reopen(v->fds[file], O_RDWR)};
         if ((*at)->own < 0) {
             free(*at);
             *at = NULL;

@@ -12,6 +12,7 @@
 #include "tools/common/unnamed_file.h"
 #include "tools/view/sqlite_file.h"
 #include "vfs/util/bytes.h"
+#include "vfs/util/fd.h"
 
 #define BLOCK_BYTES 4096U
 #define RUN_BLOCKS 16U
@@ -24,15 +25,7 @@ static uint64_t block_after(uint64_t offset)
 
 int write_whole(int fd, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    for (size_t done = 0; done < n;) {
-        ssize_t part = pwrite(fd, bytes + done, n - done, (off_t)(offset + done));
-
-        if (part < 0 && errno != EINTR) {
-            return errno;
-        }
-        done += part > 0 ? (size_t)part : 0;
-    }
-    return 0;
+    return fd_write_all(fd, bytes, n, (off_t)offset) ? 0 : errno;
 }
 
 static void add_to_field(uint8_t *bytes, size_t n, uint64_t offset, uint64_t field, uint32_t more)
@@ -180,9 +173,7 @@ void copy_close(struct copy *c)
     if (c->source == NULL) {
         return;
     }
-    if (c->fd >= 0) {
-        close(c->fd);
-    }
+    fd_close(c->fd);
     block_set_free(&c->missing);
     block_set_free(&c->changed);
     pthread_mutex_destroy(&c->mutex);

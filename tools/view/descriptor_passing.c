@@ -12,6 +12,7 @@
 #include "tools/view/descriptors.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 
 #define EAGER_MS 1500U
@@ -80,15 +81,6 @@ int view_read_bytes(struct view *v, uint8_t *out, size_t *n, uint64_t offset)
 
 /* ---- descriptors ---- */
 
-/* With an offset of its own. */
-static int reopen(int fd, int mode)
-{
-    char path[64];
-
-    snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-    return open(path, mode | O_CLOEXEC);
-}
-
 static enum range range_of(const struct view *v, enum view_file file)
 {
     if (file == VIEW_DATABASE) {
@@ -110,7 +102,7 @@ int64_t view_give_descriptor(
 
     /* The view makes all writes to the WAL and the journal, so they are opened for reading, and a write that it misses
      * fails. The database's write locks need a descriptor for writing. */
-    fd = reopen(v->fds[file], range_of(v, file) == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE);
+    fd = fd_reopen(v->fds[file], range_of(v, file) == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE);
     if (fd < 0) {
         return -errno;
     }
@@ -132,7 +124,7 @@ int64_t view_give_descriptor(
 
 int64_t view_give_descriptor_at(struct view *v, const struct caller *c, int number)
 {
-    int fd = reopen(v->fds[VIEW_DATABASE], O_RDONLY);
+    int fd = fd_reopen(v->fds[VIEW_DATABASE], O_RDONLY);
     int64_t answer;
 
     if (fd < 0) {
@@ -164,11 +156,9 @@ int64_t view_share(struct view *v, const struct caller *c, int which)
 
     pthread_mutex_lock(&v->mutex);
     member_api->locate(v->shown, &page);
-    fd = reopen(which == SHARED_STORE ? page.fd : v->status_page_fd, O_RDONLY);
+    fd = fd_reopen(which == SHARED_STORE ? page.fd : v->status_page_fd, O_RDONLY);
     answer = fd >= 0 ? caller_give(c, fd, -1, true) : -errno;
     view_unlock(v);
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return answer;
 }

@@ -20,6 +20,7 @@
 #include "tools/view/seccomp_library.h"
 #include "tools/view/sqlite_file.h"
 #include "tools/view/status_page.h"
+#include "vfs/util/fd.h"
 
 #ifndef SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
 #define SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV (1UL << 5)
@@ -277,9 +278,7 @@ static int export_program(struct compiler *c, struct sock_fprog *out)
     if (error == 0 && (out->filter == NULL || pread(fd, out->filter, (size_t)size, 0) != size)) {
         error = ENOMEM;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return error;
 }
 

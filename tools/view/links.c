@@ -9,6 +9,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "vfs/util/fd.h"
 #include "vfs/util/patterns.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
@@ -73,9 +74,7 @@ static bool name_restricted(int base, const char *path, struct open_how how, cha
     int fd = (int)syscall(SYS_openat2, base, path, &how, sizeof how);
     bool is_named = fd >= 0 && descriptor_path(fd, out);
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return is_named;
 }
 

@@ -28,6 +28,7 @@
 #include "tools/view/uri_parameters.h"
 #include "tools/view/writers.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
@@ -388,9 +389,7 @@ static bool has_data_directory(const struct caller *c, int dirfd, const char *pa
     /* The caller may have changed its user, and its directory is then opened as that user. */
     base = caller_open_base(c, dirfd, path[0] == '/');
     exists = base >= 0 && faccessat(base, DATA_DIR(path + strspn(path, "/")), F_OK, 0) == 0;
-    if (base >= 0) {
-        close(base);
-    }
+    fd_close(base);
     return exists;
 }
 

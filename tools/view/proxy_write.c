@@ -8,6 +8,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "vfs/util/fd.h"
+
 #define PIECE_BYTES (4U << 20)
 #define ALIGNMENT 4096U /* for O_DIRECT */
 #define OWN_OFFSET (-1) /* for pwritev2: the descriptor's */
@@ -107,9 +109,7 @@ static int borrow_descriptor(const struct caller *c, int number)
     int process = (int)syscall(SYS_pidfd_open, caller_process(c), 0);
     int fd = process >= 0 ? (int)syscall(SYS_pidfd_getfd, process, number, 0) : -1;
 
-    if (process >= 0) {
-        close(process);
-    }
+    fd_close(process);
     return fd;
 }
 
@@ -213,11 +213,7 @@ int64_t proxy_copy(const struct caller *c, int from, int to)
     int own_from = borrow_descriptor(c, from), own_to = borrow_descriptor(c, to);
     int64_t answer = own_from >= 0 && own_to >= 0 ? copy_between(c, own_from, own_to) : -EINVAL;
 
-    if (own_from >= 0) {
-        close(own_from);
-    }
-    if (own_to >= 0) {
-        close(own_to);
-    }
+    fd_close(own_from);
+    fd_close(own_to);
     return answer;
 }

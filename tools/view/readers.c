@@ -16,12 +16,12 @@
 #include "tools/view/sqlite_file.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 
 #define SMALL_BYTES ((off_t)4 << 20)
 #define MAY_BE_SQLITE_MARK O_DSYNC /* in the flags of a snapshot's descriptor, where it has no effect */
 #define COUNTER_READ_BYTES 16
-#define PROC_PATH_SIZE 64
 
 int reader_update_file(const struct view_table *list, const char *path)
 {
@@ -35,18 +35,10 @@ int reader_update_file(const struct view_table *list, const char *path)
 
 /* ---- snapshots ---- */
 
-static int reopen(int fd, int flags)
-{
-    char link[PROC_PATH_SIZE];
-
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    return open(link, flags | O_CLOEXEC);
-}
-
 /* Puts a new descriptor of the snapshot in the place of the reader's. Returns an answer. */
 static int64_t hand_over(const struct reader *r, int snapshot, int access, uint64_t offset)
 {
-    int fd = reopen(snapshot, access | (r->flags & MAY_BE_SQLITE_MARK));
+    int fd = fd_reopen(snapshot, access | (r->flags & MAY_BE_SQLITE_MARK));
     int64_t answer;
 
     if (fd < 0) {
@@ -248,15 +240,11 @@ int64_t reader_read(struct reader *r)
 
     /* The caller may have become a user who cannot open the file itself. */
     witness = caller_open_descriptor(r->caller, r->fd, O_PATH);
-    snapshot = witness >= 0 ? reopen(witness, O_RDONLY | O_NOATIME) : -1;
+    snapshot = witness >= 0 ? fd_reopen(witness, O_RDONLY | O_NOATIME) : -1;
     answer =
         snapshot >= 0 && caller_offset(r->caller, r->fd, &position) ? read_unfinished(r, snapshot, position) : -EIO;
-    if (snapshot >= 0) {
-        close(snapshot);
-    }
-    if (witness >= 0) {
-        close(witness);
-    }
+    fd_close(snapshot);
+    fd_close(witness);
     return answer;
 }
 

@@ -7,6 +7,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 
@@ -252,13 +253,6 @@ void view_table_forget(struct view_table *list, const char *path)
     close_unused(list, path);
 }
 
-static ino_t inode_of(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) == 0 ? st.st_ino : 0;
-}
-
 /* Does the program use another view of the same inode? */
 static bool has_twin(struct view_table *list, const struct view_entry *of)
 {
@@ -283,7 +277,7 @@ void view_table_forget_if_gone(struct view_table *list, const char *path)
     if (s != NULL && view_retire_if_obsolete(s->view)) {
         s->is_retired = true;
     } else if (s != NULL) {
-        is_outdated = s->real_inode != inode_of(path) || (s->has_twin && !has_twin(list, s));
+        is_outdated = s->real_inode != file_inode(path) || (s->has_twin && !has_twin(list, s));
     }
     view_table_put(s);
     if (is_outdated) {
@@ -311,7 +305,7 @@ static struct view_entry *make(struct view_table *list, const char *path)
         return NULL;
     }
     memcpy(s->path, path, strlen(path) + 1);
-    s->real_inode = inode_of(path);
+    s->real_inode = file_inode(path);
 
     /* SQLite shares locks by inode, so new connections must be kept from sharing with those of an older view. */
     s->has_twin = has_twin(list, s);

@@ -36,9 +36,7 @@ bool users_of_member(const char *path)
     int fd = fd_high(open(DATA_DIR(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return used;
 }
 
@@ -50,10 +48,7 @@ void users_init(struct users *u)
 
 void users_close(struct users *u)
 {
-    if (u->dir_fd >= 0) {
-        close(u->dir_fd);
-        u->dir_fd = -1;
-    }
+    fd_release(&u->dir_fd);
     applock_close(&u->file);
 }
 

@@ -138,10 +138,7 @@ void applock_close_spares(const char *path)
 
 void applock_forked(struct applock *l)
 {
-    if (l->fd >= 0) {
-        close(l->fd);
-        l->fd = -1;
-    }
+    fd_release(&l->fd);
 }
 
 void applock_forked_all(void)

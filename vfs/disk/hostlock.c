@@ -90,10 +90,7 @@ void hostlock_drop(struct hostlock *l)
 
 void hostlock_close(struct hostlock *l)
 {
-    if (l->fd >= 0) {
-        close(l->fd);
-        l->fd = -1;
-    }
+    fd_release(&l->fd);
 }
 
 int hostlock_take_to_read(struct hostlock *l, const char *dir, struct err *e)

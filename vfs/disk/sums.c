@@ -389,9 +389,7 @@ int sums_open(struct sums **out, const char *dir, const struct vid *id, bool *kn
 void sums_close(struct sums *s)
 {
     if (s != NULL) {
-        if (s->fd >= 0) {
-            close(s->fd);
-        }
+        fd_close(s->fd);
         for (unsigned i = 0; i < 32; i++) {
             free((void *)atomic_load_explicit(&s->sum[i], memory_order_relaxed));
         }
@@ -463,9 +461,7 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
     if (rv == 0 && needs_flush(s, n_pages, changes, n) && fdatasync(fd) != 0) {
         rv = errno;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     free(buf);
     if (rv != 0) {
         sums_end(s, false, NULL);

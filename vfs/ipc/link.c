@@ -140,10 +140,7 @@ int link_listen(int *fd, const char *dir, struct err *e)
     /* The mode that it has before it is bound is that of its name. */
     if (*fd < 0 || fchmod(*fd, 0600) != 0 || bind(*fd, (struct sockaddr *)&a, sizeof a) != 0 || listen(*fd, BACKLOG) != 0) {
         rv = err_sys(e, errno, "cannot listen on %s", path);
-        if (*fd >= 0) {
-            close(*fd);
-        }
-        *fd = -1;
+        fd_release(fd);
     } else {
         ownership_inherit(path); /* only those who may write the database can connect */
     }
@@ -176,10 +173,7 @@ int link_connect(int *fd, const char *dir, struct err *e)
              : why == EACCES                      ? err_set(e, DUST_AGAIN, "no permission to connect to %s/socket", dir)
              : why == EAGAIN                      ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
                                                   : err_sys(e, why, "cannot connect to %s/socket", dir);
-        if (*fd >= 0) {
-            close(*fd);
-        }
-        *fd = -1;
+        fd_release(fd);
     } else if (link_peer(*fd, &pid, &uid) && link_has_ended(pid)) { /* a child that it has forked listens, and does not know */
         close(*fd);
         *fd = -1;
@@ -235,17 +229,13 @@ bool link_has_ended(long pid)
     struct pollfd p = {.fd = fd, .events = POLLIN};
     bool ended = fd < 0 ? pid > 0 && errno == ESRCH : poll(&p, 1, 0) == 1; /* also if its parent does not know yet */
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return ended;
 }
 
 void link_close(struct link *l)
 {
-    if (l->fd >= 0) {
-        close(l->fd);
-    }
+    fd_close(l->fd);
     free(l->in);
     *l = (struct link){.fd = -1, .number = l->number};
 }

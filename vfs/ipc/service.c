@@ -467,12 +467,8 @@ int service_start(struct service **out, struct database *db, const struct servic
     *out = s;
     return DUST_OK;
 fail:
-    if (s->epoll_fd >= 0) {
-        close(s->epoll_fd);
-    }
-    if (s->wake_fd >= 0) {
-        close(s->wake_fd);
-    }
+    fd_close(s->epoll_fd);
+    fd_close(s->wake_fd);
     free(s);
     return rv;
 }

@@ -20,12 +20,7 @@ static pthread_once_t boot_id_once = PTHREAD_ONCE_INIT;
 
 static void read_boot_id(void)
 {
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-
-    if (fd >= 0) {
-        (void)!read(fd, boot_id, sizeof boot_id);
-        close(fd);
-    }
+    fd_read_start("/proc/sys/kernel/random/boot_id", 0, boot_id, sizeof boot_id);
 }
 
 static uint64_t nanoseconds(struct timespec time)

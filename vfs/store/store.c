@@ -174,9 +174,7 @@ void store_close(struct store *s)
     }
     region_close(&s->region);
     free(s->held);
-    if (s->fd >= 0) {
-        close(s->fd);
-    }
+    fd_close(s->fd);
     pthread_cond_destroy(&s->changed);
     pthread_mutex_destroy(&s->mutex);
     free(s->path);

@@ -16,9 +16,7 @@ void fd_reserve(void)
     do {
         fd = open("/dev/null", O_RDWR); /* as a shell would give it: programs that are executed have it, too */
     } while (fd >= 0 && fd < LOWEST);
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
 }
 
 int fd_high(int fd)

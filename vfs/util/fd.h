@@ -4,8 +4,11 @@
 #ifndef DUST_VFS_FD_H
 #define DUST_VFS_FD_H
 
+#include <fcntl.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <sys/types.h>
+#include <unistd.h>
 
 /* Put /dev/null where the program has nothing, so that what libraries open does not come there. Any thread. */
 void fd_reserve(void);
@@ -25,5 +28,45 @@ void fd_close_those(bool (*is_one)(int fd, void *ctx), void *ctx);
 /* Write all n bytes at this offset, or at the descriptor's own position. False, with errno: a part may have been written. */
 #define FD_POSITION ((off_t)-1)
 bool fd_write_all(int fd, const void *bytes, size_t n, off_t offset);
+
+/* Does nothing for -1, and then leaves errno as it is. */
+static inline void fd_close(int fd)
+{
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+/* The same for a descriptor that is kept: it becomes -1. */
+static inline void fd_release(int *fd)
+{
+    fd_close(*fd);
+    *fd = -1;
+}
+
+/* The descriptor's link in /proc, through which its file can be opened again or its path be read. */
+#define FD_LINK_SIZE sizeof "/proc/self/fd/-2147483648"
+#define FD_LINK(fd) fd_link(fd, (char[FD_LINK_SIZE]){0})
+static inline const char *fd_link(int fd, char out[FD_LINK_SIZE])
+{
+    snprintf(out, FD_LINK_SIZE, "/proc/self/fd/%d", fd);
+    return out;
+}
+
+/* The same file, with an offset and locks of its own. */
+static inline int fd_reopen(int fd, int flags)
+{
+    return open(FD_LINK(fd), flags | O_CLOEXEC);
+}
+
+/* Opens a file with these further flags, reads its beginning with one call, and closes it. Returns as read() does. */
+static inline ssize_t fd_read_start(const char *path, int flags, void *out, size_t size)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | flags);
+    ssize_t n = fd >= 0 ? read(fd, out, size) : -1;
+
+    fd_close(fd);
+    return n;
+}
 
 #endif

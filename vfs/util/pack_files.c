@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/sync_names.h"
 
@@ -102,9 +103,7 @@ void pack_files_delete_dropped(const char *part)
     if (lock >= 0 || errno == ENOENT) {
         visit_matches(part, stem_length(part), ANY_PACK_PATTERN DROPPED_PATTERN, delete_file, NULL);
     }
-    if (lock >= 0) {
-        close(lock);
-    }
+    fd_close(lock);
 }
 
 int pack_files_keep_dropped(const char *index)

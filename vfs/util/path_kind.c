@@ -8,10 +8,11 @@
 #include <unistd.h>
 
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/sync_names.h"
 
-#define SQLITE_MAGIC "SQLite format 3"
 #define RECORDS SYNC_FILE_PREFIX "copy"
 
 /* ---- names ---- */
@@ -121,20 +122,6 @@ bool path_is_in_state(const char *path)
     return false;
 }
 
-static bool is_sqlite_file(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    char magic[sizeof SQLITE_MAGIC];
-    bool is_read;
-
-    if (fd < 0) {
-        return false;
-    }
-    is_read = read(fd, magic, sizeof magic) == sizeof magic;
-    close(fd);
-    return is_read && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
-}
-
 /* A record is an empty file. The one for the empty name says that the records are complete. */
 static const char *record_of(const char *member, const char *path, char out[DATA_PATH_SIZE])
 {
@@ -153,9 +140,7 @@ void path_record_copy(const char *member, const char *path)
     char record[DATA_PATH_SIZE];
     int fd = ownership_open(record_of(member, path, record), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC);
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
 }
 
 void path_records_complete(const char *member)
@@ -209,7 +194,7 @@ static bool is_dropped_copy(char *path, size_t stem, const struct path_rules *ru
     if (rules->member == NULL) {
         return stem_is_database(path, stem, rules, true);
     }
-    return is_recorded(rules->member, path) && is_sqlite_file(path);
+    return is_recorded(rules->member, path) && file_has_sqlite_header(path);
 }
 
 /* An earlier NAME-replaced becomes NAME.N-replaced. */

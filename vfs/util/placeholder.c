@@ -189,9 +189,7 @@ static int flush_directory(const char *dir, struct err *e)
     bool is_done = fd >= 0 ? fsync(fd) == 0 || errno == EINVAL : errno == EACCES;
     int rv = is_done ? DUST_OK : err_sys(e, errno, "cannot flush %s", dir);
 
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return rv;
 }
 

@@ -47,14 +47,6 @@ struct child {
     struct buffer *output, errors;
 };
 
-static void close_end(int *fd)
-{
-    if (*fd >= 0) {
-        close(*fd);
-        *fd = -1;
-    }
-}
-
 /* Starts /bin/sh on a script, with these standard descriptors and in this process group. A descriptor of -1 stands for
  * /dev/null, and a group of 0 for a new one. Returns 0 or an errno. */
 static int start_shell(const char *script, const int descriptors[3], pid_t group, pid_t *pid)
@@ -108,8 +100,8 @@ static int start(struct child *c, const char *command)
     }
 
     /* Only the command keeps the writing ends, so that the end of its output can be seen. */
-    close_end(&c->pipes[OUTPUT][1]);
-    close_end(&c->pipes[ERRORS][1]);
+    fd_release(&c->pipes[OUTPUT][1]);
+    fd_release(&c->pipes[ERRORS][1]);
     return error;
 }
 
@@ -121,7 +113,7 @@ static bool drain(int *fd, struct buffer *into)
         ssize_t n = read(*fd, piece, sizeof piece);
 
         if (n == 0) {
-            close_end(fd);
+            fd_release(fd);
         } else if (n < 0) {
             break;
         } else if (!buffer_append(into, piece, (size_t)n)) {
@@ -186,8 +178,8 @@ static void finish(struct child *c)
     reap(c->command);
     reap(c->guard);
     for (int i = 0; i < N_PIPES; i++) {
-        close_end(&c->pipes[i][0]);
-        close_end(&c->pipes[i][1]);
+        fd_release(&c->pipes[i][0]);
+        fd_release(&c->pipes[i][1]);
     }
     buffer_free(&c->errors);
 }

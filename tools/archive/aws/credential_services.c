@@ -9,6 +9,7 @@
 #include "tools/archive/aws/credential_reply.h"
 #include "tools/archive/aws/s3_reply.h"
 #include "tools/common/utf8.h"
+#include "vfs/util/fd.h"
 
 #define TOKEN_FILE_MAX ((size_t)64 << 10)
 #define CONTAINER_RELATIVE "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
@@ -40,9 +41,7 @@ static int read_token(const struct aws_config *c, const char *name, struct buffe
     ssize_t n = fd >= 0 && has_room ? read(fd, out->data, TOKEN_FILE_MAX) : -1;
 
     error = errno;
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     if (n < 0) {
         return err_set(e, DUST_MISUSE, "cannot read the token file %.200s: %s. Check its name and its permissions",
             path, strerror(error));

@@ -21,6 +21,7 @@
 
 #include "tools/archive/restore/readers.h"
 #include "tools/archive/util/new_file.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 
 /* The data of an account. */
@@ -52,13 +53,6 @@ static int open_file(struct new_file *f, const char *path, struct err *e)
     f->path = path;
     f->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     return f->fd >= 0 ? DUST_OK : err_sys(e, errno, "cannot write %s", path);
-}
-
-static void close_file(const struct new_file *f)
-{
-    if (f->fd >= 0) {
-        close(f->fd);
-    }
 }
 
 /* What lies beyond the end of the file is zeros. */
@@ -306,7 +300,7 @@ static int apply_kept(struct copies *c, const struct account *a, struct change *
     for (size_t i = 0; rv == DUST_OK && i < k->sizes.n; offset += k->sizes.at[i++]) {
         rv = apply_spooled(c, &spool, offset, k->sizes.at[i], t, e);
     }
-    close_file(&spool);
+    fd_close(spool.fd);
     unlink(path);
     return rv;
 }
@@ -365,8 +359,8 @@ static int advance(
         rv = apply_and_count(c, a, &t, last, out, e);
     }
     a->head = last->id;
-    close_file(&t.current);
-    close_file(&t.replaced);
+    fd_close(t.current.fd);
+    fd_close(t.replaced.fd);
     numbers_free(&t.pages);
     free(t.is_written);
     return rv;
@@ -393,7 +387,7 @@ int copies_keep(struct copies *c, const struct step *step, struct err *e)
         rv = new_file_write(&spool, step->record.entry, step->record.len, k->spooled, e);
     }
     k->spooled += step->record.len;
-    close_file(&spool);
+    fd_close(spool.fd);
     return rv;
 }
 

@@ -56,10 +56,7 @@ int new_file_write(struct new_file *f, const void *data, size_t len, uint64_t of
 
 static int link_unnamed(const struct new_file *f, const char *name)
 {
-    char self[64];
-
-    snprintf(self, sizeof self, "/proc/self/fd/%d", f->fd);
-    return linkat(AT_FDCWD, self, AT_FDCWD, name, AT_SYMLINK_FOLLOW);
+    return linkat(AT_FDCWD, FD_LINK(f->fd), AT_FDCWD, name, AT_SYMLINK_FOLLOW);
 }
 
 /* Gives the file its final name. Returns 0, or -1 with errno. */
@@ -97,9 +94,7 @@ int flush_directory_of(const char *path, struct err *e)
     if (fd >= 0 && fsync(fd) != 0 && errno != EINVAL) {
         rv = err_sys(e, errno, "cannot flush %s", directory);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return rv;
 }
 

@@ -11,6 +11,7 @@
 #include "tools/changes/diff/virtual.h"
 #include "tools/changes/rows/files.h"
 #include "tools/common/unnamed_file.h"
+#include "vfs/util/fd.h"
 
 enum { HAS_BEFORE = 1, HAS_AFTER = 2 };
 
@@ -492,9 +493,7 @@ static int open_file(struct changeset *c, struct err *e)
     if (c->file == NULL) {
         int rv = file_failure(c, e);
 
-        if (fd >= 0) {
-            close(fd);
-        }
+        fd_close(fd);
         return rv;
     }
     return DUST_OK;

@@ -8,6 +8,7 @@
 #include "tools/changes/feed/backed_vfs.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/ownership.h"
 
@@ -184,9 +185,7 @@ int feed_store_create(struct feed_store *s, const char *first_path, struct err *
     if (fd < 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create %s", path);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     rv = feed_store_open(s, first_path, e);
     if (rv != DUST_OK) {
         return rv;

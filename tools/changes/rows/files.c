@@ -7,6 +7,7 @@
 
 #include "tools/changes/rows/decoder.h"
 #include "tools/changes/rows/memory_parents.h"
+#include "vfs/util/fd.h"
 
 struct open_file {
     const char *path;
@@ -38,13 +39,6 @@ static int open_file(struct open_file *f, struct err *e)
     return DUST_OK;
 }
 
-static void close_file(const struct open_file *f)
-{
-    if (f->fd >= 0) {
-        close(f->fd);
-    }
-}
-
 /* Reports the differences between two database files, using a decoder of its own. */
 int compare_files(const char *before, const char *after, unsigned flags, const char *temp_dir,
     const struct change_sink *sink, struct err *e)
@@ -64,8 +58,8 @@ int compare_files(const char *before, const char *after, unsigned flags, const c
     if (rv == DUST_OK) {
         rv = decoder_compare(decoder, &db, &old.version, &new.version, NULL, sink, e);
     }
-    close_file(&old);
-    close_file(&new);
+    fd_close(old.fd);
+    fd_close(new.fd);
     tracked_db_release(&db);
     buffer_free(&parents);
     decoder_free(decoder);

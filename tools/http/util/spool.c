@@ -24,9 +24,7 @@ void spool_free(struct spool *s)
     if (s->map != NULL) {
         munmap(s->map, s->size + 1);
     }
-    if (s->fd >= 0) {
-        close(s->fd);
-    }
+    fd_close(s->fd);
     free(s->buffer);
     spool_init(s, s->dir);
 }
