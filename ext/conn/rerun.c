@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/array.h"
 #include "vfs/util/text_match.h"
 
 #define ROWS_MAX_BYTES 32768u
@@ -58,13 +59,10 @@ static bool append(struct rerun *r, const void *bytes, size_t n)
     }
     if (r->rows == NULL || r->n_bytes + n > r->capacity) {
         size_t capacity = 2 * (r->n_bytes + n) + ROWS_FIRST_BYTES;
-        uint8_t *rows = realloc(r->rows, capacity);
 
-        if (rows == NULL) {
+        if (!ARRAY_RESIZE(r->rows, r->capacity, capacity)) {
             return false;
         }
-        r->rows = rows;
-        r->capacity = capacity;
     }
     memcpy(r->rows + r->n_bytes, bytes, n);
     r->n_bytes += n;

@@ -134,6 +134,7 @@
 #include <string.h>
 
 #include "raft/libraft/guard_impl.h"
+#include "vfs/util/array.h"
 
 /* ---- Life ---------------------------------------------------------------------------------------------- */
 
@@ -349,15 +350,8 @@ static void remember_end(struct guard *g)
         g->n_ends -= n_old;
         memmove(g->ends, g->ends + n_old, g->n_ends * sizeof *g->ends);
     }
-    if (g->n_ends == g->ends_cap) {
-        unsigned cap = g->ends_cap == 0 ? 64 : 2 * g->ends_cap;
-        raft_index *p = realloc(g->ends, cap * sizeof *p);
-
-        if (p == NULL) {
-            return;
-        }
-        g->ends = p;
-        g->ends_cap = cap;
+    if (!ARRAY_MAKE_ROOM(g->ends, g->n_ends, g->ends_cap, 64)) {
+        return;
     }
     g->ends[g->n_ends++] = inside_last_index(r);
 }

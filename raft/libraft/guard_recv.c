@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "raft/libraft/guard_impl.h"
+#include "vfs/util/array.h"
 
 #define HELD_CONTACT_TIMEOUTS 4U
 
@@ -217,16 +218,9 @@ static void hold(struct guard *g, raft_id id, const struct raft_append_entries_r
             return;
         }
     }
-    if (g->n_held == g->held_cap) {
-        unsigned cap = g->held_cap == 0 ? 8 : 2 * g->held_cap;
-        struct guard_held *p = realloc(g->held, cap * sizeof *p);
-
-        if (p == NULL) {
-            g->counts.dropped++;
-            return;
-        }
-        g->held = p;
-        g->held_cap = cap;
+    if (!ARRAY_MAKE_ROOM(g->held, g->n_held, g->held_cap, 8)) {
+        g->counts.dropped++;
+        return;
     }
     g->held[g->n_held++] = (struct guard_held){.server_id = id, .result = *result};
 }

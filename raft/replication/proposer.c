@@ -29,6 +29,7 @@
 #include "raft/replication/proposer_impl.h"
 #include "raft/replication/renames.h"
 #include "raft/replication/throttle.h"
+#include "vfs/util/array.h"
 #include "vfs/util/bug.h"
 
 #define BATCH_BYTES ((size_t)4 << 20)
@@ -158,15 +159,8 @@ static int add_to_batch(struct node *n, const struct envelope *v)
     size_t len = envelope_size(v);
     void *copy;
 
-    if (s->n_batch == s->room) {
-        unsigned more = s->room == 0 ? 64 : s->room * 2;
-        struct raft_buffer *b = realloc(s->batch, more * sizeof *b);
-
-        if (b == NULL) {
-            return DUST_NOMEM;
-        }
-        s->batch = b;
-        s->room = more;
+    if (!ARRAY_MAKE_ROOM(s->batch, s->n_batch, s->room, 64)) {
+        return DUST_NOMEM;
     }
 
     /* libraft frees the entry once it is proposed, so it has to come from libraft's allocator. */

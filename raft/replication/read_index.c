@@ -47,6 +47,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/read_index_impl.h"
 #include "raft/replication/replicate.h"
+#include "vfs/util/array.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -75,15 +76,8 @@ void read_index_deinit(struct node *n)
 /* Appends a copy of the reader. False: out of memory. */
 static bool add(struct readers *list, const struct reader *reader)
 {
-    if (list->n == list->capacity) {
-        unsigned capacity = list->capacity == 0 ? 16 : list->capacity * 2;
-        struct reader *items = realloc(list->items, capacity * sizeof *items);
-
-        if (items == NULL) {
-            return false;
-        }
-        list->items = items;
-        list->capacity = capacity;
+    if (!ARRAY_MAKE_ROOM(list->items, list->n, list->capacity, 16)) {
+        return false;
     }
     list->items[list->n++] = *reader;
     return true;

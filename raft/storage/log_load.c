@@ -17,6 +17,7 @@
 
 #include "raft/storage/log_impl.h"
 #include "raft/storage/spill.h"
+#include "vfs/util/array.h"
 
 struct found {
     struct batch batch;
@@ -39,15 +40,8 @@ struct search {
 
 static int note(struct search *s, const struct batch *b, struct log_file *f, size_t at)
 {
-    if (s->n == s->room) {
-        size_t room = s->room != 0 ? 2 * s->room : 256;
-        struct found *more = realloc(s->found, room * sizeof *more);
-
-        if (more == NULL) {
-            return ENOMEM;
-        }
-        s->found = more;
-        s->room = room;
+    if (!ARRAY_MAKE_ROOM(s->found, s->n, s->room, 256)) {
+        return ENOMEM;
     }
     s->found[s->n++] = (struct found){.batch = *b, .file = f, .at = at};
     return 0;
@@ -200,15 +194,8 @@ static int refs_add(struct refs *r, struct found *f)
         return EINVAL;
     }
     at = (size_t)(b->first - r->start);
-    if (at + b->n > r->room) {
-        size_t room = 2 * (at + b->n);
-        struct found **more = realloc(r->of, room * sizeof *more);
-
-        if (more == NULL) {
-            return ENOMEM;
-        }
-        r->of = more;
-        r->room = room;
+    if (at + b->n > r->room && !ARRAY_RESIZE(r->of, r->room, 2 * (at + b->n))) {
+        return ENOMEM;
     }
     if (r->n >= at) {
         r->n = at - (f->follows_gap && at != 0); /* the corrupt batch may have replaced entries */

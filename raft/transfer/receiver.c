@@ -55,6 +55,7 @@
 #include "raft/util/work.h"
 #include "vfs/db/writing.h"
 #include "vfs/store/txn.h"
+#include "vfs/util/array.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 
@@ -371,15 +372,8 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
     }
 
     /* The file has the pages in their order of arrival, so their numbers are kept beside it. */
-    if (t->n == t->capacity) {
-        uint32_t more = t->capacity == 0 ? 1024 : t->capacity * 2;
-        uint32_t *p = realloc(t->pgnos, more * sizeof *p);
-
-        if (p == NULL) {
-            return err_set(e, DUST_NOMEM, "out of memory");
-        }
-        t->pgnos = p;
-        t->capacity = more;
+    if (!ARRAY_MAKE_ROOM(t->pgnos, t->n, t->capacity, 1024)) {
+        return err_set(e, DUST_NOMEM, "out of memory");
     }
     if (pwrite(t->fd, page, db->page_size, (off_t)t->n * db->page_size) != (ssize_t)db->page_size) {
         return err_sys(e, errno != 0 ? errno : ENOSPC, "cannot write %s/incoming", db->dir);

@@ -9,6 +9,7 @@
 
 #include "vfs/format/delta.h"
 #include "vfs/format/entry_impl.h"
+#include "vfs/util/array.h"
 
 #define RECORDS_TYPICAL 1024 /* bytes of records up to which a part's first buffer lasts */
 
@@ -121,17 +122,9 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
 static int next_part(struct seal *s, const uint8_t *head, size_t head_len, const uint8_t *data, size_t len)
 {
     size_t room = room_for(s, s->part_max);
-    uint8_t *buf;
 
-    if (s->n_parts == s->parts_room) {
-        uint32_t more = s->parts_room == 0 ? 8 : s->parts_room * 2;
-        struct entry_part *parts = realloc(s->parts, more * sizeof *parts);
-
-        if (parts == NULL) {
-            return DUST_NOMEM;
-        }
-        s->parts = parts;
-        s->parts_room = more;
+    if (!ARRAY_MAKE_ROOM(s->parts, s->n_parts, s->parts_room, 8)) {
+        return DUST_NOMEM;
     }
     buf = malloc(room);
     if (buf == NULL) {
@@ -182,13 +175,7 @@ static int make_room(struct seal *s)
     if (room > room_for(s, s->part_max)) {
         room = room_for(s, s->part_max);
     }
-    buf = realloc(s->buf, room);
-    if (buf == NULL) {
-        return DUST_NOMEM;
-    }
-    s->buf = buf;
-    s->room = room;
-    return DUST_OK;
+    return ARRAY_RESIZE(s->buf, s->room, room) ? DUST_OK : DUST_NOMEM;
 }
 
 int seal_page(struct seal *s, uint32_t pgno, const uint8_t *page, const uint8_t *old, bool *kept, struct err *e)

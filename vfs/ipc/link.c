@@ -12,6 +12,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "vfs/util/array.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
@@ -323,13 +324,10 @@ static bool make_room(struct link *l)
     }
     if (want > l->room || l->have == l->room) {
         size_t room = want > l->room * 2 ? want : l->room * 2;
-        uint8_t *p = realloc(l->in, room);
 
-        if (p == NULL) {
+        if (!ARRAY_RESIZE(l->in, l->room, room)) {
             return false;
         }
-        l->in = p;
-        l->room = room;
     }
     return true;
 }

@@ -12,6 +12,7 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/service_impl.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/array.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
@@ -83,13 +84,10 @@ static bool append(struct guest *g, const void *p, size_t n)
 {
     if (n > g->out_room - g->out_n) {
         size_t room = g->out_n + n + 4096;
-        uint8_t *out = room <= OUT_MAX ? realloc(g->out, room) : NULL;
 
-        if (out == NULL) {
+        if (room > OUT_MAX || !ARRAY_RESIZE(g->out, g->out_room, room)) {
             return false;
         }
-        g->out = out;
-        g->out_room = room;
     }
     memcpy(g->out + g->out_n, p, n);
     g->out_n += n;
@@ -243,13 +241,10 @@ static bool read_guest(struct guest *g)
 
         if (g->room - g->have < READ_SIZE) {
             size_t room = g->have + 2 * READ_SIZE;
-            uint8_t *p = realloc(g->in, room);
 
-            if (p == NULL) {
+            if (!ARRAY_RESIZE(g->in, g->room, room)) {
                 return false;
             }
-            g->in = p;
-            g->room = room;
         }
         n = recv(g->fd, g->in + g->have, g->room - g->have, MSG_DONTWAIT);
         if (n > 0) {

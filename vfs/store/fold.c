@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "vfs/store/store_impl.h"
+#include "vfs/util/array.h"
 
 /* Of free frames that are kept after a fold. To give them back takes milliseconds, in which everybody waits: so not while
  * writes go on, and would want them again. */
@@ -68,17 +69,10 @@ int store_fold_begin(struct store *s, struct fold *f, struct err *e)
         if (newest != n) {
             continue;
         }
-        if (f->n == room) {
-            size_t more = room == 0 ? 256 : room * 2;
-            struct fold_page *p = realloc(f->pages, more * sizeof *p);
-
-            if (p == NULL) {
-                pthread_mutex_unlock(&s->mutex);
-                store_fold_end(s, f, DUST_BUSY);
-                return err_set(e, DUST_NOMEM, "out of memory");
-            }
-            f->pages = p;
-            room = more;
+        if (!ARRAY_MAKE_ROOM(f->pages, f->n, room, 256)) {
+            pthread_mutex_unlock(&s->mutex);
+            store_fold_end(s, f, DUST_BUSY);
+            return err_set(e, DUST_NOMEM, "out of memory");
         }
         f->pages[f->n++] = (struct fold_page){.pgno = pgno, .node = n};
     }

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "vfs/util/array.h"
+
 void inventory_free(struct inventory *v)
 {
     free(v->at);
@@ -18,16 +20,9 @@ static bool add_piece(void *ctx, const char *name, uint64_t size)
     if (!name_read_piece(name, &id, &piece)) {
         return true;
     }
-    if (v->n == v->room) {
-        size_t room = 2 * v->room + 16;
-        struct stored_piece *longer = realloc(v->at, room * sizeof *longer);
-
-        if (longer == NULL) {
-            v->is_incomplete = true;
-            return false;
-        }
-        v->at = longer;
-        v->room = room;
+    if (!ARRAY_MAKE_ROOM(v->at, v->n, v->room, 16)) {
+        v->is_incomplete = true;
+        return false;
     }
     v->at[v->n++] =
         (struct stored_piece){.name = name_of_piece(v->generation, &id, piece), .index = id.index, .size = size};

@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include "vfs/util/array.h"
+
 void ledger_free(struct ledger *l)
 {
     free(l->at);
@@ -39,15 +41,8 @@ struct account *ledger_open_account(struct ledger *l, uint64_t id)
 {
     size_t i = place_of(l, id);
 
-    if (l->n == l->room) {
-        size_t room = 2 * l->room + 4;
-        struct account *longer = realloc(l->at, room * sizeof *longer);
-
-        if (longer == NULL) {
-            return NULL;
-        }
-        l->at = longer;
-        l->room = room;
+    if (!ARRAY_MAKE_ROOM(l->at, l->n, l->room, 4)) {
+        return NULL;
     }
     memmove(&l->at[i + 1], &l->at[i], (l->n++ - i) * sizeof *l->at);
     l->at[i] = (struct account){.id = id};

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "vfs/util/array.h"
+
 enum offset {
     AT_INDEX = 8,
     AT_HEAD = 16,
@@ -25,15 +27,8 @@ void manifest_free(struct manifest *m)
 
 bool manifest_add(struct manifest *m, const struct copy *copy)
 {
-    if (m->n == m->room) {
-        size_t room = 2 * m->room + 1;
-        struct copy *copies = realloc(m->copies, room * sizeof *copies);
-
-        if (copies == NULL) {
-            return false;
-        }
-        m->copies = copies;
-        m->room = room;
+    if (!ARRAY_MAKE_ROOM(m->copies, m->n, m->room, 1)) {
+        return false;
     }
     m->copies[m->n++] = *copy;
     return true;

@@ -3,23 +3,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/array.h"
+
 /* Makes room for `more` bytes. The buffer grows by at least half, so that many appends take linear time. */
 bool buffer_reserve(struct buffer *b, size_t more)
 {
     size_t room = b->room + b->room / 2 + 64;
-    uint8_t *data;
 
     if (b->data != NULL && more <= b->room - b->len) {
         return true;
     }
     room = b->len + more > room ? b->len + more : room;
-    data = realloc(b->data, room);
-    if (data == NULL) {
-        return false;
-    }
-    b->data = data;
-    b->room = room;
-    return true;
+    return ARRAY_RESIZE(b->data, b->room, room);
 }
 
 bool buffer_append(struct buffer *b, const void *data, size_t len)
@@ -40,15 +35,8 @@ void buffer_free(struct buffer *b)
 
 bool numbers_add(struct numbers *list, uint64_t number)
 {
-    if (list->n == list->room) {
-        size_t room = 2 * list->room + 64;
-        uint64_t *at = realloc(list->at, room * sizeof *at);
-
-        if (at == NULL) {
-            return false;
-        }
-        list->at = at;
-        list->room = room;
+    if (!ARRAY_MAKE_ROOM(list->at, list->n, list->room, 64)) {
+        return false;
     }
     list->at[list->n++] = number;
     return true;

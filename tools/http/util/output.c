@@ -5,6 +5,7 @@
 
 #include "tools/common/json.h"
 #include "tools/common/utf8.h"
+#include "vfs/util/array.h"
 
 #define FIRST_ROOM 1024u
 #define INDENT 4u
@@ -42,13 +43,8 @@ static char *reserve(struct output *o, size_t n)
 {
     if (!o->failed && (o->buffer == NULL || o->room - o->size < n)) {
         size_t room = 2 * (o->size + n) > FIRST_ROOM ? 2 * (o->size + n) : FIRST_ROOM;
-        char *grown = realloc(o->buffer, room);
 
-        o->failed = grown == NULL;
-        if (grown != NULL) {
-            o->buffer = grown;
-            o->room = room;
-        }
+        o->failed = !ARRAY_RESIZE(o->buffer, o->room, room);
     }
     return o->failed ? NULL : o->buffer + o->size;
 }

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "tools/common/unnamed_file.h"
+#include "vfs/util/array.h"
 #include "vfs/util/fd.h"
 
 #define FIRST_ROOM ((size_t)1024)
@@ -62,15 +63,11 @@ static bool add_to_buffer(struct spool *s, const void *data, size_t n)
 {
     if (s->buffered + n >= s->room) {
         size_t room = 2 * (s->buffered + n) + FIRST_ROOM;
-        char *larger;
 
         room = room > SPOOL_MEMORY_MAX ? SPOOL_MEMORY_MAX + 1 : room;
-        larger = realloc(s->buffer, room);
-        if (larger == NULL) {
+        if (!ARRAY_RESIZE(s->buffer, s->room, room)) {
             return fail(s, ENOMEM);
         }
-        s->buffer = larger;
-        s->room = room;
     }
     memcpy(s->buffer + s->buffered, data, n);
     s->buffered += n;
