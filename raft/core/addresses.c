@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/member_records.h"
 #include "raft/core/state.h"
 
 struct sighting {
@@ -23,19 +24,9 @@ struct addresses *addresses_new(void)
     return calloc(1, sizeof(struct addresses));
 }
 
-static struct sighting *find(const struct node *n, raft_id id)
-{
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->addresses->members[i].id == id) {
-            return &n->addresses->members[i];
-        }
-    }
-    return NULL;
-}
-
 const char *node_address(const struct node *n, const struct raft_server *server)
 {
-    const struct sighting *s = find(n, server->id);
+    const struct sighting *s = MEMBER_RECORD(n->addresses->members, server->id);
 
     if (server->id == n->self.id) {
         return n->address;
@@ -47,15 +38,12 @@ const char *node_address(const struct node *n, const struct raft_server *server)
 /* Records when a member was last heard, and at which address if that is not the configuration's. */
 bool addresses_heard(struct node *n, const struct raft_server *server, const char *address)
 {
-    struct sighting *s = find(n, server->id);
+    struct sighting *s = MEMBER_RECORD(n->addresses->members, server->id);
     bool news = strcmp(node_address(n, server), address) != 0;
 
     /* A member without a record gets one that no present member has. */
-    for (unsigned i = 0; s == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->addresses->members[i].id)) {
-            s = &n->addresses->members[i];
-            *s = (struct sighting){.id = server->id};
-        }
+    if (s == NULL && (s = VACANT_RECORD(n, n->addresses->members)) != NULL) {
+        *s = (struct sighting){.id = server->id};
     }
     if (s == NULL) {
         return false;
@@ -76,7 +64,7 @@ void addresses_forget_replaced(struct node *n)
 {
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *server = &n->raft.configuration.servers[i];
-        struct sighting *s = find(n, server->id);
+        struct sighting *s = MEMBER_RECORD(n->addresses->members, server->id);
 
         if (s != NULL && strcmp(s->replaces, server->address) != 0) {
             s->address[0] = '\0';
@@ -86,7 +74,7 @@ void addresses_forget_replaced(struct node *n)
 
 uint64_t addresses_silence_ms(const struct node *n, raft_id id)
 {
-    const struct sighting *s = find(n, id);
+    const struct sighting *s = MEMBER_RECORD(n->addresses->members, id);
 
     return s != NULL ? node_now(n) - s->heard_ms : UINT64_MAX;
 }

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/member_records.h"
 #include "raft/core/state.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
@@ -51,33 +52,20 @@ struct cluster_status *cluster_status_new(void)
 
 /* ---- on the leader ---- */
 
-static struct member_clock *find_clock(const struct node *n, raft_id id)
-{
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->cluster_status->clocks[i].id == id) {
-            return &n->cluster_status->clocks[i];
-        }
-    }
-    return NULL;
-}
-
 /* Returns the member's record, which is new if it had none. NULL: the table is full. */
 static struct member_clock *add_clock(struct node *n, raft_id id)
 {
-    struct member_clock *c = find_clock(n, id);
+    struct member_clock *c = MEMBER_RECORD(n->cluster_status->clocks, id);
 
-    for (unsigned i = 0; c == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->cluster_status->clocks[i].id)) {
-            c = &n->cluster_status->clocks[i];
-            *c = (struct member_clock){.id = id};
-        }
+    if (c == NULL && (c = VACANT_RECORD(n, n->cluster_status->clocks)) != NULL) {
+        *c = (struct member_clock){.id = id};
     }
     return c;
 }
 
 static uint64_t echo_of(const struct node *n, raft_id id)
 {
-    const struct member_clock *c = find_clock(n, id);
+    const struct member_clock *c = MEMBER_RECORD(n->cluster_status->clocks, id);
 
     return c != NULL ? c->echo_ms : 0;
 }
@@ -147,7 +135,7 @@ size_t cluster_status_begin_heartbeat(struct node *n, uint8_t out[ROSTER_BYTES_M
 void cluster_status_fill_state(
     struct node *n, raft_id to, struct lease_state *state, uint8_t releases[FEATURES_TABLE_SIZE])
 {
-    const struct member_clock *c = find_clock(n, to);
+    const struct member_clock *c = MEMBER_RECORD(n->cluster_status->clocks, to);
     struct history_point confirmed;
 
     state->term = n->raft.current_term;

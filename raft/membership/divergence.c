@@ -33,6 +33,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/member_records.h"
 #include "raft/core/state.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
@@ -154,26 +155,13 @@ void divergence_offered(struct node *n, const struct history_point *confirmed, r
 
 /* ---- on the leader ---- */
 
-static struct witness *find_witness(const struct node *n, raft_id id)
-{
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->divergence->witnesses[i].id == id) {
-            return &n->divergence->witnesses[i];
-        }
-    }
-    return NULL;
-}
-
 /* Returns the member's record, which is new if it had none. NULL: the table is full. */
 static struct witness *add_witness(struct node *n, raft_id id)
 {
-    struct witness *w = find_witness(n, id);
+    struct witness *w = MEMBER_RECORD(n->divergence->witnesses, id);
 
-    for (unsigned i = 0; w == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->divergence->witnesses[i].id)) {
-            w = &n->divergence->witnesses[i];
-            *w = (struct witness){.id = id};
-        }
+    if (w == NULL && (w = VACANT_RECORD(n, n->divergence->witnesses)) != NULL) {
+        *w = (struct witness){.id = id};
     }
     return w;
 }
@@ -191,7 +179,7 @@ static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMB
         if (conf->servers[i].role != RAFT_VOTER) {
             continue;
         }
-        w = id != n->self.id ? find_witness(n, id) : NULL;
+        w = id != n->self.id ? MEMBER_RECORD(n->divergence->witnesses, id) : NULL;
         voters[count++] =
             w != NULL ? *w : (struct witness){.id = id, .equal_until = id == n->self.id ? own_index(n) : 0};
     }

@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/member_records.h"
 #include "raft/core/rpc.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/named_locks.h"
@@ -43,21 +44,11 @@ struct features *features_new(void)
     return calloc(1, sizeof(struct features));
 }
 
-static struct release_line *find(const struct node *n, raft_id id)
-{
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->features->lines[i].id == id) {
-            return &n->features->lines[i];
-        }
-    }
-    return NULL;
-}
-
 /* ---- what is known ---- */
 
 bool features_member_supports(const struct node *n, raft_id id, enum feature feature)
 {
-    const struct release_line *line = find(n, id);
+    const struct release_line *line = MEMBER_RECORD(n->features->lines, id);
 
     return id == n->self.id || (line != NULL && (line->release.features & feature) != 0);
 }
@@ -120,7 +111,8 @@ bool features_known_to_lack(const struct node *n, enum feature feature)
     const struct raft_configuration *conf = &n->raft.configuration;
 
     for (unsigned i = 0; i < conf->n; i++) {
-        if (!features_member_supports(n, conf->servers[i].id, feature) && find(n, conf->servers[i].id) != NULL) {
+        if (!features_member_supports(n, conf->servers[i].id, feature) &&
+            MEMBER_RECORD(n->features->lines, conf->servers[i].id) != NULL) {
             return true;
         }
     }
@@ -129,7 +121,7 @@ bool features_known_to_lack(const struct node *n, enum feature feature)
 
 bool features_member_has(const struct node *n, raft_id id, enum feature feature)
 {
-    const struct release_line *line = find(n, id);
+    const struct release_line *line = MEMBER_RECORD(n->features->lines, id);
 
     return line != NULL && (line->release.features & feature) != 0 &&
            STARTS_OF(line->incarnation) >= STARTS_OF(starts_known(&n->starts, id));
@@ -137,12 +129,12 @@ bool features_member_has(const struct node *n, raft_id id, enum feature feature)
 
 bool features_member_lacks(const struct node *n, raft_id id, enum feature feature)
 {
-    return find(n, id) != NULL && !features_member_supports(n, id, feature);
+    return MEMBER_RECORD(n->features->lines, id) != NULL && !features_member_supports(n, id, feature);
 }
 
 void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MAX])
 {
-    const struct release_line *line = find(n, id);
+    const struct release_line *line = MEMBER_RECORD(n->features->lines, id);
 
     out[0] = '\0';
     if (id == n->self.id) {
@@ -249,7 +241,7 @@ static void update_commit_times(struct node *n)
 
     for (unsigned i = 0; on && i < conf->n; i++) {
         on = features_member_supports(n, conf->servers[i].id, FEATURE_COMMIT_TIMES) ||
-             find(n, conf->servers[i].id) == NULL;
+             MEMBER_RECORD(n->features->lines, conf->servers[i].id) == NULL;
     }
     commit_time_enable(n->db->store, on);
 }
@@ -269,15 +261,13 @@ bool features_update(struct node *n)
 
 void features_reported(struct node *n, raft_id id, uint64_t incarnation, struct release release)
 {
-    struct release_line *line = find(n, id);
+    struct release_line *line = MEMBER_RECORD(n->features->lines, id);
 
     if (id == n->self.id || !node_knows(n, id)) {
         return;
     }
-    for (unsigned i = 0; line == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->features->lines[i].id)) {
-            line = &n->features->lines[i];
-        }
+    if (line == NULL) {
+        line = VACANT_RECORD(n, n->features->lines);
     }
     if (line != NULL) {
         *line = (struct release_line){.id = id, .incarnation = incarnation, .release = release};
@@ -291,7 +281,8 @@ uint32_t features_table(const struct node *n, uint8_t *out)
     uint32_t len = 0;
 
     for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS; i++) {
-        const struct release_line *line = conf->servers[i].id == own.id ? &own : find(n, conf->servers[i].id);
+        const struct release_line *line =
+            conf->servers[i].id == own.id ? &own : MEMBER_RECORD(n->features->lines, conf->servers[i].id);
 
         if (line != NULL) {
             release_line_put(line, out + len);
@@ -305,7 +296,7 @@ void features_merge(struct node *n, const uint8_t *table, uint32_t len)
 {
     for (uint32_t at = 0; len - at >= RELEASE_LINE_SIZE; at += RELEASE_LINE_SIZE) {
         struct release_line theirs = release_line_get(table + at);
-        const struct release_line *ours = find(n, theirs.id);
+        const struct release_line *ours = MEMBER_RECORD(n->features->lines, theirs.id);
 
         if (ours == NULL || STARTS_OF(theirs.incarnation) > STARTS_OF(ours->incarnation)) {
             features_reported(n, theirs.id, theirs.incarnation, theirs.release);
@@ -321,7 +312,7 @@ static void probe(struct node *n, raft_id leader)
     n->features->probed_ms = node_now(n);
     for (unsigned i = 0; i < conf->n; i++) {
         const struct raft_server *s = &conf->servers[i];
-        const struct release_line *line = find(n, s->id);
+        const struct release_line *line = MEMBER_RECORD(n->features->lines, s->id);
 
         if (s->id != n->self.id && s->id != leader &&
             (line == NULL || STARTS_OF(line->incarnation) < STARTS_OF(starts_known(&n->starts, s->id)))) {

@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/member_records.h"
 #include "raft/core/rpc.h"
 #include "raft/membership/features.h"
 #include "vfs/util/clock.h"
@@ -139,30 +140,18 @@ void http_urls_tick(struct node *n)
 
 /* ---- the others' URLs ---- */
 
-static struct line *find(const struct node *n, raft_id id)
-{
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->http_urls->lines[i].id == id) {
-            return &n->http_urls->lines[i];
-        }
-    }
-    return NULL;
-}
-
 /* Stores the URL that another member has sent, until it expires. */
 void http_urls_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    struct line *line = find(n, from->from);
+    struct line *line = MEMBER_RECORD(n->http_urls->lines, from->from);
 
     if (!n->running || !node_knows(n, from->from)) {
         return;
     }
 
     /* A member without a line gets one that no present member has. */
-    for (unsigned i = 0; line == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->http_urls->lines[i].id)) {
-            line = &n->http_urls->lines[i];
-        }
+    if (line == NULL) {
+        line = VACANT_RECORD(n, n->http_urls->lines);
     }
     if (line == NULL || !http_url_decode(note, line->url)) {
         n->messages_rejected++;
@@ -175,7 +164,7 @@ void http_urls_received(struct node *n, const struct wire_head *from, const stru
 
 void http_urls_get(struct node *n, raft_id id, char out[HTTP_URL_MAX])
 {
-    const struct line *line = find(n, id);
+    const struct line *line = MEMBER_RECORD(n->http_urls->lines, id);
 
     out[0] = '\0';
     if (id == n->self.id) {

@@ -27,6 +27,7 @@
 #include <string.h>
 
 #include "raft/core/health_table.h"
+#include "raft/core/member_records.h"
 #include "raft/core/state.h"
 #include "raft/storage/storage.h"
 
@@ -93,26 +94,13 @@ static uint64_t most(uint64_t a, uint64_t b)
 
 /* ---- the members ---- */
 
-static struct laggard *find(const struct node *n, raft_id id)
-{
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->throttle->members[i].id == id) {
-            return &n->throttle->members[i];
-        }
-    }
-    return NULL;
-}
-
 /* The member's record, new if it has none yet. NULL: the table is full. */
 static struct laggard *get(struct node *n, raft_id id)
 {
-    struct laggard *m = find(n, id);
+    struct laggard *m = MEMBER_RECORD(n->throttle->members, id);
 
-    for (unsigned i = 0; m == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->throttle->members[i].id)) {
-            m = &n->throttle->members[i];
-            *m = (struct laggard){.id = id, .incarnation = starts_known(&n->starts, id)};
-        }
+    if (m == NULL && (m = VACANT_RECORD(n, n->throttle->members)) != NULL) {
+        *m = (struct laggard){.id = id, .incarnation = starts_known(&n->starts, id)};
     }
     return m;
 }
@@ -252,7 +240,7 @@ static bool is_kept_for(const struct node *n, const struct laggard *m)
 
 bool throttle_keeps_log(const struct node *n, raft_id id)
 {
-    const struct laggard *m = find(n, id);
+    const struct laggard *m = MEMBER_RECORD(n->throttle->members, id);
 
     return m != NULL && is_kept_for(n, m);
 }
