@@ -18,6 +18,7 @@
 #include "vfs/util/run_variables.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
+#include "vfs/util/timespec.h"
 
 #define FILE_NAME DATA_SUFFIX "/" DATA_LOCAL_FILES
 #define DEPTH_MIN 3U /* of a directory that is not below the database's */
@@ -385,13 +386,7 @@ static bool is_newer(const char *path, const char *suffix, const struct stat *ot
     struct stat st;
 
     snprintf(name, sizeof name, "%s%s", path, suffix);
-    if (stat(name, &st) != 0) {
-        return false;
-    }
-    if (st.st_mtim.tv_sec != other->st_mtim.tv_sec) {
-        return st.st_mtim.tv_sec > other->st_mtim.tv_sec;
-    }
-    return st.st_mtim.tv_nsec >= other->st_mtim.tv_nsec;
+    return stat(name, &st) == 0 && !is_earlier_time(st.st_mtim, other->st_mtim);
 }
 
 bool local_files_is_in_use_for_data(const char *member, const char *covered, const char *database)

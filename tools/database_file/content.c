@@ -31,6 +31,7 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/plain_notes.h"
+#include "vfs/util/timespec.h"
 #include "vfs/util/wall_clock.h"
 
 #define PIECE_BYTES 65536U /* the largest page */
@@ -282,8 +283,7 @@ uint32_t content_counter_in(int fd)
 
 bool content_has_changed(const struct stat *before, const struct stat *after)
 {
-    return before->st_size != after->st_size || before->st_mtim.tv_sec != after->st_mtim.tv_sec ||
-           before->st_mtim.tv_nsec != after->st_mtim.tv_nsec;
+    return before->st_size != after->st_size || !is_same_time(before->st_mtim, after->st_mtim);
 }
 
 static uint64_t pages_of(const uint8_t *header, uint64_t file_size)

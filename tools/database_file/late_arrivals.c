@@ -15,6 +15,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/timespec.h"
 #include "vfs/util/tree.h"
 
 #define HASHES (1U << 20)
@@ -26,19 +27,6 @@ struct period {
     int64_t from_ns, until_ns;
     int64_t includes_first;
 };
-
-static int64_t nanoseconds(struct timespec t)
-{
-    return (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
-}
-
-static int64_t now_ns(clockid_t clock)
-{
-    struct timespec now;
-
-    clock_gettime(clock, &now);
-    return nanoseconds(now);
-}
 
 static int open_record(const char *first, pid_t run, int flags)
 {
@@ -91,7 +79,7 @@ bool late_arrivals_is_behind(const char *first, pid_t run)
 /* Files get their times from the coarse clock, or from the exact one, which is never behind it. */
 void late_arrivals_set_behind(const char *first, pid_t run)
 {
-    const struct period period = {now_ns(CLOCK_REALTIME_COARSE), STILL_BEHIND, !names_is_database(first)};
+    const struct period period = {clock_ns(CLOCK_REALTIME_COARSE), STILL_BEHIND, !names_is_database(first)};
     const char *dir = DATA_FILE(first, DATA_LATE_ARRIVALS);
 
     if (late_arrivals_is_behind(first, run)) {
@@ -107,7 +95,7 @@ void late_arrivals_set_caught_up(const char *first, pid_t run)
 {
     struct period period = period_of(first, run);
 
-    period.until_ns = now_ns(CLOCK_REALTIME);
+    period.until_ns = clock_ns(CLOCK_REALTIME);
     period.includes_first = period.includes_first && names_is_database(first);
     write_and_close(open_record(first, run, O_WRONLY), &period, sizeof period, 0);
 }
@@ -198,8 +186,8 @@ static bool has_arrived_in(const struct period *period, const char *first, const
     if (strcmp(path, first) == 0) {
         return period->includes_first && names_is_database(first);
     }
-    return lstat(DATA_FILE(path, DATA_LABEL), &label) == 0 && nanoseconds(label.st_mtim) >= period->from_ns &&
-           nanoseconds(label.st_mtim) <= period->until_ns;
+    return lstat(DATA_FILE(path, DATA_LABEL), &label) == 0 && nanoseconds_of(label.st_mtim) >= period->from_ns &&
+           nanoseconds_of(label.st_mtim) <= period->until_ns;
 }
 
 bool late_arrivals_has(const char *first, pid_t run, const char *path)

@@ -18,6 +18,7 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/thread.h"
+#include "vfs/util/timespec.h"
 
 #define LOOK_MS 10
 #define IDLE_LOOK_MS 100
@@ -92,11 +93,6 @@ bool staging_is_untouched(const char *staged)
     return is_blank;
 }
 
-static bool is_earlier(struct timespec a, struct timespec b)
-{
-    return a.tv_sec != b.tv_sec ? a.tv_sec < b.tv_sec : a.tv_nsec < b.tv_nsec;
-}
-
 int staging_check_restart(const char *first, const char *path, const char *staged)
 {
     struct stat file, socket;
@@ -104,7 +100,7 @@ int staging_check_restart(const char *first, const char *path, const char *stage
     if (lstat(staged, &file) != 0 || file.st_size != 0) {
         return 0;
     }
-    if (lstat(DATA_FILE(first, DATA_SOCKET), &socket) != 0 || !is_earlier(file.st_ctim, socket.st_mtim)) {
+    if (lstat(DATA_FILE(first, DATA_SOCKET), &socket) != 0 || !is_earlier_time(file.st_ctim, socket.st_mtim)) {
         return 0;
     }
     log_notice("%s was not emptied, because the member was restarted before anything was written to it", path);

@@ -10,6 +10,7 @@
 #include "tools/common/progress_line.h"
 #include "tools/file_replication/settings.h"
 #include "tools/file_replication/sql.h"
+#include "vfs/util/timespec.h"
 
 #define SYNC_ENTRIES_MAX 1000000
 #define TOO_MANY_FILES "--files takes at most %d files and directories. Leave some out with --files-exclude"
@@ -18,7 +19,6 @@
 #define HASH_BYTES 32U
 #define PACKS_FORMAT 2  /* of the store; see packs.h */
 #define DELTAS_FORMAT 3 /* see chunks.h */
-#define NS_PER_S INT64_C(1000000000)
 #define PATH_FAILURE DUST_EXISTS
 
 /* The condition for the keys below ?1. */
@@ -172,11 +172,6 @@ static inline bool sync_keep_alive(struct sync *s)
         s->keep_alive(s);
     }
     return sync_ok(s);
-}
-
-static inline int64_t nanoseconds_of(struct timespec time)
-{
-    return (int64_t)((uint64_t)time.tv_sec * NS_PER_S + (uint64_t)time.tv_nsec);
 }
 
 #endif

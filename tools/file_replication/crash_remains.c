@@ -7,31 +7,13 @@
 #include <unistd.h>
 
 #include "tools/file_replication/entry.h"
+#include "tools/file_replication/same_disk.h"
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/hand_out_mark.h"
 
 #define READ_FLAGS (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
 #define PIECE_BYTES 16384
-
-/* Returns 0 if the file system does not know. */
-static int64_t birth_of(int directory, const char *name)
-{
-    struct statx st;
-
-    if (statx(directory, name, AT_SYMLINK_NOFOLLOW, STATX_BTIME, &st) != 0 || (st.stx_mask & STATX_BTIME) == 0) {
-        return 0;
-    }
-    return st.stx_btime.tv_sec * NS_PER_S + st.stx_btime.tv_nsec;
-}
-
-static int64_t now_ns(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_REALTIME_COARSE, &now);
-    return nanoseconds_of(now);
-}
 
 void crash_remains_look(struct sync *s, const char *manifest)
 {
@@ -41,8 +23,9 @@ void crash_remains_look(struct sync *s, const char *manifest)
     /* SQLite deletes the WAL when the manifest is closed. */
     snprintf(wal, sizeof wal, "%s-wal", manifest);
     if (stat(wal, &st) == 0 && !hand_out_is_marked(s->settings->first)) {
-        s->crash = (struct crash){
-            .began_ns = birth_of(AT_FDCWD, manifest), .alive_ns = nanoseconds_of(st.st_mtim), .noticed_ns = now_ns()};
+        s->crash = (struct crash){.began_ns = same_disk_birth_of(AT_FDCWD, manifest),
+            .alive_ns = nanoseconds_of(st.st_mtim),
+            .noticed_ns = clock_ns(CLOCK_REALTIME_COARSE)};
     }
 }
 
@@ -57,7 +40,7 @@ void crash_remains_note_handover(struct sync *s)
     sql_run(&s->store,
         "REPLACE INTO handover SELECT ?, max(mtime) FROM (SELECT mtime FROM entry ORDER BY seq DESC LIMIT 100) WHERE "
         "mtime < ?",
-        "ii", s->stored.holder, now_ns());
+        "ii", s->stored.holder, clock_ns(CLOCK_REALTIME_COARSE));
 }
 
 static bool was_stored_by_holder(struct sync *s, const struct location *at)
@@ -86,7 +69,7 @@ bool crash_remains_is_outdated(struct sync *s, const struct location *at)
     }
 
     /* A file that was written out has the holder's time, which is before its own creation. */
-    if (changed_ns <= s->crash.alive_ns && nanoseconds_of(at->st.st_mtim) < birth_of(at->parent, at->name)) {
+    if (changed_ns <= s->crash.alive_ns && nanoseconds_of(at->st.st_mtim) < same_disk_birth_of(at->parent, at->name)) {
         return true;
     }
     return was_stored_by_holder(s, at);

@@ -5,12 +5,11 @@
 
 #include "tools/file_replication/kept_edits.h"
 
-/* Returns 0 if the file system does not say. */
-static int64_t birth_of(const char *path)
+int64_t same_disk_birth_of(int directory, const char *name)
 {
     struct statx st;
 
-    if (statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_BTIME, &st) != 0 || (st.stx_mask & STATX_BTIME) == 0) {
+    if (statx(directory, name, AT_SYMLINK_NOFOLLOW, STATX_BTIME, &st) != 0 || (st.stx_mask & STATX_BTIME) == 0) {
         return 0;
     }
     return nanoseconds_of((struct timespec){st.stx_btime.tv_sec, st.stx_btime.tv_nsec});
@@ -18,7 +17,7 @@ static int64_t birth_of(const char *path)
 
 void same_disk_remember(struct sync *s, const char *name, const char *path)
 {
-    sql_run(&s->manifest, "REPLACE INTO birth VALUES(?, ?)", "ti", name, birth_of(path));
+    sql_run(&s->manifest, "REPLACE INTO birth VALUES(?, ?)", "ti", name, same_disk_birth_of(AT_FDCWD, path));
 }
 
 enum fate { FATE_MISSING, FATE_REPLACED, FATE_SAME };
@@ -33,7 +32,7 @@ static enum fate fate_of(const char *path, int64_t inode, int64_t recorded_ctime
     if (lstat(path, &st) != 0) {
         return FATE_MISSING;
     }
-    birth_ns = birth_of(path);
+    birth_ns = same_disk_birth_of(AT_FDCWD, path);
     if (birth_ns == 0) {
         birth_ns = nanoseconds_of(st.st_ctim);
     }
@@ -68,7 +67,7 @@ enum disk same_disk_check(struct sync *s, const char *name, const char *path)
 {
     int64_t remembered_ns = sql_run(&s->manifest, "SELECT time FROM birth WHERE name = ?", "t", name);
     bool is_seeded = sql_run(&s->store, "SELECT 1 FROM seeded WHERE name = ?", "t", name);
-    int64_t birth_ns = birth_of(path);
+    int64_t birth_ns = same_disk_birth_of(AT_FDCWD, path);
 
     if (remembered_ns != 0 && birth_ns != 0 && birth_ns != remembered_ns) {
         return DISK_NEW;

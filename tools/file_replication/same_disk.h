@@ -19,4 +19,7 @@ enum disk same_disk_check(struct sync *s, const char *name, const char *path);
 /* Remembers when the directory was created, if its file system knows. */
 void same_disk_remember(struct sync *s, const char *name, const char *path);
 
+/* When a file was created, in nanoseconds. Returns 0 if the file system does not say. */
+int64_t same_disk_birth_of(int directory, const char *name);
+
 #endif

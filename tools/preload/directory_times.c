@@ -11,6 +11,7 @@
 
 #include "tools/database_file/names.h"
 #include "tools/preload/program.h"
+#include "vfs/util/timespec.h"
 
 #define DIRECTORIES 64 /* tar has a descriptor for each level of the tree */
 #define LISTING_BYTES 2048
@@ -69,11 +70,6 @@ static bool has_same_identity_and_rights(const struct stat *a, const struct stat
 {
     return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_mode == b->st_mode && a->st_uid == b->st_uid &&
            a->st_gid == b->st_gid;
-}
-
-static bool is_same_time(struct timespec a, struct timespec b)
-{
-    return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
 }
 
 /* dust changes only a directory below the member's, and with a state directory in it, which counts as a link on most file systems. */

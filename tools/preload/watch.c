@@ -43,6 +43,7 @@
 #include "vfs/util/placeholder.h"
 #include "vfs/util/refusals.h"
 #include "vfs/util/text_match.h"
+#include "vfs/util/timespec.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define FILES_MAX 16
@@ -376,8 +377,7 @@ __attribute__((destructor)) static void report_changed_files(void)
         struct stat now;
 
         if (atomic_load(&w->state) == WATCHED && w->member_fd < 0 && w->pid == getpid() && stat(w->path, &now) == 0 &&
-            (now.st_size != w->before.st_size || now.st_mtim.tv_sec != w->before.st_mtim.tv_sec ||
-                now.st_mtim.tv_nsec != w->before.st_mtim.tv_nsec)) {
+            (now.st_size != w->before.st_size || !is_same_time(now.st_mtim, w->before.st_mtim))) {
             report(w);
         }
     }

@@ -77,19 +77,14 @@ static void set_time(const struct database *db, struct timespec time)
     file_stamp_end(db->store, db->path, true);
 }
 
-static uint64_t nanoseconds(struct timespec time)
-{
-    return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
-}
-
 /* Returns the modification time for a file that lacks the last commit. A file that lacks the last commit is dated up to
  * a second before it. Otherwise the checkpoint would change neither its size nor its time, and a tool such as rsync
  * that has copied it meanwhile, outside `dust run`, would never copy it again. */
 static struct timespec provisional(struct database *db, struct timespec commit)
 {
-    uint64_t time_ns = nanoseconds(commit) - LAST_CHANGE_NS_PER_S, last_ns = db->stamp_ns;
+    uint64_t time_ns = last_change_ns(commit) - LAST_CHANGE_NS_PER_S, last_ns = db->stamp_ns;
 
-    if (last_ns >= time_ns && last_ns <= nanoseconds(commit)) { /* the time does not go back */
+    if (last_ns >= time_ns && last_ns <= last_change_ns(commit)) { /* the time does not go back */
         time_ns = last_ns + STAMP_STEP_NS;
     }
     db->stamp_ns = time_ns;
@@ -114,7 +109,7 @@ int writing_checkpoint(struct database *db, struct fold_source *src, uint32_t n_
 
     /* The file gets the time of the last commit only if it really holds that version. */
     if (rv == DUST_OK && vid_equal(&newest.id, &src->id)) {
-        db->stamp_ns = nanoseconds(time);
+        db->stamp_ns = last_change_ns(time);
     } else {
         time = provisional(db, time);
     }

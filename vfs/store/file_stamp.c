@@ -23,11 +23,6 @@ static void read_boot_id(void)
     fd_read_start("/proc/sys/kernel/random/boot_id", 0, boot_id, sizeof boot_id);
 }
 
-static uint64_t nanoseconds(struct timespec time)
-{
-    return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
-}
-
 /* Returns the file's modification time. Returns 0 if the file is missing, or has a journal. */
 static uint64_t settled_time(const char *path)
 {
@@ -38,7 +33,7 @@ static uint64_t settled_time(const char *path)
     if (access(journal, F_OK) == 0 || stat(path, &st) != 0) {
         return 0;
     }
-    return nanoseconds(st.st_mtim);
+    return last_change_ns(st.st_mtim);
 }
 
 /* Tells a page store from a copy of it. The inode number alone does not, because ext4 gives a deleted file's number to
@@ -53,7 +48,7 @@ static uint64_t identity_of(int fd, const struct stat *st)
     if ((more.stx_mask & STATX_BTIME) == 0 || more.stx_ino != st->st_ino) {
         return st->st_ino;
     }
-    return st->st_ino + nanoseconds((struct timespec){more.stx_btime.tv_sec, more.stx_btime.tv_nsec});
+    return st->st_ino + last_change_ns((struct timespec){more.stx_btime.tv_sec, more.stx_btime.tv_nsec});
 }
 
 /* ---- the host process ---- */
@@ -124,7 +119,8 @@ static bool is_since_boot(struct timespec time)
 
     clock_gettime(CLOCK_REALTIME, &now);
     clock_gettime(CLOCK_BOOTTIME, &up);
-    return nanoseconds(time) <= nanoseconds(now) && nanoseconds(now) - nanoseconds(time) < nanoseconds(up);
+    return last_change_ns(time) <= last_change_ns(now) &&
+           last_change_ns(now) - last_change_ns(time) < last_change_ns(up);
 }
 
 /* Decides whether somebody has put the file there since this boot. The stamp of an earlier boot may be out of date, so
@@ -133,15 +129,17 @@ static bool was_put_since_boot(const struct file_stamp *stamp, const struct stat
 {
     struct stat st;
 
-    if (stat(path, &st) != 0 || !is_since_boot(st.st_ctim) || nanoseconds(st.st_ctim) <= nanoseconds(store->st_ctim)) {
+    if (stat(path, &st) != 0 || !is_since_boot(st.st_ctim) ||
+        last_change_ns(st.st_ctim) <= last_change_ns(store->st_ctim)) {
         return false;
     }
-    if (nanoseconds(st.st_mtim) == nanoseconds(st.st_ctim)) {
+    if (last_change_ns(st.st_mtim) == last_change_ns(st.st_ctim)) {
         return true; /* its last change was a write */
     }
 
     /* `cp -p`, `tar` and `mv` bring the backup's own time. */
-    return nanoseconds(st.st_mtim) < stamp->time_ns && nanoseconds(st.st_ctim) > nanoseconds(store->st_ctim) + APART_NS;
+    return last_change_ns(st.st_mtim) < stamp->time_ns &&
+           last_change_ns(st.st_ctim) > last_change_ns(store->st_ctim) + APART_NS;
 }
 
 /* Decides whether the file has changed so long after the stamp that a running member would have made a checkpoint. */
@@ -149,7 +147,7 @@ static bool has_changed_much_later(const struct file_stamp *stamp, const char *p
 {
     struct stat st;
 
-    return stamp->time_ns != 0 && stat(path, &st) == 0 && nanoseconds(st.st_ctim) > stamp->time_ns + CHECKPOINTED_NS;
+    return stamp->time_ns != 0 && stat(path, &st) == 0 && last_change_ns(st.st_ctim) > stamp->time_ns + CHECKPOINTED_NS;
 }
 
 bool file_stamp_changed_since_boot(const char *path)

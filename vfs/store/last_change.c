@@ -9,11 +9,6 @@
 #define TICK_MAX_NS 10000000U
 #define STEP_NS 1000U /* many languages show no less */
 
-static uint64_t to_ns(struct timespec time)
-{
-    return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
-}
-
 /* Returns the present time, or a moment after `last_ns` if the clock has not ticked since. The kernel stamps files with
  * the coarse clock. With the precise one, a file that is written after a commit could seem older. */
 static uint64_t time_after(uint64_t last_ns)
@@ -21,10 +16,10 @@ static uint64_t time_after(uint64_t last_ns)
     struct timespec now;
 
     clock_gettime(CLOCK_REALTIME_COARSE, &now);
-    if (last_ns >= to_ns(now) && last_ns - to_ns(now) < TICK_MAX_NS) {
+    if (last_ns >= last_change_ns(now) && last_ns - last_change_ns(now) < TICK_MAX_NS) {
         return last_ns + STEP_NS;
     }
-    return to_ns(now);
+    return last_change_ns(now);
 }
 
 /* `header` is NULL if it has not changed. */
@@ -39,7 +34,7 @@ static void record(struct last_change *last, const uint8_t *header, uint64_t tim
 
 void last_change_resume(struct store *s, const uint8_t *header, struct timespec time)
 {
-    record(&s->head->last_change, header, to_ns(time));
+    record(&s->head->last_change, header, last_change_ns(time));
 }
 
 void last_change_expect(struct store *s, uint64_t commit_us)

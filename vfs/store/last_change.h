@@ -34,6 +34,11 @@ void last_change_note(struct store *s, const struct version *v);
 /* The modification time that the database's file is to have. *out stays as it is if that is unknown. Any thread. */
 void last_change_time(const struct store *s, struct timespec *out);
 
+static inline uint64_t last_change_ns(struct timespec time)
+{
+    return (uint64_t)time.tv_sec * LAST_CHANGE_NS_PER_S + (uint64_t)time.tv_nsec;
+}
+
 static inline struct timespec last_change_timespec(uint64_t time_ns)
 {
     return (struct timespec){
