@@ -1,6 +1,5 @@
 #include "tools/common/file_uri.h"
 
-#include <sqlite3.h>
 #include <stdbool.h>
 #include <string.h>
 
@@ -9,8 +8,7 @@ static bool is_plain(unsigned char c)
     return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || strchr("/._-,:", c) != NULL;
 }
 
-/* Writes %XX for every sign that could mean something in a URI. */
-static void append_escaped(sqlite3_str *uri, const char *text)
+void file_uri_append(sqlite3_str *uri, const char *text)
 {
     for (; *text != '\0'; text++) {
         unsigned char c = (unsigned char)*text;
@@ -25,9 +23,9 @@ char *file_uri_in_member(const char *path, const char *first, const char *parame
 
     /* Without the empty authority, a path that begins with two slashes would name a host. */
     sqlite3_str_appendall(uri, path[0] == '/' ? "file://" : "file:");
-    append_escaped(uri, path);
+    file_uri_append(uri, path);
     sqlite3_str_appendall(uri, "?member=");
-    append_escaped(uri, first);
+    file_uri_append(uri, first);
     sqlite3_str_appendall(uri, parameters);
     return sqlite3_str_finish(uri);
 }

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "vfs/util/data_dir.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/run_variables.h"
@@ -22,7 +23,6 @@
 
 #define FILE_NAME DATA_SUFFIX "/" DATA_LOCAL_FILES
 #define DEPTH_MIN 3U /* of a directory that is not below the database's */
-#define SQLITE_MAGIC "SQLite format 3"
 #define CACHE_SIZE 128U
 #define HASH_PRIME UINT64_C(1099511628211)
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -287,21 +287,6 @@ void local_files_note(const char *member, const char *patterns, const char *path
 
 /* ---- reading ---- */
 
-static bool is_empty_or_gone(const char *path)
-{
-    DIR *directory = opendir(path);
-    unsigned entries = 0;
-
-    if (directory == NULL) {
-        return access(path, F_OK) != 0;
-    }
-    while (entries <= 2 && readdir(directory) != NULL) {
-        entries++;
-    }
-    closedir(directory);
-    return entries <= 2;
-}
-
 static bool is_among(const struct local_directory *list, unsigned count, const char *path)
 {
     for (unsigned i = 0; i < count; i++) {
@@ -372,7 +357,7 @@ void local_files_list(const char *member, const char *covered, struct local_file
         } else if (!local_files_is_covered(covered, record.example) &&
                    (!is_file || widen_to_directory(member, &record)) &&
                    !is_among(out->directories, out->n_directories, record.path) && !is_on_shared_storage(record.path) &&
-                   !is_empty_or_gone(record.path)) {
+                   file_has_data(record.path)) {
             out->directories[out->n_directories++] = record;
         }
     }

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/typed.h"
 
 #define SYSTEM_DIRECTORY "/etc/dust"
@@ -233,22 +234,6 @@ static bool add_flag(struct config *c, char *line)
     return config_add(c, line, value + strspn(value, BLANKS));
 }
 
-/* Is it a file, or a directory that is not empty? */
-static bool has_data(const char *path)
-{
-    DIR *stream = opendir(path);
-    unsigned n = 0;
-
-    if (stream == NULL) {
-        return access(path, F_OK) == 0;
-    }
-    while (n <= 2 && readdir(stream) != NULL) {
-        n++;
-    }
-    closedir(stream);
-    return n > 2;
-}
-
 /* Version 0.6.0 took a comment for a part of the value. Is there data under that whole name? */
 static bool is_name_in_use(const struct config *c, const struct config_line *line)
 {
@@ -256,10 +241,10 @@ static bool is_name_in_use(const struct config *c, const struct config_line *lin
     char path[2 * PATH_MAX], archives[CONFIG_BYTES_MAX] = "";
 
     if (strncmp(value, "file://", strlen("file://")) == 0) {
-        return has_data(value + strlen("file://"));
+        return file_has_data(value + strlen("file://"));
     }
     if (value[0] == '/' || data == NULL) {
-        return value[0] == '/' && has_data(value);
+        return value[0] == '/' && file_has_data(value);
     }
     if (has_name(line, "--archive")) {
         snprintf(path, sizeof path, "%s/.member-dust/archives", data); /* known_archives.h */
@@ -267,7 +252,7 @@ static bool is_name_in_use(const struct config *c, const struct config_line *lin
         return strstr(archives, value) != NULL;
     }
     snprintf(path, sizeof path, "%s/%s", data, value);
-    return has_data(path);
+    return file_has_data(path);
 }
 
 /* Moves the comment out of a flag's value. A pattern such as #*# is no comment. */

@@ -13,6 +13,7 @@
 #include "raft/identity/root.h"
 #include "tools/common/any_schema.h"
 #include "tools/common/complain.h"
+#include "tools/common/file_uri.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
@@ -146,25 +147,11 @@ static int opened(const struct request *r, const char *path, const char *level, 
     return EXIT_OK;
 }
 
-/* A file name in a URI: everything but letters, digits and a few signs as %XX. */
-static void append_escaped(sqlite3_str *s, const char *text)
-{
-    for (; *text != '\0'; text++) {
-        unsigned char c = (unsigned char)*text;
-
-        if ((c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || strchr("/._-,:", c) != NULL) {
-            sqlite3_str_appendchar(s, 1, (char)c);
-        } else {
-            sqlite3_str_appendf(s, "%%%02X", c);
-        }
-    }
-}
-
 static void append_parameter(sqlite3_str *s, const char *name, const char *value)
 {
     if (value != NULL) {
         sqlite3_str_appendf(s, "&%s=", name);
-        append_escaped(s, value);
+        file_uri_append(s, value);
     }
 }
 
@@ -198,7 +185,7 @@ static int open_with_parameters(const struct request *r, const char *path, const
 
     *db = NULL;
     sqlite3_str_appendall(s, "file:");
-    append_escaped(s, path);
+    file_uri_append(s, path);
     sqlite3_str_appendall(s, "?vfs=dust");
     for (size_t i = 0; i < option_count; i++) {
         append_parameter(s, option_table[i].name, strcmp(option_table[i].name, "role") == 0 ? role : r->values[i]);

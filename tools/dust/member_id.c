@@ -4,6 +4,7 @@
 
 #include "raft/net/lookup.h"
 #include "raft/util/member_name.h"
+#include "tools/common/column_text.h"
 #include "tools/common/complain.h"
 #include "tools/dust/query.h"
 
@@ -39,9 +40,7 @@ static int visit_members(sqlite3 *db, consider_fn consider, struct member_search
         return complain_sql(db, NULL);
     }
     while (sqlite3_step(rows) == SQLITE_ROW) {
-        const char *address = (const char *)sqlite3_column_text(rows, 1);
-
-        consider(s, (uint64_t)sqlite3_column_int64(rows, 0), address != NULL ? address : "");
+        consider(s, (uint64_t)sqlite3_column_int64(rows, 0), column_text(rows, 1));
     }
     return sqlite3_finalize(rows) == SQLITE_OK ? EXIT_OK : complain_sql(db, NULL);
 }

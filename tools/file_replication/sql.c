@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "tools/common/column_text.h"
 #include "tools/common/complain.h"
 #include "vfs/file/other_members.h"
 
@@ -129,9 +130,7 @@ int64_t sql_run(struct sql *c, const char *text, const char *types, ...)
 
 const char *sql_text(sqlite3_stmt *stmt, int column)
 {
-    const char *text = (const char *)sqlite3_column_text(stmt, column);
-
-    return text != NULL ? text : "";
+    return column_text(stmt, column);
 }
 
 static bool is_in_transaction(const struct sql *c)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "tools/common/column_text.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -99,13 +100,6 @@ struct lock_row program_lock_row(struct program_lock *p)
     return row != NULL ? *row : (struct lock_row){.member = 0};
 }
 
-static void copy_text(char *out, size_t size, sqlite3_stmt *row, int column)
-{
-    const char *text = (const char *)sqlite3_column_text(row, column);
-
-    snprintf(out, size, "%s", text != NULL ? text : "");
-}
-
 /* Reads one member's address, and the start record of its `dust run` for this lock. */
 struct machine program_lock_machine(const struct program_lock *p, uint64_t member)
 {
@@ -121,10 +115,10 @@ struct machine program_lock_machine(const struct program_lock *p, uint64_t membe
     sqlite3_bind_text(row, 1, p->claim.name, -1, SQLITE_STATIC);
     sqlite3_bind_int64(row, 2, (int64_t)member);
     if (sqlite3_step(row) == SQLITE_ROW) {
-        copy_text(m.address, sizeof m.address, row, ADDRESS);
-        copy_text(m.state, sizeof m.state, row, STATE);
-        copy_text(m.ports, sizeof m.ports, row, PORTS);
-        copy_text(m.problem, sizeof m.problem, row, PROBLEM);
+        snprintf(m.address, sizeof m.address, "%s", column_text(row, ADDRESS));
+        snprintf(m.state, sizeof m.state, "%s", column_text(row, STATE));
+        snprintf(m.ports, sizeof m.ports, "%s", column_text(row, PORTS));
+        snprintf(m.problem, sizeof m.problem, "%s", column_text(row, PROBLEM));
         m.is_up = sqlite3_column_int(row, IS_UP) != 0;
         m.has_check = sqlite3_column_int(row, HAS_CHECK) != 0;
         m.token = (uint64_t)sqlite3_column_int64(row, TOKEN);

@@ -24,24 +24,17 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "vfs/util/bytes.h"
 #include "vfs/util/err.h"
 
 #define STRIDE 512
 #define BLOCK 64
 #define VARINT_MAX 3
 
-static inline uint64_t load(const uint8_t *p)
-{
-    uint64_t w;
-
-    memcpy(&w, p, sizeof w);
-    return le64toh(w);
-}
-
 /* Non-zero bytes where the pages differ; the lowest is the first. `at` is a multiple of 8. */
 static inline uint64_t differ(const uint8_t *old, const uint8_t *new, size_t at)
 {
-    return load(new + at) ^ (old != NULL ? load(old + at) : 0);
+    return get64(new + at) ^ (old != NULL ? get64(old + at) : 0);
 }
 
 static inline bool block_equal(const uint8_t *old, const uint8_t *new, size_t at)

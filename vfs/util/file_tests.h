@@ -2,6 +2,7 @@
 #ifndef DUST_VFS_UTIL_FILE_TESTS_H
 #define DUST_VFS_UTIL_FILE_TESTS_H
 
+#include <dirent.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -23,6 +24,22 @@ static inline ino_t file_inode(const char *path)
     struct stat st;
 
     return stat(path, &st) == 0 ? st.st_ino : 0;
+}
+
+/* Is it a file, or a directory that is not empty? */
+static inline bool file_has_data(const char *path)
+{
+    DIR *stream = opendir(path);
+    unsigned n = 0;
+
+    if (stream == NULL) {
+        return access(path, F_OK) == 0;
+    }
+    while (n <= 2 && readdir(stream) != NULL) {
+        n++;
+    }
+    closedir(stream);
+    return n > 2;
 }
 
 /* It opens and closes the file, which releases this process's locks on it. */

@@ -16,7 +16,7 @@
 struct transfer {
     struct web_client *client;
     struct exchange *request;
-    size_t sent;
+    uint64_t sent;
     bool is_cut; /* the object is longer than the limit */
     char error[CURL_ERROR_SIZE];
 };
@@ -119,15 +119,12 @@ static size_t on_upload(char *out, size_t one, size_t room, void *ctx)
     return len;
 }
 
-/* libcurl sends the body again if the server had closed the idle connection. */
-static int on_rewind(void *ctx, curl_off_t offset, int origin)
+int exchange_rewind(void *sent, curl_off_t offset, int origin)
 {
-    struct transfer *t = ctx;
-
     if (origin != SEEK_SET || offset != 0) {
         return CURL_SEEKFUNC_CANTSEEK;
     }
-    t->sent = 0;
+    *(uint64_t *)sent = 0;
     return CURL_SEEKFUNC_OK;
 }
 
@@ -164,8 +161,8 @@ static void set_request_options(CURL *curl, struct transfer *t)
         curl_easy_setopt(curl, CURLOPT_INFILESIZE_LARGE, (curl_off_t)r->body->len);
         curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_upload);
         curl_easy_setopt(curl, CURLOPT_READDATA, t);
-        curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, on_rewind);
-        curl_easy_setopt(curl, CURLOPT_SEEKDATA, t);
+        curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, exchange_rewind);
+        curl_easy_setopt(curl, CURLOPT_SEEKDATA, &t->sent);
     } else if (r->object != NULL && r->limit < RANGE_MAX) {
         /* Ask only for the bytes that are wanted, as for an object's header. */
         snprintf(range, sizeof range, "0-%zu", r->limit - 1);

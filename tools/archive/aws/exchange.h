@@ -59,4 +59,8 @@ void web_client_close(struct web_client *c);
 bool append_texts(struct buffer *b, ...) __attribute__((sentinel));
 bool url_encode(struct buffer *url, const char *text, bool keep_slashes);
 
+/* The CURLOPT_SEEKFUNCTION for a body of which `sent`, a uint64_t, counts the bytes.
+ * libcurl sends the body again if the server had closed the idle connection. */
+int exchange_rewind(void *sent, curl_off_t offset, int origin);
+
 #endif

@@ -104,18 +104,6 @@ static size_t on_upload(char *out, size_t one, size_t room, void *ctx)
     return len;
 }
 
-/* libcurl sends the body again if the server had closed the idle connection. */
-static int on_rewind(void *ctx, curl_off_t offset, int origin)
-{
-    struct upload *u = ctx;
-
-    if (origin != SEEK_SET || offset != 0) {
-        return CURL_SEEKFUNC_CANTSEEK;
-    }
-    u->sent = 0;
-    return CURL_SEEKFUNC_OK;
-}
-
 static size_t ignore_reply(const char *data, size_t one, size_t len, void *ctx)
 {
     (void)data;
@@ -140,8 +128,8 @@ static void set_options(const struct http_client *c, struct upload *u)
     curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)u->request->size);
     curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_upload);
     curl_easy_setopt(curl, CURLOPT_READDATA, u);
-    curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, on_rewind);
-    curl_easy_setopt(curl, CURLOPT_SEEKDATA, u);
+    curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, exchange_rewind);
+    curl_easy_setopt(curl, CURLOPT_SEEKDATA, &u->sent);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, ignore_reply);
     if (c->server.avoids_proxy) {
         curl_easy_setopt(curl, CURLOPT_PROXY, "");

@@ -55,18 +55,6 @@ static int open_file(struct new_file *f, const char *path, struct err *e)
     return f->fd >= 0 ? DUST_OK : err_sys(e, errno, "cannot write %s", path);
 }
 
-/* What lies beyond the end of the file is zeros. */
-static int read_file(const struct new_file *f, uint64_t offset, uint8_t *out, size_t len, struct err *e)
-{
-    ssize_t n = pread(f->fd, out, len, (off_t)offset);
-
-    if (n < 0) {
-        return err_sys(e, errno, "cannot read %s", f->path);
-    }
-    memset(out + n, 0, len - (size_t)n);
-    return DUST_OK;
-}
-
 /* ---- the accounts ---- */
 
 /* Finds or opens the account of a database. A database that is not known yet is taken to be new, and so empty. NULL:
@@ -215,7 +203,7 @@ static int read_new(void *user, uint64_t offset, void *out, size_t len, struct e
 {
     const struct change *t = user;
 
-    return read_file(&t->current, offset, out, len, e);
+    return new_file_read(&t->current, offset, out, len, e);
 }
 
 /* Reads the version before the transaction: the pages that it has replaced from the second file, and the others from
@@ -229,7 +217,8 @@ static int read_old(void *user, uint64_t offset, void *out, size_t len, struct e
         uint64_t at = offset + done;
 
         n = t->page_size - at % t->page_size < len - done ? t->page_size - at % t->page_size : len - done;
-        rv = read_file(is_replaced(t, at / t->page_size) ? &t->replaced : &t->current, at, (uint8_t *)out + done, n, e);
+        rv = new_file_read(
+            is_replaced(t, at / t->page_size) ? &t->replaced : &t->current, at, (uint8_t *)out + done, n, e);
     }
     return rv;
 }
@@ -239,7 +228,7 @@ static int apply_record(struct change *t, const struct entry_record *r, struct e
 {
     uint64_t number = r->pgno - 1, offset = number * t->page_size;
     uint8_t page[ENTRY_PAGE_SIZE_MAX];
-    int rv = read_file(&t->current, offset, page, t->page_size, e);
+    int rv = new_file_read(&t->current, offset, page, t->page_size, e);
 
     /* Set the old page aside when it is first changed, for read_old. */
     if (rv == DUST_OK && offset < t->old_size && !is_replaced(t, number)) {
@@ -281,7 +270,7 @@ static int apply_spooled(
     if (!buffer_reserve(&c->chunk, len)) {
         return out_of_memory(e);
     }
-    rv = read_file(spool, offset, c->chunk.data, len, e);
+    rv = new_file_read(spool, offset, c->chunk.data, len, e);
     if (rv == DUST_OK) {
         rv = entry_decode(c->chunk.data, len, &chunk, e);
     }

@@ -39,18 +39,6 @@ static int evict(struct image *image, uint32_t slot, struct err *e)
                : DUST_OK;
 }
 
-/* What lies beyond the end of the file is zeros. */
-static int read_bytes(const struct image *image, uint8_t *out, size_t len, uint64_t offset, struct err *e)
-{
-    ssize_t n = pread(image->file->fd, out, len, (off_t)offset);
-
-    if (n < 0) {
-        return err_sys(e, errno, "cannot read %s", image->file->path);
-    }
-    memset(out + n, 0, len - (size_t)n);
-    return DUST_OK;
-}
-
 static int set_size(const struct image *image, uint64_t bytes, struct err *e)
 {
     return ftruncate(image->file->fd, (off_t)bytes) == 0 ? DUST_OK
@@ -78,7 +66,7 @@ static int apply_record(struct image *image, const struct entry_record *r, struc
 
         /* Only a delta needs the page's old contents. */
         if (rv == DUST_OK && r->kind == ENTRY_DELTA) {
-            rv = read_bytes(image, page, image->page_size, (uint64_t)(r->pgno - 1) * image->page_size, e);
+            rv = new_file_read(image->file, (uint64_t)(r->pgno - 1) * image->page_size, page, image->page_size, e);
         }
         if (rv != DUST_OK) {
             return rv;
@@ -121,7 +109,7 @@ int image_finish(struct image *image, struct err *e)
         rv = evict(image, slot, e);
     }
     if (rv == DUST_OK) {
-        rv = read_bytes(image, header, sizeof header, 0, e);
+        rv = new_file_read(image->file, 0, header, sizeof header, e);
     }
     if (rv != DUST_OK) {
         return rv;
@@ -137,7 +125,7 @@ int image_finish(struct image *image, struct err *e)
 int image_make_plain(struct new_file *file, struct err *e)
 {
     uint8_t header[HEADER_SIZE];
-    int rv = read_bytes(&(struct image){.file = file}, header, sizeof header, 0, e);
+    int rv = new_file_read(file, 0, header, sizeof header, e);
 
     if (rv != DUST_OK || header_change_counter(header) != 0) {
         return rv;

@@ -49,6 +49,17 @@ int new_file_open(struct new_file *f, const char *path, mode_t mode, struct err 
                            : err_sys(e, errno, "cannot create %s", path);
 }
 
+int new_file_read(const struct new_file *f, uint64_t offset, uint8_t *out, size_t len, struct err *e)
+{
+    ssize_t n = pread(f->fd, out, len, (off_t)offset);
+
+    if (n < 0) {
+        return err_sys(e, errno, "cannot read %s", f->path);
+    }
+    memset(out + n, 0, len - (size_t)n);
+    return DUST_OK;
+}
+
 int new_file_write(struct new_file *f, const void *data, size_t len, uint64_t offset, struct err *e)
 {
     return fd_write_all(f->fd, data, len, (off_t)offset) ? DUST_OK : err_sys(e, errno, "cannot write %s", f->path);

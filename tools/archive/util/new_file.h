@@ -21,6 +21,9 @@ struct new_file {
 /* DUST_NOTFOUND: the directory does not exist. After a failure there is nothing to close. */
 int new_file_open(struct new_file *f, const char *path, mode_t mode, struct err *e);
 
+/* What lies beyond the end of the file is zeros. */
+int new_file_read(const struct new_file *f, uint64_t offset, uint8_t *out, size_t len, struct err *e);
+
 int new_file_write(struct new_file *f, const void *data, size_t len, uint64_t offset, struct err *e);
 
 /* Flushes the file and names it. DUST_EXISTS: the name is taken, and `replace` is false. */

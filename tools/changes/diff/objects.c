@@ -8,6 +8,7 @@
 #include "tools/changes/diff/virtual.h"
 #include "tools/changes/rows/virtual_table.h"
 #include "tools/common/any_schema.h"
+#include "tools/common/column_text.h"
 
 const char *const pragma_names[N_PRAGMAS] = {"user_version", "application_id"};
 
@@ -102,13 +103,6 @@ bool object_is_fts_content(const struct db_object *o)
     return o->kind == KIND_SHADOW && o->owner->kind == KIND_FTS && shadow_has_suffix(o, "_content");
 }
 
-static char *copy_column(sqlite3_stmt *row, int column)
-{
-    const char *text = (const char *)sqlite3_column_text(row, column);
-
-    return strdup(text != NULL ? text : "");
-}
-
 /* Appends a row of sqlite_schema to the objects, and determines its kind. */
 static int add_object(struct db_objects *all, sqlite3_stmt *row, struct err *e)
 {
@@ -119,8 +113,9 @@ static int add_object(struct db_objects *all, sqlite3_stmt *row, struct err *e)
     }
     all->at = o;
     o += all->n++;
-    *o = (struct db_object){.type = copy_column(row, 0), .name = copy_column(row, 1), .table = copy_column(row, 2)};
-    o->sql = copy_column(row, 3);
+    *o = (struct db_object){
+        .type = strdup(column_text(row, 0)), .name = strdup(column_text(row, 1)), .table = strdup(column_text(row, 2))};
+    o->sql = strdup(column_text(row, 3));
     if (o->type == NULL || o->name == NULL || o->table == NULL || o->sql == NULL) {
         return out_of_memory(e);
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/archive/upload/source.h"
+#include "tools/common/column_text.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/similar.h"
 
@@ -46,13 +47,6 @@ static sqlite3_stmt *query(const char *path, const char *sql)
         sqlite3_close_v2(db); /* with the statement */
     }
     return stmt;
-}
-
-static const char *column_text(sqlite3_stmt *stmt, int column)
-{
-    const char *text = (const char *)sqlite3_column_text(stmt, column);
-
-    return text != NULL ? text : "";
 }
 
 /* Looks for the table in one database. If that cannot be read, the table may exist. */

@@ -11,6 +11,7 @@
 #include "tools/changes/feed/render.h"
 #include "tools/changes/feed/state.h"
 #include "tools/changes/feed/store.h"
+#include "tools/common/column_text.h"
 #include "vfs/format/lineage.h"
 
 #define BATCH_PIECES 512u
@@ -199,10 +200,9 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
 /* Reads the statement's row, and computes the cursor that follows the piece's part. */
 static struct stored_piece read_piece(sqlite3_stmt *stmt, uint32_t cluster)
 {
-    const char *database = (const char *)sqlite3_column_text(stmt, EVENT_DATABASE);
     struct stored_piece p = {column_number(stmt, EVENT_KEY) >> PIECE_BITS, column_number(stmt, EVENT_TIME),
-        column_number(stmt, EVENT_MEMBER), (unsigned)column_number(stmt, EVENT_FLAGS), database != NULL ? database : "",
-        sqlite3_column_blob(stmt, EVENT_TEXT), 0, {0}};
+        column_number(stmt, EVENT_MEMBER), (unsigned)column_number(stmt, EVENT_FLAGS),
+        column_text(stmt, EVENT_DATABASE), sqlite3_column_blob(stmt, EVENT_TEXT), 0, {0}};
 
     p.len = (size_t)sqlite3_column_bytes(stmt, EVENT_TEXT);
     p.cursor = (struct feed_cursor){

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/changes/diff/script_text.h"
+#include "tools/common/column_text.h"
 #include "tools/common/literal.h"
 
 void attempt_begin(struct attempt *a)
@@ -285,9 +286,7 @@ void attempt_read_conflicts(struct attempt *a)
     sqlite3_stmt *rows = attempt_prepare(a, "SELECT conflict FROM temp.dust_checks WHERE conflict NOT NULL");
 
     while (rows != NULL && sqlite3_step(rows) == SQLITE_ROW) {
-        const char *text = (const char *)sqlite3_column_text(rows, 0);
-
-        conflict(a, "%s", text != NULL ? text : "");
+        conflict(a, "%s", column_text(rows, 0));
     }
     if (sqlite3_finalize(rows) != SQLITE_OK) {
         attempt_fail(a);

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "tools/common/column_text.h"
 #include "tools/http/sql/session.h"
 
 #define SUBSEC_SINCE 3042000
@@ -47,13 +48,6 @@ __attribute__((format(printf, 2, 3))) static void warn(struct survey *s, const c
     }
 }
 
-static const char *text_at(sqlite3_stmt *row, int column)
-{
-    const char *text = (const char *)sqlite3_column_text(row, column);
-
-    return text != NULL ? text : "";
-}
-
 static bool is_fault_of_schema(int rc)
 {
     return (rc & 0xff) == SQLITE_ERROR || (rc & 0xff) == SQLITE_AUTH;
@@ -62,7 +56,7 @@ static bool is_fault_of_schema(int rc)
 /* Compiles the statements that use one table or view, without running them, and warns if that fails. */
 static void try_uses(struct survey *s, sqlite3_stmt *object)
 {
-    const char *sql = text_at(object, 2);
+    const char *sql = column_text(object, 2);
     int rc = SQLITE_OK;
 
     while (rc == SQLITE_OK && *sql != '\0') {
@@ -72,8 +66,8 @@ static void try_uses(struct survey *s, sqlite3_stmt *object)
         sqlite3_finalize(stmt);
     }
     if (is_fault_of_schema(rc)) {
-        warn(s, "some statements on %s %s will fail with this server's SQLite %s: %s", text_at(object, 0),
-            text_at(object, 1), sqlite3_libversion(), session_error(s->session));
+        warn(s, "some statements on %s %s will fail with this server's SQLite %s: %s", column_text(object, 0),
+            column_text(object, 1), sqlite3_libversion(), session_error(s->session));
     }
 }
 
@@ -81,7 +75,7 @@ static void try_uses(struct survey *s, sqlite3_stmt *object)
  * try_uses. One that mentions NULL may be meant to give it. */
 static void try_default(struct survey *s, sqlite3_stmt *column)
 {
-    const char *expression = text_at(column, 2);
+    const char *expression = column_text(column, 2);
     char *sql = sqlite3_mprintf("SELECT (%s\n) IS NULL", expression);
     sqlite3_stmt *stmt = NULL;
 
@@ -90,8 +84,8 @@ static void try_default(struct survey *s, sqlite3_stmt *column)
         bool is_null = rc == SQLITE_ROW && sqlite3_column_int(stmt, 0) && strcasestr(expression, "null") == NULL;
 
         if (is_null || is_fault_of_schema(rc)) {
-            warn(s, "the default of %s.%s, %.200s, %s with this server's SQLite %s: %s", text_at(column, 0),
-                text_at(column, 1), expression, is_null ? "is NULL" : "fails", sqlite3_libversion(),
+            warn(s, "the default of %s.%s, %.200s, %s with this server's SQLite %s: %s", column_text(column, 0),
+                column_text(column, 1), expression, is_null ? "is NULL" : "fails", sqlite3_libversion(),
                 is_null ? "give the column a value in each INSERT, or change the default" : session_error(s->session));
         }
     }
@@ -102,7 +96,7 @@ static void try_default(struct survey *s, sqlite3_stmt *column)
 static void note_subsec(struct survey *s, sqlite3_stmt *object)
 {
     warn(s, "%s %s uses the date modifier 'subsec', which needs SQLite 3.42 and gives NULL with this server's %s",
-        text_at(object, 0), text_at(object, 1), sqlite3_libversion());
+        column_text(object, 0), column_text(object, 1), sqlite3_libversion());
 }
 
 static void for_each_row(struct survey *s, const char *sql, void (*look)(struct survey *, sqlite3_stmt *))

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/column_text.h"
 #include "tools/common/utf8.h"
 #include "tools/doctor/findings.h"
 #include "tools/http/core/reply.h"
@@ -115,9 +116,7 @@ static void add_row(json_object *table, enum shape shape, sqlite3_stmt *stmt)
     json_object *row;
 
     if (shape == SHAPE_PAIRS) {
-        const char *name = (const char *)sqlite3_column_text(stmt, 0);
-
-        put(table, name != NULL ? name : "", column_value(stmt, 1));
+        put(table, column_text(stmt, 0), column_value(stmt, 1));
         return;
     }
     row = append(table, json_object_new_object());

@@ -2,16 +2,10 @@
 
 #include <stdio.h>
 
+#include "tools/common/column_text.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/member.h"
 #include "vfs/util/sync_names.h"
-
-static void copy_column(char *out, size_t size, sqlite3_stmt *stmt, int column)
-{
-    const unsigned char *text = sqlite3_column_text(stmt, column);
-
-    snprintf(out, size, "%s", text != NULL ? (const char *)text : "");
-}
 
 /* Looks up the request's database by name in this member's own list, which may be behind the leader's. */
 bool lookup_here(struct http_request *r, struct found *out)
@@ -40,9 +34,9 @@ bool lookup_here(struct http_request *r, struct found *out)
     out->exists = rc == SQLITE_ROW;
     if (out->exists) {
         out->id = (uint64_t)sqlite3_column_int64(stmt, 0);
-        copy_column(out->path, sizeof out->path, stmt, 1);
-        copy_column(out->state, sizeof out->state, stmt, 2);
-        copy_column(out->error, sizeof out->error, stmt, 3);
+        snprintf(out->path, sizeof out->path, "%s", column_text(stmt, 1));
+        snprintf(out->state, sizeof out->state, "%s", column_text(stmt, 2));
+        snprintf(out->error, sizeof out->error, "%s", column_text(stmt, 3));
     } else if (rc != SQLITE_DONE) {
         reply_error(r, 503, "cannot read the list of databases: %s", session_error(s));
     }
