@@ -42,7 +42,6 @@
 #include <sqlite3ext.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <xxhash.h>
 
 #include "ext/conn/rerun.h"

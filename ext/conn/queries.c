@@ -2,7 +2,6 @@
 
 #include <sqlite3ext.h>
 #include <string.h>
-#include <strings.h>
 
 #include "ext/conn/lost_transaction.h"
 #include "vfs/file/statements.h"

@@ -304,7 +304,7 @@ static bool is_plain_instruction(const sqlite3_api_routines *api, sqlite3_stmt *
     const char *opcode = (const char *)api->column_text(listing, EXPLAIN_OPCODE);
     const char *operand = (const char *)api->column_text(listing, EXPLAIN_P4);
 
-    if (opcode == NULL || begins_with(opcode, "Function") || begins_with(opcode, "PureFunc") ||
+    if (opcode == NULL || has_prefix(opcode, "Function") || has_prefix(opcode, "PureFunc") ||
         strcmp(opcode, "VOpen") == 0) {
         return false;
     }
@@ -314,11 +314,11 @@ static bool is_plain_instruction(const sqlite3_api_routines *api, sqlite3_stmt *
         return api->column_int(listing, EXPLAIN_P1) == 0;
     }
     for (size_t i = 0; operand != NULL && i < sizeof aggregates / sizeof aggregates[0]; i++) {
-        if (begins_with(operand, aggregates[i])) {
+        if (has_prefix(operand, aggregates[i])) {
             return true;
         }
     }
-    return !begins_with(opcode, "Agg");
+    return !has_prefix(opcode, "Agg");
 }
 
 static bool is_plain(const sqlite3_api_routines *api, sqlite3 *db, const char *sql)

@@ -9,7 +9,6 @@
 #include "ext/util/folder.h"
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/member.h"
-#include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/format/lineage.h"

@@ -24,7 +24,6 @@
 
 #include <poll.h>
 #include <sqlite3ext.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>

@@ -15,7 +15,6 @@
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
-#include "vfs/util/fd.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 

@@ -7,8 +7,6 @@
 #include <fcntl.h>
 #include <sqlite3ext.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "ext/util/folder.h"

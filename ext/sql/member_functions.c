@@ -1,5 +1,4 @@
 /* The SQL functions that are answered by the process that hosts the member: arguments and results are cells. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>

@@ -8,7 +8,6 @@
 
 #include "raft/databases/placement.h"
 #include "raft/util/smallfile.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 
 struct walk {

@@ -3,8 +3,6 @@
 #include <stdbool.h>
 #include <string.h>
 
-#include "vfs/util/data_dir.h"
-
 static bool is(const char *part, size_t len, const char *text)
 {
     return len == strlen(text) && memcmp(part, text, len) == 0;

@@ -1,7 +1,6 @@
 #include "raft/identity/key.h"
 
 #include <sodium.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>

@@ -9,7 +9,6 @@
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/wildcard.h"
 
 #define NEAR_DEPTH 4U

@@ -38,10 +38,8 @@
 #include "raft/identity/member.h"
 
 #include <inttypes.h>
-#include <limits.h>
 #include <sodium.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "raft/util/smallfile.h"

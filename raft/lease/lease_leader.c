@@ -46,7 +46,6 @@
 #include "raft/lease/lease_member.h"
 #include "raft/lease/read_lease_leader.h"
 #include "raft/membership/features.h"
-#include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/proposer.h"

@@ -32,7 +32,6 @@
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"
 #include "raft/membership/join.h"
-#include "raft/util/codes.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
 

@@ -14,15 +14,12 @@
 #include "raft/net/nanomsg_fork.h"
 #include "raft/net/peer_impl.h"
 
-#include <errno.h>
 #include <nanomsg/nn.h>
 #include <nanomsg/pipeline.h>
 #include <nanomsg/tcp.h>
 #include <stdbool.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "raft/net/bundle.h"
 #include "raft/net/listen.h"

@@ -5,11 +5,9 @@
  * (node_fail) takes no part until it is restarted. */
 #include "raft/node/node.h"
 
-#include <errno.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 
 #include "raft/core/jobs.h"

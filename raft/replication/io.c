@@ -7,7 +7,6 @@
  * (io_close_done). */
 #include "raft/replication/io.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -10,7 +10,6 @@
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
 #include "vfs/db/fence.h"
-#include "vfs/util/clock.h"
 
 #define LOOK_MS 2000u
 

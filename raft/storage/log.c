@@ -38,7 +38,6 @@
 #include "raft/storage/log.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -18,7 +18,6 @@
  *     reply to a request that needs one is DUST_IO. */
 #include "raft/transfer/sender.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,7 +26,6 @@
 #include "raft/net/fetch.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
-#include "raft/replication/proposer.h"
 #include "raft/replication/throttle.h"
 #include "vfs/format/lockpage.h"
 

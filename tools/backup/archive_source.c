@@ -6,7 +6,6 @@
  *   - One cannot be read: another is taken, with a warning. If there is none, the subcommand tries the first, and reports why. */
 #include "tools/backup/archive_source.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

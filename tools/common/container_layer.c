@@ -27,7 +27,7 @@ bool container_layer_has(const char *database, char directory[REAL_PATH_SIZE])
     struct stat root, own;
     struct statfs fs;
 
-    if (path[0] != '/' || begins_with(path, "/tmp/") || begins_with(path, "/var/tmp/") || statfs("/", &fs) != 0 ||
+    if (path[0] != '/' || has_prefix(path, "/tmp/") || has_prefix(path, "/var/tmp/") || statfs("/", &fs) != 0 ||
         fs.f_type != OVERLAYFS_TYPE || stat("/", &root) != 0) {
         return false;
     }

@@ -4,8 +4,6 @@
 
 #include "raft/identity/database_name.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/tree.h"
 
 struct search {

@@ -10,7 +10,6 @@
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
 #include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
 
 static bool join(char *out, const char *dir, const char *name)
 {

@@ -3,11 +3,9 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "raft/identity/database_name.h"
 #include "tools/common/member_path.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/patterns.h"

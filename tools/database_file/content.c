@@ -18,7 +18,6 @@
 #include "tools/common/member_path.h"
 #include "tools/database_file/cluster.h"
 #include "tools/database_file/late_arrivals.h"
-#include "tools/database_file/names.h"
 #include "vfs/disk/applock.h"
 #include "vfs/format/lockpage.h"
 #include "vfs/format/mark.h"

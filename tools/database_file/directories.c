@@ -25,7 +25,6 @@
 #include "tools/database_file/rename_intent.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 

@@ -13,7 +13,6 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
 #include "tools/database_file/content.h"
 #include "tools/database_file/operations.h"
@@ -22,7 +21,6 @@
 #include "tools/database_file/snapshot.h"
 #include "tools/database_file/staging.h"
 #include "vfs/file/fencing.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
 /* Builds the rules from the variables that `dust run` has set for the program. */

@@ -1,13 +1,10 @@
 /* How fast a cluster is, from here: clients that insert and read rows in a table of their own, and the same on a plain
  * SQLite database (WAL, synchronous=FULL) beside it, on the same disk. Each stage is a number of clients that all do one
  * thing for some seconds, each on a connection and a thread of its own. */
-#include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "tools/common/complain.h"

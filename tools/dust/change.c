@@ -1,6 +1,5 @@
 /* What changes a cluster: start, join, remove, promote, demote, transfer, leave; and makes a key for one. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

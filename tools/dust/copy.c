@@ -25,7 +25,6 @@
 #include "tools/dust/recovered.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
-#include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"

@@ -2,7 +2,6 @@
 #include "tools/dust/deadline.h"
 
 #include <pthread.h>
-#include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>

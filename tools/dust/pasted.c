@@ -2,7 +2,6 @@
 
 #include <ctype.h>
 #include <string.h>
-#include <strings.h>
 #include <unistd.h>
 
 #include "tools/common/utf8.h"
@@ -13,7 +12,7 @@
 
 static bool names_existing_file(const char *text)
 {
-    return access(begins_with_any_case(text, LOCAL_ARCHIVE) ? text + strlen(LOCAL_ARCHIVE) : text, F_OK) == 0;
+    return access(has_prefix_any_case(text, LOCAL_ARCHIVE) ? text + strlen(LOCAL_ARCHIVE) : text, F_OK) == 0;
 }
 
 /* A shell takes a quoted command for one word. That can be meant for a path or a variable, but not for "curl -f URL". */
@@ -56,14 +55,14 @@ bool pasted_has_two_urls(const char *text)
 {
     bool has_inner_url = false;
 
-    if (begins_with_any_case(text, LOCAL_ARCHIVE) || begins_with_any_case(text, "s3://")) {
+    if (has_prefix_any_case(text, LOCAL_ARCHIVE) || has_prefix_any_case(text, "s3://")) {
         return strcasestr(text + 1, LOCAL_ARCHIVE) != NULL || strcasestr(text + 1, "s3://") != NULL;
     }
-    if (!begins_with_any_case(text, "http://") && !begins_with_any_case(text, "https://")) {
+    if (!has_prefix_any_case(text, "http://") && !has_prefix_any_case(text, "https://")) {
         return false;
     }
     for (const char *at = text + 1; *at != '\0'; at++) {
-        if (!begins_with_any_case(at, "http://") && !begins_with_any_case(at, "https://")) {
+        if (!has_prefix_any_case(at, "http://") && !has_prefix_any_case(at, "https://")) {
             continue;
         }
 

@@ -29,7 +29,6 @@
 #include "raft/identity/label.h"
 #include "raft/identity/matches.h"
 #include "tools/common/complain.h"
-#include "tools/common/first_database.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/database_file/names.h"

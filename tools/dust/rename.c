@@ -1,6 +1,5 @@
 /* dust rename. It asks the member's first database, so the files that are to be renamed may be missing or blocked. */
 #include <stdio.h>
-#include <string.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"

@@ -26,14 +26,12 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "ext/util/folder.h"
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/member.h"
 #include "tools/common/complain.h"
-#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/command.h"

@@ -6,7 +6,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "tools/file_replication/entry.h"
 #include "tools/file_replication/same_disk.h"
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/fd.h"

@@ -4,7 +4,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/file_uri.h"
 #include "tools/common/member_file.h"

@@ -1,12 +1,10 @@
 #include "tools/file_replication/superseded.h"
 #include "tools/file_replication/store.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "tools/common/complain.h"
 #include "tools/file_replication/sql.h"
-#include "vfs/util/sync_names.h"
 
 /* The names are relative to the member's directory, which is ".". */
 static bool includes(const char *outer, const char *inner)

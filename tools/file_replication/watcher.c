@@ -1,7 +1,6 @@
 #include "tools/file_replication/watcher.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <search.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -3,7 +3,6 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
@@ -120,7 +119,7 @@ __attribute__((constructor(AFTER_PROGRAM_FACTS))) static void remember(void)
     }
     keep_library(self.dli_fname);
     for (char **entry = program.environment; *entry != NULL && n_kept < KEPT_MAX; entry++) {
-        if (begins_with(*entry, "LIBDUST_RUN_") || has_name(*entry, FENCING_VARIABLE)) {
+        if (has_prefix(*entry, "LIBDUST_RUN_") || has_name(*entry, FENCING_VARIABLE)) {
             kept[n_kept++] = (struct variable){*entry, NULL};
         } else if (is_option(*entry)) {
             keep_option(*entry);
@@ -144,7 +143,7 @@ static bool lacks_item(char *const given[], const struct list *list)
     for (const char *rest = value_in(given, list->name); rest != NULL && *rest != '\0';) {
         size_t n = strcspn(rest, list->separators);
 
-        if (n == strlen(list->item) && begins_with(rest, list->item)) {
+        if (n == strlen(list->item) && has_prefix(rest, list->item)) {
             return false;
         }
         rest += n + strspn(rest + n, list->separators);
@@ -167,7 +166,7 @@ static bool is_to_add(const struct changes *c, const struct variable *variable)
 static bool has_copy(char *const given[], const char *entry)
 {
     for (; *given != NULL; given++) {
-        if (begins_with(*given, COPY_PREFIX) && strcmp(*given + strlen(COPY_PREFIX), entry) == 0) {
+        if (has_prefix(*given, COPY_PREFIX) && strcmp(*given + strlen(COPY_PREFIX), entry) == 0) {
             return true;
         }
     }
@@ -179,7 +178,7 @@ static bool has_copy(char *const given[], const char *entry)
 static bool is_to_remove(const struct changes *c, const char *entry)
 {
     if (c->is_command) {
-        return begins_with(entry, COPY_PREFIX) || (is_option(entry) && has_copy(c->given, entry));
+        return has_prefix(entry, COPY_PREFIX) || (is_option(entry) && has_copy(c->given, entry));
     }
     for (size_t i = 0; i < LISTS; i++) {
         if (c->extends[i] && has_name(entry, lists[i].name)) {

@@ -20,7 +20,6 @@
 #include "tools/preload/marked_opens.h"
 #include "tools/preload/program.h"
 #include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
 
 /* `dir` may be NULL. */
 static bool is_hidden(int dirfd, const char *dir, const char *name, void *caller)

@@ -45,7 +45,7 @@ static bool endings[UCHAR_MAX + 1]; /* the last bytes that a name under the patt
 const char *program_variable(const char *name)
 {
     for (char **entry = program.environment; *entry != NULL; entry++) {
-        if (begins_with(*entry, name) && (*entry)[strlen(name)] == '=') {
+        if (has_prefix(*entry, name) && (*entry)[strlen(name)] == '=') {
             return *entry + strlen(name) + 1;
         }
     }
@@ -64,8 +64,8 @@ static bool copy_environment(void)
     program.environment = (char **)calloc(n + 1, sizeof(char *));
     n = 0;
     for (char **entry = environ; program.environment != NULL && *entry != NULL; entry++) {
-        if (begins_with(*entry, "DUST_") || begins_with(*entry, "LIBDUST_") || begins_with(*entry, "HOME=") ||
-            begins_with(*entry, "LD_LIBRARY_PATH=")) {
+        if (has_prefix(*entry, "DUST_") || has_prefix(*entry, "LIBDUST_") || has_prefix(*entry, "HOME=") ||
+            has_prefix(*entry, "LD_LIBRARY_PATH=")) {
             n += (program.environment[n] = strdup(*entry)) != NULL;
         }
     }
@@ -217,10 +217,10 @@ static enum origin origin_of(void *caller)
     if (dladdr(&program, &own) != 0 && own.dli_fbase == info.dli_fbase) { /* the static command gives it other names */
         return FROM_DUST;
     }
-    if (begins_with(name, "libdust")) {
+    if (has_prefix(name, "libdust")) {
         return FROM_DUST;
     }
-    if (begins_with(name, "libsqlite3.")) {
+    if (has_prefix(name, "libsqlite3.")) {
         return FROM_SQLITE;
     }
     return is_wrapper(&info) ? FROM_WRAPPER : FROM_PROGRAM;
@@ -363,7 +363,7 @@ static const char *path_in_uri(const char *uri, char out[PATH_SIZE])
 {
     size_t n = 0;
 
-    if (begins_with(uri, "//")) {
+    if (has_prefix(uri, "//")) {
         uri += 2 + strcspn(uri + 2, "/");
     }
     for (; *uri != '\0' && *uri != '?' && *uri != '#' && n < PATH_SIZE - 1; uri++) {
@@ -382,7 +382,7 @@ static bool resolve_sqlite_name(const char *name, char out[PATH_SIZE])
 {
     char path[PATH_SIZE];
 
-    if (name != NULL && begins_with(name, "file:")) {
+    if (name != NULL && has_prefix(name, "file:")) {
         name = path_in_uri(name + strlen("file:"), path);
     }
     return name != NULL && program_resolve(AT_FDCWD, name, true, out);

@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <sodium.h>
-#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

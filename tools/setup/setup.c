@@ -28,7 +28,6 @@
 #include "tools/doctor/finding_list.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/promotion.h"
-#include "tools/dust/ready.h"
 #include "tools/dust/subcommands.h"
 #include "tools/file_replication/kept_edits.h"
 #include "tools/file_replication/settings.h"

@@ -17,7 +17,6 @@
 #include "tools/setup/timeout.h"
 #include "tools/setup/unit_commands.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 
 #define SERVICE_LOOK_MS 250
 #define STEADY_MS 3000U         /* a program that crashes right after its start has not started */

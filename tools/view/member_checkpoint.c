@@ -10,7 +10,6 @@
  * These functions take the mutex, and do not hold it during the checkpoint. */
 #include <errno.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 
 #define AUTOMATIC_FRAMES 1000U /* SQLite's default */

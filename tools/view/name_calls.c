@@ -1,7 +1,6 @@
 #include "tools/view/name_calls.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "raft/identity/database_name.h"

@@ -20,8 +20,6 @@
 #include "tools/view/view_impl.h"
 #include "tools/view/written.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/plain_notes.h"
 
 #define HIDDEN_END(cause)                                                                                              \

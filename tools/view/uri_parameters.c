@@ -1,6 +1,5 @@
 #include "tools/view/uri_parameters.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "ext/member/option_table.h"

@@ -2,7 +2,6 @@
  *
  * The functions are declared in database.h. They only call stat() and never open a file, because closing any descriptor
  * of app.db would release this process's POSIX locks on it. */
-#include <stdio.h>
 
 #include "vfs/db/database.h"
 #include "vfs/util/data_dir.h"

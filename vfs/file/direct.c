@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "vfs/file/file.h"
-#include "vfs/file/forked.h"
 #include "vfs/file/other_members.h"
 #include "vfs/store/changed_pages.h"
 #include "vfs/store/mirror.h"

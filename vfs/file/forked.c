@@ -3,7 +3,6 @@
 #include "vfs/file/forked.h"
 
 #include <sqlite3ext.h>
-#include <string.h>
 
 #define IN_THE_MIDDLE                                                                                                  \
     "this process was forked while the connection had an open transaction, which belongs to the parent process: roll " \

@@ -1,8 +1,6 @@
 #include "vfs/file/remote_impl.h"
 
 #include <poll.h>
-#include <sqlite3.h>
-#include <string.h>
 #include <time.h>
 
 #include "vfs/file/file.h"

@@ -20,7 +20,6 @@
  * vectors that the processor has; then 64 bytes at a time, by words that the compiler makes vectors of. Pure functions; any thread. */
 #include "vfs/format/delta.h"
 
-#include <endian.h>
 #include <stdbool.h>
 #include <string.h>
 

@@ -57,7 +57,6 @@
 
 #include <assert.h>
 #include <sodium.h>
-#include <stdlib.h>
 
 #include "vfs/format/delta.h"
 #include "vfs/format/entry_impl.h"

@@ -122,6 +122,7 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
 static int next_part(struct seal *s, const uint8_t *head, size_t head_len, const uint8_t *data, size_t len)
 {
     size_t room = room_for(s, s->part_max);
+    uint8_t *buf;
 
     if (!ARRAY_MAKE_ROOM(s->parts, s->n_parts, s->parts_room, 8)) {
         return DUST_NOMEM;
@@ -166,7 +167,6 @@ static int spill_last_part(struct seal *s, struct err *e)
 static int make_room(struct seal *s)
 {
     size_t room = room_for(s, s->used);
-    uint8_t *buf;
 
     if (room <= s->room) {
         return DUST_OK;

@@ -1,6 +1,5 @@
 #include "vfs/ipc/takeover.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "vfs/ipc/attachment.h"

@@ -1,8 +1,6 @@
 #include "vfs/util/data_dir.h"
 
 #include <stdio.h>
-#include <string.h>
-#include <unistd.h>
 
 const char *data_dir(char *out, size_t size, const char *database)
 {

@@ -63,6 +63,7 @@ static inline int fd_reopen(int fd, int flags)
 static inline ssize_t fd_read_start(const char *path, int flags, void *out, size_t size)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | flags);
+    // NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): for a file in /proc, which does not block
     ssize_t n = fd >= 0 ? read(fd, out, size) : -1;
 
     fd_close(fd);

@@ -6,12 +6,12 @@
 #include <string.h>
 #include <strings.h>
 
-static inline bool begins_with(const char *text, const char *prefix)
+static inline bool has_prefix(const char *text, const char *prefix)
 {
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-static inline bool begins_with_any_case(const char *text, const char *prefix)
+static inline bool has_prefix_any_case(const char *text, const char *prefix)
 {
     return strncasecmp(text, prefix, strlen(prefix)) == 0;
 }
@@ -26,7 +26,7 @@ static inline bool ends_with(const char *text, const char *suffix)
 /* Here and below, `directory` has no slash at its end. */
 static inline bool path_is_below(const char *path, const char *directory)
 {
-    return begins_with(path, directory) && path[strlen(directory)] == '/';
+    return has_prefix(path, directory) && path[strlen(directory)] == '/';
 }
 
 static inline bool path_is_at_or_below(const char *path, const char *directory)

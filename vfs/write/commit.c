@@ -1,7 +1,6 @@
 #include "vfs/write/commit.h"
 
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #include "vfs/format/entry.h"

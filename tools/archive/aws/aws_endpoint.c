@@ -53,8 +53,8 @@ bool aws_endpoint_parse(struct aws_endpoint *p, const char *url)
     size_t len;
     int n;
 
-    p->is_https = begins_with_any_case(url, "https://");
-    if (!p->is_https && !begins_with_any_case(url, "http://")) {
+    p->is_https = has_prefix_any_case(url, "https://");
+    if (!p->is_https && !has_prefix_any_case(url, "http://")) {
         return false;
     }
     port = usual_port = p->is_https ? 443 : 80;
@@ -143,7 +143,7 @@ static int find_url(const struct aws_config *c, const char *variable, const char
         offer_url(s, aws_section_value(c, "services", services, key), "endpoint_url in the AWS services section");
     }
     offer_url(s, aws_setting(c, NULL, key), "endpoint_url in the AWS profile");
-    if (begins_with_any_case(key, "s3.")) { /* the AWS command has a second name for S3 */
+    if (has_prefix_any_case(key, "s3.")) { /* the AWS command has a second name for S3 */
         offer_url(s, aws_setting(c, NULL, "s3api.endpoint_url"), "endpoint_url in the AWS profile");
     }
     offer_url(s, aws_setting(c, NULL, "endpoint_url"), "endpoint_url in the AWS profile");
@@ -179,7 +179,7 @@ static int read_service(
 
 static const char *domain_of(const char *region)
 {
-    return begins_with_any_case(region, "cn-") ? "amazonaws.com.cn" : "amazonaws.com";
+    return has_prefix_any_case(region, "cn-") ? "amazonaws.com.cn" : "amazonaws.com";
 }
 
 /* ---- S3 ---- */
@@ -334,8 +334,8 @@ int aws_endpoint_of_sts(const struct aws_config *c, struct aws_endpoint *p, stru
     if (rv != DUST_OK) {
         return rv;
     }
-    is_china = begins_with_any_case(s.region, "cn-");
-    is_government = begins_with_any_case(s.region, "us-gov-"); /* its usual endpoint is the one for FIPS */
+    is_china = has_prefix_any_case(s.region, "cn-");
+    is_government = has_prefix_any_case(s.region, "us-gov-"); /* its usual endpoint is the one for FIPS */
     if (s.is_dualstack) {
         snprintf(amazon, sizeof amazon, "https://sts%s.%s.%s", s.is_fips ? "-fips" : "", s.region,
             is_china ? "api.amazonwebservices.com.cn" : "api.aws");

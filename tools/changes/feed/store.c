@@ -2,8 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <unistd.h>
 
 #include "tools/changes/feed/backed_vfs.h"
 #include "vfs/util/clock.h"

@@ -4,7 +4,6 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "tools/http/backup/load_text.h"
 #include "tools/http/backup/load_unistr.h"
@@ -167,12 +166,12 @@ static bool has_table(struct load *l, const char *name)
 /* Does the statement begin with these words and then this table's name, perhaps in quotes? */
 static bool acts_on(const char *sql, const char *words, const char *table)
 {
-    if (!begins_with_any_case(sql, words)) {
+    if (!has_prefix_any_case(sql, words)) {
         return false;
     }
     sql += strlen(words);
     sql += *sql == '"' || *sql == '\'';
-    return begins_with_any_case(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
+    return has_prefix_any_case(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
 }
 
 /* Makes sure that sqlite_sequence exists. A dump can use sqlite_sequence before any table has caused it to exist. SQL
@@ -202,11 +201,11 @@ static bool run_from_dump(struct load *l, const char *sql)
     sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL); /* undoes the PRAGMA in any other spelling */
 
     /* The dump's PRAGMA is skipped, because declare_virtual_table turns the setting on for one statement at a time. */
-    if (begins_with_any_case(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
+    if (has_prefix_any_case(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
         return true;
     }
-    if (begins_with_any_case(sql, "INSERT INTO sqlite_master" VIRTUAL_TABLE_ROW) ||
-        begins_with_any_case(sql, "INSERT INTO sqlite_schema" VIRTUAL_TABLE_ROW)) {
+    if (has_prefix_any_case(sql, "INSERT INTO sqlite_master" VIRTUAL_TABLE_ROW) ||
+        has_prefix_any_case(sql, "INSERT INTO sqlite_schema" VIRTUAL_TABLE_ROW)) {
         return declare_virtual_table(l, sql);
     }
     if (acts_on(sql, "CREATE TABLE IF NOT EXISTS ", "sqlite_sequence") ||

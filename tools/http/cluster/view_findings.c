@@ -1,6 +1,5 @@
 #include "tools/http/cluster/view_findings.h"
 
-#include "tools/common/first_database.h"
 #include "tools/common/relative_path.h"
 #include "tools/doctor/findings.h"
 #include "vfs/util/err.h"
