@@ -238,6 +238,8 @@ const size_t n_member_functions = sizeof member_functions / sizeof member_functi
 
 const struct callable *function_find(const char *name, unsigned n_args)
 {
+    static const struct callable *const others[] = {&databases_names_call, &databases_pause_call, &feed_report_call,
+        &program_report_call, &old_program_report_call, &databases_open_call};
     const struct callable *fenced = databases_fenced_call(name);
 
     if (fenced != NULL && fenced->n_args == n_args) {
@@ -258,21 +260,10 @@ const struct callable *function_find(const char *name, unsigned n_args)
             return &lock_calls[i];
         }
     }
-    if (strcmp(databases_names_call.name, name) == 0 && databases_names_call.n_args == n_args) {
-        return &databases_names_call;
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        if (strcmp(others[i]->name, name) == 0 && others[i]->n_args == n_args) {
+            return others[i];
+        }
     }
-    if (strcmp(databases_pause_call.name, name) == 0 && databases_pause_call.n_args == n_args) {
-        return &databases_pause_call;
-    }
-    if (strcmp(feed_report_call.name, name) == 0 && feed_report_call.n_args == n_args) {
-        return &feed_report_call;
-    }
-    if (strcmp(program_report_call.name, name) == 0 && program_report_call.n_args == n_args) {
-        return &program_report_call;
-    }
-    if (strcmp(old_program_report_call.name, name) == 0 && old_program_report_call.n_args == n_args) {
-        return &old_program_report_call;
-    }
-    return strcmp(databases_open_call.name, name) == 0 && databases_open_call.n_args == n_args ? &databases_open_call
-                                                                                               : NULL;
+    return NULL;
 }

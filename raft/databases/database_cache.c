@@ -380,7 +380,6 @@ static void open_done(struct work *work)
     if (t->rv == DUST_OK) {
         n->database_cache->n_awake++;
         catalog_set_state(row, ROW_AWAKE);
-        row->has_been_awake = true;
 
         /* A visit by the scrub alone is no use, so the database can go back to sleep right after it. */
         row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + ASLEEP_AFTER_MS < node_now(n)

@@ -50,6 +50,7 @@
 #include "vfs/store/mirror.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
+#include "vfs/util/numbers.h"
 
 #define RENEW_MS 100U
 #define STUCK_VIEW_TICKS (2000U / TICK_MS)
@@ -93,11 +94,6 @@ struct read_lease_member *read_lease_member_new(void)
         m->visible = UINT64_MAX; /* there is no lease before the first term */
     }
     return m;
-}
-
-static raft_index lesser(raft_index a, raft_index b)
-{
-    return a < b ? a : b;
 }
 
 static bool wants_lease(const struct read_lease_member *m)
@@ -271,7 +267,7 @@ static void update_shown(struct node *n)
         if (has_stuck_view) {
             mirrors_give_up_on_laggards(r->db->store);
         }
-        shown = lesser(shown, mirrors_shown_index(r->db->store));
+        shown = least(shown, mirrors_shown_index(r->db->store));
     }
     if (shown > m->shown) {
         m->shown = shown;
@@ -498,7 +494,7 @@ raft_index read_lease_visible(struct replica *r, raft_index awaited)
     if (m->state == READ_LEASE_HELD || m->answer.request != 0) {
         raft_index by_views = mirrors_shown_index(r->db->store); /* it can go back after a checkpoint */
 
-        return lesser(visible, by_views > m->shown ? by_views : m->shown);
+        return least(visible, by_views > m->shown ? by_views : m->shown);
     }
     return visible;
 }

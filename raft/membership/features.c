@@ -25,6 +25,7 @@
 #include "raft/core/member_records.h"
 #include "raft/core/rpc.h"
 #include "raft/replication/catalog.h"
+#include "raft/replication/log_replay.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "vfs/format/mark.h"
@@ -82,12 +83,9 @@ static bool has_name_with_suffix(const struct node *n)
 static bool log_has_name_with_suffix(const struct node *n)
 {
     for (raft_index i = inside_offset(&n->raft) + 1; i <= inside_last_index(&n->raft); i++) {
-        const struct raft_entry *entry = inside_entry(&n->raft, i);
         struct envelope v;
 
-        if (entry != NULL && entry->type == RAFT_COMMAND &&
-            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK &&
-            envelope_gives_name_with_suffix(&v)) {
+        if (log_replay_envelope(n, i, &v) && envelope_gives_name_with_suffix(&v)) {
             return true;
         }
     }

@@ -7,6 +7,7 @@
 #include "raft/core/rpc.h"
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"
+#include "vfs/util/numbers.h"
 
 #define PERIOD_MS 1000U
 #define SETTLED_TIMEOUTS 2U /* election timeouts */
@@ -171,11 +172,6 @@ static struct census take_census(const struct node *n, raft_id except)
     return c;
 }
 
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* Raises the shape's numbers to those of the configuration. Members that are down may be gone for good and have
  * successors already, so they do not raise the number of spares. */
 static void count_into(const struct node *n, struct shape *shape)
@@ -189,9 +185,9 @@ static void count_into(const struct node *n, struct shape *shape)
 
     /* While a voter is being retired, its successor is one too many and must not count. */
     if (shape->retiring == 0) {
-        shape->voters = larger(shape->voters, c.voters);
+        shape->voters = most(shape->voters, c.voters);
     }
-    shape->spares = larger(shape->spares, up > shape->voters ? up - shape->voters : c.spares != 0);
+    shape->spares = most(shape->spares, up > shape->voters ? up - shape->voters : c.spares != 0);
 }
 
 void roles_count(struct node *n)

@@ -106,7 +106,7 @@ int64_t peers_last_heard_ms(struct peers *p, const char *address);
 bool peers_connected(const struct peers *p, const char *address);
 
 struct peers_stats {
-    uint64_t messages_in, messages_out, bytes_in, bytes_out, dropped, reconnects;
+    uint64_t messages_in, messages_out, bytes_in, bytes_out, dropped;
 };
 void peers_stats(const struct peers *p, struct peers_stats *out);
 

@@ -144,7 +144,6 @@ static void retarget(struct peer *peer, const struct address *target, uint64_t n
         }
     }
     if (had_target) {
-        peer->owner->stats.reconnects++;
         peer_drop_queued(peer, DUST_AGAIN, UINT64_MAX);
     }
 }

@@ -22,7 +22,6 @@ static void reconnect(struct peer *peer)
         nn_shutdown(peer->socket, peer->endpoint);
     }
     peer->endpoint = nn_connect(peer->socket, url);
-    peer->owner->stats.reconnects++;
     peer_drop_queued(peer, DUST_AGAIN, UINT64_MAX);
 }
 

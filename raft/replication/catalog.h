@@ -52,7 +52,6 @@ struct catalog_row {
     struct err *failure;     /* why; NULL if the last attempt has worked */
     uint64_t reported_ms;    /* when that was last logged */
     bool keeps_files;        /* it is dropped, and its files are left for an import (databases/start_over.c) */
-    bool has_been_awake;     /* in this process */
     bool has_stand_in;       /* another file had its path when it was last opened */
     bool is_scrubbed;        /* it is the one that the scrub is at */
 

@@ -16,6 +16,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/fsm_impl.h"
 #include "raft/replication/large_commit.h"
+#include "raft/replication/log_replay.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/replicate.h"
@@ -147,11 +148,9 @@ static void replay_some(struct replica *r)
     size_t bytes = 0;
 
     for (index = index > offset ? index : offset + 1; index <= end && bytes < REPLAY_BYTES; index++) {
-        const struct raft_entry *entry = inside_entry(&n->raft, index);
         struct envelope v;
 
-        if (entry != NULL && entry->type == RAFT_COMMAND &&
-            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && is_for_applier(&v) &&
+        if (log_replay_envelope(n, index, &v) && is_for_applier(&v) &&
             v.database == r->id) {
             bytes += v.len + r->db->page_size;
             apply_to(r, index, &v);

@@ -17,8 +17,7 @@
 #include "raft/replication/applier_impl.h"
 #include "raft/replication/fsm.h"
 
-/* Reads the envelope of the entry at this index. False: the entry is one of Raft's own, or cannot be read. */
-static bool envelope_at(const struct node *n, raft_index index, struct envelope *v)
+bool log_replay_envelope(const struct node *n, raft_index index, struct envelope *v)
 {
     const struct raft_entry *entry = inside_entry(&n->raft, index);
 
@@ -53,7 +52,7 @@ static bool replay_entry(struct replica *r, raft_index index)
     struct err e;
 
     /* Raft's own entries are passed over, but a command that cannot be read ends the replay. */
-    if (!envelope_at(r->node, index, &v)) {
+    if (!log_replay_envelope(r->node, index, &v)) {
         return !is_command(r->node, index);
     }
     if (v.kind == ENVELOPE_CANCEL && v.database == r->id) {
@@ -101,7 +100,7 @@ uint64_t log_replay_entries_left(const struct replica *r)
     struct envelope v;
 
     for (raft_index index = first_after_head(r); index <= inside_last_index(&n->raft); index++) {
-        count += index > committed ? is_command(n, index) : envelope_at(n, index, &v) && is_chunk_of(r, &v);
+        count += index > committed ? is_command(n, index) : log_replay_envelope(n, index, &v) && is_chunk_of(r, &v);
     }
     return count;
 }

@@ -372,15 +372,9 @@ void submit_settled(struct replica *r)
 
 void submit_void(struct replica *r)
 {
-    struct inflight *f = r->submit->first, *next;
-
-    r->submit->first = NULL;
-    for (; f != NULL; f = next) {
-        next = f->next;
-        finish(r, f, DUST_VOID,
-            "the transaction was aborted because another one was committed first (this member lost the write lease, or "
-            "the leader changed). Nothing was written: roll back and retry");
-    }
+    submit_fail(r, DUST_VOID,
+        "the transaction was aborted because another one was committed first (this member lost the write lease, or "
+        "the leader changed). Nothing was written: roll back and retry");
 }
 
 void submit_fail(struct replica *r, int code, const char *text)

@@ -30,6 +30,7 @@
 #include "raft/core/member_records.h"
 #include "raft/core/state.h"
 #include "raft/storage/storage.h"
+#include "vfs/util/numbers.h"
 
 #define BUDGET_BYTES ((uint64_t)224 << 20)
 #define KEPT_BYTES ((uint64_t)256 << 20)
@@ -80,16 +81,6 @@ struct throttle {
 struct throttle *throttle_new(void)
 {
     return calloc(1, sizeof(struct throttle));
-}
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t most(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
 }
 
 /* ---- the members ---- */

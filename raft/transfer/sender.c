@@ -26,6 +26,7 @@
 #include "raft/net/fetch.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
+#include "raft/replication/log_replay.h"
 #include "raft/replication/throttle.h"
 #include "vfs/format/lockpage.h"
 
@@ -299,12 +300,9 @@ static void refuse(struct node *n, const struct wire_head *from, const struct no
 static bool is_being_dropped(struct node *n, uint64_t id)
 {
     for (raft_index i = catalog_position(n) + 1; node_is_leader(n) && i <= inside_last_index(&n->raft); i++) {
-        const struct raft_entry *entry = inside_entry(&n->raft, i);
         struct envelope v;
 
-        if (entry != NULL && entry->type == RAFT_COMMAND &&
-            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_DROP &&
-            v.database == id) {
+        if (log_replay_envelope(n, i, &v) && v.kind == ENVELOPE_DROP && v.database == id) {
             return true;
         }
     }

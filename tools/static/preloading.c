@@ -15,6 +15,7 @@
 #include "tools/common/complain.h"
 #include "tools/preload/version_mark.h"
 #include "tools/run/own_sqlite.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 
@@ -33,9 +34,7 @@ static bool has_this_version(const char *path)
     if (file != MAP_FAILED) {
         munmap(file, size);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return has_mark;
 }
 

@@ -24,6 +24,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/run/preloading.h"
+#include "vfs/util/fd.h"
 
 #define READ_BY_ALL 0444
 
@@ -64,9 +65,7 @@ static bool place_in_memory(char path[PATH_MAX])
         snprintf(path, PATH_MAX, "/proc/%s/fd/%d", process, fd);
         return true;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return false;
 }
 
@@ -90,9 +89,7 @@ static bool keep(const char *path)
         flock(fd, LOCK_SH | LOCK_NB);
         return true;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return false;
 }
 

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "vfs/util/clock.h"
+#include "vfs/util/numbers.h"
 #include "vfs/util/wall_clock.h"
 
 /* Notes the newest snapshot, and starts to time it by this process's own clock if it is a new one. */
@@ -47,13 +48,6 @@ static uint64_t as_watched(uint64_t step_us, uint64_t watched_ms)
     return step_us <= watched_ms * 1000 + CLOCK_TOLERANCE_US ? step_us : watched_ms * 1000;
 }
 
-static int compare_numbers(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
 /* Gives the places in the list of the snapshots whose times are plausible, and the steps between them, sorted. */
 static bool find_plausible(
     const struct snapshot_list *all, uint64_t now_us, struct numbers *places, struct numbers *sorted_steps)
@@ -72,7 +66,7 @@ static bool find_plausible(
         last_us = time_us;
     }
     if (sorted_steps->n != 0) {
-        qsort(sorted_steps->at, sorted_steps->n, sizeof *sorted_steps->at, compare_numbers);
+        qsort(sorted_steps->at, sorted_steps->n, sizeof *sorted_steps->at, compare_uint64);
     }
     return true;
 }

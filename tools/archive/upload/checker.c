@@ -27,16 +27,12 @@
 #include "tools/archive/core/pieces.h"
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/numbers.h"
 #include "vfs/util/wall_clock.h"
 
 #define DIRECTORY_BUSY_MS 10000U /* a directory's requests cost no money */
 #define DIRECTORY_IDLE_MS 60000U
 #define PAUSE_PER_OBJECT_MS 30U /* so a large archive gets about one page of a listing in 30 s */
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 uint64_t checker_pause_ms(const struct checker *k, bool is_busy)
 {

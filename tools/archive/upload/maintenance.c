@@ -13,15 +13,11 @@
 #include "tools/archive/core/retention.h"
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/numbers.h"
 
 #define SNAPSHOT_EVERY_MS ((uint64_t)24 * 3600 * 1000)
 #define BUSY_PAUSE_MS 60000u
 #define IDLE_PAUSE_MS 3600000u
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 uint64_t maintenance_snapshot_every_ms(const struct maintenance *u)
 {

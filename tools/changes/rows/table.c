@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "tools/archive/util/buffer.h"
+#include "vfs/util/numbers.h"
 
 #define ROOT_WITH_ROWID 2
 #define ROOT_WITHOUT_ROWID 3
@@ -186,13 +187,6 @@ static int take_index(struct definer *d, sqlite3_stmt *stmt)
     return d->key_index != NULL ? SQLITE_OK : SQLITE_NOMEM;
 }
 
-static int compare_places(const void *left, const void *right)
-{
-    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
-
-    return (a > b) - (a < b);
-}
-
 /* Sets the table's declared key, and the key by which its rows are stored. */
 static int find_key(struct definer *d)
 {
@@ -208,7 +202,7 @@ static int find_key(struct definer *d)
         return SQLITE_NOMEM;
     }
     if (d->in_key.n > 1) {
-        qsort(d->in_key.at, d->in_key.n, sizeof *d->in_key.at, compare_places);
+        qsort(d->in_key.at, d->in_key.n, sizeof *d->in_key.at, compare_uint64);
     }
     for (size_t i = 0; i < d->in_key.n; i++) {
         t->declared_key[t->n_declared_key++] = (uint32_t)d->in_key.at[i];
