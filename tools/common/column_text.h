@@ -3,6 +3,7 @@
 #define DUST_TOOLS_COMMON_COLUMN_TEXT_H
 
 #include <sqlite3.h>
+#include <stddef.h>
 
 static inline const char *column_text(sqlite3_stmt *row, int column)
 {
