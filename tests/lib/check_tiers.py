@@ -36,6 +36,7 @@ SECOND_TIER = [
     "tests/tools/", "tests/archive/test_worst_days.py", "tests/cluster/test_databases_restart.py",
     "tests/cluster/test_large.py", "tests/run/test_own_load.py", "tests/run/test_remedies.py",
     "tests/run/test_fail_closed.py::test_a_writer_that_is_hidden_at_each_call",
+    "tests/run/test_stalls.py::test_a_program_that_exits_after_a_steady_run_starts_again_in_place",
 ]
 FIRST_TIER_TOO = ["tests/faults/test_faults.py::test_mixed[3]",
                   "tests/faults/test_faults.py::test_a_server_that_hangs_and_crashes"]

@@ -1,11 +1,14 @@
 #include "tools/common/complain.h"
 
+#include <poll.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "tools/common/json_log.h"
 #include "tools/common/text.h"
@@ -13,8 +16,10 @@
 
 static const char *const labels[] = {"", "warning: ", "error: "};
 static bool complaints_have_times;
+static atomic_bool keeps_log; /* this process runs a member, which must never wait for the reader of stderr */
 
 #define PREFIX_SIZE 48
+#define SLOW_READER_MS 200
 
 /* Returns `out`, which has the time and the label. A service manager's journal adds the time itself. */
 static const char *make_prefix(bool wants_time, const char *label, char out[PREFIX_SIZE])
@@ -34,7 +39,7 @@ static const char *make_prefix(bool wants_time, const char *label, char out[PREF
 
 void complain_with_times(void)
 {
-    complaints_have_times = true;
+    complaints_have_times = keeps_log = true;
 }
 
 const char *label_of_failure(int code)
@@ -63,12 +68,34 @@ static enum log_level take_level(const char **text, enum log_level otherwise)
     return otherwise;
 }
 
+/* Decides whether a line can be written without blocking, and counts it otherwise. The program shares stderr, so that cannot be made
+ * non-blocking. */
+static bool has_room_in_log(void)
+{
+    static atomic_uint n_dropped;
+    unsigned n;
+
+    if (poll(&(struct pollfd){.fd = STDERR_FILENO, .events = POLLOUT}, 1, n_dropped == 0 ? SLOW_READER_MS : 0) == 0) {
+        n_dropped++;
+        return false;
+    }
+    n = atomic_exchange(&n_dropped, 0);
+    if (n == 0) {
+        return true;
+    }
+    log_warning("%u lines of this log were dropped, because nobody was reading it", n);
+    return has_room_in_log();
+}
+
 /* Prints one message to stderr, as JSON or as a line after `prefix`. */
 static __attribute__((format(printf, 3, 0))) void print_to_log(
     const char *prefix, enum log_level level, const char *fmt, va_list ap)
 {
     char *text, *printable = NULL;
 
+    if (keeps_log && !has_room_in_log()) {
+        return;
+    }
     if (vasprintf(&text, fmt, ap) < 0) {
         text = NULL;
     }
@@ -138,6 +165,7 @@ void log_event(const char *fmt, ...)
     char prefix[PREFIX_SIZE];
     va_list ap;
 
+    keeps_log = true;
     va_start(ap, fmt);
     print_to_log(make_prefix(true, "", prefix), LOG_LEVEL_INFO, fmt, ap);
     va_end(ap);

@@ -51,7 +51,7 @@ struct lock_claim {
     uint32_t queue_ms; /* for how long the next attempt does so */
 
     uint64_t token;  /* 0 while waiting */
-    uint64_t former; /* a token of this process whose program has ended */
+    uint64_t former; /* a token of this machine whose program is known to have ended */
     uint64_t confirmed_ms;
     uint32_t lease_ms;
     bool is_paused; /* when this holder last saw the lock */

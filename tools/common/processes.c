@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -257,6 +258,28 @@ pid_t signal_children(int number, struct pids *told)
         closedir(proc);
     }
     return found;
+}
+
+bool any_process_has_variable(const char *variable)
+{
+    glob_t files = {.gl_pathc = 0};
+    bool is_found = glob("/proc/[0-9]*/environ", GLOB_NOSORT, NULL, &files) != 0;
+    char *entry = NULL;
+    size_t size = 0;
+
+    for (size_t i = 0; !is_found && i < files.gl_pathc; i++) {
+        FILE *file = fopen(files.gl_pathv[i], "re");
+
+        while (file != NULL && !is_found && getdelim(&entry, &size, '\0', file) > 0) {
+            is_found = strcmp(entry, variable) == 0;
+        }
+        if (file != NULL) {
+            fclose(file);
+        }
+    }
+    free(entry);
+    globfree(&files);
+    return is_found;
 }
 
 static bool is_named(pid_t pid, const char *name)

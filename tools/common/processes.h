@@ -43,6 +43,9 @@ pid_t signal_children(int number, struct pids *told);
 /* Has this process a child with another name? */
 bool has_child_other_than(const char *name);
 
+/* Was a process that this one may inspect started with this NAME=VALUE? */
+bool any_process_has_variable(const char *variable);
+
 /* For a subreaper. */
 void kill_descendants(void);
 

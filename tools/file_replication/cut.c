@@ -19,6 +19,7 @@
 #define BUSY_FOR_MS 2000U
 #define COSTLY_BYTES (16U << 20) /* a file that is read again for so many is busy at once, if it goes on changing */
 #define ACCEPT_NEW_AFTER_MS 1000U
+#define SLOW_ROUND_MS 20U
 #define GIVE_UP_ROUNDS 30U
 #define GIVE_UP_MS 5000U
 #define TIME_STEP_NS (2 * NS_PER_S) /* the coarsest of a file system */
@@ -121,14 +122,14 @@ static bool counts_as_listing(const struct cut *c, const struct change *change)
     return c->capture.has_read_link && !is_busy(c, change);
 }
 
-/* Reads every pending path once, and returns the most serious kind of listing that this took. */
-static enum listing read_round(struct sync *s, struct cut *c)
+/* Reads the pending paths up to the horizon once, and returns the most serious kind of listing that this took. */
+static enum listing read_round(struct sync *s, struct cut *c, uint64_t horizon)
 {
     enum listing listing = LISTED_NOTHING;
 
     c->round++;
-    requests_receive(s, &c->requests, &c->capture); /* the notice of an open comes before the events of its writes */
-    for (struct change *change = watcher_take(&c->capture.watcher); change != NULL; change = change->next_taken) {
+    for (struct change *change = watcher_take(&c->capture.watcher, horizon); change != NULL;
+         change = change->next_taken) {
         uint64_t reread_bytes = s->reread_bytes;
         uint32_t mask = change->taken_mask;
 
@@ -231,6 +232,11 @@ static struct verdict judge_round(struct cut *c, enum listing listing)
     return v;
 }
 
+static bool accepts_new_paths(const struct cut *c)
+{
+    return clock_ms() - c->began_ms >= ACCEPT_NEW_AFTER_MS || clock_ms() < c->accepts_new_until_ms;
+}
+
 /* Decides whether the manifest may be published as this round has left it, or another round is needed. This is what
  * keeps a stored file from being ahead of the files that were written before it. It fails the cut if no such round is
  * in sight. */
@@ -238,7 +244,6 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
 {
     struct verdict v = judge_round(c, listing);
     uint64_t now_ms = clock_ms();
-    bool accepts_new_paths = now_ms - c->began_ms >= ACCEPT_NEW_AFTER_MS || now_ms < c->accepts_new_until_ms;
     bool is_urgent = c->is_awaited && c->round >= BUSY_ROUNDS;
     char path[FULL_PATH_SIZE];
 
@@ -252,7 +257,7 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
     /* A commit or a flush has waited for many rounds, so accept that busy files are newer than the rest. New files are
      * accepted too, but only once they have held up this cut, or a recent one, for long. That is remembered, so that
      * the next cuts do not wait as long again. */
-    if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || accepts_new_paths)) {
+    if (is_urgent && v.obstacle == NULL && (!v.has_new_conflict || accepts_new_paths(c))) {
         c->accepts_new_until_ms = v.has_new_conflict ? now_ms + BUSY_FOR_MS : c->accepts_new_until_ms;
         return true;
     }
@@ -266,14 +271,64 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
     return false;
 }
 
-/* Reads rounds until one may be published, or there is a failure. */
-static void read_rounds(struct sync *s, struct cut *c)
+/* May the path be newer than the rest, as in is_last_round? */
+static bool may_be_ahead(const struct cut *c, const struct change *change)
+{
+    bool is_new = change->is_new || (change->round == 0 && (change->mask & IN_CREATE) != 0);
+
+    if (!c->is_awaited || (change->mask & ~(uint32_t)(WRITES_IN_PLACE | IN_CREATE)) != 0) {
+        return false;
+    }
+    return is_busy(c, change) || (is_new && accepts_new_paths(c));
+}
+
+/* Returns the last event that the next round has to take in, so that it shows the instant of that event. That is no earlier than
+ * `needed`, a conflict, or any event of a path that is read. Paths that have first changed later are left to the next cut. */
+static uint64_t choose_horizon(const struct cut *c, uint64_t needed)
+{
+    const uint32_t leavable = WRITES_IN_PLACE | IN_CREATE | IN_DELETE | IN_MOVE | IN_ISDIR;
+    uint64_t horizon = needed;
+
+    for (const struct change *change = c->capture.watcher.pending; change != NULL; change = change->next) {
+        /* Any other bit is for a change whose time is not known. */
+        uint32_t implied =
+            ((change->mask & IN_ISDIR) != 0 ? CHANGE_BELOW : 0) | ((change->mask & IN_MOVED_TO) != 0 ? CHANGE_DUE : 0);
+        bool moves_directory = (change->mask & IN_ISDIR) != 0 && (change->mask & IN_MOVE) != 0;
+
+        if (moves_directory || (change->mask & ~(leavable | implied)) != 0) {
+            return UINT64_MAX;
+        }
+        horizon =
+            c->round != 0 && conflicts(c, change) && change->first_event > horizon ? change->first_event : horizon;
+    }
+    for (const struct change *change = c->capture.watcher.pending; change != NULL && change->first_event <= horizon;
+         change = change->next) {
+        uint64_t last = change->last_event > change->last_paired_event ? change->last_event : change->last_paired_event;
+
+        horizon = last > horizon && !may_be_ahead(c, change) ? last : horizon;
+    }
+    return horizon;
+}
+
+/* Reads rounds until one may be published, or there is a failure. The first takes in the events up to `needed`. */
+static void read_rounds(struct sync *s, struct cut *c, uint64_t needed)
 {
     struct watcher *w = &c->capture.watcher;
     bool is_done = w->pending == NULL;
 
     while (!is_done && sync_ok(s)) {
-        enum listing listing = read_round(s, c);
+        uint64_t began_ms = clock_ms();
+        enum listing listing;
+
+        requests_receive(
+            s, &c->requests, &c->capture); /* the notice of an open comes before the events of its writes */
+        listing = read_round(s, c, began_ms < c->is_slow_until_ms ? choose_horizon(c, needed) : UINT64_MAX);
+
+        /* A listing reads paths that have had no event. */
+        needed = listing == LISTED_NOTHING ? 0 : UINT64_MAX;
+        if (clock_ms() - began_ms >= SLOW_ROUND_MS) {
+            c->is_slow_until_ms = clock_ms() + BUSY_FOR_MS;
+        }
 
         /* While `dust setup` stores files ahead, the former service still changes them, so one round has to do. */
         if (s->settings->is_ahead || BUG(DRAIN)) {
@@ -304,7 +359,7 @@ static bool has_unstored(const struct capture *capture)
 }
 
 /* Reads the changed paths into the manifest, in rounds, until it shows the directories at one instant. */
-bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
+bool cut_read(struct sync *s, struct cut *c, bool omits_nothing, uint64_t needed)
 {
     struct watcher *w = &c->capture.watcher;
 
@@ -313,14 +368,14 @@ bool cut_read(struct sync *s, struct cut *c, bool omits_nothing)
     clock_gettime(CLOCK_REALTIME, &c->began);
     c->capture.omits_nothing = omits_nothing;
     watcher_drain(s, w);
-    read_rounds(s, c);
+    read_rounds(s, c, needed);
 
     /* If the cut takes stored content away, that content may now be in a large file, as after git has packed its
      * objects. So the large files have to be in this cut too. */
     if (has_unstored(&c->capture) && !BUG(OMIT) && overwrites_stored_content(s)) {
         c->capture.omits_nothing = true;
         mark_unstored(s, &c->capture);
-        read_rounds(s, c);
+        read_rounds(s, c, UINT64_MAX);
     }
     watcher_reset(s, w);
 

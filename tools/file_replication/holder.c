@@ -23,6 +23,7 @@
 #include "vfs/util/tree.h"
 
 #define GATHER_MS 100U /* a change that no commit waits for */
+#define REST_SHARE 8U  /* of the rest, for one that comes alone */
 #define RETRY_MS 200U
 #define CHECK_MS 1000U
 #define DRAIN_MS 5 /* between two reads of the queue, so that a writer's events are merged */
@@ -192,7 +193,7 @@ static void store_first_version(struct sync *s, struct holder *h, bool has_new_f
     byte_progress_begin(&s->reading, "storing the files", has_new_files ? s->offered_bytes : 0);
 
     /* A directory that is seeded is stored whole, with its large files, before the program starts. */
-    cut_read(s, &h->cut, has_new_files);
+    cut_read(s, &h->cut, has_new_files, UINT64_MAX);
     byte_progress_end(&s->reading);
 
     /* The settings and the entries go into one transaction, so that no directory counts as seeded without its files. */
@@ -291,8 +292,16 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
 static void accept_waiters(struct sync *s, struct holder *h)
 {
     const struct requests *flushes = &h->cut.requests;
+    unsigned n_before = h->waiters.n;
 
     waiters_accept(&h->waiters);
+
+    /* All that a commit has to wait for is in the queue by now. Emptying that needs the busy sign. */
+    if (h->waiters.n != n_before) {
+        waiters_set_busy(&h->waiters, true);
+        watcher_drain(s, &h->cut.capture.watcher);
+        h->awaited_event = h->cut.capture.watcher.n_events;
+    }
     requests_receive(s, &h->cut.requests, &h->cut.capture);
     if (!h->cut.is_awaited) {
         h->cut.awaited_ms = clock_ms();
@@ -388,11 +397,14 @@ static void make_cut(struct sync *s, struct holder *h)
 {
     /* A commit that arrives during the cut may follow changes that the cut misses, so it has to wait for the next. */
     unsigned n_waiters = h->waiters.n;
-    uint64_t reread_bytes = s->reread_bytes, rest_ms;
+    uint64_t reread_bytes = s->reread_bytes, rest_ms, needed;
 
     assert(h->waiters.is_busy); /* no commit passes unasked while changes are unpublished */
     requests_mark(s, &h->cut.requests, &h->cut.capture);
-    if (!cut_read(s, &h->cut, false) || !cut_publish(s, &h->cut, false)) {
+    needed = n_waiters != 0 && requests_count(&h->cut.requests, REQUEST_IN_CUT) == 0 && h->failure.code == DUST_OK
+                 ? h->awaited_event
+                 : UINT64_MAX;
+    if (!cut_read(s, &h->cut, false, needed) || !cut_publish(s, &h->cut, false)) {
         return;
     }
     h->failure.code = DUST_OK;
@@ -422,6 +434,9 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool is_finishin
         h->checked_ms = clock_ms();
         h->has_garbage = true;
         packs_close_readers(s);
+        if (c->watcher.pending == NULL && !h->has_work) {
+            packs_seal_if_full(s);
+        }
 
         /* Saving the manifest only spares a returning holder from setting aside what the store had. */
         manifest_save(s);
@@ -474,6 +489,23 @@ static void await_work(struct holder *h, int wake, bool is_finishing)
     h->n_burst_steps = fds[EVENTS].revents != 0 && clock_us() - h->polled_us < BURST_GAP_US ? h->n_burst_steps + 1 : 0;
 }
 
+/* Decides whether a file has just arrived alone, which is then stored at once. One upload may arrive twice, by a close and a rename. */
+static bool has_lone_arrival(struct holder *h)
+{
+    unsigned n_new = h->cut.capture.watcher.n_arrivals;
+
+    if (n_new == 0) {
+        return false;
+    }
+    if (clock_ms() - h->arrived_ms >= GATHER_MS + h->rest_ms / REST_SHARE) {
+        h->n_arrivals = 0;
+    }
+    h->cut.capture.watcher.n_arrivals = 0;
+    h->arrived_ms = clock_ms();
+    h->n_arrivals += n_new;
+    return h->n_arrivals <= 2;
+}
+
 /* Runs one iteration of the holder's loop: waits for work, makes a cut if one is due, and does some background work. */
 bool holder_step(struct sync *s, struct holder *h, int wake, bool is_finishing)
 {
@@ -501,7 +533,7 @@ bool holder_step(struct sync *s, struct holder *h, int wake, bool is_finishing)
 
     /* A change that nobody waits for is put off, so that more of them share a cut. With nothing pending, a cut is
      * cheap, and clears the busy sign. */
-    is_due = is_finishing || holder_awaited_ms(h) != 0 || w->pending == NULL ||
+    is_due = has_lone_arrival(h) || is_finishing || holder_awaited_ms(h) != 0 || w->pending == NULL ||
              clock_ms() - h->pending_ms >= GATHER_MS + h->rest_ms;
     if (has_failed ? clock_ms() >= h->next_cut_ms : is_due) {
         make_cut(s, h);

@@ -34,6 +34,9 @@ struct holder {
     unsigned n_burst_steps; /* in a row, for events that came just after the last */
     uint64_t pending_ms;    /* since when a change is not stored; 0: none is */
     uint64_t rest_ms;       /* that a change waits for a cut, unless a commit or a flush does */
+    uint64_t awaited_event; /* the last before the newest waiting commit */
+    uint64_t arrived_ms;    /* when a file last arrived (watcher.h), */
+    unsigned n_arrivals;    /* and how many have since the last quiet moment */
     uint64_t n_commits_told;
     uint64_t next_cut_ms, next_log_ms, checked_ms, polled_us;
 };

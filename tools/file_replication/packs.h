@@ -54,4 +54,7 @@ int64_t packs_append(struct sync *s, const uint8_t *bytes, size_t n);
 /* In the index's transaction. */
 void packs_seal(struct sync *s, int64_t id);
 
+/* Seals a pack that has grown further for a large file, so that no snapshot repeats it. Call it outside a transaction. */
+void packs_seal_if_full(struct sync *s);
+
 #endif

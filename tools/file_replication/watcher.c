@@ -10,11 +10,13 @@
 
 #include "tools/database_file/names.h"
 #include "vfs/util/bug.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 
 #define NAME_EVENTS (IN_CREATE | IN_DELETE | IN_MOVE)
 #define EVENTS (NAME_EVENTS | IN_ATTRIB | IN_CLOSE_WRITE | IN_MOVE_SELF | (BUG(CLOSES) ? 0 : IN_MODIFY))
+#define SAME_ARRIVAL_MS 250U
 #define QUEUE_READ_BYTES 65536
 
 struct watch {
@@ -169,6 +171,7 @@ static void mark(struct watcher *w, struct change *c, uint32_t mask)
     if (c->mask == 0) {
         c->first_event = c->last_event;
         c->next = c->renamed_to = NULL;
+        c->last_paired_event = 0;
         *w->end = c;
         w->end = &c->next;
     }
@@ -206,6 +209,7 @@ static uint32_t follow_rename(struct watcher *w, struct change *c, const struct 
 
     if ((event->mask & IN_MOVED_FROM) != 0) {
         w->renamed = c;
+        c->last_paired_event = UINT64_MAX;
         w->cookie = event->cookie;
         w->was_renamed_unchanged = ((c->mask | c->taken_mask) & ~(uint32_t)(IN_ATTRIB | IN_MOVE | IN_DELETE)) == 0;
     }
@@ -214,6 +218,7 @@ static uint32_t follow_rename(struct watcher *w, struct change *c, const struct 
     }
     if (is_paired) {
         w->renamed->renamed_to = c;
+        w->renamed->last_paired_event = c->last_event;
     }
     return is_paired && w->was_renamed_unchanged ? 0 : CHANGE_DUE;
 }
@@ -233,6 +238,16 @@ static void mark_database_of(struct sync *s, struct watcher *w, const char *dire
     }
 }
 
+static void note_arrival(struct watcher *w, const char *key)
+{
+    uint64_t hash = names_hash(key), now_ms = clock_ms();
+    size_t i = hash % (sizeof w->arrivals / sizeof *w->arrivals);
+
+    w->n_arrivals += w->arrivals[i].hash != hash || now_ms - w->arrivals[i].at_ms >= SAME_ARRIVAL_MS;
+    w->arrivals[i].hash = hash;
+    w->arrivals[i].at_ms = now_ms;
+}
+
 /* Marks the path in a watched directory that an event names, unless it is excluded or a database. */
 static void take_named_event(struct sync *s, struct watcher *w, const char *key, const struct inotify_event *event)
 {
@@ -250,6 +265,9 @@ static void take_named_event(struct sync *s, struct watcher *w, const char *key,
     /* A directory that comes or goes has no events for its content, so all of that has to be compared. */
     mark(w, c, event->mask | (names_directory ? CHANGE_BELOW : 0));
     c->mask |= follow_rename(w, c, event);
+    if ((event->mask & (IN_CLOSE_WRITE | IN_MOVED_TO)) != 0) {
+        note_arrival(w, key);
+    }
     if (names_directory && (event->mask & IN_MOVED_FROM) != 0) {
         unwatch_below(w, key);
     }
@@ -298,17 +316,19 @@ void watcher_drain(struct sync *s, struct watcher *w)
     }
 }
 
-struct change *watcher_take(struct watcher *w)
+struct change *watcher_take(struct watcher *w, uint64_t last_event)
 {
-    struct change *first = w->pending;
+    struct change *first = NULL, **link = &first;
 
-    for (struct change *c = first; c != NULL; c = c->next) {
-        c->next_taken = c->next;
-        c->taken_mask = c->mask;
-        c->mask = 0;
+    /* The list is in the order of the first events. */
+    for (; w->pending != NULL && w->pending->first_event <= last_event; w->pending = w->pending->next) {
+        *link = w->pending;
+        link = &w->pending->next_taken;
+        w->pending->taken_mask = w->pending->mask;
+        w->pending->mask = 0;
     }
-    w->pending = NULL;
-    w->end = &w->pending;
+    *link = NULL;
+    w->end = w->pending == NULL ? &w->pending : w->end;
     return first;
 }
 
@@ -318,8 +338,15 @@ void watcher_reset(struct sync *s, struct watcher *w)
 
     w->changes = NULL;
     w->renamed = NULL;
-    for (const struct change *c = watcher_take(w); c != NULL; c = c->next_taken) {
-        watcher_mark(s, w, c->key, c->taken_mask);
+    for (const struct change *c = watcher_take(w, UINT64_MAX); c != NULL; c = c->next_taken) {
+        struct change *copy = change_of(s, w, c->key);
+
+        if (copy != NULL) {
+            mark(w, copy, c->taken_mask);
+            copy->first_event = c->first_event;
+            copy->last_event = c->last_event;
+            copy->last_paired_event = c->last_paired_event;
+        }
     }
     tdestroy(before, free);
 }

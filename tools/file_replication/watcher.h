@@ -25,6 +25,7 @@ struct change {
     uint32_t mask;                    /* of the events since it was last taken; 0: it is not pending */
     uint64_t first_event, last_event; /* their numbers */
     struct change *renamed_to;
+    uint64_t last_paired_event; /* of the new name, when it was last renamed; UINT64_MAX: that is not known */
 
     /* For the cut. */
     struct change *next_taken;
@@ -48,6 +49,10 @@ struct watcher {
     uint32_t cookie;
     bool was_renamed_unchanged; /* the manifest has the content of that file */
     struct unseen_commits unseen_commits;
+    unsigned n_arrivals; /* files that were closed or renamed into place, unless the same had been a moment before */
+    struct {
+        uint64_t hash, at_ms;
+    } arrivals[64];
 };
 
 bool watcher_open(struct sync *s, struct watcher *w);
@@ -62,10 +67,10 @@ void watcher_drain(struct sync *s, struct watcher *w);
 /* As an event would. */
 void watcher_mark(struct sync *s, struct watcher *w, const char *key, uint32_t mask);
 
-/* Returns the pending changes, linked by `next_taken`. */
-struct change *watcher_take(struct watcher *w);
+/* Returns the changes that have been pending since this event or before, linked by `next_taken`. */
+struct change *watcher_take(struct watcher *w, uint64_t last_event);
 
-/* Forgets all but the pending changes' masks. */
+/* Forgets all but the pending changes' masks and numbers. */
 void watcher_reset(struct sync *s, struct watcher *w);
 
 #endif

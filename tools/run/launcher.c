@@ -30,7 +30,7 @@
 #define KILL_AGAIN_MS 10
 #define LOOK_MS 250 /* poll does not count the time in which the machine sleeps */
 
-enum kind { LAUNCH, DEADLINE, SIGNAL, PASS_ON, LAUNCHED, ENDED };
+enum kind { LAUNCH, DEADLINE, SIGNAL, PASS_ON, KEEP, LAUNCHED, ENDED };
 
 struct message {
     enum kind kind;
@@ -83,7 +83,7 @@ static bool receive_message(int socket, struct message *m, int *fd)
 
 struct watch {
     const struct program *program;
-    int socket;
+    int socket, kept;
     sigset_t mask; /* the program's */
     struct sigaction on_child;
 
@@ -277,9 +277,12 @@ static void reap(struct watch *w)
 }
 
 /* Carries out a message from `dust run`. */
-static void obey(struct watch *w, const struct message *m)
+static void obey(struct watch *w, const struct message *m, int fd)
 {
-    if (m->kind == LAUNCH) {
+    if (m->kind == KEEP) {
+        close(w->kept);
+        w->kept = fd;
+    } else if (m->kind == LAUNCH) {
         assert(!w->is_running);
         launch(w, m);
     } else if (w->is_running && m->kind == DEADLINE) {
@@ -384,11 +387,13 @@ static _Noreturn void watch_program(struct watch *w)
     /* As a subreaper it inherits the program's orphans, so that a daemon cannot escape it. */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     while (events[1].fd >= 0 && (poll(events, 2, time_to_wait(w)) >= 0 || errno == EINTR)) {
-        if (events[0].revents != 0 && !receive_message(w->socket, &m, NULL)) {
+        int fd = -1;
+
+        if (events[0].revents != 0 && !receive_message(w->socket, &m, &fd)) {
             break;
         }
         if (events[0].revents != 0) {
-            obey(w, &m);
+            obey(w, &m, fd);
         }
         take_signals(w, events[1].fd);
         if (w->is_running) {
@@ -434,10 +439,15 @@ bool launcher_start(struct launcher *g, const struct program *program)
     *g = (struct launcher){.pid = fork(), .socket = pair[0], .shares_group = program->is_supervised && !is_apart};
     if (g->pid == 0) {
         close(pair[0]);
-        watch_program(&(struct watch){.program = program, .socket = pair[1], .is_apart = is_apart});
+        watch_program(&(struct watch){.program = program, .socket = pair[1], .kept = -1, .is_apart = is_apart});
     }
     close(pair[1]);
     return g->pid > 0;
+}
+
+void launcher_keep(const struct launcher *g, int fd)
+{
+    send_message(g->socket, (struct message){.kind = KEEP}, fd);
 }
 
 int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, pid_t *first)

@@ -45,6 +45,9 @@ struct program_end {
 /* The calling process must have one thread. The program gets its signal mask and dispositions. False, with errno. */
 bool launcher_start(struct launcher *g, const struct program *program);
 
+/* The launcher keeps a copy of this descriptor until it exits or gets another. */
+void launcher_keep(const struct launcher *g, int fd);
+
 /* Returns the filter's listener, or -1 if there is none. A program that cannot be started says why, and ends. */
 int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, pid_t *first);
 

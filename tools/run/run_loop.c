@@ -31,6 +31,7 @@
 #include "tools/run/other_programs.h"
 #include "tools/run/pausing.h"
 #include "tools/run/program_view.h"
+#include "tools/run/run_proof.h"
 #include "tools/run/run_record.h"
 #include "tools/run/signals.h"
 #include "vfs/file/other_members.h"
@@ -44,6 +45,7 @@
 #define DESCRIBE_AFTER_MS 1500U
 #define LAST_FILES_MS 5000U /* after a signal to stop */
 #define LEAD_AFTER_MS 2000U /* a short job is not worth an election */
+#define LEAD_AFTER_TICKS 2U /* the first files are being stored, and would all be forwarded */
 #define NO_WAIT_MS 15000U   /* for a leader, or for a dead holder's lease */
 #define QUIET_MS 3000U      /* a reason for waiting that passes sooner is not logged */
 #define ANNOUNCE_MS 1000U   /* until the others know that this member is leaving */
@@ -67,6 +69,8 @@ struct loop {
     uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
     uint64_t may_start_ms; /* when the lock was taken, or the pause ended */
     uint64_t ran_ms;       /* the length of the last run */
+    int proof;             /* see run_proof.h */
+    bool stays_here;       /* the lock is kept for the next run */
     bool has_left;         /* the member has left its cluster, so a server is not to run here any more */
     bool has_described;    /* the log has said what --data has found */
 };
@@ -200,7 +204,13 @@ static unsigned reluctance_ms(const struct loop *l)
 /* Tries once to take the lock, as far as the member and its files are fit for it. Returns as claim_try. */
 static int try_lock(struct loop *l, struct err *e)
 {
+    const struct lock_row *row = lock_table_find(&l->claim.seen.table, l->claim.name);
     bool has_files = has_data(l);
+
+    if (row != NULL && row->member == l->claim.seen.member && l->claim.former == 0 &&
+        run_proof_has_ended(l->first, l->claim.name, row->token)) {
+        l->claim.former = row->token;
+    }
 
     /* Report first, so that the member knows of the program before it has the lock (see run_loop.h). */
     (void)tick_while_waiting(l);
@@ -210,7 +220,7 @@ static int try_lock(struct loop *l, struct err *e)
     /* A member with an obstacle accepts no offer, and one without its files does not take the lock at all. */
     l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE || !has_files;
     l->claim.not_before_ms = has_files ? l->next_start_ms : UINT64_MAX;
-    l->claim.reluctance_ms = l->claim.waits ? reluctance_ms(l) : 0;
+    l->claim.reluctance_ms = l->claim.waits && !l->stays_here ? reluctance_ms(l) : 0;
     return claim_try(&l->claim, e);
 }
 
@@ -319,6 +329,12 @@ static int await_lock(struct loop *l)
     }
     has_logged_wait = w.logged_holder != 0 || w.logged_error != DUST_OK;
     l->may_start_ms = clock_ms();
+    l->stays_here = false;
+    if (l->claim.token != 0) {
+        close(l->proof);
+        l->proof = run_proof_begin(l->first, l->claim.name, l->claim.token);
+        launcher_keep(l->settings.launcher, l->proof);
+    }
     if (l->claim.token != 0 && has_logged_wait && !l->claim.is_paused) {
         log_notice("took the lock %s; starting the program", l->claim.name);
     }
@@ -354,7 +370,10 @@ static bool tick_in_pause(void *ctx, enum program_state state)
 static void settle_files(struct loop *l)
 {
     sync_take(l->claim.token);
-    while (sync_await(SYNC_SETTLING, CLAIM_RENEW_MS) && tick_with_lock(l)) {
+    for (unsigned n = 1; sync_await(SYNC_SETTLING, CLAIM_RENEW_MS) && tick_with_lock(l); n++) {
+        if (n == LEAD_AFTER_TICKS && l->advice.obstacle != OBSTACLE_SLOW_DISK) {
+            lead_if_cheap(l);
+        }
     }
     if (l->claim.token != 0 && sync_phase() == SYNC_FAILED) {
         claim_release(&l->claim);
@@ -775,7 +794,17 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
             explain_ending(end->status));
         log_warning("the program %s", ending);
     }
-    back_off(l);
+
+    /* Many applications have a restart button, which exits. A token whose lease is valid can be exchanged for a new one. */
+    l->stays_here =
+        !is_unhealthy && l->claim.token != 0 && WIFEXITED(end->status) && supervision_is_steady(&l->supervision);
+    if (l->stays_here) {
+        l->report.restarts++;
+        l->restarted_ms = clock_ms();
+        log_notice("starting the program again on this machine");
+    } else {
+        back_off(l);
+    }
     return true;
 }
 
@@ -1021,10 +1050,10 @@ static bool run_unless_ending(struct loop *l, struct program_end *end)
 /* Releases the files and the lock. A process that is about to end does not wait to release a lock that has lapsed. */
 static void release_after_run(struct loop *l, const struct program_end *end, bool runs_again)
 {
-    bool abandons_lock = end->has_lapsed && !runs_again;
+    bool keeps_lock = l->stays_here || (end->has_lapsed && !runs_again);
 
     sync_release();
-    if (l->claim.token != 0 && !abandons_lock) {
+    if (l->claim.token != 0 && !keeps_lock) {
         signals_limit_next_step();
         claim_release(&l->claim);
     }
@@ -1080,7 +1109,8 @@ int run_loop(struct run_loop_settings settings)
         .report = {.id = clock_us() << PID_BITS | (uint64_t)getpid(),
             .has_lock = r->lock != NULL,
             .has_check = r->health != NULL},
-        .began_ms = clock_ms()};
+        .began_ms = clock_ms(),
+        .proof = -1};
     snprintf(l.report.name, sizeof l.report.name, "%.*s", (int)sizeof l.report.name - 1,
         r->lock != NULL ? r->lock : patterns_file_name(plan->program.path));
     if (plan->program.is_supervised &&

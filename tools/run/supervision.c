@@ -153,7 +153,7 @@ enum verdict supervision_judge(struct supervision *s, const struct observation *
     follow_load(&s->settling_ms, SETTLING_FACTOR, o, elapsed_ms);
     verdict = judge_program(s, o, elapsed_ms);
     s->running_ms += s->state == PROGRAM_RUNNING ? elapsed_ms : 0;
-    if (s->running_ms >= STEADY_MS) {
+    if (supervision_is_steady(s)) {
         s->short_runs = 0;
     }
     return verdict != VERDICT_KEEP ? verdict : judge_member(s, o, elapsed_ms);
@@ -170,6 +170,11 @@ uint64_t supervision_back_off_ms(struct supervision *s, const struct program_adv
 bool supervision_has_worked(const struct supervision *s)
 {
     return s->has_check ? s->has_passed : s->running_ms >= WORKED_MS;
+}
+
+bool supervision_is_steady(const struct supervision *s)
+{
+    return s->running_ms >= STEADY_MS;
 }
 
 bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_s)

@@ -70,6 +70,9 @@ uint64_t supervision_back_off_ms(struct supervision *s, const struct program_adv
 /* Has the last run passed its check or, without one, lasted for a few seconds? */
 bool supervision_has_worked(const struct supervision *s);
 
+/* Has it worked for so long that earlier failures no longer count? */
+bool supervision_is_steady(const struct supervision *s);
+
 /* May another member stop a program that works, to pass the lock to this one? */
 bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_s);
 

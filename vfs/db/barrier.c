@@ -128,6 +128,9 @@ static int await_answer(
     uint64_t heard_ms = clock_ms();
     struct err answer = {.code = BARRIER_PROGRESS};
 
+    if (wait->store != NULL) {
+        lock_info_begin_held_up(wait->store);
+    }
     while (answer.code == BARRIER_PROGRESS) {
         if (poll(&(struct pollfd){fd, POLLIN, 0}, 1, LOOK_MS) > 0) {
             heard_ms = clock_ms();
@@ -142,6 +145,9 @@ static int await_answer(
         if (wait->store != NULL) {
             lock_info_note_work(wait->store);
         }
+    }
+    if (wait->store != NULL) {
+        lock_info_end_held_up(wait->store);
     }
     close(fd);
     if (answer.code != DUST_OK) {

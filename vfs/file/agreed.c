@@ -7,8 +7,10 @@
 #include "vfs/file/memjournal.h"
 #include "vfs/file/statements.h"
 #include "vfs/format/mark.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/scratch.h"
 
 int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, uint32_t timeout_ms)
@@ -23,8 +25,12 @@ int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, ui
 int file_wait_agreed(struct dfile *f, uint64_t seq, const struct vid *id)
 {
     uint64_t since = clock_ms(), now = since, until = since + f->db->options.timeout_ms;
+    bool holds_others_up = f->has_turn && data_scope_is_set();
     int rv;
 
+    if (holds_others_up) {
+        lock_info_begin_held_up(f->store);
+    }
     do {
         rv = file_wait_agreed_for(f, seq, id, (uint32_t)(until - now));
         now = clock_ms();
@@ -33,6 +39,9 @@ int file_wait_agreed(struct dfile *f, uint64_t seq, const struct vid *id)
         }
         until = store_patience(f->store, since, f->db->options.timeout_ms);
     } while (until > now);
+    if (holds_others_up) {
+        lock_info_end_held_up(f->store);
+    }
     return rv;
 }
 

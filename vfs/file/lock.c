@@ -46,11 +46,14 @@
 
 static int take_turn(struct dfile *f, uint32_t timeout_ms)
 {
+    uint64_t asked_ms = clock_coarse_ms();
+    uint32_t ms = timeout_ms;
     int rv;
 
     waiting_asked(f);
-    rv = store_attached(f->store) ? remote_take_turn(f, timeout_ms, 0, false)
-                                  : turn_take(&f->db->turn, &f->ticket, timeout_ms, 0);
+    do {
+        rv = store_attached(f->store) ? remote_take_turn(f, ms, 0, false) : turn_take(&f->db->turn, &f->ticket, ms, 0);
+    } while (rv == DUST_BUSY && timeout_ms == 0 && (ms = waiting_for_held_up_ms(f, asked_ms)) != 0);
     if (rv == DUST_OK) {
         waiting_granted(f);
     } else {

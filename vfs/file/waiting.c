@@ -3,9 +3,12 @@
 #include "vfs/file/file.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_scope.h"
 
 #define ANSWER_MS 2    /* for the host process or the leader to hand over a lock that nobody is using */
 #define LOOK_MAX_MS 30 /* between two calls of a handler */
+#define HELD_UP_STEP_MS 100U
+#define HELD_UP_MAX_MS 60000U
 
 /* ---- who in this process wants the lock ---- */
 
@@ -33,6 +36,7 @@ void waiting_granted(struct dfile *f)
     f->waiting.thread = this_thread();
     f->waiting.losses = atomic_load(&lock_info_of(f->store)->losses);
     f->waiting.n_bound = f->n_bound;
+    lock_info_end_held_up(f->store); /* the previous holder may have died in its wait */
     atomic_store_explicit(&f->db->writer_thread, f->waiting.thread, memory_order_relaxed);
 }
 
@@ -59,6 +63,14 @@ uint32_t waiting_allowed_ms(const struct dfile *f, uint32_t ms)
     }
     return has_handler && atomic_load_explicit(&f->db->contenders, memory_order_relaxed) > f->waiting.is_counted ? 0
                                                                                                                  : ms;
+}
+
+uint32_t waiting_for_held_up_ms(const struct dfile *f, uint64_t asked_ms)
+{
+    bool is_worth_it =
+        data_scope_is_set() && lock_info_was_held_up(f->store) && clock_coarse_ms() - asked_ms < HELD_UP_MAX_MS;
+
+    return is_worth_it ? HELD_UP_STEP_MS : 0;
 }
 
 /* ---- the program's busy handler ---- */

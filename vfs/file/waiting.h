@@ -48,6 +48,9 @@ void waiting_ended(struct dfile *f);
 /* How much of a wait that dust would choose by itself the invariants allow: all of it, or none. */
 uint32_t waiting_allowed_ms(const struct dfile *f, uint32_t ms);
 
+/* Under --data, a writer without a timeout waits for one that dust is holding up. Returns for how long to try again, or 0. */
+uint32_t waiting_for_held_up_ms(const struct dfile *f, uint64_t asked_ms);
+
 /* For the statement hook, in place of file_take_turn. */
 int waiting_without_timeout(struct dfile *f);
 

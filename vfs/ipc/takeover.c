@@ -1,6 +1,10 @@
 #include "vfs/ipc/takeover.h"
 
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "vfs/ipc/attachment.h"
 #include "vfs/store/lock_info.h"
@@ -13,6 +17,19 @@ struct previous_host {
     struct vid awaited; /* the newest uncommitted version that a client will resend; all zeros if there is none */
 };
 
+/* The kernel grants a lease only on a file that no other descriptor or mapping has. */
+static bool is_known_to_be_unused(const char *pages)
+{
+    int fd = open(pages, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    bool is_unused = fd >= 0 && fcntl(fd, F_SETSIG, SIGURG) == 0 && fcntl(fd, F_SETLEASE, F_WRLCK) == 0;
+
+    if (fd >= 0) {
+        (void)fcntl(fd, F_SETLEASE, F_UNLCK); /* a child of fork() may share the descriptor */
+        close(fd);
+    }
+    return is_unused;
+}
+
 /* The previous page store keeps the name `pages` until database_supersede gives that name to the new one. */
 static void read_previous_host(const char *pages, struct previous_host *out)
 {
@@ -20,8 +37,8 @@ static void read_previous_host(const char *pages, struct previous_host *out)
     struct store *old;
 
     memset(out, 0, sizeof *out);
-    if (store_attach(&old, pages, 0, NULL) != DUST_OK) {
-        return; /* there was no previous host process, or it left no page store */
+    if (is_known_to_be_unused(pages) || store_attach(&old, pages, 0, NULL) != DUST_OK) {
+        return; /* the previous host process has left no client, or no page store */
     }
     out->owner = store_turn_of(old, &out->slot);
     store_head(old, &head);

@@ -7,6 +7,8 @@
  *   1. for the client process that held it, if there was one;
  *   2. then for the client processes that will resend their uncommitted transactions, if there were any.
  *
+ * It reserves nothing if no process has the old page store any more, as after a reboot.
+ *
  * `db->reserved_for` says for whom the lock is reserved now. The IPC server (service.c) decides when a reservation
  * ends. See "Several processes" in docs/architecture.md. */
 #ifndef DUST_VFS_TAKEOVER_H

@@ -5,6 +5,7 @@
 #include "vfs/store/store_impl.h"
 #include "vfs/util/clock.h"
 
+#define HELD_UP_LATELY_MS 50U
 #define COARSE_CLOCK_LAG_MS 20u
 
 static void put_text(char *shared, size_t size, const char *text)
@@ -102,4 +103,21 @@ void lock_info_note_work(struct store *s)
 uint64_t lock_info_worked_ms(const struct store *s)
 {
     return atomic_load_explicit(&s->readers->statement.worked_ms, memory_order_relaxed);
+}
+
+void lock_info_begin_held_up(struct store *s)
+{
+    atomic_store(&s->readers->statement.held_up_ms, UINT64_MAX);
+}
+
+void lock_info_end_held_up(struct store *s)
+{
+    if (atomic_load_explicit(&s->readers->statement.held_up_ms, memory_order_relaxed) == UINT64_MAX) {
+        atomic_store(&s->readers->statement.held_up_ms, clock_coarse_ms());
+    }
+}
+
+bool lock_info_was_held_up(const struct store *s)
+{
+    return atomic_load(&s->readers->statement.held_up_ms) >= clock_coarse_ms() - HELD_UP_LATELY_MS;
 }

@@ -28,7 +28,8 @@ struct lock_info {
 struct lock_statement {
     _Atomic uint64_t at_ms;
     char text[LOCK_STATEMENT_SIZE];
-    _Atomic uint64_t worked_ms; /* versions before 0.4.0 leave it alone */
+    _Atomic uint64_t worked_ms;  /* versions before 0.4.0 leave it alone */
+    _Atomic uint64_t held_up_ms; /* until when dust has kept a holder waiting; UINT64_MAX: it still does */
 };
 
 /* ---- the host process ---- */
@@ -62,6 +63,11 @@ void lock_info_set_statement(struct store *s, const char *sql);
 /* The holder of the write lock is reading, writing or handing over pages; and when that was last so, by clock_ms(). */
 void lock_info_note_work(struct store *s);
 uint64_t lock_info_worked_ms(const struct store *s);
+
+/* The holder of the write lock begins or ends a wait that a plain file would not have; and whether there was one just now. */
+void lock_info_begin_held_up(struct store *s);
+void lock_info_end_held_up(struct store *s);
+bool lock_info_was_held_up(const struct store *s);
 
 /* The beginning of the last such statement, on one line. False: there has been none since `since_ms`. */
 bool lock_info_statement(const struct store *s, uint64_t since_ms, char text[LOCK_STATEMENT_SIZE]);

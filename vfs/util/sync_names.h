@@ -11,6 +11,7 @@
 #include "vfs/util/patterns.h"
 
 /* The lock's name stands between these in that of the database which holds the files. */
+#define FILE_PACK_PAGE_SIZE 16384 /* a pack has mostly large rows, and each page costs a write and a checksum */
 #define FILE_STORE_PREFIX ".dust."
 #define FILE_STORE_SUFFIX ".files"
 

@@ -158,7 +158,7 @@ void machine_hold(struct machine *m)
     manifest_add_directory(s, d);
     watcher_mark(s, w, d->key, CHANGE_BELOW);
     memcpy(s->stored.exclusions, m->settings.exclusions, sizeof s->stored.exclusions);
-    cut_read(s, &m->cut, true);
+    cut_read(s, &m->cut, true, UINT64_MAX);
     sql_begin_write(&s->store);
     sync_store_read_state(s);
     agreement_enact(s);
@@ -180,7 +180,7 @@ uint64_t machine_cut(struct machine *m)
 {
     uint64_t before = bytes_read();
 
-    if (cut_read(&m->sync, &m->cut, false)) {
+    if (cut_read(&m->sync, &m->cut, false, UINT64_MAX)) {
         cut_publish(&m->sync, &m->cut, false);
     }
     assert_ok(&m->sync);

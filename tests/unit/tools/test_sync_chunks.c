@@ -162,7 +162,7 @@ static void a_delta_that_was_never_published_releases_its_base(void **state)
     (void)state;
     start("0.7.0");
     write_random(0, PAGE);
-    assert_true(cut_read(&HOLDER->sync, &HOLDER->cut, false) && sql_end(&HOLDER->sync.store));
+    assert_true(cut_read(&HOLDER->sync, &HOLDER->cut, false, UINT64_MAX) && sql_end(&HOLDER->sync.store));
     assert_int_equal(ask("SELECT max(refs) FROM chunk"), 2);
     collect_garbage();
     assert_int_equal(ask("SELECT max(refs) FROM chunk"), 1);

@@ -43,6 +43,53 @@ static void note(enum flush_kind kind, const char *path)
     file_uses_note(&HOLDER->cut.capture.uses, &r);
 }
 
+/* ---- the horizon ---- */
+
+/* A commit comes between the two scripts, while rounds are slow. */
+static void cut_between(const char *before, const char *after)
+{
+    struct cut *c = &HOLDER->cut;
+    uint64_t needed;
+
+    machine_shell(HOLDER, before);
+    watcher_drain(&HOLDER->sync, &c->capture.watcher);
+    needed = c->capture.watcher.n_events;
+    machine_shell(HOLDER, after);
+    c->is_slow_until_ms = UINT64_MAX;
+    assert_true(cut_read(&HOLDER->sync, c, false, needed) && cut_publish(&HOLDER->sync, c, false));
+}
+
+static void a_commit_leaves_later_files_to_the_next_cut(void **state)
+{
+    (void)state;
+    begin("echo old > ref", UINT64_MAX);
+    cut_between("echo 1 > a", "echo 2 > b; mkdir d; echo 3 > d/c; echo newer > lock; mv lock ref");
+    assert_int_equal(machine_stored_size(HOLDER, "a"), 2);
+    assert_int_equal(machine_stored_size(HOLDER, "b"), -1);
+    assert_int_equal(machine_stored_size(HOLDER, "ref"), 4);
+    machine_cut(HOLDER);
+    assert_true(machines_are_equal(HOLDER, STANDBY));
+}
+
+static void a_file_that_is_read_late_brings_what_came_before(void **state)
+{
+    (void)state;
+    begin("echo old > moved", UINT64_MAX);
+    cut_between("echo 1 > list; touch moved", "echo 2 > b; echo b >> list; mv moved there; echo 3 > c");
+    assert_int_equal(machine_stored_size(HOLDER, "list"), 4);
+    assert_int_equal(machine_stored_size(HOLDER, "b"), 2);
+    assert_int_equal(machine_stored_size(HOLDER, "there"), 4);
+    assert_int_equal(machine_stored_size(HOLDER, "c"), -1);
+}
+
+static void a_file_that_is_closed_again_and_again_arrives_once(void **state)
+{
+    (void)state;
+    begin("true", UINT64_MAX);
+    change("for i in 1 2 3; do echo $i > busy; done; echo 1 > upload");
+    assert_int_equal(HOLDER->cut.capture.watcher.n_arrivals, 2);
+}
+
 /* ---- files over --files-max ---- */
 
 static void the_first_version_has_large_files(void **state)
@@ -231,6 +278,9 @@ static void a_standby_keeps_what_was_moved_out_of_reach(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        SYNC_TEST(a_commit_leaves_later_files_to_the_next_cut),
+        SYNC_TEST(a_file_that_is_read_late_brings_what_came_before),
+        SYNC_TEST(a_file_that_is_closed_again_and_again_arrives_once),
         SYNC_TEST(the_first_version_has_large_files),
         SYNC_TEST(a_new_large_file_waits_while_nothing_is_taken_away),
         SYNC_TEST(a_cut_that_takes_content_away_omits_nothing),

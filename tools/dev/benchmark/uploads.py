@@ -132,6 +132,12 @@ def large_file(mebibytes: int, folder: str) -> str:
             f"{number(slowest)} s.")
 
 
+def flushed_upload(opt: argparse.Namespace, folder: str) -> str:
+    with cluster(folder, *FILES) as (holder, _, _):
+        ratio = statistics.median(holder.do("flushed", opt.megabytes) for _ in range(opt.reps))
+    return f"A flushed upload of {opt.megabytes:,} MiB takes {number(ratio)} times as long as three plain copies."
+
+
 def takeover(count: int, folder: str) -> list[str]:
     with cluster(folder, *(FILES if count else ())) as (holder, *standbys):
         holder.do("many", count)
@@ -147,4 +153,5 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
     count = opt.databases * FILES_PER_DATABASE
     tables = [commits(opt, folder), [["After a kill", "Seconds until the next copy starts", "Memory in MB"],
                                      *(takeover(n, folder) for n in (0, count // 10, count))]]
-    return Report(f"{large_file(2 * opt.megabytes, folder)} {flushes(opt, folder)}", tables)
+    sentences = [large_file(2 * opt.megabytes, folder), flushed_upload(opt, folder), flushes(opt, folder)]
+    return Report(" ".join(sentences), tables)

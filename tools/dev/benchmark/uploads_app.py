@@ -77,6 +77,20 @@ def write_large(mebibytes: float) -> float:
     return slowest
 
 
+def time_flushed_upload(mebibytes: float) -> float:
+    """Returns the time of a flushed file in `data`, to that of three plain copies beside it."""
+    content = os.urandom(int(mebibytes) * MIB)
+    seconds = []
+    for paths in ["plain-1", "plain-2", "plain-3"], [f"data/upload-{next(NAMES)}"]:
+        began = time.monotonic()
+        for path in paths:
+            with open(path, "wb", buffering=0) as file:
+                file.write(content)
+                os.fsync(file.fileno())
+        seconds.append(time.monotonic() - began)
+    return seconds[1] / seconds[0]
+
+
 def write_many(count: float) -> float:
     for i in range(int(count)):
         os.makedirs(f"data/{i // 100}", exist_ok=True)
@@ -95,6 +109,7 @@ ACTIONS: dict[str, Callable[[float], float]] = {
     "flush": flush_pages,
     "hash": lambda seconds: mean_seconds(hash_index, seconds),
     "large": write_large,
+    "flushed": time_flushed_upload,
     "many": write_many,
 }
 

@@ -1,0 +1,47 @@
+#include "tools/run/run_proof.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "tools/common/member_path.h"
+#include "tools/common/processes.h"
+#include "vfs/file/fencing.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
+
+static int open_proof(const char *first, const char *lock, int flags)
+{
+    char path[DATA_PATH_SIZE];
+
+    return fd_high(open(data_file(path, sizeof path, first, "token.%s", lock), flags | O_NOFOLLOW | O_CLOEXEC, 0600));
+}
+
+int run_proof_begin(const char *first, const char *lock, uint64_t token)
+{
+    struct flock byte = {.l_type = F_WRLCK, .l_start = (off_t)token, .l_len = 1};
+    int fd = open_proof(first, lock, O_RDWR | O_CREAT);
+
+    if (fd >= 0 && fcntl(fd, F_OFD_SETLK, &byte) == 0) {
+        (void)fd_write_all(fd, &token, sizeof token, 0);
+    }
+    return fd;
+}
+
+bool run_proof_has_ended(const char *first, const char *lock, uint64_t token)
+{
+    struct flock byte = {.l_type = F_WRLCK, .l_start = (off_t)token, .l_len = 1};
+    char variable[REAL_PATH_SIZE + 64];
+    int fd = open_proof(first, lock, O_RDONLY);
+    uint64_t last = 0;
+    bool is_free;
+
+    if (fd < 0) {
+        return false;
+    }
+    is_free = read(fd, &last, sizeof last) == sizeof last && last == token && fcntl(fd, F_OFD_GETLK, &byte) == 0 &&
+              byte.l_type == F_UNLCK;
+    close(fd);
+    snprintf(variable, sizeof variable, FENCING_VARIABLE "=%llu:%s", (unsigned long long)token, first);
+    return is_free && !any_process_has_variable(variable);
+}
