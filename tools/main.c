@@ -136,6 +136,9 @@ static int run_command(int argc, char **argv)
         lost_state_init(argv);
     }
     rv = read_request(&r, argc, argv);
+    if (rv != EXIT_OK && r.command->id == COMMAND_DOCTOR && flags_given(&r, "--json") != NULL) {
+        print_json_end();
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -746,6 +746,12 @@ int placement_blocked_error(const char *path, struct err *e)
     if (strchr(path, '\'') != NULL) {
         quote = "\"";
     }
+    if (data_scope_has(path)) { /* the other files count too */
+        return err_set(e, DUST_EXISTS,
+            "%s is not the cluster's database of that name: it was replaced, or was there before. To make a backup "
+            "the cluster's data, run `dust pause`, put the whole directory back, and run `dust resume`",
+            patterns_file_name(path));
+    }
     return err_set(e, DUST_EXISTS,
         "%s is not the cluster's database of that name: it was replaced, or was there before. To make it the content "
         "on "

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "raft/core/member_records.h"
 #include "raft/identity/root.h"
 #include "raft/lease/cluster_status.h"
 #include "raft/replication/applier.h"
@@ -40,6 +41,14 @@ struct condition {
     uint64_t target_ms;
     uint64_t led_ms;              /* since when it has a leader */
     uint64_t lagging, lagging_ms; /* a database, and since when; 0 for the time: none */
+
+    /* On the leader. */
+    struct follower {
+        raft_id id;
+        raft_term term;
+        raft_index match_index;
+        uint64_t moved_ms; /* when that last grew, or was all there is */
+    } followers[MAX_MEMBERS];
 
     struct look *look; /* NULL: idle */
     uint64_t next_id, suspect, missing;
@@ -150,12 +159,32 @@ static bool is_log_stuck(struct node *n)
     struct condition *c = n->condition;
 
     /* A busy member is always a little behind. So it is measured against one index, which is renewed only when it has
-     * been reached. */
-    if (n->raft.last_applied >= c->target || newest < c->target) {
+     * been reached. A member that gets no entries loses its leader again and again, which must not count as progress. */
+    if (n->raft.last_applied >= c->target || (newest < c->target && leader != NULL)) {
         c->target = newest;
         c->target_ms = node_now(n);
     }
     return node_now(n) - c->target_ms >= STUCK_MS;
+}
+
+bool condition_has_stalled(struct node *n, raft_id id)
+{
+    const struct roster_line *line = roster_find(cluster_status_roster(n), id);
+    const struct raft_server *server = NULL;
+    struct follower *f = MEMBER_RECORD(n->condition->followers, id);
+
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        server = n->raft.configuration.servers[i].id == id ? &n->raft.configuration.servers[i] : server;
+    }
+    f = f != NULL ? f : VACANT_RECORD(n, n->condition->followers);
+    if (f == NULL || line == NULL || server == NULL || server->role == RAFT_SPARE) {
+        return false;
+    }
+    if (f->id != id || f->term != n->raft.current_term || f->match_index != line->match_index ||
+        line->match_index >= n->raft.commit_index) {
+        *f = (struct follower){id, n->raft.current_term, line->match_index, node_now(n)};
+    }
+    return node_now(n) - f->moved_ms >= STUCK_MS;
 }
 
 /* Returns whether the same database has been catching up for STUCK_MS. `lagging` is the database that is catching up

@@ -21,4 +21,7 @@ struct condition *condition_new(void);
 /* Fills in that part of this member's line. Call it several times a second. */
 void condition_summarize(struct node *n, struct health_line *line);
 
+/* On the leader, for each report of another member: has its log stood still for a while, although it lacks entries? */
+bool condition_has_stalled(struct node *n, raft_id id);
+
 #endif

@@ -17,6 +17,7 @@
 #include "vfs/store/mirror.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/disk_room.h"
 #include "vfs/util/wall_clock.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frame is on the event loop's stack */
@@ -101,7 +102,7 @@ static void finish_line(struct node *n, struct health_line *line)
     uint64_t lag_ms;
 
     if (statvfs(n->db->dir, &disk) == 0) {
-        line->disk_free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+        line->disk_free_bytes = disk_room_bytes(&disk);
         line->disk_bytes = (uint64_t)disk.f_blocks * disk.f_frsize;
     }
     if (holder.grant != 0) {
@@ -251,6 +252,9 @@ static void take_report(struct node *n, struct health_line line)
     struct health_line was;
 
     line.age_ms = 0;
+    if (condition_has_stalled(n, line.id) && line.condition == CONDITION_SOUND) {
+        line.condition = CONDITION_CATCHING_UP;
+    }
 
     /* Turn the member's time of day into its offset from the leader's clock. */
     line.clock_ms = (int64_t)((uint64_t)line.clock_ms - (uint64_t)wall_clock_ms());

@@ -351,3 +351,28 @@ def test_dust_run_needs_one_database_for_an_archive(box, url):
         assert done.returncode == 0 and "DUST_ARCHIVE has no effect" in done.stderr
     assert "needs --bind" in refused("run", "--db", box.path("a.db"), "--archive", url, "--restore-if-empty", "true",
                                      status=2)
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+def test_an_archive_whose_first_snapshot_never_finished_counts_as_empty(box, fake_s3, has_data):
+    fake_s3.fault = lambda method, key: (503, "SlowDown") if method == "PUT" and "/snapshots/" in key else None
+    site = RestoringSite(box, S3)
+    plain(site.paths[0], "CREATE TABLE t AS SELECT 'first' AS x")
+    site.start()
+    wait_until("a piece is there", lambda: any("/pages/" in key for key in fake_s3.objects))
+    site.lose()
+    fake_s3.fault, left = lambda method, key: None, set(fake_s3.objects)
+    if has_data:
+        plain(site.paths[0], "CREATE TABLE seed(x)")
+    site.start().sql("CREATE TABLE t AS SELECT 'second' AS x")
+    site.archived().lose()
+    assert site.start().sql("SELECT x FROM t") == ["second"] and left <= set(fake_s3.objects)
+
+
+def test_an_archive_that_has_lost_its_snapshots_is_not_empty(box, url):
+    site = site_with_data(box, url)
+    site.servers[0].stop()
+    site.lose()
+    for name in objects(url, "/snapshots/"):
+        os.remove(folder_of(url) / name)
+    assert "snapshot" in refused(*site.lines[0])

@@ -10,7 +10,7 @@ PREFIX = "/tools/dust"
 def certificate(box, name):
     cert, key = box.path(name + ".crt"), box.path(name + ".key")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-days", "1", "-out", cert,
+                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-days", "90", "-out", cert,
                     "-keyout", key], check=True, capture_output=True)
     return cert, key
 

@@ -59,6 +59,10 @@ ExecStart=app run --config /etc/app.yml"""
     await_output(m, f"dust exec -- {SQL} 'SELECT count(*) FROM starts'", "3")
     assert "unit_changed" not in warnings(m)
 
+    m.run("rm /etc/systemd/system/app.service.d/zz-dust.conf; systemctl daemon-reload")
+    m.run(warnings(m)["unit_changed"]["command"].removeprefix("sudo "))
+    wait_until("it is healthy", lambda: not warnings(m), 60, 0.5)
+
 
 def test_reloads_workers_and_jobs_run_only_beside_the_program(site):  # noqa: F811
     a = install(site[:3], "ExecStart=/usr/local/bin/app\nExecReload=touch /tmp/reloaded")

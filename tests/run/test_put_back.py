@@ -123,3 +123,13 @@ def test_a_copy_that_was_put_too_deep_is_set_aside_with_its_state(box):
         assert "copy of a whole data directory" in m.dust("resume", code=1)
         m.dust("resume", "--use", "cluster")
         assert site.next_start() == OLD and not list(m.data.glob("nested/.member*"))
+
+
+@pytest.mark.parametrize("n", [1, 3])
+def test_a_job_in_the_middle_of_a_restore_changes_nothing(box, n):
+    with PauseSite(box, n) as site:
+        m = upgrade_after_copy(site)
+        m.stop()
+        m.shell("rm -rf data/*; cp -a ../copy/version.txt data")
+        assert m.attempt(m.command, "exec", "data", "--", "true").returncode != 0
+        assert [path.name for path in m.data.glob("[a-z]*")] == ["version.txt"]

@@ -376,6 +376,22 @@ def filled(site):
     return Remedy(b, full, says=f"{full.address} is full", after=filler_of(full).unlink)
 
 
+def make_certificate(m, days):
+    m.type("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -days 1 -out new.pem "
+           f"-keyout tls.key; openssl x509 -in new.pem -signkey tls.key -days {days} -out tls.pem")
+
+
+@row("certificate")
+def expires(site):
+    m, = site
+    make_certificate(m, 0)
+    site.start(f"--http 127.0.0.1:{free_port()} --http-cert tls.pem --http-key tls.key")
+    assert m.finds("certificate", "has expired")["level"] == "critical"
+    make_certificate(m, 2)
+    assert m.finds("certificate", "expires in 48 hours")["level"] == "warning"
+    return Remedy(m, after=lambda: make_certificate(m, 90))
+
+
 @row("member_slow")
 def slow_disk(site):
     a, b = start_with_standby(site, faults_in="data/")

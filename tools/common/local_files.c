@@ -12,6 +12,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "vfs/format/mark.h"
+#include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/path_kind.h"
@@ -22,7 +24,10 @@
 #include "vfs/util/timespec.h"
 
 #define FILE_NAME DATA_SUFFIX "/" DATA_LOCAL_FILES
-#define DEPTH_MIN 3U /* of a directory that is not below the database's */
+#define DEPTH_MIN 3U        /* of a directory that is not below the database's */
+#define RECORDS_MAX 100000U /* each dated backup takes one */
+#define AT_SCHEMA_COOKIE 40
+#define AT_CELL_COUNT 3 /* in a page */
 #define CACHE_SIZE 128U
 #define HASH_PRIME UINT64_C(1099511628211)
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -210,8 +215,8 @@ static int open_list(const char *member, int flags)
 
 static bool read_record(int fd, unsigned position, struct local_directory *out)
 {
-    bool is_read = position < LOCAL_FILES_MAX &&
-                   pread(fd, out, sizeof *out, (off_t)(position * sizeof *out)) == (ssize_t)sizeof *out;
+    bool is_read =
+        position < RECORDS_MAX && pread(fd, out, sizeof *out, (off_t)(position * sizeof *out)) == (ssize_t)sizeof *out;
 
     out->path[LOCAL_PATH_SIZE - 1] = out->example[LOCAL_PATH_SIZE - 1] = '\0';
     return is_read;
@@ -224,7 +229,7 @@ static bool add_record(const char *member, const struct local_directory *new)
     int fd = open_list(member, O_RDWR | O_APPEND | O_CREAT | O_EXCL);
     struct local_directory old;
     bool is_listed = false;
-    unsigned count = 0;
+    unsigned count = 0, n_directories = 0;
 
     fd = fd >= 0 ? fd : open_list(member, O_RDWR | O_APPEND);
     if (fd < 0) {
@@ -236,8 +241,10 @@ static bool add_record(const char *member, const struct local_directory *new)
         is_listed =
             strcmp(old.path, new->path) == 0 && !is_replicated(NULL, old.example) &&
             (strcmp(old.example, new->example) == 0 || !local_files_is_covered(getenv(COVERED_VARIABLE), old.example));
+        n_directories += strcmp(old.path, old.example) != 0;
     }
-    if (!is_listed && count < LOCAL_FILES_MAX) {
+    if (!is_listed && count < RECORDS_MAX &&
+        (n_directories < LOCAL_FILES_MAX || strcmp(new->path, new->example) == 0)) {
         (void)!write(fd, new, sizeof *new);
     }
     close(fd);
@@ -297,18 +304,28 @@ static bool is_among(const struct local_directory *list, unsigned count, const c
     return false;
 }
 
-static bool has_sqlite_header(const char *path)
-{
-    int fd = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-    char magic[sizeof SQLITE_MAGIC];
-    bool has_it;
+enum file_kind { CONTENT_OTHER, CONTENT_DATABASE, CONTENT_COPY };
 
-    if (fd < 0) {
-        return false;
+/* A copy was written as a plain file, or by SQLite in one transaction, as by VACUUM INTO or the backup API. One transaction that has
+ * only created an empty table is the beginning of a database. */
+static enum file_kind kind_of(const struct local_directory *record)
+{
+    int fd = (int)syscall(SYS_openat, AT_FDCWD, record->example, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    uint8_t header[HEADER_SIZE] = {0}, n_rows[2] = {0};
+    bool is_database =
+        fd >= 0 && pread(fd, header, sizeof header, 0) > 0 && memcmp(header, SQLITE_MAGIC, sizeof SQLITE_MAGIC) == 0;
+    bool is_filled =
+        is_database && pread(fd, n_rows, sizeof n_rows, header_page_size(header) + AT_CELL_COUNT) > 0 &&
+        (n_rows[0] + n_rows[1] != 0 || get_be32(header + AT_SCHEMA_COOKIE) > 1 || header_n_pages(header) > 2);
+    bool is_copy = strcmp(record->path, record->example) != 0 || (is_filled && header_change_counter(header) == 1);
+    char wal[LOCAL_PATH_SIZE + sizeof "-wal"];
+
+    fd_close(fd);
+    if (!is_database) {
+        return CONTENT_OTHER;
     }
-    has_it = pread(fd, magic, sizeof magic, 0) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
-    close(fd);
-    return has_it;
+    snprintf(wal, sizeof wal, "%s-wal", record->example);
+    return is_copy && !file_exists(wal) ? CONTENT_COPY : CONTENT_DATABASE;
 }
 
 static void list_database(struct local_files *out, const char path[LOCAL_PATH_SIZE])
@@ -318,7 +335,9 @@ static void list_database(struct local_files *out, const char path[LOCAL_PATH_SI
             return;
         }
     }
-    memcpy(out->databases[out->n_databases++], path, LOCAL_PATH_SIZE);
+    if (out->n_databases < LOCAL_FILES_MAX) {
+        memcpy(out->databases[out->n_databases++], path, LOCAL_PATH_SIZE);
+    }
 }
 
 /* Turns the record of a file that was taken for a database, but is none, into one for its directory. Returns false if
@@ -342,19 +361,25 @@ void local_files_list(const char *member, const char *covered, struct local_file
     int fd = open_list(member, O_RDONLY);
     struct local_directory record;
 
-    out->n_directories = out->n_databases = 0;
+    out->n_directories = out->n_databases = out->n_live = 0;
     if (fd < 0) {
         return;
     }
+    for (unsigned i = 0; read_record(fd, i, &record); i++) {
+        if (!is_replicated(NULL, record.example) && kind_of(&record) == CONTENT_DATABASE) {
+            list_database(out, record.example);
+        }
+    }
+    out->n_live = out->n_databases;
     for (unsigned i = 0; read_record(fd, i, &record); i++) {
         bool is_file = strcmp(record.path, record.example) == 0;
 
         if (is_replicated(NULL, record.example)) { /* --db has changed since */
             continue;
         }
-        if (has_sqlite_header(record.example)) {
+        if (kind_of(&record) != CONTENT_OTHER) {
             list_database(out, record.example);
-        } else if (!local_files_is_covered(covered, record.example) &&
+        } else if (out->n_directories < LOCAL_FILES_MAX && !local_files_is_covered(covered, record.example) &&
                    (!is_file || widen_to_directory(member, &record)) &&
                    !is_among(out->directories, out->n_directories, record.path) && !is_on_shared_storage(record.path) &&
                    file_has_data(record.path)) {

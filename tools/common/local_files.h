@@ -8,7 +8,7 @@
  *
  * Failure cases
  *   - Two processes add the same directory at once: the reader lists it once.
- *   - The file is full: further directories are not noted, and the next `dust run` begins it again.
+ *   - The file has many records: only databases are still noted, and the next `dust run` begins it again.
  *   - The file cannot be written: nothing is noted. The program's own call is not affected. */
 #ifndef DUST_TOOLS_COMMON_LOCAL_FILES_H
 #define DUST_TOOLS_COMMON_LOCAL_FILES_H
@@ -30,6 +30,7 @@ struct local_files {
     struct local_directory directories[LOCAL_FILES_MAX]; /* those that still have files */
     char databases[LOCAL_FILES_MAX][LOCAL_PATH_SIZE];    /* of SQLite */
     unsigned n_directories, n_databases;
+    unsigned n_live; /* of the databases. Copies come after them, as far as there is room */
 };
 
 /* Is this name for a device, a log or a temporary file? A cheap test, for a path as the program gave it. */

@@ -23,6 +23,7 @@
     X(CHECK_DISK, "disk")                                                                                              \
     X(CHECK_MEMBER_SLOW, "member_slow")                                                                                \
     X(CHECK_NO_READ_LEASE, "no_read_lease")                                                                            \
+    X(CHECK_CERTIFICATE, "certificate")                                                                                \
     X(CHECK_CLOCK, "clock")                                                                                            \
     X(CHECK_WRITE_LOCK, "write_lock")                                                                                  \
     X(CHECK_VOTERS, "voters")                                                                                          \

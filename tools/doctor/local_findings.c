@@ -1,6 +1,7 @@
 #include "tools/doctor/local_findings.h"
 
 #include <stdio.h>
+#include <sys/file.h>
 
 #include "raft/identity/database_name.h"
 #include "raft/identity/root.h"
@@ -13,9 +14,12 @@
 #include "tools/common/processes.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/sync_status.h"
+#include "tools/doctor/certificate_note.h"
 #include "tools/doctor/exam.h"
 #include "tools/doctor/refusal_texts.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/refusals.h"
 
 #define DROPPED_SEVERAL 3 /* docs/doctor.md lists it */
@@ -98,7 +102,8 @@ static void check_local_databases(
 
     for (unsigned i = 0; i < files->n_databases; i++) {
         const char *path = files->databases[i];
-        bool is_at_risk = !m->has_data || local_files_is_in_use_for_data(m->first, covered, path);
+        bool is_at_risk =
+            i < files->n_live && (!m->has_data || local_files_is_in_use_for_data(m->first, covered, path));
         char **names = is_at_risk ? &at_risk : &others;
 
         if (!m->is_excluded(m->first, path)) {
@@ -206,6 +211,25 @@ static void check_volume(struct exam *x, const char *first)
     }
 }
 
+static void check_certificate(struct exam *x, const char *first)
+{
+    int fd = open(DATA_FILE(first, CERTIFICATE_NOTE), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    struct certificate_note note;
+    bool is_served = fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) != 0 && read(fd, &note, sizeof note) == sizeof note;
+    long long left_s = is_served ? note.end_s - time(NULL) : LLONG_MAX;
+
+    fd_close(fd);
+    note.path[sizeof note.path - 1] = '\0';
+    if (left_s < CERTIFICATE_WARNING_S) {
+        findings_add(x->out, (struct finding){left_s > 0 ? FINDING_WARNING : FINDING_CRITICAL, CHECK_CERTIFICATE, 0,
+                                 say("This member's HTTPS certificate %z",
+                                     left_s > 0 ? say("expires in %lld hours", left_s / 3600 + 1) : say("has expired")),
+                                 say("Clients refuse an expired one. Renew it, and the one that has signed it; dust "
+                                     "reads the new files by itself. To see its dates:"),
+                                 say("openssl x509 -noout -dates -in %z", shell_word(note.path))});
+    }
+}
+
 void findings_of_local_files(const char *path, const struct local_member *m, struct findings *out)
 {
     const char *first = m->first;
@@ -219,6 +243,7 @@ void findings_of_local_files(const char *path, const struct local_member *m, str
     check_outsiders(&x, first);
     check_dropped_copies(&x, first);
     check_volume(&x, first);
+    check_certificate(&x, first);
     check_local_databases(&x, m, &files, replicated.directories);
     check_local_directories(&x, first, files.directories, files.n_directories);
     sqlite3_free(x.db);

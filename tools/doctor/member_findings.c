@@ -6,6 +6,7 @@
 
 #include "tools/doctor/remedy.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/disk_room.h"
 
 /* docs/doctor.md lists these limits. */
 #define SLOW_FLUSH_MS 1000
@@ -142,7 +143,9 @@ static void check_progress(struct exam *x, const struct listed_member *m)
     if ((is_stuck || is_new) && exam_has_leader(x)) {
         findings_add(
             x->out, (struct finding){FINDING_WARNING, CHECK_CATCHING_UP, m->id, say("%z is catching up", subject_of(m)),
-                        say("It cannot take over until it has. If that lasts, `dust status` has its errors. To see "
+                        say("It cannot take over until it has. If that lasts, `dust status` has its errors. Without "
+                            "any, check that "
+                            "large packets reach it: a wrong MTU drops only those. To see "
                             "when it is done%s:",
                             where_of(m)),
                         say("dust ready %z", remedy_path(x, m->id))});
@@ -213,7 +216,8 @@ static void judge_disk(struct exam *x, const struct listed_member *m, long long 
                                  say("The disk of %z is %sfull: %lld of %lld MB are free", name_of(m),
                                      room < DISK_NEEDED_BYTES ? "" : "nearly ", room >> 20, size >> 20),
                                  say("A member is offline while it cannot write. Enlarge the disk or free some space, "
-                                     "but delete nothing in the state directory. To find the file system%s:",
+                                     "but delete nothing in the state directory. A disk that is read-only, or has no "
+                                     "free inodes in `df -i`, counts as full. To find the file system%s:",
                                      where_of(m)),
                                  say("df -h %z", remedy_directory(x, m->id))});
     }
@@ -234,8 +238,7 @@ void members_check_own_disk(struct exam *x)
     struct statvfs disk;
 
     if (statvfs(DATA_DIR(x->facts->first), &disk) == 0) {
-        judge_disk(x, &self, (long long)disk.f_bavail * (long long)disk.f_frsize,
-            (long long)disk.f_blocks * (long long)disk.f_frsize);
+        judge_disk(x, &self, (long long)disk_room_bytes(&disk), (long long)disk.f_blocks * (long long)disk.f_frsize);
     }
 }
 

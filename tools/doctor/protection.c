@@ -175,7 +175,8 @@ static const struct lack {
         "New commits may not be backed up. Give each machine --archive and its key again, and restart it. An "
         "invitation has neither"},
     {"boot", CHECK_NOT_AT_BOOT, "machines that start dust at boot",
-        "The others stay down after a power cut. Run `sudo systemctl enable` for the service on each machine"},
+        "The others stay down after a power cut. Run `sudo systemctl enable` for the service on each machine, and "
+        "`dust doctor` where it is enabled"},
 };
 
 static void add(const char *path, enum finding_check check, char *problem, const char *advice, struct findings *out)

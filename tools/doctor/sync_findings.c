@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 #include "tools/common/local_files.h"
 #include "tools/common/shell_word.h"
@@ -10,12 +11,13 @@
 #include "vfs/util/tree.h"
 
 #define LISTED_MAX 10U
+#define SET_ASIDE_FREE_BYTES (1 << 20)
 #define SET_ASIDE_DEPTH 128U
 #define say sqlite3_mprintf
 
 struct exam {
     const char *path;
-    int64_t member;
+    int64_t member, data_bytes;
     struct findings *out;
     char set_aside[PATH_SIZE + sizeof SET_ASIDE_NAME]; /* the directory beside the databases */
 };
@@ -30,12 +32,14 @@ static char *command(const struct exam *x, const char *name)
 struct listing {
     sqlite3_str *text;
     unsigned n;
+    int64_t room; /* until they have outgrown the data */
 };
 
-/* Adds a file that was set aside to the list, up to LISTED_MAX of them. */
+/* Counts a file that was set aside, and adds it to the list, up to LISTED_MAX of them. */
 static enum tree_step list_file(void *ctx, const char *path, enum tree_kind kind)
 {
     struct listing *files = ctx;
+    struct stat st;
 
     if (strstr(path, "/" SET_ASIDE_NAME "/member-") != NULL) { /* the old member, after `dust recover --in-place` */
         return TREE_NEXT;
@@ -43,26 +47,30 @@ static enum tree_step list_file(void *ctx, const char *path, enum tree_kind kind
     if (kind != TREE_FILE && kind != TREE_LINK) {
         return TREE_ENTER;
     }
-    if (++files->n > LISTED_MAX) {
+    files->room -= lstat(path, &st) == 0 ? st.st_size : 0;
+    if (++files->n <= LISTED_MAX) {
+        sqlite3_str_appendf(files->text, "%s%s", files->n > 1 ? ", " : "", path);
+    } else if (files->n == LISTED_MAX + 1) {
         sqlite3_str_appendall(files->text, " and more");
-        return TREE_STOP;
     }
-    sqlite3_str_appendf(files->text, "%s%s", files->n > 1 ? ", " : "", path);
-    return TREE_NEXT;
+    return files->n > LISTED_MAX && files->room < 0 ? TREE_STOP : TREE_NEXT;
 }
 
 static void check_set_aside(const struct exam *x, const char *directory)
 {
-    struct listing files = {.text = sqlite3_str_new(NULL)};
+    struct listing files = {.text = sqlite3_str_new(NULL),
+        .room = x->data_bytes > SET_ASIDE_FREE_BYTES ? x->data_bytes : SET_ASIDE_FREE_BYTES};
 
     tree_walk(directory, SET_ASIDE_DEPTH, list_file, &files);
     if (files.n != 0) {
-        findings_add(x->out, (struct finding){FINDING_ADVICE, CHECK_FILES_SET_ASIDE, x->member,
-                                 say("This member has set aside files that differed from the cluster's: %s",
-                                     sqlite3_str_value(files.text)),
-                                 say("Copy those that you need to the machine that runs the program, and then delete "
-                                     "them here. To list them:"),
-                                 say("find %z ! -type d", shell_word(directory))});
+        findings_add(x->out,
+            (struct finding){files.room < 0 ? FINDING_WARNING : FINDING_ADVICE, CHECK_FILES_SET_ASIDE, x->member,
+                say("This member has set aside files that differed from the cluster's%s: %s",
+                    files.room < 0 ? ", and now take more space than its data" : "", sqlite3_str_value(files.text)),
+                say("Copy those that you need to the machine that runs the program, and then delete them here. If a "
+                    "job such as logrotate makes them, run that under `dust exec`, or name them in --files-exclude. To "
+                    "list them:"),
+                say("find %z ! -type d", shell_word(directory))});
     }
     sqlite3_free(sqlite3_str_finish(files.text));
 }
@@ -145,9 +153,11 @@ static void check_status(void *ctx, const struct sync_status *status)
     }
 }
 
-void sync_findings_of_machine(const char *path, const char *first, int64_t member, struct findings *out)
+void sync_findings_of_machine(
+    const char *path, const char *first, int64_t member, int64_t database_bytes, struct findings *out)
 {
-    struct exam x = {.path = path, .member = member, .out = out};
+    struct exam x = {
+        .path = path, .member = member, .data_bytes = database_bytes + sync_status_sum(first).bytes, .out = out};
 
     snprintf(x.set_aside, sizeof x.set_aside, "%.*s" SET_ASIDE_NAME, (int)(patterns_file_name(first) - first), first);
     check_set_aside(&x, x.set_aside);

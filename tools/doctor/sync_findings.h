@@ -9,7 +9,8 @@
 
 #include "tools/doctor/findings.h"
 
-void sync_findings_of_machine(const char *path, const char *first, int64_t member, struct findings *out);
+void sync_findings_of_machine(
+    const char *path, const char *first, int64_t member, int64_t database_bytes, struct findings *out);
 void sync_findings_of_store(const char *path, sqlite3 *store, struct findings *out);
 
 #endif

@@ -39,6 +39,7 @@
 
 /* An empty database has at most one page. */
 #define HAS_DATA "SELECT count(*) FROM temp.dust_databases WHERE bytes > 4096 OR state = 'importing'"
+#define DATABASE_BYTES "SELECT sum(bytes) FROM temp.dust_databases WHERE path NOT GLOB '*" FILE_STORE_SUFFIX "'"
 #define USABLE_STORES "SELECT path FROM temp.dust_databases WHERE error IS NULL AND path GLOB '*" FILE_STORE_SUFFIX "'"
 
 /* From sqlite3_get_table. */
@@ -91,7 +92,7 @@ static void examine_files(const char *path, const char *first, sqlite3 *db, int6
     struct table stores = {.cells = NULL};
 
     findings_of_local_files(path, &local, found);
-    sync_findings_of_machine(path, first, member, found);
+    sync_findings_of_machine(path, first, member, one_int(db, DATABASE_BYTES, 0), found);
     empty_directories_findings(first, found);
     sqlite3_get_table(db, USABLE_STORES, &stores.cells, &stores.rows, &stores.columns, NULL);
     for (int i = 1; i <= stores.rows; i++) {

@@ -200,14 +200,18 @@ static bool systemd_has(const char *before, const char *after)
     return rv == 0;
 }
 
-/* `systemctl enable` makes a link. A unit without one counts as disabled only if `dust setup` has had it enabled. */
+/* `systemctl enable` makes a link. A unit without one counts as disabled only if `dust setup` has had it enabled. One whose
+ * drop-in has gone would start without dust. */
 static void look_at_boot(void)
 {
+    static bool had_drop_in;
+    bool has_drop_in = systemd_has("", ".d/zz-dust.conf");
     const char *boot = "";
 
-    if (systemd_has("*.{wants,requires,upholds}/", "")) {
+    had_drop_in = had_drop_in || has_drop_in;
+    if (had_drop_in == has_drop_in && systemd_has("*.{wants,requires,upholds}/", "")) {
         boot = "enabled";
-    } else if (systemd_has("", ".d/zz-dust.conf") || strncmp(own.unit, "dust-", strlen("dust-")) == 0) {
+    } else if (had_drop_in || strncmp(own.unit, "dust-", strlen("dust-")) == 0) {
         boot = "disabled";
     }
     if (!start_record_has(&own.record, START_BOOT, boot)) {

@@ -12,6 +12,9 @@
 #include "vfs/file/sqltext.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/numbers.h"
+#include "vfs/util/sync_names.h"
 
 #define STRICT_ROUNDS 3U /* they end only with an empty queue, because a write is visible a moment before its event */
 #define BUSY_ROUNDS 8U
@@ -274,17 +277,15 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
 /* May the path be newer than the rest, as in is_last_round? */
 static bool may_be_ahead(const struct cut *c, const struct change *change)
 {
-    bool is_new = change->is_new || (change->round == 0 && (change->mask & IN_CREATE) != 0);
-
     if (!c->is_awaited || (change->mask & ~(uint32_t)(WRITES_IN_PLACE | IN_CREATE)) != 0) {
         return false;
     }
-    return is_busy(c, change) || (is_new && accepts_new_paths(c));
+    return is_busy(c, change) || (change->is_new && c->round >= BUSY_ROUNDS && accepts_new_paths(c));
 }
 
 /* Returns the last event that the next round has to take in, so that it shows the instant of that event. That is no earlier than
  * `needed`, a conflict, or any event of a path that is read. Paths that have first changed later are left to the next cut. */
-static uint64_t choose_horizon(const struct cut *c, uint64_t needed)
+static uint64_t choose_horizon(struct sync *s, const struct cut *c, uint64_t needed)
 {
     const uint32_t leavable = WRITES_IN_PLACE | IN_CREATE | IN_DELETE | IN_MOVE | IN_ISDIR;
     uint64_t horizon = needed;
@@ -293,19 +294,22 @@ static uint64_t choose_horizon(const struct cut *c, uint64_t needed)
         /* Any other bit is for a change whose time is not known. */
         uint32_t implied =
             ((change->mask & IN_ISDIR) != 0 ? CHANGE_BELOW : 0) | ((change->mask & IN_MOVED_TO) != 0 ? CHANGE_DUE : 0);
-        bool moves_directory = (change->mask & IN_ISDIR) != 0 && (change->mask & IN_MOVE) != 0;
+        bool changes_paths_below = (change->mask & IN_ISDIR) != 0 && (change->mask & (IN_MOVE | IN_DELETE)) != 0;
+        bool is_conflict = c->round != 0 && conflicts(c, change);
 
-        if (moves_directory || (change->mask & ~(leavable | implied)) != 0) {
+        if (is_file_store(change->key) || strstr(change->key, FILE_STORE_SUFFIX DATA_SUFFIX) != NULL) {
+            continue; /* storing the files causes these */
+        }
+        if (changes_paths_below || (change->mask & ~(leavable | implied)) != 0) {
             return UINT64_MAX;
         }
-        horizon =
-            c->round != 0 && conflicts(c, change) && change->first_event > horizon ? change->first_event : horizon;
+        horizon = is_conflict && change->first_event > horizon ? change->first_event : horizon;
     }
     for (const struct change *change = c->capture.watcher.pending; change != NULL && change->first_event <= horizon;
          change = change->next) {
-        uint64_t last = change->last_event > change->last_paired_event ? change->last_event : change->last_paired_event;
+        uint64_t last = most(change->last_event, change->last_paired_event);
 
-        horizon = last > horizon && !may_be_ahead(c, change) ? last : horizon;
+        horizon = last > horizon && !may_be_ahead(c, change) && !paths_is_dusts(s, change->key) ? last : horizon;
     }
     return horizon;
 }
@@ -322,7 +326,7 @@ static void read_rounds(struct sync *s, struct cut *c, uint64_t needed)
 
         requests_receive(
             s, &c->requests, &c->capture); /* the notice of an open comes before the events of its writes */
-        listing = read_round(s, c, began_ms < c->is_slow_until_ms ? choose_horizon(c, needed) : UINT64_MAX);
+        listing = read_round(s, c, began_ms < c->is_slow_until_ms ? choose_horizon(s, c, needed) : UINT64_MAX);
 
         /* A listing reads paths that have had no event. */
         needed = listing == LISTED_NOTHING ? 0 : UINT64_MAX;

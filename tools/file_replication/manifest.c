@@ -27,6 +27,7 @@ static const char schema[] =
     "CREATE TABLE IF NOT EXISTS birth(name PRIMARY KEY, time);"
     "CREATE TABLE IF NOT EXISTS former(" ENTRY_COLUMNS ", path, versions);"
     "CREATE INDEX IF NOT EXISTS by_inode ON record(inode);"
+    "CREATE INDEX IF NOT EXISTS by_size ON record(size, substr(content, 1, 8));"
     "CREATE INDEX IF NOT EXISTS dirty ON record(is_dirty) WHERE is_dirty;" SKIPPED_TABLE;
 
 /* Opens or creates the manifest, and begins its transaction. It says which directories dust writes to, so another
@@ -283,6 +284,27 @@ struct file_record manifest_get(struct sync *s, const char *key)
     }
     sqlite3_reset(row);
     return record;
+}
+
+struct file_entry manifest_find_copy(struct sync *s, struct location *at)
+{
+    struct file_entry e = {.mode = 0};
+
+    if (!S_ISREG(at->st.st_mode) || at->st.st_size == 0 ||
+        !sql_run(&s->manifest, "SELECT 1 FROM record WHERE size = ? LIMIT 1", "i", (int64_t)at->st.st_size)) {
+        return e;
+    }
+    e = file_entry_read(s, at, NULL);
+    if (sync_is_path_failure(s)) { /* a file that cannot be read can still be set aside */
+        s->error.code = DUST_OK;
+        file_entry_clear(&e);
+    } else if (!sql_run(&s->manifest,
+                   "SELECT 1 FROM record WHERE size = ?1 AND substr(content, 1, 8) = substr(?2, 1, 8) AND content = ?2 "
+                   "AND NOT is_dirty LIMIT 1",
+                   "ib", e.size, e.content, e.content_bytes)) {
+        file_entry_clear(&e);
+    }
+    return e;
 }
 
 bool manifest_has_fingerprint(struct sync *s, const struct location *at)

@@ -52,6 +52,9 @@ int64_t fingerprint_as_read(const struct stat *st, int64_t read_ns);
 bool fingerprint_matches(int64_t recorded, const struct stat *st);
 
 struct file_record manifest_get(struct sync *s, const char *key);
+
+/* Returns a file's content if any stored path has the same, and else no entry. */
+struct file_entry manifest_find_copy(struct sync *s, struct location *at);
 bool manifest_has_fingerprint(struct sync *s, const struct location *at);
 
 /* `fingerprint` is that of at->st only if the file had this content when that was taken. */

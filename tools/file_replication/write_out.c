@@ -504,12 +504,16 @@ static bool delete_if_torn(struct sync *s, struct write_out *w, struct location 
     return is_torn;
 }
 
-/* As `recognise`, but it also knows what a crash leaves of dust's own copies. */
+/* As `recognise`, but it also knows the content of other paths, and what a crash leaves of dust's own copies. */
 static struct file_entry recognise_after_crash(
     struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted)
 {
     struct file_entry present = recognise(s, at, wanted);
 
+    /* A file that was only renamed or copied here, as by logrotate, has nothing that could be lost. */
+    if (present.mode == 0 && !w->keeps_local && !w->keeps_deleted) {
+        present = manifest_find_copy(s, at);
+    }
     if (present.mode != 0 || w->keeps_local || !crash_remains_may_be_torn(s, at) || delete_if_torn(s, w, at, wanted)) {
         return present;
     }

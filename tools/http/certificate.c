@@ -4,10 +4,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <time.h>
 
+#include "tools/doctor/certificate_note.h"
 #include "tools/http/core/textfile.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 
 #define CHAIN_MAX 16u
 
@@ -17,6 +21,7 @@ struct pair {
     gnutls_pcert_st chain[CHAIN_MAX];
     unsigned length;
     gnutls_privkey_t key;
+    int64_t end_s;
 };
 
 /* File metadata for detecting a change to the certificate or the key. It is zero for a missing file or a pipe. */
@@ -109,16 +114,20 @@ static bool has_whole_blocks(const char *pem)
     return runs % 4 == 0;
 }
 
-static bool has_expired(const struct pair *p)
+/* Returns when the server's own certificate expires, or the one that has signed it. A later one may be a root that clients replace. */
+static int64_t end_of(const struct pair *p)
 {
-    gnutls_x509_crt_t leaf;
-    time_t end = -1;
+    int64_t earliest = INT64_MAX;
+    gnutls_x509_crt_t one;
 
-    if (gnutls_pcert_export_x509((gnutls_pcert_st *)&p->chain[0], &leaf) == 0) {
-        end = gnutls_x509_crt_get_expiration_time(leaf);
-        gnutls_x509_crt_deinit(leaf);
+    for (unsigned i = 0; i < p->length && i < 2 && gnutls_pcert_export_x509((gnutls_pcert_st *)&p->chain[i], &one) == 0;
+         i++) {
+        time_t end = gnutls_x509_crt_get_expiration_time(one);
+
+        earliest = end != -1 && end < earliest ? end : earliest;
+        gnutls_x509_crt_deinit(one);
     }
-    return end != -1 && end <= time(NULL);
+    return earliest;
 }
 
 /* Reads the certificate and the key into `p`. A renewal is checked more strictly, because the old pair can stay in
@@ -139,6 +148,7 @@ static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, 
         return false;
     }
     rv = parse(p, key);
+    p->end_s = end_of(p);
     explicit_bzero(key, strlen(key));
     free(key);
     if (rv < 0) {
@@ -146,7 +156,7 @@ static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, 
             "cannot use --http-cert and --http-key: %s Give a certificate and its unencrypted private key, both in PEM "
             "format",
             gnutls_strerror(rv));
-    } else if (is_renewal && has_expired(p)) {
+    } else if (is_renewal && p->end_s <= time(NULL)) {
         snprintf(error, HTTP_ERROR_MAX, "--http-cert: the certificate in %.700s has expired. Renew it", o->cert);
         return false;
     }
@@ -193,6 +203,27 @@ void certificate_reload(const struct server *s)
     }
 }
 
+/* Keeps the doctor's note up to date, and logs the expiry once. */
+static void report_end(const struct server *s, int64_t end_s)
+{
+    static struct certificate_note note;
+    static int64_t logged_s;
+    static int fd = -1;
+    struct stat st;
+
+    if (s->dir[0] != '\0' && (note.end_s != end_s || fstat(fd, &st) != 0 || st.st_nlink == 0)) {
+        fd_close(fd);
+        fd = open(DATA_IN(s->dir, CERTIFICATE_NOTE), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0644);
+        note.end_s = end_s;
+        snprintf(note.path, sizeof note.path, "%s", s->options.cert);
+        (void)(fd_write_all(fd, &note, sizeof note, 0) && flock(fd, LOCK_SH) == 0);
+    }
+    if (end_s <= time(NULL) && end_s != logged_s) {
+        logged_s = end_s;
+        server_log(s, "error: the certificate in %s has expired, so clients refuse it. Renew it", s->options.cert);
+    }
+}
+
 void certificate_watch(const struct server *s)
 {
     struct stamp before = last_seen;
@@ -206,6 +237,7 @@ void certificate_watch(const struct server *s)
     if (memcmp(&last_seen, &before, sizeof before) == 0 && memcmp(&last_seen, &last_read, sizeof before) != 0) {
         certificate_reload(s);
     }
+    report_end(s, atomic_load(&current)->end_s);
 }
 
 /* ---- use ---- */

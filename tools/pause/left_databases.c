@@ -15,6 +15,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/thread.h"
 
 #define LOOK_MS 50
@@ -45,7 +46,8 @@ static struct file_facts inspect(const struct paused_directory *p, const struct 
 /* Reads the counters, and saves the list if it has changed. A file that is not the member's gets the counter 0. */
 static void save(struct paused_directory *p)
 {
-    uint64_t sum = names_hash(p->record.peers.others) + p->record.peers.others_have_majority;
+    uint64_t sum =
+        names_hash(p->record.peers.others) + p->record.peers.others_have_majority + 2 * (uint64_t)p->record.is_flushed;
 
     for (struct paused_database *d = p->record.databases; d < p->record.databases + p->record.n_databases; d++) {
         struct file_facts file = inspect(p, d);
@@ -106,6 +108,7 @@ void left_databases_stop(void)
 void left_databases_finish(void)
 {
     if (!keeper.is_on && keeper.list.record.n_databases != 0 && is_member(keeper.list.first)) {
+        keeper.list.record.is_flushed = true; /* here it says that the list is final */
         save(&keeper.list);
     }
 }
@@ -117,8 +120,16 @@ static bool is_replaced(const struct paused_directory *p, const struct paused_da
     struct file_facts file = inspect(p, d);
     struct label label;
 
-    if (d->index == 0 || file.kind != FILE_MARKED) {
-        return d->index != 0 && file.kind == FILE_PLAIN && !file.is_blank;
+    if (d->index == 0) {
+        return false;
+    }
+
+    /* The program's own deletion looks the same, and only an orderly stop has certainly listed that. */
+    if (!file_exists(OWN_PATH(p, d, DATA_SUFFIX)) && (file.kind == FILE_MARKED || p->record.is_flushed)) {
+        return true;
+    }
+    if (file.kind != FILE_MARKED) {
+        return file.kind == FILE_PLAIN && !file.is_blank;
     }
     if (label_load(OWN_PATH(p, d, DATA_SUFFIX), &label, NULL) == DUST_OK && label.id != d->id) {
         return label.id < d->id;

@@ -175,6 +175,16 @@ static uint64_t holder_of(struct lock_claim *h)
     return row != NULL ? row->member : 0;
 }
 
+/* The earlier failures say nothing any more, because the program has worked since, or the operator has paused it to mend them. */
+static void forget_failures(struct loop *l)
+{
+    if (l->report.restarts != 0) {
+        l->supervision.short_runs = l->report.restarts = 0;
+        l->last_ending[0] = '\0';
+        run_record_forget_failures(&l->record);
+    }
+}
+
 /* Does the periodic work while no program runs. Returns false if this process is to end. */
 static bool tick_while_waiting(void *ctx)
 {
@@ -184,7 +194,12 @@ static bool tick_while_waiting(void *ctx)
     report(l, PROGRAM_WAITING);
     run_record_tick_idle(&l->record);
     if (l->claim.name != NULL) {
+        const struct lock_row *row = lock_table_find(&l->claim.seen.table, l->claim.name);
         uint64_t holder = holder_of(&l->claim);
+
+        if (row != NULL && row->state == LOCK_PAUSED) {
+            forget_failures(l);
+        }
 
         /* A waiting `dust exec` gives up when it hears that another member holds the lock. */
         lending_tell((struct loan_news){.holder = holder != l->claim.seen.member && l->claim.token == 0 ? holder : 0});
@@ -782,6 +797,9 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     /* dust has stopped a healthy program for the sake of the lock, which does not count as a failure. */
     if (!is_unhealthy && (end->has_lapsed || run->kill_ms != 0)) {
         l->next_start_ms = run->verdict == VERDICT_OBSTRUCTED ? clock_ms() + QUIET_MS : 0;
+        if (run->verdict == VERDICT_KEEP && !end->has_lapsed && supervision_has_worked(&l->supervision)) {
+            forget_failures(l);
+        }
         return true;
     }
 

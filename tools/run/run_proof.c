@@ -9,12 +9,14 @@
 #include "vfs/file/fencing.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/sync_names.h"
 
 static int open_proof(const char *first, const char *lock, int flags)
 {
     char path[DATA_PATH_SIZE];
 
-    return fd_high(open(data_file(path, sizeof path, first, "token.%s", lock), flags | O_NOFOLLOW | O_CLOEXEC, 0600));
+    return fd_high(open(
+        data_file(path, sizeof path, first, SYNC_FILE_PREFIX "%s.token", lock), flags | O_NOFOLLOW | O_CLOEXEC, 0600));
 }
 
 int run_proof_begin(const char *first, const char *lock, uint64_t token)

@@ -64,11 +64,16 @@ void run_record_tick_running(struct run_record *r, const struct supervision *s, 
     own_start_note_run(&r->fields);
 }
 
+void run_record_forget_failures(struct run_record *r)
+{
+    r->fields.failures[0] = '\0';
+    own_start_note_run(&r->fields);
+}
+
 void run_record_tick_idle(struct run_record *r)
 {
     if (r->fields.failures[0] != '\0' && clock_ms() - r->failed_ms >= FORGOTTEN_MS) {
-        r->fields.failures[0] = '\0';
-        own_start_note_run(&r->fields);
+        run_record_forget_failures(r);
     }
 }
 

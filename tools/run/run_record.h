@@ -22,6 +22,7 @@ void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint6
 
 /* Call one of these several times a second. `problem` is why the health check fails. */
 void run_record_tick_running(struct run_record *r, const struct supervision *s, const char *problem);
+void run_record_forget_failures(struct run_record *r);
 void run_record_tick_idle(struct run_record *r);
 
 /* The program has exited or hung, and the back-off has counted that. */

@@ -365,7 +365,14 @@ int run_setup(struct request *r)
 
 static void check_drop_in(void *findings, const struct unit *u)
 {
-    if (unit_drop_in_is_outdated(u)) {
+    bool has_drop_in = unit_present_drop_in(u)[0] != '\0';
+
+    if (!has_drop_in && strstr(u->files, "dust ") == NULL && strcmp(unit_property(u, "ActiveState"), "active") == 0) {
+        findings_add(findings,
+            (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
+                sqlite3_mprintf("%s has lost the drop-in of `dust setup`, so it starts without dust", u->name),
+                sqlite3_mprintf("To write it again:"), sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
+    } else if (unit_drop_in_is_outdated(u)) {
         findings_add(findings,
             (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
                 sqlite3_mprintf(

@@ -10,6 +10,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
+#include "tools/dust/config_file.h"
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/unit_commands.h"
@@ -283,22 +284,35 @@ const char *unit_companion_drop_in(const struct unit *u, const char *data, const
         unit_commands_under_dust(u, launcher, holds_lock(data, lock)));
 }
 
-void units_visit_set_up(void (*visit)(void *ctx, const struct unit *u), void *ctx)
+/* Visits the units with a drop-in, or those without, whose names lie between `before` and `after` in a file's path. */
+static void visit_named(
+    const char *before, const char *after, bool has_drop_in, void (*visit)(void *ctx, const struct unit *u), void *ctx)
 {
-    glob_t drop_ins;
+    glob_t paths;
     struct unit u;
 
-    if (!systemd_is_running() || glob(UNIT_DIRECTORY "/*.d/" DROP_IN_NAME, 0, NULL, &drop_ins) != 0) {
+    if (glob(formatted("%s*%s", before, after), 0, NULL, &paths) != 0) {
         return;
     }
-    for (size_t i = 0; i < drop_ins.gl_pathc; i++) {
-        const char *name = drop_ins.gl_pathv[i] + strlen(UNIT_DIRECTORY "/");
+    for (size_t i = 0; i < paths.gl_pathc; i++) {
+        const char *name = paths.gl_pathv[i] + strlen(before);
 
-        if (unit_find(formatted("%.*s", (int)(strlen(name) - strlen(".d/" DROP_IN_NAME)), name), &u)) {
+        if (unit_find(formatted("%.*s", (int)(strlen(name) - strlen(after)), name), &u) &&
+            (unit_present_drop_in(&u)[0] != '\0') == has_drop_in) {
             visit(ctx, &u);
         }
     }
-    globfree(&drop_ins);
+    globfree(&paths);
+}
+
+void units_visit_set_up(void (*visit)(void *ctx, const struct unit *u), void *ctx)
+{
+    char directory[PATH_MAX];
+
+    if (systemd_is_running()) {
+        visit_named(UNIT_DIRECTORY "/", ".d/" DROP_IN_NAME, true, visit, ctx);
+        visit_named(formatted("%s/", config_directory(directory)), ".key", false, visit, ctx);
+    }
 }
 
 const char *unit_for_voter(const char *config)

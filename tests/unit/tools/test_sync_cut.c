@@ -82,6 +82,14 @@ static void a_file_that_is_read_late_brings_what_came_before(void **state)
     assert_int_equal(machine_stored_size(HOLDER, "c"), -1);
 }
 
+static void a_directory_that_is_made_again_is_read_whole(void **state)
+{
+    (void)state;
+    begin("mkdir d; echo 1 > d/index; echo 1 > d/part1", UINT64_MAX);
+    cut_between("rm d/index", "rm -r d; mkdir d; echo 2 > d/part2; echo 22 > d/index");
+    assert_true(machines_are_equal(HOLDER, STANDBY));
+}
+
 static void a_file_that_is_closed_again_and_again_arrives_once(void **state)
 {
     (void)state;
@@ -280,6 +288,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         SYNC_TEST(a_commit_leaves_later_files_to_the_next_cut),
         SYNC_TEST(a_file_that_is_read_late_brings_what_came_before),
+        SYNC_TEST(a_directory_that_is_made_again_is_read_whole),
         SYNC_TEST(a_file_that_is_closed_again_and_again_arrives_once),
         SYNC_TEST(the_first_version_has_large_files),
         SYNC_TEST(a_new_large_file_waits_while_nothing_is_taken_away),

@@ -1,5 +1,5 @@
 /* The first cluster to create clusters/0001 owns the archive. Another cluster gets the next generation only if its id
- * shows that its data comes from one of the generations (vfs/format/lineage.h).
+ * shows that its data comes from one of the generations (vfs/format/lineage.h), or if no generation has ever had a snapshot.
  *
  * A cluster that was restored after a loss needs its generation at once, and it cannot be told from a test copy of a
  * cluster that is alive. So both get one, and it is decided later which is the current one. A new generation records
@@ -25,12 +25,15 @@
  *   - An object is damaged: its generation counts as it stands, and a restore reports the damage. */
 #include "tools/archive/core/succession.h"
 
+#include <poll.h>
+
 #include "tools/archive/core/retention.h"
 #include "vfs/format/lineage.h"
 #include "vfs/util/wall_clock.h"
 
 #define ATTACH_ATTEMPTS 3
 #define ANCESTORS_MAX 4 /* that are looked at: a machine without a lasting disk begins a generation at each start */
+#define UPLOAD_SILENCE_MS 5000
 #define MINUTE_US ((uint64_t)60 * 1000000)
 #define MUCH_LATER_US (3 * MINUTE_US)
 #define LONG_AFTER_US (15 * MINUTE_US)
@@ -199,6 +202,50 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
     return rv;
 }
 
+/* ---- an archive that was never usable ---- */
+
+/* Is it certain that the generation has never had a snapshot? It adds the pieces of unfinished ones to *n_pieces. */
+static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_pieces)
+{
+    struct err why, *e = &why;
+    struct generation current = a->generation;
+    struct snapshot_list whole = {.at = NULL}, begun = {.at = NULL};
+    struct header latest = {.snapshot = 0};
+    int rv = generation_enter(a, number, e);
+    bool lacks;
+
+    if (rv == DUST_OK) {
+        rv = archive_list_snapshots(a, &whole, e);
+    }
+    if (rv == DUST_OK && whole.n == 0) {
+        rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
+        rv = rv == DUST_OK || rv == DUST_NOTFOUND ? archive_list_pieces(a, 0, &begun, e) : rv;
+    }
+    for (size_t i = 0; i < begun.n; i++) {
+        *n_pieces += begun.at[i].pieces;
+    }
+    lacks = rv == DUST_OK && whole.n == 0 && latest.snapshot == 0;
+    a->generation = current;
+    snapshot_list_free(&whole);
+    snapshot_list_free(&begun);
+    return lacks;
+}
+
+bool succession_is_void(struct archive *a, const struct numbers *all)
+{
+    uint64_t n_pieces[2] = {0, 0};
+    bool is_void = all->at[0] == 1; /* an earlier one has expired otherwise */
+
+    /* The first snapshot may still be on its way, so look twice. */
+    for (int look = 0; is_void && look < 2; look++) {
+        poll(NULL, 0, look * UPLOAD_SILENCE_MS);
+        for (size_t i = all->n; is_void && i-- > 0;) {
+            is_void = lacks_snapshots(a, (unsigned)all->at[i], &n_pieces[look]);
+        }
+    }
+    return is_void && n_pieces[0] == n_pieces[1];
+}
+
 /* ---- a cluster's own generation ---- */
 
 /* Writes the generation's missing object in clusters/ again, if its log is this cluster's. That happens when an archive
@@ -240,6 +287,7 @@ static int find_own(struct archive *a, const struct numbers *all, const struct v
         /* A cluster whose data comes from any of the generations may begin the next one. */
         may_create = may_create || lineage_continues(cluster, &a->generation.cluster);
     }
+    may_create = may_create || succession_is_void(a, all);
     *is_foreign = !may_create;
     if (!may_create || (all->n != 0 && all->at[all->n - 1] >= GENERATION_MAX)) {
         return err_set(e, DUST_REFUSED,

@@ -15,6 +15,10 @@ struct succession {
 /* `all` is not empty. It leaves the archive's generation as it is. */
 int succession_resolve(struct archive *a, const struct numbers *all, struct succession *out, struct err *e);
 
+/* Has the archive never had a snapshot, so that nothing in it could be restored, and is nobody uploading one? `all` is not empty. It
+ * takes a few seconds to say yes. */
+bool succession_is_void(struct archive *a, const struct numbers *all);
+
 /* Enters the cluster's own generation, and creates that if it may. DUST_REFUSED: it may not. *is_foreign is set if that
  * is because the archive is another cluster's. */
 int succession_attach(struct archive *a, const struct vid *cluster, uint64_t member, bool *is_foreign, struct err *e);

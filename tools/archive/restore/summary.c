@@ -54,8 +54,12 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
         if (rv == DUST_OK) {
             rv = err_set(e, DUST_NOTFOUND, "there is no archive");
         }
+    } else if (rv == DUST_OK && vid_none(cluster) && succession_is_void(&a, &all)) {
+        rv = err_set(e, DUST_NOTFOUND, "the archive's first snapshot was never finished");
     } else if (rv == DUST_OK) {
         rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
+
+        out->admits = out->admits || (rv == DUST_OK && !vid_none(cluster) && succession_is_void(&a, &all));
 
         /* A missing object must not be taken for a missing archive. */
         if (rv == DUST_NOTFOUND) {
