@@ -13,6 +13,7 @@
 #include "tools/database_file/helper.h"
 #include "tools/dust/command_table.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/help.h"
@@ -143,7 +144,8 @@ static int run_command(int argc, char **argv)
         return rv;
     }
     temporary_choose(&r); /* first, because SQLite reads its variable only once */
-    rv = paused_commands_look(&r);
+    rv = destinations_secure(&r);
+    rv = rv == EXIT_OK ? paused_commands_look(&r) : rv;
     if (rv != COMMAND_GOES_ON) {
         return rv;
     }

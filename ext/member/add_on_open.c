@@ -19,6 +19,7 @@
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/path.h"
+#include "vfs/util/sync_names.h"
 
 /* Opens op->first, with the options of the database that was asked for. */
 static int open_first(struct opening *op, bool is_probe, struct hosted **out, struct err *e)
@@ -97,13 +98,16 @@ static int lacks_member(struct opening *op, struct err *e)
 static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
 {
     bool may_create = opening_may_write(op) && (op->flags & SQLITE_OPEN_CREATE) != 0;
-    bool creates_data = may_create && op->own_state != PATH_ADDED && &dust_opener == NULL && data_scope_is_set() &&
-                        access(op->name, F_OK) != 0;
+    bool creates_data = may_create && op->own_state != PATH_ADDED && !is_file_store(op->name) &&
+                        ownership_is_per_database(first->db->path, op->name) && access(op->name, F_OK) != 0;
     int rv = added_registry_open(first, op->name, may_create, &op->h, e);
+    struct stat st;
 
-    /* The member has created the file, with the mode of its first database. */
-    if (rv == DUST_OK && creates_data) {
+    /* The member has created the file, and left it private. For the command, the first database shows the application's umask. */
+    if (rv == DUST_OK && creates_data && &dust_opener == NULL) {
         ownership_apply_umask(op->name, ownership_own_umask());
+    } else if (rv == DUST_OK && creates_data && stat(first->db->path, &st) == 0) {
+        ownership_apply_umask(op->name, ~st.st_mode);
     }
     return rv == DUST_NOTFOUND && !may_create && (opening_may_write(op) || op->imports)
                ? added_registry_open(first, op->name, true, &op->h, e)

@@ -209,9 +209,14 @@ static void recover_into(struct several *s, const struct listing *l)
 static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e)
 {
     const char *dest = s->request->dest;
+    bool has_store = false;
     struct stat st;
 
-    if (mkdir(dest, stat(s->request->src, &st) == 0 ? st.st_mode & 0777 : 0700) != 0) {
+    /* A store has the rights of the subdirectories, which come only with its files. */
+    for (unsigned i = 0; i < s->log.found.n_added; i++) {
+        has_store = has_store || is_file_store(s->listings[i].name);
+    }
+    if (mkdir(dest, !has_store && stat(s->request->src, &st) == 0 ? st.st_mode & 0777 : 0700) != 0) {
         return err_sys(e, errno, "cannot create %s", dest);
     }
     ownership_give(s->request->src, dest);

@@ -464,10 +464,12 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 static int make_parents(const struct paths *paths, struct err *e)
 {
     const char *name = paths->own + strlen(paths->root.dir) + 1;
+    OFF_STACK(char, first, 2 * PATH_SIZE);
     char part[OWN_PATH_SIZE];
     struct stat root;
     int rv = DUST_OK;
 
+    snprintf(first, 2 * PATH_SIZE, "%s/%s", paths->root.dir, paths->root.first);
     for (const char *at = name; rv == DUST_OK && (at = strchr(at, '/')) != NULL; at++) {
         snprintf(part, sizeof part, "%.*s", (int)(at - paths->own), paths->own);
         if (mkdir(part, 0700) != 0) {
@@ -476,7 +478,11 @@ static int make_parents(const struct paths *paths, struct err *e)
         }
         if (stat(paths->root.dir[0] != '\0' ? paths->root.dir : "/", &root) == 0) {
             (void)!lchown(part, root.st_uid, root.st_gid);
-            (void)!fchmodat(AT_FDCWD, part, root.st_mode & 07777, AT_SYMLINK_NOFOLLOW);
+
+            /* With --data, the directory's own mode comes with the files. */
+            if (!ownership_is_per_database(first, paths->own)) {
+                (void)!fchmodat(AT_FDCWD, part, root.st_mode & 07777, AT_SYMLINK_NOFOLLOW);
+            }
         }
         rv = flush_parent(part, e);
     }
@@ -504,7 +510,9 @@ static int make_file(const struct placement *p, struct err *e)
     if (fd < 0) {
         return errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", p->path);
     }
-    if (is_file_store(p->path)) { /* it has files that are more private than the databases */
+
+    /* A store has files that are more private than the databases. With --data, each database gets its own rights afterwards. */
+    if (is_file_store(p->path) || ownership_is_per_database(p->first->path, p->path)) {
         ownership_give(placeholder_model(p->first->path, (char[DATA_PATH_SIZE]){0}), p->path);
     } else {
         ownership_copy(p->first->path, fd);
@@ -746,7 +754,7 @@ int placement_blocked_error(const char *path, struct err *e)
     if (strchr(path, '\'') != NULL) {
         quote = "\"";
     }
-    if (data_scope_has(path)) { /* the other files count too */
+    if (getenv(DATA_SCOPE_VARIABLE) != NULL) { /* the other files count too */
         return err_set(e, DUST_EXISTS,
             "%s is not the cluster's database of that name: it was replaced, or was there before. To make a backup "
             "the cluster's data, run `dust pause`, put the whole directory back, and run `dust resume`",

@@ -17,6 +17,7 @@
 
 /* The first database of a member that was started on a directory. It holds no tables, and is not listed. */
 #define DIRECTORY_MEMBER ".member"
+#define OLDER_COPY_TEXT "it is an older copy, or from another cluster" /* why a file does not fit its log */
 
 static inline bool is_directory_member(const char *path)
 {

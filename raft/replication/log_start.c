@@ -3,6 +3,7 @@
 #include "raft/replication/log_start.h"
 
 #include "raft/core/state.h"
+#include "raft/identity/database_name.h"
 #include "raft/replication/applier_impl.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/named_locks.h"
@@ -190,7 +191,7 @@ static int refuse_file(
         return err_set(e, DUST_REPLACED, "it is empty");
     }
     if (!is_empty && was_elsewhere(r, &file->id)) {
-        return err_set(e, DUST_REPLACED, "it is an older copy, or from another cluster");
+        return err_set(e, DUST_REPLACED, OLDER_COPY_TEXT);
     }
     return err_set(e, DUST_CORRUPT,
         "%s is at version %s, which the log in %s/raft does not lead to (it starts at %s): the database or its state "

@@ -143,3 +143,15 @@ def test_only_content_that_the_cluster_lacks_is_set_aside_and_the_doctor_warns_o
 def test_the_doctor_prints_json_even_if_it_cannot_look(box):
     for words in ["nothing.db"], ["--config", box.path("nothing.flags")]:
         assert json.loads(subprocess.run([tool.DUST, "doctor", "--json", *words], capture_output=True).stdout) == []
+
+
+def test_a_full_disk_of_files_counts_too(box, small_disk):
+    os.mkdir(box.path("m0"))
+    small_disk("m0/uploads", 4, 1)
+    with PauseSite(box, 1) as site:
+        site[0].flags = ["--files", "uploads", "--files-exclude", "uploads/filler"]
+        m = site.form()
+        m.shell("cat /dev/zero >> uploads/filler || true")
+        holds_steady(m, "disk", "uploads is full")
+        m.shell("rm uploads/filler")
+        assert not findings(m, "disk")

@@ -16,6 +16,7 @@
 #include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_settings.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/saved_files.h"
@@ -160,7 +161,7 @@ static int place_with_companion(const struct restored *restored, const char *pat
 static int export_stores(const struct restored *restored, const char *dir)
 {
     char store[RESTORED_PATH_SIZE], real[REAL_PATH_SIZE];
-    const char *top = real_path(dir, real);
+    const char *top = destination_real_path(dir, real);
     int rv = EXIT_OK;
 
     for (size_t i = 0; rv == EXIT_OK && i < restored->n; i++) {

@@ -22,6 +22,7 @@
 #include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
@@ -59,7 +60,7 @@ static void copy_owner(const char *path, const char *dest)
 {
     char real[REAL_PATH_SIZE];
 
-    saved_owners_copy(path, real_path(dest, real));
+    saved_owners_copy(path, destination_real_path(dest, real));
 }
 
 /* Copies one database to `dest`. `say` is set if that is the whole backup. Returns EXIT_INCOMPLETE if the copy may lack
@@ -223,7 +224,7 @@ static int copy_rows(const struct request *r, char **cells, int n, const char *p
 static void copy_owners(char **cells, int n, const char *dest)
 {
     char real[REAL_PATH_SIZE], original[REAL_PATH_SIZE], copy[2 * REAL_PATH_SIZE];
-    const char *top = real_path(dest, real);
+    const char *top = destination_real_path(dest, real);
 
     for (int i = 1; i <= n; i++) {
         char *end, *original_end;

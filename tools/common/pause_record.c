@@ -11,7 +11,8 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/tree.h"
 
-#define FORMAT 1U
+#define FORMAT 2U /* 1 has no mark after its last database */
+#define END_MARK '.'
 #define STAMP_BASE_S 1000000000U /* the stamp's times lie in the years 2001 to 2004 */
 #define STAMP_RANGE_S 100000000U
 
@@ -201,9 +202,9 @@ static bool read_text(FILE *file, uint64_t *numbers, size_t count, char rest[PAU
     return is_valid;
 }
 
-static int read_databases(FILE *file, struct pause_record *out)
+static int read_databases(FILE *file, int end, struct pause_record *out)
 {
-    while (ungetc(getc(file), file) != EOF) {
+    while (ungetc(getc(file), file) != end) {
         uint64_t numbers[DATABASE_NUMBERS];
         char name[PAUSE_TEXT_SIZE];
         struct paused_database *d;
@@ -235,7 +236,7 @@ static int read_record(FILE *file, struct pause_record *out)
     if (!read_text(file, numbers, RECORD_NUMBERS, out->boot)) {
         return DUST_CORRUPT;
     }
-    if (numbers[AT_FORMAT] != FORMAT || numbers[AT_PHASE] > PAUSE_DISCARDING) {
+    if (numbers[AT_FORMAT] - 1 >= FORMAT || numbers[AT_PHASE] > PAUSE_DISCARDING) {
         return DUST_VERSION;
     }
     if (!read_text(file, NULL, 0, out->peers.bind) || !read_text(file, NULL, 0, out->peers.others)) {
@@ -248,7 +249,7 @@ static int read_record(FILE *file, struct pause_record *out)
     out->had_files = numbers[AT_FILES];
     out->identity = numbers[AT_IDENTITY];
     out->peers.others_have_majority = numbers[AT_MAJORITY];
-    return read_databases(file, out);
+    return read_databases(file, numbers[AT_FORMAT] == 1 ? EOF : END_MARK, out);
 }
 
 int pause_record_load(const char *first, struct pause_record *out, struct err *e)
@@ -295,6 +296,7 @@ static bool write_record(FILE *file, const struct pause_record *r)
 
         write_text(file, own, DATABASE_NUMBERS, d->name);
     }
+    fputc(END_MARK, file);
     return fflush(file) == 0 && !ferror(file) && fsync(fileno(file)) == 0;
 }
 

@@ -2,6 +2,7 @@
 
 #include <sqlite3.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define CHECK_NAME(constant, name) name,
 
@@ -13,6 +14,19 @@ static void finding_free(struct finding *f)
 }
 
 /* Inserts a finding into the list, which is sorted with the most severe first. */
+/* Overwrites the password in each URL of a text, as in that of --health. */
+static void hide_passwords(char *text)
+{
+    for (char *at = text; (at = strstr(at, "://")) != NULL;) {
+        size_t n = strcspn(at += strlen("://"), "/ \n");
+        char *colon = memchr(at, ':', n), *end = memrchr(at, '@', n);
+
+        if (colon != NULL && end != NULL && colon < end) {
+            memset(colon + 1, 'x', (size_t)(end - colon - 1));
+        }
+    }
+}
+
 void findings_add(struct findings *all, struct finding f)
 {
     bool is_whole = f.problem != NULL && f.advice != NULL && f.command != NULL;
@@ -25,6 +39,9 @@ void findings_add(struct findings *all, struct finding f)
         all->is_incomplete = true;
         return;
     }
+    hide_passwords(f.problem);
+    hide_passwords(f.advice);
+    hide_passwords(f.command);
     for (; at > 0 && list[at - 1].level < f.level; at--) {
         list[at] = list[at - 1];
     }

@@ -19,9 +19,11 @@
 #include "tools/doctor/refusal_texts.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/disk_room.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/refusals.h"
 
+#define FULL_BYTES 65536U
 #define DROPPED_SEVERAL 3 /* docs/doctor.md lists it */
 #define DROPPED_SEARCH_MS 1000U
 
@@ -211,6 +213,24 @@ static void check_volume(struct exam *x, const char *first)
     }
 }
 
+/* The member's own disk has a finding of its own. */
+static void check_disks_of_files(struct exam *x, const char *first, char *directories)
+{
+    struct statvfs disk;
+    struct stat own, st;
+
+    for (const char *path; (path = strsep(&directories, "\n")) != NULL;) {
+        if (stat(DATA_DIR(first), &own) == 0 && stat(path, &st) == 0 && st.st_dev != own.st_dev &&
+            statvfs(path, &disk) == 0 && disk.f_blocks != 0 && (disk.f_flag & ST_RDONLY) == 0 &&
+            disk_room_bytes(&disk) < FULL_BYTES) {
+            findings_add(x->out, (struct finding){FINDING_CRITICAL, CHECK_DISK, 0, say("The disk of %s is full", path),
+                                     say("The program cannot write its files there. Free some space, or some inodes if "
+                                         "`df -i` shows none:"),
+                                     say("df -h %z", shell_word(path))});
+        }
+    }
+}
+
 static void check_certificate(struct exam *x, const char *first)
 {
     int fd = open(DATA_FILE(first, CERTIFICATE_NOTE), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -246,5 +266,6 @@ void findings_of_local_files(const char *path, const struct local_member *m, str
     check_certificate(&x, first);
     check_local_databases(&x, m, &files, replicated.directories);
     check_local_directories(&x, first, files.directories, files.n_directories);
+    check_disks_of_files(&x, first, replicated.directories);
     sqlite3_free(x.db);
 }

@@ -213,8 +213,9 @@ static void judge_disk(struct exam *x, const struct listed_member *m, long long 
 
     if (size != 0 && is_low) {
         findings_add(x->out, (struct finding){is_full ? FINDING_CRITICAL : FINDING_WARNING, CHECK_DISK, m->id,
-                                 say("The disk of %z is %sfull: %lld of %lld MB are free", name_of(m),
-                                     room < DISK_NEEDED_BYTES ? "" : "nearly ", room >> 20, size >> 20),
+                                 room == 0 ? say("The disk of %z is full: no file can be created there", name_of(m))
+                                           : say("The disk of %z is %sfull: %lld of %lld MB are free", name_of(m),
+                                                 room < DISK_NEEDED_BYTES ? "" : "nearly ", room >> 20, size >> 20),
                                  say("A member is offline while it cannot write. Enlarge the disk or free some space, "
                                      "but delete nothing in the state directory. A disk that is read-only, or has no "
                                      "free inodes in `df -i`, counts as full. To find the file system%s:",

@@ -17,6 +17,7 @@
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/loose_copy.h"
@@ -200,9 +201,6 @@ int run_restore(struct request *r)
     bool is_into_directory = is_archive_url(from) && stat(path, &st) == 0 && S_ISDIR(st.st_mode);
     int rv = is_archive_url(from) ? EXIT_OK : check_file_to_restore(r, from);
 
-    if (rv == EXIT_OK) {
-        rv = directory_check_links(path);
-    }
     if (rv == EXIT_OK && flags_given(r, "--file") != NULL) {
         bool is_database = false;
 
@@ -214,7 +212,7 @@ int run_restore(struct request *r)
     if (rv != EXIT_OK) {
         return rv;
     }
-    snprintf(beside, sizeof beside, "%s%s", real_path(path, real), is_into_directory ? "/" DIRECTORY_MEMBER : "");
+    snprintf(beside, sizeof beside, "%s%s", destination_real_path(path, real), is_into_directory ? "/" DIRECTORY_MEMBER : "");
     if (is_into_directory ? is_member(beside) : access(path, F_OK) == 0 || is_member(path)) {
         return complain(EXIT_FAILED, "%s%s already exists and will not be overwritten. Restore to another name", path,
             access(path, F_OK) == 0 ? "" : DATA_SUFFIX);
@@ -225,7 +223,7 @@ int run_restore(struct request *r)
     if ((rv = restore_keep_programs_away(beside, true)) != EXIT_OK) {
         return rv;
     }
-    rv = is_archive_url(from)                         ? restore_from_archive(r, real_path(path, real), beside, &outcome)
+    rv = is_archive_url(from)                         ? restore_from_archive(r, destination_real_path(path, real), beside, &outcome)
          : has_marks(from, false) && !is_member(from) ? recovered(from, path, false, false)
                                                       : copied(r, from, path);
     if (rv != EXIT_OK) {

@@ -116,7 +116,7 @@ int directory_check_links(const char *path)
     if (rv == DUST_OK) {
         close(fd);
     }
-    return rv == DUST_REFUSED ? complain(EXIT_FAILED, "cannot restore to %s: %s", path, e.text) : EXIT_OK;
+    return rv == DUST_REFUSED ? complain(EXIT_FAILED, "cannot write to %s: %s", path, e.text) : EXIT_OK;
 }
 
 /* Logs a remedy if the directory of `path` is missing, read-only or not writable for this user. */

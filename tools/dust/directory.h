@@ -23,7 +23,7 @@ void directory_explain_access(const char *path);
  * root, and the path leads through another user's symbolic link. */
 int directory_open_trusted(const char *path, bool may_create, int *fd, struct err *e);
 
-/* Refuses such a path as the destination of a restore. It need not exist. Returns an exit code. */
+/* Refuses such a path as a destination. It need not exist. Returns an exit code. */
 int directory_check_links(const char *path);
 
 #endif

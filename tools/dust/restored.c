@@ -38,6 +38,7 @@
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/file_replication/export.h"
 #include "vfs/util/fd.h"
@@ -286,7 +287,7 @@ int restored_to_companion(const struct restored *r, const char *work, const char
 static void give_directory(const struct restored *r, const char *dir, bool is_new)
 {
     char real[REAL_PATH_SIZE], first[SIZE], waiting[SIZE], names[SIZE];
-    const char *root = real_path(dir, real);
+    const char *root = destination_real_path(dir, real);
     struct saved_owners owners;
 
     saved_owners_init(&owners, join(root, r->files[0].name, first));

@@ -9,6 +9,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/database_file/names.h"
+#include "tools/dust/destination.h"
 #include "tools/file_replication/export.h"
 #include "tools/file_replication/superseded.h"
 #include "vfs/util/data_dir.h"
@@ -104,7 +105,7 @@ static int export_store(const char *store, void *top)
 int saved_files_export(const char *dir)
 {
     char real[REAL_PATH_SIZE];
-    const char *top = real_path(dir, real);
+    const char *top = destination_real_path(dir, real);
     int rv = saved_files_visit_stores(top, DATABASE_DEPTH_MAX, withdraw_if_superseded, NULL);
 
     if (rv != EXIT_OK) {

@@ -10,9 +10,11 @@
 #include "raft/identity/member.h"
 #include "raft/util/smallfile.h"
 #include "tools/common/former_content.h"
+#include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/file_replication/manifest.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/plain_notes.h"
 
@@ -110,16 +112,28 @@ static int check_room(struct paused_directory *p)
     return DUST_OK;
 }
 
+/* Creates the file `to`, if possible in the database's directory, whose group it may inherit only there. */
+static int create_like(const char *database, const char *to)
+{
+    int fd = open(names_directory_of(database, (char[PATH_SIZE]){0}), O_WRONLY | O_TMPFILE | O_CLOEXEC, 0600);
+
+    if (fd >= 0 && linkat(AT_FDCWD, FD_LINK(fd), AT_FDCWD, to, AT_SYMLINK_FOLLOW) == 0) {
+        return fd;
+    }
+    fd_close(fd);
+    return open(to, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+}
+
 /* Writes the database's content to a new plain file, durably, with its owner, mode, times and journal mode. Returns an errno value. */
 static int write_copy(struct content *database, const char *to)
 {
-    int fd = open(to, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600), error;
+    int fd = create_like(database->path, to), error;
     struct stat st;
 
     if (fd < 0) {
         return errno;
     }
-    ownership_copy(database->path, fd);
+    ownership_copy_exactly(database->path, fd);
     error = content_copy(database, fd);
     paused_set_wal_mode(fd, !plain_notes_is_rollback_mode(database->path));
     if (stat(database->path, &st) == 0) {

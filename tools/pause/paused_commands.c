@@ -14,6 +14,7 @@
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/saved_owners.h"
@@ -117,7 +118,7 @@ static int copy_directory(const char *directory, const char *given)
     if (rename(c.to, dest) != 0 || folder_flush_parent(dest, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "cannot rename %s, which is complete, to %s: %s", c.to, dest, strerror(errno));
     }
-    saved_owners_copy(directory, real_path(dest, first));
+    saved_owners_copy(directory, destination_real_path(dest, first));
     print_line("%s: %d database%s, and the other files", dest, c.n_databases, c.n_databases == 1 ? "" : "s");
     return EXIT_OK;
 }
@@ -131,7 +132,7 @@ static int back_up(const char *directory, const char *path, const char *dest)
     }
     rv = copy_database(path, dest);
     if (rv == EXIT_OK) {
-        saved_owners_copy(path, real_path(dest, (char[REAL_PATH_SIZE]){0}));
+        saved_owners_copy(path, destination_real_path(dest, (char[REAL_PATH_SIZE]){0}));
         log_warning("this copy lacks the other files. Back up the member's directory");
     }
     return rv;

@@ -18,6 +18,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/plain_notes.h"
 #include "vfs/util/tree.h"
 
@@ -38,7 +39,11 @@ const char *paused_path(
 const char *paused_staged_path(
     const struct paused_directory *p, const struct paused_database *d, const char *suffix, char out[PAUSE_PATH_SIZE])
 {
-    return data_file(out, PAUSE_PATH_SIZE, p->first, STAGED_PREFIX "%" PRIu64 "%s", d->id, suffix);
+    /* Version 0.7.0 has staged one level higher, where others can look, and may have been interrupted. */
+    if (file_exists(data_file(out, PAUSE_PATH_SIZE, p->first, STAGED_PREFIX "%" PRIu64 "%s", d->id, suffix))) {
+        return out;
+    }
+    return data_file(out, PAUSE_PATH_SIZE, p->first, DATA_OTHERS "/" STAGED_PREFIX "%" PRIu64 "%s", d->id, suffix);
 }
 
 int paused_look_up(struct paused_directory *p, uint64_t id, char path[PAUSE_PATH_SIZE], uint64_t *index)
@@ -258,10 +263,12 @@ static enum tree_step delete_matching(void *pattern, const char *path, enum tree
 void paused_clear_stage(const struct paused_directory *p)
 {
     tree_walk(DATA_DIR(p->first), 1, delete_matching, (char[]){STAGED_PREFIX "*"});
+    tree_walk(DATA_FILE(p->first, DATA_OTHERS), 1, delete_matching, (char[]){STAGED_PREFIX "*"});
 }
 
 void paused_forget(struct paused_directory *p)
 {
+    paused_clear_stage(p);
     tree_walk(DATA_DIR(p->first), 1, delete_matching, (char[]){PAUSE_FILE_PREFIX "*"});
     (void)folder_flush(DATA_DIR(p->first), NULL);
     pause_record_clear(&p->record);

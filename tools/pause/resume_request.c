@@ -10,6 +10,8 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
+#include "vfs/util/acl.h"
+#include "vfs/util/fd.h"
 
 #define SOCKET_NAME ".resume-dust"
 #define CHOICE_WAIT_MS 2000
@@ -117,8 +119,9 @@ void resume_request_answer(struct resume_request *request, const char *refusal)
 int resume_listen(const char *directory)
 {
     struct sockaddr_un address;
-    int parent = open_address(directory, &address), fd;
-    mode_t mask;
+    int parent = open_address(directory, &address), fd, made;
+    struct acl for_all;
+    struct stat st;
 
     if (parent < 0) {
         return -1;
@@ -126,13 +129,19 @@ int resume_listen(const char *directory)
     unlinkat(parent, SOCKET_NAME, 0);
     fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
 
-    /* The user of `dust run` is not known here. Whoever else connects learns only the choice. */
-    mask = umask(0);
     if (fd >= 0 && (bind(fd, (struct sockaddr *)&address, sizeof address) != 0 || listen(fd, 1) != 0)) {
         close(fd);
         fd = -1;
     }
-    umask(mask);
+
+    /* The user of `dust run` is not known here. Whoever else connects learns only the choice. A link in the socket's place is not
+     * followed. */
+    made = openat(parent, SOCKET_NAME, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fstat(made, &st) == 0 && S_ISSOCK(st.st_mode) && st.st_nlink == 1) {
+        acl_read("", DEFFILEMODE, &for_all);
+        acl_write(FD_LINK(made), &for_all);
+    }
+    fd_close(made);
     close(parent);
     return fd;
 }

@@ -13,6 +13,7 @@
 #include "tools/common/lock_claim.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/destination.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/loose_copy.h"
 #include "tools/dust/only_database.h"
@@ -75,6 +76,10 @@ int data_directory_apply(struct request *r)
     }
     if (r->data == NULL) {
         return EXIT_OK;
+    }
+
+    if (destination_check_new_member(r->data) != EXIT_OK) {
+        return EXIT_FAILED;
     }
 
     /* --data implies a lock, --restart and the largest --files-max. data_directory_choose_lock may rename the lock. */

@@ -13,6 +13,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/dropped_copies.h"
 #include "tools/common/first_database.h"
+#include "tools/common/pause_record.h"
 #include "tools/dust/host.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/ready.h"
@@ -103,7 +104,12 @@ static int start_host(struct foreground *s)
     rv = host_start(&plan->host, plan->member, open_planned, s);
 
     if (rv != EXIT_OK && r->data != NULL && !r->no_wait && is_directory_member(plan->member) &&
-        lost_state_is_refused(plan->member)) {
+        (lost_state_is_refused(plan->member) || hosting_has_found_copy())) {
+        struct pause_record left;
+
+        if (pause_record_load_from(plan->member, LEFT_RECORD, &left, NULL) == DUST_OK) {
+            lost_state_remember(plan->member, &left);
+        }
         lost_state_restart();
     }
 

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/shell_word.h"
@@ -80,6 +81,13 @@ static bool has_directory(const char *path)
 
 /* Starts a member by opening a connection to it and closing that again. It logs why that has failed, but does not
  * repeat itself. */
+static bool has_found_copy;
+
+bool hosting_has_found_copy(void)
+{
+    return has_found_copy;
+}
+
 bool hosting_open(const char *path, bool may_create, bool tries_again)
 {
     static char reported[HOST_LOG_ERROR_SIZE];
@@ -107,6 +115,8 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
     sqlite3_close(db);
     strip_extension_prefix(why);
+    has_found_copy =
+        rc != SQLITE_OK && (strstr(logged, OLDER_COPY_TEXT) != NULL || strstr(why, OLDER_COPY_TEXT) != NULL);
 
     /* Log the library's error if SQLite's message lacks it, and that message only when it changes. */
     if (rc != SQLITE_OK && strstr(why, logged) == NULL) {

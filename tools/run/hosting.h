@@ -14,6 +14,9 @@
  * (vfs/util/placeholder.h). One thread at a time. */
 bool hosting_open(const char *path, bool may_create, bool tries_again);
 
+/* Has that last failed because the file and the state directory are of different times? */
+bool hosting_has_found_copy(void);
+
 /* After the plan's member could not be opened: can the program go on without it? Then its empty file is removed. */
 bool hosting_gives_way(const struct launch_plan *plan);
 

@@ -38,6 +38,7 @@
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/region.h"
 #include "vfs/util/thread.h"
 
 #define HUNG_GRACE_MS 2000U /* between SIGTERM and SIGKILL */
@@ -259,6 +260,10 @@ static int check_may_wait(const struct loop *l, const struct lock_wait *w, int r
 
     if (rv == DUST_EXISTS) {
         return complain(EXIT_BUSY, "another process holds the lock %s, so the program was not started", h->name);
+    }
+    if (!sync_may_take_lock() && !region_fits()) {
+        return complain(
+            EXIT_FAILED, "the program was not started, because dust needs more address space than `ulimit -v` allows");
     }
     if (sync_is_refused() && !l->request->restart) {
         return complain(EXIT_FAILED, "the program was not started, because its files cannot be replicated");

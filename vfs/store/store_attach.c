@@ -101,7 +101,7 @@ static int map(struct store *s, struct err *e)
     }
     p = mmap(NULL, BUCKETS_AT - at, PROT_READ | PROT_WRITE, MAP_SHARED, s->fd, (off_t)at);
     if (p == MAP_FAILED) {
-        return err_sys(e, errno, "cannot map the page store");
+        return region_mapping_error(e);
     }
     s->slots_map = p;
     s->readers = (struct store_readers *)(p + (READERS_AT - at));

@@ -83,6 +83,35 @@ bool acl_read(const char *path, mode_t mode, struct acl *out)
     return true;
 }
 
+mode_t acl_limit_new_file(const char *directory, mode_t mask)
+{
+    struct stored stored;
+    ssize_t size = getxattr(directory, "system.posix_acl_default", &stored, sizeof stored);
+    unsigned rights[ACL_TAG_OTHER + 1] = {0};
+
+    if (size < (ssize_t)sizeof stored.version) {
+        return size < 0 && errno == ERANGE ? S_IRWXU : ~mask;
+    }
+
+    /* The mask comes after the group, and stands in its place in a mode. */
+    for (size_t i = 0; i < ((size_t)size - sizeof stored.version) / sizeof stored.entries[0]; i++) {
+        unsigned tag = le16toh(stored.entries[i].tag);
+
+        rights[tag == ACL_TAG_MASK ? ACL_TAG_GROUP : tag % (ACL_TAG_OTHER + 1)] = le16toh(stored.entries[i].rights);
+    }
+    return rights[ACL_TAG_OWNER] << 6 | rights[ACL_TAG_GROUP] << 3 | rights[ACL_TAG_OTHER];
+}
+
+void acl_copy(const char *from, int fd)
+{
+    struct stored stored;
+    ssize_t size = lgetxattr(from, ATTRIBUTE, &stored, sizeof stored);
+
+    if (size > 0) {
+        (void)fsetxattr(fd, ATTRIBUTE, &stored, (size_t)size, 0);
+    }
+}
+
 bool acl_is_mode(const struct acl *acl)
 {
     return acl->n == 3;

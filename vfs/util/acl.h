@@ -33,6 +33,12 @@ struct acl {
 /* Reads the permissions of the file at `path`, whose mode is `mode`. Returns false if they cannot be told. */
 bool acl_read(const char *path, mode_t mode, struct acl *out);
 
+/* The rights that a new file in this directory can have. A default list takes the place of the umask. */
+mode_t acl_limit_new_file(const char *directory, mode_t mask);
+
+/* Gives an open file the list of another as it is stored, if that has one. */
+void acl_copy(const char *from, int fd);
+
 /* Can a mode alone express the list? */
 bool acl_is_mode(const struct acl *acl);
 

@@ -13,11 +13,14 @@
 
 #include "vfs/util/acl.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/text_match.h"
 
 /* The database file, which everything is modelled on. */
 struct model {
@@ -43,9 +46,10 @@ static bool read_model(const char *db_path, struct model *m)
 
 static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
 {
+    static const char *const shared[] = {DATA_LOG, DATA_OTHERS, DATA_WRITES};
+
     if (S_ISDIR(mode)) {
-        return m->has_others && (strcmp(name, DATA_LOG) == 0 || strcmp(name, DATA_OTHERS) == 0) ? KIND_SHARED_DIRECTORY
-                                                                                                : KIND_DIRECTORY;
+        return m->has_others && IS_AMONG(name, shared) ? KIND_SHARED_DIRECTORY : KIND_DIRECTORY;
     }
     if (S_ISSOCK(mode) || strncmp(name, FEED_FILE, strlen(FEED_FILE)) == 0 ||
         strncmp(name, DATA_STARTED, strlen(DATA_STARTED)) == 0 ||
@@ -238,13 +242,27 @@ void ownership_copy(const char *from, int fd)
     errno = saved;
 }
 
+void ownership_copy_exactly(const char *from, int fd)
+{
+    struct stat original, copy;
+
+    ownership_copy(from, fd);
+    if (lstat(from, &original) == 0 && fstat(fd, &copy) == 0 && copy.st_uid == original.st_uid &&
+        copy.st_gid == original.st_gid) {
+        acl_copy(from, fd);
+        (void)fchmod(fd, original.st_mode & ACCESSPERMS);
+    }
+}
+
 void ownership_give(const char *from, const char *to)
 {
     int saved = errno;
-    struct stat st;
+    struct stat st, own;
 
     if (geteuid() == 0 && stat(from, &st) == 0) {
-        (void)!lchown(to, st.st_uid, st.st_gid);
+        bool has_inherited_group = lstat(to, &own) == 0 && own.st_gid != getegid();
+
+        (void)!lchown(to, st.st_uid, has_inherited_group ? (gid_t)-1 : st.st_gid);
     }
     errno = saved;
 }
@@ -344,10 +362,22 @@ static void change_mode(int fd, mode_t mode)
     (void)chmod(link, mode & ACCESSPERMS);
 }
 
+/* The library in `dust run` is loaded before that has set the scope, and a member that joins has no settings yet. */
+bool ownership_is_per_database(const char *first, const char *path)
+{
+    const char *name = patterns_file_name(first);
+
+    return strcmp(name, ".member") == 0 && strncmp(path, first, (size_t)(name - first)) == 0 &&
+           (getenv(DATA_SCOPE_VARIABLE) != NULL || access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0);
+}
+
 void ownership_apply_umask(const char *db_path, mode_t mask)
 {
-    mode_t mode = (S_IRUSR | S_IWUSR | S_IRGRP | S_IROTH) & ~mask;
-    int saved = errno;
+    OFF_STACK(char, directory, PATH_SIZE);
+    int saved = errno,
+        n = snprintf(directory, PATH_SIZE, "%.*s.", (int)(patterns_file_name(db_path) - db_path), db_path);
+    mode_t mode =
+        (S_IRUSR | S_IWUSR | S_IRGRP | S_IROTH) & (n < PATH_SIZE ? acl_limit_new_file(directory, mask) : S_IRWXU);
     struct stat st;
     int fd = open_to_change(db_path, &st);
 

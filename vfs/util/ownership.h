@@ -20,6 +20,7 @@
 #ifndef DUST_VFS_OWNERSHIP_H
 #define DUST_VFS_OWNERSHIP_H
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 #include <sys/types.h>
@@ -38,10 +39,16 @@ int ownership_open(const char *path, int flags);
 /* Gives the file that is open as `fd` the owner, group and mode of the file at `from`. */
 void ownership_copy(const char *from, int fd);
 
-/* Under root, gives the new file or directory `to` the owner and group of `from`. */
+/* The same for a copy that takes the database's place: it gets the very same mode and list, if it can have the owner and group. */
+void ownership_copy_exactly(const char *from, int fd);
+
+/* Under root, gives the new file or directory `to` the owner and group of `from`. It keeps a group that it has inherited. */
 void ownership_give(const char *from, const char *to);
 
-/* Gives a new database the mode with which SQLite creates a file under this umask. */
+/* Is the path in the directory of a member with --data? A new database there stays private until it gets rights of its own, and not those of the first. */
+bool ownership_is_per_database(const char *first, const char *path);
+
+/* Gives a new database the mode with which SQLite creates a file there: by a default access control list, or else this umask. */
 void ownership_apply_umask(const char *db_path, mode_t mask);
 
 /* Gives a database the owner, group and mode of a file that was renamed over it. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -43,6 +44,24 @@ static void *map(int fd, int protection, size_t reserve)
     return mmap(NULL, reserve, protection, MAP_SHARED | MAP_NORESERVE, fd, 0);
 }
 
+bool region_fits(void)
+{
+    void *p = mmap(NULL, REGION_RESERVE_MIN, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+    return p != MAP_FAILED && munmap(p, REGION_RESERVE_MIN) == 0;
+}
+
+int region_mapping_error(struct err *e)
+{
+    int rv = err_sys(e, errno, "cannot map the page store");
+    struct rlimit limit;
+
+    if (rv == DUST_NOMEM && getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
+        err_add(e, ". Raise `ulimit -v`, which is %llu", (unsigned long long)limit.rlim_cur >> 10);
+    }
+    return rv;
+}
+
 int region_open(struct region *r, int fd, int protection, size_t wish, struct err *e)
 {
     size_t reserve = wish;
@@ -58,7 +77,7 @@ int region_open(struct region *r, int fd, int protection, size_t wish, struct er
         p = map(fd, protection, reserve);
     }
     if (p == MAP_FAILED) {
-        return err_sys(e, errno, "cannot map the page store");
+        return region_mapping_error(e);
     }
     madvise(p, reserve, MADV_DONTDUMP);
     *r = (struct region){.fd = fd, .base = p, .reserve = reserve, .size = 0};

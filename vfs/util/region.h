@@ -7,6 +7,7 @@
 #ifndef DUST_VFS_REGION_H
 #define DUST_VFS_REGION_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -40,5 +41,11 @@ int region_back(struct region *r, size_t from, size_t n, struct err *e);
 
 /* Unmap. The file stays as it is. */
 void region_close(struct region *r);
+
+/* Does `ulimit -v` leave room for one more region? */
+bool region_fits(void);
+
+/* For errno, after mmap() has failed. */
+int region_mapping_error(struct err *e);
 
 #endif

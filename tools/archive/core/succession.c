@@ -211,6 +211,7 @@ static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_piec
     struct generation current = a->generation;
     struct snapshot_list whole = {.at = NULL}, begun = {.at = NULL};
     struct header latest = {.snapshot = 0};
+    struct numbers log = {.at = NULL};
     int rv = generation_enter(a, number, e);
     bool lacks;
 
@@ -221,6 +222,12 @@ static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_piec
         rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
         rv = rv == DUST_OK || rv == DUST_NOTFOUND ? archive_list_pieces(a, 0, &begun, e) : rv;
     }
+
+    /* An archiver begins with the log, so pieces without one are of an archive that is being copied. */
+    if (rv == DUST_OK && begun.n != 0) {
+        rv = archive_list_log(a, 0, UINT64_MAX, 1, &log, e);
+        rv = log.n != 0 ? rv : DUST_NOTFOUND;
+    }
     for (size_t i = 0; i < begun.n; i++) {
         *n_pieces += begun.at[i].pieces;
     }
@@ -228,6 +235,7 @@ static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_piec
     a->generation = current;
     snapshot_list_free(&whole);
     snapshot_list_free(&begun);
+    numbers_free(&log);
     return lacks;
 }
 

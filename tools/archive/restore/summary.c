@@ -55,7 +55,11 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
             rv = err_set(e, DUST_NOTFOUND, "there is no archive");
         }
     } else if (rv == DUST_OK && vid_none(cluster) && succession_is_void(&a, &all)) {
-        rv = err_set(e, DUST_NOTFOUND, "the archive's first snapshot was never finished");
+        rv = err_set(e, DUST_NOTFOUND,
+            "another cluster has begun this archive, but never finished a snapshot, so it counts as empty");
+        if (r->retries.warn != NULL) {
+            r->retries.warn(e->text);
+        }
     } else if (rv == DUST_OK) {
         rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
 
