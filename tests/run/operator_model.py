@@ -3,8 +3,8 @@
 
     operator_model.py [--members 1|3] [--first SEED] [--count N] [--steps N]
 
-A state is a number, which two databases and a file all have, with one more file that is named after it. At each start the
-application has to find one state whole, and one that the operator could expect."""
+A state is a number, which two databases and a file all have, with one more file that is named after it. At each start
+the application has to find one state whole, and one that the operator could expect."""
 import argparse
 import random
 import re
@@ -52,7 +52,7 @@ class Operator:
         states = {found.get("state.txt"), *found.get("app.db", [None]), *found.get("sub/queue.db", [None])}
         named = {value for name, value in found.items() if name.startswith("only-")}
         is_whole = len(states) == 1 and (named >= states if self.has_leftovers else named == states)
-        assert is_whole and int(found["state.txt"]) in allowed, f"it has started on {found}, and not on one of {allowed}"
+        assert is_whole and int(found["state.txt"]) in allowed, f"it has started on {found}, and not on {allowed}"
 
     def await_state(self, earlier=None):
         """Until the application has started on the present state. It may start on the earlier one before that."""
@@ -150,7 +150,7 @@ class Operator:
         self.put_back_on(m, not self.down)
         for each in self.chance.sample(stopped, len(stopped)):
             each.start()
-        wait_until("it starts, or names a remedy", lambda: m.new_reports() or re.search("run `dust resume", m.log()), 90)
+        wait_until("it starts, or says how", lambda: m.new_reports() or re.search("run `dust resume", m.log()), 90)
         if not m.new_reports():
             self.note("the remedy")
             assert "dust resume" in m.dust("doctor", code=None)
@@ -190,7 +190,8 @@ class Operator:
             self.await_rest()
         elif len(self.site) > 1:
             self.down = self.chance.choice(self.site.besides(self.site.holder)).kill()
-            wait_until("that is known", lambda: ["down"] in self.up[0].rows("SELECT state FROM dust_members"), every=0.2)
+            wait_until("that is known", lambda: ["down"] in self.up[0].rows("SELECT state FROM dust_members"),
+                       every=0.2)
 
     def run(self, n_steps):
         steps = [self.write, self.copy, self.put_back_in_a_pause, self.put_back_while_stopped,

@@ -17,7 +17,8 @@ WRITER = """
 import sqlite3, sys, time
 db = sqlite3.connect("data/app.db", timeout=30, isolation_level=None)
 db.executescript(f'''PRAGMA journal_mode = WAL; CREATE TABLE first AS SELECT 0 AS n;
-    CREATE TABLE filler AS SELECT zeroblob({sys.argv[1]}) AS x; CREATE TABLE last(n, x); INSERT INTO last VALUES(0, 0)''')
+    CREATE TABLE filler AS SELECT zeroblob({sys.argv[1]}) AS x; CREATE TABLE last(n, x);
+    INSERT INTO last VALUES(0, 0)''')
 print("writing", file=sys.stderr, flush=True)
 while True:
     db.executescript("BEGIN IMMEDIATE; UPDATE first SET n = n + 1; INSERT INTO last SELECT n, zeroblob(900) FROM first;"

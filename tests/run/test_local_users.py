@@ -68,8 +68,8 @@ WRITERS = {
     "join": ["join {} --bind ADDRESS --join 127.0.0.1:1"],
 }
 # These take no destination. `setup` writes in the application's directory only as its user.
-OTHERS = """setup invite rehearse pause resume exec status ready doctor members databases log changes sql bench remove promote
-    demote transfer drop leave history diff undo verify refetch adopt files completion help""".split()
+OTHERS = """setup invite rehearse pause resume exec status ready doctor members databases log changes sql bench
+    remove promote demote transfer drop leave history diff undo verify refetch adopt files completion help""".split()
 
 
 def test_every_subcommand_is_listed():
@@ -87,7 +87,8 @@ def test_root_writes_through_no_link_of_another_user(box, dust):
     os.makedirs(box.path("roots/a/b"))
     before = set(Path(box.path("roots")).rglob("*"))
     for level in "a", "a/b", "a/b/new":
-        m.output_of(*user(APP), "sh", "-ec", f"rm -rf a; mkdir -p ./$(dirname {level}); ln -s {box.path('roots')}/{level} {level}")
+        m.output_of(*user(APP), "sh", "-ec",
+                    f"rm -rf a; mkdir -p ./$(dirname {level}); ln -s {box.path('roots')}/{level} {level}")
         for line in sum(WRITERS.values(), []):
             words = line.format(m.file("a/b/new")).replace("ADDRESS", address()).replace("ARCHIVE", url).split()
             done = m.attempt(dust, *words)
@@ -128,7 +129,8 @@ while not os.path.exists("../done"):
         for name in names if "/bin" not in folder else []:
             try:
                 with open(os.open(f"{folder}/{name}", os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
-                    seen |= {(table.decode(), f"{folder}/{name}") for table in re.findall(rb"secret_(.)", file.read(70000))}
+                    tables = re.findall(rb"secret_(.)", file.read(70000))
+                seen |= {(table.decode(), f"{folder}/{name}") for table in tables}
             except OSError:
                 pass
 for pair in seen:
@@ -183,8 +185,11 @@ def test_a_third_user_reads_only_what_he_could_without_dust(box, dust, umask, pr
         m.output_of(dust, "archive", "data", "--archive", url, "--once")
         m.output_of(dust, "backup", "data", "saved/")
         m.output_of(dust, "restore", url, "restored/")
+        m.output_of(*user(APP), "mkdir", "-m", "700", "here")
+        m.output_of("env", "--chdir", "here", dust, "restore", url, ".")
         other.kill(), m.kill()
         m.output_of(dust, "recover", "data", "recovered/")
+        assert os.stat(m.file("recovered")).st_mode & 0o777 == 0o755
         m.output_of(dust, "recover", "data", "--in-place")
     finally:
         Path(box.path("done")).touch()

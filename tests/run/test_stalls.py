@@ -134,7 +134,7 @@ def test_a_log_that_nobody_reads_stops_no_member(box):
                                       "echo >> starts; exit 1"), stderr=writer, env=child_env())
     os.close(writer)
     try:
-        wait_until("it starts twice", lambda: os.path.exists(m.file("starts")) and os.path.getsize(m.file("starts")) > 1)
+        wait_until("two starts", lambda: os.path.exists(m.file("starts")) and os.path.getsize(m.file("starts")) > 1)
         with open(reader) as log:
             assert any("lines of this log were dropped" in line for line in log)
             process.terminate()

@@ -6,6 +6,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 
+#include "raft/identity/member.h"
 #include "raft/util/smallfile.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/ownership.h"
@@ -147,6 +148,16 @@ bool pause_state_is_suspect(const char *first)
     }
     pause_record_clear(&record);
     return is_suspect;
+}
+
+bool pause_state_is_refused(const char *first)
+{
+    struct member self;
+
+    if (member_load(DATA_DIR(first), &self, NULL) != DUST_OK || !self.refused || self.retired) {
+        return false;
+    }
+    return !self.superseded || pause_record_exists(first);
 }
 
 /* ---- commands that use the plain files ---- */

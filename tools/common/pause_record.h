@@ -93,6 +93,9 @@ bool pause_find_saved_store(const char *first, char out[DATA_PATH_SIZE]);
 /* For a member that is not running: is its state a copy that was made in a pause, or was it overwritten in one? */
 bool pause_state_is_suspect(const char *first);
 
+/* Have the other members refused this one as an older copy? */
+bool pause_state_is_refused(const char *first);
+
 /* Begins the problem in the start record of a `dust run` that could not hand its directory out. */
 #define NOT_PLAIN_TEXT "the databases are not plain files, and need `dust exec`"
 

@@ -27,6 +27,7 @@
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
@@ -249,6 +250,19 @@ int run_restore(struct request *r)
     return rv;
 }
 
+/* A directory with a store stays private until its subdirectories have their own rights. */
+static void copy_mode(const char *from, const char *to)
+{
+    char link[OWNERS_LINK_SIZE];
+    struct stat original, st;
+    int fd = saved_owners_open(to, link, &st);
+
+    if (fd >= 0 && stat(from, &original) == 0) {
+        (void)chmod(link, (st.st_mode & S_ISGID) | (original.st_mode & ACCESSPERMS));
+    }
+    fd_close(fd);
+}
+
 int run_recover(struct request *r)
 {
     char real[REAL_PATH_SIZE], dir[PATH_SIZE];
@@ -271,7 +285,9 @@ int run_recover(struct request *r)
         return rv;
     }
     if (names_directory(r->args[0])) {
-        return saved_files_export(r->args[1]);
+        rv = saved_files_export(r->args[1]);
+        copy_mode(r->args[0], destination_real_path(r->args[1], real));
+        return rv;
     }
     return copy_files(r, names_directory_of(first_database(r->args[0], real), dir), true);
 }

@@ -95,24 +95,34 @@ static void confine(int directory, const char *source)
 /* Holds the last directory on the path that exists, and replaces the path by the real one if another user could swap anything. */
 static void hold(char **path, const char *source)
 {
-    char existing[PATH_MAX], real[PATH_MAX] = "";
-    size_t n = strlen(*path);
+    static char whole[2 * PATH_MAX];
+    char given[PATH_MAX] = "", existing[PATH_MAX], real[PATH_MAX] = "";
+    struct stat st;
     struct err e;
     int fd = -1;
+    size_t n;
+
+    /* One that exists may be named by dots. */
+    if (directory_open_trusted(*path, false, &fd, &e) == DUST_OK) {
+        (void)!readlink(FD_LINK(fd), given, sizeof given - 2);
+        close(fd);
+    }
+    n = strlen(strncat(given,
+        given[0] == '\0'        ? *path
+        : ends_with(*path, "/") ? "/"
+                                : "",
+        sizeof given - 1 - strlen(given)));
 
     /* The destination itself is left out, because its temporary names lie beside it. */
     do {
-        for (; n > 0 && (*path)[n - 1] == '/'; n--) {
+        for (; n > 0 && given[n - 1] == '/'; n--) {
         }
-        for (; n > 0 && (*path)[n - 1] != '/'; n--) {
+        for (; n > 0 && given[n - 1] != '/'; n--) {
         }
-        snprintf(existing, sizeof existing, "%.*s.", (int)n, *path);
+        snprintf(existing, sizeof existing, "%.*s.", (int)n, given);
     } while (directory_open_trusted(existing, false, &fd, &e) != DUST_OK && n > 1);
     if (readlink(FD_LINK(fd), real, sizeof real - 1) > 0) {
-        static char whole[2 * PATH_MAX];
-        struct stat st;
-
-        snprintf(whole, sizeof whole, "%s/%s", real[1] != '\0' ? real : "", *path + n);
+        snprintf(whole, sizeof whole, "%s/%s", real[1] != '\0' ? real : "", given + n);
         is_held = is_in_others_hands(stat(whole, &st) == 0 && S_ISDIR(st.st_mode) ? whole : real);
         *path = is_held ? whole : *path;
     }

@@ -28,7 +28,6 @@
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/file_replication/excluded_path.h"
-#include "tools/pause/lost_state.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -208,7 +207,7 @@ static bool examine_pause(const char *first, struct findings *found)
 {
     bool is_hidden = strcmp(patterns_file_name(first), DIRECTORY_MEMBER) == 0;
     bool is_lost =
-        ready_host_pid(first) == 0 && (pause_state_is_suspect(first) || (is_hidden && lost_state_is_refused(first)));
+        ready_host_pid(first) == 0 && (pause_state_is_suspect(first) || (is_hidden && pause_state_is_refused(first)));
     struct pause_record record;
     char dir[PATH_SIZE];
 

@@ -141,16 +141,6 @@ bool lost_state_has_rejoined(void)
     return strcmp(start.inherited, REJOINED) == 0;
 }
 
-bool lost_state_is_refused(const char *first)
-{
-    struct member self;
-
-    if (member_load(DATA_DIR(first), &self, NULL) != DUST_OK || !self.refused || self.retired) {
-        return false;
-    }
-    return !self.superseded || pause_record_exists(first);
-}
-
 /* ---- waiting ---- */
 
 struct loss {
@@ -337,7 +327,7 @@ static bool is_lost(const char *first)
     if (start.inherited[0] != '\0' && !lost_state_has_rejoined()) {
         return true;
     }
-    return (pause_state_is_suspect(first) || lost_state_is_refused(first)) && ready_host_pid(first) == 0;
+    return (pause_state_is_suspect(first) || pause_state_is_refused(first)) && ready_host_pid(first) == 0;
 }
 
 int lost_state_await_resume(const struct request *r)

@@ -31,9 +31,6 @@ int lost_state_await_resume(const struct request *r);
 /* Has this process set its former state aside in order to join again? */
 bool lost_state_has_rejoined(void);
 
-/* Have the other members refused this one as an older copy? */
-bool lost_state_is_refused(const char *first);
-
 /* Sets what lost_state_restart passes on. */
 void lost_state_remember(const char *first, const struct pause_record *record);
 

@@ -11,15 +11,18 @@
 #include "tools/common/first_database.h"
 #include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
+#include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/destination.h"
+#include "tools/dust/directory.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/paused_directory.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 
 #define NEED_DATABASES "drop rename adopt refetch bench undo"
@@ -96,6 +99,37 @@ static enum tree_step copy_entry(void *copy, const char *path, enum tree_kind ki
     return TREE_ENTER;
 }
 
+/* Copies the directories of --files that lie elsewhere, to where an ordinary backup has them. Returns false after a failure. */
+static bool copy_other_directories(struct tree_copy *c, const char *directory)
+{
+    struct sync_summary replicated;
+    char first[PAUSE_PATH_SIZE], *rest = replicated.directories;
+    bool is_copied = true;
+
+    snprintf(first, sizeof first, "%s/" DIRECTORY_MEMBER, directory);
+    replicated = sync_status_sum(first);
+    if (rest[0] == '\0') {
+        log_warning("`dust run` is stopped, so this copy lacks any directories of --files outside %s", directory);
+    }
+    for (const char *path; is_copied && (path = strsep(&rest, "\n")) != NULL;) {
+        struct tree_copy other = *c;
+        char *end = other.to + strlen(other.to);
+
+        if (path[0] == '\0' || path_is_at_or_below(path, directory)) {
+            continue;
+        }
+        for (snprintf(first, sizeof first, "%s", directory); !path_is_below(path, first); *strrchr(first, '/') = '\0') {
+            end += strlen(strncat(end, "/parent", (size_t)(other.to + sizeof other.to - end - 1)));
+        }
+        snprintf(end, (size_t)(other.to + sizeof other.to - end), "%s/", path + strlen(first));
+        directory_make_parents(other.to);
+        other.from = path;
+        is_copied = !tree_walk(path, UINT_MAX, copy_entry, &other);
+        log_notice("the files of %s are in %s of the copy. Put them back yourself", path, other.to + strlen(c->to) + 1);
+    }
+    return is_copied;
+}
+
 /* The copy stays private, and gets its name when it is complete. */
 static int copy_directory(const char *directory, const char *given)
 {
@@ -112,7 +146,7 @@ static int copy_directory(const char *directory, const char *given)
     if (access(dest, F_OK) == 0 || directory_member_above(dest, first) || mkdir(c.to, S_IRWXU) != 0) {
         return complain(EXIT_FAILED, "cannot create %s. Choose a new name outside the member's directory", dest);
     }
-    if (tree_walk(directory, UINT_MAX, copy_entry, &c)) {
+    if (tree_walk(directory, UINT_MAX, copy_entry, &c) || !copy_other_directories(&c, directory)) {
         return EXIT_FAILED;
     }
     if (rename(c.to, dest) != 0 || folder_flush_parent(dest, &e) != DUST_OK) {

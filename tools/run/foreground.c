@@ -104,7 +104,7 @@ static int start_host(struct foreground *s)
     rv = host_start(&plan->host, plan->member, open_planned, s);
 
     if (rv != EXIT_OK && r->data != NULL && !r->no_wait && is_directory_member(plan->member) &&
-        (lost_state_is_refused(plan->member) || hosting_has_found_copy())) {
+        (pause_state_is_refused(plan->member) || hosting_has_found_copy())) {
         struct pause_record left;
 
         if (pause_record_load_from(plan->member, LEFT_RECORD, &left, NULL) == DUST_OK) {

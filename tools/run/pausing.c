@@ -559,7 +559,7 @@ void pausing_end(void)
 
 void pausing_restart_if_refused(void)
 {
-    if (pausing.is_possible && pausing.loop.claim->waits && lost_state_is_refused(pausing.directory.first)) {
+    if (pausing.is_possible && pausing.loop.claim->waits && pause_state_is_refused(pausing.directory.first)) {
         lost_state_restart();
     }
 }

@@ -75,7 +75,7 @@ static void a_file_in_the_way_stops_no_other_and_never_replaces_the_stored_one(v
 {
     (void)state;
     begin("echo stored > settings", NULL);
-    machine_shell(STANDBY, "touch ../.set-aside-dust; echo mine > settings; echo 1 > stray");
+    machine_shell(STANDBY, "touch ../.set-aside-dust; echo mine > settings; echo other > stray");
     replicate("echo 1 > upload");
     assert_int_equal(skipped_count(&STANDBY->sync, SKIP_UNWRITTEN), 1);
     assert_int_equal(skipped_count(&STANDBY->sync, SKIP_LEFT), 1);

@@ -64,7 +64,8 @@ def test_a_copy_that_is_put_back_on_every_machine(box):
 def test_a_cluster_of_one_waits_only_if_it_is_empty_or_damaged(box):
     with PauseSite(box, 1) as site:
         m = upgrade_after_copy(site)
-        for script, words in ("rm -rf data/*", "is empty"), ("cp -a ../copy/* data; truncate -s 5000 data/app.db", "sound"):
+        damage = "cp -a ../copy/* data; truncate -s 5000 data/app.db"
+        for script, words in ("rm -rf data/*", "is empty"), (damage, "sound"):
             m.stop()
             m.shell(script)
             m.start().says(words)
@@ -133,3 +134,12 @@ def test_a_job_in_the_middle_of_a_restore_changes_nothing(box, n):
         m.shell("rm -rf data/*; cp -a ../copy/version.txt data")
         assert m.attempt(m.command, "exec", "data", "--", "true").returncode != 0
         assert [path.name for path in m.data.glob("[a-z]*")] == ["version.txt"]
+
+
+def test_a_backup_in_a_pause_has_the_directories_of_files(box):
+    with PauseSite(box, 1) as site:
+        site[0].flags = ["--files", "uploads"]
+        site[0].shell("mkdir -p uploads/a; echo photo > uploads/a/photo")
+        m = site.form()
+        m.dust("pause")
+        assert m.shell("dust backup data copy/ > /dev/null; cat copy/parent/uploads/a/photo") == "photo\n"
