@@ -9,6 +9,7 @@
 #include "tools/file_replication/same_disk.h"
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 
 #define WRITEBACK_NS (60 * NS_PER_S) /* by default, the kernel writes a dirty page back within 35 s */
@@ -73,13 +74,8 @@ static bool forget_fingerprints(struct sync *s, int64_t since_ns)
 
 void manifest_read_boot_id(char out[BOOT_ID_SIZE])
 {
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-
     memset(out, 0, BOOT_ID_SIZE);
-    if (fd >= 0) {
-        (void)!read(fd, out, BOOT_ID_SIZE - 1);
-        close(fd);
-    }
+    fd_read_start("/proc/sys/kernel/random/boot_id", 0, out, BOOT_ID_SIZE - 1);
 }
 
 /* After a reboot, forgets the fingerprints of the files that may not have reached the disk. */

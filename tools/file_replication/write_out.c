@@ -241,9 +241,7 @@ static void write_directory(struct sync *s, const struct location *at, const str
     if (fd < 0 || (!write_out_status(fd, wanted) && errno != EPERM && !(errno == EROFS && is_mount(at)))) {
         paths_fail(s, "create", at->key);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
 }
 
 /* ---- deciding ---- */
@@ -262,9 +260,7 @@ static void set_aside_excluded(struct sync *s, struct write_out *w, const struct
     char key[KEY_SIZE];
 
     if (stream == NULL) {
-        if (fd >= 0) {
-            close(fd);
-        }
+        fd_close(fd);
         return;
     }
     for (const struct dirent *d; sync_ok(s) && (d = readdir(stream)) != NULL;) {

@@ -67,13 +67,7 @@ int paused_look_up(struct paused_directory *p, uint64_t id, char path[PAUSE_PATH
 
 static bool read_header(const char *path, uint8_t header[HEADER_SIZE])
 {
-    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    bool is_read = fd >= 0 && pread(fd, header, HEADER_SIZE, 0) == HEADER_SIZE;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    return is_read;
+    return fd_read_start(path, O_NOFOLLOW | O_NONBLOCK, header, HEADER_SIZE) == HEADER_SIZE;
 }
 
 static bool has_content(const char *path)

@@ -108,9 +108,7 @@ void resume_request_answer(struct resume_request *request, const char *refusal)
         err_set(&answer, RESUME_REFUSED, "%s", refusal);
     }
     send_message(request, &answer);
-    if (request->socket >= 0) {
-        close(request->socket);
-    }
+    fd_close(request->socket);
     *request = NO_RESUME_REQUEST;
 }
 
@@ -130,8 +128,7 @@ int resume_listen(const char *directory)
     fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
 
     if (fd >= 0 && (bind(fd, (struct sockaddr *)&address, sizeof address) != 0 || listen(fd, 1) != 0)) {
-        close(fd);
-        fd = -1;
+        fd_release(&fd);
     }
 
     /* The user of `dust run` is not known here. Whoever else connects learns only the choice. A link in the socket's place is not

@@ -8,6 +8,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/pause/lost_state.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 
 #define LOOK_MS 10
@@ -86,9 +87,7 @@ void state_watch_start(const struct paused_directory *p)
         log_warning("cannot watch %s: %s. Stop the service before you put a copy of the directory back", pulse,
             strerror(errno));
         watch.is_on = false;
-        if (watch.pulse >= 0) {
-            close(watch.pulse);
-        }
+        fd_close(watch.pulse);
         return;
     }
     sigaction(SIGBUS, &restart, &watch.former_bus);

@@ -40,6 +40,7 @@
 #include "vfs/file/fencing.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/run_variables.h"
 
 #define LOOK_MS 20
@@ -56,14 +57,6 @@ struct borrowing {
 
 /* ---- waiting for the token ---- */
 
-static void hang_up(struct borrowing *b)
-{
-    if (b->socket >= 0) {
-        close(b->socket);
-    }
-    b->socket = -1;
-}
-
 /* Waits a moment for news from the `dust run` on this machine, and connects to it first if need be. */
 static void hear_from_lender(struct borrowing *b, struct loan_news *news)
 {
@@ -73,7 +66,7 @@ static void hear_from_lender(struct borrowing *b, struct loan_news *news)
     if (b->socket < 0) {
         poll(NULL, 0, RECONNECT_MS);
     } else if (lending_receive(b->socket, RECONNECT_MS, news) == LOAN_LENDER_GONE) {
-        hang_up(b);
+        fd_release(&b->socket);
     }
 }
 
@@ -100,7 +93,7 @@ static int await_token(struct borrowing *b, uint64_t *token)
         }
         if (waits && news.is_paused) { /* it hangs up, or the lender would count it as running */
             news.token = 0;
-            hang_up(b);
+            fd_release(&b->socket);
             poll(NULL, 0, RECONNECT_MS);
         }
     }
@@ -184,7 +177,7 @@ static int run_while_wanted(struct borrowing *b)
             return signals_stop_signal();
         }
         status = run_with_token(b, token);
-        hang_up(b);
+        fd_release(&b->socket);
     } while (b->is_cut && b->plan->host.request->waits);
     return status;
 }

@@ -30,6 +30,7 @@
 #include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/refusals.h"
 
@@ -66,9 +67,7 @@ void hosting_show_unjoined(const char *path)
     }
     directory_create_for_owner(path);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
 }
 
 static bool has_directory(const char *path)

@@ -150,9 +150,7 @@ static _Noreturn void become_program(const struct watch *w, const struct message
 
     /* The filter's listener goes to `dust run`, which answers the trapped calls. The program must not keep it. */
     send_message(w->socket, (struct message){.kind = LAUNCHED, .first = getpid()}, listener);
-    if (listener >= 0) {
-        close(listener);
-    }
+    fd_close(listener);
 
     unsetenv(STOP_SIGNAL_VARIABLE);
 

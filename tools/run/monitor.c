@@ -199,14 +199,6 @@ static bool is_member_with_file(const char *path)
     return is_member(path) && placeholder_stat(path, &st) == 0;
 }
 
-static void close_report(struct monitor *m)
-{
-    if (m->report_fd >= 0) {
-        close(m->report_fd);
-        m->report_fd = -1;
-    }
-}
-
 /* This planned_member_fn starts a host process for the member, unless one is running. */
 static void keep_hosted(void *ctx, const char *path, bool may_create)
 {
@@ -238,7 +230,7 @@ static void keep_hosted(void *ctx, const char *path, bool may_create)
         h->pid = start_host((struct host_process){m->plan, path, may_create, monitor, program, m->report_fd});
     }
     if (m->plan->host.patterns != NULL) { /* the plan's member is found first, and the program waits for it alone */
-        close_report(m);
+        fd_release(&m->report_fd);
     }
 }
 
@@ -256,7 +248,7 @@ static uint64_t search(struct monitor *m, bool deep)
     unsigned n_before = m->n_hosts;
 
     launch_plan_visit_members(m->plan, deep ? REACH_NEAR : REACH_EXPANSION, keep_hosted, m);
-    close_report(m);
+    fd_release(&m->report_fd);
 
     /* The pause grows with the cost of a search. The deep one, and one that has started processes, are not typical. */
     took_ms = m->n_hosts != n_before || deep ? 0 : clock_ms() - began_ms;

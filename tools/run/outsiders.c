@@ -16,6 +16,7 @@
 #include "tools/doctor/local_findings.h"
 #include "tools/dust/ready.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/hand_out_mark.h"
 #include "vfs/util/open_sign.h"
 #include "vfs/util/ownership.h"
@@ -252,9 +253,7 @@ static bool reports_opens_by_path(void)
     bool has_event = poll(&(struct pollfd){watch.events, POLLIN, 0}, 1, 0) > 0;
 
     inotify_rm_watch(watch.events, number);
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return has_event;
 }
 

@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vfs/util/fd.h"
+
 #define NOTES_BYTES 8192U
 
 /* Returns whether the ELF file names a dynamic linker, and copies its path to `loader` unless that is NULL. */
@@ -80,9 +82,7 @@ static struct program_traits inspect(const char *path, char *loader)
     if (file != MAP_FAILED) {
         munmap(file, size);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     return traits;
 }
 

@@ -21,6 +21,7 @@
 #include "tools/run/lending.h"
 #include "tools/run/signals.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 
 #define BUSY_MS 10000
@@ -87,10 +88,7 @@ static int run_step(step_fn step)
 
 static void let_jobs_in(void)
 {
-    if (pausing.jobs_lock >= 0) {
-        close(pausing.jobs_lock);
-    }
-    pausing.jobs_lock = -1;
+    fd_release(&pausing.jobs_lock);
 }
 
 /* Tells whoever has asked why a step has failed. */

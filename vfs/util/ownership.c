@@ -97,7 +97,7 @@ static bool is_up_to_date(const struct model *m, const char *name, const struct 
  * that the file that was examined is the one that is changed. */
 static void update_open_file(const struct model *m, const char *name, int fd)
 {
-    char path[sizeof "/proc/self/fd/" + 12];
+    const char *path = FD_LINK(fd);
     struct acl wanted;
     struct stat st;
 
@@ -105,7 +105,6 @@ static void update_open_file(const struct model *m, const char *name, int fd)
     if (fstatat(fd, "", &st, AT_EMPTY_PATH) != 0 || S_ISLNK(st.st_mode) || (!S_ISDIR(st.st_mode) && st.st_nlink != 1)) {
         return;
     }
-    snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
     if (st.st_uid != m->st.st_uid && geteuid() == 0 && fchownat(fd, "", m->st.st_uid, (gid_t)-1, AT_EMPTY_PATH) == 0) {
         st.st_uid = m->st.st_uid;
     }
@@ -356,10 +355,7 @@ static int open_to_change(const char *path, struct stat *st)
 
 static void change_mode(int fd, mode_t mode)
 {
-    char link[sizeof "/proc/self/fd/-2147483648"];
-
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    (void)chmod(link, mode & ACCESSPERMS);
+    (void)chmod(FD_LINK(fd), mode & ACCESSPERMS);
 }
 
 /* The library in `dust run` is loaded before that has set the scope, and a member that joins has no settings yet. */
@@ -385,9 +381,7 @@ void ownership_apply_umask(const char *db_path, mode_t mask)
         change_mode(fd, mode);
         ownership_follow(db_path);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     errno = saved;
 }
 
@@ -421,22 +415,17 @@ void ownership_repeat_chown(const struct stat *before, const struct stat *after,
         (void)!fchownat(fd, "", user, group, AT_EMPTY_PATH);
         ownership_follow(db_path);
     }
-    if (fd >= 0) {
-        close(fd);
-    }
+    fd_close(fd);
     errno = saved;
 }
 
 mode_t ownership_own_umask(void)
 {
-    int saved = errno, fd = open("/proc/self/status", O_RDONLY | O_CLOEXEC);
+    int saved = errno;
     char text[256] = "";
     const char *line;
 
-    if (fd >= 0) {
-        (void)!read(fd, text, sizeof text - 1);
-        close(fd);
-    }
+    fd_read_start("/proc/self/status", 0, text, sizeof text - 1);
     errno = saved;
     line = strstr(text, "\nUmask:");
     return line != NULL ? (mode_t)strtoul(line + strlen("\nUmask:"), NULL, 8) : S_IRWXG | S_IRWXO;
@@ -465,8 +454,6 @@ void ownership_end_loan(int loan)
     if (loan >= 0 && fstat(loan, &st) == 0) {
         change_mode(loan, st.st_mode & ~(mode_t)S_IWUSR);
     }
-    if (loan >= 0) {
-        close(loan);
-    }
+    fd_close(loan);
     errno = saved;
 }

@@ -13,6 +13,7 @@
 
 #include "tools/dev/benchmark/driver.h"
 #include "tools/dev/benchmark/wire.h"
+#include "vfs/util/fd.h"
 
 #define BODY_MAX 1024
 #define MESSAGE_MAX 4096
@@ -77,9 +78,7 @@ static void close_conn(void *conn)
 {
     struct conn *c = conn;
 
-    if (c->fd >= 0) {
-        close(c->fd);
-    }
+    fd_close(c->fd);
     free(c);
 }
 
