@@ -33,6 +33,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/own_fds.h"
 #include "vfs/util/ownership.h"
@@ -559,13 +560,6 @@ int recovery_run_one(struct recovery *r, struct err *e)
     return rv;
 }
 
-static bool is_directory(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
-}
-
 int recover_run(
     struct sqlite_lib *lib, const char *src, const char *dest, bool force, char said[ERR_TEXT_MAX], struct err *e)
 {
@@ -582,9 +576,9 @@ int recover_run(
     if (rv == DUST_OK) {
         rv = full_name(lib, dest, r->dest, e);
     }
-    if (rv == DUST_OK && (is_directory(r->src) || label_exists(r->src))) {
+    if (rv == DUST_OK && (file_is_directory(r->src) || label_exists(r->src))) {
         rv = recover_several(r, said, e);
-        if (rv != DUST_NOTFOUND || is_directory(r->src)) {
+        if (rv != DUST_NOTFOUND || file_is_directory(r->src)) {
             free(r);
             return rv;
         }

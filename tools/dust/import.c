@@ -18,6 +18,7 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
 
@@ -85,13 +86,6 @@ static void report_foreign(struct import *im, const char *path, const char *firs
         path, first);
 }
 
-static bool is_directory(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
-}
-
 static enum tree_step stop_at_database(void *unused, const char *path, enum tree_kind kind)
 {
     (void)unused;
@@ -133,7 +127,7 @@ static enum tree_step visit(void *ctx, const char *path, enum tree_kind kind)
     }
     if (kind == TREE_UNREADABLE && strcmp(patterns_file_name(path), "lost+found") != 0) {
         say(im, "warning: cannot look for databases in %s: %s", path, strerror(errno));
-    } else if (kind == TREE_LINK && is_directory(path)) {
+    } else if (kind == TREE_LINK && file_is_directory(path)) {
         say(im, "warning: databases below %s are not replicated, because it is a symbolic link", path);
     } else if (kind == TREE_FILE && !is_member(path)) {
         import_file(im, path);

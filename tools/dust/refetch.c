@@ -24,6 +24,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/database_parts.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/patterns.h"
 
@@ -56,13 +57,6 @@ static bool has_state(sqlite3 *member, const char *name, const char *wanted)
     return is_so;
 }
 
-static off_t size_of(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) == 0 ? st.st_size : 0;
-}
-
 /* Waits until the member has fetched the cluster's database as a stand-in (raft/databases/placement.h). Returns false
  * if nothing arrives for the length of the timeout. */
 static bool await_stand_in(const struct request *r, sqlite3 *member, const char *first, const char *name)
@@ -78,8 +72,8 @@ static bool await_stand_in(const struct request *r, sqlite3 *member, const char 
     sqlite3_free(id);
 
     /* The stand-in is empty until all its pages have come, and has a journal while they are written. */
-    while (size_of(file) == 0 || size_of(journal) != 0) {
-        off_t arrived = size_of(file) + size_of(incoming);
+    while (file_bytes(file) == 0 || file_bytes(journal) != 0) {
+        off_t arrived = file_bytes(file) + file_bytes(incoming);
 
         if (arrived > most) {
             most = arrived;

@@ -70,16 +70,9 @@ static bool read_header(const char *path, uint8_t header[HEADER_SIZE])
     return fd_read_start(path, O_NOFOLLOW | O_NONBLOCK, header, HEADER_SIZE) == HEADER_SIZE;
 }
 
-static bool has_content(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) == 0 && st.st_size != 0;
-}
-
 bool paused_has_journal(const struct paused_directory *p, const struct paused_database *d)
 {
-    return has_content(OWN_PATH(p, d, "-wal")) || has_content(OWN_PATH(p, d, "-journal"));
+    return file_bytes(OWN_PATH(p, d, "-wal")) != 0 || file_bytes(OWN_PATH(p, d, "-journal")) != 0;
 }
 
 bool paused_is_database(const char *path)
@@ -319,7 +312,7 @@ static bool note_visible_file(void *search, const char *path, bool is_state_dire
     if (is_state_directory || path[s->name_offset] == '.' || (s->skips_members && label_exists(path))) {
         return true;
     }
-    s->has_found = has_content(path);
+    s->has_found = file_bytes(path) != 0;
     return !s->has_found;
 }
 

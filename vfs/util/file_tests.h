@@ -26,6 +26,21 @@ static inline ino_t file_inode(const char *path)
     return stat(path, &st) == 0 ? st.st_ino : 0;
 }
 
+/* 0 if there is no such file. */
+static inline off_t file_bytes(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 ? st.st_size : 0;
+}
+
+static inline bool file_is_directory(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
 /* Is it a file, or a directory that is not empty? */
 static inline bool file_has_data(const char *path)
 {
