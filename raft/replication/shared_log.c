@@ -14,6 +14,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/log_reader.h"
 #include "vfs/format/shared_record.h"
+#include "vfs/util/numbers.h"
 
 _Static_assert(1 + DATABASE_NAME_MAX + ENVELOPE_HEAD_SIZE <= SHARED_RECORD_OVERHEAD, "a record has to fit");
 
@@ -267,11 +268,6 @@ static raft_index find_first_chunk(const struct node *n, uint64_t database)
     return 0;
 }
 
-static void lower_to(raft_index *limit, raft_index index)
-{
-    *limit = index < *limit ? index : *limit;
-}
-
 /* Finds a recent index that lies inside no unfinished transaction, so that an archive's log can begin there. False: the
  * member cannot tell yet. */
 bool shared_log_start(const struct node *n, uint64_t *index)
@@ -284,13 +280,13 @@ bool shared_log_start(const struct node *n, uint64_t *index)
 
     /* Go back to before the first chunk of every transaction that is still arriving. */
     if (applier_is_assembling(n->replicas)) {
-        lower_to(&next, find_first_chunk(n, 0));
+        next = least(next, find_first_chunk(n, 0));
     }
     for (unsigned i = 0; i < catalog_size(n); i++) {
         const struct catalog_row *row = catalog_at(n, i);
 
         if (!vid_none(&row->stream.id)) {
-            lower_to(&next, find_first_chunk(n, row->listing.id));
+            next = least(next, find_first_chunk(n, row->listing.id));
         }
     }
     *index = next - 1;

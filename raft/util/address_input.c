@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
 
 #define SPACES " \t\r\n"
@@ -34,11 +35,6 @@ static bool is_ascii(const char *text)
     return true;
 }
 
-static bool has_tcp_scheme(const char *text)
-{
-    return strncmp(text, SCHEME, strlen(SCHEME)) == 0;
-}
-
 /* Returns NULL if the text has none of the common mistakes. */
 static const char *typing_mistake(const char *text)
 {
@@ -54,7 +50,7 @@ static const char *typing_mistake(const char *text)
     if (strpbrk(text, "\"'") != NULL) {
         return "it contains an unmatched quote";
     }
-    if (!has_tcp_scheme(text) && strstr(text, "://") != NULL) {
+    if (!has_prefix(text, SCHEME) && strstr(text, "://") != NULL) {
         return "members use plain TCP, so the only prefix that is allowed is " SCHEME;
     }
     return NULL;
@@ -78,7 +74,7 @@ static int read_span(const char *text, size_t n, struct address *out, struct err
     if (mistake != NULL) {
         return refuse(copy, mistake, e);
     }
-    if (has_tcp_scheme(copy)) {
+    if (has_prefix(copy, SCHEME)) {
         start += strlen(SCHEME);
     }
     if (n > 0 && copy[n - 1] == '/') {

@@ -10,23 +10,13 @@
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/text_match.h"
 
 static bool join(char *out, const char *dir, const char *name)
 {
     size_t n = strlen(dir);
 
     return snprintf(out, REAL_PATH_SIZE, "%s%s%s", dir, n > 0 && dir[n - 1] == '/' ? "" : "/", name) < REAL_PATH_SIZE;
-}
-
-static bool cut_suffix(char *text, const char *suffix)
-{
-    size_t n = strlen(text), m = strlen(suffix);
-
-    if (n <= m || strcmp(text + n - m, suffix) != 0) {
-        return false;
-    }
-    text[n - m] = '\0';
-    return true;
 }
 
 const char *first_database(const char *path, char *out)

@@ -11,6 +11,7 @@
 #include "tools/database_file/names.h"
 #include "tools/file_replication/context.h"
 #include "vfs/util/former_databases.h"
+#include "vfs/util/text_match.h"
 #include "vfs/util/thread.h"
 
 #define DAY_S ((time_t)24 * 60 * 60)
@@ -261,11 +262,6 @@ static int move_copy(const char *first, int directory, const char *file)
     error = renameat(directory, file, parent, patterns_file_name(name)) == 0 ? 0 : errno;
     close(parent);
     return error;
-}
-
-static bool has_prefix(const char *name, const char *prefix)
-{
-    return strncmp(name, prefix, strlen(prefix)) == 0;
 }
 
 static int is_copy(const struct dirent *d)

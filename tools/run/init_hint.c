@@ -8,6 +8,7 @@
 
 #include "tools/common/complain.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/text_match.h"
 
 #define S6_REFUSAL 100
 
@@ -15,12 +16,7 @@ static bool has_name_of_init(const char *path)
 {
     static const char *const names[] = {"init", "systemd", "openrc-init", "runit", "runit-init", "s6-linux-init"};
 
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (strcmp(patterns_file_name(path), names[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return IS_AMONG(patterns_file_name(path), names);
 }
 
 /* Guesses whether the program has failed because it is an init that must be process 1, and then logs the remedy

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <sys/wait.h>
 
+#include "vfs/util/numbers.h"
+
 #define ELAPSED_MAX_MS 1000U /* more means that this process stood still too */
 #define CHECK_MIN_MS 1000U
 #define CHECK_MS 5000U     /* with the default health timeout */
@@ -23,16 +25,6 @@
 #define LOAD_MAX_MS 100000U
 #define OBSTRUCTED_RELUCTANCE_MS 10000U
 #define UNSTEADY_RELUCTANCE_MS 400U
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t most(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 uint64_t supervision_check_timeout_ms(uint64_t health_timeout_ms)
 {

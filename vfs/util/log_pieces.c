@@ -4,15 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "vfs/util/text_match.h"
+
 #define PREFIX "dust: "
 #define MESSAGE_MAX 209u
-
-static bool announces_more(const char *text)
-{
-    size_t n = strlen(text);
-
-    return n >= strlen(LOG_MORE) && strcmp(text + n - strlen(LOG_MORE), LOG_MORE) == 0;
-}
 
 /* A piece ends after a word, or else after a character. The text is longer than `room`. */
 static size_t piece_size(const char *text, size_t room)
@@ -30,7 +25,7 @@ static size_t piece_size(const char *text, size_t room)
 
 void log_in_pieces(void (*log)(int code, const char *format, ...), int code, const char *text)
 {
-    const char *lead = PREFIX, *tail = announces_more(text) ? " " : "";
+    const char *lead = PREFIX, *tail = ends_with(text, LOG_MORE) ? " " : "";
 
     /* `tail` keeps a text that itself ends in LOG_MORE from announcing another piece. */
     while (strlen(lead) + strlen(text) + strlen(tail) > MESSAGE_MAX) {
@@ -46,7 +41,7 @@ void log_in_pieces(void (*log)(int code, const char *format, ...), int code, con
 const char *log_join_pieces(const char *piece, struct log_line *line)
 {
     bool continues = line->n != 0 && strncmp(piece, PREFIX LOG_MORE, strlen(PREFIX LOG_MORE)) == 0;
-    bool has_more = strncmp(piece, PREFIX, strlen(PREFIX)) == 0 && announces_more(piece);
+    bool has_more = strncmp(piece, PREFIX, strlen(PREFIX)) == 0 && ends_with(piece, LOG_MORE);
     size_t at = continues ? line->n : 0;
 
     line->n = 0;

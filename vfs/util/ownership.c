@@ -180,31 +180,20 @@ static void update_all(const struct model *m, const char *path)
     update(m, AT_FDCWD, path, "");
 }
 
-static bool remove_suffix(char *text, const char *suffix)
-{
-    size_t n = strlen(text), m = strlen(suffix);
-
-    if (n <= m || strcmp(text + n - m, suffix) != 0) {
-        return false;
-    }
-    text[n - m] = '\0';
-    return true;
-}
-
 /* Turns X-dust, X-dust/NAME and X-dust/raft/NAME into X. */
 static bool to_database_path(char *path)
 {
     char *slash = strrchr(path, '/');
 
-    if (remove_suffix(path, DATA_SUFFIX)) {
+    if (cut_suffix(path, DATA_SUFFIX)) {
         return true;
     }
     if (slash == NULL) {
         return false;
     }
     *slash = '\0';
-    remove_suffix(path, "/" DATA_LOG);
-    return remove_suffix(path, DATA_SUFFIX);
+    cut_suffix(path, "/" DATA_LOG);
+    return cut_suffix(path, DATA_SUFFIX);
 }
 
 void ownership_inherit(const char *path)

@@ -23,6 +23,18 @@ static inline bool ends_with(const char *text, const char *suffix)
     return n >= m && strcmp(text + n - m, suffix) == 0;
 }
 
+/* False, and the text stays as it is, if it has no such suffix or nothing else. */
+static inline bool cut_suffix(char *text, const char *suffix)
+{
+    size_t n = strlen(text), m = strlen(suffix);
+
+    if (n <= m || strcmp(text + n - m, suffix) != 0) {
+        return false;
+    }
+    text[n - m] = '\0';
+    return true;
+}
+
 /* Here and below, `directory` has no slash at its end. */
 static inline bool path_is_below(const char *path, const char *directory)
 {

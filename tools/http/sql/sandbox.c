@@ -6,6 +6,7 @@
 
 #include "tools/http/sql/functions.h"
 #include "tools/http/util/keywords.h"
+#include "vfs/util/text_match.h"
 
 static bool is_one_of(const char *name, const char *const *list)
 {
@@ -13,11 +14,6 @@ static bool is_one_of(const char *name, const char *const *list)
         list++;
     }
     return *list != NULL;
-}
-
-static bool is_dusts(const char *name)
-{
-    return strncasecmp(name, "dust_", 5) == 0;
 }
 
 /* Refuses an ALTER TABLE whose text calls a refused function. ADD COLUMN accepts a function that the connection does
@@ -46,7 +42,7 @@ static const char *check_pragma(struct sandbox *box, const char *name, const cha
     if (argument == NULL || is_one_of(name, questions)) {
         return NULL;
     }
-    if (is_one_of(name, fixed) || is_dusts(name)) {
+    if (is_one_of(name, fixed) || has_prefix_any_case(name, "dust_")) {
         return "this PRAGMA cannot be set over HTTP";
     }
 
