@@ -21,6 +21,7 @@
 #include "raft/health/replaced_file.h"
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
 
 #define STEP_TICKS 5u
 #define STEP_MS ((uint64_t)STEP_TICKS * TICK_MS)
@@ -40,18 +41,10 @@ struct scrub *scrub_new(void)
     return calloc(1, sizeof(struct scrub));
 }
 
-static uint64_t wall_clock_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 /* Reads the saved position, and continues a rest that an earlier process has begun. */
 static void load_progress(struct scrub *s, const struct database *db)
 {
-    uint64_t now_ms = wall_clock_ms();
+    uint64_t now_ms = wall_clock_us() / 1000;
     uint64_t due_ms;
 
     s->loaded = true;
@@ -98,7 +91,7 @@ static void read_pages(struct scrub *s, struct database *db, const struct head_i
     }
     free(page);
     if (s->progress.pages_done >= base->n_pages) {
-        s->progress = (struct sums_scrub){.round_ended_ms = wall_clock_ms()};
+        s->progress = (struct sums_scrub){.round_ended_ms = wall_clock_us() / 1000};
         s->rest_until_ms = clock_boot_ms() + db->options.scrub_interval_ms;
         s->has_finished = true;
     }

@@ -21,6 +21,7 @@
 #include "vfs/util/file_tests.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/timespec.h"
 
 __attribute__((format(printf, 2, 3))) static void say(const struct import *im, const char *format, ...)
 {
@@ -165,13 +166,7 @@ static bool may_be_replaced(const char *path)
     if (stat(path, &file) != 0 || file.st_size == 0) {
         return false;
     }
-    if (stat(DATA_FILE(path, DATA_SUMS), &sums) != 0) {
-        return true;
-    }
-    if (file.st_ctim.tv_sec != sums.st_ctim.tv_sec) {
-        return file.st_ctim.tv_sec > sums.st_ctim.tv_sec;
-    }
-    return file.st_ctim.tv_nsec > sums.st_ctim.tv_nsec;
+    return stat(DATA_FILE(path, DATA_SUMS), &sums) != 0 || is_earlier_time(sums.st_ctim, file.st_ctim);
 }
 
 /* Opens each added database whose file seems to have been replaced, which makes a cluster of one take the new file. */

@@ -313,14 +313,6 @@ static struct {
     bool is_started;
 } expiry;
 
-static int64_t processor_ns(void)
-{
-    struct timespec used;
-
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return nanoseconds_of(used);
-}
-
 static void *work(void *unused)
 {
     struct {
@@ -333,11 +325,11 @@ static void *work(void *unused)
 
         former_expiry_collect(expiry.first, time(NULL));
         for (size_t i = 0; i < sizeof last / sizeof last[0] && list_next(&rest, top); i++) {
-            int64_t room = former_content_room(top), began_ns = processor_ns();
+            int64_t room = former_content_room(top), began_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
 
             if (clock_ms() - last[i].ended_ms >= last[i].cost_ms * (room < 0 ? SHORT_REST_FACTOR : REST_FACTOR)) {
                 former_expiry_trim(expiry.first, top, time(NULL), room);
-                last[i].cost_ms = (uint64_t)(processor_ns() - began_ns) / 1000000;
+                last[i].cost_ms = (uint64_t)(clock_ns(CLOCK_THREAD_CPUTIME_ID) - began_ns) / 1000000;
                 last[i].ended_ms = clock_ms();
             }
         }

@@ -20,6 +20,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/timespec.h"
 #include "vfs/util/wildcard.h"
 
 #define START_DELAY_MS 400U /* a short command does without the watch */
@@ -205,13 +206,7 @@ static bool has_changed_since_start(const char *path)
 {
     struct stat st;
 
-    if (lstat(path, &st) != 0) {
-        return false;
-    }
-    if (st.st_mtim.tv_sec != watch.started.tv_sec) {
-        return st.st_mtim.tv_sec > watch.started.tv_sec;
-    }
-    return st.st_mtim.tv_nsec >= watch.started.tv_nsec;
+    return lstat(path, &st) == 0 && !is_earlier_time(st.st_mtim, watch.started);
 }
 
 static bool was_written_since_start(const char *path)

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "vfs/util/clock.h"
+#include "vfs/util/timespec.h"
 
 #define ROUND_MS 1000U
 #define STEP_MS 100U
@@ -70,12 +71,9 @@ static bool visit_next(struct sweep *s)
     return true;
 }
 
-static uint64_t processor_us(void)
+uint64_t sweep_processor_us(void)
 {
-    struct timespec t = {0};
-
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+    return (uint64_t)clock_ns(CLOCK_THREAD_CPUTIME_ID) / 1000;
 }
 
 /* Visits the round's next paths for up to STEP_MS, unless no round is due or the sweep has used up its share of the
@@ -92,7 +90,7 @@ bool sweep_step(struct sweep *s)
         s->visited = NULL;
         s->next_round_ms = now_ms + ROUND_MS;
     }
-    before_us = processor_us();
+    before_us = sweep_processor_us();
     do {
         s->is_in_round = visit_next(s);
     } while (s->is_in_round && clock_ms() - now_ms < STEP_MS);
@@ -101,7 +99,7 @@ bool sweep_step(struct sweep *s)
     if (s->paid_us < now_us) {
         s->paid_us = now_us;
     }
-    s->paid_us += (processor_us() - before_us) * SHARE;
+    s->paid_us += (sweep_processor_us() - before_us) * SHARE;
     return !s->is_in_round;
 }
 
@@ -114,8 +112,7 @@ bool sweep_step_now(struct sweep *s)
 
 bool sweep_has_changed(struct sweep_entry *entry, const struct stat *st)
 {
-    bool is_same = entry->inode == st->st_ino && entry->changed.tv_sec == st->st_ctim.tv_sec &&
-                   entry->changed.tv_nsec == st->st_ctim.tv_nsec;
+    bool is_same = entry->inode == st->st_ino && is_same_time(entry->changed, st->st_ctim);
 
     entry->inode = st->st_ino;
     entry->changed = st->st_ctim;

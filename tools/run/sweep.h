@@ -46,4 +46,7 @@ bool sweep_has_changed(struct sweep_entry *entry, const struct stat *st);
 /* The next sweep_has_changed is to return true. */
 void sweep_forget(struct sweep_entry *entry);
 
+/* The processor time that this thread has used. */
+uint64_t sweep_processor_us(void);
+
 #endif

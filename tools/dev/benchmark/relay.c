@@ -24,7 +24,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#define NS_PER_S 1000000000
+#include "vfs/util/fd.h"
+#include "vfs/util/timespec.h"
+
 #define QUEUES_MAX 128
 #define QUEUE_MAX_BYTES (16 << 20)
 
@@ -47,19 +49,6 @@ struct queue {
 static struct queue queues[QUEUES_MAX];
 static unsigned queue_count;
 static int64_t delay_ns;
-
-static int64_t nanoseconds(struct timespec time)
-{
-    return (int64_t)time.tv_sec * NS_PER_S + time.tv_nsec;
-}
-
-static int64_t now_ns(clockid_t clock)
-{
-    struct timespec time;
-
-    clock_gettime(clock, &time);
-    return nanoseconds(time);
-}
 
 static struct sockaddr_in loopback(long port)
 {
@@ -96,9 +85,7 @@ static void accept_connection(int listener, const struct sockaddr_in *target)
         return;
     }
     close(near);
-    if (far >= 0) {
-        close(far);
-    }
+    fd_close(far);
 }
 
 /* How long ago the kernel received the message, between 0 and the delay. */
@@ -112,7 +99,7 @@ static int64_t age_ns(const struct msghdr *message)
         return 0;
     }
     memcpy(&received, CMSG_DATA(header), sizeof received);
-    age = now_ns(CLOCK_REALTIME) - nanoseconds(received);
+    age = clock_ns(CLOCK_REALTIME) - nanoseconds_of(received);
     return age < 0 ? 0 : age > delay_ns ? delay_ns : age;
 }
 
@@ -135,7 +122,7 @@ static void receive(struct queue *queue)
     }
     packet->next = NULL;
     packet->due_ns = delay_ns - age_ns(&message);
-    packet->due_ns += now_ns(CLOCK_MONOTONIC);
+    packet->due_ns += clock_ns(CLOCK_MONOTONIC);
     packet->size = (size_t)size;
     packet->sent = 0;
     memcpy(packet->data, buffer, packet->size);
@@ -158,7 +145,7 @@ static bool deliver(struct queue *queue, int destination)
 {
     queue->blocked = false;
     /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it assumes that two queues can hold the same packet */
-    while (queue->head != NULL && queue->head->due_ns <= now_ns(CLOCK_MONOTONIC)) {
+    while (queue->head != NULL && queue->head->due_ns <= clock_ns(CLOCK_MONOTONIC)) {
         struct packet *packet = queue->head;
         ssize_t sent =
             send(destination, packet->data + packet->sent, packet->size - packet->sent, MSG_DONTWAIT | MSG_NOSIGNAL);
@@ -214,7 +201,7 @@ static int serve(int listener, const struct sockaddr_in *target)
 
     while (watched[0].revents == 0) {
         int64_t due_ns = watch_queues(watched + 2);
-        int64_t wait_ns = due_ns - now_ns(CLOCK_MONOTONIC);
+        int64_t wait_ns = due_ns - clock_ns(CLOCK_MONOTONIC);
         struct timespec wait = {0, 0};
 
         if (wait_ns > 0) {

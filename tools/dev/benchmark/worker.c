@@ -21,6 +21,7 @@
 
 #include "tools/dev/benchmark/driver.h"
 #include "tools/dev/benchmark/wire.h"
+#include "vfs/util/timespec.h"
 
 #define THREADS_MAX 1024
 
@@ -42,24 +43,16 @@ static _Noreturn void die(const char *why)
     exit(1);
 }
 
-static int64_t now_ns(void)
-{
-    struct timespec time;
-
-    clock_gettime(CLOCK_MONOTONIC, &time);
-    return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
-}
-
 static void *run_client(void *argument)
 {
     struct client *client = argument;
-    int64_t number = client - clients, begun_ns = now_ns();
+    int64_t number = client - clients, begun_ns = clock_ns(CLOCK_MONOTONIC);
     unsigned short random[3] = {(unsigned short)from_ns, (unsigned short)(number * 40503), (unsigned short)number};
 
     for (; begun_ns < until_ns; number += client_count) {
         bool done = inserting ? driver.insert(client->conn, (uint64_t)(first_or_keys + number))
                               : driver.read(client->conn, (uint64_t)(1 + nrand48(random) % first_or_keys));
-        int64_t ended_ns = now_ns();
+        int64_t ended_ns = clock_ns(CLOCK_MONOTONIC);
         char text[32];
 
         client->done += done;
@@ -120,7 +113,7 @@ static void run(const char *target, char *numbers)
             die(why);
         }
     }
-    from_ns = now_ns() + warm_up_ns;
+    from_ns = clock_ns(CLOCK_MONOTONIC) + warm_up_ns;
     until_ns = from_ns + measured_ns;
     for (int64_t i = 0; i < client_count; i++) {
         if (pthread_create(&clients[i].thread, NULL, run_client, &clients[i]) != 0) {
