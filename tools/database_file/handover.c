@@ -11,6 +11,7 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/tree.h"
 
 struct handover {
     const char *patterns, *member;
@@ -78,17 +79,11 @@ static bool visit_entry(struct handover *h, int dir, const char *name, entry_fn 
 /* Calls `visit` for each entry of a directory. Returns their number, or -1 if not all were visited. */
 static long visit_entries(struct handover *h, int dir, entry_fn visit, unsigned depth)
 {
-    int fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *stream = tree_open_at(dir, ".", 0);
     const struct dirent *d;
-    DIR *stream;
     long n = 0;
 
-    if (fd < 0) {
-        return -1;
-    }
-    stream = fdopendir(fd);
     if (stream == NULL) {
-        close(fd);
         return -1;
     }
     while (n >= 0 && (d = readdir(stream)) != NULL) {

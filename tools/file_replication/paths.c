@@ -419,18 +419,13 @@ bool paths_may_enter(struct sync *s, const char *key, const struct stat *st)
 static DIR *open_to_list(struct sync *s, const struct location *at)
 {
     DIR *stream;
-    int fd;
 
     if (!paths_may_enter(s, at->key, &at->st)) {
         return NULL;
     }
-    fd = openat(at->parent, at->name, DIRECTORY_FLAGS);
-    stream = fd >= 0 ? fdopendir(fd) : NULL;
+    stream = tree_open_at(at->parent, at->name, O_NOFOLLOW);
     if (stream == NULL && !means_missing(errno)) {
         paths_fail(s, "list", at->key);
-    }
-    if (stream == NULL && fd >= 0) {
-        close(fd);
     }
     return stream;
 }

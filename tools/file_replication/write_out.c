@@ -18,6 +18,7 @@
 #include "tools/file_replication/skipped.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 #define IN_PLACE_BYTES (1 << 20)
 #define UNWRITTEN_BYTES (8 << 20) /* the log's flushes queue behind what the kernel writes at once */
@@ -255,16 +256,14 @@ static bool remove_child(struct sync *s, struct location *at, void *w)
 /* Sets aside the excluded and special files that are left in a deleted directory. dust's own files stay. */
 static void set_aside_excluded(struct sync *s, struct write_out *w, const struct location *directory)
 {
-    int fd = openat(directory->parent, directory->name, O_DIRECTORY | OPEN_FLAGS);
-    DIR *stream = fd >= 0 ? fdopendir(fd) : NULL;
+    DIR *stream = tree_open_at(directory->parent, directory->name, OPEN_FLAGS);
     char key[KEY_SIZE];
 
     if (stream == NULL) {
-        fd_close(fd);
         return;
     }
     for (const struct dirent *d; sync_ok(s) && (d = readdir(stream)) != NULL;) {
-        struct location at = {.key = key, .name = d->d_name, .parent = fd};
+        struct location at = {.key = key, .name = d->d_name, .parent = dirfd(stream)};
 
         snprintf(key, sizeof key, "%s/%s", directory->key, d->d_name);
         if (paths_directory_of(s, key) == NULL || paths_holds_dusts(s, key) || !paths_look(s, &at)) {

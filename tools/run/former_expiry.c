@@ -13,6 +13,7 @@
 #include "vfs/util/former_databases.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/thread.h"
+#include "vfs/util/tree.h"
 
 #define DAY_S ((time_t)24 * 60 * 60)
 #define IN_USE_S 120 /* after its minute has begun, a directory may still get files */
@@ -37,17 +38,6 @@ struct trim {
     int64_t bytes, largest_bytes;
     bool has_chosen; /* `files` are then those that have to go, by inode */
 };
-
-static DIR *open_directory(int parent, const char *name)
-{
-    int fd = openat(parent, name, O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *stream = fd >= 0 ? fdopendir(fd) : NULL;
-
-    if (fd >= 0 && stream == NULL) {
-        close(fd);
-    }
-    return stream;
-}
 
 /* ---- choosing ---- */
 
@@ -187,7 +177,7 @@ static bool read_minute(const char *name, time_t *out)
 // NOLINTNEXTLINE(misc-no-recursion): at most DEPTH_MAX deep
 static void walk(struct trim *t, int parent, const char *name, unsigned depth, unsigned kind)
 {
-    DIR *stream = depth < DEPTH_MAX ? open_directory(parent, name) : NULL;
+    DIR *stream = depth < DEPTH_MAX ? tree_open_at(parent, name, O_NOFOLLOW) : NULL;
     int fd = stream != NULL ? dirfd(stream) : -1;
 
     for (const struct dirent *d; fd >= 0 && (d = readdir(stream)) != NULL;) {

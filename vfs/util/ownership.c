@@ -21,6 +21,7 @@
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
+#include "vfs/util/tree.h"
 
 /* The database file, which everything is modelled on. */
 struct model {
@@ -144,20 +145,15 @@ static void update(const struct model *m, int dir, const char *name, const char 
 /* Brings the entries of a directory up to date. Returns the directory, still open, or NULL. */
 static DIR *update_entries(const struct model *m, int parent, const char *name)
 {
-    // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): dirfd() of an open directory cannot fail
-    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
+    DIR *dir = tree_open_at(parent, name, O_NOFOLLOW);
     const struct dirent *entry;
 
-    if (dir == NULL && fd >= 0) {
-        close(fd);
-    }
     while (dir != NULL && (entry = readdir(dir)) != NULL) {
         bool keeps_owner =
             strstr(entry->d_name, SYNC_MANIFEST_SUFFIX) != NULL || strcmp(entry->d_name, DATA_SETTINGS) == 0;
 
         if (entry->d_name[0] != '.' && !keeps_owner) { /* those two belong to the user of `dust run` */
-            update(m, fd, entry->d_name, entry->d_name);
+            update(m, dirfd(dir), entry->d_name, entry->d_name);
         }
     }
     return dir;

@@ -4,7 +4,10 @@
 #ifndef DUST_VFS_UTIL_TREE_H
 #define DUST_VFS_UTIL_TREE_H
 
+#include <dirent.h>
+#include <fcntl.h>
 #include <stdbool.h>
+#include <unistd.h>
 
 enum tree_kind {
     TREE_FILE,
@@ -19,5 +22,18 @@ typedef enum tree_step (*tree_visit_fn)(void *ctx, const char *path, enum tree_k
 
 /* With a `depth` of 1, only the directory's own entries are visited. Returns true if the visitor has stopped it. */
 bool tree_walk(const char *dir, unsigned depth, tree_visit_fn visit, void *ctx);
+
+/* Opens a directory in `parent` for readdir(), with these further flags. NULL, with errno. */
+static inline DIR *tree_open_at(int parent, const char *name, int flags)
+{
+    // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): dirfd() of an open directory cannot fail
+    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+    DIR *stream = fd >= 0 ? fdopendir(fd) : NULL;
+
+    if (fd >= 0 && stream == NULL) {
+        close(fd);
+    }
+    return stream;
+}
 
 #endif
