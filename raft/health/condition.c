@@ -170,12 +170,9 @@ static bool is_log_stuck(struct node *n)
 bool condition_has_stalled(struct node *n, raft_id id)
 {
     const struct roster_line *line = roster_find(cluster_status_roster(n), id);
-    const struct raft_server *server = NULL;
+    const struct raft_server *server = inside_server(&n->raft, id);
     struct follower *f = MEMBER_RECORD(n->condition->followers, id);
 
-    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
-        server = n->raft.configuration.servers[i].id == id ? &n->raft.configuration.servers[i] : server;
-    }
     f = f != NULL ? f : VACANT_RECORD(n, n->condition->followers);
     if (f == NULL || line == NULL || server == NULL || server->role == RAFT_SPARE) {
         return false;

@@ -133,11 +133,8 @@ static bool own_hello_received(struct peers *p, const struct challenge *challeng
 
 bool peers_is_self(const struct peers *p, const char *address)
 {
-    const struct peer *peer = p->first;
+    const struct peer *peer = peer_find(p, address);
 
-    while (peer != NULL && strcmp(peer->address, address) != 0) {
-        peer = peer->next;
-    }
     return peer != NULL && peer->is_self;
 }
 

@@ -14,18 +14,17 @@
 /* Copies the table of locks, with each holder's address and the time of its last confirmed renewal. */
 static void describe(struct node *n, const struct lock_table *table, struct node_locks *out)
 {
-    const struct raft_configuration *conf = &n->raft.configuration;
 
     out->table = *table;
     out->member = n->self.id;
     out->index = store_applied(n->db->store);
     out->election_ms = n->opt.election_ms;
     for (unsigned i = 0; i < table->n; i++) {
+        const struct raft_server *holder = inside_server(&n->raft, table->rows[i].member);
+
         out->confirmed_ms[i] = lock_renewal_confirmed_ms(n, table->rows[i].token);
-        for (unsigned k = 0; k < conf->n; k++) {
-            if (conf->servers[k].id == table->rows[i].member) {
-                snprintf(out->addresses[i], ADDRESS_TEXT_MAX, "%s", conf->servers[k].address);
-            }
+        if (holder != NULL) {
+            snprintf(out->addresses[i], ADDRESS_TEXT_MAX, "%s", holder->address);
         }
     }
 }

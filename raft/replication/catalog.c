@@ -30,6 +30,7 @@
 #include "raft/replication/heads.h"
 #include "raft/replication/name_records.h"
 #include "raft/replication/renames.h"
+#include "vfs/util/array.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
@@ -468,16 +469,9 @@ static struct catalog_row *add_row(struct node *n, const struct listing *listing
     unsigned i = place_of(c, listing->id);
     struct catalog_row *row;
 
-    if (c->n == c->room) {
-        unsigned room = c->room == 0 ? 16 : 2 * c->room;
-        struct catalog_row **rows =
-            (struct catalog_row **)realloc((void *)c->rows, room * sizeof(struct catalog_row *));
-
-        if (rows == NULL) {
-            return NULL;
-        }
-        c->rows = rows;
-        c->room = room;
+    // NOLINTNEXTLINE(bugprone-sizeof-expression): the items are pointers
+    if (!ARRAY_MAKE_ROOM(c->rows, c->n, c->room, 16)) {
+        return NULL;
     }
     row = calloc(1, sizeof *row);
     if (row != NULL) {

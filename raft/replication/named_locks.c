@@ -110,25 +110,15 @@ void named_locks_proposed(struct node *n, const struct entry *entry)
     }
 }
 
-static bool holds(const struct lock_table *t, uint64_t token)
-{
-    for (unsigned i = 0; i < t->n; i++) {
-        if (t->rows[i].token == token && t->rows[i].state != LOCK_RESERVED) {
-            return true;
-        }
-    }
-    return false;
-}
-
 enum token_state named_locks_judge(const struct node *n, uint64_t token)
 {
     const struct named_locks *l = n->named_locks;
 
     assert(proposer_ready(n)); /* otherwise `proposed` may be that of an earlier term */
-    if (holds(l->has_proposed ? &l->proposed : &l->table, token)) {
+    if (lock_tokens_table_holds(l->has_proposed ? &l->proposed : &l->table, token)) {
         return TOKEN_HELD;
     }
-    return holds(&l->table, token) ? TOKEN_IN_DOUBT : TOKEN_LOST;
+    return lock_tokens_table_holds(&l->table, token) ? TOKEN_IN_DOUBT : TOKEN_LOST;
 }
 
 bool named_locks_in_use(const struct node *n)

@@ -10,6 +10,7 @@
 #include "tools/common/former_content.h"
 #include "tools/database_file/names.h"
 #include "tools/file_replication/context.h"
+#include "vfs/util/array.h"
 #include "vfs/util/former_databases.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/thread.h"
@@ -149,14 +150,8 @@ static void list_file(struct trim *t, const struct stat *st, int64_t written_ns,
     if (f.written_ns < 0 || f.written_ns > f.gone_ns) { /* a program can set any time */
         f.written_ns = f.gone_ns;
     }
-    if (t->n == t->capacity) {
-        struct kept *more = reallocarray(t->files, 2 * t->n + 1, sizeof f);
-
-        if (more == NULL) {
-            return;
-        }
-        t->files = more;
-        t->capacity = 2 * t->n + 1;
+    if (!ARRAY_MAKE_ROOM(t->files, t->n, t->capacity, 1)) {
+        return;
     }
     t->files[t->n++] = f;
     t->bytes += f.bytes;

@@ -4,7 +4,7 @@
 
 #include "vfs/store/store_impl.h"
 
-static bool is_held(const struct lock_table *t, uint64_t token)
+bool lock_tokens_table_holds(const struct lock_table *t, uint64_t token)
 {
     for (unsigned i = 0; i < t->n; i++) {
         if (t->rows[i].token == token && t->rows[i].state != LOCK_RESERVED) {
@@ -22,7 +22,7 @@ void lock_tokens_set(struct store *s, const struct lock_table *t)
     unsigned place = 0;
 
     for (unsigned i = 0; i < LOCKS_MAX; i++) {
-        if (!is_held(t, held[i])) {
+        if (!lock_tokens_table_holds(t, held[i])) {
             held[i] = 0;
         }
     }

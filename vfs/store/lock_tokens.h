@@ -24,6 +24,7 @@ struct lock_tokens {
     _Atomic uint64_t held[LOCKS_MAX];
 };
 
+bool lock_tokens_table_holds(const struct lock_table *t, uint64_t token);
 void lock_tokens_set(struct store *s, const struct lock_table *t);
 
 /* The tokens that were set last are those of this committed version. */
