@@ -245,6 +245,11 @@ void call_park(struct node *n, struct call *c)
     n->jobs->parked = &c->job;
 }
 
+bool call_may_wait(const struct node *n, const struct call *c)
+{
+    return !node_is_ending(n) && clock_ms() < c->deadline_ms;
+}
+
 void jobs_run_parked(struct node *n)
 {
     struct job *job = n->jobs->parked, *next;
@@ -408,6 +413,16 @@ int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r,
         ticked_ms = n->ticked_ms;
     }
     return err_set(e, DUST_BUSY, STALLED_TEXT);
+}
+
+int jobs_list(struct node *n, job_fn run, void *array, unsigned *count, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+    int rv = jobs_inspect(n, run, 0, &r, e);
+
+    memcpy(array, (void *)&r.data, sizeof r.data);
+    *count = (unsigned)r.num;
+    return rv;
 }
 
 void call_answer(struct call *c, int code, const char *text, uint64_t num, void *data)

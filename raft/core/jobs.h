@@ -88,6 +88,9 @@ int jobs_call(
 /* The same for a job that changes nothing and answers at once. DUST_BUSY: the event loop is stalled. */
 int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r, struct err *e);
 
+/* The same for a job that answers with an array and its length. `array` is the address of the pointer to set. */
+int jobs_list(struct node *n, job_fn run, void *array, unsigned *count, struct err *e);
+
 /* The same with more arguments. */
 int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
     struct call_result *r, struct err *e);
@@ -106,6 +109,7 @@ bool call_refuse_if_offline(struct node *n, struct call *c);
 
 /* Have the call's job run again before the event loop sleeps, and at each tick. The job answers it by its deadline. */
 void call_park(struct node *n, struct call *c);
+bool call_may_wait(const struct node *n, const struct call *c);
 void jobs_run_parked(struct node *n);
 
 /* Run a job before the event loop sleeps again. */

@@ -21,7 +21,7 @@ static void await_run(struct node *n, struct job *job)
     row = vid_equal(&label.cluster, &n->self.cluster) ? catalog_find(n, label.id) : NULL;
     if (row == NULL || (row->dropped_at == 0 && row->move != MOVE_LEAVING)) {
         call_answer(call, DUST_OK, NULL, 0, NULL);
-    } else if (!node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    } else if (call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_BUSY,

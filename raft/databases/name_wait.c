@@ -65,7 +65,7 @@ static void wait_run(struct node *n, struct job *job)
     struct call *call = (struct call *)job;
     bool is_current = !awaits_any(n);
 
-    if (!is_current && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    if (!is_current && call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_OK, NULL, 2 * progress_of(n) + is_current, NULL);

@@ -269,11 +269,6 @@ static void answer_status(struct node *n, struct call *call, const struct catalo
     call_answer(call, copy != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, copy);
 }
 
-static bool may_wait(const struct node *n, const struct call *call)
-{
-    return !node_is_ending(n) && clock_ms() < call->deadline_ms;
-}
-
 static void find_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
@@ -281,7 +276,7 @@ static void find_run(struct node *n, struct job *job)
 
     if (row != NULL) {
         answer_status(n, call, row);
-    } else if (may_wait(n, call)) {
+    } else if (call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_NOTFOUND, "the cluster has no such database", 0, NULL);
@@ -318,7 +313,7 @@ static void watch_run(struct node *n, struct job *job)
     if (row == NULL) {
         call_answer(call, DUST_NOTFOUND, NULL, 0, NULL);
     } else if (row->dropped_at == 0 && !row_has_content(row) && row->stream.next_chunk == call->arg[1] &&
-               may_wait(n, call)) {
+               call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         answer_status(n, call, row);

@@ -87,7 +87,7 @@ static void await_drop_run(struct node *n, struct job *job)
     if (row != NULL && row->dropped_at != 0) {
         row->keeps_files = true;
         call_answer(call, DUST_OK, NULL, 0, NULL);
-    } else if (row != NULL && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    } else if (row != NULL && call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_AGAIN, "the member has not taken the database's new file in time; try again", 0, NULL);

@@ -504,7 +504,7 @@ static void catch_up_run(struct node *n, struct job *job)
 
     if (catalog_position(n) >= call->arg[0]) {
         call_answer(call, DUST_OK, NULL, 0, NULL);
-    } else if (!node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    } else if (call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_BUSY,

@@ -97,12 +97,7 @@ static void list_run(struct node *n, struct job *job)
 
 int node_databases(struct node *n, struct node_database **list, unsigned *count, struct err *e)
 {
-    struct call_result r = {.data = NULL};
-    int rv = jobs_inspect(n, list_run, 0, &r, e);
-
-    *list = r.data;
-    *count = (unsigned)r.num;
-    return rv;
+    return jobs_list(n, list_run, (void *)list, count, e);
 }
 
 void node_databases_free(struct node_database *list, unsigned count)
@@ -478,7 +473,7 @@ static void gone_run(struct node *n, struct job *job)
     struct call *call = (struct call *)job;
     const struct catalog_row *row = catalog_find(n, call->arg[0]);
 
-    if (row != NULL && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    if (row != NULL && call_may_wait(n, call)) {
         call_park(n, call);
     } else if (row != NULL && row->dropped_at != 0) {
         call_answer(call, DUST_BUSY, row->failure != NULL ? row->failure->text : "its file is still in use", 0, NULL);
@@ -576,7 +571,7 @@ static void release_run(struct node *n, struct job *job)
         catalog_at(n, i)->wanted_ms = node_now(n);
     }
     n->releases_databases = true;
-    if (catalog_size(n) != 0 && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    if (catalog_size(n) != 0 && call_may_wait(n, call)) {
         call_park(n, call);
         return;
     }

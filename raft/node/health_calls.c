@@ -26,12 +26,7 @@ static void health_run(struct node *n, struct job *job)
 
 int node_health(struct node *n, struct health_line **lines, unsigned *count, struct err *e)
 {
-    struct call_result r = {.data = NULL};
-    int rv = jobs_inspect(n, health_run, 0, &r, e);
-
-    *lines = r.data;
-    *count = (unsigned)r.num;
-    return rv;
+    return jobs_list(n, health_run, (void *)lines, count, e);
 }
 
 static void describe_member(const struct node *n, raft_id id, struct member_report *out)
@@ -72,12 +67,7 @@ static void reports_run(struct node *n, struct job *job)
 
 int node_reports(struct node *n, struct member_report **reports, unsigned *count, struct err *e)
 {
-    struct call_result r = {.data = NULL};
-    int rv = jobs_inspect(n, reports_run, 0, &r, e);
-
-    *reports = r.data;
-    *count = (unsigned)r.num;
-    return rv;
+    return jobs_list(n, reports_run, (void *)reports, count, e);
 }
 
 /* A leader that nobody answers knows no leader, although it still has that role. */
@@ -150,12 +140,7 @@ static void programs_run(struct node *n, struct job *job)
 
 int node_programs(struct node *n, struct program_row **rows, unsigned *count, struct err *e)
 {
-    struct call_result r = {.data = NULL};
-    int rv = jobs_inspect(n, programs_run, 0, &r, e);
-
-    *rows = r.data;
-    *count = (unsigned)r.num;
-    return rv;
+    return jobs_list(n, programs_run, (void *)rows, count, e);
 }
 
 static void report_feed_run(struct node *n, struct job *job)
@@ -189,12 +174,7 @@ static void feeds_run(struct node *n, struct job *job)
 
 int node_feeds(struct node *n, struct feed_row **rows, unsigned *count, struct err *e)
 {
-    struct call_result r = {.data = NULL};
-    int rv = jobs_inspect(n, feeds_run, 0, &r, e);
-
-    *rows = r.data;
-    *count = (unsigned)r.num;
-    return rv;
+    return jobs_list(n, feeds_run, (void *)rows, count, e);
 }
 
 static void entries_left_run(struct node *n, struct job *job)

@@ -60,11 +60,6 @@ static void answer_plan(struct call *call, const struct plan *p)
     call_answer(call, copy != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, copy);
 }
 
-static bool may_wait(const struct node *n, const struct call *call)
-{
-    return !node_is_ending(n) && clock_ms() < call->deadline_ms;
-}
-
 static int ask(struct node *n, job_fn run, const struct plan *p, struct call_result *result, struct err *e)
 {
     return jobs_call_bytes(n, run, (uint64_t[CALL_ARGS]){0}, p, sizeof *p, ATTEMPT_MS, result, e);
@@ -178,7 +173,7 @@ static void applied_run(struct node *n, struct job *job)
                             strcmp(row->listing.name, p.witness_name) == 0;
 
         call_answer(call, has_new_name ? DUST_OK : DUST_UNKNOWN, NULL, p.count, NULL);
-    } else if (may_wait(n, call)) {
+    } else if (call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_AGAIN, NULL, 0, NULL);
@@ -287,7 +282,7 @@ static void arrived_run(struct node *n, struct job *job)
             stuck = row;
         }
     }
-    if (steps_left != 0 && may_wait(n, call)) {
+    if (steps_left != 0 && call_may_wait(n, call)) {
         call_park(n, call);
     } else if (stuck != NULL) {
         answer_stuck(call, stuck, steps_left);

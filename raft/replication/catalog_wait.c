@@ -12,7 +12,7 @@ static void wait_run(struct node *n, struct job *job)
     bool is_known = catalog_position(n) >= call->arg[0];
 
     catalog_publish(n); /* it has not been, if the last entry is one of Raft's own */
-    if (!is_known && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+    if (!is_known && call_may_wait(n, call)) {
         call_park(n, call);
     } else {
         call_answer(call, is_known ? DUST_OK : DUST_BUSY, NULL, 0, NULL);
