@@ -27,13 +27,6 @@
 static const struct archive_module *restoring; /* for abandon() */
 static char work[RESTORED_PATH_SIZE];
 
-static void say(const char *line)
-{
-    archive_clear_progress();
-    print_line("%s", line);
-    fflush(stdout);
-}
-
 static int prepare(const struct request *r, const struct archive_module **module, struct archive_settings **settings)
 {
     const char *url = r->args[0];
@@ -199,7 +192,8 @@ static void go_before_range(const struct archive_settings *settings, struct rest
 /* Runs `dust restore` from an archive: has the library restore the databases, and then puts them in place. */
 int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out)
 {
-    struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = archive_warn};
+    struct restore_request request = {
+        .force = r->force, .work = work, .mode = 0600, .say = archive_say, .warn = archive_warn};
     struct archive_settings *settings;
     struct restored restored;
     struct err e;

@@ -8,6 +8,7 @@
 #include "tools/common/libraries.h"
 #include "tools/common/member_file.h"
 #include "tools/common/progress_line.h"
+#include "tools/common/text.h"
 #include "vfs/util/clock.h"
 
 #define FIRST_LINE_MS 1000u
@@ -83,4 +84,11 @@ void archive_warn(const char *line)
 {
     archive_clear_progress();
     log_warning("%s", line);
+}
+
+void archive_say(const char *line)
+{
+    archive_clear_progress();
+    print_line("%s", line);
+    fflush(stdout);
 }

@@ -22,4 +22,7 @@ void archive_clear_progress(void);
 /* Removes that line, and logs a warning. */
 void archive_warn(const char *line);
 
+/* Removes that line, and prints this one at once. */
+void archive_say(const char *line);
+
 #endif

@@ -700,18 +700,11 @@ bool restored_complete(const char *path, say_fn say)
     return false;
 }
 
-static void show_step(const char *line)
-{
-    archive_clear_progress();
-    print_line("%s", line);
-    fflush(stdout);
-}
-
 int restore_add_databases(const char *first)
 {
     struct err e;
 
-    return restored_import(first, show_step, &e) == DUST_OK
+    return restored_import(first, archive_say, &e) == DUST_OK
                ? EXIT_OK
                : complain(EXIT_FAILED, "%s. `dust serve %s` adds the rest of the databases", e.text, first);
 }

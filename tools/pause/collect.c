@@ -14,25 +14,11 @@
 
 #define PIECE_BYTES 65536U
 
-typedef int (*step_fn)(struct paused_directory *p, const struct paused_database *d);
-
-static int for_each(struct paused_directory *p, enum pause_finding finding, step_fn step)
-{
-    int rv = DUST_OK;
-
-    for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {
-        if (p->record.databases[i].finding == finding) {
-            rv = step(p, &p->record.databases[i]);
-        }
-    }
-    return rv;
-}
-
 /* ---- freeing the paths ---- */
 
 /* Deletes the plain file, whose content the member or the stage has. One that was changed or opened after the comparison, as while
  * `dust run` was down, gets another name instead. */
-static int free_path(struct paused_directory *p, const struct paused_database *d)
+static int free_path(struct paused_directory *p, struct paused_database *d)
 {
     const char *path = OWN_PATH(p, d, ""), *late = OWN_PATH(p, d, ".changed-in-pause");
     uint64_t now = paused_fingerprint(p, d);
@@ -58,10 +44,10 @@ static bool has_changes(const struct pause_record *record)
 
 static int free_paths(struct paused_directory *p)
 {
-    int rv = for_each(p, FOUND_UNCHANGED, free_path);
+    int rv = paused_for_each(p, FOUND_UNCHANGED, free_path);
 
     if (rv == DUST_OK) {
-        rv = for_each(p, FOUND_CHANGED, free_path);
+        rv = paused_for_each(p, FOUND_CHANGED, free_path);
     }
     if (rv != DUST_OK) {
         return rv;
@@ -90,7 +76,7 @@ static int open_once(struct paused_directory *p, const char *path)
     return rv;
 }
 
-static int move_back(struct paused_directory *p, const struct paused_database *d)
+static int move_back(struct paused_directory *p, struct paused_database *d)
 {
     char path[PAUSE_PATH_SIZE];
     int rv = paused_look_up(p, d->id, path, &(uint64_t){0});
@@ -186,7 +172,7 @@ static int commit_changed(struct paused_directory *p, const struct paused_databa
 }
 
 /* A file that cannot be imported is replicated with the other files. */
-static int import_moved(struct paused_directory *p, const struct paused_database *d)
+static int import_moved(struct paused_directory *p, struct paused_database *d)
 {
     const char *path = OWN_PATH(p, d, "");
 
@@ -196,7 +182,7 @@ static int import_moved(struct paused_directory *p, const struct paused_database
     return DUST_OK;
 }
 
-static int drop_deleted(struct paused_directory *p, const struct paused_database *d)
+static int drop_deleted(struct paused_directory *p, struct paused_database *d)
 {
     char path[PAUSE_PATH_SIZE], *answer;
     int rv = paused_look_up(p, d->id, path, &(uint64_t){0});
@@ -214,7 +200,7 @@ static int drop_deleted(struct paused_directory *p, const struct paused_database
 }
 
 /* If the database was replaced on every machine, no member has pages to commit on top of. It begins anew then. */
-static int commit_or_start_over(struct paused_directory *p, const struct paused_database *d)
+static int commit_or_start_over(struct paused_directory *p, struct paused_database *d)
 {
     int rv = commit_changed(p, d);
 
@@ -237,13 +223,13 @@ int collect_databases(struct paused_directory *p)
         rv = hand_out_is_marked(p->first) ? free_paths(p) : paused_set_mark(p, false);
     }
     if (rv == DUST_OK) {
-        rv = for_each(p, FOUND_UNCHANGED, move_back);
+        rv = paused_for_each(p, FOUND_UNCHANGED, move_back);
     }
     if (rv == DUST_OK) {
-        rv = for_each(p, FOUND_CHANGED, commit_or_start_over);
+        rv = paused_for_each(p, FOUND_CHANGED, commit_or_start_over);
     }
     if (rv == DUST_OK) {
-        rv = for_each(p, FOUND_NEW, import_moved);
+        rv = paused_for_each(p, FOUND_NEW, import_moved);
     }
-    return rv == DUST_OK ? for_each(p, FOUND_DELETED, drop_deleted) : rv;
+    return rv == DUST_OK ? paused_for_each(p, FOUND_DELETED, drop_deleted) : rv;
 }

@@ -206,18 +206,6 @@ static int place_copy(struct paused_directory *p, struct paused_database *d)
     return rv == DUST_OK ? folder_flush_parent(path, &p->e) : rv;
 }
 
-static int for_each_copy(struct paused_directory *p, int (*step)(struct paused_directory *, struct paused_database *))
-{
-    int rv = DUST_OK;
-
-    for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {
-        if (p->record.databases[i].finding == FOUND_UNCHANGED) {
-            rv = step(p, &p->record.databases[i]);
-        }
-    }
-    return rv;
-}
-
 /* Waits until a change to a copy would give it a later time, and so another fingerprint. Some file systems count only
  * seconds. */
 static void await_later_time(const struct paused_directory *p)
@@ -240,7 +228,7 @@ int hand_out(struct paused_directory *p)
         rv = check_room(p);
     }
     if (rv == DUST_OK) {
-        rv = for_each_copy(p, stage_copy);
+        rv = paused_for_each(p, FOUND_UNCHANGED, stage_copy);
     }
     if (rv == DUST_OK) {
         rv = paused_save(p, PAUSE_HANDING_OUT);
@@ -251,7 +239,7 @@ int hand_out(struct paused_directory *p)
     }
     rv = paused_set_mark(p, true);
     if (rv == DUST_OK) {
-        rv = for_each_copy(p, place_copy);
+        rv = paused_for_each(p, FOUND_UNCHANGED, place_copy);
     }
     if (rv != DUST_OK) {
         return rv;

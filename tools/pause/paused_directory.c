@@ -172,6 +172,18 @@ int paused_move(const char *from, const char *to, struct err *e)
 
 /* ---- the record and the mark ---- */
 
+int paused_for_each(struct paused_directory *p, enum pause_finding finding, paused_step_fn step)
+{
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {
+        if (p->record.databases[i].finding == finding) {
+            rv = step(p, &p->record.databases[i]);
+        }
+    }
+    return rv;
+}
+
 int paused_save(struct paused_directory *p, enum pause_phase phase)
 {
     p->record.phase = phase;

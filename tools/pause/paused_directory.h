@@ -57,6 +57,10 @@ void paused_delete_database(const char *path);
 /* Renames a file, or copies it to another file system. DUST_EXISTS: `to` is taken. */
 int paused_move(const char *from, const char *to, struct err *e);
 
+/* Runs the step for each database with this finding, until it fails. */
+typedef int (*paused_step_fn)(struct paused_directory *p, struct paused_database *d);
+int paused_for_each(struct paused_directory *p, enum pause_finding finding, paused_step_fn step);
+
 int paused_save(struct paused_directory *p, enum pause_phase phase);
 
 /* Flushes the directory's file system, and records that. */

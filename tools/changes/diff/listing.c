@@ -181,16 +181,6 @@ static const struct sql_value *value_named(const struct row *row, const char *co
     return NULL;
 }
 
-static bool is_key(const struct db_table *t, unsigned column)
-{
-    for (unsigned i = 0; i < t->n_declared_key; i++) {
-        if (t->declared_key[i] == column) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Appends a row's key and its other columns. For an update, `old` is the earlier row, and only the columns that differ
  * appear. */
 static int append_row(sqlite3_str *out, const struct row *row, const struct row *old, struct err *e)
@@ -203,7 +193,7 @@ static int append_row(sqlite3_str *out, const struct row *row, const struct row 
 
         /* Columns are matched by name, because the table may have been altered. */
         const struct sql_value *was = old != NULL ? value_named(old, name, i) : NULL;
-        bool is_left_out = is_key(row->table, i);
+        bool is_left_out = table_has_in_key(row->table, i);
 
         rv = was != NULL && !is_left_out ? sql_value_compare(was, &row->values[i], &is_left_out, e) : DUST_OK;
         if (rv != DUST_OK || is_left_out) {

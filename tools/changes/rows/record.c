@@ -21,13 +21,6 @@ void record_free(struct record *r)
     buffer_free(&r->values);
 }
 
-static uint64_t content_size(uint64_t type)
-{
-    static const uint8_t sizes[SERIAL_BLOB] = {0, 1, 2, 3, 4, 6, 8, 8};
-
-    return type < SERIAL_BLOB ? sizes[type] : (type - SERIAL_BLOB) / 2;
-}
-
 /* Decodes the next field, which is a big-endian integer or real of `size` bytes. */
 static int read_number(struct fields *f, uint64_t type, uint32_t size, struct sql_value *out, struct err *e)
 {
@@ -61,7 +54,7 @@ static int read_number(struct fields *f, uint64_t type, uint32_t size, struct sq
 static int read_field(struct fields *f, uint64_t type, struct sql_value *out, struct err *e)
 {
     struct payload *payload = &f->record->payload;
-    uint64_t size = content_size(type);
+    uint64_t size = record_field_size(type);
     int rv = DUST_OK;
 
     *out = (struct sql_value){.type = SQLITE_NULL};

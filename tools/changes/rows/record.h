@@ -17,4 +17,11 @@ struct record {
 int record_decode(struct record *r, const struct db_table *table, const struct btree_cell *cell, struct err *e);
 void record_free(struct record *r);
 
+static inline uint64_t record_field_size(uint64_t type)
+{
+    static const uint8_t sizes[] = {0, 1, 2, 3, 4, 6, 8, 8, 0, 0, 0, 0};
+
+    return type < sizeof sizes ? sizes[type] : (type - sizeof sizes) / 2;
+}
+
 #endif

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "tools/changes/rows/btree.h"
+#include "tools/changes/rows/record.h"
 #include "vfs/format/lockpage.h"
 #include "vfs/util/bytes.h"
 
@@ -108,13 +109,6 @@ static int check_overflow(struct check *c, const struct btree_cell *cell)
     return rv != DUST_OK || page == 0 ? rv : damaged_page(parent, c->e);
 }
 
-static uint64_t size_of_field(uint64_t type)
-{
-    static const uint8_t sizes[] = {0, 1, 2, 3, 4, 6, 8, 8, 0, 0, 0, 0};
-
-    return type < sizeof sizes ? sizes[type] : (type - 12) / 2;
-}
-
 /* Checks that the fields which a record's header lists fill it exactly. Unless `root` is NULL, it gets the row's root page. */
 static int check_record(struct check *c, const struct btree_cell *cell, uint64_t *root)
 {
@@ -131,16 +125,16 @@ static int check_record(struct check *c, const struct btree_cell *cell, uint64_t
     end = header_size;
     for (size_t field = 0, n; rv == DUST_OK && at < header_size; field++, at += n) {
         n = varint_get(c->scratch + at, c->scratch + header_size, &type);
-        if (n == 0 || size_of_field(type) > cell->size - end) {
+        if (n == 0 || record_field_size(type) > cell->size - end) {
             return damaged_page(cell->page, c->e);
         }
-        if (root != NULL && field == ROOT_FIELD && size_of_field(type) <= sizeof number) {
-            uint32_t size = (uint32_t)size_of_field(type);
+        if (root != NULL && field == ROOT_FIELD && record_field_size(type) <= sizeof number) {
+            uint32_t size = (uint32_t)record_field_size(type);
 
             rv = payload_read(&payload, (uint32_t)end, number + sizeof number - size, size, c->e);
             *root = (uint64_t)get_be32(number) << 32 | get_be32(number + 4);
         }
-        end += size_of_field(type);
+        end += record_field_size(type);
     }
     return rv != DUST_OK || end == cell->size ? rv : damaged_page(cell->page, c->e);
 }

@@ -53,4 +53,14 @@ unsigned db_table_fields(const struct db_table *t);
  * columns count only `in_sql`. */
 const char *db_table_rowid_name(const struct db_table *t, bool in_sql);
 
+static inline bool table_has_in_key(const struct db_table *t, unsigned column)
+{
+    for (unsigned i = 0; i < t->n_declared_key; i++) {
+        if (t->declared_key[i] == column) {
+            return true;
+        }
+    }
+    return false;
+}
+
 #endif

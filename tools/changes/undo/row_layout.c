@@ -122,20 +122,10 @@ bool columns_are_kept(
     return true;
 }
 
-static bool is_in_key(const struct db_table *t, int column)
-{
-    for (unsigned i = 0; i < t->n_declared_key; i++) {
-        if ((int)t->declared_key[i] == column) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool keys_are_same(const struct db_table *one, const struct db_table *other)
 {
     for (unsigned i = 0; i < one->n_declared_key; i++) {
-        if (!is_in_key(other, column_named(other, one->columns[one->declared_key[i]].name))) {
+        if (!table_has_in_key(other, (unsigned)column_named(other, one->columns[one->declared_key[i]].name))) {
             return false;
         }
     }

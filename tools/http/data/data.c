@@ -289,22 +289,12 @@ void data_query(struct http_request *r)
     body_free(&body);
 }
 
-static bool only_reads(const struct body *body)
-{
-    for (size_t i = 0; i < body->n_items; i++) {
-        if (!sql_is_all(body->items[i].sql, SQL_READ)) {
-            return false;
-        }
-    }
-    return true;
-}
-
 void data_request(struct http_request *r)
 {
     struct body body = {0};
 
     if (decode(r, 0, &body) && pragmas_check(r, &body)) {
-        if (only_reads(&body)) {
+        if (body_is_all(&body, SQL_READ)) {
             answer_reads(r, &body, false);
         } else {
             answer_writes(r, &body, true);

@@ -289,16 +289,6 @@ static bool postpone_leave(struct queue *q)
     return true;
 }
 
-static bool only_changes_rows(const struct body *body)
-{
-    for (size_t i = 0; i < body->n_items; i++) {
-        if (!sql_is_all(body->items[i].sql, SQL_ROWS)) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Decides whether the body has more than one statement, and so needs a transaction that it asks for. Some clients ask
  * for a transaction with every request, and single statements should still be batched. */
 static bool has_several_statements(const struct body *body)
@@ -362,7 +352,7 @@ enum queue_answer queue_add(
 
     /* A single statement is atomic anyway, so it needs no transaction of its own and can share one. */
     e->transaction = options.transaction && has_several_statements(body);
-    e->may_share = !e->transaction && only_changes_rows(body);
+    e->may_share = !e->transaction && body_is_all(body, SQL_ROWS);
     receipt->error[0] = '\0';
     pthread_mutex_lock(&q->mutex);
     while (!q->stopped && !has_room(q, body) && pthread_cond_timedwait(&q->written, &q->mutex, &until) == 0) {

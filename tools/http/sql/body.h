@@ -12,6 +12,7 @@
 #include <stdint.h>
 
 #include "tools/http/util/json_input.h"
+#include "tools/http/util/keywords.h"
 
 #define BODY_ERROR_MAX 400
 
@@ -58,5 +59,15 @@ unsigned body_from_json(
 unsigned body_from_sql(struct body *b, const char *sql, size_t n, char error[BODY_ERROR_MAX]);
 
 void body_free(struct body *b);
+
+static inline bool body_is_all(const struct body *body, enum sql_kind kind)
+{
+    for (size_t i = 0; i < body->n_items; i++) {
+        if (!sql_is_all(body->items[i].sql, kind)) {
+            return false;
+        }
+    }
+    return true;
+}
 
 #endif
