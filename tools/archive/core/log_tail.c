@@ -24,15 +24,13 @@ static int move_to(struct archive *a, struct log_tail *tail, uint64_t index, str
     return rv;
 }
 
-int log_tail_follow(struct archive *a, struct log_tail *tail, bool *has_moved, struct err *e)
+int log_tail_follow(struct archive *a, struct log_tail *tail, struct err *e)
 {
     int rv;
 
-    while ((rv = move_to(a, tail, next_name(tail), e)) == DUST_OK) {
-        if (has_moved != NULL) {
-            *has_moved = true;
-        }
-    }
+    do {
+        rv = move_to(a, tail, next_name(tail), e);
+    } while (rv == DUST_OK);
     return rv == DUST_NOTFOUND ? DUST_OK : rv;
 }
 
@@ -67,7 +65,7 @@ int log_tail_refresh(struct archive *a, struct log_tail *tail, struct err *e)
     if (rv == DUST_OK && (!tail->exists || latest.to.at.index >= tail->header.to.at.index)) {
         *tail = (struct log_tail){.exists = true, .header = latest, .is_marked = true};
     }
-    return rv == DUST_OK ? log_tail_follow(a, tail, NULL, e) : rv;
+    return rv == DUST_OK ? log_tail_follow(a, tail, e) : rv;
 }
 
 int log_tail_mark(struct archive *a, struct log_tail *tail, uint64_t snapshot, struct err *e)

@@ -142,7 +142,7 @@ int appender_settle(struct appender *p, struct err *e)
         p->bridge_to = found.to.at.index;
         return DUST_OK;
     }
-    return p->is_unsettled ? rv : log_tail_follow(p->archive, p->tail, NULL, e);
+    return p->is_unsettled ? rv : log_tail_follow(p->archive, p->tail, e);
 }
 
 /* ---- records ---- */

@@ -265,8 +265,7 @@ static bool tail_is_stale(const struct shipper *s)
 static int update_tail(struct shipper *s, struct err *e)
 {
     uint64_t begun_ms = clock_ms(), index = s->tail.header.to.at.index;
-    int rv =
-        tail_is_stale(s) ? log_tail_refresh(&s->archive, &s->tail, e) : log_tail_follow(&s->archive, &s->tail, NULL, e);
+    int rv = tail_is_stale(s) ? log_tail_refresh(&s->archive, &s->tail, e) : log_tail_follow(&s->archive, &s->tail, e);
 
     if (rv != DUST_OK) {
         return rv;

@@ -9,7 +9,6 @@
 #include <sys/types.h>
 
 #define TIMEOUT_S 30
-#define REPLY_MAX (64U << 20) /* bytes of one answer */
 
 struct bytes {
     uint8_t *at;
@@ -18,9 +17,6 @@ struct bytes {
 };
 
 void append(struct bytes *b, const void *data, size_t len);
-
-int64_t now_ms(void);
-void pause_ms(unsigned ms);
 
 /* A socket to host:port, or -1. The functions here tell what failed in `why` (WHY_MAX bytes). */
 int dial(const char *target, char *why);
