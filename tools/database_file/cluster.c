@@ -66,7 +66,8 @@ static bool find_member(const struct file_rules *rules, const char *path, char o
     return member_responsible_for(path, out);
 }
 
-uint64_t cluster_token(const struct file_rules *rules, const char *path)
+/* The token that changes to this database need, or 0. */
+static uint64_t cluster_token(const struct file_rules *rules, const char *path)
 {
     char first[REAL_PATH_SIZE];
 

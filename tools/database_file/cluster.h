@@ -15,9 +15,6 @@
 /* Opens a database that is a member's. Its commits are fenced by the program's lock. */
 int cluster_open(const struct file_rules *rules, const char *path, struct member_file *out);
 
-/* The token that changes to this database need, or 0. */
-uint64_t cluster_token(const struct file_rules *rules, const char *path);
-
 /* Does a majority answer, and does the program still hold its lock? EPERM if it does not. `path` need not exist yet. */
 int cluster_confirm(const struct file_rules *rules, const char *path);
 

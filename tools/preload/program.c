@@ -42,7 +42,8 @@ static _Atomic uintptr_t callers[CALLERS];
 
 static bool endings[UCHAR_MAX + 1]; /* the last bytes that a name under the patterns can have */
 
-const char *program_variable(const char *name)
+/* The value that one of dust's variables had at the start, or NULL. */
+static const char *program_variable(const char *name)
 {
     for (char **entry = program.environment; *entry != NULL; entry++) {
         if (has_prefix(*entry, name) && (*entry)[strlen(name)] == '=') {

@@ -33,9 +33,6 @@ struct program_facts {
 
 extern struct program_facts program;
 
-/* The value that one of dust's variables had at the start, or NULL. */
-const char *program_variable(const char *name);
-
 /* A cheap test: may this be the path of a database, or of its journal? */
 bool program_knows_name(const char *path);
 

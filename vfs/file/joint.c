@@ -25,7 +25,8 @@ static struct dfile *first_part(const struct dfile *f)
     return f->conn != NULL ? part_from(f->lib->host->files_of(f->lib, f->conn)) : NULL;
 }
 
-bool joint_has_other_part(const struct dfile *f)
+/* Has the connection a write transaction on another replicated database too? */
+static bool joint_has_other_part(const struct dfile *f)
 {
     const struct dfile *first = first_part(f);
 

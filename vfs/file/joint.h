@@ -32,9 +32,6 @@ struct joint {
     bool follows_commit; /* another part has committed */
 };
 
-/* Has the connection a write transaction on another replicated database too? */
-bool joint_has_other_part(const struct dfile *f);
-
 /* The file has this schema name on its connection. */
 void joint_note_name(struct dfile *f, const char *name);
 

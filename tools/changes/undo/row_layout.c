@@ -5,7 +5,8 @@
 #include "tools/changes/diff/script_text.h"
 #include "tools/changes/diff/value_text.h"
 
-int column_named(const struct db_table *t, const char *name)
+/* In any letter case. -1: there is none. */
+static int column_named(const struct db_table *t, const char *name)
 {
     for (unsigned i = 0; i < t->n_columns; i++) {
         if (sqlite3_stricmp(t->columns[i].name, name) == 0) {

@@ -18,9 +18,6 @@ struct row_layout {
 bool row_layout_set(
     struct row_layout *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names);
 
-/* In any letter case. -1: there is none. */
-int column_named(const struct db_table *t, const char *name);
-
 /* Has the later definition each column of the earlier one, perhaps in another place? */
 bool columns_are_kept(
     const struct db_table *earlier, const char *earlier_sql, const struct db_table *later, const char *later_sql);
