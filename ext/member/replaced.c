@@ -105,8 +105,7 @@ int replaced_error(const char *path, const char *reason, struct err *e)
     if (root_is_fixed(path) && is_single_member(path)) {
         return err_set(e, DUST_REPLACED,
             "%s is not this member's first database (%s), and the member has others, so it does not start over. Put "
-            "the "
-            "file back. Or save the others with `dust recover`, and delete the directories that end in -dust",
+            "the file back. Or save the others with `dust recover`, and delete the directories that end in -dust",
             path, reason);
     }
     if (access(path, F_OK) != 0 && errno == ENOENT) {

@@ -240,8 +240,7 @@ static int by_patterns(
     if (needs_member && c->n > 1) {
         return err_set(e, DUST_EXISTS,
             "%s matches DUST_DB, as do members of several clusters. Name the one that is to hold it in DUST_MEMBER, or "
-            "give "
-            "it an address in DUST_BIND",
+            "give it an address in DUST_BIND",
             path);
     }
     return DUST_OK;

@@ -111,8 +111,7 @@ int retire_error(const struct member *self, const char *path, const char *succes
 
     return err_set(e, DUST_REFUSED,
         "this member is retired: a recovered cluster%s%.120s has replaced its own. %sTo join that one, run `dust "
-        "recover "
-        "--in-place %.*s`, which sets this member's data aside, and start again with --join",
+        "recover --in-place %.*s`, which sets this member's data aside, and start again with --join",
         successor != NULL ? " at " : "", successor != NULL ? successor : "",
         self->has_later_commits ? "It has commits that the recovered cluster lacks. " : "", (int)shown, path);
 }

@@ -248,8 +248,7 @@ static int wake(struct node *n, const struct listing *l, const char *path, uint3
     if (rv == DUST_MOVED) {
         return err_set(e, DUST_REFUSED,
             "%s or its state directory was deleted or replaced while it is open, and no other member has a copy. Put "
-            "it "
-            "back, or close all connections to it first",
+            "it back, or close all connections to it first",
             path);
     }
     if (rv == DUST_EXISTS && access(path, F_OK) != 0) {
@@ -299,8 +298,7 @@ static int await_importer(struct node *n, uint32_t timeout_ms, struct row_status
     } while (status->stream.next_chunk != before);
     return err_set(e, DUST_BUSY,
         "member %llu is importing the database %s, and has not finished. Try again later, or open the file there if "
-        "that "
-        "was interrupted. To begin without its data, drop the database",
+        "that was interrupted. To begin without its data, drop the database",
         (unsigned long long)status->listing.importer, status->listing.name);
 }
 

@@ -224,8 +224,7 @@ static int not_found(const struct job *j)
     if (!f->has_stores) {
         return complain(EXIT_FAILED,
             "the archive has no files at that point, and no database named %s. It has files only with `dust run "
-            "--data` "
-            "or --files. For a member's only database, leave out --file",
+            "--data` or --files. For a member's only database, leave out --file",
             j->path);
     }
     if (f->name[0] != '\0' && j->v.request.wanted == WANTED_END) {

@@ -52,8 +52,7 @@ static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
             offer(h, member, true, until, &e) == DUST_OK) {
             return complain(EXIT_FAILED,
                 "the lock %s stays where it is, because no `dust run --lock %s` is waiting on member %llu, or that "
-                "member has a "
-                "blocked database or a full or slow disk. `dust members` lists the ids",
+                "member has a blocked database or a full or slow disk. `dust members` lists the ids",
                 h->name, h->name, (unsigned long long)member);
         }
     }

@@ -20,8 +20,7 @@
 static const char plan_sql[] =
     "WITH voter AS (SELECT id, state FROM temp.dust_members WHERE role = 'voter'), "
     "ready AS (SELECT id FROM temp.dust_members JOIN temp.dust_reports USING (id) WHERE role = 'standby' AND state = "
-    "'up' "
-    "AND is_current AND condition = 'sound' AND id IN (SELECT member FROM temp.dust_starts WHERE config != '' AND "
+    "'up' AND is_current AND condition = 'sound' AND id IN (SELECT member FROM temp.dust_starts WHERE config != '' AND "
     "(state IN ('ready', 'running', 'paused') OR (kind = 'serve' AND state = 'alive')))), "
     "chosen AS (SELECT id FROM ready ORDER BY id DESC LIMIT max(0, 3 - (SELECT count(*) FROM voter))), "
     "future AS (SELECT id FROM voter UNION SELECT id FROM chosen) "

@@ -419,8 +419,7 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
     if (levels != 0 && !has_name(path, first->name)) {
         return err_set(e, DUST_REFUSED,
             "the archive's first database is %s, so it is not clear where the others belong beside %s. Start the "
-            "member "
-            "with a path that ends with that name",
+            "member with a path that ends with that name",
             first->name, path);
     }
 

@@ -343,8 +343,7 @@ static enum sync_wait judge(struct sync *s, struct agreement *a)
     if (s->stored.names[0] != '\0' && !agreement_is_in_force(s) && !has_majority(s)) {
         snprintf(a->reason, sizeof a->reason,
             "the cluster has other --files, --files-exclude or --data than this member. Start all members with the "
-            "same. To "
-            "put this member's in force without the others, run " USE,
+            "same. To put this member's in force without the others, run " USE,
             s->settings->shown);
         return SYNC_WAIT_SETTINGS;
     }

@@ -103,8 +103,7 @@ static bool is_kept(struct sync *s, const struct follow *f, const char *key)
            sql_run(&s->store,
                "SELECT 1 FROM (SELECT member, token FROM unstored WHERE path = ?3 UNION ALL SELECT member, token FROM "
                "skipped WHERE path = ?3 AND token != 0 AND kind = ?4 AND NOT EXISTS(SELECT 1 FROM entry WHERE path = "
-               "?3 "
-               "AND mode != 0)) WHERE member = ?1 OR token = ?2",
+               "?3 AND mode != 0)) WHERE member = ?1 OR token = ?2",
                "iiki", f->keeps_unstored ? s->member : 0, s->stored.token, key, (int64_t)SKIP_UNREADABLE);
 }
 

@@ -213,8 +213,7 @@ static void name_lost_files(struct sync *s)
     for (; row != NULL; row = sql_next(&s->store, row)) {
         log_warning(
             "%s is missing or incomplete: it is larger than --files-max, and member %s had not finished storing it. "
-            "Copy "
-            "it from that machine, which sets it aside when it returns",
+            "Copy it from that machine, which sets it aside when it returns",
             paths_full(s, sql_text(row, 0), path), sql_text(row, 1));
     }
     row = sql_query(

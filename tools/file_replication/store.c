@@ -275,8 +275,7 @@ static int64_t common_format(struct sync *s)
 {
     return sql_run(&s->store,
         "SELECT min(CASE WHEN ifnull(version, '0.1.0') GLOB '0.[1-5].*' THEN 1 WHEN version GLOB '0.6.*' THEN 2 ELSE 3 "
-        "END) "
-        "FROM temp.dust_members",
+        "END) FROM temp.dust_members",
         "");
 }
 

@@ -159,8 +159,7 @@ static int check_wal_belongs(struct paused_directory *p, const struct paused_dat
         ns_between(wal.st_ctim, file.st_ctim) > 0) {
         return err_set(&p->e, DUST_REFUSED,
             "%s is older than its database. If that was put back, the WAL is left over: delete it, and run `dust "
-            "resume` "
-            "again. To apply it, add `--use directory`",
+            "resume` again. To apply it, add `--use directory`",
             wal_path);
     }
     return DUST_OK;

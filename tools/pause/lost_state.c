@@ -197,8 +197,7 @@ static bool check_database(void *loss, const char *path, bool is_state_directory
     }
     err_set(&l->e, DUST_REFUSED,
         "%s is not a sound SQLite database: %s. Put back a complete copy, and run `dust resume`. To go on as it is, "
-        "add "
-        "`--use directory`",
+        "add `--use directory`",
         path, why);
     return false;
 }

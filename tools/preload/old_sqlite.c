@@ -36,8 +36,7 @@ static int open_unless_replicated(const char *path, int flags, int mode)
     }
     dprintf(STDERR_FILENO,
         "dust: cannot open %s, because dust needs SQLite 3.31 or later, and %s has 3.%d. Upgrade its SQLite, or keep "
-        "the "
-        "file outside --db\n",
+        "the file outside --db\n",
         path, program_invocation_short_name, version / 1000 % 1000);
     errno = EISDIR; /* after any other error SQLite tries again for reading only */
     return -1;

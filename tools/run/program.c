@@ -128,8 +128,7 @@ static int choose_preload(struct program *program, struct program_traits traits)
     if (is_privileged(program->path)) {
         return complain(EXIT_FAILED,
             "cannot load dust into %s: it is set-user-ID, set-group-ID or has file capabilities, so LD_PRELOAD is "
-            "ignored. "
-            "Make the program load the extension itself",
+            "ignored. Make the program load the extension itself",
             program->path);
     }
     if (traits.is_static) {

@@ -100,8 +100,7 @@ static int check_flags(const struct config *flags, struct err *e)
         if (line->name == NULL || !invitation_carries(line->name, line->value)) {
             return err_set(e, DUST_REFUSED,
                 "the invitation has a flag that this version of dust does not accept there. Install the same version "
-                "as "
-                "on the other machines");
+                "as on the other machines");
         }
     }
     if (config_get(flags, INVITATION_KEY) == NULL || config_get(flags, "--join") == NULL ||

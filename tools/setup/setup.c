@@ -164,8 +164,7 @@ static int join(struct installation *in)
             NULL)) {
         return complain(EXIT_FAILED,
             "this machine has not joined. Check that the members at %s are running, that this machine and they reach "
-            "each "
-            "other's ports, and that the invitation has their present key",
+            "each other's ports, and that the invitation has their present key",
             flag(in, "--join"));
     }
     return EXIT_OK;

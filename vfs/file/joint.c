@@ -128,8 +128,7 @@ int joint_check(struct dfile *f)
     refusals_note(REFUSAL_ATTACHED, f->db->path);
     return file_refuse(f, DUST_REFUSED,
         "one transaction cannot write to two databases that are cluster members, unless they are in WAL mode. The "
-        "option "
-        "split_commits commits them one after the other, but a crash in between then keeps only the first");
+        "option split_commits commits them one after the other, but a crash in between then keeps only the first");
 }
 
 int joint_note_commit(struct dfile *f, int rc)

@@ -338,8 +338,7 @@ static void check_keys_are_free(const struct table_undo *w)
     } else {
         attempt_run(a,
             "UPDATE %s AS s SET state = coalesce((SELECT CASE WHEN %s THEN 'the row is there again' ELSE 'another row "
-            "has "
-            "taken its key since' END FROM %s t WHERE %s), " CHECKED ")",
+            "has taken its key since' END FROM %s t WHERE %s), " CHECKED ")",
             w->old_rows, same, w->name, same_key(w, &w->old, w->target));
     }
 
@@ -347,8 +346,7 @@ static void check_keys_are_free(const struct table_undo *w)
     if (w->target->rowid != NULL) {
         attempt_run(a,
             "UPDATE %s AS s SET state = CASE WHEN NOT (%s) AND EXISTS (SELECT 1 FROM %s t WHERE %s AND %s) THEN 'the "
-            "row is "
-            "there again' ELSE state END",
+            "row is there again' ELSE state END",
             w->old_rows, has_key(w, &w->old), w->name, same_row(w, &w->old, w->target), same);
     }
 }
@@ -398,8 +396,7 @@ static void choose_rowids(const struct table_undo *w)
     if (a->script != NULL) {
         attempt_run(a,
             "UPDATE %s AS s SET state = 'the row may be there again, under another rowid. Use --apply' WHERE NOT (%s) "
-            "AND %s "
-            "AND %s",
+            "AND %s AND %s",
             old, has_key(w, &w->old), is_taken, has_lookalikes(w, &w->old, 1));
     }
 
@@ -413,8 +410,7 @@ static void choose_rowids(const struct table_undo *w)
         a, "UPDATE %s AS s SET id = (SELECT w.id FROM %s w WHERE w.n = s.n) WHERE id IS NULL", old, w->now_rows);
     attempt_run(a,
         "UPDATE %s AS s SET id = (SELECT max(id) FROM (SELECT max(%s) AS id FROM %s UNION ALL SELECT max(id) FROM %s)) "
-        "+ "
-        "(SELECT place FROM temp.%s m WHERE m.n = s.n) WHERE n IN (SELECT n FROM temp.%s)",
+        "+ (SELECT place FROM temp.%s m WHERE m.n = s.n) WHERE n IN (SELECT n FROM temp.%s)",
         old, rowid, w->name, old, moved, moved);
 }
 

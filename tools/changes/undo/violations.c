@@ -207,10 +207,9 @@ void violations_after(const struct violations *v)
     /* A violation is new if it occurs more often than without the undo, and than in the old version. */
     attempt_insert(a, "foreign keys",
         "INSERT INTO temp.dust_checks SELECT child || ': a foreign key would refer to a row that ' || parent || ' does "
-        "not "
-        "have' FROM temp.dust_violations WHERE NOT EXISTS (SELECT 1 FROM temp.dust_checks WHERE conflict NOT NULL) "
-        "GROUP BY "
-        "child, parent HAVING sum(source = %d) > max(sum(source = %d), sum(source = %d)) UNION ALL SELECT NULL",
+        "not have' FROM temp.dust_violations WHERE NOT EXISTS (SELECT 1 FROM temp.dust_checks WHERE conflict NOT NULL) "
+        "GROUP BY child, parent HAVING sum(source = %d) > max(sum(source = %d), sum(source = %d)) UNION ALL SELECT "
+        "NULL",
         WITH_UNDO, WITHOUT_UNDO, IN_OLD_VERSION);
     a->n_checks++;
 }
