@@ -15,7 +15,6 @@
 #include "ext/member/opener.h"
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/data_scope.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/path.h"

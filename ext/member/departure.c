@@ -1,7 +1,6 @@
 #include "ext/member/departure.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/shm.h>
 

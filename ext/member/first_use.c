@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "ext/member/opener.h"
-#include "ext/member/replaced.h"
 #include "raft/identity/database_name.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/file/file.h"

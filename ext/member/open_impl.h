@@ -2,15 +2,12 @@
 #ifndef DUST_EXT_MEMBER_OPEN_IMPL_H
 #define DUST_EXT_MEMBER_OPEN_IMPL_H
 
-#include <string.h>
-
 #include "ext/member/classify.h"
 #include "ext/member/environment.h"
 #include "ext/member/open.h"
 #include "raft/identity/database_name.h"
 #include "raft/identity/owning_member.h"
 #include "vfs/util/path.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/place.h"
 
 /* One call of open_member. */

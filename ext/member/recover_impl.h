@@ -4,7 +4,6 @@
 
 #include <sys/types.h>
 
-#include "ext/member/recover.h"
 #include "raft/node/salvage.h"
 #include "vfs/util/path.h"
 

@@ -16,7 +16,6 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/path.h"
-#include "vfs/util/patterns.h"
 
 #define NAME_SIZE (PATH_SIZE + 32)
 #define WAIT_MS 15000u

@@ -23,7 +23,6 @@
 #define DUST_EXT_MEMBER_RESTORING_H
 
 #include <stdbool.h>
-#include <stdint.h>
 
 #include "vfs/util/err.h"
 

@@ -6,7 +6,6 @@
 #include "raft/core/state.h"
 #include "raft/identity/label.h"
 #include "raft/replication/catalog.h"
-#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 
 /* Answers once the labelled file is no longer a dropped or renamed database's. The call's bytes are the label. A

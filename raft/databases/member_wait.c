@@ -1,7 +1,6 @@
 #include "raft/databases/member_wait.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "raft/core/forward.h"
 #include "raft/core/rpc.h"

@@ -6,7 +6,6 @@
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/transfer/receiver.h"
-#include "vfs/util/clock.h"
 
 /* Has this database's file yet to appear at its name, or to leave a former one? */
 static bool is_awaited(const struct node *n, const struct catalog_row *row)

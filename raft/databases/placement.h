@@ -8,7 +8,6 @@
 #ifndef DUST_RAFT_DATABASES_PLACEMENT_H
 #define DUST_RAFT_DATABASES_PLACEMENT_H
 
-#include <limits.h>
 #include <stdbool.h>
 
 #include "raft/identity/label.h"

@@ -19,7 +19,6 @@
 #include "raft/core/state.h"
 #include "raft/replication/catalog.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/clock.h"
 
 #define CALL_MS 2000U
 

@@ -1,7 +1,6 @@
 #include "raft/identity/database_name.h"
 
 #include <stdbool.h>
-#include <string.h>
 
 static bool is(const char *part, size_t len, const char *text)
 {

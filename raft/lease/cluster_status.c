@@ -17,7 +17,6 @@
 #include "raft/core/state.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
-#include "raft/membership/divergence.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"

@@ -4,7 +4,6 @@
 #define DUST_RAFT_LEASE_LEASE_LEADER_H
 
 #include <raft.h>
-#include <stdint.h>
 
 #include "raft/net/messages.h"
 

@@ -7,7 +7,6 @@
 #include <stdbool.h>
 
 #include "raft/core/forward.h"
-#include "raft/core/options.h"
 #include "raft/net/roster.h"
 
 /* Kinds of change besides those of enum node_change. */

@@ -31,7 +31,6 @@
 #include "raft/replication/name_records.h"
 #include "raft/replication/renames.h"
 #include "vfs/util/array.h"
-#include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 

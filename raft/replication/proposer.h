@@ -10,7 +10,6 @@
 
 #include "raft/net/wire.h"
 #include "raft/storage/envelope.h"
-#include "vfs/format/entry.h"
 
 #define PARTS_AHEAD 8 /* chunks of a large transaction in flight at a time */
 

@@ -23,7 +23,6 @@
 
 #include <stdbool.h>
 #include <stddef.h>
-#include <stdint.h>
 
 #include "raft/libraft/api.h"
 #include "raft/storage/log.h"

@@ -15,7 +15,6 @@
  *   - A range of several databases takes a transaction in each. All are tried first. If one fails even so, the earlier ones stay
  *     undone, and the output names them. */
 #include <inttypes.h>
-#include <string.h>
 
 #include "tools/backup/subcommands.h"
 #include "tools/backup/undo_choice.h"

@@ -5,7 +5,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "tools/backup/undo_marks.h"
 #include "tools/common/complain.h"

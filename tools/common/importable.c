@@ -1,6 +1,5 @@
 #include "tools/common/importable.h"
 
-#include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
 

@@ -1,8 +1,6 @@
 #include "tools/common/local_files.h"
 
-#include <dirent.h>
 #include <fcntl.h>
-#include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +16,6 @@
 #include "vfs/util/file_tests.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/patterns.h"
-#include "vfs/util/run_variables.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/timespec.h"

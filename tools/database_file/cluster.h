@@ -4,8 +4,6 @@
 #ifndef DUST_TOOLS_DATABASE_FILE_CLUSTER_H
 #define DUST_TOOLS_DATABASE_FILE_CLUSTER_H
 
-#include <stdbool.h>
-
 #include "tools/common/member_file.h"
 #include "tools/database_file/rules.h"
 

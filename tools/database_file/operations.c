@@ -13,7 +13,6 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/database_file/cluster.h"
-#include "tools/database_file/content.h"
 #include "tools/database_file/late_arrivals.h"
 #include "tools/database_file/names.h"
 #include "tools/database_file/settle.h"

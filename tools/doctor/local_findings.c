@@ -5,7 +5,6 @@
 
 #include "raft/identity/database_name.h"
 #include "raft/identity/root.h"
-#include "tools/common/complain.h"
 #include "tools/common/container_layer.h"
 #include "tools/common/dropped_copies.h"
 #include "tools/common/local_files.h"

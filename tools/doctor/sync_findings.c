@@ -1,7 +1,6 @@
 #include "tools/doctor/sync_findings.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/stat.h>
 
 #include "tools/common/local_files.h"

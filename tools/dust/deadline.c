@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/dust/command.h"
 #include "tools/dust/output.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"

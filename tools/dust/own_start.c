@@ -5,7 +5,6 @@
 #include <pthread.h>
 #include <sodium.h>
 #include <sqlite3.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -21,7 +21,6 @@
  *   - The process ends during the restore: programs are refused until the next start has restored again. */
 #include "tools/dust/restore_if_empty.h"
 
-#include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -34,7 +33,6 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_library.h"
-#include "tools/dust/command.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"

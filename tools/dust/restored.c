@@ -36,7 +36,6 @@
 #include "tools/common/file_uri.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
-#include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/destination.h"
 #include "tools/dust/saved_owners.h"

@@ -5,7 +5,6 @@
 
 #include "tools/database_file/names.h"
 #include "tools/file_replication/former_files.h"
-#include "tools/file_replication/manifest.h"
 #include "tools/file_replication/overwrites.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"

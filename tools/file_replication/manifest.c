@@ -1,7 +1,5 @@
 #include "tools/file_replication/manifest.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 

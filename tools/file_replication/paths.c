@@ -16,7 +16,6 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/exclusions.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "raft/identity/placement_lock.h"
-#include "tools/database_file/names.h"
 #include "tools/database_file/operations.h"
 #include "tools/file_replication/chunks.h"
 #include "tools/file_replication/crash_remains.h"

@@ -14,7 +14,6 @@
 #ifndef DUST_TOOLS_FILE_REPLICATION_WRITE_OUT_H
 #define DUST_TOOLS_FILE_REPLICATION_WRITE_OUT_H
 
-#include "tools/file_replication/entry.h"
 #include "tools/file_replication/set_aside.h"
 
 /* One pass over many paths. */

@@ -3,11 +3,8 @@
 #include <errno.h>
 #include <fcntl.h>
 
-#include "tools/common/former_content.h"
-#include "tools/database_file/cluster.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
-#include "tools/file_replication/manifest.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/plain_notes.h"

@@ -5,11 +5,9 @@
 
 #include "ext/util/folder.h"
 #include "raft/databases/file_copy.h"
-#include "raft/identity/database_name.h"
 #include "tools/backup/backup_point.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
 #include "tools/common/sync_status.h"
 #include "tools/common/text.h"

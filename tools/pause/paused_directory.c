@@ -11,7 +11,6 @@
 #include "raft/identity/label.h"
 #include "raft/util/smallfile.h"
 #include "tools/common/first_database.h"
-#include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
 #include "tools/file_replication/manifest.h"
 #include "vfs/disk/checkpoint.h"

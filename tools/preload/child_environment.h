@@ -23,7 +23,6 @@
 #define DUST_TOOLS_PRELOAD_CHILD_ENVIRONMENT_H
 
 #include <stdbool.h>
-#include <stddef.h>
 
 #define CHILD_ENVIRONMENT_ROOM 256
 

@@ -3,7 +3,6 @@
 #define DUST_TOOLS_PRELOAD_MONITOR_CLIENT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -7,7 +7,6 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -17,7 +16,6 @@
 #include "tools/database_file/helper.h"
 #include "tools/database_file/late_arrivals.h"
 #include "tools/database_file/names.h"
-#include "tools/database_file/pending.h"
 #include "tools/preload/command_mark.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/fd.h"

@@ -1,7 +1,5 @@
 /* system_calls - libuv, and so Node.js, makes some calls through syscall() although the C library has functions for them. Those
  * that may be about a database are turned into the functions, which the other files here stand in for. */
-#include <fcntl.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 

@@ -19,8 +19,6 @@
 #include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
-#include "tools/file_replication/settings.h"
-#include "tools/run/data_record.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"

@@ -2,7 +2,6 @@
 #include "tools/run/init_hint.h"
 
 #include <stdbool.h>
-#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 

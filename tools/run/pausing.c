@@ -10,7 +10,6 @@
 #include "tools/dust/query.h"
 #include "tools/dust/restored.h"
 #include "tools/file_replication/kept_edits.h"
-#include "tools/file_replication/manifest.h"
 #include "tools/file_replication/sync.h"
 #include "tools/pause/collect.h"
 #include "tools/pause/comparison.h"

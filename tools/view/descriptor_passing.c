@@ -4,7 +4,6 @@
  * database that is not large. A larger one is filled by a thread, once the program has read much of it. From then on, new
  * descriptors are not trapped, nor are the old ones in a dynamically linked program (status_page.h). */
 #include <errno.h>
-#include <stdio.h>
 #include <unistd.h>
 
 #include "tools/view/byte_lock.h"

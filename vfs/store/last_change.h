@@ -6,7 +6,6 @@
 #ifndef DUST_VFS_STORE_LAST_CHANGE_H
 #define DUST_VFS_STORE_LAST_CHANGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

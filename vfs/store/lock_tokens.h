@@ -10,7 +10,6 @@
 #ifndef DUST_VFS_STORE_LOCK_TOKENS_H
 #define DUST_VFS_STORE_LOCK_TOKENS_H
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include "vfs/util/data_dir.h"
-#include "vfs/util/path.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wildcard.h"

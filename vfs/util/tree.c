@@ -1,6 +1,5 @@
 #include "vfs/util/tree.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>

@@ -5,8 +5,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "vfs/util/path.h"
-
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 static bool is_space(char c)
