@@ -135,11 +135,6 @@ static int stage_with_journal(struct paused_directory *p, const struct paused_da
     return rv;
 }
 
-static int64_t ns_between(struct timespec from, struct timespec to)
-{
-    return nanoseconds_of(to) - nanoseconds_of(from);
-}
-
 /* A WAL may be what a failed migration has left, and applying it would undo the roll-back. That is certain beside a file that is not in
  * WAL mode. It is likely if SQLite has written the WAL here, and the database's file has changed afterwards. */
 static int check_wal_belongs(struct paused_directory *p, const struct paused_database *d)
@@ -155,8 +150,8 @@ static int check_wal_belongs(struct paused_directory *p, const struct paused_dat
             "%s is left over from the database that was there before. Delete it, and run `dust resume` again",
             wal_path);
     }
-    if (p->request.choice != USE_DIRECTORY && ns_between(wal.st_mtim, wal.st_ctim) == 0 &&
-        ns_between(wal.st_ctim, file.st_ctim) > 0) {
+    if (p->request.choice != USE_DIRECTORY && is_same_time(wal.st_mtim, wal.st_ctim) &&
+        is_earlier_time(wal.st_ctim, file.st_ctim)) {
         return err_set(&p->e, DUST_REFUSED,
             "%s is older than its database. If that was put back, the WAL is left over: delete it, and run `dust "
             "resume` again. To apply it, add `--use directory`",
