@@ -99,14 +99,22 @@ static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
     bool may_create = opening_may_write(op) && (op->flags & SQLITE_OPEN_CREATE) != 0;
     bool creates_data = may_create && op->own_state != PATH_ADDED && !is_file_store(op->name) &&
                         ownership_is_per_database(first->db->path, op->name) && access(op->name, F_OK) != 0;
-    int rv = added_registry_open(first, op->name, may_create, &op->h, e);
+    bool is_commands = creates_data && &dust_opener != NULL;
+    int rv = added_registry_open(first, op->name, may_create && !is_commands, &op->h, e);
     struct stat st;
 
-    /* The member has created the file, and left it private. For the command, the first database shows the application's umask. */
-    if (rv == DUST_OK && creates_data && &dust_opener == NULL) {
+    /* The member has created the file, and left it private. */
+    if (rv == DUST_OK && creates_data && !is_commands) {
         ownership_apply_umask(op->name, ownership_own_umask());
-    } else if (rv == DUST_OK && creates_data && stat(first->db->path, &st) == 0) {
-        ownership_apply_umask(op->name, ~st.st_mode);
+    }
+
+    /* The command also opens a database to move it back, which has to keep its rights. For a new one, the first database shows the
+     * application's umask. */
+    if (rv == DUST_NOTFOUND && is_commands) {
+        rv = added_registry_open(first, op->name, true, &op->h, e);
+        if (rv == DUST_OK && stat(first->db->path, &st) == 0) {
+            ownership_apply_umask(op->name, ~st.st_mode);
+        }
     }
     return rv == DUST_NOTFOUND && !may_create && (opening_may_write(op) || op->imports)
                ? added_registry_open(first, op->name, true, &op->h, e)

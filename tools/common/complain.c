@@ -39,7 +39,8 @@ static const char *make_prefix(bool wants_time, const char *label, char out[PREF
 
 void complain_with_times(void)
 {
-    complaints_have_times = keeps_log = true;
+    complaints_have_times = true;
+    keeps_log = true;
 }
 
 const char *label_of_failure(int code)
