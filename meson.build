@@ -63,7 +63,7 @@ small_frames = cc.get_supported_arguments(
 root = include_directories('.')
 standalone = get_option('standalone')
 
-# The layers, lowest first. docs/architecture.md gives the order of their sub-folders.
+# The layers, lowest first. ARCHITECTURE.md gives the order of their sub-folders.
 subdir('vfs')
 subdir('raft')
 subdir('ext')

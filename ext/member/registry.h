@@ -17,7 +17,7 @@ struct hosted {
     struct hosted *next;
     struct hosted *first; /* of an added database (added_registry.h): its member; else NULL */
     struct database *db;
-    struct node *_Atomic node;       /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
+    struct node *_Atomic node;       /* NULL: another process hosts it (ARCHITECTURE.md, "Several processes") */
     struct service *_Atomic service; /* for those attached; set before `node`, but in an added database on demand */
     struct sqlite_lib *lib;          /* by whose means it is hosted */
     uint32_t election_ms;

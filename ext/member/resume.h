@@ -1,5 +1,5 @@
 /* resume - a member that exists on disk is brought up in this process, or this process is attached to the one that hosts
- * it (docs/architecture.md, "Several processes"). */
+ * it (ARCHITECTURE.md, "Several processes"). */
 #ifndef DUST_EXT_RESUME_H
 #define DUST_EXT_RESUME_H
 

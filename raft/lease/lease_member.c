@@ -2,7 +2,7 @@
  *
  * The lease only avoids wasted work, by keeping two members from basing transactions on the same parent. Safety does
  * not depend on it, or on any clock: if it is lost, late or granted twice, the parent check rejects the transactions
- * that do not fit (docs/architecture.md, "The parent check").
+ * that do not fit (ARCHITECTURE.md, "The parent check").
  *
  * There are two messages (net/messages.h). Each carries the sender's whole state, so losing or repeating one is
  * harmless.

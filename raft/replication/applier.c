@@ -1,6 +1,6 @@
 /* What a committed entry does to the page store of its database.
  *
- * The parent check (docs/architecture.md): an entry is applied if its parent is the head, and is rejected
+ * The parent check (ARCHITECTURE.md): an entry is applied if its parent is the head, and is rejected
  * otherwise, on every member alike. Here `head` is the newest committed version. An applied transaction is
  *   - published, if it is the oldest speculative version: this member's own transaction, whose pages are here; or
  *   - built from the entry's records on top of the head, after every speculative version has been aborted.

@@ -3,7 +3,7 @@
  * At the member where it was written, a transaction is in the list of those in flight, in the order of staging, from
  * the moment it is sealed until it is applied (agreed) or voided. Its parts go to the leader in order; a message may be
  * lost, a leader may change: then everything in flight is sent again, which is safe because an entry takes effect only
- * on its parent (docs/architecture.md, "The parent check") and the leader knows what it has proposed already.
+ * on its parent (ARCHITECTURE.md, "The parent check") and the leader knows what it has proposed already.
  *
  * The leader refuses one that does not fit (proposer.c), and its origin sends again from the oldest in flight; whether
  * it is void its origin learns from its own log, never from the leader.

@@ -34,7 +34,7 @@ def test_architecture_lists_every_source_folder():
     folders = {f"`{path.parent.relative_to(ROOT)}/`" for top in ("vfs", "raft", "ext")
                for path in (ROOT / top).rglob("*.[ch]")}
     assert len(folders) >= 25
-    text = (ROOT / "docs" / "architecture.md").read_text()
+    text = (ROOT / "ARCHITECTURE.md").read_text()
     assert sorted(folder for folder in folders if f"| {folder} |" not in text) == []
 
 

@@ -16,6 +16,7 @@ from cluster import LIB, PYTHON, SLOW, Box, child_env
 from manual import ROOT, section, table_rows
 
 REFERENCE = (ROOT / "docs" / "reference.md").read_text()
+MORE_TABLES = (ROOT / "ext" / "sql" / "TABLES.md").read_text()
 DATA_DIRECTORY = (ROOT / "ext" / "member" / "README.md").read_text()
 COMMAND = ["tools/common", "tools/doctor", "tools/preload", "tools/run", "tools/dust", "tools/backup"]
 
@@ -94,7 +95,7 @@ def test_tables_and_columns(member):
         if columns == ["name", "value"]:
             assert "`name` and `value`" in section(REFERENCE, table)
         else:
-            assert_explained(columns, table, 3)
+            assert_explained(columns, table, 3, REFERENCE + MORE_TABLES)
 
 
 def test_status_names(member):

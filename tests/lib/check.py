@@ -38,7 +38,7 @@ RERUNS_MAX = 10  # more missed bounds than that are no accident
 OUTPUTS_MAX, OUTPUT_LINES = 30, 100  # of failed tests
 SIMULATION_ARGS = {"explore": ["--explore"]}
 SHORT_TIER = ("This builds dust with assertions, and runs the quick linters and a sample of the tests.\n"
-              "It takes about six minutes on two cores. docs/testing.md describes the longer checks.")
+              "It takes about six minutes on two cores. TESTING.md describes the longer checks.")
 
 
 class Check:

@@ -31,7 +31,7 @@ parts:  {textwrap.fill(" ".join(PARTS), 110, subsequent_indent=" " * 8, break_on
 
 Installs missing packages with apt. The last line is "N passed, N failed, N skipped", and the exit status is 0 only if
 nothing failed. A skipped test fails unless this machine cannot run it. Logs are in check/ under each build folder.
-docs/testing.md has the details."""
+TESTING.md has the details."""
 
 
 class UsageError(Exception):

@@ -53,7 +53,8 @@ SUITES_OF_FOLDER = {
                                                        "preload", "run", "setup", "view")],
                     ["unit", "fuzz", "run", "faults"]),
     **dict.fromkeys(["tools/packaging/", "tools/dev/"], ["clients", "deploy", "tools"]),
-    **dict.fromkeys(["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md"], ["docs", "clients", "deploy"]),
+    **dict.fromkeys(["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "ARCHITECTURE.md", "TESTING.md"],
+                    ["docs", "clients", "deploy"]),
 }
 
 # What the full tier does not run, and why. The entries are as in smoke.txt.

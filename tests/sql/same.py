@@ -345,7 +345,7 @@ def verdict(op, want, got, restarted):
     if op[0] == "backup_step" and code == "14":
         return None  # plain SQLite's own copy in memory says WAL
     if restarted and "517" in (code, answer):
-        return None  # what is read or written on since the host has ended: docs/architecture.md, "Takeover"
+        return None  # what is read or written on since the host has ended: ARCHITECTURE.md, "Takeover"
     if restarted and answer == "9" and "autocommit=0 state=2" in want:
         return None  # the same in a transaction that has written elsewhere: fit_to_undo() in vfs/file/file.c
     return False

@@ -129,7 +129,7 @@ def test_every_excuse_for_a_test_of_the_last_release_has_a_reason():
 
 
 def test_the_manual_lists_every_part_of_the_soak_tier():
-    text = (ROOT / "docs/testing.md").read_text()
+    text = (ROOT / "TESTING.md").read_text()
     assert [part for part in check_plan.PARTS if f"`{part}`" not in text] == []
 
 

@@ -1,5 +1,5 @@
 /* checkpoint - folds pages into the database file by SQLite's own rollback-journal protocol, and undoes a
- * fold that was cut short (docs/architecture.md, "Checkpoints";
+ * fold that was cut short (ARCHITECTURE.md, "Checkpoints";
  * https://www.sqlite.org/fileformat2.html#the_rollback_journal;
  * https://www.sqlite.org/lockingv3.html). How it works, and what is true at every instant, stands in
  * checkpoint.c.

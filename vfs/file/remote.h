@@ -1,5 +1,5 @@
 /* remote - what an open file asks of the process that hosts its member, while that is another one
- * (docs/architecture.md, "Several processes").
+ * (ARCHITECTURE.md, "Several processes").
  *
  * One connection for each open file, made when it is first needed. Each call waits until it has its answer, its time is
  * up, or it is known that it cannot be had; if the host ends meanwhile, the question is put to the next one, which may be

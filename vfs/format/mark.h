@@ -1,5 +1,5 @@
 /* mark - the two marks that tell a member's file from an ordinary SQLite database, and the fields of the
- * database header that dust reads. The format, byte by byte, stands in mark.c (docs/architecture.md, "Checkpoints").
+ * database header that dust reads. The format, byte by byte, stands in mark.c (ARCHITECTURE.md, "Checkpoints").
  *
  * Every function here is pure: it looks at, or changes, the bytes given to it, no more. Any thread. */
 #ifndef DUST_VFS_MARK_H

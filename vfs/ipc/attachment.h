@@ -1,4 +1,4 @@
-/* attachment - this process's part in a member that another process hosts (docs/architecture.md, "Several processes"):
+/* attachment - this process's part in a member that another process hosts (ARCHITECTURE.md, "Several processes"):
  * the connection that says that both live, the page store that reads are made from, and what happens when the host
  * ends.
  *

@@ -1,4 +1,4 @@
-/* link - the messages between an attached process and the host of its member, over a UNIX socket (docs/architecture.md,
+/* link - the messages between an attached process and the host of its member, over a UNIX socket (ARCHITECTURE.md,
  * "Several processes").
  *
  * Every connection begins with LINK_HELLO, answered by LINK_WELCOME. The first of a process, which it keeps, says owner 0

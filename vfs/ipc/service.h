@@ -1,4 +1,4 @@
-/* service - the host's side of processes that are attached to its member (docs/architecture.md, "Several processes"): a
+/* service - the host's side of processes that are attached to its member (ARCHITECTURE.md, "Several processes"): a
  * thread that listens on app.db-dust/socket, hands out the write turn, takes transactions in, and answers.
  *
  *   guest: a connection, from HELLO to its end

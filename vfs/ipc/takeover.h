@@ -10,7 +10,7 @@
  * It reserves nothing if no process has the old page store any more, as after a reboot.
  *
  * `db->reserved_for` says for whom the lock is reserved now. The IPC server (service.c) decides when a reservation
- * ends. See "Several processes" in docs/architecture.md. */
+ * ends. See "Several processes" in ARCHITECTURE.md. */
 #ifndef DUST_VFS_TAKEOVER_H
 #define DUST_VFS_TAKEOVER_H
 

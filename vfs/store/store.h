@@ -15,7 +15,7 @@
  * Changes are made under the store's mutex.
  *
  * All of this lives in one mapped file and refers to itself by numbers, never by address, so that other processes can
- * map it (docs/architecture.md, "Several processes"). It is made anew at each start and nothing in it is ever trusted
+ * map it (ARCHITECTURE.md, "Several processes"). It is made anew at each start and nothing in it is ever trusted
  * after a crash. */
 #ifndef DUST_VFS_STORE_H
 #define DUST_VFS_STORE_H

@@ -1,4 +1,4 @@
-/* The page store of another process, for reading (docs/architecture.md, "Several processes").
+/* The page store of another process, for reading (ARCHITECTURE.md, "Several processes").
  *
  * The file is mapped twice: all of it for reading, and the slots, which a reader has to write, for writing. So a stray
  * write in an attached process hurts nobody's pages. What stands in the file is believed as far as it was checked: a
