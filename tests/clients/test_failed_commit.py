@@ -1,4 +1,4 @@
-"""What each driver reports after a commit has failed, compared with the table in docs/clients.md.
+"""What each driver reports after a commit has failed, compared with the table in ext/README.md.
 
 The programs in drivers/ obey lines: begin, commit and rollback are the driver's own calls where it has them, and
 anything else is SQL. They answer "ok", or "error:" and the message."""
@@ -45,7 +45,7 @@ DRIVERS = {
                                GO111MODULE="off", GOPATH="/usr/share/gocode", GOCACHE=str(CACHE / "go")),
     "Java": lambda box: ["java", "-cp", "/usr/share/java/sqlite-jdbc.jar", SOURCES / "Obey.java"],
 }
-PAGE = section((ROOT / "docs/clients.md").read_text(), "After a failed commit")
+PAGE = section((ROOT / "ext/README.md").read_text(), "Drivers after a failed commit")
 TABLE = {driver.strip(): cells for drivers, *cells in table_rows(PAGE) for driver in drivers.split(",")}
 
 

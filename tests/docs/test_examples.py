@@ -17,10 +17,9 @@ from pathlib import Path
 import pytest
 
 from cluster import LIB, SLOW, child_env
-from manual import README, ROOT, blocks, links, prose
+from manual import README, ROOT, blocks, links, prose, section
 
 GETTING_STARTED = ROOT / "docs" / "getting-started.md"
-THREE_MACHINES = "Three machines and a key"  # its last section with commands
 EXTENSION = ROOT / "docs" / "extension.md"
 CHANGES = ROOT / "docs" / "changes.md"
 END_OF_STEP = "--- end of step ---\n"
@@ -120,7 +119,7 @@ def test_the_backup_example_undoes_a_mistake(box):
 
 def test_the_recipe_undoes_a_mistake_on_a_live_cluster(box):
     undo = next(blocks((ROOT / "docs" / "changes.md").read_text())).text
-    rows, whole = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())
+    rows, whole = [block.text for block in blocks((ROOT / "docs" / "reference.md").read_text())
                    if block.heading == "Going back on a live cluster"]
     show = "dust sql --consistency linearizable \"SELECT 'has ' || group_concat(item) FROM orders\" other.db\n"
     output = paste(f"""export PATH="$PWD/build:$PATH" URL="file://$TMPDIR/archive"
@@ -150,19 +149,25 @@ def check_steps(box, steps, least_outputs):
 
 
 def test_getting_started_prints_what_the_page_shows(box):
-    on_three_machines = steps_of(GETTING_STARTED, THREE_MACHINES)
-    check_steps(box, [step for step in steps_of(GETTING_STARTED) if step not in on_three_machines], 4)
+    check_steps(box, steps_of(GETTING_STARTED), 4)
 
 
 def test_getting_started_ends_on_three_machines(box):
-    """Each machine is a directory and a loopback address."""
+    """Its application runs by the line of setup.md, to which it leads. Each machine is a directory and an address."""
     (application, _), = steps_of(GETTING_STARTED, "An application")
-    (key, _), (start, _), (read, shown) = steps_of(GETTING_STARTED, THREE_MACHINES)
-    script = f'export PATH="$PWD/build:$PATH"\ncd "$TMPDIR"\nmkdir 1 2 3\ncd 1\n{application}{key.strip()} >/dev/null\n'
+    setup = ROOT / "docs" / "setup.md"
+    key = re.search(r"`(dust key .*?)`", section(setup.read_text(), "Without systemd"))[1]
+    (start, _), = steps_of(setup, "Without systemd")
+    start = re.sub(r"-- gitea .*\n", "-- /usr/bin/python3 app.py data >app.log 2>&1 &\n", start)
+    start = re.sub(r"0\.0\.0\.0|\$\(hostname\)", "$IP", start.replace("/srv/app/data", "data"))
+    start = "mkdir data\n" + re.sub(r"\bm(\d):", r"127.0.0.\1:", start)
+    read = "timeout 60 sh -c 'until test -f data/run-1.txt; do sleep 0.2; done'\ncat data/run-1.txt\n"
+
+    script = f'export PATH="$PWD/build:$PATH"\ncd "$TMPDIR"\nmkdir 1 2 3\ncd 1\n{application}{key} >/dev/null\n'
     script += "cp -p cluster.key app.py ../2\ncp -p cluster.key app.py ../3\n"
-    for commands in (start.removeprefix("IP=10.0.0.1\n"), read):
-        script += "".join(f"cd ../{machine}\nIP=10.0.0.{machine}\n{commands}" for machine in (1, 2, 3))
-    check_steps(box, [[script.replace("10.0.0.", "127.0.0."), shown * 3], ["kill $(jobs -p); wait\n", ""]], 1)
+    for commands in (start, read):
+        script += "".join(f"cd ../{machine}\nIP=127.0.0.{machine}\n{commands}" for machine in (1, 2, 3))
+    check_steps(box, [[script, "written by run 1\n" * 3], ["kill $(jobs -p); wait\n", ""]], 1)
 
 
 def test_the_extension_prints_what_the_page_shows(box):
@@ -197,8 +202,8 @@ def test_every_loop_that_waits_has_a_time_limit(page):
 
 def test_build_instructions_name_real_packages_and_options():
     """They need root and the network, so they are not run."""
-    build = "".join(block.text for block in blocks((ROOT / "docs" / "install.md").read_text())
-                    if block.heading == "From the source")
+    build = "".join(block.text for block in blocks((ROOT / "tools/packaging/README.md").read_text())
+                    if block.heading == "Building by hand")
     packages = re.search(r"apt-get install (.*)", build.replace("\\\n", ""))[1].split()
     installed_by_tools = re.findall(r"[\w.+-]+", (ROOT / "tools/dev/lib.sh").read_text())
     assert len(packages) >= 10

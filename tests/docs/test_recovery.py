@@ -1,4 +1,4 @@
-"""Runs the membership, backup and recovery steps of operations.md and recovery.md, each in its situation.
+"""Runs the membership, backup and recovery steps of operations.md, recovery.md and "Other ways" in reference.md.
 
 The machines db1 to db4 of the page are directories, and their addresses are free loopback ports. A test is tied to a
 heading by `@follows`, and fails unless it has run every code block under that heading.
@@ -17,9 +17,12 @@ from manual import blocks
 from test_examples import inline_commands, read_unindented
 
 PAGE = read_unindented("operations.md")
-STEPS = PAGE[PAGE.index("## Changing the membership"):] + read_unindented("recovery.md")
+OTHER_WAYS = re.findall(r"(?ms)^#### (?:[^\n]* a single database's|A new cluster from|Recovering to) .*?(?=^#)",
+                        read_unindented("reference.md"))
+STEPS = PAGE[PAGE.index("## Changing the membership"):] + read_unindented("recovery.md") + "".join(OTHER_WAYS)
+ADDING = "Adding a single database's member"
 ENVIRONMENT = {"DUST_ELECTION": f"{int(300 * SLOW)}ms"}
-FOLLOWED = {"Going back to plain SQLite", "Recovering a directory"}  # by tests/run/test_operator_tasks.py
+FOLLOWED = {"Going back to plain SQLite", "Losing the majority"}  # by tests/run/test_operator_tasks.py
 
 
 def follows(*headings):
@@ -69,6 +72,7 @@ class Operator:
     def run_line(self, machine, line, member_id=None):
         line = re.sub(r"\b(db\d):4001", lambda match: self.addresses[match[1]], line)
         line = line.replace("/etc/dust/cluster.key", self.key).replace(" ID ", f" {member_id} ")
+        line = re.sub(r" data\b", f" {self.root / machine}", line)  # the member's directory
         if line.startswith("dust serve app.db"):  # it runs until it is stopped
             self.serve(machine, *line.split()[3:])
             return ""
@@ -120,7 +124,7 @@ def test_every_command_is_run():
     assert inline_commands(STEPS) == []
 
 
-@follows("Adding a member", "Changing roles", "Removing a member")
+@follows(ADDING, "Changing roles", "Removing a member")
 def test_scaling_up_and_down(operator):
     operator.start(3)
     operator.run_block("db4")
@@ -157,7 +161,7 @@ def test_scaling_down_to_one(operator):
     assert operator.items("db1") == ["tea"]
 
 
-@follows("Changing an address")
+@follows("Changing a single database's address")
 def test_changing_an_address(operator):
     operator.start(2)
     before = operator.members("db1")["db2"]["id"]
@@ -168,7 +172,7 @@ def test_changing_an_address(operator):
     assert operator.items("db2") == ["tea"]
 
 
-@follows("Replacing a member")
+@follows("Replacing a single database's member")
 def test_replacing_a_member_whose_files_are_broken(operator):
     operator.start(3)
     before = operator.members("db1")["db3"]["id"]
@@ -184,7 +188,7 @@ def test_replacing_a_member_whose_files_are_broken(operator):
     assert operator.items("db3") == ["tea"]
 
 
-@follows("Backup and restore")
+@follows("A new cluster from a backup")
 def test_restoring_a_backup(operator):
     operator.start(1)
     operator.run_block("db1")
@@ -197,7 +201,7 @@ def test_restoring_a_backup(operator):
     assert operator.items("db1") == ["tea"]
 
 
-@follows("Losing the majority", "Adding a member")
+@follows("Recovering to a new file", ADDING)
 def test_losing_the_majority(operator):
     operator.start(2)
     operator.stop("db1", "db2")

@@ -195,7 +195,7 @@ def test_sighup_after_a_change_reaches_only_a_program_that_uses_it(box, use):
 
 @pytest.mark.parametrize("flags, databases", FORMS.values(), ids=FORMS)
 def test_recovering_a_directory(box, flags, databases):
-    recover, begin, clear = recipe("recovery.md", "Recovering a directory")
+    recover, begin, clear = recipe("recovery.md", "Losing the majority")
     has_files = flags == WITH_DATA or "--files" in flags
     flags += " --files-exclude settings" * has_files
     lost, chosen, other = group = running(box, 3, flags, databases)
@@ -226,7 +226,7 @@ def test_a_lone_old_member_does_not_stop_a_recovered_directory(box):
     chosen, old, lost = running(box, 3, WITH_FILES, SEVERAL)
     for m in lost, old, chosen:
         m.kill()
-    recover, begin, _ = recipe("recovery.md", "Recovering a directory")
+    recover, begin, _ = recipe("recovery.md", "Losing the majority")
     chosen.type(recover)
     old.start(f"dust run {WITH_FILES} -- ./server")
     wait_until("it does not know how the others were started",

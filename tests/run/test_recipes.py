@@ -1,4 +1,4 @@
-"""The recipes of docs/recipes.md, as they are written, on three machines that run nothing else."""
+"""The recipes of docs/recipes.md and of "Other ways", as they are written, on three machines that run nothing else."""
 import configparser
 import os
 import re
@@ -19,7 +19,7 @@ from programs import said
 
 pytestmark = pytest.mark.quiet
 
-PAGE = "".join((ROOT / "docs" / name).read_text() for name in ("applications.md", "recipes.md"))
+PAGE = "".join((ROOT / "docs" / name).read_text() for name in ("applications.md", "recipes.md", "reference.md"))
 
 
 def recipe(heading):

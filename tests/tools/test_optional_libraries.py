@@ -1,4 +1,4 @@
-"""The build needs nothing of the libraries that docs/install.md calls optional, although this machine has them."""
+"""The build needs nothing of the libraries that tools/packaging/README.md calls optional, although they are here."""
 import json
 import re
 import subprocess
