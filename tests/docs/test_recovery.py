@@ -17,7 +17,7 @@ from manual import blocks
 from test_examples import inline_commands, read_unindented
 
 PAGE = read_unindented("operations.md")
-OTHER_WAYS = re.findall(r"(?ms)^#### (?:[^\n]* a single database's|A new cluster from|Recovering to) .*?(?=^#)",
+OTHER_WAYS = re.findall(r"(?ms)^#### (?:[^\n]* a single database's|A new cluster from|Recovering to) .*?(?=^#|\Z)",
                         read_unindented("reference.md"))
 STEPS = PAGE[PAGE.index("## Changing the membership"):] + read_unindented("recovery.md") + "".join(OTHER_WAYS)
 ADDING = "Adding a single database's member"

@@ -74,10 +74,10 @@ def explained(heading, page=REFERENCE):
             for span in re.findall(r"`([^`]+)`", cells[0])}
 
 
-def assert_explained(names, heading, at_least, page=REFERENCE):
+def assert_explained(names, heading, at_least, page=REFERENCE, also=frozenset()):
     names = set(names)
     assert len(names) >= at_least, f"found only {sorted(names)}; has the source changed its shape?"
-    missing = sorted(names - explained(heading, page))
+    missing = sorted(names - explained(heading, page) - also)
     assert not missing, f"the page {page.splitlines()[0]!r} does not explain {missing} under {heading!r}"
 
 
@@ -104,11 +104,12 @@ def test_status_names(member):
     names = member["status"] + re.findall(r'\bstatus_(?:int|text)\(\w+, "(\w+)"', ext)
     for arguments in re.findall(r"snprintf\(name, sizeof name, ([^;]*);", ext):
         names += re.findall(r'"([a-z]\w+(?:%[du])?)"', arguments)
-    assert_explained(map(numbered, names), "dust_status", 43)
+    internal = explained("Internal values of dust_status", MORE_TABLES)
+    assert_explained(map(numbered, names), "dust_status", 43, also=internal)
 
 
 def test_metrics(member):
-    parts = explained("Timings")
+    parts = explained("Timings", MORE_TABLES)
     timings = {prefix + suffix for prefix in parts for suffix in parts if suffix.startswith("_")}
     assert len(member["metrics"]) >= 55
     assert_explained(set(member["metrics"]) - timings, "Counters", 19)
