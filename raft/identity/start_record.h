@@ -12,8 +12,8 @@
 #define START_RECORD_BYTES 16384U
 #define START_RECORDS_BYTES 32768U /* of one member */
 
-/* In the order of the format. They are columns of dust_starts, which ext/sql/TABLES.md explains. Those from `selection` to
- * `program` are the parts of the command line: words for a shell, with a space before each. */
+/* In the order of the format. They are columns of dust_starts, which ext/sql/TABLES.md explains. Those from
+ * `selection` to `program` are the parts of the command line: words for a shell, with a space before each. */
 #define START_FIELD_LIST(X)                                                                                            \
     X(START_KIND, kind)                                                                                                \
     X(START_NAME, name)                                                                                                \
