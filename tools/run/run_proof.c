@@ -9,6 +9,7 @@
 #include "vfs/file/fencing.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/sync_names.h"
 
 static int open_proof(const char *first, const char *lock, int flags)
@@ -45,5 +46,7 @@ bool run_proof_has_ended(const char *first, const char *lock, uint64_t token)
               byte.l_type == F_UNLCK;
     close(fd);
     snprintf(variable, sizeof variable, FENCING_VARIABLE "=%llu:%s", (unsigned long long)token, first);
-    return is_free && !any_process_has_variable(variable);
+
+    /* What the program was writing over a database is settled with its own token first. */
+    return is_free && !file_has_data(DATA_FILE(first, DATA_WRITES)) && !any_process_has_variable(variable);
 }
