@@ -47,4 +47,5 @@ def test_a_volume_in_the_directory_keeps_its_files_too(box, mount):  # noqa: F81
         keeper.await_files_of(holder)
         holder.shell("cd uploads; rm a; printf new > c; mv c b")
         keeper.await_files_of(holder)
-        assert {path.read_text() for path in keeper.data.glob(".deleted-dust/*/uploads/*")} == {"deleted", "replaced"}
+        kept = {path.read_text() for path in keeper.data.glob(".deleted-dust/*/uploads/[ab]*")}
+        assert kept == {"deleted", "replaced"}

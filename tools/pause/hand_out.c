@@ -92,7 +92,7 @@ static int check_mounts(sqlite3 *member, struct err *e)
         if (statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, 0, &st) == 0 &&
             (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
             rv = err_set(e, DUST_REFUSED,
-                "%s is mounted as a single file, which a pause cannot replace. Mount its directory instead", path);
+                "a pause cannot replace a database that is a mount point. Mount its directory instead: %s", path);
         }
     }
     sqlite3_finalize(row);
