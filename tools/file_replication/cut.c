@@ -276,10 +276,10 @@ static bool is_last_round(struct sync *s, struct cut *c, enum listing listing)
 /* May the path be newer than the rest, as in is_last_round? */
 static bool may_be_ahead(const struct cut *c, const struct change *change)
 {
-    if (!c->is_awaited || (change->mask & ~(uint32_t)(WRITES_IN_PLACE | IN_CREATE)) != 0) {
+    if (!c->is_awaited || c->round < BUSY_ROUNDS || (change->mask & ~(uint32_t)(WRITES_IN_PLACE | IN_CREATE)) != 0) {
         return false;
     }
-    return is_busy(c, change) || (change->is_new && c->round >= BUSY_ROUNDS && accepts_new_paths(c));
+    return is_busy(c, change) || (change->is_new && accepts_new_paths(c));
 }
 
 /* Returns the last event that the next round has to take in, so that it shows the instant of that event. That is no earlier than

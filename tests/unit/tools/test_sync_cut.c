@@ -1,9 +1,11 @@
 /* What a cut reads, leaves out and skips. */
 #include <fcntl.h>
+#include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "tests/unit/tools/sync_machine.h"
+#include "tools/database_file/names.h"
 #include "tools/file_replication/skipped.h"
 
 #define HOLDER (&machines[0])
@@ -80,6 +82,21 @@ static void a_file_that_is_read_late_brings_what_came_before(void **state)
     assert_int_equal(machine_stored_size(HOLDER, "b"), 2);
     assert_int_equal(machine_stored_size(HOLDER, "there"), 4);
     assert_int_equal(machine_stored_size(HOLDER, "c"), -1);
+}
+
+static void a_busy_file_is_not_ahead_in_the_first_rounds(void **state)
+{
+    struct cut *c = &HOLDER->cut;
+    char key[KEY_SIZE];
+
+    (void)state;
+    begin("echo 1 > list", UINT64_MAX);
+    snprintf(key, sizeof key, "%s/list", HOLDER->sync.directories[0].key);
+    c->busy[0].hash = names_hash(key);
+    c->busy[0].until_ms = UINT64_MAX;
+    c->is_awaited = true;
+    cut_between("echo 2 >> list", "echo 2 > b; echo b >> list");
+    assert_int_equal(machine_stored_size(HOLDER, "b"), 2);
 }
 
 static void a_directory_that_is_made_again_is_read_whole(void **state)
@@ -288,6 +305,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         SYNC_TEST(a_commit_leaves_later_files_to_the_next_cut),
         SYNC_TEST(a_file_that_is_read_late_brings_what_came_before),
+        SYNC_TEST(a_busy_file_is_not_ahead_in_the_first_rounds),
         SYNC_TEST(a_directory_that_is_made_again_is_read_whole),
         SYNC_TEST(a_file_that_is_closed_again_and_again_arrives_once),
         SYNC_TEST(the_first_version_has_large_files),
