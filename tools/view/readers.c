@@ -256,7 +256,7 @@ int64_t reader_lock(const struct reader *r, bool is_sqlites)
         return !is_sqlites || reader_update_file(r->list, r->path) == 0 ? ANSWER_PASS : -EAGAIN;
     }
 
-    /* One who has begun to copy keeps that version. The mark of a snapshot proves no right to another. */
+    /* A reader that has begun to copy keeps its version. Having a snapshot does not entitle it to read a newer one. */
     if (!r->has_name || (!is_sqlites && caller_offset(r->caller, r->fd, &position) && position != 0)) {
         return ANSWER_PASS;
     }
