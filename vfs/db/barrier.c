@@ -1,5 +1,6 @@
 #include "vfs/db/barrier.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -62,6 +63,7 @@ static bool need_not_ask(struct barrier *b, const struct barrier_holder *h, uint
 {
     bool is_quiet;
 
+    assert(token != 0); /* which would match the record of an unknown holder */
     pthread_mutex_lock(&b->mutex);
     is_quiet = h->token == token;
     *has_signs = is_quiet && h->has_signs;

@@ -11,6 +11,7 @@
  *
  * An error from here makes SQLite roll back. That is safe at any step: before 3 nobody has seen anything; after 3 the
  * version is void (and gone), or its outcome is unknown and the error says so. */
+#include <assert.h>
 #include <sqlite3ext.h>
 #include <stdlib.h>
 #include <string.h>
@@ -165,6 +166,7 @@ static int stage(struct dfile *f, struct commit *commit, struct sealed **sealed,
         goto done;
     }
     for (uint32_t i = 0; i < n; i++) {
+        assert(pages[i].pgno <= n_pages && (i == 0 || pages[i - 1].pgno < pages[i].pgno));
         nodes[i] = pages[i].node;
     }
     rv = seal_txn(f, &parent, n_pages, pages, n, sealed, e);
@@ -310,6 +312,7 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
     bool is_schema_change;
     int rv;
 
+    assert(f->write_state == WRITE_COMMITTING && txn_find(&f->txn, 1) != 0);
     if (fencing_await_files(f, &e) != DUST_OK) {
         return file_fail(f, &e, true);
     }

@@ -1,5 +1,6 @@
 #include "vfs/write/commit.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -31,6 +32,7 @@ bool commit_done_quietly(struct commit *c, int code, const char *text, const voi
 {
     bool heard;
 
+    assert(atomic_load(&c->state) != COMMIT_DONE); /* it completes once */
     if (code == DUST_OK) {
         c->err.code = DUST_OK;
     } else {
