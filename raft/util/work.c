@@ -1,6 +1,7 @@
 /* The states, invariants and failure cases are described in work.h. */
 #include "raft/util/work.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -98,6 +99,8 @@ static void on_finished(uv_async_t *wake)
     while (work != NULL) {
         struct work *next = work->next; /* `done` may free the work or queue it again */
 
+        assert(w->unfinished > 0);
+
         /* With no work left, this handle must no longer keep uv_run from returning. */
         if (--w->unfinished == 0) {
             uv_unref((uv_handle_t *)&w->wake);
@@ -188,6 +191,7 @@ void work_loop_close(uv_loop_t *loop)
 {
     struct workers *w = loop->data;
 
+    assert(w->unfinished == 0); /* every `done` has been called */
     pthread_mutex_lock(&w->mutex);
     w->closing = true;
     pthread_cond_broadcast(&w->changed);
@@ -216,6 +220,7 @@ void work_queue(uv_loop_t *loop, struct work *work, work_fn run, work_fn done)
         start_worker(w); /* if it fails, the work waits for an existing worker */
     }
     pthread_mutex_lock(&w->mutex);
+    assert(w->n_threads > 0 && !w->closing); /* a worker will take it */
     list_append(&w->queued, work);
     pthread_mutex_unlock(&w->mutex);
     pthread_cond_signal(&w->changed);
