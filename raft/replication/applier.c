@@ -10,6 +10,7 @@
  * transaction is aborted. The id of what was assembled is recomputed and compared, so equal heads mean equal pages. */
 #include "raft/replication/applier.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "raft/core/state.h"
@@ -55,15 +56,30 @@ static int commit_assembled(struct replica *r, raft_index index, struct err *e)
     return DUST_OK;
 }
 
+#ifndef NDEBUG
+static bool is_head(const struct replica *r, const struct vid *id)
+{
+    struct head_info head;
+
+    store_agreed(r->db->store, &head);
+    return vid_equal(&head.id, id);
+}
+#endif
+
 /* Makes the transaction the head, now that its last chunk is applied. */
 static int take_effect(struct replica *r, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
     int rv = DUST_OK;
 
+    assert(a->assembling && index >= a->assembling_from);
+    assert(is_head(r, &a->parent) || BUG(PARENT)); /* the head has not moved since the first chunk */
     if (a->own) {
+        struct version *v = store_oldest_speculative(r->db->store);
+
         /* The pages were staged here already, and only have to become visible. */
-        store_publish(r->db->store, store_oldest_speculative(r->db->store), index);
+        assert((v != NULL && vid_equal(&v->id, &a->id)) || BUG(RESEND));
+        store_publish(r->db->store, v, index);
         heads_note(&a->heads, index, &a->id);
     } else {
         rv = commit_assembled(r, index, e);
@@ -183,6 +199,7 @@ bool applier_follow_log(struct replica *r)
 {
     raft_index applied = r->node->raft.last_applied;
 
+    assert(!r->applier->is_lost || r->applier->paused);
     if (applied == r->applier->seen_applied || applier_lags(r)) {
         return false;
     }
@@ -299,6 +316,7 @@ raft_index applier_replay_from(const struct replica *r)
 
 void applier_replay_to(struct replica *r, raft_index next)
 {
+    assert(applier_replay_from(r) != 0); /* it is replaying */
     r->applier->replay_from = next;
     r->applier->seen_applied = 0;
 }

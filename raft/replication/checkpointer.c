@@ -19,6 +19,7 @@
  *     opened again, with a stand-in (databases/placement.h). */
 #include "raft/replication/checkpointer.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "raft/core/state.h"
@@ -73,6 +74,7 @@ static void checkpoint_done(struct work *work)
     struct replica *r = work->data;
     struct checkpointer *c = r->checkpointer;
 
+    assert(c->running && (r->id == 0 || r->node->n_checkpoints > 0));
     c->running = false;
     c->has_failed = c->failed;
     r->node->n_checkpoints -= r->id != 0;
@@ -165,6 +167,7 @@ static void start(struct replica *r)
 {
     struct checkpointer *c = r->checkpointer;
 
+    assert(!c->running && !r->node->stopping);
     c->begun_ms = node_now(r->node);
     c->work.data = r;
     c->running = true;

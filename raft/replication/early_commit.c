@@ -25,6 +25,7 @@
  * holder of a read lease gets them at any distance, in place of the commit index. */
 #include "raft/replication/early_commit.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -135,6 +136,7 @@ static void send_notice(struct node *n, struct recipient *to)
     struct leader_stored notice = {.term = n->raft.current_term, .index = n->raft.last_stored};
 
     if (to != NULL && notice.index > index_in_this_term(n, to->told)) {
+        assert(node_is_leader(n) && is_majority_with(n, inside_server(&n->raft, to->id)));
         to->told = n->early_commit->highest = notice;
         rpc_send(n, node_address(n, inside_server(&n->raft, to->id)), to->id, leader_stored_encode(&notice));
     }

@@ -72,6 +72,7 @@ static void apply_to(struct replica *r, raft_index index, const struct envelope 
     struct err e;
     int rv;
 
+    assert(is_for_applier(v) && !applier_paused(r));
     if (index <= applier_skip_until(r)) {
         return;
     }

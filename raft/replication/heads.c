@@ -1,6 +1,9 @@
 #include "raft/replication/heads.h"
 
+#include <assert.h>
 #include <stddef.h>
+
+#include "vfs/util/bug.h"
 
 void heads_begin(struct heads *h, uint64_t index, const struct vid *id)
 {
@@ -12,6 +15,7 @@ void heads_note(struct heads *h, uint64_t index, const struct vid *id)
 {
     unsigned at = h->n++ % HEADS_MAX;
 
+    assert(h->n <= 1 || h->line[(h->n - 2) % HEADS_MAX].index <= index || BUG(PARENT)); /* for heads_at */
     h->line[at].index = index;
     h->line[at].id = *id;
 }

@@ -102,6 +102,7 @@ void named_locks_proposed(struct node *n, const struct entry *entry)
 {
     struct named_locks *l = n->named_locks;
 
+    assert(entry == NULL || proposer_ready(n));
     if (entry == NULL) {
         l->has_proposed = false;
     } else if (entry->locks_len != 0) {

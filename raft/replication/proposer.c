@@ -15,6 +15,7 @@
  *   - Memory runs out inside libraft: the instance is restarted. */
 #include "raft/replication/proposer.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -159,6 +160,7 @@ static int add_to_batch(struct node *n, const struct envelope *v)
     size_t len = envelope_size(v);
     void *copy;
 
+    assert(s->ready); /* otherwise the tails are not known */
     if (!ARRAY_MAKE_ROOM(s->batch, s->n_batch, s->room, 64)) {
         return DUST_NOMEM;
     }
@@ -299,6 +301,7 @@ static bool make_room(struct node *n, size_t len)
 /* Records that the chunk was accepted. The last chunk makes its transaction the tail. */
 static void advance_sequence(struct node *n, struct sequence *q, const struct entry *entry)
 {
+    assert(entry->part == 0 || (entry->part == q->stream_next && vid_equal(&entry->id, &q->stream)));
     q->taken_ms = node_now(n);
     q->stream = entry->id;
     if (entry->part == 0) {

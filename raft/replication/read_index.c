@@ -37,6 +37,7 @@
  *     more, or to one whose readers all arrived before the confirmation was sent. */
 #include "raft/replication/read_index.h"
 
+#include <assert.h>
 #include <sodium.h>
 #include <stdlib.h>
 
@@ -299,6 +300,8 @@ static void start_round(struct node *n, bool leads)
     raft_index index = leads ? early_commit_bound(n) : 0;
     bool has_to_ask = !leads;
 
+    assert(!leads || guard_settled(&n->guard)); /* it has committed in its term */
+    assert(r->in_round.n == 0 || r->term == (leads ? n->raft.current_term : 0));
     r->round++;
 
     /* Rounds that overlap share their term and their confirmations. */
@@ -307,6 +310,7 @@ static void start_round(struct node *n, bool leads)
         r->term = leads ? n->raft.current_term : 0;
     }
     for (struct reader *reader = r->waiting.items; reader < r->waiting.items + r->waiting.n; reader++) {
+        assert(leads || reader->who.call != NULL); /* only a leader answers other members */
         reader->round = r->round;
         reader->index = index;
         has_to_ask = has_to_ask || !has_majority(n, reader);

@@ -23,6 +23,7 @@
  * them all again: those that were applied before go PARTS_AHEAD a tick, until part 0 is applied and the window holds. */
 #include "raft/replication/submit.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -262,6 +263,7 @@ static void answer(struct replica *r, struct inflight *list, int code, const cha
 
 static void finish(struct replica *r, struct inflight *f, int code, const char *text)
 {
+    assert(code != DUST_OK || BUG(OVERTAKEN)); /* a success has to wait for the holders of read leases */
     f->next = NULL;
     answer(r, f, code, text);
 }
@@ -473,6 +475,7 @@ static void insert(struct submit *s, struct inflight *f)
     while (*p != NULL && (*p)->seq < f->seq) {
         p = &(*p)->next;
     }
+    assert(*p == NULL || (*p)->seq > f->seq); /* a version is submitted once */
     f->next = *p;
     *p = f;
     s->last = f->next == NULL ? f : s->last;
