@@ -178,6 +178,7 @@ static void grant_to(struct replica *r, raft_id id)
 
     assert(node_is_leader(r->node) && proposer_ready(r->node) && id != 0);
     assert(!r->db->turn.open); /* the leader's own writers have stopped too */
+    assert(r->lease_holder == 0 && l->recovery_until_ms == 0);
     r->lease_holder = id;
     l->grant = ++r->node->last_grant;
     assert(l->grant > (uint64_t)r->node->raft.current_term << GRANT_TERM_SHIFT);
@@ -305,6 +306,7 @@ static void tell_holder(struct replica *r)
 {
     raft_id next;
 
+    assert(r->lease_holder != 0 && (r->lease_leader->revoked || r->lease_leader->shared));
     send_state_to(r, r->lease_holder);
     /* Any message flushes the entries that are held back for the next holder, which needs them now. */
     next = applicants_next(r);

@@ -105,6 +105,8 @@ static bool wants_lease(const struct read_lease_member *m)
 
 static void enter(struct read_lease_member *m, enum read_lease_state state, uint64_t until_ms)
 {
+    /* Off leads only to idle, and idle only to asking. The member can stop in any state. */
+    assert(state == READ_LEASE_OFF || (m->state == READ_LEASE_OFF ? state == READ_LEASE_IDLE : wants_lease(m)));
     m->state = state;
     m->until_ms = until_ms;
     m->is_asking = false;
@@ -120,6 +122,7 @@ static void forget_requests(struct read_lease_member *m)
 
 static void begin_asking(struct read_lease_member *m, uint64_t now)
 {
+    assert(m->state != READ_LEASE_OFF && !m->is_asking);
     if (m->request == 0) {
         m->request = now << REQUEST_TIME_SHIFT;
     }
