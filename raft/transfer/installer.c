@@ -13,6 +13,7 @@
  *   - A database cannot be opened here, or read there: it is tried again, and the member stays behind meanwhile. */
 #include "raft/transfer/installer.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -166,6 +167,7 @@ void installer_poll(struct node *n)
         fetch(n, row, at);
         return;
     }
+    assert(i->at == i->descriptor.listings_len); /* no listing is left */
     m = i->held;
     i->holds = false;
     pass_on(n, &m, i->from, i->address);

@@ -35,6 +35,7 @@
  *     one, which log_start_find then finds in the `member` file. */
 #include "raft/transfer/receiver.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -241,6 +242,7 @@ static bool begin_receiving(struct replica *r, raft_id from, const char *address
     struct head_info base;
     char path[PATH_SIZE];
 
+    assert(t->state == IDLE && t->fd < 0);
     t->replica = r;
     store_stats(r->db->store, &st);
     store_base(r->db->store, &base);
@@ -456,6 +458,8 @@ static void write_done(struct work *work)
     struct raft_message m = t->held;
     bool compared_only;
 
+    assert(t->state == WRITING);
+
     /* Also when the instance is closing, for the sake of the next one. If the database was not empty, adopt_version has
      * done this, and entries may have been applied since. */
     if (t->result.code == DUST_OK && t->empty) {
@@ -585,11 +589,13 @@ static void all_fetched(struct node *n)
     struct err e;
     int rv;
 
+    assert(t->state == FETCHING && t->known);
     store_agreed(t->replica->db->store, &own);
     if (own.seq != t->own_seq) {
         begin_session(n); /* entries were applied meanwhile, so a page that was equal may differ now */
         return;
     }
+    assert(t->head.index >= own.index); /* the database never goes back */
 
     /* Save the version's index before the file changes. No log leads to that version, so a restart needs the note. */
     note = applier_note(t->replica, &t->head.id, t->head.index);
