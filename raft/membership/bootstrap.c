@@ -29,6 +29,7 @@
  *   - A member with a database probes version 0.1.0, whose leader adds it: it asks to be removed again. */
 #include "raft/membership/bootstrap.h"
 
+#include <assert.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -289,6 +290,8 @@ static void promise(struct node *n, const struct contact *k)
     struct bootstrap *b = n->bootstrap;
     struct bootstrap_file file = b->file;
 
+    assert(k == NULL || !n->opt.has_data);
+    assert((k == NULL) == (b->file.founder != 0)); /* one promise ends before the next is made */
     file.founder = k != NULL ? k->reply.nonce : 0;
     file.ballot = k != NULL ? k->reply.ballot : 0;
     snprintf(file.address, sizeof file.address, "%s", k != NULL ? k->advertised : "");
@@ -317,6 +320,7 @@ bool bootstrap_is_released(const struct bootstrap *b, const struct contact *k)
 
 static void become_founder(struct node *n, const struct census *s)
 {
+    assert(n->bootstrap->ballot != 0 && n->bootstrap->file.founder == 0); /* it is a candidate */
     report(&n->db->report, DUST_OK, "%u new member%s agreed: this member begins the cluster", s->promised,
         s->promised == 1 ? " has" : "s have");
     n->bootstrap->chosen = true;
@@ -387,6 +391,7 @@ static void decide(struct node *n)
     struct probe_reply own = own_state(n);
     bool sees_quorum = is_quorum(b, &s, s.seen, s.seen_listed);
 
+    assert(is_new(n) && n->forming && !b->chosen); /* it is neither the founder nor joining */
     if (s.with_data > 1) {
         refuse_databases(n);
     }
