@@ -1,5 +1,6 @@
 #include "tools/pause/collect.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 
@@ -142,6 +143,7 @@ static int commit_changed(struct paused_directory *p, const struct paused_databa
     char path[PAUSE_PATH_SIZE];
     int rv = paused_look_up(p, d->id, path, &(uint64_t){0}), fd, error;
 
+    assert(p->record.phase == PAUSE_COLLECTING); /* a start after a kill finishes this */
     if (access(staged, F_OK) != 0 && errno == ENOENT) {
         return DUST_OK; /* it was committed before an interruption */
     }

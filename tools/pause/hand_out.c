@@ -1,5 +1,6 @@
 #include "tools/pause/hand_out.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -199,6 +200,7 @@ static int place_copy(struct paused_directory *p, struct paused_database *d)
     int rv = paused_move(STAGED_PATH(p, d, ""), path, &p->e);
     struct stat st;
 
+    assert(p->record.phase == PAUSE_HANDING_OUT); /* a start after a kill can undo this */
     if (rv == DUST_OK && lstat(path, &st) == 0) {
         d->inode = st.st_ino;
         d->fingerprint = (uint64_t)fingerprint_of(&st);

@@ -1,5 +1,6 @@
 #include "tools/pause/paused_directory.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
@@ -183,8 +184,18 @@ int paused_for_each(struct paused_directory *p, enum pause_finding finding, paus
     return rv;
 }
 
+#ifndef NDEBUG
+/* An empty record reads as PAUSE_HANDING_OUT. The checks run while it is open. A phase is saved again at each start. */
+static const bool transitions[PAUSE_DISCARDING + 1][PAUSE_DISCARDING + 1] = {
+    [PAUSE_HANDING_OUT] = {[PAUSE_OPEN] = true, [PAUSE_DISCARDING] = true},
+    [PAUSE_OPEN] = {[PAUSE_COLLECTING] = true, [PAUSE_DISCARDING] = true},
+    [PAUSE_COLLECTING] = {[PAUSE_DISCARDING] = true},
+};
+#endif
+
 int paused_save(struct paused_directory *p, enum pause_phase phase)
 {
+    assert(phase == p->record.phase || transitions[p->record.phase][phase]);
     p->record.phase = phase;
     return pause_record_save(p->first, &p->record, &p->e);
 }
@@ -227,6 +238,7 @@ int paused_set_mark(struct paused_directory *p, bool is_marked)
     struct member_file member = {.f = NULL};
     int rv = DUST_OK;
 
+    assert(is_marked || p->record.phase == PAUSE_COLLECTING || p->record.phase == PAUSE_DISCARDING);
     if (!is_marked) {
         unlink(DATA_FILE(p->first, PARKED_MARK));
         unlink(DATA_FILE(p->first, HAND_OUT_MARK));
@@ -266,6 +278,7 @@ void paused_clear_stage(const struct paused_directory *p)
 
 void paused_forget(struct paused_directory *p)
 {
+    assert(p->record.phase != PAUSE_OPEN); /* the operator's changes are collected or set aside first */
     paused_clear_stage(p);
     tree_walk(DATA_DIR(p->first), 1, delete_matching, (char[]){PAUSE_FILE_PREFIX "*"});
     (void)folder_flush(DATA_DIR(p->first), NULL);

@@ -1,5 +1,6 @@
 #include "tools/run/pausing.h"
 
+#include <assert.h>
 #include <poll.h>
 
 #include "raft/identity/database_name.h"
@@ -109,6 +110,7 @@ static bool set_paused(bool is_paused)
 {
     struct err e;
 
+    assert(is_paused || !pausing.has_record); /* the lock stays paused until everything is committed */
     while (claim_set_paused(pausing.loop.claim, is_paused, &e) != DUST_OK) {
         if (!tick(PROGRAM_WAITING)) {
             return false;
@@ -488,6 +490,7 @@ void pausing_settled(bool is_settled)
     }
     pausing.unsettled_ms = 0;
     if (pausing.has_record) {
+        assert(p->record.phase == PAUSE_COLLECTING);
         resume_request_tell(&p->request, "Of the other files, %lld are new or changed, and %lld are gone.",
             (long long)files.n_changed, (long long)files.n_deleted);
         paused_forget(p);
@@ -523,6 +526,7 @@ void pausing_hand_out(void)
 {
     struct paused_directory *p = &pausing.directory;
 
+    assert(pausing.is_possible && !pausing.has_record && pausing.loop.claim->token != 0);
     kept_edits_end(p->first, pausing.loop.claim->name);
     if (run_step(hand_out) != DUST_OK) {
         struct err why = p->e;
@@ -538,6 +542,7 @@ void pausing_hand_out(void)
 
 void pausing_forget(void)
 {
+    assert(!pausing.has_record); /* the program never starts on a directory that is handed out */
     pausing.has_failed_to_hand_out = pausing.had_power_cut = false;
 }
 
