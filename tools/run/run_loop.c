@@ -1,5 +1,6 @@
 #include "tools/run/run_loop.h"
 
+#include <assert.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -322,6 +323,7 @@ static int await_lock(struct loop *l)
     bool has_logged_wait;
     struct err e;
 
+    assert(l->claim.token == 0); /* a token is used for one run */
     while (!is_to_end(l)) {
         int rv = try_lock(l, &e);
         int exit_code;
@@ -479,6 +481,7 @@ struct run {
 
 static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
 {
+    assert(run->kill_ms == 0); /* its time to stop is never extended */
     run->grace_ms = grace_ms;
     run->kill_ms = clock_ms() + grace_ms;
     launcher_signal(l->settings.launcher, SIGTERM);
@@ -549,6 +552,7 @@ static void act_on_verdict(struct loop *l, struct run *run)
         [OBSTACLE_SLOW_DISK] = "the disk is slow"};
 
     if (run->verdict == VERDICT_OBSTRUCTED) {
+        assert(l->advice.has_successor && l->claim.waits); /* another member can take the lock */
         log_warning("stopping the program and passing the lock %s on, because %s on this member", l->claim.name,
             obstacles[l->advice.obstacle]);
         stop_in_order(l, run);
@@ -710,6 +714,7 @@ static void launch(struct loop *l, struct run *run)
     struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};
     struct file_rules rules = rules_of(l);
 
+    assert((l->claim.name != NULL) == (l->claim.token != 0));
     l->settings.tick(l->settings.ctx); /* the program has to find data that came while it waited for the lock */
     handover_if_changed();
     files_finish_renames(&rules);
@@ -1075,6 +1080,9 @@ static void release_after_run(struct loop *l, const struct program_end *end, boo
 {
     bool keeps_lock = l->stays_here || (end->has_lapsed && !runs_again);
 
+    /* A run leaves these states at the latest when the launcher reports that no process is left. */
+    assert(l->report.state != PROGRAM_STARTING && l->report.state != PROGRAM_RUNNING &&
+           l->report.state != PROGRAM_FAILING);
     sync_release();
     if (l->claim.token != 0 && !keeps_lock) {
         signals_limit_next_step();

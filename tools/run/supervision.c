@@ -1,5 +1,6 @@
 #include "tools/run/supervision.h"
 
+#include <assert.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/wait.h>
@@ -45,6 +46,7 @@ void supervision_begin_run(struct supervision *s)
  * migration is not cut short for ever. */
 static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
 {
+    assert(s->has_check && s->state != PROGRAM_RUNNING); /* it may have been failing while it was stopped */
     s->state = PROGRAM_STARTING;
     s->failing_ms = 0;
     s->starting_ms += counted_ms;
@@ -144,6 +146,7 @@ enum verdict supervision_judge(struct supervision *s, const struct observation *
     follow_load(&s->finishing_ms, 1, o, elapsed_ms);
     follow_load(&s->settling_ms, SETTLING_FACTOR, o, elapsed_ms);
     verdict = judge_program(s, o, elapsed_ms);
+    assert(s->state != PROGRAM_RUNNING || s->has_passed || !s->has_check);
     s->running_ms += s->state == PROGRAM_RUNNING ? elapsed_ms : 0;
     if (supervision_is_steady(s)) {
         s->short_runs = 0;
