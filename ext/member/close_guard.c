@@ -122,15 +122,22 @@ static long guard_syscall(long number, long a, long b, long c, long d, long e, l
     if (number == SYS_close && !is_close_preloaded) {
         return close_uncancelled((int)a);
     }
-    if (number == SYS_close_range && real.close_range != NULL) {
+    if (number == SYS_close_range) {
         return guard_close_range((unsigned)a, (unsigned)b, (int)c);
     }
     return atomic_load(&real.syscall)(number, a, b, c, d, e, f);
 }
 
+/* musl has no close_range(), but programs can make the system call. */
+static int close_range_by_syscall(unsigned first, unsigned last, int flags)
+{
+    return (int)atomic_load(&real.syscall)(SYS_close_range, first, last, flags);
+}
+
+/* Compares with a function that glibc and musl both have, and that no preloaded library replaces. */
 static bool is_in_libc(void *function)
 {
-    return rebind_object_number(function) == rebind_object_number(rebind_find("gnu_get_libc_version"));
+    return rebind_object_number(function) == rebind_object_number(rebind_find("__errno_location"));
 }
 
 static void note_process(void)
@@ -152,6 +159,9 @@ static void install(void)
     real.dup2 = rebind_find("dup2");
     real.dup3 = rebind_find("dup3");
     real.syscall = rebind_find("syscall");
+    if (real.close_range == NULL) {
+        real.close_range = close_range_by_syscall;
+    }
     if (real.close == NULL || !own_fds_start(real.close)) {
         return;
     }
