@@ -1,10 +1,10 @@
 // dust for Node.js: loads the extension into a database of better-sqlite3 or node:sqlite.
 'use strict';
 
-const { isOffLinux, packagedFile } = require('./system.js');
+const { isOffLinux, usesMusl, packagedFile } = require('./system.js');
 
 function getLoadablePath() {
-  return packagedFile('lib/libdust.so');
+  return packagedFile(usesMusl() ? 'musl/libdust.so' : 'lib/libdust.so');
 }
 
 function isPlain(options) {

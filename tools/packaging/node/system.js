@@ -24,8 +24,11 @@ function textOf(file) {
   }
 }
 
+let hasMusl;
+
 function usesMusl() {
-  return /\/ld-musl-[^/\n]*$/m.test(textOf('/proc/self/maps'));
+  hasMusl ??= /\/ld-musl-[^/\n]*$/m.test(textOf('/proc/self/maps'));
+  return hasMusl;
 }
 
 function lacksGlibc(version) {
@@ -40,12 +43,12 @@ function findFolder() {
       'Use a Linux container or virtual machine. Or develop on plain SQLite, without replication: ' +
       'load(db, { plainOffLinux: true }) does nothing here, and returns false');
   }
-  if (usesMusl()) {
-    throw unavailable('sqlite-dust needs glibc, and this Linux has musl, as Alpine does',
-      `Use a system with glibc, such as Debian, or ${STATIC_COMMAND}`);
-  }
   const builds = require('./builds.json');
   const build = builds[process.arch];
+  if (usesMusl() && build?.musl === undefined) {
+    throw unavailable('this Linux has musl, as Alpine does, and this copy of sqlite-dust has no extension for that',
+      `On x64, install the package that \`./tools/package musl\` makes. Otherwise ${STATIC_COMMAND}`);
+  }
   if (build === undefined) {
     const others = Object.keys(builds).join(' and ');
     throw unavailable(`this copy of sqlite-dust has no binaries for ${process.arch}${others && `, only for ${others}`}`,

@@ -15,6 +15,7 @@ NAME = f"sqlite_dust-{VERSION}"
 DIST_INFO = f"{NAME}.dist-info"
 BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so", "lib/libdust-retry.so", "lib/libdust-data.so"]
 OPTIONAL = ["lib/libdust-http.so", "lib/libdust-archive.so"]  # a build from source may lack them
+MUSL = "musl/libdust.so"  # the only binary of the musllinux wheel
 
 METADATA = f"""\
 Metadata-Version: 2.1
@@ -46,8 +47,8 @@ def local_tag() -> str:
     return f"py3-none-linux_{platform.machine()}"
 
 
-def _staged_files(stage: Path) -> dict[str, Path]:
-    files = {f"sqlite_dust/{name}": stage / name for name in binaries(stage)}
+def _staged_files(stage: Path, names: list[str]) -> dict[str, Path]:
+    files = {f"sqlite_dust/{name}": stage / name for name in names}
     for path in sorted((stage / "licenses").rglob("*")):
         if path.is_file():
             files[f"{DIST_INFO}/{path.relative_to(stage)}"] = path
@@ -55,16 +56,18 @@ def _staged_files(stage: Path) -> dict[str, Path]:
 
 
 def _contents(stage: Path | None, tag: str) -> dict[str, bytes]:
+    is_for_musl = "musllinux" in tag
     sources = [*sorted((HERE / "sqlite_dust").rglob("*.py")), HERE / "sqlite_dust" / "py.typed"]
     files = {path.relative_to(HERE).as_posix(): path for path in sources}
     files["sqlite_dust/VERSION"] = ROOT / "VERSION"
     if stage is not None:
-        files.update(_staged_files(stage))
+        files.update(_staged_files(stage, [MUSL] if is_for_musl else binaries(stage)))
     files[f"{DIST_INFO}/licenses/LICENSE"] = ROOT / "LICENSE"
 
     contents = {name: path.read_bytes() for name, path in files.items()}
     contents[f"{DIST_INFO}/METADATA"] = METADATA.encode()
-    contents[f"{DIST_INFO}/entry_points.txt"] = ENTRY_POINTS.encode()
+    if not is_for_musl:  # there, pip's script would hide or overwrite the static command
+        contents[f"{DIST_INFO}/entry_points.txt"] = ENTRY_POINTS.encode()
     contents[f"{DIST_INFO}/WHEEL"] = WHEEL.format(tag=tag).encode()
     return contents
 
@@ -80,7 +83,7 @@ def _record(contents: dict[str, bytes]) -> bytes:
 def write(stage: Path | None, dist: Path, tag: str) -> Path:
     contents = _contents(stage, tag)
     contents[f"{DIST_INFO}/RECORD"] = _record(contents)
-    executables = {f"sqlite_dust/{name}" for name in BINARIES + OPTIONAL}
+    executables = {f"sqlite_dust/{name}" for name in [*BINARIES, *OPTIONAL, MUSL]}
     dist.mkdir(parents=True, exist_ok=True)
     wheel = dist / f"{NAME}-{tag}.whl"
     with zipfile.ZipFile(wheel, "w") as archive:

@@ -23,6 +23,14 @@ cmake_build() {
     ninja -C "$1/out" "$2"
 }
 
+# configure_in SOURCE [OPTION...]: run a library's configure script for the target.
+configure_in() (
+    cd "$1" || exit
+    PKG_CONFIG_PATH='' PKG_CONFIG_LIBDIR=$target_libdir/pkgconfig ./configure --build="$(cc -dumpmachine)" --host="$triplet" \
+        CC="${target_cc[*]}" CFLAGS="${library_flags[*]} -Os -ffile-prefix-map=$(dirname "$1")/=" \
+        --disable-shared --enable-static --disable-dependency-tracking --disable-maintainer-mode "${@:2}"
+)
+
 # The upstream version of a source package, given the folder that it was unpacked into.
 source_version() {
     local tarball=("$1.download"/*.orig.tar.*)

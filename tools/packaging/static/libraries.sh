@@ -4,14 +4,6 @@
 # shellcheck source=tools/packaging/standalone/libraries.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../standalone/libraries.sh"
 
-# configure_in SOURCE [OPTION...]: run a library's configure script for the target.
-configure_in() (
-    cd "$1" || exit
-    PKG_CONFIG_PATH='' PKG_CONFIG_LIBDIR=$target_libdir/pkgconfig ./configure --build="$(cc -dumpmachine)" --host="$triplet" \
-        CC="${target_cc[*]}" CFLAGS="${library_flags[*]} -Os -ffile-prefix-map=$(dirname "$1")/=" \
-        --disable-shared --enable-static --disable-dependency-tracking --disable-maintainer-mode "${@:2}"
-)
-
 # Debian's libgnutls.a needs p11-kit, which loads shared objects.
 make_gnutls() {
     local out=$1 source=$1/gnutls

@@ -1,7 +1,7 @@
 """The files that the package ships beside its Python code."""
 from pathlib import Path
 
-from ._system import runnable
+from ._system import glibc, runnable
 
 FOLDER = Path(__file__).resolve().parent
 COMMAND = FOLDER / "bin" / "dust"
@@ -12,7 +12,7 @@ def loadable_path() -> str:
 
     Raises sqlite3.NotSupportedError if dust cannot run on this system.
     """
-    return runnable(FOLDER / "lib" / "libdust.so")
+    return runnable(FOLDER / ("lib" if glibc() else "musl") / "libdust.so")
 
 
 def version() -> str:

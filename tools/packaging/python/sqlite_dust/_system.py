@@ -9,7 +9,6 @@ from pathlib import Path
 
 OPTION = "plain_off_linux"
 SYSTEMS = {"darwin": "macOS", "win32": "Windows"}
-STATIC_COMMAND = "run the program under the static dust command, with the standard sqlite3 module (docs/containers.md)"
 INSTALL = ("Install it on this machine with `pip install --force-reinstall --no-index --find-links DIST sqlite-dust`, "
            "where DIST has all the wheels, and name no wheel's file in requirements or lock files. If no wheel fits, "
            "`pip install -v` from a git URL builds the binaries (docs/install.md)")
@@ -52,9 +51,13 @@ def _obstacle(binary: Path) -> str | None:
         return (f"it needs Linux, and this is {SYSTEMS.get(sys.platform, sys.platform)}. Use a Linux container or "
                 f"virtual machine. Or develop on plain SQLite, without replication: pass {OPTION}=True to connect() or "
                 "load(), or put it into Django's OPTIONS")
-    if glibc() is None:
-        return ("sqlite-dust needs glibc, and this Linux has another C library, as Alpine does. "
-                f"Use a system with glibc, such as Debian, or {STATIC_COMMAND}")
+    if glibc() is None and binary.name == "dust":
+        return ("the command of sqlite-dust needs glibc, and this Linux has musl, as Alpine does. "
+                "Use the static dust command (docs/install.md)")
+    if glibc() is None and not binary.parent.exists():
+        return ("this Linux has musl, as Alpine does, and this copy of sqlite-dust has no extension for that. On "
+                "x86_64, install the musllinux wheel that `./tools/package musl` makes. Otherwise run the program "
+                "under the static dust command, with the standard sqlite3 module (docs/install.md)")
     if not binary.parent.exists():
         return (f"this copy of sqlite-dust has no binaries. It was chosen for another system, or no wheel fits "
                 f"{platform.machine()} with {glibc()}. {INSTALL}")
