@@ -89,7 +89,7 @@ def needed(plan: Plan) -> list[str]:
         packages += BROWSER
     if "packages" in suites:
         packages += LANGUAGE_PACKAGES + CONTAINERS + ARM_MACHINE
-        packages += ["musl-tools", "strace"]  # for tests/packages/test_static.py
+        packages += ["musl-tools", "strace", "tcl"]  # for tests/packages/test_static.py and test_musl.py
     static_sqlite = _needs_static_sqlite(plan)
     if static_sqlite:
         packages += ["python3-dev"]

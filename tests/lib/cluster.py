@@ -392,8 +392,8 @@ class Member(Worker):
 class Shell(Process):
     """The stock sqlite3 shell, fed line by line."""
 
-    def __init__(self, box, path=None, name="shell", load=True, args=(), env=None):
-        argv = [SHELL, "-batch", *args]
+    def __init__(self, box, path=None, name="shell", load=True, args=(), env=None, program=SHELL):
+        argv = [program, "-batch", *args]
         if path is not None:
             argv.append(path)
         super().__init__(box, argv, env, name)

@@ -88,8 +88,11 @@ def test_plain_off_linux(project, box, tmp_path, driver):
     assert os.listdir(box.dir) == ["app.db"]
 
 
-def test_alpine(project, tmp_path):
-    said = refusal(project, node_on("Alpine", tmp_path))
+def test_alpine_with_a_package_that_has_no_extension_for_musl(copy, tmp_path):
+    path = copy / "node_modules" / "sqlite-dust" / "builds.json"
+    builds = json.loads(path.read_text())
+    path.write_text(json.dumps({cpu: {"folder": build["folder"]} for cpu, build in builds.items()}))
+    said = refusal(copy, node_on("Alpine", tmp_path))
     assert "has musl" in said and "static dust command" in said and "plainOffLinux" not in said
 
 

@@ -202,7 +202,7 @@ def test_types(bin, box):
 
 
 def test_name_and_licences(dist):
-    wheel = only(dist, f"*_{platform.machine()}.whl")
+    wheel = only(dist, f"*-manylinux_*_{platform.machine()}.whl")
     assert wheel.name.startswith(f"sqlite_dust-{VERSION}-py3-none-manylinux_2_")
     names = [name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/licenses/" in name]
     assert any("raft" in name for name in names) and any(name.endswith("/LICENSE") for name in names)

@@ -22,14 +22,16 @@ for entry in [sqlite_dust.loadable_path, lambda: sqlite_dust.load(sqlite3.connec
 """
 
 
-def refusal(bin, folder, env=None):
+def refusal(bin, folder, env=None, has_musl=False):
     """What every entry of the package says. On Linux, it must say so even with plain_off_linux."""
     command = attempt(bin / "dust", "--version", env=env)
     said = run(bin / "python", "-c", ENTRIES, cwd=folder, env=env)
     assert (command.returncode, command.stdout) == (1, "") and command.stderr.startswith("dust cannot run here: ")
-    assert said == command.stderr * 3
+    first = said.partition("\n")[0] + "\n"
+    assert said == first * 3
+    assert "Use the static dust command" in command.stderr if has_musl else command.stderr == first
     assert not (folder / "app.db").exists()
-    return command.stderr
+    return first
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +39,7 @@ def without_binaries(dist, tmp_path_factory):
     return pip_install(PYTHON, tmp_path_factory.mktemp("any") / "env", only(dist, "*-any.whl"))
 
 
-@pytest.mark.parametrize("tag", ["macosx_14_0_arm64", "win_amd64", "musllinux_1_2_x86_64", "manylinux_2_39_riscv64",
+@pytest.mark.parametrize("tag", ["macosx_14_0_arm64", "win_amd64", "musllinux_1_2_aarch64", "manylinux_2_39_riscv64",
                                  "manylinux2014_x86_64"])
 def test_pip_finds_a_wheel_for_every_system(dist, tmp_path, tag):
     run(PYTHON, "-m", "pip", "install", "--no-index", "--find-links", dist, "sqlite-dust", "--platform", tag,
@@ -96,10 +98,10 @@ def test_plain_off_linux_cannot_write_to_a_member(dist, tmp_path):
     assert "readonly" in failure(bin / "python", "-c", code, cwd=tmp_path, env=python_on("macOS", tmp_path))
 
 
-def test_alpine_fails_with_either_wheel(dist, without_binaries, tmp_path):
+def test_alpine_fails_with_the_wheels_for_other_systems(dist, without_binaries, tmp_path):
     for bin in without_binaries, pip_install_from(dist, PYTHON, tmp_path / "env"):
-        said = refusal(bin, tmp_path, python_on("Alpine", tmp_path))
-        assert "needs glibc" in said and "static dust command" in said and "plain_off_linux" not in said
+        said = refusal(bin, tmp_path, python_on("Alpine", tmp_path), has_musl=True)
+        assert "musllinux wheel" in said and "static dust command" in said and "plain_off_linux" not in said
 
 
 def test_linux_with_the_wheel_without_binaries_fails(without_binaries, tmp_path):
@@ -122,9 +124,9 @@ def repository(tmp_path_factory):
 
 
 @pytest.mark.parametrize("system, cause", [("macOS", "this is macOS"), ("Windows", "this is Windows"),
-                                           ("Alpine", "needs glibc"), ("riscv64", "no wheel fits riscv64")])
+                                           ("Alpine", "has musl"), ("riscv64", "no wheel fits riscv64")])
 def test_from_a_git_url(repository, tmp_path, system, cause):
     env = {**python_on(system, tmp_path), **without_libraries(tmp_path)}
     # pip's isolation would hide the imitation from the backend.
     bin = pip_install(PYTHON, tmp_path / "env", "--no-build-isolation", f"git+file://{repository}", env=env)
-    assert cause in refusal(bin, tmp_path, env)
+    assert cause in refusal(bin, tmp_path, env, has_musl=system == "Alpine")
