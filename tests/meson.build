@@ -63,6 +63,18 @@ foreach name : ['findings', 'json']
   )
 endforeach
 
+# The linker drops the functions of hand_out.c that the test does not reach, and with them the rest of the command.
+test('hand_out',
+  executable('test_hand_out', 'unit/tools/test_hand_out.c', '../tools/pause/hand_out.c', '../tools/dust/query.c',
+    include_directories: root,
+    c_args: ['-ffunction-sections', '-fdata-sections'],
+    link_args: '-Wl,--gc-sections',
+    link_with: [dustcommon, layers],
+    dependencies: [cmocka, sqlite3, libsodium, xxhash, raft],
+  ),
+  suite: 'unit',
+)
+
 foreach name : ['stop_signals', 'supervision']
   test(name,
     executable('test_' + name, 'unit/tools/test_' + name + '.c', '../tools/run/' + name + '.c',

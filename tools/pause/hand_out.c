@@ -256,6 +256,7 @@ int hand_out_inherit(struct paused_directory *p)
     int rv = hand_out_begin_record(p, false);
 
     p->record.token = stamp;
+    p->record.phase = PAUSE_OPEN; /* also after a failure, or the operator's data would be set aside */
     if (rv == DUST_OK) {
         rv = paused_save(p, PAUSE_OPEN);
     }
