@@ -489,7 +489,8 @@ static int check_content(struct database *db, struct database_content *content, 
                   "away. To begin a new cluster with it, first make a plain database from it with `dust restore` "
                   "or `dust recover`"
                 : "%s is not empty, and joining would replace its contents: join with a new, empty database, or start "
-                  "a cluster on this one. If its data is newer than the cluster's, see `dust recover --help`",
+                  "a cluster on this one, without --join or with --bootstrap-expect. If its data is newer than the "
+                  "cluster's, see `dust recover --help`",
             db->path);
     }
     return DUST_OK;

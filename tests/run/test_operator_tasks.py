@@ -262,7 +262,7 @@ def test_a_recovery_in_place_that_is_refused_or_interrupted(box):
     m.type("mkdir -p data/.set-aside-dust/recovering/new; touch data/.set-aside-dust/recovering/new/stale.db")
     m.type("rm -r data/sub; ln -s nowhere data/sub")  # the log has more.db, but it cannot be put in its place
     assert "run this command again" in m.type("dust recover --in-place data", 1)
-    m.type("rm data/sub; dust recover --in-place data")
+    assert "can be behind" not in m.type("rm data/sub; dust recover --in-place data"), "it has no replicated files"
     assert [name for name in m.names() if ".set-aside-dust" not in name] == [".member", "app.db", "sub/more.db", "tea"]
     assert "recovered already" in m.type("! dust recover --in-place data")
     m.start("dust serve data").await_voters(1)

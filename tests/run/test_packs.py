@@ -218,7 +218,7 @@ def test_a_saved_store_begins_a_cluster_with_its_packs(box, way):
         upload(m, range(10))
         m.stop()
         if way == "in-place":
-            m.output_of(m.dust, "recover", "--in-place", "data")
+            assert "can be behind the databases" in m.output_of(m.dust, "recover", "--in-place", "data")
         else:
             said = m.output_of(m.dust, *{"backup": ["backup", "saved", "data"], "restore": ["restore", url, "saved/"],
                                          "recover": ["recover", "data", "saved"]}[way])

@@ -296,12 +296,22 @@ static int switch_files(struct in_place *p, bool has_begun, char kept[NAME_SIZE]
     return EXIT_OK;
 }
 
-static void print_result(const char *member, const char *report, const char *kept)
+static int is_found(const char *store, void *unused)
+{
+    (void)store, (void)unused;
+    return 1;
+}
+
+static void print_result(const struct in_place *p, const char *member, const char *report, const char *kept)
 {
     const char *log_end = report != NULL ? strstr(report, "; the log ended") : NULL;
 
     print_line("Recovered %s in place%s.", member, log_end != NULL ? log_end : "");
     print_line("The old member's files are in %s. Delete that once the new cluster works.", kept);
+    if (saved_files_visit_stores(p->root.dir, 1, is_found, NULL) != 0) {
+        print_line("If the application last ran on another machine, its other files here can be behind the databases "
+                   "until `dust run` has started it. Do that before you copy them, or use them without dust.");
+    }
 }
 
 static void print_retired(const char *member, const char *kept)
@@ -346,7 +356,7 @@ int recover_in_place(const struct request *r)
     if (rv == EXIT_OK && p.self.retired) {
         print_retired(r->args[0], kept);
     } else if (rv == EXIT_OK) {
-        print_result(r->args[0], report, kept);
+        print_result(&p, r->args[0], report, kept);
     }
     sqlite3_free(report);
     return rv;

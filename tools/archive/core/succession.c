@@ -299,7 +299,8 @@ static int find_own(struct archive *a, const struct numbers *all, const struct v
     *is_foreign = !may_create;
     if (!may_create || (all->n != 0 && all->at[all->n - 1] >= GENERATION_MAX)) {
         return err_set(e, DUST_REFUSED,
-            "the archive belongs to another cluster, and nothing is written to it. Give this cluster a URL of its own");
+            "the archive belongs to another cluster, and nothing is written to it. Give this cluster a URL of its own. "
+            "If it should have the archive's data instead, stop all its members, and run `dust restore`");
     }
     return DUST_VOID;
 }
