@@ -3,7 +3,6 @@
  *
  * Failure case: one of several databases cannot be recovered. The others are kept, and the error names the first that
  * has failed and says how many have. */
-#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,6 +24,7 @@
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 struct several {
     struct recovery *request;
@@ -54,16 +54,15 @@ static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
 {
     OFF_STACK(char, path, PATH_SIZE + 300);
     OFF_STACK(char, found, FIRST_PATH_SIZE);
-    const struct dirent *d;
-    DIR *stream = opendir(dir);
-    int rv = stream != NULL ? DUST_OK : err_sys(e, errno, "cannot read %s", dir);
+    struct dir_reader d = {.stream = opendir(dir)};
+    int rv = d.stream != NULL ? DUST_OK : err_sys(e, errno, "cannot read %s", dir);
 
     first[0] = '\0';
-    while (stream != NULL && rv == DUST_OK && (d = readdir(stream)) != NULL) {
-        size_t len = strlen(d->d_name) > strlen(DATA_SUFFIX) ? strlen(d->d_name) - strlen(DATA_SUFFIX) : 0;
+    while (dir_read(&d, rv == DUST_OK)) {
+        size_t len = strlen(d.name) > strlen(DATA_SUFFIX) ? strlen(d.name) - strlen(DATA_SUFFIX) : 0;
 
-        snprintf(path, PATH_SIZE + 300, "%s/%.*s", dir, (int)len, d->d_name);
-        if (len == 0 || strcmp(d->d_name + len, DATA_SUFFIX) != 0 || first_of(path, found, NULL) != DUST_OK) {
+        snprintf(path, PATH_SIZE + 300, "%s/%.*s", dir, (int)len, d.name);
+        if (len == 0 || strcmp(d.name + len, DATA_SUFFIX) != 0 || first_of(path, found, NULL) != DUST_OK) {
             continue;
         }
         if (first[0] != '\0' && strcmp(first, found) != 0) {
@@ -71,9 +70,6 @@ static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
                 e, DUST_MISUSE, "%s has the databases of more than one member: recover each file by itself", dir);
         }
         memcpy(first, found, FIRST_PATH_SIZE);
-    }
-    if (stream != NULL) {
-        closedir(stream);
     }
     return rv == DUST_OK && first[0] == '\0' ? err_set(e, DUST_NOTFOUND, "%s has no member's database", dir) : rv;
 }

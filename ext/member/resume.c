@@ -4,7 +4,6 @@
  * process that gets the lock does here what the first one did, on the database object that its connections know. */
 #include "ext/member/resume.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -34,6 +33,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/tree.h"
 
 #define ATTACH_MS 15000u /* for a host that is just starting */
 #define MADE_MS 1000u    /* for a folder that was made just now to be in use */
@@ -44,9 +44,7 @@ static int unfinished_start(
     const char *path, const struct member *self, const struct database_content *content, bool *yes, struct err *e)
 {
     char name[PATH_SIZE + 300];
-    struct dirent *d;
     bool log;
-    DIR *dir;
     int rv;
 
     *yes = false;
@@ -58,14 +56,10 @@ static int unfinished_start(
     if (rv != DUST_OK || log) {
         return rv;
     }
-    dir = opendir(name);
-    while (dir != NULL && (d = readdir(dir)) != NULL) {
-        if (d->d_name[0] != '.') {
-            unlink(data_file(name, sizeof name, path, DATA_LOG "/%s", d->d_name));
+    for (struct dir_reader d = {.stream = opendir(name)}; dir_read(&d, true);) {
+        if (d.name[0] != '.') {
+            unlink(data_file(name, sizeof name, path, DATA_LOG "/%s", d.name));
         }
-    }
-    if (dir != NULL) {
-        closedir(dir);
     }
     *yes = true;
     return DUST_OK;

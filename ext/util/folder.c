@@ -1,6 +1,5 @@
 #include "ext/util/folder.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -18,6 +17,7 @@
 #include "vfs/util/open_sign.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 /* Make the folder in which a file lies know durably what is in it. */
 int folder_flush_parent(const char *path, struct err *e)
@@ -51,17 +51,11 @@ static int remove_one(const char *path, const struct stat *st, int kind, struct 
 
 static void remove_by_prefix(const char *path, const char *prefix)
 {
-    DIR *dir = opendir(path);
-
-    if (dir == NULL) {
-        return;
-    }
-    for (const struct dirent *d; (d = readdir(dir)) != NULL;) {
-        if (strncmp(d->d_name, prefix, strlen(prefix)) == 0) {
-            unlinkat(dirfd(dir), d->d_name, 0);
+    for (struct dir_reader d = {.stream = opendir(path)}; dir_read(&d, true);) {
+        if (strncmp(d.name, prefix, strlen(prefix)) == 0) {
+            unlinkat(dirfd(d.stream), d.name, 0);
         }
     }
-    closedir(dir);
 }
 
 /* Only what dust makes is removed. `member` goes first: without it what a crash leaves of the rest is nobody's. `has_been`: there was a
@@ -75,9 +69,9 @@ static int remove_content(const char *path, bool has_been, struct err *e)
         (DATA_PLACEHOLDER "-journal"), DATA_SHAPE, (DATA_SHAPE ".new"), DATA_LAST_STOP, DATA_PLAIN_FILES, DATA_REFUSALS,
         DATA_OPENS, DATA_ORIGINAL_HEADER, DATA_ROLLBACK_MODE, DATA_DELETED, DATA_FOLDER_DELETED, FEED_DATABASE_FILES, FEED_STATE_FILE};
     OFF_STACK(char, name, PATH_SIZE + 300);
-    struct dirent *d;
+    struct dir_reader d;
     struct err why;
-    DIR *dir;
+    bool has_log;
 
     if (unlink(data_file(name, PATH_SIZE + 300, path, DATA_MEMBER)) != 0 && errno != ENOENT && has_been) {
         return useless(path, e);
@@ -87,17 +81,15 @@ static int remove_content(const char *path, bool has_been, struct err *e)
         return err_set(
             e, why.code, "delete %s-dust: it is no longer needed, but dust could not remove it: %s", path, why.text);
     }
-    dir = opendir(data_file(name, PATH_SIZE + 300, path, DATA_LOG));
-    while (dir != NULL && (d = readdir(dir)) != NULL) {
-        if (d->d_name[0] != '.') {
-            unlink(data_file(name, PATH_SIZE + 300, path, DATA_LOG "/%s", d->d_name));
+    d.stream = opendir(data_file(name, PATH_SIZE + 300, path, DATA_LOG));
+    has_log = d.stream != NULL;
+    while (dir_read(&d, true)) {
+        if (d.name[0] != '.') {
+            unlink(data_file(name, PATH_SIZE + 300, path, DATA_LOG "/%s", d.name));
         }
     }
-    if (dir != NULL) {
-        closedir(dir);
-    }
     data_file(name, PATH_SIZE + 300, path, DATA_LOG);
-    if (dir != NULL) {
+    if (has_log) {
         folder_flush(name, NULL); /* another member may be made here */
     }
     rmdir(name);

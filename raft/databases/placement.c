@@ -21,7 +21,6 @@
  */
 #include "raft/databases/placement.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -47,6 +46,7 @@
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 #define OWN_PATH_SIZE (PATH_SIZE + 32)
 #define LONG_PATH_SIZE (OWN_PATH_SIZE + 64)
@@ -137,18 +137,13 @@ static bool has_no_links(const struct paths *paths)
  * directory then, or a directory of the user's. */
 static bool has_other_files(const char *dir)
 {
-    DIR *stream = opendir(dir);
-    const struct dirent *d;
     bool has_any = false;
 
-    while (stream != NULL && !has_any && (d = readdir(stream)) != NULL) {
-        has_any = strcmp(d->d_name, ".") != 0 && strcmp(d->d_name, "..") != 0;
+    for (struct dir_reader d = {.stream = opendir(dir)}; dir_read(&d, !has_any);) {
+        has_any = true;
         for (size_t i = 0; i < N_OWN_NAMES; i++) {
-            has_any = has_any && strcmp(d->d_name, own_names[i] + 1) != 0;
+            has_any = has_any && strcmp(d.name, own_names[i] + 1) != 0;
         }
-    }
-    if (stream != NULL) {
-        closedir(stream);
     }
     return has_any;
 }

@@ -1,6 +1,5 @@
 #include "raft/identity/start_record.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,6 +8,7 @@
 
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/tree.h"
 
 #define FIELD_NAME(constant, column) #column,
 
@@ -111,18 +111,13 @@ static void load_file(const char *path, struct start_records *scratch, struct st
 void start_records_load(const char *dir, struct start_records *out)
 {
     struct start_records *scratch = malloc(sizeof *scratch);
-    DIR *stream = scratch != NULL ? opendir(dir) : NULL;
+    struct dir_reader d = {.stream = scratch != NULL ? opendir(dir) : NULL};
 
     out->size = 0;
-    if (stream == NULL) {
-        free(scratch);
-        return;
-    }
-    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
-        if (strncmp(d->d_name, DATA_STARTED "-", strlen(DATA_STARTED "-")) == 0) {
-            load_file(DATA_IN(dir, d->d_name), scratch, out);
+    while (dir_read(&d, true)) {
+        if (strncmp(d.name, DATA_STARTED "-", strlen(DATA_STARTED "-")) == 0) {
+            load_file(DATA_IN(dir, d.name), scratch, out);
         }
     }
-    closedir(stream);
     free(scratch);
 }

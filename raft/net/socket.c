@@ -1,10 +1,11 @@
 #include "raft/net/socket.h"
 
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+
+#include "vfs/util/tree.h"
 
 bool socket_address(int fd, bool other, struct address *a)
 {
@@ -30,16 +31,12 @@ bool socket_address(int fd, bool other, struct address *a)
 
 bool socket_leads_to(const char *address)
 {
-    DIR *all = opendir("/proc/self/fd");
-    bool found = all == NULL;
-    struct dirent *d;
+    struct dir_reader d = {.stream = opendir("/proc/self/fd")};
+    bool found = d.stream == NULL;
     struct address a;
 
-    while (!found && (d = readdir(all)) != NULL) {
-        found = d->d_name[0] != '.' && socket_address(atoi(d->d_name), true, &a) && strcmp(a.text, address) == 0;
-    }
-    if (all != NULL) {
-        closedir(all);
+    while (dir_read(&d, !found)) {
+        found = socket_address(atoi(d.name), true, &a) && strcmp(a.text, address) == 0;
     }
     return found;
 }

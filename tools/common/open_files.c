@@ -1,11 +1,12 @@
 #include "tools/common/open_files.h"
 
-#include <dirent.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "vfs/util/tree.h"
 
 #define SOCKET_PREFIX "socket:["
 #define EPHEMERAL_PORT_MIN 32768U
@@ -22,24 +23,18 @@ void open_files_visit(pid_t pid, open_file_fn visit, void *ctx)
 {
     char folder[32], link[32 + NAME_MAX + 1], target[PATH_MAX];
     bool goes_on = true;
-    DIR *stream;
 
     snprintf(folder, sizeof folder, "/proc/%d/fd", (int)pid);
-    stream = opendir(folder);
-    if (stream == NULL) {
-        return;
-    }
-    for (const struct dirent *entry; goes_on && (entry = readdir(stream)) != NULL;) {
+    for (struct dir_reader d = {.stream = opendir(folder)}; dir_read(&d, goes_on);) {
         ssize_t n;
 
-        snprintf(link, sizeof link, "%s/%s", folder, entry->d_name);
+        snprintf(link, sizeof link, "%s/%s", folder, d.name);
         n = readlink(link, target, sizeof target - 1);
         if (n > 0) {
             target[n] = '\0';
             goes_on = visit(ctx, link, target);
         }
     }
-    closedir(stream);
 }
 
 /* ---- ports ---- */
@@ -68,14 +63,12 @@ static void add_children(struct search *s, pid_t pid)
 {
     char path[64 + NAME_MAX], *word = NULL;
     size_t size = 0;
-    DIR *threads;
 
     snprintf(path, sizeof path, "/proc/%d/task", (int)pid);
-    threads = opendir(path);
-    for (const struct dirent *thread; threads != NULL && (thread = readdir(threads)) != NULL;) {
+    for (struct dir_reader d = {.stream = opendir(path)}; dir_read(&d, true);) {
         FILE *children;
 
-        snprintf(path, sizeof path, "/proc/%d/task/%s/children", (int)pid, thread->d_name);
+        snprintf(path, sizeof path, "/proc/%d/task/%s/children", (int)pid, d.name);
         children = fopen(path, "re");
         while (children != NULL && s->n_processes < PROCESSES_MAX && getdelim(&word, &size, ' ', children) > 0) {
             s->processes[s->n_processes++] = (pid_t)strtol(word, NULL, 10);
@@ -85,9 +78,6 @@ static void add_children(struct search *s, pid_t pid)
         }
     }
     free(word);
-    if (threads != NULL) {
-        closedir(threads);
-    }
 }
 
 /* Notes the ports on which the search's sockets listen, from one of the kernel's TCP tables. */

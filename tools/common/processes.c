@@ -1,6 +1,5 @@
 #include "tools/common/processes.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
@@ -14,6 +13,7 @@
 
 #include "tools/common/complain.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/tree.h"
 
 #define STAT_SIZE 512
 #define DEPTH_MAX 64U
@@ -242,20 +242,15 @@ static bool add_pid(struct pids *set, pid_t pid)
  * its pid until it is reaped, so no other process is hit. */
 pid_t signal_children(int number, struct pids *told)
 {
-    DIR *proc = opendir("/proc");
-    const struct dirent *entry;
     pid_t found = 0;
 
-    while (proc != NULL && (entry = readdir(proc)) != NULL) {
-        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+    for (struct dir_reader d = {.stream = opendir("/proc")}; dir_read(&d, true);) {
+        pid_t pid = (pid_t)strtol(d.name, NULL, 10);
 
         if (pid > 0 && parent_of(pid) == getpid() && (told == NULL || add_pid(told, pid)) &&
             process_signal(pid, number)) {
             found = pid;
         }
-    }
-    if (proc != NULL) {
-        closedir(proc);
     }
     return found;
 }

@@ -1,6 +1,5 @@
 #include "tools/common/sync_status.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <stdio.h>
@@ -10,6 +9,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 #define SUFFIX ".status"
 
@@ -69,20 +69,14 @@ static bool read_status(int directory, const char *name, struct sync_status *out
 /* Calls `visit` with the status of each running `dust run --files` of this member. */
 void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx)
 {
-    DIR *stream = opendir(DATA_DIR(first));
+    struct dir_reader d = {.stream = opendir(DATA_DIR(first))};
     struct sync_status status;
-    int directory;
 
-    if (stream == NULL) {
-        return;
-    }
-    directory = dirfd(stream);
-    for (const struct dirent *d; directory >= 0 && (d = readdir(stream)) != NULL;) {
-        if (fnmatch(SYNC_FILE_PREFIX "*" SUFFIX, d->d_name, 0) == 0 && read_status(directory, d->d_name, &status)) {
+    while (dir_read(&d, true)) {
+        if (fnmatch(SYNC_FILE_PREFIX "*" SUFFIX, d.name, 0) == 0 && read_status(dirfd(d.stream), d.name, &status)) {
             visit(ctx, &status);
         }
     }
-    closedir(stream);
 }
 
 static void add_to_summary(void *ctx, const struct sync_status *status)

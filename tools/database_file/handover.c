@@ -79,19 +79,12 @@ static bool visit_entry(struct handover *h, int dir, const char *name, entry_fn 
 /* Calls `visit` for each entry of a directory. Returns their number, or -1 if not all were visited. */
 static long visit_entries(struct handover *h, int dir, entry_fn visit, unsigned depth)
 {
-    DIR *stream = tree_open_at(dir, ".", 0);
-    const struct dirent *d;
-    long n = 0;
+    struct dir_reader d = {.stream = tree_open_at(dir, ".", 0)};
+    long n = d.stream != NULL ? 0 : -1;
 
-    if (stream == NULL) {
-        return -1;
+    while (dir_read(&d, n >= 0)) {
+        n = visit_entry(h, dir, d.name, visit, depth) ? n + 1 : -1;
     }
-    while (n >= 0 && (d = readdir(stream)) != NULL) {
-        if (strcmp(d->d_name, ".") != 0 && strcmp(d->d_name, "..") != 0) {
-            n = visit_entry(h, dir, d->d_name, visit, depth) ? n + 1 : -1;
-        }
-    }
-    closedir(stream);
     return n;
 }
 

@@ -1,6 +1,5 @@
 #include "tools/database_file/names.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -146,24 +145,21 @@ bool names_may_be_hidden(const char *name)
  * cannot be told from a directory of the program's. */
 static bool is_bare_data_directory(const char *patterns, const char *path, size_t len)
 {
-    const struct dirent *d;
+    struct dir_reader d;
     char stem[PATH_SIZE];
     bool is_bare = true;
-    DIR *stream;
 
     snprintf(stem, sizeof stem, "%.*s", (int)len, path);
     if (!names_is_wanted(patterns, stem) || patterns_match_name(patterns, patterns_file_name(path))) {
         return false;
     }
-    stream = opendir(path);
-    if (stream == NULL) {
+    d.stream = opendir(path);
+    if (d.stream == NULL) {
         return false;
     }
-    while (is_bare && (d = readdir(stream)) != NULL) {
-        is_bare =
-            strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0 || strcmp(d->d_name, DATA_LABEL ".new") == 0;
+    while (dir_read(&d, is_bare)) {
+        is_bare = strcmp(d.name, DATA_LABEL ".new") == 0;
     }
-    closedir(stream);
     return is_bare || path_has_state(path, len); /* it may have been finished meanwhile */
 }
 
@@ -208,21 +204,15 @@ bool names_is_hidden(const char *patterns, const char *path)
 /* Counts the hidden files in a directory. Returns -1 if it has another file too, or cannot be listed. */
 static long count_hidden(const char *patterns, const char *dir)
 {
-    DIR *stream = opendir(dir);
-    long n = stream != NULL ? 0 : -1;
-    const struct dirent *d;
+    struct dir_reader d = {.stream = opendir(dir)};
+    long n = d.stream != NULL ? 0 : -1;
     char path[PATH_SIZE];
 
-    while (n >= 0 && (d = readdir(stream)) != NULL) {
-        if (strcmp(d->d_name, ".") != 0 && strcmp(d->d_name, "..") != 0) {
-            bool is_hidden =
-                snprintf(path, sizeof path, "%s/%s", dir, d->d_name) < PATH_SIZE && names_is_hidden(patterns, path);
+    while (dir_read(&d, n >= 0)) {
+        bool is_hidden =
+            snprintf(path, sizeof path, "%s/%s", dir, d.name) < PATH_SIZE && names_is_hidden(patterns, path);
 
-            n = is_hidden ? n + 1 : -1;
-        }
-    }
-    if (stream != NULL) {
-        closedir(stream);
+        n = is_hidden ? n + 1 : -1;
     }
     return n;
 }

@@ -2,7 +2,6 @@
  * 0.4.0 writes it without the two pids. */
 #include "tools/database_file/pending.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 #include "tools/database_file/names.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/tree.h"
 
 #define HELD_BYTE ((off_t)1 << 62)
 #define HELD_BYTES 1024 /* each writer locks one */
@@ -140,17 +140,12 @@ bool pending_visit(const char *first, bool (*visit)(void *ctx, const struct pend
 {
     char name[PENDING_NAME_SIZE];
     DIR *stream = access(data_file(name, sizeof name, first, DATA_WRITES), F_OK) == 0 ? opendir(name) : NULL;
-    const struct dirent *d;
     bool is_stopped = false;
     struct pending p;
 
-    while (stream != NULL && !is_stopped && (d = readdir(stream)) != NULL) {
-        is_stopped = strchr(d->d_name, '.') == NULL &&
-                     pending_read(data_file(name, sizeof name, first, DATA_WRITES "/%s", d->d_name), &p) &&
-                     visit(ctx, &p);
-    }
-    if (stream != NULL) {
-        closedir(stream);
+    for (struct dir_reader d = {.stream = stream}; dir_read(&d, !is_stopped);) {
+        is_stopped = strchr(d.name, '.') == NULL &&
+                     pending_read(data_file(name, sizeof name, first, DATA_WRITES "/%s", d.name), &p) && visit(ctx, &p);
     }
     return is_stopped;
 }

@@ -1,6 +1,5 @@
 #include "tools/doctor/retired_member.h"
 
-#include <dirent.h>
 #include <stdio.h>
 
 #include "raft/identity/member.h"
@@ -11,6 +10,7 @@
 #include "tools/doctor/exam.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/tree.h"
 
 static bool load_retired(const char *first, struct member *out)
 {
@@ -63,22 +63,15 @@ static void add_old_commits(const char *set_aside, const char *name, struct find
 void findings_of_old_commits(const char *first, struct findings *out)
 {
     char set_aside[PATH_SIZE + sizeof SET_ASIDE_NAME];
-    const struct dirent *d;
     struct root root;
-    DIR *dir;
 
     if (root_load(first, &root, NULL) != DUST_OK) {
         return;
     }
     snprintf(set_aside, sizeof set_aside, "%s/" SET_ASIDE_NAME, root.dir);
-    dir = opendir(set_aside);
-    if (dir == NULL) {
-        return;
-    }
-    while ((d = readdir(dir)) != NULL) {
-        if (strncmp(d->d_name, OLD_COMMITS_NAME, strlen(OLD_COMMITS_NAME)) == 0) {
-            add_old_commits(set_aside, d->d_name, out);
+    for (struct dir_reader d = {.stream = opendir(set_aside)}; dir_read(&d, true);) {
+        if (strncmp(d.name, OLD_COMMITS_NAME, strlen(OLD_COMMITS_NAME)) == 0) {
+            add_old_commits(set_aside, d.name, out);
         }
     }
-    closedir(dir);
 }

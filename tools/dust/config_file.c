@@ -1,6 +1,5 @@
 #include "tools/dust/config_file.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sqlite3.h>
@@ -12,6 +11,7 @@
 
 #include "raft/util/smallfile.h"
 #include "vfs/util/file_tests.h"
+#include "vfs/util/tree.h"
 #include "vfs/util/typed.h"
 
 #define SYSTEM_DIRECTORY "/etc/dust"
@@ -58,21 +58,17 @@ bool config_find(const char *name, char out[PATH_MAX])
 /* Writes the names of the directory's files of flags to `out`, with ", " between them, and returns their number. */
 static unsigned list_directory(const char *directory, char out[PATH_MAX])
 {
-    DIR *stream = opendir(directory);
     unsigned count = 0;
 
     out[0] = '\0';
-    for (const struct dirent *entry; stream != NULL && (entry = readdir(stream)) != NULL;) {
-        const char *suffix = strrchr(entry->d_name, '.');
+    for (struct dir_reader d = {.stream = opendir(directory)}; dir_read(&d, true);) {
+        const char *suffix = strrchr(d.name, '.');
         size_t n = strlen(out);
 
-        if (suffix != NULL && entry->d_name[0] != '.' && strcmp(suffix, CONFIG_SUFFIX) == 0) {
-            snprintf(out + n, PATH_MAX - n, "%s%.*s", n != 0 ? ", " : "", (int)(suffix - entry->d_name), entry->d_name);
+        if (suffix != NULL && d.name[0] != '.' && strcmp(suffix, CONFIG_SUFFIX) == 0) {
+            snprintf(out + n, PATH_MAX - n, "%s%.*s", n != 0 ? ", " : "", (int)(suffix - d.name), d.name);
             count++;
         }
-    }
-    if (stream != NULL) {
-        closedir(stream);
     }
     return count;
 }

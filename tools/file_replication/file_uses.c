@@ -1,6 +1,5 @@
 #include "tools/file_replication/file_uses.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +10,7 @@
 #include "tools/common/processes.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/tree.h"
 
 #define LOOK_AGAIN_MS 1000U
 #define LOOK_SHARE 5U /* the rest after a look is so many times as long as the look */
@@ -113,19 +113,13 @@ void file_uses_forget_all_writers(struct file_uses *all)
 
 static void visit_processes(void (*visit)(pid_t process, void *ctx), void *ctx)
 {
-    DIR *stream = opendir("/proc");
-
-    if (stream == NULL) {
-        return;
-    }
-    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
-        pid_t process = (pid_t)strtol(d->d_name, NULL, 10);
+    for (struct dir_reader d = {.stream = opendir("/proc")}; dir_read(&d, true);) {
+        pid_t process = (pid_t)strtol(d.name, NULL, 10);
 
         if (process > 0 && process != getpid()) {
             visit(process, ctx);
         }
     }
-    closedir(stream);
 }
 
 struct writer_count {
@@ -162,23 +156,16 @@ static void count_writers(pid_t process, void *ctx)
 {
     struct writer_count *count = ctx;
     char path[PROC_NAME_SIZE];
-    DIR *stream;
 
     snprintf(path, sizeof path, "/proc/%d/fd", (int)process);
-    stream = opendir(path);
-    if (stream == NULL) {
-        return;
-    }
-    for (const struct dirent *d; (d = readdir(stream)) != NULL;) {
-        long flags =
-            leads_to(dirfd(stream), d->d_name, count->file) ? flags_of_descriptor(process, d->d_name) : O_RDONLY;
+    for (struct dir_reader d = {.stream = opendir(path)}; dir_read(&d, true);) {
+        long flags = leads_to(dirfd(d.stream), d.name, count->file) ? flags_of_descriptor(process, d.name) : O_RDONLY;
 
         if ((flags & O_ACCMODE) != O_RDONLY) {
             count->n_appenders += (flags & O_APPEND) != 0;
             count->n_others += (flags & O_APPEND) == 0;
         }
     }
-    closedir(stream);
 }
 
 /* Searches all processes for the writers of a file that has grown. If they all append, later cuts need to read only its

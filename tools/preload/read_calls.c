@@ -2,7 +2,6 @@
 #undef _FILE_OFFSET_BITS
 #include "tools/preload/read_calls.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -17,6 +16,7 @@
 #include "tools/preload/lock_calls.h"
 #include "tools/preload/opened.h"
 #include "tools/preload/program.h"
+#include "vfs/util/tree.h"
 
 #define CLONE_FILE 0x40049409UL /* FICLONE */
 #define LOWEST_DESCRIPTORS 8
@@ -298,20 +298,13 @@ static bool has_inherited_no_file(void)
 
 static void look_at_all(void)
 {
-    DIR *stream = opendir("/proc/self/fd");
-    const struct dirent *d;
+    for (struct dir_reader d = {.stream = opendir("/proc/self/fd")}; dir_read(&d, true);) {
+        int fd = (int)strtol(d.name, NULL, 10);
 
-    if (stream == NULL) {
-        return;
-    }
-    while ((d = readdir(stream)) != NULL) {
-        int fd = (int)strtol(d->d_name, NULL, 10);
-
-        if (d->d_name[0] != '.' && !is_output(fd) && fd != dirfd(stream)) {
+        if (!is_output(fd) && fd != dirfd(d.stream)) {
             note_if_database(fd);
         }
     }
-    closedir(stream);
 }
 
 /* Looks through the inherited descriptors at the program's start, because one may be of a member's own file. Its

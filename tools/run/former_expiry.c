@@ -1,7 +1,6 @@
 #include "tools/run/former_expiry.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>
 
@@ -175,29 +174,25 @@ static void walk(struct trim *t, int parent, const char *name, unsigned depth, u
     DIR *stream = depth < DEPTH_MAX ? tree_open_at(parent, name, O_NOFOLLOW) : NULL;
     int fd = stream != NULL ? dirfd(stream) : -1;
 
-    for (const struct dirent *d; fd >= 0 && (d = readdir(stream)) != NULL;) {
-        bool is_dots = strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0;
-        bool is_kept = depth == 0 ? read_minute(d->d_name, &t->minute) : !is_dots;
+    for (struct dir_reader d = {.stream = stream}; dir_read(&d, fd >= 0);) {
+        bool is_kept = depth != 0 || read_minute(d.name, &t->minute);
         bool goes = t->now - t->minute > DAY_S + IN_USE_S;
         struct stat st;
 
-        if (!is_kept || fstatat(fd, d->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0) {
+        if (!is_kept || fstatat(fd, d.name, &st, AT_SYMLINK_NOFOLLOW) != 0) {
             continue;
         }
         if (S_ISDIR(st.st_mode)) {
-            walk(t, fd, d->d_name, depth + 1, kind_of(kind, d->d_name));
+            walk(t, fd, d.name, depth + 1, kind_of(kind, d.name));
             goes = t->now - t->minute > IN_USE_S; /* if it is empty */
         } else if (t->has_chosen) {
             goes = bsearch(&(struct kept){.inode = st.st_ino}, t->files, t->n, sizeof *t->files, by_inode) != NULL;
         } else if (!goes) {
-            list_file(t, &st, first_written_ns(fd, d->d_name, &st), kind_of(kind, d->d_name));
+            list_file(t, &st, first_written_ns(fd, d.name, &st), kind_of(kind, d.name));
         }
         if (goes && !former_content_is_paused(t->first)) {
-            unlinkat(fd, d->d_name, S_ISDIR(st.st_mode) ? AT_REMOVEDIR : 0);
+            unlinkat(fd, d.name, S_ISDIR(st.st_mode) ? AT_REMOVEDIR : 0);
         }
-    }
-    if (stream != NULL) {
-        closedir(stream);
     }
 }
 

@@ -1,7 +1,6 @@
 /* See monitor.h. */
 #include "tools/run/monitor.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/futex.h>
@@ -31,6 +30,7 @@
 #include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
+#include "vfs/util/tree.h"
 
 #define START_DELAY_MS 250
 #define LOOK_MS 50
@@ -89,18 +89,12 @@ static void point_at_null(int fd)
  * output, or passed it a socket, must not have to wait for the monitor. */
 static void close_inherited_files(const struct monitor *m)
 {
-    DIR *dir = opendir("/proc/self/fd");
-    const struct dirent *entry;
+    for (struct dir_reader d = {.stream = opendir("/proc/self/fd")}; dir_read(&d, true);) {
+        int fd = (int)strtol(d.name, NULL, 10);
 
-    while (dir != NULL && (entry = readdir(dir)) != NULL) {
-        int fd = (int)strtol(entry->d_name, NULL, 10);
-
-        if (fd > STDERR_FILENO && fd != m->program_fd && fd != m->report_fd && fd != dirfd(dir)) {
+        if (fd > STDERR_FILENO && fd != m->program_fd && fd != m->report_fd && fd != dirfd(d.stream)) {
             close(fd);
         }
-    }
-    if (dir != NULL) {
-        closedir(dir);
     }
     point_at_null(STDIN_FILENO);
     point_at_null(STDOUT_FILENO);

@@ -1,6 +1,5 @@
 #include "tools/setup/inspection.h"
 
-#include <dirent.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -77,18 +76,14 @@ static bool note_file(void *ctx, const char *link, const char *path)
 static struct survey survey_processes(const struct installation *in)
 {
     struct survey s = {.data = installation_data(in), .inside = "", .outside = ""};
-    DIR *proc = opendir("/proc");
     char unit[NAME_MAX + 1];
 
-    for (const struct dirent *entry; proc != NULL && (entry = readdir(proc)) != NULL;) {
-        s.pid = (pid_t)strtol(entry->d_name, NULL, 10);
+    for (struct dir_reader d = {.stream = opendir("/proc")}; dir_read(&d, true);) {
+        s.pid = (pid_t)strtol(d.name, NULL, 10);
         if (s.pid > 0) {
             s.is_service = in->unit.name != NULL && process_unit(s.pid, unit) && strcmp(unit, in->unit.name) == 0;
             open_files_visit(s.pid, note_file, &s);
         }
-    }
-    if (proc != NULL) {
-        closedir(proc);
     }
     return s;
 }

@@ -7,6 +7,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <stdbool.h>
+#include <string.h>
 #include <unistd.h>
 
 enum tree_kind {
@@ -34,6 +35,30 @@ static inline DIR *tree_open_at(int parent, const char *name, int flags)
         close(fd);
     }
     return stream;
+}
+
+/* Goes through the names in one directory, other than "." and "..". A NULL stream has none. */
+struct dir_reader {
+    DIR *stream;
+    const char *name;
+};
+
+/* Moves on to the next name. At the end, or unless `goes_on`, it closes the stream and returns false. So a loop must end
+ * through this call, and not with break or return. */
+static inline bool dir_read(struct dir_reader *d, bool goes_on)
+{
+    if (d->stream == NULL) {
+        return false;
+    }
+    for (const struct dirent *entry; goes_on && (entry = readdir(d->stream)) != NULL;) {
+        d->name = entry->d_name;
+        if (strcmp(d->name, ".") != 0 && strcmp(d->name, "..") != 0) {
+            return true;
+        }
+    }
+    closedir(d->stream);
+    d->stream = NULL;
+    return false;
 }
 
 #endif
