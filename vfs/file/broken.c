@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "vfs/file/file.h"
+#include "vfs/util/idle_methods.h"
 
 struct broken {
     sqlite3_io_methods m; /* first */
@@ -58,24 +59,10 @@ static int b_lock(sqlite3_file *file, int level)
     return broken_of(file)->lock_rc;
 }
 
-static int b_unlock(sqlite3_file *file, int level)
-{
-    (void)file;
-    (void)level;
-    return SQLITE_OK;
-}
-
 static int b_size(sqlite3_file *file, sqlite3_int64 *size)
 {
     (void)file;
     *size = 0;
-    return SQLITE_OK;
-}
-
-static int b_reserved(sqlite3_file *file, int *out)
-{
-    (void)file;
-    *out = 0;
     return SQLITE_OK;
 }
 
@@ -88,18 +75,6 @@ static int b_control(sqlite3_file *file, int op, void *arg)
         return SQLITE_OK;
     }
     return SQLITE_NOTFOUND;
-}
-
-static int b_sector(sqlite3_file *file)
-{
-    (void)file;
-    return 512;
-}
-
-static int b_characteristics(sqlite3_file *file)
-{
-    (void)file;
-    return 0;
 }
 
 int broken_open(struct sqlite_lib *lib, sqlite3_file *file, const struct err *e)
@@ -119,11 +94,11 @@ int broken_open(struct sqlite_lib *lib, sqlite3_file *file, const struct err *e)
         .xSync = b_int,
         .xFileSize = b_size,
         .xLock = b_lock,
-        .xUnlock = b_unlock,
-        .xCheckReservedLock = b_reserved,
+        .xUnlock = idle_succeed,
+        .xCheckReservedLock = idle_check_reserved_lock,
         .xFileControl = b_control,
-        .xSectorSize = b_sector,
-        .xDeviceCharacteristics = b_characteristics,
+        .xSectorSize = idle_sector_size,
+        .xDeviceCharacteristics = idle_device_characteristics,
     };
     b->lib = lib;
     b->err = *e;

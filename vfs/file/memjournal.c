@@ -21,6 +21,7 @@
 #include <string.h>
 
 #include "vfs/util/data_dir.h"
+#include "vfs/util/idle_methods.h"
 #include "vfs/util/scratch.h"
 
 #define CHUNK ((size_t)16 << 10)
@@ -255,51 +256,10 @@ static int j_truncate(sqlite3_file *f, sqlite3_int64 size)
     return SQLITE_OK;
 }
 
-static int j_sync(sqlite3_file *f, int flags)
-{
-    (void)f;
-    (void)flags;
-    return SQLITE_OK;
-}
-
 static int j_file_size(sqlite3_file *f, sqlite3_int64 *size)
 {
     *size = journal_of(f)->size;
     return SQLITE_OK;
-}
-
-static int j_lock(sqlite3_file *f, int level)
-{
-    (void)f;
-    (void)level;
-    return SQLITE_OK;
-}
-
-static int j_check_reserved_lock(sqlite3_file *f, int *held)
-{
-    (void)f;
-    *held = 0;
-    return SQLITE_OK;
-}
-
-static int j_file_control(sqlite3_file *f, int op, void *arg)
-{
-    (void)f;
-    (void)op;
-    (void)arg;
-    return SQLITE_NOTFOUND;
-}
-
-static int j_sector_size(sqlite3_file *f)
-{
-    (void)f;
-    return 512;
-}
-
-static int j_device_characteristics(sqlite3_file *f)
-{
-    (void)f;
-    return 0;
 }
 
 int memjournal_size(void)
@@ -325,14 +285,14 @@ int memjournal_open(sqlite3_file *f, const char *name, memjournal_full_fn full)
         .xRead = j_read,
         .xWrite = j_write,
         .xTruncate = j_truncate,
-        .xSync = j_sync,
+        .xSync = idle_succeed,
         .xFileSize = j_file_size,
-        .xLock = j_lock,
-        .xUnlock = j_lock,
-        .xCheckReservedLock = j_check_reserved_lock,
-        .xFileControl = j_file_control,
-        .xSectorSize = j_sector_size,
-        .xDeviceCharacteristics = j_device_characteristics,
+        .xLock = idle_succeed,
+        .xUnlock = idle_succeed,
+        .xCheckReservedLock = idle_check_reserved_lock,
+        .xFileControl = idle_file_control,
+        .xSectorSize = idle_sector_size,
+        .xDeviceCharacteristics = idle_device_characteristics,
     };
 
     memset(f, 0, sizeof(struct memjournal));

@@ -9,6 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vfs/util/idle_methods.h"
+
 #define VFS_NAME "dust-http-fd"
 #define NAME_MAX_BYTES 64
 
@@ -65,25 +67,6 @@ static int file_size(sqlite3_file *file, sqlite3_int64 *out)
     return SQLITE_OK;
 }
 
-static int do_nothing(sqlite3_file *file, int argument)
-{
-    (void)file, (void)argument;
-    return SQLITE_OK;
-}
-
-static int file_is_reserved(sqlite3_file *file, int *out)
-{
-    (void)file;
-    *out = 0;
-    return SQLITE_OK;
-}
-
-static int file_control(sqlite3_file *file, int op, void *argument)
-{
-    (void)file, (void)op, (void)argument;
-    return SQLITE_NOTFOUND;
-}
-
 static int use_default(sqlite3_file *file)
 {
     (void)file;
@@ -96,12 +79,12 @@ static const sqlite3_io_methods methods = {
     .xRead = file_read,
     .xWrite = file_write,
     .xTruncate = file_truncate,
-    .xSync = do_nothing,
+    .xSync = idle_succeed,
     .xFileSize = file_size,
-    .xLock = do_nothing,
-    .xUnlock = do_nothing,
-    .xCheckReservedLock = file_is_reserved,
-    .xFileControl = file_control,
+    .xLock = idle_succeed,
+    .xUnlock = idle_succeed,
+    .xCheckReservedLock = idle_check_reserved_lock,
+    .xFileControl = idle_file_control,
     .xSectorSize = use_default,
     .xDeviceCharacteristics = use_default,
 };
