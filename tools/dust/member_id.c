@@ -4,8 +4,8 @@
 
 #include "raft/net/lookup.h"
 #include "raft/util/member_name.h"
-#include "tools/common/column_text.h"
 #include "tools/common/complain.h"
+#include "tools/common/statement.h"
 #include "tools/dust/query.h"
 
 #define LOOKUP_MS 3000u

@@ -89,23 +89,10 @@ int complain_open(sqlite3 *db, const char *what)
     return db != NULL ? complain_with_cause(db, what, false) : complain(EXIT_FAILED, "out of memory");
 }
 
-static sqlite3_stmt *statement(sqlite3 *db, const char *sql, const char *arg)
-{
-    sqlite3_stmt *stmt = NULL;
-
-    if (sqlite3_prepare_v2(db, sql, -1, &stmt, NULL) != SQLITE_OK ||
-        (arg != NULL && sqlite3_bind_text(stmt, 1, arg, -1, SQLITE_TRANSIENT) != SQLITE_OK) ||
-        sqlite3_step(stmt) != SQLITE_ROW) {
-        sqlite3_finalize(stmt);
-        return NULL;
-    }
-    return stmt;
-}
-
 char *one_text(sqlite3 *db, const char *sql, const char *arg)
 {
-    sqlite3_stmt *stmt = statement(db, sql, arg);
-    const unsigned char *v = stmt != NULL ? sqlite3_column_text(stmt, 0) : NULL;
+    sqlite3_stmt *stmt = NULL;
+    const unsigned char *v = statement_start(db, sql, arg, &stmt) == SQLITE_ROW ? sqlite3_column_text(stmt, 0) : NULL;
     char *text = v != NULL ? sqlite3_mprintf("%s", v) : NULL;
 
     sqlite3_finalize(stmt);
@@ -122,13 +109,4 @@ int print_answer(sqlite3 *db, const char *sql, const char *arg)
     print_line("%s", text);
     sqlite3_free(text);
     return EXIT_OK;
-}
-
-int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else)
-{
-    sqlite3_stmt *stmt = statement(db, sql, NULL);
-    int64_t v = stmt != NULL ? sqlite3_column_int64(stmt, 0) : or_else;
-
-    sqlite3_finalize(stmt);
-    return v;
 }

@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "tools/common/statement.h"
+
 #define STALE "PRAGMA dust_consistency = stale"
 
 /* Complain about what this connection was last told. */
@@ -19,7 +21,6 @@ int exit_code(int rc);
 
 /* One value, as text, by sqlite3_malloc; NULL on failure (the connection knows why) and for NULL. arg may be NULL. */
 char *one_text(sqlite3 *db, const char *sql, const char *arg);
-int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else);
 
 /* Print the text that this gives, or complain. An exit code. */
 int print_answer(sqlite3 *db, const char *sql, const char *arg);

@@ -4,8 +4,8 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "tools/common/column_text.h"
 #include "tools/common/complain.h"
+#include "tools/common/statement.h"
 #include "vfs/file/other_members.h"
 
 /* Keeps SQLite's result as the error if it is the first failure. Returns whether there has been none. */

@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "tools/common/column_text.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/statement.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tools/common/any_schema.h"
+#include "tools/common/statement.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/wall_clock.h"
 
@@ -36,13 +37,7 @@ int source_open(const struct archiver_options *o, sqlite3 **db, struct err *e)
 
 bool source_is_blank(sqlite3 *db, const struct node_version *head)
 {
-    sqlite3_stmt *stmt = NULL;
-    bool yes = !head->is_shared && vid_equal(&head->id, &head->cluster) &&
-               sqlite3_prepare_v2(db, "PRAGMA page_count", -1, &stmt, NULL) == SQLITE_OK &&
-               sqlite3_step(stmt) == SQLITE_ROW && sqlite3_column_int64(stmt, 0) <= 1;
-
-    sqlite3_finalize(stmt);
-    return yes;
+    return !head->is_shared && vid_equal(&head->id, &head->cluster) && one_int(db, "PRAGMA page_count", 2) <= 1;
 }
 
 /* Opens a database, and begins a read transaction whose version the member can describe. */
@@ -247,13 +242,9 @@ bool source_is_readable(sqlite3 *member, uint64_t id)
 
 bool source_has_leader(const struct archiver_options *o)
 {
-    sqlite3_stmt *stmt = NULL;
     sqlite3 *db;
-    bool yes = source_open(o, &db, NULL) == DUST_OK &&
-               sqlite3_prepare_v2(db, "SELECT dust_leader()", -1, &stmt, NULL) == SQLITE_OK &&
-               sqlite3_step(stmt) == SQLITE_ROW && sqlite3_column_type(stmt, 0) != SQLITE_NULL;
+    bool yes = source_open(o, &db, NULL) == DUST_OK && one_int(db, "SELECT dust_leader() NOTNULL", 0) != 0;
 
-    sqlite3_finalize(stmt);
     sqlite3_close(db);
     return yes;
 }

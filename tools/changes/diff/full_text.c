@@ -1,18 +1,13 @@
 #include "tools/changes/diff/full_text.h"
 
 #include "tools/changes/diff/virtual.h"
+#include "tools/common/statement.h"
 
 int64_t index_count_unindexed(sqlite3 *db, const struct db_object *index)
 {
     char *sql = sqlite3_mprintf("SELECT " UNINDEXED_SQL, index->content, index->name);
-    sqlite3_stmt *count = NULL;
-    int64_t n = -1;
+    int64_t n = sql != NULL ? one_int(db, sql, -1) : -1;
 
-    if (sql != NULL && sqlite3_prepare_v2(db, sql, -1, &count, NULL) == SQLITE_OK &&
-        sqlite3_step(count) == SQLITE_ROW) {
-        n = sqlite3_column_int64(count, 0);
-    }
-    sqlite3_finalize(count);
     sqlite3_free(sql);
     return n;
 }

@@ -7,7 +7,7 @@
 #include "tools/changes/diff/virtual.h"
 #include "tools/changes/rows/virtual_table.h"
 #include "tools/common/any_schema.h"
-#include "tools/common/column_text.h"
+#include "tools/common/statement.h"
 
 const char *const pragma_names[N_PRAGMAS] = {"user_version", "application_id"};
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "tools/archive/upload/source.h"
-#include "tools/common/column_text.h"
+#include "tools/common/statement.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/similar.h"
 

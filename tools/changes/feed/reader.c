@@ -11,7 +11,7 @@
 #include "tools/changes/feed/render.h"
 #include "tools/changes/feed/state.h"
 #include "tools/changes/feed/store.h"
-#include "tools/common/column_text.h"
+#include "tools/common/statement.h"
 #include "vfs/format/lineage.h"
 
 #define BATCH_PIECES 512u

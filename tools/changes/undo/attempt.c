@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "tools/changes/diff/script_text.h"
-#include "tools/common/column_text.h"
 #include "tools/common/literal.h"
+#include "tools/common/statement.h"
 
 void attempt_begin(struct attempt *a)
 {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "tools/common/soundness.h"
+#include "tools/common/statement.h"
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/functions.h"
@@ -114,17 +115,11 @@ static bool check_encoding(struct http_request *r, struct session *s, const uint
     static const char *const names[] = {"UTF-8", "UTF-8", "UTF-16le", "UTF-16be"};
     const char *wanted = names[header_number(header, HEADER_ENCODING) & 3];
     sqlite3_stmt *differs = NULL;
-    int rc = sqlite3_prepare_v2(session_db(s),
+    int rc = statement_start(session_db(s),
         "SELECT encoding FROM temp.pragma_encoding, temp.pragma_schema_version "
         "WHERE schema_version <> 0 AND encoding <> ?",
-        -1, &differs, NULL);
+        wanted, &differs);
 
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_bind_text(differs, 1, wanted, -1, SQLITE_STATIC);
-    }
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_step(differs);
-    }
     if (rc == SQLITE_ROW) {
         reply_error(r, 400, "the file's text is in %s and the database's in %s; load a SQL dump of the file instead",
             wanted, sqlite3_column_text(differs, 0));

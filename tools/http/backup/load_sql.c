@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "tools/common/statement.h"
 #include "tools/http/backup/load_text.h"
 #include "tools/http/backup/load_unistr.h"
 #include "tools/http/sql/session.h"
@@ -116,18 +117,15 @@ static bool run(struct load *l, const char *sql)
 static bool new_row_is_sound(struct load *l)
 {
     sqlite3_stmt *fault = NULL;
-    int rc = sqlite3_prepare_v2(l->db,
+    int rc = statement_start(l->db,
         "SELECT printf('table %s already exists', old.name) FROM sqlite_master old, sqlite_master new"
         "    WHERE new.rowid = last_insert_rowid()"
         "    AND old.rowid <> new.rowid AND old.type <> 'trigger' AND old.name = new.name COLLATE NOCASE "
         "UNION ALL SELECT 'only a virtual table can be written into sqlite_master, and one at a time; use CREATE'"
         "    FROM sqlite_master WHERE rowid = last_insert_rowid()"
         "    AND (changes() <> 1 OR rootpage IS NOT 0 OR (sql LIKE 'CREATE VIRTUAL TABLE %') IS NOT 1)",
-        -1, &fault, NULL);
+        NULL, &fault);
 
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_step(fault);
-    }
     if (rc == SQLITE_ROW) {
         fail(l, (const char *)sqlite3_column_text(fault, 0));
     } else if (rc != SQLITE_DONE) {

@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "tools/common/column_text.h"
+#include "tools/common/statement.h"
 #include "tools/http/sql/session.h"
 
 #define SUBSEC_SINCE 3042000

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/common/statement.h"
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
@@ -35,9 +36,8 @@ void cluster_announce(struct server *server)
     if (s == NULL) {
         return;
     }
-    done = sqlite3_prepare_v2(session_db(s), "SELECT dust_advertise_http(?)", -1, &stmt, NULL) == SQLITE_OK &&
-           sqlite3_bind_text(stmt, 1, server->stopping ? "" : server->url, -1, SQLITE_STATIC) == SQLITE_OK &&
-           sqlite3_step(stmt) == SQLITE_ROW;
+    done = statement_start(session_db(s), "SELECT dust_advertise_http(?)", server->stopping ? "" : server->url,
+               &stmt) == SQLITE_ROW;
 
     /* This runs every second, so only the first failure in a row is logged. */
     if (!done && !complained && !server->stopping) {
@@ -55,13 +55,9 @@ bool cluster_leader_url(struct server *server, char out[SERVER_URL_MAX])
     char error[HTTP_ERROR_MAX];
     struct session *s = session_take_for_server(&server->first, SESSION_OWN, LEVEL_STALE, error);
     sqlite3_stmt *stmt = NULL;
-    const unsigned char *url = NULL;
+    bool has_row = s != NULL && statement_start(session_db(s), sql, NULL, &stmt) == SQLITE_ROW;
 
-    if (s != NULL && sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL) == SQLITE_OK &&
-        sqlite3_step(stmt) == SQLITE_ROW) {
-        url = sqlite3_column_text(stmt, 0);
-    }
-    snprintf(out, SERVER_URL_MAX, "%s", url != NULL ? (const char *)url : "");
+    snprintf(out, SERVER_URL_MAX, "%s", has_row ? column_text(stmt, 0) : "");
     sqlite3_finalize(stmt);
     session_give(s);
     return out[0] != '\0';

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/common/column_text.h"
+#include "tools/common/statement.h"
 #include "tools/common/utf8.h"
 #include "tools/doctor/findings.h"
 #include "tools/http/core/reply.h"

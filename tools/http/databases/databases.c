@@ -9,6 +9,7 @@
 
 #include "raft/identity/root.h"
 #include "tools/common/file_uri.h"
+#include "tools/common/statement.h"
 #include "tools/common/utf8.h"
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/core/access.h"
@@ -182,13 +183,7 @@ static void drop(struct http_request *r, uint64_t id)
     if (s == NULL) {
         return;
     }
-    rc = sqlite3_prepare_v2(session_db(s), "SELECT dust_drop(?)", -1, &stmt, NULL);
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC);
-    }
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_step(stmt);
-    }
+    rc = statement_start(session_db(s), "SELECT dust_drop(?)", r->database, &stmt);
     if (rc == SQLITE_ROW) {
         reply_empty(r, 200);
     } else {

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "tools/common/column_text.h"
+#include "tools/common/statement.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/member.h"
 #include "vfs/util/sync_names.h"
@@ -24,13 +24,7 @@ bool lookup_here(struct http_request *r, struct found *out)
     if (s == NULL) {
         return false;
     }
-    rc = sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL);
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC);
-    }
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_step(stmt);
-    }
+    rc = statement_start(session_db(s), sql, r->database, &stmt);
     out->exists = rc == SQLITE_ROW;
     if (out->exists) {
         out->id = (uint64_t)sqlite3_column_int64(stmt, 0);

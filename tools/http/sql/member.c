@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/statement.h"
 #include "vfs/util/clock.h"
 
 #define ANSWER_MAX TRANSACTION_ID_MAX
@@ -15,11 +16,9 @@
 static bool ask(struct session *s, const char *sql, char answer[ANSWER_MAX])
 {
     sqlite3_stmt *stmt = NULL;
-    bool answered =
-        sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW;
-    const unsigned char *text = answered ? sqlite3_column_text(stmt, 0) : NULL;
+    bool answered = statement_start(session_db(s), sql, NULL, &stmt) == SQLITE_ROW;
 
-    snprintf(answer, ANSWER_MAX, "%s", text != NULL ? (const char *)text : "");
+    snprintf(answer, ANSWER_MAX, "%s", answered ? column_text(stmt, 0) : "");
     sqlite3_finalize(stmt);
     return answered;
 }

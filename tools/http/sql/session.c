@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "tools/common/any_schema.h"
+#include "tools/common/statement.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/functions.h"
 #include "tools/http/sql/sandbox.h"
@@ -121,14 +122,9 @@ static bool may_open(const struct http_database *d, char error[HTTP_ERROR_MAX])
  * while it was being opened. */
 static bool has_right_id(struct session *s)
 {
-    sqlite3_stmt *stmt = NULL;
-    bool right = s->all->served->id == 0;
+    uint64_t id = s->all->served->id;
 
-    if (!right && sqlite3_prepare_v2(s->db, "SELECT dust_status('database_id')", -1, &stmt, NULL) == SQLITE_OK) {
-        right = sqlite3_step(stmt) == SQLITE_ROW && (uint64_t)sqlite3_column_int64(stmt, 0) == s->all->served->id;
-    }
-    sqlite3_finalize(stmt);
-    return right;
+    return id == 0 || (uint64_t)one_int(s->db, "SELECT dust_status('database_id')", 0) == id;
 }
 
 /* Opens and configures a new session. Returns NULL, with the reason in `error`, if it cannot. */
@@ -404,8 +400,7 @@ const char *session_error(struct session *s)
         add_cause(s, function_refusal_behind(s->error, s->kind == SESSION_WRITE));
     } else if (code == SQLITE_BUSY || code == SQLITE_IOERR || code == SQLITE_FULL || code == SQLITE_CANTOPEN) {
         /* SQLite does not let a VFS supply a message, so dust keeps the cause in its status. */
-        if (sqlite3_prepare_v2(s->db, "SELECT dust_status('connection_error')", -1, &stmt, NULL) == SQLITE_OK &&
-            sqlite3_step(stmt) == SQLITE_ROW) {
+        if (statement_start(s->db, "SELECT dust_status('connection_error')", NULL, &stmt) == SQLITE_ROW) {
             add_cause(s, (const char *)sqlite3_column_text(stmt, 0));
         }
         sqlite3_finalize(stmt);
