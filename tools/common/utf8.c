@@ -1,61 +1,8 @@
 #include "tools/common/utf8.h"
 
-/* Returns the size of the UTF-8 character that begins with this byte, or 0 if none does. */
-static size_t size_from_first_byte(unsigned char first)
-{
-    if (first < 0x80) {
-        return 1;
-    }
-    if (first < 0xc2) {
-        return 0;
-    }
-    if (first < 0xe0) {
-        return 2;
-    }
-    if (first < 0xf0) {
-        return 3;
-    }
-    if (first < 0xf5) {
-        return 4;
-    }
-    return 0;
-}
-
 static bool is_continuation(unsigned char byte)
 {
     return (byte & 0xc0) == 0x80;
-}
-
-/* The second byte's range excludes overlong forms, surrogates and everything beyond U+10FFFF. */
-static bool is_second_byte_in_range(const unsigned char *character)
-{
-    switch (character[0]) {
-    case 0xe0:
-        return character[1] >= 0xa0;
-    case 0xed:
-        return character[1] <= 0x9f;
-    case 0xf0:
-        return character[1] >= 0x90;
-    case 0xf4:
-        return character[1] <= 0x8f;
-    default:
-        return true;
-    }
-}
-
-size_t utf8_character_size(const unsigned char *p, size_t left)
-{
-    size_t size = size_from_first_byte(p[0]);
-
-    for (size_t i = 1; i < size; i++) {
-        if (i >= left || !is_continuation(p[i])) {
-            return 0;
-        }
-        if (i == 1 && !is_second_byte_in_range(p)) {
-            return 0;
-        }
-    }
-    return size;
 }
 
 size_t utf8_valid_size(const void *text, size_t size)

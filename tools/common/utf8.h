@@ -7,7 +7,8 @@
 #include <stdint.h>
 #include <string.h>
 
-#define UTF8_CHARACTER_MAX 4
+#include "vfs/util/utf8_character.h"
+
 #define UTF8_BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 /* The text without the byte order mark that programs on Windows put before it. */
@@ -15,9 +16,6 @@ static inline const char *utf8_after_mark(const char *text)
 {
     return strncmp(text, UTF8_BYTE_ORDER_MARK, 3) == 0 ? text + 3 : text;
 }
-
-/* The size of the character at p, or 0 if it is not valid. `left` is at least 1. */
-size_t utf8_character_size(const unsigned char *p, size_t left);
 
 /* The offset of the first byte that is not valid, or `size` if there is none. */
 size_t utf8_valid_size(const void *text, size_t size);

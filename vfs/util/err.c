@@ -6,38 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/utf8_character.h"
+
 #define ELLIPSIS "..."
 #define WORD_KEPT 60u
-
-/* The bytes of the character that begins here; 0: it is none. The Unicode Standard, table 3-7. */
-static size_t character(const uint8_t *p)
-{
-    static const struct {
-        uint8_t from, to, second_from, second_to, n;
-    } kinds[] = {{0xc2, 0xdf, 0x80, 0xbf, 2}, {0xe0, 0xe0, 0xa0, 0xbf, 3}, {0xe1, 0xec, 0x80, 0xbf, 3},
-        {0xed, 0xed, 0x80, 0x9f, 3}, {0xee, 0xef, 0x80, 0xbf, 3}, {0xf0, 0xf0, 0x90, 0xbf, 4}, {0xf1, 0xf3, 0x80, 0xbf, 4},
-        {0xf4, 0xf4, 0x80, 0x8f, 4}};
-
-    if (*p < 0x80) {
-        return 1;
-    }
-    for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
-        if (*p >= kinds[i].from && *p <= kinds[i].to && p[1] >= kinds[i].second_from && p[1] <= kinds[i].second_to) {
-            size_t n = 2;
-
-            while (n < kinds[i].n && (p[n] & 0xc0) == 0x80) {
-                n++;
-            }
-            return n == kinds[i].n ? n : 0;
-        }
-    }
-    return 0;
-}
 
 void text_mend(char *text)
 {
     while (*text != '\0') {
-        size_t n = character((const uint8_t *)text);
+        size_t n = utf8_character_size((const uint8_t *)text, UTF8_CHARACTER_MAX);
 
         if (n == 0) {
             *text = '?';
