@@ -8,7 +8,8 @@ static int compare_nothing(void *ctx, int n_a, const void *a, int n_b, const voi
     return 0;
 }
 
-static void invent_collation(void *ctx, sqlite3 *db, int encoding, const char *name)
+/* Supplies a dummy for any collation that is asked for. */
+void soundness_invent_collation(void *ctx, sqlite3 *db, int encoding, const char *name)
 {
     (void)ctx;
     sqlite3_create_collation(db, name, encoding, NULL, compare_nothing);
@@ -21,7 +22,7 @@ int soundness_check(sqlite3 *db, sqlite3_stmt **check)
     int rc = sqlite3_prepare_v2(db, "PRAGMA integrity_check(1)", -1, check, NULL);
 
     if ((rc & 0xff) == SQLITE_ERROR) {
-        sqlite3_collation_needed(db, NULL, invent_collation);
+        sqlite3_collation_needed(db, NULL, soundness_invent_collation);
         rc = sqlite3_prepare_v2(db, "PRAGMA quick_check(1)", -1, check, NULL);
     }
     return rc == SQLITE_OK ? sqlite3_step(*check) : rc;

@@ -7,4 +7,7 @@
 /* Returns SQLITE_ROW, after which the statement's first column is "ok" or the first finding. It is to be finalized in any case. */
 int soundness_check(sqlite3 *db, sqlite3_stmt **check);
 
+/* For sqlite3_collation_needed. */
+void soundness_invent_collation(void *ctx, sqlite3 *db, int encoding, const char *name);
+
 #endif

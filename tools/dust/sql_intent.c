@@ -1,17 +1,12 @@
 #include "tools/dust/sql_intent.h"
 
-#include <ctype.h>
 #include <stdbool.h>
 #include <string.h>
-#include <strings.h>
+
+#include "vfs/util/sql_scan.h"
 
 #define WRITING_WORDS "alter create delete drop insert into update" /* all are reserved; REPLACE has an INTO */
 #define STORED_PRAGMAS "application_id auto_vacuum journal_mode page_size schema_version user_version"
-
-struct token {
-    const char *text;
-    size_t len; /* 0 at the end of the SQL */
-};
 
 static const char *skip_past(const char *at, const char *end)
 {
@@ -34,39 +29,18 @@ static const char *skip_space(const char *at)
     }
 }
 
-static bool is_in_word(unsigned char c)
-{
-    return isalnum(c) || c == '_' || c == '$' || c >= 0x80;
-}
-
 /* Returns the token after `before`: a quoted name or string, a word, or a single character. */
 static struct token next(struct token before)
 {
-    const char *at = skip_space(before.text + before.len), *end = at;
+    const char *at = skip_space(before.at + before.n);
 
-    if (*at == '[') {
-        end = skip_past(at, "]");
-    } else if (*at == '\'' || *at == '"' || *at == '`') {
-        end = skip_past(at + 1, (char[]){*at, '\0'});
-    } else if (is_in_word((unsigned char)*at)) {
-        while (is_in_word((unsigned char)*end)) {
-            end++;
-        }
-    } else if (*at != '\0') {
-        end++;
-    }
-    return (struct token){at, (size_t)(end - at)};
+    return sql_is_quote(*at) ? (struct token){at, (size_t)(sql_skip_quotes(at) - at)} : token_at(at);
 }
 
 /* Spaces separate the words. */
 static bool is_among(struct token t, const char *words)
 {
-    for (; *words != '\0'; words = skip_past(words, " ")) {
-        if (strcspn(words, " ") == t.len && strncasecmp(words, t.text, t.len) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return sql_word_is(t.at, t.n, words);
 }
 
 /* Returns whether the token `t` shows that its statement writes. `verb` is the first token of the statement that `t` is
@@ -87,7 +61,7 @@ enum sql_intent sql_intent_of(const char *sql)
     struct token verb = next((struct token){sql, 0});
     enum sql_intent intent = SQL_READS;
 
-    for (struct token t = verb; t.len != 0; t = next(t)) {
+    for (struct token t = verb; t.n != 0; t = next(t)) {
         if (is_among(t, ";")) {
             verb = next(t);
         } else if (shows_write(verb, t)) {

@@ -86,4 +86,18 @@ static inline void token_copy(struct token t, char *out)
     *out = '\0';
 }
 
+/* Are these `size` bytes one of the words, which are separated by spaces? Case does not matter. */
+static inline bool sql_word_is(const char *word, size_t size, const char *words)
+{
+    while (*words != '\0') {
+        size_t n = (size_t)(strchrnul(words, ' ') - words);
+
+        if (n == size && strncasecmp(word, words, n) == 0) {
+            return true;
+        }
+        words += n + (words[n] == ' ');
+    }
+    return false;
+}
+
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "tools/archive/util/buffer.h"
+#include "tools/common/soundness.h"
 #include "vfs/util/numbers.h"
 
 #define ROOT_WITH_ROWID 2
@@ -48,18 +49,6 @@ static int for_each_row(struct definer *d, char *sql, take_row_fn take)
     return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
-static int compare_nothing(void *user, int len_a, const void *a, int len_b, const void *b)
-{
-    (void)user, (void)len_a, (void)a, (void)len_b, (void)b;
-    return 0;
-}
-
-/* Supplies a dummy for any collation that the definition names. */
-static void add_collation(void *user, sqlite3 *db, int encoding, const char *name)
-{
-    sqlite3_create_collation(db, name, encoding, user, compare_nothing);
-}
-
 /* Opens a new database in memory whose only table has the definition, and the given root page. */
 static int open_with_root(struct definer *d, int root)
 {
@@ -84,7 +73,7 @@ static int open_with_root(struct definer *d, int root)
         rc = sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
     }
     if (rc == SQLITE_OK) {
-        rc = sqlite3_collation_needed(d->db, NULL, add_collation);
+        rc = sqlite3_collation_needed(d->db, NULL, soundness_invent_collation);
     }
     if (rc == SQLITE_OK) {
         rc = sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;

@@ -7,6 +7,7 @@
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/results.h"
 #include "tools/http/util/keywords.h"
+#include "vfs/util/sql_scan.h"
 
 #define KEYS_OFF_ALONE                                                                                                 \
     "PRAGMA foreign_keys=OFF would end with this request, so nothing was run: send the statements that need it after " \

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "tools/http/util/keywords.h"
+#include "vfs/util/sql_scan.h"
 
 #define NAME_MAX_BYTES 255 /* SQLite's limit */
 #define FUNCTIONS_MAX 64

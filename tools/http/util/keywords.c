@@ -5,7 +5,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "tools/common/utf8.h"
 #include "vfs/util/sql_scan.h"
 
 size_t sql_blank_size(const char *sql)
@@ -21,10 +20,7 @@ size_t sql_blank_size(const char *sql)
 /* Skips white space, comments and byte order marks. */
 static const char *skip_space(const char *p)
 {
-    for (p += sql_blank_size(p); *p == UTF8_BYTE_ORDER_MARK[0] && strncmp(p, UTF8_BYTE_ORDER_MARK, 3) == 0;) {
-        p += 3 + sql_blank_size(p + 3);
-    }
-    return p;
+    return p + sql_blank_size(p);
 }
 
 const char *sql_skip_blanks(const char *sql)
@@ -61,19 +57,6 @@ static struct token next_outside(struct token t)
         t = next(t);
     } while (depth > 0 && t.n > 0);
     return t;
-}
-
-bool sql_word_is(const char *word, size_t size, const char *words)
-{
-    while (*words != '\0') {
-        size_t n = (size_t)(strchrnul(words, ' ') - words);
-
-        if (n == size && strncasecmp(word, words, n) == 0) {
-            return true;
-        }
-        words += n + (words[n] == ' ');
-    }
-    return false;
 }
 
 static bool is(struct token t, const char *words)

@@ -17,9 +17,6 @@ enum sql_kind {
     SQL_END,       /* COMMIT or ROLLBACK */
 };
 
-/* Are these `size` bytes one of the words, which are separated by spaces? Case does not matter. */
-bool sql_word_is(const char *word, size_t size, const char *words);
-
 /* The size of the white space and comments at the start. An open comment ends with the text. */
 size_t sql_blank_size(const char *sql);
 
