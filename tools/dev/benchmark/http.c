@@ -11,19 +11,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "tools/dev/benchmark/driver.h"
+#include "tools/dev/benchmark/http.h"
 #include "tools/dev/benchmark/wire.h"
-#include "vfs/util/fd.h"
 
 #define BODY_MAX 1024
-#define MESSAGE_MAX 4096
-
-struct conn {
-    const char *target;
-    int fd;
-    char response[MESSAGE_MAX]; /* ends with a zero */
-    char why[WHY_MAX];
-};
 
 /* Returns the body, or NULL. */
 static const char *read_response(struct conn *c)
@@ -74,62 +65,26 @@ static bool post(struct conn *c, const char *path, const char *body, const char 
     return true;
 }
 
-static void close_conn(void *conn)
+bool conn_open(struct conn *c, const char *target)
 {
-    struct conn *c = conn;
-
-    fd_close(c->fd);
-    free(c);
-}
-
-static void *open_conn(const char *target, char *why)
-{
-    struct conn *c = calloc(1, sizeof *c);
-
-    if (c == NULL) {
-        snprintf(why, WHY_MAX, "out of memory");
-        return NULL;
-    }
     c->target = target;
     c->fd = dial(target, c->why);
     /* A first request, so that the server has accepted the connection before the clock starts. */
-    if (c->fd < 0 || !post(c, "/db/query?level=none", "[\"SELECT 1\"]", "[[1]]")) {
-        snprintf(why, WHY_MAX, "%s", c->why);
-        close_conn(c);
-        return NULL;
-    }
-    return c;
+    return c->fd >= 0 && post(c, "/db/query?level=none", "[\"SELECT 1\"]", "[[1]]");
 }
 
-static bool insert(void *conn, uint64_t unique)
+bool conn_insert(struct conn *c, uint64_t unique)
 {
-    struct conn *c = conn;
     char body[BODY_MAX];
 
     snprintf(body, sizeof body, "[[\"INSERT INTO foo(name) VALUES(?)\",\"%0*" PRIu64 "\"]]", TEXT_BYTES, unique);
     return post(c, "/db/execute", body, "\"rows_affected\":1");
 }
 
-static bool read_one(void *conn, uint64_t key)
+bool conn_read(struct conn *c, uint64_t key)
 {
-    struct conn *c = conn;
     char body[BODY_MAX];
 
     snprintf(body, sizeof body, "[[\"SELECT name FROM p WHERE id = ?\",%" PRIu64 "]]", key);
     return post(c, "/db/query?level=linearizable", body, "\"values\"");
 }
-
-static const char *last_error(void *conn)
-{
-    const struct conn *c = conn;
-
-    return c->why;
-}
-
-const struct driver driver = {
-    .open = open_conn,
-    .insert = insert,
-    .read = read_one,
-    .error = last_error,
-    .close = close_conn,
-};

@@ -34,7 +34,9 @@
 #include <string.h>
 #include <time.h>
 
-#define NS_PER_S 1000000000
+#include "vfs/util/array.h"
+#include "vfs/util/timespec.h"
+
 #define BUSY_TIMEOUT_MS 30000
 #define STATEMENTS_MAX 16
 #define THREADS_MAX 1024
@@ -63,14 +65,6 @@ static _Noreturn void die(const char *what, const char *why)
 {
     printf("error %s: %s\n", what, why);
     exit(1);
-}
-
-static int64_t now_ns(void)
-{
-    struct timespec time;
-
-    clock_gettime(CLOCK_MONOTONIC, &time);
-    return (int64_t)time.tv_sec * NS_PER_S + time.tv_nsec;
 }
 
 static void load_dust(const char *library)
@@ -135,15 +129,8 @@ static bool run_transaction(struct client *client)
 
 static void record_latency(struct client *client, int64_t latency_ns)
 {
-    if (client->latency_count == client->latency_room) {
-        int64_t *larger;
-
-        client->latency_room = 2 * client->latency_room + 1024;
-        larger = realloc(client->latencies_ns, client->latency_room * sizeof *larger);
-        if (larger == NULL) {
-            die("cannot record a latency", "out of memory");
-        }
-        client->latencies_ns = larger;
+    if (!ARRAY_MAKE_ROOM(client->latencies_ns, client->latency_count, client->latency_room, 1024)) {
+        die("cannot record a latency", "out of memory");
     }
     client->latencies_ns[client->latency_count++] = latency_ns;
 }
@@ -159,17 +146,17 @@ static int64_t think(struct client *client, int64_t time_ns)
     wake_ns = time_ns + (int64_t)(erand48(client->random) * 2 * (double)think_ns);
     wake_ns = wake_ns < until_ns ? wake_ns : until_ns;
     clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &(struct timespec){wake_ns / NS_PER_S, wake_ns % NS_PER_S}, NULL);
-    return now_ns();
+    return clock_ns(CLOCK_MONOTONIC);
 }
 
 static void *run_client(void *argument)
 {
     struct client *client = argument;
-    int64_t begun_ns = think(client, now_ns());
+    int64_t begun_ns = think(client, clock_ns(CLOCK_MONOTONIC));
 
     while (begun_ns < until_ns) {
         bool committed = run_transaction(client);
-        int64_t ended_ns = now_ns();
+        int64_t ended_ns = clock_ns(CLOCK_MONOTONIC);
 
         if (committed && ended_ns >= from_ns) {
             client->measured += ended_ns < until_ns;

@@ -5,32 +5,11 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "tools/dev/benchmark/driver.h"
-
-void append(struct bytes *b, const void *data, size_t len)
-{
-    if (b->full || len == 0) {
-        return;
-    }
-    if (b->room - b->len < len) {
-        size_t room = 2 * (b->len + len);
-        uint8_t *at = realloc(b->at, room);
-
-        if (at == NULL) {
-            b->full = true;
-            return;
-        }
-        b->at = at;
-        b->room = room;
-    }
-    memcpy(b->at + b->len, data, len);
-    b->len += len;
-}
+#include "tools/dev/benchmark/http.h"
 
 /* What getaddrinfo makes of host:port, or NULL. */
 static struct addrinfo *resolve(const char *target, char *why)

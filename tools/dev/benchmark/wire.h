@@ -1,22 +1,13 @@
-/* What a driver (http.c) needs: a socket that never waits for longer than
- * TIMEOUT_S, and bytes that grow. */
+/* What http.c needs: a socket that never waits for longer than
+ * TIMEOUT_S. */
 #ifndef DUST_BENCHMARK_WIRE_H
 #define DUST_BENCHMARK_WIRE_H
 
 #include <stdbool.h>
 #include <stddef.h>
-#include <stdint.h>
 #include <sys/types.h>
 
 #define TIMEOUT_S 30
-
-struct bytes {
-    uint8_t *at;
-    size_t len, room;
-    bool full; /* there was no memory for all of it */
-};
-
-void append(struct bytes *b, const void *data, size_t len);
 
 /* A socket to host:port, or -1. The functions here tell what failed in `why` (WHY_MAX bytes). */
 int dial(const char *target, char *why);

@@ -1,11 +1,9 @@
-/* Sends requests to a server on many connections, through a driver (driver.h). over_http.py controls it.
+/* Sends requests to a server on many connections, through http.h. over_http.py controls it.
  *
  *     bench-http HOST:PORT
  *
  * Each line of input is a command. The answer ends with a line that is "ok" or starts with "error".
  *
- *     sql COMMAND
- *         Passes the command to the driver.
  *     insert THREADS WARM_UP_NS MEASURED_NS FIRST
  *     read THREADS WARM_UP_NS MEASURED_NS KEYS
  *         Opens a connection for each thread. Then they insert unique numbers from FIRST on, or read random keys from 1
@@ -18,18 +16,20 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
-#include "tools/dev/benchmark/driver.h"
-#include "tools/dev/benchmark/wire.h"
+#include "tools/dev/benchmark/http.h"
 #include "vfs/util/timespec.h"
 
 #define THREADS_MAX 1024
 
 struct client {
     pthread_t thread;
-    void *conn;
+    struct conn conn;
     int64_t done, measured, failures;
-    struct bytes latencies; /* in ns, as text */
+    FILE *latencies; /* in ns; closing it leaves them in `text` */
+    char *text;
+    size_t text_bytes;
     char failure[WHY_MAX];
 };
 
@@ -50,18 +50,17 @@ static void *run_client(void *argument)
     unsigned short random[3] = {(unsigned short)from_ns, (unsigned short)(number * 40503), (unsigned short)number};
 
     for (; begun_ns < until_ns; number += client_count) {
-        bool done = inserting ? driver.insert(client->conn, (uint64_t)(first_or_keys + number))
-                              : driver.read(client->conn, (uint64_t)(1 + nrand48(random) % first_or_keys));
+        bool done = inserting ? conn_insert(&client->conn, (uint64_t)(first_or_keys + number))
+                              : conn_read(&client->conn, (uint64_t)(1 + nrand48(random) % first_or_keys));
         int64_t ended_ns = clock_ns(CLOCK_MONOTONIC);
-        char text[32];
 
         client->done += done;
         if (!done) {
             client->failures++;
-            snprintf(client->failure, sizeof client->failure, "%s", driver.error(client->conn));
+            snprintf(client->failure, sizeof client->failure, "%s", client->conn.why);
         } else if (ended_ns >= from_ns) {
             client->measured += ended_ns < until_ns;
-            append(&client->latencies, text, (size_t)snprintf(text, sizeof text, "%" PRId64 " ", ended_ns - begun_ns));
+            fprintf(client->latencies, "%" PRId64 " ", ended_ns - begun_ns);
         }
         begun_ns = ended_ns;
     }
@@ -75,7 +74,7 @@ static void finish_clients(void)
 
     for (struct client *client = clients; client < clients + client_count; client++) {
         pthread_join(client->thread, NULL);
-        if (client->latencies.full) {
+        if (ferror(client->latencies) || fclose(client->latencies) != 0) {
             die("out of memory");
         }
         total.done += client->done;
@@ -86,11 +85,9 @@ static void finish_clients(void)
     printf("%" PRId64 " %" PRId64 " %" PRId64 " 0\n", total.done, total.measured, total.failures);
     printf("%.*s\n", (int)strcspn(failure, "\n"), failure);
     for (struct client *client = clients; client < clients + client_count; client++) {
-        if (client->latencies.len != 0) {
-            fwrite(client->latencies.at, 1, client->latencies.len, stdout);
-        }
-        free(client->latencies.at);
-        driver.close(client->conn);
+        fwrite(client->text, 1, client->text_bytes, stdout);
+        free(client->text);
+        close(client->conn.fd);
     }
     putchar('\n');
 }
@@ -98,7 +95,6 @@ static void finish_clients(void)
 static void run(const char *target, char *numbers)
 {
     int64_t warm_up_ns, measured_ns;
-    char why[WHY_MAX];
 
     client_count = strtoll(numbers, &numbers, 10);
     warm_up_ns = strtoll(numbers, &numbers, 10);
@@ -108,9 +104,10 @@ static void run(const char *target, char *numbers)
         die("expected 1 to 1024 threads, two times, and a positive number");
     }
     for (int64_t i = 0; i < client_count; i++) {
-        clients[i] = (struct client){.conn = driver.open(target, why)};
-        if (clients[i].conn == NULL) {
-            die(why);
+        clients[i] = (struct client){0};
+        clients[i].latencies = open_memstream(&clients[i].text, &clients[i].text_bytes);
+        if (clients[i].latencies == NULL || !conn_open(&clients[i].conn, target)) {
+            die(clients[i].latencies == NULL ? "out of memory" : clients[i].conn.why);
         }
     }
     from_ns = clock_ns(CLOCK_MONOTONIC) + warm_up_ns;
@@ -132,17 +129,14 @@ int main(int argc, char **argv)
         return 2;
     }
     while (fgets(line, sizeof line, stdin) != NULL) {
-        char why[WHY_MAX] = "expected sql, insert or read";
-        bool done = true;
-
         line[strcspn(line, "\n")] = '\0';
         inserting = strncmp(line, "insert ", 7) == 0;
         if (inserting || strncmp(line, "read ", 5) == 0) {
             run(argv[1], line + strcspn(line, " "));
+            puts("ok");
         } else {
-            done = strncmp(line, "sql ", 4) == 0 && driver.sql != NULL && driver.sql(argv[1], line + 4, why);
+            puts("error expected insert or read");
         }
-        printf("%s%s\n", done ? "ok" : "error ", done ? "" : why);
         fflush(stdout);
     }
     return 0;
