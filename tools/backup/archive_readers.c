@@ -33,15 +33,9 @@ static int prepare(const struct request *r, const struct archive_module **module
     return rv == EXIT_OK ? archive_library_load(&url, 1, module) : rv;
 }
 
-/* The threads that download call it, and so it leaves the progress line alone. */
-static void warn_of_wait(const char *line)
-{
-    log_warning("%s", line);
-}
-
 static struct reader reader_for(const struct request *r, const struct archive_settings *settings)
 {
-    return (struct reader){r->args[0], &settings->archiver.keys, {(uint32_t)r->timeout_ms, warn_of_wait}};
+    return (struct reader){r->args[0], &settings->archiver.keys, {(uint32_t)r->timeout_ms, archive_warn_of_wait}};
 }
 
 int restore_keep_programs_away(const char *path, bool is_restoring)
@@ -251,14 +245,6 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     return rv;
 }
 
-/* It would mix with the rows. */
-static void show_no_progress(const char *what, uint64_t done, uint64_t total)
-{
-    (void)what;
-    (void)done;
-    (void)total;
-}
-
 /* Runs `dust history`: turns the flags into a request, and lists a file's versions, a table's changes or all
  * transactions. */
 int run_history(struct request *r)
@@ -275,7 +261,7 @@ int run_history(struct request *r)
     }
     r->json = false; /* the library prints the whole array */
     choose_point(r, settings, &request.end);
-    request.end.progress = show_no_progress;
+    request.end.progress = show_nothing; /* progress would mix with the rows */
     request.texts = selection_or_null(&settings->texts);
     if (settings->since_kind == WANTED_TIME) {
         request.since_us = settings->since_value;

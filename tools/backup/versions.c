@@ -16,17 +16,6 @@
 
 static char directory[PATH_MAX];
 
-static void say_nothing(const char *line)
-{
-    (void)line;
-}
-
-/* The threads that download call it, and so it leaves the progress line alone. */
-static void warn_of_wait(const char *line)
-{
-    log_warning("%s", line);
-}
-
 static void remove_directory(void)
 {
     restored_discard(directory);
@@ -54,7 +43,7 @@ int versions_begin(const struct request *r, const char *url, struct versions *v)
         const struct archive_settings *s = v->settings;
 
         v->request = (struct restore_request){
-            .from = {url, &s->archiver.keys, {(uint32_t)r->timeout_ms, warn_of_wait}},
+            .from = {url, &s->archiver.keys, {(uint32_t)r->timeout_ms, archive_warn_of_wait}},
             .wanted = s->wanted,
             .value = s->value,
             .text = s->before,

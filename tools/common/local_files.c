@@ -14,6 +14,7 @@
 #include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/file_tests.h"
+#include "vfs/util/numbers.h"
 #include "vfs/util/path_kind.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
@@ -26,7 +27,6 @@
 #define AT_SCHEMA_COOKIE 40
 #define AT_CELL_COUNT 3 /* in a page */
 #define CACHE_SIZE 128U
-#define HASH_PRIME UINT64_C(1099511628211)
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 
 static _Atomic uint64_t noted[CACHE_SIZE]; /* hashes of the directories that this process has dealt with */
@@ -173,16 +173,6 @@ static size_t summary_length(const char *member, const char *path, size_t common
     return length != 0 ? length : 1;
 }
 
-static uint64_t hash_of(const char *text, size_t length)
-{
-    uint64_t hash = 1;
-
-    for (size_t i = 0; i < length; i++) {
-        hash = (hash ^ (unsigned char)text[i]) * HASH_PRIME;
-    }
-    return hash;
-}
-
 /* ---- the file ---- */
 
 /* Opens the member's list of local files. Returns the descriptor, or -1. */
@@ -264,7 +254,7 @@ void local_files_note(const char *member, const char *patterns, const char *path
     bool is_database = may_be_database(path, flags);
     size_t common = common_length(member, path);
     size_t length = is_database ? database_length(path) : summary_length(member, path, common);
-    uint64_t hash = hash_of(path, length);
+    uint64_t hash = fnv_hash(1, path, length);
     struct local_directory record = {.path = ""};
 
     if (getenv(JOB_VARIABLE) != NULL) {

@@ -12,13 +12,13 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/file_tests.h"
+#include "vfs/util/numbers.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define HASH_BASIS UINT64_C(14695981039346656037)
-#define HASH_PRIME UINT64_C(1099511628211)
 
 static size_t without_suffix(const char *text, const char *suffix)
 {
@@ -328,12 +328,7 @@ bool names_share_device(const char *from, const char *to)
 
 uint64_t names_hash(const char *path)
 {
-    uint64_t hash = HASH_BASIS;
-
-    for (const char *c = path; *c != '\0'; c++) {
-        hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
-    }
-    return hash;
+    return fnv_hash(HASH_BASIS, path, strlen(path));
 }
 
 const char *names_directory_of(const char *path, char out[PATH_SIZE])

@@ -86,6 +86,11 @@ void archive_warn(const char *line)
     log_warning("%s", line);
 }
 
+void archive_warn_of_wait(const char *line)
+{
+    log_warning("%s", line);
+}
+
 void archive_say(const char *line)
 {
     archive_clear_progress();

@@ -22,6 +22,9 @@ void archive_clear_progress(void);
 /* Removes that line, and logs a warning. */
 void archive_warn(const char *line);
 
+/* The threads that download call it, and so it leaves the progress line alone. */
+void archive_warn_of_wait(const char *line);
+
 /* Removes that line, and prints this one at once. */
 void archive_say(const char *line);
 

@@ -134,11 +134,6 @@ static int copy_files(const struct request *r, const char *dir, bool recovers)
     return rv == EXIT_OK && c.companion[0] != '\0' ? saved_files_export(c.companion) : rv;
 }
 
-static void say_nothing(const char *line)
-{
-    (void)line;
-}
-
 static int check_file_to_restore(const struct request *r, const char *from)
 {
     const char *flag = r->force ? "--force" : flags_any_given(r, GROUP_ARCHIVE);

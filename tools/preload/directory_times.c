@@ -11,11 +11,11 @@
 
 #include "tools/database_file/names.h"
 #include "tools/preload/program.h"
+#include "vfs/util/numbers.h"
 #include "vfs/util/timespec.h"
 
 #define DIRECTORIES 64 /* tar has a descriptor for each level of the tree */
 #define LISTING_BYTES 2048
-#define FNV_PRIME 0x100000001b3U
 
 /* By descriptor. */
 static struct directory {
@@ -35,12 +35,7 @@ static bool is_hidden(int fd, const char *name)
 /* FNV-1a of the name, which starts from the inode so that a replaced file counts as a change. */
 static uint64_t digest_of_entry(const struct dirent *d)
 {
-    uint64_t hash = d->d_ino * FNV_PRIME;
-
-    for (const char *c = d->d_name; *c != '\0'; c++) {
-        hash = (hash ^ (unsigned char)*c) * FNV_PRIME;
-    }
-    return hash;
+    return fnv_hash(d->d_ino * FNV_PRIME, d->d_name, strlen(d->d_name));
 }
 
 /* Digests the entries that the program sees, in any order. It opens the directory again, to leave the program's position alone. */

@@ -38,6 +38,7 @@
 #include "tools/preload/writes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/numbers.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
@@ -47,7 +48,6 @@
 
 #define EXPORT __attribute__((visibility("default")))
 #define FILES_MAX 16
-#define HASH_PRIME UINT64_C(1099511628211)
 #define ADVICE "Add --builtin-sqlite to `dust run`\n"
 
 typedef int (*open_fn)(const char *path, int flags, ...);
@@ -129,13 +129,9 @@ static bool has_stderr(void)
 static void name_once(const char *path)
 {
     struct monitor_shared *shared = monitor_client_shared();
-    uint64_t hash = 1, found = 0;
+    uint64_t hash = fnv_hash(1, path, strlen(path)), found = 0;
     char shown[PATH_SIZE];
     unsigned i = 0;
-
-    for (const char *c = path; *c != '\0'; c++) {
-        hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
-    }
 
     /* Claim the first free slot for the path's hash. Give up if a slot has that hash, or none is free. */
     for (; shared != NULL && !atomic_compare_exchange_strong(&shared->named[i], &found, hash); found = 0) {

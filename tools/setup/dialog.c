@@ -9,34 +9,24 @@
 #include "tools/common/complain.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/text.h"
+#include "tools/dust/flags.h"
 #include "vfs/util/typed.h"
 
 /* Formats a text with SQLite's printf, and keeps it until the command ends, so that callers need not free it. */
 const char *formatted(const char *format, ...)
 {
-    struct kept_text {
-        struct kept_text *next;
-        char text[];
-    };
-    static struct kept_text *all;
-    struct kept_text *kept;
     va_list args;
-    char *text;
+    char *text, *kept;
 
     va_start(args, format);
     text = sqlite3_vmprintf(format, args);
     va_end(args);
-    kept = text != NULL ? malloc(sizeof *kept + strlen(text) + 1) : NULL;
-    if (kept == NULL) {
+    if (text == NULL) {
         exit(complain(EXIT_FAILED, "out of memory"));
     }
-    memcpy(kept->text, text, strlen(text) + 1);
+    kept = memcpy(flags_new_text(strlen(text)), text, strlen(text) + 1);
     sqlite3_free(text);
-
-    /* The list keeps every text reachable, so that none counts as a leak. */
-    kept->next = all;
-    all = kept;
-    return kept->text;
+    return kept;
 }
 
 const char *quoted(const char *word)

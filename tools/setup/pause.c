@@ -16,6 +16,7 @@
 #include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
 #include "tools/common/pause_record.h"
 #include "tools/common/text.h"
@@ -363,11 +364,6 @@ static int resume_program(struct program_lock *p, const struct request *r)
 
 /* ---- asking `dust run` ---- */
 
-static bool has_data_settings(const char *first)
-{
-    return access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0;
-}
-
 /* Does a member run here that has nothing to collect? A new one may yet find that it has, until it has followed the files.
  * A copy that the others will refuse never catches up. */
 static bool runs_as_usual(const char *first)
@@ -381,10 +377,10 @@ static bool runs_as_usual(const char *first)
     }
 
     /* `dust run --data` writes its settings just after it has joined. */
-    for (unsigned ms = 0; ms < SETTINGS_MS && !has_data_settings(first); ms += LOOK_MS) {
+    for (unsigned ms = 0; ms < SETTINGS_MS && !local_files_has_data_flag(first); ms += LOOK_MS) {
         poll(NULL, 0, LOOK_MS);
     }
-    if (!has_data_settings(first)) {
+    if (!local_files_has_data_flag(first)) {
         return true;
     }
     return access(DATA_FILE(first, formatted(FLUSH_SOCKET, 0U)), F_OK) == 0 && !pause_record_exists(first);
@@ -407,7 +403,7 @@ static enum resume_outcome offer_request(
 
     while (outcome < RESUME_DONE && !runs_as_usual(first)) {
         enum resume_outcome news = resume_serve(listener, choice, LOOK_MS, refusal);
-        bool is_joining = is_member(first) && !has_data_settings(first);
+        bool is_joining = is_member(first) && !local_files_has_data_flag(first);
         bool is_expected = outcome != RESUME_UNHEARD || is_joining || lending_has_lender(first);
 
         if (news != RESUME_UNHEARD) {

@@ -23,11 +23,6 @@ static const char unknown_wal[] = "a write was refused, because the WAL is not i
 static const char wrong_size[] =
     "a write was refused, because its number of pages does not fit what the program has written. " NO_ENCRYPTION;
 
-static size_t two_bytes_at(const uint8_t *bytes)
-{
-    return (size_t)bytes[0] << 8 | bytes[1];
-}
-
 /* Returns whether the first page continues with a plausible root of the schema table. Some ciphers leave the header
  * readable, so what follows it counts too. While the page size changes, n is the old one. */
 static bool has_schema_root(const uint8_t *page, size_t n)
@@ -35,7 +30,7 @@ static bool has_schema_root(const uint8_t *page, size_t n)
     bool is_leaf = page[AT_PAGE_TYPE] == TABLE_LEAF;
     size_t page_size = header_page_size(page);
     size_t first = HEADER_BYTES + (is_leaf ? LEAF_HEADER_BYTES : INTERIOR_HEADER_BYTES);
-    size_t end = first + 2 * two_bytes_at(page + AT_CELL_COUNT);
+    size_t end = first + 2 * get_be16(page + AT_CELL_COUNT);
 
     if ((!is_leaf && page[AT_PAGE_TYPE] != TABLE_INTERIOR) || end > page_size) {
         return false;
@@ -43,7 +38,7 @@ static bool has_schema_root(const uint8_t *page, size_t n)
 
     /* Each cell pointer has to lead into the page, behind the array of pointers. */
     for (size_t at = first; at < end && at + 2 <= n; at += 2) {
-        size_t cell = two_bytes_at(page + at);
+        size_t cell = get_be16(page + at);
 
         if (cell < end || cell >= page_size) {
             return false;

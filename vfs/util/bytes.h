@@ -48,4 +48,9 @@ static inline uint32_t get_be32(const uint8_t *p)
     return be32toh(v);
 }
 
+static inline unsigned get_be16(const uint8_t *p)
+{
+    return (unsigned)p[0] << 8 | p[1];
+}
+
 #endif

@@ -25,6 +25,16 @@ typedef void (*say_fn)(const char *line);
 /* `what` is under way, and `done` of `total` are done. */
 typedef void (*progress_fn)(const char *what, uint64_t done, uint64_t total);
 
+static inline void say_nothing(const char *line)
+{
+    (void)line;
+}
+
+static inline void show_nothing(const char *what, uint64_t done, uint64_t total)
+{
+    (void)what, (void)done, (void)total;
+}
+
 /* Everything that it points to must stay valid until the archiver has stopped. */
 struct archiver_options {
     const char *urls[ARCHIVE_TARGETS_MAX];

@@ -117,18 +117,6 @@ void copies_clear(struct copies *c)
 
 /* ---- restoring ---- */
 
-static void say_nothing(const char *line)
-{
-    (void)line;
-}
-
-static void show_nothing(const char *what, uint64_t done, uint64_t total)
-{
-    (void)what;
-    (void)done;
-    (void)total;
-}
-
 /* Makes a restored file the copy of a database, at the version `head`. */
 static int adopt(struct copies *c, const char *file, uint64_t id, const struct vid *head, struct err *e)
 {

@@ -7,21 +7,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/common/relative_path.h"
 #include "vfs/util/fd.h"
-
-static void directory_of(const char *path, char out[PATH_MAX])
-{
-    const char *slash = strrchr(path, '/');
-
-    snprintf(
-        out, PATH_MAX, "%.*s", slash == NULL || slash == path ? 1 : (int)(slash - path), slash == NULL ? "." : path);
-}
 
 static void choose_temporary_name(struct new_file *f)
 {
     char directory[PATH_MAX];
 
-    directory_of(f->path, directory);
+    parent_path(f->path, directory);
     snprintf(f->temporary, sizeof f->temporary, "%.4000s/.dust-%08x%08x.partial", directory, randombytes_random(),
         randombytes_random());
 }
@@ -35,7 +28,7 @@ int new_file_open(struct new_file *f, const char *path, mode_t mode, struct err 
     f->temporary[0] = '\0';
 
     /* A file without a name can be linked only through /proc, so it gets a temporary name if that is missing. */
-    directory_of(path, directory);
+    parent_path(path, directory);
     f->fd = access("/proc/self/fd", F_OK) == 0 ? open(directory, O_TMPFILE | O_RDWR | O_CLOEXEC, mode) : -1;
     if (f->fd < 0) {
         choose_temporary_name(f);
@@ -100,7 +93,7 @@ int flush_directory_of(const char *path, struct err *e)
     char directory[PATH_MAX];
     int fd, rv = DUST_OK;
 
-    directory_of(path, directory);
+    parent_path(path, directory);
     fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd >= 0 && fsync(fd) != 0 && errno != EINVAL) {
         rv = err_sys(e, errno, "cannot flush %s", directory);

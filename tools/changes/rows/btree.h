@@ -6,6 +6,7 @@
 #include <stdbool.h>
 
 #include "tools/changes/rows/version.h"
+#include "vfs/util/bytes.h"
 
 #define DB_FILE_HEADER_SIZE 100u
 #define BTREE_DEPTH_MAX 20u /* as in SQLite */
@@ -76,11 +77,6 @@ struct payload {
 
 /* The range lies within the record. It is quick if it does not begin before the last one. */
 int payload_read(struct payload *p, uint32_t offset, uint8_t *out, uint32_t len, struct err *e);
-
-static inline unsigned get_be16(const uint8_t *p)
-{
-    return (unsigned)p[0] << 8 | p[1];
-}
 
 /* Returns its size, or 0 if it goes beyond `end`. */
 static inline size_t varint_get(const uint8_t *p, const uint8_t *end, uint64_t *out)

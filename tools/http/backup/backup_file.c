@@ -136,7 +136,7 @@ int backup_file_of_copy(struct server *server, const struct spool *copy, bool wa
     if (fstat(copy->fd, &st) != 0 || pread(copy->fd, header, sizeof header, 0) != sizeof header) {
         return SQLITE_IOERR_READ;
     }
-    p = pages_new(server, wal, header_page_bytes(header), (uint64_t)st.st_size, out);
+    p = pages_new(server, wal, header_page_size(header), (uint64_t)st.st_size, out);
     if (p == NULL) {
         return SQLITE_NOMEM;
     }

@@ -13,6 +13,7 @@
 #include "tools/http/sql/session.h"
 #include "tools/http/util/db_header.h"
 #include "tools/http/util/fdvfs.h"
+#include "vfs/util/bytes.h"
 
 #define INVALID "invalid SQLite data: "
 #define MALFORMED_SCHEMA "malformed database schema"
@@ -27,12 +28,12 @@ static bool prepare_header(struct http_request *r, uint8_t header[HEADER_BYTES])
 {
     uint64_t page_size, expected;
 
-    if (pread(r->body.fd, header, HEADER_BYTES, 0) != HEADER_BYTES || header_page_bytes(header) == 0 ||
+    if (pread(r->body.fd, header, HEADER_BYTES, 0) != HEADER_BYTES || header_page_size(header) == 0 ||
         header[HEADER_READ_VERSION] > 2) {
         reply_error(r, 400, INVALID "the header is incomplete or damaged");
         return false;
     }
-    page_size = header_page_bytes(header);
+    page_size = header_page_size(header);
     expected = header_page_count(header) * page_size;
 
     /* The header has no valid page count, so the file can only be checked for ending with a whole page. */
@@ -113,7 +114,7 @@ static void reply_failure(struct http_request *r, struct session *s, int rc, uns
 static bool check_encoding(struct http_request *r, struct session *s, const uint8_t *header, unsigned otherwise)
 {
     static const char *const names[] = {"UTF-8", "UTF-8", "UTF-16le", "UTF-16be"};
-    const char *wanted = names[header_number(header, HEADER_ENCODING) & 3];
+    const char *wanted = names[get_be32(header + HEADER_ENCODING) & 3];
     sqlite3_stmt *differs = NULL;
     int rc = statement_start(session_db(s),
         "SELECT encoding FROM temp.pragma_encoding, temp.pragma_schema_version "
