@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <unistd.h>
 
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
@@ -67,9 +68,7 @@ void leaving_lower(int sign)
 
 bool leaving_sees(int sign, enum leaving_sign which)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_start = which, .l_len = 1};
-
-    return sign >= 0 && fcntl(sign, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    return sign >= 0 && byte_lock_is_seen(sign, F_WRLCK, which, 1);
 }
 
 bool leaving_is_under_way(const char *dir)

@@ -12,6 +12,7 @@
 
 #include "raft/core/state.h"
 #include "raft/identity/root.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
@@ -95,9 +96,7 @@ static bool is_held(const struct folder_claims *claims, const char *path)
 /* Whether somebody else has a lock between these offsets. */
 static bool is_locked(int fd, off_t from, off_t to)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = from, .l_len = to - from};
-
-    return from < to && fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    return from < to && byte_lock_is_seen(fd, F_WRLCK, from, to - from);
 }
 
 /* Locks this member's byte of the file. Returns false if another member of the cluster has a lock too. */

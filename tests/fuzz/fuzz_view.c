@@ -13,10 +13,10 @@
 #include "tests/fuzz/view_steps.h"
 #include "tools/common/complain.h"
 #include "tools/common/processes.h"
-#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 
 #define STEPS_MAX 40

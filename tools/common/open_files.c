@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/util/fd.h"
 #include "vfs/util/tree.h"
 
 #define SOCKET_PREFIX "socket:["
@@ -26,12 +27,9 @@ void open_files_visit(pid_t pid, open_file_fn visit, void *ctx)
 
     snprintf(folder, sizeof folder, "/proc/%d/fd", (int)pid);
     for (struct dir_reader d = {.stream = opendir(folder)}; dir_read(&d, goes_on);) {
-        ssize_t n;
 
         snprintf(link, sizeof link, "%s/%s", folder, d.name);
-        n = readlink(link, target, sizeof target - 1);
-        if (n > 0) {
-            target[n] = '\0';
+        if (symlink_read(link, target, sizeof target)) {
             goes_on = visit(ctx, link, target);
         }
     }
@@ -73,9 +71,7 @@ static void add_children(struct search *s, pid_t pid)
         while (children != NULL && s->n_processes < PROCESSES_MAX && getdelim(&word, &size, ' ', children) > 0) {
             s->processes[s->n_processes++] = (pid_t)strtol(word, NULL, 10);
         }
-        if (children != NULL) {
-            fclose(children);
-        }
+        stream_close(children);
     }
     free(word);
 }
@@ -104,9 +100,7 @@ static void read_socket_table(struct search *s, const char *name)
             s->listens[number] = s->listens[number] || s->inodes[i] == strtoull(inode, NULL, 10);
         }
     }
-    if (table != NULL) {
-        fclose(table);
-    }
+    stream_close(table);
 }
 
 static void write_ports(const struct search *s, char out[PORTS_TEXT_SIZE])

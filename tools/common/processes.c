@@ -127,9 +127,7 @@ bool process_unit(pid_t pid, char out[NAME_MAX + 1])
             }
         }
     }
-    if (groups != NULL) {
-        fclose(groups);
-    }
+    stream_close(groups);
     return out[0] != '\0';
 }
 
@@ -192,9 +190,7 @@ static bool read_user(pid_t pid, uid_t *out)
     while (status != NULL && !is_read && fgets(line, sizeof line, status) != NULL) {
         is_read = strncmp(line, "Uid:", strlen("Uid:")) == 0;
     }
-    if (status != NULL) {
-        fclose(status);
-    }
+    stream_close(status);
     *out = is_read ? (uid_t)strtoul(line + strlen("Uid:"), NULL, 10) : 0;
     return is_read;
 }
@@ -268,9 +264,7 @@ bool any_process_has_variable(const char *variable)
         while (file != NULL && !is_found && getdelim(&entry, &size, '\0', file) > 0) {
             is_found = strcmp(entry, variable) == 0;
         }
-        if (file != NULL) {
-            fclose(file);
-        }
+        stream_close(file);
     }
     free(entry);
     globfree(&files);

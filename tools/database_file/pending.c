@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/tree.h"
@@ -40,9 +41,7 @@ int pending_hold(int fd)
     short type = (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY ? F_RDLCK : F_WRLCK;
 
     for (int slot = 0; slot < HELD_BYTES; slot++) {
-        struct flock lock = {.l_type = type, .l_whence = SEEK_SET, .l_start = HELD_BYTE + slot, .l_len = 1};
-
-        if (fcntl(fd, F_OFD_SETLK, &lock) == 0) {
+        if (byte_lock(fd, type, HELD_BYTE + slot, 1)) {
             return slot;
         }
         if (errno != EAGAIN) {
@@ -129,9 +128,7 @@ bool pending_is_held(const char *file)
 
 bool pending_is_held_by(int fd, int slot)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = HELD_BYTE + slot, .l_len = 1};
-
-    return fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+    return byte_lock_conflicts(fd, F_WRLCK, HELD_BYTE + slot, 1);
 }
 
 /* Reads each note in the member's directory of writes, and passes it to `visit`. Names with a dot are other files, such

@@ -40,6 +40,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 
 #define BRIEF_CHECK_MS 3000
@@ -209,9 +210,7 @@ static bool has_empty_schema(void)
     FILE *file = fopen(database, "re");
     bool is_read = file != NULL && fread(page, sizeof page, 1, file) == 1;
 
-    if (file != NULL) {
-        fclose(file);
-    }
+    stream_close(file);
     return is_read && page[HEADER_SIZE] == TABLE_LEAF && page[AT_CELL_COUNT] == 0 && page[AT_CELL_COUNT + 1] == 0;
 }
 

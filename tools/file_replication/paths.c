@@ -13,6 +13,7 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/rules.h"
 #include "tools/file_replication/skipped.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/exclusions.h"
@@ -39,10 +40,7 @@ static void create_directories(char *path)
  * read locks. The program's flock() does not meet this one. */
 static bool is_claimed_by_another(int fd)
 {
-    struct flock own = {.l_type = F_RDLCK, .l_start = CLAIM_BYTE, .l_len = 1}, other = own;
-
-    other.l_type = F_WRLCK;
-    return fcntl(fd, F_OFD_SETLK, &own) == 0 && fcntl(fd, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;
+    return byte_lock(fd, F_RDLCK, CLAIM_BYTE, 1) && byte_lock_is_seen(fd, F_WRLCK, CLAIM_BYTE, 1);
 }
 
 /* Opens or creates a replicated directory, adds it to s->directories, and claims it against another `dust run`. */

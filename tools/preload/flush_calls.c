@@ -69,11 +69,9 @@ static bool describe(int dirfd, const char *path, int flags, struct stat *out)
 static int await_descriptor(int fd, enum flush_kind kind, const struct stat *st)
 {
     struct flush_request r;
-    ssize_t n;
 
     flush_request_init(&r, kind, st);
-    n = readlink(FD_LINK(fd), r.path, sizeof r.path - 1);
-    r.path[n > 0 ? n : 0] = '\0';
+    symlink_read(FD_LINK(fd), r.path, sizeof r.path);
     return send_request(&r, NULL);
 }
 

@@ -17,11 +17,8 @@ static char member[PATH_SIZE]; /* empty: nothing is noted */
 static void note_descriptor(int fd, int flags)
 {
     char path[PATH_SIZE];
-    ssize_t n;
 
-    n = readlink(FD_LINK(fd), path, sizeof path - 1);
-    if (n > 0 && path[0] == '/') {
-        path[n] = '\0';
+    if (symlink_read(FD_LINK(fd), path, sizeof path) && path[0] == '/') {
         local_files_note(member, getenv("DUST_DB"), path, flags);
     }
 }

@@ -10,6 +10,7 @@
 
 #include "tools/common/complain.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 
 #define RECORD_BYTES (128 << 10)
@@ -62,9 +63,7 @@ void data_record_save(const struct launch_plan *plan, const char *first)
     if (!is_written) {
         log_warning("cannot write %s, which `dust exec` needs: %s", fresh, strerror(errno));
     }
-    if (file != NULL) {
-        fclose(file);
-    }
+    stream_close(file);
 }
 
 /* Reads the record into `loaded`, and the file's status into *owner. Returns whether the file has every field. */

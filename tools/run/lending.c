@@ -12,7 +12,9 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/sync_names.h"
 
@@ -37,11 +39,6 @@ static struct {
     struct borrower borrowers[BORROWERS_MAX];
     unsigned n;
 } lender = {.listener = -1, .lock = -1};
-
-static struct flock byte_lock(off_t byte)
-{
-    return (struct flock){.l_type = F_WRLCK, .l_start = byte, .l_len = 1};
-}
 
 /* Calls bind or connect with the address of the lender's socket. Returns 0 or -1, as `call` does. */
 static int call_with_address(int (*call)(int, const struct sockaddr *, socklen_t), int socket, const char *first)
@@ -79,14 +76,14 @@ static int connect_to(int socket, const struct sockaddr *address, socklen_t size
 static int become_only_lender(const char *first, bool is_service)
 {
     int fd = ownership_open(DATA_FILE(first, LOCK_NAME), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
-    struct flock service = byte_lock(SERVICE_BYTE), own = byte_lock(LENDER_BYTE);
+    struct flock own = {.l_type = F_WRLCK, .l_start = LENDER_BYTE, .l_len = 1};
 
     if (fd < 0) {
         return complain(EXIT_FAILED, "cannot create %s: %s", DATA_FILE(first, LOCK_NAME), strerror(errno));
     }
 
     /* A service locks a second byte, so that another service is refused instead of waiting. */
-    if (is_service && fcntl(fd, F_OFD_SETLK, &service) != 0) {
+    if (is_service && !byte_lock(fd, F_WRLCK, SERVICE_BYTE, 1)) {
         close(fd);
         return complain(EXIT_BUSY, IS_TAKEN);
     }
@@ -226,14 +223,9 @@ int lending_connect(const char *first)
 bool lending_has_lender(const char *first)
 {
     int fd = open(DATA_FILE(first, LOCK_NAME), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-    struct flock lock = byte_lock(LENDER_BYTE);
-    bool is_locked;
+    bool is_locked = fd >= 0 && byte_lock_is_seen(fd, F_WRLCK, LENDER_BYTE, 1);
 
-    if (fd < 0) {
-        return false;
-    }
-    is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    close(fd);
+    fd_close(fd);
     return is_locked;
 }
 

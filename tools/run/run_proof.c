@@ -7,6 +7,7 @@
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
 #include "vfs/file/fencing.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
@@ -22,10 +23,9 @@ static int open_proof(const char *first, const char *lock, int flags)
 
 int run_proof_begin(const char *first, const char *lock, uint64_t token)
 {
-    struct flock byte = {.l_type = F_WRLCK, .l_start = (off_t)token, .l_len = 1};
     int fd = open_proof(first, lock, O_RDWR | O_CREAT);
 
-    if (fd >= 0 && fcntl(fd, F_OFD_SETLK, &byte) == 0) {
+    if (fd >= 0 && byte_lock(fd, F_WRLCK, (off_t)token, 1)) {
         (void)fd_write_all(fd, &token, sizeof token, 0);
     }
     return fd;
@@ -33,7 +33,6 @@ int run_proof_begin(const char *first, const char *lock, uint64_t token)
 
 bool run_proof_has_ended(const char *first, const char *lock, uint64_t token)
 {
-    struct flock byte = {.l_type = F_WRLCK, .l_start = (off_t)token, .l_len = 1};
     char variable[REAL_PATH_SIZE + 64];
     int fd = open_proof(first, lock, O_RDONLY);
     uint64_t last = 0;
@@ -42,8 +41,8 @@ bool run_proof_has_ended(const char *first, const char *lock, uint64_t token)
     if (fd < 0) {
         return false;
     }
-    is_free = read(fd, &last, sizeof last) == sizeof last && last == token && fcntl(fd, F_OFD_GETLK, &byte) == 0 &&
-              byte.l_type == F_UNLCK;
+    is_free = read(fd, &last, sizeof last) == sizeof last && last == token &&
+              !byte_lock_conflicts(fd, F_WRLCK, (off_t)token, 1);
     close(fd);
     snprintf(variable, sizeof variable, FENCING_VARIABLE "=%llu:%s", (unsigned long long)token, first);
 

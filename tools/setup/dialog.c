@@ -10,6 +10,7 @@
 #include "tools/common/shell_word.h"
 #include "tools/common/text.h"
 #include "tools/dust/flags.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/typed.h"
 
 /* Formats a text with SQLite's printf, and keeps it until the command ends, so that callers need not free it. */
@@ -81,9 +82,7 @@ static enum answer ask(const struct request *r, const char *question)
     if (terminal != NULL && tcgetpgrp(fileno(terminal)) == getpgrp()) {
         answer = read_answer(terminal);
     }
-    if (terminal != NULL) {
-        fclose(terminal);
-    }
+    stream_close(terminal);
     if (answer == ANSWER_NONE) {
         putchar('\n');
     }

@@ -101,9 +101,7 @@ static bool read_interpreter(const char *script, char out[FIRST_LINE_SIZE])
     FILE *file = fopen(script, "re");
     bool is_script = file != NULL && fscanf(file, "#!%255s", out) == 1;
 
-    if (file != NULL) {
-        fclose(file);
-    }
+    stream_close(file);
     return is_script;
 }
 

@@ -181,13 +181,10 @@ static int open_directory(const struct caller *c, int dirfd, const char *path, i
 bool descriptor_path(int fd, char out[PATH_MAX])
 {
     struct stat theirs, own;
-    ssize_t n;
 
-    n = readlink(FD_LINK(fd), out, PATH_MAX - 1);
-    if (n < 0 || fstat(fd, &theirs) != 0) {
+    if (!symlink_read(FD_LINK(fd), out, PATH_MAX) || fstat(fd, &theirs) != 0) {
         return false;
     }
-    out[n] = '\0';
 
     /* The link's text counts only if it leads this process to the same file. */
     if (stat(out, &own) != 0 || own.st_dev != theirs.st_dev || own.st_ino != theirs.st_ino) {
@@ -201,17 +198,10 @@ bool descriptor_path(int fd, char out[PATH_MAX])
 bool caller_path_of(const struct caller *c, int fd, char out[PATH_MAX])
 {
     int own = caller_open_descriptor(c, fd, O_PATH);
-    ssize_t n;
+    bool is_read = own >= 0 && symlink_read(FD_LINK(own), out, PATH_MAX);
 
-    if (own < 0) {
-        return false;
-    }
-    n = readlink(FD_LINK(own), out, PATH_MAX - 1);
-    close(own);
-    if (n > 0) {
-        out[n] = '\0';
-    }
-    return n > 0;
+    fd_close(own);
+    return is_read;
 }
 
 /* Rewrites a path of the caller's as an absolute one of this process, by opening its directory from where the caller

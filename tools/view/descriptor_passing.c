@@ -6,10 +6,10 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/confirmed.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/view_impl.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"

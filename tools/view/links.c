@@ -36,7 +36,6 @@ static bool read_link(const struct caller *c, int dirfd, const char *path, char 
 {
     char link[PATH_MAX], own[PROC_PATH_SIZE];
     int own_length = snprintf(own, sizeof own, "/proc/%d/", getpid());
-    ssize_t n;
 
     snprintf(link, sizeof link, "%s", path);
     if (!caller_resolve(c, dirfd, link)) {
@@ -45,11 +44,7 @@ static bool read_link(const struct caller *c, int dirfd, const char *path, char 
     if (strncmp(link, own, (size_t)own_length) == 0) {
         snprintf(link, sizeof link, "/proc/%d/fd/%s", c->thread, patterns_file_name(path));
     }
-    n = readlink(link, target, PATH_MAX - 1);
-    if (n > 0) {
-        target[n] = '\0';
-    }
-    return n > 0;
+    return symlink_read(link, target, PATH_MAX);
 }
 
 bool links_follow(const struct caller *c, int dirfd, char path[PATH_MAX])

@@ -15,11 +15,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
 #include "tools/view/written.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/plain_notes.h"
 
 #define HIDDEN_END(cause)                                                                                              \

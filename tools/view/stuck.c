@@ -21,9 +21,9 @@
 #include <poll.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/file/stuck_sign.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/clock.h"
 
 #define HELD_BACK_MS 2000U

@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "tools/common/complain.h"
-#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/clock.h"
 
 #define QUIET_MS 20U

@@ -8,8 +8,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/copy.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/bytes.h"
 
 #define FORMAT 3007000

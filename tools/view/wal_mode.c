@@ -12,9 +12,9 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "tools/view/written.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 

@@ -4,8 +4,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
+#include "vfs/util/byte_lock.h"
 
 #define CHECKPOINT_FRAMES 256U
 #define WAL_KEPT_BYTES ((off_t)8 << 20)

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
@@ -12,18 +13,14 @@
 
 static void lock_directory(int fd, short type, off_t from)
 {
-    struct flock lock = {.l_type = type, .l_whence = SEEK_SET, .l_start = from};
-
     if (fd >= 0) {
-        (void)fcntl(fd, F_OFD_SETLK, &lock);
+        byte_lock(fd, type, from, 0);
     }
 }
 
 static bool is_locked(int dir_fd, off_t from)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = from};
-
-    return dir_fd < 0 || fcntl(dir_fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+    return dir_fd < 0 || byte_lock_conflicts(dir_fd, F_WRLCK, from, 0);
 }
 
 bool users_of_directory(int dir_fd)

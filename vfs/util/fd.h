@@ -70,4 +70,21 @@ static inline ssize_t fd_read_start(const char *path, int flags, void *out, size
     return n;
 }
 
+/* Does nothing for NULL. */
+static inline void stream_close(FILE *stream)
+{
+    if (stream != NULL) {
+        fclose(stream);
+    }
+}
+
+/* Reads a link's target, cut to fit, and ends it with a NUL. False, and `out` is empty, if there is no such link. */
+static inline bool symlink_read(const char *link, char *out, size_t size)
+{
+    ssize_t n = readlink(link, out, size - 1);
+
+    out[n > 0 ? n : 0] = '\0';
+    return n > 0;
+}
+
 #endif

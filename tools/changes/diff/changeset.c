@@ -619,9 +619,7 @@ void changeset_free(struct changeset *c)
         db_table_free(t->definition);
         db_table_free(t->altered);
     }
-    if (c->file != NULL) {
-        fclose(c->file);
-    }
+    stream_close(c->file);
     free(c->tables);
     free(c->is_index_changed);
     free(c->is_refilled);

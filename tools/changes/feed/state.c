@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "tools/archive/util/buffer.h"
+#include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/ownership.h"
@@ -125,9 +126,7 @@ bool feed_state_claim(struct feed_state *s)
 
 bool feed_state_is_running(const struct feed_state *s)
 {
-    struct flock lock = {.l_type = F_RDLCK, .l_len = 1};
-
-    return fcntl(s->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    return byte_lock_is_seen(s->fd, F_RDLCK, 0, 1);
 }
 
 uint32_t feed_state_count(const struct feed_state *s)

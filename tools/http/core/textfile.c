@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "tools/common/utf8.h"
+#include "vfs/util/fd.h"
 
 #define TEXT_MAX ((size_t)4 << 20)
 
@@ -27,9 +28,7 @@ char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MA
     } else if (memchr(text, '\0', n) != NULL) {
         problem = "it is not UTF-8 text";
     }
-    if (file != NULL) {
-        fclose(file);
-    }
+    stream_close(file);
     if (text == NULL || problem != NULL) {
         snprintf(error, HTTP_ERROR_MAX, "%s: cannot read %.700s: %s. Check the file", flag, path, problem);
         free(text);
