@@ -13,7 +13,9 @@
 #include "ext/member/options.h"
 #include "raft/identity/owning_member.h"
 
-/* See options_read_environment. */
+/* For a database that is not a member. If `path` matches DUST_DB, sets the options of SCOPE_MEMBER that *o lacks from
+ * their variables. Logs a warning if the variables look like a mistake. Returns DUST_MISUSE if one is invalid, or if
+ * there is a `join` but no `bind`. */
 int environment_read(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
 /* owning_member_of_file, with the options from the URI and the variables. */

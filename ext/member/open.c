@@ -338,7 +338,7 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
 {
     uint64_t until = clock_ms() + ADDRESS_WAIT_MS;
     bool was_empty = unmark_inspect(op->lib->base, op->name).kind != FILE_PLAIN, inherits;
-    int rv = options_read_environment(op->lib, op->uri, &op->o, e);
+    int rv = environment_read(op->lib, op->uri, &op->o, e);
 
     if (rv == DUST_OK) {
         rv = kept_read(old->dir, &op->o, e);
@@ -497,7 +497,7 @@ static int complete_options(struct opening *op, struct err *e)
     case PATH_PLAIN:
     case PATH_COPY_OF_SINGLE:
     case PATH_COPY:
-        rv = opening_may_write(op) ? options_read_environment(op->lib, op->uri, &op->o, e) : DUST_OK;
+        rv = opening_may_write(op) ? environment_read(op->lib, op->uri, &op->o, e) : DUST_OK;
         return rv == DUST_OK && request_of(op) >= REQUEST_START ? options_check_uri(op->lib, op->uri, e) : rv;
     default:
         rv = options_check_uri(op->lib, op->uri, e);

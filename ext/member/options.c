@@ -3,7 +3,6 @@
 #include <sqlite3ext.h>
 #include <string.h>
 
-#include "ext/member/environment.h"
 #include "ext/member/option_table.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
@@ -127,9 +126,4 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
     }
     /* An unknown level is always an error, because the connection would read at a level that it did not ask for. */
     return level != NULL ? set_parameter(&unused, "consistency", level, e) : DUST_OK;
-}
-
-int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e)
-{
-    return environment_read(lib, path, o, e);
 }

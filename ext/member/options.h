@@ -71,11 +71,6 @@ int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_opti
  * `nolock` or an unknown `consistency`. */
 int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e);
 
-/* For a database that is not a member. If `path` matches DUST_DB, sets the options of SCOPE_MEMBER that *o lacks from
- * their variables. Logs a warning if the variables look like a mistake. Returns DUST_MISUSE if one is invalid, or if
- * there is a `join` but no `bind`. */
-int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
-
 /* Was role=voter given, and not only the default? */
 bool options_ask_for_vote(const struct start_options *o);
 

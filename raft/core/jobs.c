@@ -151,7 +151,8 @@ static void post_and_unlock(struct node *n, struct job *job, bool wake)
     unlock(n, wake);
 }
 
-void jobs_post(struct node *n, struct job *job)
+/* Queue a job and wake the event loop. The job's memory has to stay valid until it has run. */
+static void jobs_post(struct node *n, struct job *job)
 {
     pthread_mutex_lock(&n->mutex);
     post_and_unlock(n, job, true);

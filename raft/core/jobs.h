@@ -61,9 +61,6 @@ void jobs_halt_locked(struct node *n);
 
 /* ---- any thread ---- */
 
-/* Queue a job and wake the event loop. The job's memory has to stay valid until it has run. */
-void jobs_post(struct node *n, struct job *job);
-
 /* For a job that must not run beside the last steps of the event loop thread. False: that thread is ending, and the job was
  * neither queued nor run. */
 bool jobs_post_unless_halted(struct node *n, struct job *job);

@@ -303,7 +303,7 @@ uint64_t store_backlog_bytes(const struct store *s);
 bool store_is_folding(const struct store *s);
 
 struct store_stats {
-    uint64_t frames_used, frames_all, bytes, versions, readers, base_seq, agreed_seq, head_seq, oldest_reader;
+    uint64_t frames_used, frames_all, bytes, versions, readers, base_seq, agreed_seq, head_seq;
 };
 void store_stats(struct store *s, struct store_stats *out);
 

@@ -575,7 +575,6 @@ void store_stats(struct store *s, struct store_stats *out)
         .agreed_seq = atomic_load(&s->head->agreed),
         .head_seq = atomic_load(&s->head->head),
         .versions = s->n_versions,
-        .oldest_reader = h->n != 0 ? h->seq[0] : 0,
     };
     pthread_mutex_unlock(&s->mutex);
 }

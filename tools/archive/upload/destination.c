@@ -14,7 +14,8 @@
 #define RETRY_CLOSING_MS 250u
 #define LOG_AGAIN_MS 60000u
 
-bool destination_covers(const struct destination *d, const struct sample *sample)
+/* Does the archived log have everything that the member had at this sample? */
+static bool destination_covers(const struct destination *d, const struct sample *sample)
 {
     const struct point *end = &d->progress.tail.to;
 

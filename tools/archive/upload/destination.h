@@ -95,8 +95,6 @@ struct archiver {
 
 /* ---- with the mutex ---- */
 
-/* Does the archived log have everything that the member had at this sample? */
-bool destination_covers(const struct destination *d, const struct sample *sample);
 bool destination_is_damaged(const struct destination *d);
 bool destination_is_restorable(const struct destination *d);
 bool destination_has_reached_goal(const struct destination *d);
