@@ -10,16 +10,6 @@ _Static_assert(LOG_RECORDS_MAX + 64 <= LINK_BODY_MAX, "an answer has to fit into
 
 /* ---- arguments and answers ---- */
 
-static void unpack_id(struct unpack *k, struct vid *id)
-{
-    const void *bytes = unpack_bytes(k, sizeof id->b);
-
-    *id = (struct vid){{0}};
-    if (bytes != NULL) {
-        memcpy(id->b, bytes, sizeof id->b);
-    }
-}
-
 static void pack_text(struct pack *k, const char *text)
 {
     pack_uint(k, strlen(text), 2);

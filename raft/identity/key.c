@@ -196,3 +196,13 @@ char *key_hint(const struct keys *keys, unsigned i, char out[KEY_HINT_TEXT])
 {
     return sodium_bin2hex(out, KEY_HINT_TEXT, keys->key[i].hint, KEY_HINT_BYTES);
 }
+
+bool keys_have(const struct keys *keys, const uint8_t secret[KEY_BYTES])
+{
+    for (unsigned i = 0; i < keys->n; i++) {
+        if (sodium_memcmp(keys->key[i].secret, secret, KEY_BYTES) == 0) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -50,6 +50,7 @@ int keys_save(const char *dir, const struct keys *keys, struct err *e);
 
 /* Are they the same, in the same order? */
 bool keys_equal(const struct keys *a, const struct keys *b);
+bool keys_have(const struct keys *keys, const uint8_t secret[KEY_BYTES]);
 
 /* The hint of key i as text. */
 char *key_hint(const struct keys *keys, unsigned i, char out[KEY_HINT_TEXT]);

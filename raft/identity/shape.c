@@ -2,11 +2,11 @@
  * a mark for each listed member, and the XXH64 of all that. */
 #include "raft/identity/shape.h"
 
-#include <endian.h>
 #include <string.h>
 #include <xxhash.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 
@@ -25,18 +25,14 @@ enum shape_mark shape_mark_of(const struct shape *s, uint64_t id)
 
 static void put(uint8_t **at, uint64_t value)
 {
-    value = htole64(value);
-    memcpy(*at, &value, WORD);
+    put64(*at, value);
     *at += WORD;
 }
 
 static uint64_t take(const uint8_t **at)
 {
-    uint64_t value;
-
-    memcpy(&value, *at, WORD);
     *at += WORD;
-    return le64toh(value);
+    return get64(*at - WORD);
 }
 
 /* Writes a shape in the format above, leaving out the unused places for members. */

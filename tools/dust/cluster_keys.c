@@ -25,16 +25,6 @@ int keys_read_again(const char *keyfile, struct keys *out, struct err *e)
     return keys_read(keyfile, out, e);
 }
 
-static bool has_first_key_of(const struct keys *keys, const struct keys *other)
-{
-    for (unsigned i = 0; i < keys->n; i++) {
-        if (sodium_memcmp(keys->key[i].secret, other->key[0].secret, KEY_BYTES) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Accepts the given keys only if they are one round of a rotation away from the member's own. The first key encrypts,
  * so each list must have the other's first. */
 static int check_round(const struct keys *own, const struct keys *given, const char *keyfile, struct err *e)
@@ -45,13 +35,13 @@ static int check_round(const struct keys *own, const struct keys *given, const c
         return err_set(
             e, DUST_REFUSED, "the member has no stored key. To add one, stop all members and start each with it");
     }
-    if (!has_first_key_of(given, own)) {
+    if (!keys_have(given, own->key[0].secret)) {
         return err_set(e, DUST_REFUSED,
             "%s lacks the key %s, with which this member encrypts. " ROUNDS
             ". `dust doctor` says how to replace all keys at once",
             keyfile, key_hint(own, 0, hint));
     }
-    if (!has_first_key_of(own, given)) {
+    if (!keys_have(own, given->key[0].secret)) {
         return err_set(e, DUST_REFUSED, "%s begins with the new key %s, which the other members may not have. " ROUNDS,
             keyfile, key_hint(given, 0, hint));
     }

@@ -54,15 +54,6 @@ void link_head(uint8_t out[LINK_HEAD], uint8_t type, uint32_t number, uint32_t l
     pack_uint(&k, number, 4);
 }
 
-static void get_vid(struct unpack *k, struct vid *out)
-{
-    const void *p = unpack_bytes(k, sizeof out->b);
-
-    if (p != NULL) {
-        memcpy(out->b, p, sizeof out->b);
-    }
-}
-
 bool link_get_commit(const struct link_msg *m, struct link_commit *out)
 {
     struct unpack k = {.p = m->body, .left = m->len};
@@ -74,8 +65,8 @@ bool link_get_commit(const struct link_msg *m, struct link_commit *out)
     flags = (unsigned)unpack_uint(&k, 1);
     out->again = (flags & 1) != 0;
     out->turn = (flags & 2) != 0;
-    get_vid(&k, &out->parent);
-    get_vid(&k, &out->id);
+    unpack_id(&k, &out->parent);
+    unpack_id(&k, &out->id);
     return m->type == LINK_COMMIT && !k.bad && k.left == 0 && flags <= 3 && out->n_parts != 0 && !vid_none(&out->id);
 }
 

@@ -129,6 +129,16 @@ static inline uint64_t unpack_uint(struct unpack *k, unsigned size)
     return v;
 }
 
+static inline void unpack_id(struct unpack *k, struct vid *id)
+{
+    const void *bytes = unpack_bytes(k, sizeof id->b);
+
+    *id = (struct vid){{0}};
+    if (bytes != NULL) {
+        memcpy(id->b, bytes, sizeof id->b);
+    }
+}
+
 struct link_commit {
     uint32_t slot, n_parts;
     uint64_t offer; /* the slot is to hold the version if it is still offered by this number */

@@ -18,18 +18,21 @@ static int in_object(const struct fetched *object, int rv, struct err *e)
     return err_set(e, rv, "%s is %s: %s", object->name.text, rv == DUST_VERSION ? "too new" : "corrupt", why.text);
 }
 
-/* Adds a chunk to the hash of its transaction, and compares that with the id at the last chunk. Only a transaction
- * whose first chunk was seen can be hashed. In a shared log the chunks of several are interleaved, so large ones are
- * hashed only by a restore (replay.c). */
+int walk_check_chunk(struct entry_check *check, const struct entry *chunk, struct err *e)
+{
+    int rv = chunk->part == 0 ? entry_check_begin(check, chunk, e) : DUST_OK;
+
+    if (rv == DUST_OK) {
+        rv = entry_check_add(check, chunk, e);
+    }
+    return rv == DUST_OK && chunk->last ? entry_check_end(check, e) : rv;
+}
+
+/* Only a transaction whose first chunk was seen can be hashed. In a shared log the chunks of several are interleaved, so
+ * large ones are hashed only by a restore (replay.c). */
 static int check_id(struct walk *w, const struct entry *chunk, struct err *e)
 {
-    int rv = chunk->part == 0 ? entry_check_begin(&w->check, chunk, e) : DUST_OK;
-
-    if (rv != DUST_OK || !w->check.begun) {
-        return rv;
-    }
-    rv = entry_check_add(&w->check, chunk, e);
-    return rv == DUST_OK && chunk->last ? entry_check_end(&w->check, e) : rv;
+    return chunk->part == 0 || w->check.begun ? walk_check_chunk(&w->check, chunk, e) : DUST_OK;
 }
 
 /* Checks that a record follows the walk's point, gives it to the callback, and moves the point past it. */

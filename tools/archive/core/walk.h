@@ -36,4 +36,7 @@ int walk_object(struct walk *w, const struct fetched *object, struct err *e);
 /* The objects log->at[first] to log->at[end - 1]. A missing object gives DUST_CORRUPT. */
 int walk_log(struct walk *w, const struct numbers *log, size_t first, size_t end, struct err *e);
 
+/* Adds a chunk to the hash of its transaction, and compares that with the id at the last chunk. */
+int walk_check_chunk(struct entry_check *check, const struct entry *chunk, struct err *e);
+
 #endif

@@ -20,6 +20,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/archive/core/walk.h"
 #include "tools/archive/restore/image.h"
 #include "vfs/util/sync_names.h"
 
@@ -203,27 +204,6 @@ static int learn_page_size(struct replay *p, struct backlog *b, struct err *e)
     return DUST_OK;
 }
 
-/* Adds a chunk to the hash of its transaction, and compares that with the id at the last chunk. */
-static int check_chunk(struct entry_check *check, const struct entry *chunk, struct err *e)
-{
-    int rv;
-
-    if (chunk->part == 0) {
-        rv = entry_check_begin(check, chunk, e);
-        if (rv != DUST_OK) {
-            return rv;
-        }
-    }
-    rv = entry_check_add(check, chunk, e);
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    if (chunk->last) {
-        return entry_check_end(check, e);
-    }
-    return DUST_OK;
-}
-
 /* Reads the chunks of the committed transactions from the spool, checks them, and applies them to the image. */
 static int apply_committed_chunks(struct replay *p, const struct backlog *b, struct image *image, struct err *e)
 {
@@ -236,7 +216,7 @@ static int apply_committed_chunks(struct replay *p, const struct backlog *b, str
         if (rv != DUST_OK) {
             return rv;
         }
-        rv = check_chunk(&check, &chunk, e);
+        rv = walk_check_chunk(&check, &chunk, e);
         if (rv != DUST_OK) {
             return rv;
         }

@@ -354,16 +354,6 @@ void checker_check_history(struct checker *k, const struct snapshot_list *all)
 
 /* ---- the key file ---- */
 
-static bool has_key(const struct keys *keys, const uint8_t secret[KEY_BYTES])
-{
-    for (unsigned i = 0; i < keys->n; i++) {
-        if (sodium_memcmp(keys->key[i].secret, secret, KEY_BYTES) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Reads the key file again, and notes a problem for each target whose key it no longer has. */
 void checker_check_key_file(struct archiver *a)
 {
@@ -386,7 +376,7 @@ void checker_check_key_file(struct archiver *a)
         destination_lock(d);
         progress = d->progress;
         destination_unlock(d);
-        if (progress.has_tail && !has_key(&keys, o->keys.key[progress.generation.key].secret)) {
+        if (progress.has_tail && !keys_have(&keys, o->keys.key[progress.generation.key].secret)) {
             err_set(&problem, DUST_REFUSED,
                 "%s does not give the archive's key any more (%s). Put the key back there. If it is lost, archive to "
                 "a new URL",
