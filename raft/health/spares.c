@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "raft/core/health_table.h"
+#include "raft/core/member_records.h"
 #include "raft/lease/cluster_status.h"
 #include "raft/membership/change.h"
 #include "raft/membership/roles.h"
@@ -67,20 +68,12 @@ static int64_t silence_ms(const struct node *n, const struct raft_server *s)
  * room. */
 static struct absence *absence_of(struct node *n, raft_id id)
 {
-    struct absence *unused = NULL;
+    struct absence *a = MEMBER_RECORD(n->spares->absences, id);
 
-    for (struct absence *a = n->spares->absences; a < n->spares->absences + MAX_MEMBERS; a++) {
-        if (a->id == id) {
-            return a;
-        }
-        if (unused == NULL && !node_knows(n, a->id)) {
-            unused = a;
-        }
+    if (a == NULL && (a = VACANT_RECORD(n, n->spares->absences)) != NULL) {
+        *a = (struct absence){.id = id};
     }
-    if (unused != NULL) {
-        *unused = (struct absence){.id = id};
-    }
-    return unused;
+    return a;
 }
 
 /* Adds up for how long each member has been down. Returns whether all voters are known to be up. A new leader that has

@@ -31,25 +31,6 @@ const char *smallfile_shown(const char *path)
 
 /* ---- reading ---- */
 
-static ssize_t read_all(int fd, char *buf, size_t size)
-{
-    size_t done = 0;
-
-    while (done < size) {
-        ssize_t n = read(fd, buf + done, size - done);
-
-        if (n == 0) {
-            break;
-        }
-        if (n > 0) {
-            done += (size_t)n;
-        } else if (errno != EINTR) {
-            return -1;
-        }
-    }
-    return (ssize_t)done;
-}
-
 int smallfile_read(const char *path, char *text, size_t max, size_t *n, struct err *e)
 {
     int fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)), rv; /* whatever lies there, do not hang on it */
@@ -61,7 +42,7 @@ int smallfile_read(const char *path, char *text, size_t max, size_t *n, struct e
     if (fd < 0) {
         return err_sys(e, errno, "cannot open %s", smallfile_shown(path));
     }
-    got = read_all(fd, text, max + 1);
+    got = fd_read_all(fd, text, max + 1);
     if (got < 0) {
         rv = err_sys(e, errno, "cannot read %s", smallfile_shown(path));
         close(fd);

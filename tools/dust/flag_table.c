@@ -252,21 +252,6 @@ _Static_assert(OPTIONS_MAX + OWN_FLAGS <= FLAGS_MAX, "raise FLAGS_MAX");
 /* The library's options come first. */
 static struct flag flags[FLAGS_MAX];
 
-const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE])
-{
-    static const struct {
-        const char *name;
-        uint64_t ms;
-    } units[] = {{"d", 86400000}, {"h", 3600000}, {"m", 60000}, {"s", 1000}, {"ms", 1}};
-    size_t i = 0;
-
-    while (ms % units[i].ms != 0) {
-        i++;
-    }
-    snprintf(out, DURATION_TEXT_SIZE, "%llu%s", (unsigned long long)(ms / units[i].ms), ms != 0 ? units[i].name : "");
-    return out;
-}
-
 /* Returns an option's default as a user would write it, or NULL if none is shown. */
 static const char *initial_value(const struct member_option *opt, char out[DURATION_TEXT_SIZE])
 {

@@ -85,9 +85,4 @@ const char *flag_group_title(enum flag_group group);
 /* Is the subcommand among the names, which are separated by spaces? */
 bool command_is_among(const struct command *c, const char *names);
 
-#define DURATION_TEXT_SIZE 24
-
-/* Writes a duration in the largest unit that divides it. Returns `out`. */
-const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE]);
-
 #endif

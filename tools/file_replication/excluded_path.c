@@ -4,6 +4,7 @@
 
 #include "raft/identity/start_record.h"
 #include "tools/database_file/names.h"
+#include "tools/file_replication/paths.h"
 #include "tools/file_replication/settings.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/exclusions.h"
@@ -22,16 +23,10 @@ static void find_key(const char *first, const char *names, const char *path, cha
 
 static bool record_excludes(const struct start_record *record, const char *first, const char *path)
 {
-    const char *exclusions = record->field[START_EXCLUSIONS];
-    char key[KEY_SIZE], pattern[PATH_MAX];
+    char key[KEY_SIZE];
 
     find_key(first, record->field[START_FILES], path, key);
-    while (list_next(&exclusions, pattern)) {
-        if (exclusion_matches(pattern, key)) {
-            return true;
-        }
-    }
-    return false;
+    return paths_match_any(record->field[START_EXCLUSIONS], key);
 }
 
 bool excluded_path_is(const char *first, const char *path)

@@ -196,7 +196,7 @@ bool paths_fail(struct sync *s, const char *action, const char *key)
 
 /* ---- what is left out ---- */
 
-static bool matches_any(const char *list, const char *key)
+bool paths_match_any(const char *list, const char *key)
 {
     char pattern[PATH_MAX];
 
@@ -244,7 +244,7 @@ bool paths_is_excluded(const struct sync *s, const char *key)
         is_at_top(key, LOST_AND_FOUND)) {
         return true;
     }
-    return matches_any(own, key) || (strcmp(own, holders) != 0 && matches_any(holders, key));
+    return paths_match_any(own, key) || (strcmp(own, holders) != 0 && paths_match_any(holders, key));
 }
 
 static bool is_wanted(const char *patterns, const char *path)

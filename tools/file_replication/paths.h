@@ -79,4 +79,7 @@ static inline bool is_replicated_type(int64_t mode)
     return S_ISREG(mode) || S_ISDIR(mode) || S_ISLNK(mode);
 }
 
+/* Does one of the list's exclusions match the key? */
+bool paths_match_any(const char *list, const char *key);
+
 #endif

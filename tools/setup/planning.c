@@ -17,6 +17,7 @@
 #include "tools/setup/inspection.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/unit_commands.h"
+#include "vfs/util/quantity.h"
 
 #define HEADING "# The flags of `dust run`, one on each line. They apply from the next start."
 #define STOP_TIMEOUT_MAX_MS 86400000U

@@ -13,6 +13,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/plain_notes.h"
+#include "vfs/util/text_match.h"
 
 #define CATCH_UP_WAIT_MS 500
 #define MMAP_SIZE_MAX 0x7fff0000 /* SQLite's default limit */
@@ -23,15 +24,6 @@ static int answer(struct dfile *f, char **arg, const char *text)
 {
     arg[0] = f->lib->api->mprintf("%s", text);
     return arg[0] != NULL ? SQLITE_OK : SQLITE_NOMEM;
-}
-
-/* The entry of the list that equals the text, or NULL. */
-static const char *one_of(const char *text, const char *const *list)
-{
-    while (*list != NULL && (text == NULL || strcasecmp(text, *list) != 0)) {
-        list++;
-    }
-    return *list;
 }
 
 /* SQLite reads the schema for PRAGMA journal_mode. That must not make the PRAGMA fail for want of a leader. Programs send

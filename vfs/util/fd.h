@@ -4,6 +4,7 @@
 #ifndef DUST_VFS_FD_H
 #define DUST_VFS_FD_H
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -85,6 +86,26 @@ static inline bool symlink_read(const char *link, char *out, size_t size)
 
     out[n > 0 ? n : 0] = '\0';
     return n > 0;
+}
+
+/* Reads until `size` bytes or the end of the file. Returns their number, or -1 with errno. */
+static inline ssize_t fd_read_all(int fd, char *buf, size_t size)
+{
+    size_t done = 0;
+
+    while (done < size) {
+        ssize_t n = read(fd, buf + done, size - done);
+
+        if (n == 0) {
+            break;
+        }
+        if (n > 0) {
+            done += (size_t)n;
+        } else if (errno != EINTR) {
+            return -1;
+        }
+    }
+    return (ssize_t)done;
 }
 
 #endif

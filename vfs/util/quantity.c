@@ -1,5 +1,6 @@
 #include "vfs/util/quantity.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "vfs/util/typed.h"
@@ -146,4 +147,19 @@ bool quantity_switch(const char *text, bool *is_on)
         }
     }
     return false;
+}
+
+const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE])
+{
+    static const struct {
+        const char *name;
+        uint64_t ms;
+    } units[] = {{"d", 86400000}, {"h", 3600000}, {"m", 60000}, {"s", 1000}, {"ms", 1}};
+    size_t i = 0;
+
+    while (ms % units[i].ms != 0) {
+        i++;
+    }
+    snprintf(out, DURATION_TEXT_SIZE, "%llu%s", (unsigned long long)(ms / units[i].ms), ms != 0 ? units[i].name : "");
+    return out;
 }

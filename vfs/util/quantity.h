@@ -24,4 +24,9 @@ bool quantity_size(const char *text, uint64_t bare_bytes, uint64_t *bytes);
 /* 0, false, no or off; 1, true, yes or on. */
 bool quantity_switch(const char *text, bool *is_on);
 
+#define DURATION_TEXT_SIZE 24
+
+/* Writes a duration in the largest unit that divides it, such as "7d". Returns `out`. */
+const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE]);
+
 #endif

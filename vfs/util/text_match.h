@@ -58,4 +58,13 @@ static inline bool is_among_texts(const char *text, const char *const *texts, si
 
 #define IS_AMONG(text, array) is_among_texts(text, array, sizeof(array) / sizeof *(array))
 
+/* The entry of the list that equals the text, or NULL. */
+static inline const char *one_of(const char *text, const char *const *list)
+{
+    while (*list != NULL && (text == NULL || strcasecmp(text, *list) != 0)) {
+        list++;
+    }
+    return *list;
+}
+
 #endif

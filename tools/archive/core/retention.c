@@ -1,8 +1,5 @@
 #include "tools/archive/core/retention.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "vfs/util/wall_clock.h"
 
 #define DAY_MS ((uint64_t)24 * 3600 * 1000)
@@ -52,19 +49,4 @@ uint64_t retention_infer(const struct snapshot_list *snapshots)
     }
     days = (span_ms(snapshots, 0) > span_ms(snapshots, 1) ? span_ms(snapshots, 0) : span_ms(snapshots, 1)) / DAY_MS;
     return (days + 1) * DAY_MS;
-}
-
-char *retention_text(uint64_t keep_ms, char out[RETENTION_TEXT_SIZE])
-{
-    static const struct {
-        uint64_t ms;
-        const char *name;
-    } units[] = {{DAY_MS, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
-    size_t i = 0;
-
-    while (keep_ms % units[i].ms != 0) {
-        i++;
-    }
-    snprintf(out, RETENTION_TEXT_SIZE, "%" PRIu64 "%s", keep_ms / units[i].ms, units[i].name);
-    return out;
 }

@@ -18,9 +18,4 @@ int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, bool is_
 /* For a generation without the object: the default, unless its snapshots show that it was kept for longer. */
 uint64_t retention_infer(const struct snapshot_list *snapshots);
 
-#define RETENTION_TEXT_SIZE 32
-
-/* As --keep takes it, such as "7d". Returns `out`. */
-char *retention_text(uint64_t keep_ms, char out[RETENTION_TEXT_SIZE]);
-
 #endif

@@ -10,6 +10,7 @@
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/readers.h"
 #include "tools/common/text.h"
+#include "vfs/util/quantity.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
@@ -314,13 +315,13 @@ static int check_objects(struct verification *v, struct err *e)
 static int check_retention(struct verification *v, struct err *e)
 {
     unsigned number = v->archive.generation.number;
-    char keep[RETENTION_TEXT_SIZE];
+    char keep[DURATION_TEXT_SIZE];
     struct header h;
     int rv = archive_get(&v->archive, name_in_generation(number, "retention"), &h, NULL, e);
 
     v->objects += rv != DUST_NOTFOUND;
     if (rv == DUST_OK) {
-        print_line("generation %u has a retention of %s", number, retention_text(h.keep_ms, keep));
+        print_line("generation %u has a retention of %s", number, duration_text(h.keep_ms, keep));
     } else if (is_damage(rv) && rv != DUST_NOTFOUND) {
         problem(v, "%s", e->text);
     }

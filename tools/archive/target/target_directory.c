@@ -13,6 +13,7 @@
 
 #include "tools/archive/target/target.h"
 #include "tools/archive/util/new_file.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/text_match.h"
 
 #define ROOT_MAX 1024
@@ -171,6 +172,7 @@ static int read_file(int fd, const char *path, size_t limit, struct buffer *out,
 {
     struct stat st;
     size_t size;
+    ssize_t n;
 
     if (fstat(fd, &st) != 0) {
         return err_sys(e, errno, "cannot read %s", path);
@@ -179,18 +181,9 @@ static int read_file(int fd, const char *path, size_t limit, struct buffer *out,
     if (!buffer_reserve(out, size)) {
         return out_of_memory(e);
     }
-    while (out->len < size) {
-        ssize_t n = read(fd, out->data + out->len, size - out->len);
-
-        if (n == 0) {
-            break;
-        }
-        if (n < 0 && errno != EINTR) {
-            return err_sys(e, errno, "cannot read %s", path);
-        }
-        out->len += n > 0 ? (size_t)n : 0;
-    }
-    return DUST_OK;
+    n = out->len < size ? fd_read_all(fd, (char *)out->data + out->len, size - out->len) : 0;
+    out->len += n > 0 ? (size_t)n : 0;
+    return n >= 0 ? DUST_OK : err_sys(e, errno, "cannot read %s", path);
 }
 
 /* Reads the first `limit` bytes of an object's file. */

@@ -25,6 +25,7 @@
 #include "tools/archive/core/pieces.h"
 #include "tools/archive/core/retention.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/quantity.h"
 #include "vfs/util/wall_clock.h"
 
 /* One series of deletions. */
@@ -177,7 +178,7 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     const struct snapshot_id *base = limits->base.id;
     struct removal r = {.expiry = x, .archive = a};
     struct numbers log = {.at = NULL};
-    char time[TIME_TEXT_SIZE], keep[RETENTION_TEXT_SIZE];
+    char time[TIME_TEXT_SIZE], keep[DURATION_TEXT_SIZE];
     struct header h;
     bool has_work;
     int rv = list_snapshots(&r, e);
@@ -187,7 +188,7 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     }
     snprintf(r.what, sizeof r.what,
         "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
-        base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
+        base->index, time_text(base->time_us, time), duration_text(limits->keep_ms, keep));
 
     /* The log object that holds the base stays, so there is work only if a second one was listed, or an older piece. */
     has_work = rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].index < base->index));

@@ -14,6 +14,7 @@
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/numbers.h"
+#include "vfs/util/quantity.h"
 
 #define SNAPSHOT_EVERY_MS ((uint64_t)24 * 3600 * 1000)
 #define BUSY_PAUSE_MS 60000u
@@ -67,7 +68,7 @@ static bool is_stopping(struct destination *d)
  * cluster is alive. */
 static int record_keep(struct maintenance *u, uint64_t recorded_ms, bool has_successor, struct err *e)
 {
-    char now[RETENTION_TEXT_SIZE], before[RETENTION_TEXT_SIZE];
+    char now[DURATION_TEXT_SIZE], before[DURATION_TEXT_SIZE];
     int rv;
 
     u->owes_sign_of_life = has_successor;
@@ -85,11 +86,11 @@ static int record_keep(struct maintenance *u, uint64_t recorded_ms, bool has_suc
     u->has_applied_flag = true;
     u->owes_sign_of_life = false;
     if (recorded_ms == 0) {
-        destination_log(u->d, "the retention is %s. --keep changes it", retention_text(u->keep_ms, now));
+        destination_log(u->d, "the retention is %s. --keep changes it", duration_text(u->keep_ms, now));
     } else if (recorded_ms != u->keep_ms) {
         destination_log(u->d, "%s--keep changes the retention from %s to %s",
-            u->keep_ms < recorded_ms ? "warning: " : "", retention_text(recorded_ms, before),
-            retention_text(u->keep_ms, now));
+            u->keep_ms < recorded_ms ? "warning: " : "", duration_text(recorded_ms, before),
+            duration_text(u->keep_ms, now));
     }
     return DUST_OK;
 }

@@ -8,14 +8,6 @@
 #include "tools/http/util/keywords.h"
 #include "vfs/util/text_match.h"
 
-static bool is_one_of(const char *name, const char *const *list)
-{
-    while (*list != NULL && (name == NULL || strcasecmp(name, *list) != 0)) {
-        list++;
-    }
-    return *list != NULL;
-}
-
 /* Refuses an ALTER TABLE whose text calls a refused function. ADD COLUMN accepts a function that the connection does
  * not have. But a connection that has it would then find a call that is not allowed there, and take the whole schema
  * for malformed. */
@@ -39,10 +31,10 @@ static const char *check_pragma(struct sandbox *box, const char *name, const cha
         "soft_heap_limit", "hard_heap_limit", "threads", "query_only", "schema_version", "busy_timeout", NULL};
 
     /* These set nothing: their argument, if any, only says what to look at. */
-    if (argument == NULL || is_one_of(name, questions)) {
+    if (argument == NULL || one_of(name, questions)) {
         return NULL;
     }
-    if (is_one_of(name, fixed) || has_prefix_any_case(name, "dust_")) {
+    if (one_of(name, fixed) || has_prefix_any_case(name, "dust_")) {
         return "this PRAGMA cannot be set over HTTP";
     }
 
