@@ -168,7 +168,7 @@ static bool others_archive(sqlite3 *db, const char *url)
     struct err e;
     bool yes;
 
-    archive_pack_url(&request, url);
+    archive_pack_text(&request, url);
     yes = ask(db, ARCHIVE_CALL_OTHERS, &request, &rows, &answer, &e) == DUST_OK && unpack_uint(&answer, 1) != 0;
     rows_free(&rows);
     return yes;

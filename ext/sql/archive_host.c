@@ -10,7 +10,7 @@ _Static_assert(LOG_RECORDS_MAX + 64 <= LINK_BODY_MAX, "an answer has to fit into
 
 /* ---- arguments and answers ---- */
 
-static void pack_text(struct pack *k, const char *text)
+void archive_pack_text(struct pack *k, const char *text)
 {
     pack_uint(k, strlen(text), 2);
     pack_bytes(k, text, strlen(text));
@@ -69,14 +69,9 @@ bool archive_unpack_version(struct unpack *k, struct node_version *version)
     return !k->bad;
 }
 
-void archive_pack_url(struct pack *k, const char *url)
-{
-    pack_text(k, url);
-}
-
 void archive_pack_report(struct pack *k, const struct archiver_report *report)
 {
-    archive_pack_url(k, report->url);
+    archive_pack_text(k, report->url);
     pack_uint(k, report->state, 1);
     pack_uint(k, report->needs_after, 8);
     pack_uint(k, report->is_moving, 1);
@@ -85,9 +80,9 @@ void archive_pack_report(struct pack *k, const struct archiver_report *report)
     pack_uint(k, report->snapshot_us, 8);
     pack_uint(k, report->errors, 8);
     pack_uint(k, report->error_us, 8);
-    pack_text(k, report->error);
+    archive_pack_text(k, report->error);
     pack_uint(k, report->checked_us, 8);
-    pack_text(k, report->problem);
+    archive_pack_text(k, report->problem);
 }
 
 /* Decodes an archiver's report. A state that this version does not know counts as failing. False: it is malformed. */

@@ -20,7 +20,7 @@ enum archive_call {
 extern const struct callable archive_calls[ARCHIVE_CALLS];
 
 void archive_pack_cursor(struct pack *k, const struct log_cursor *cursor);
-void archive_pack_url(struct pack *k, const char *url);
+void archive_pack_text(struct pack *k, const char *text);
 void archive_pack_report(struct pack *k, const struct archiver_report *report);
 bool archive_unpack_version(struct unpack *k, struct node_version *version);
 

@@ -43,7 +43,6 @@ void health_add_status(struct hosted *h, struct rows *r)
     static const char advice[] = "If the cluster cannot get a majority again, stop the member and run `dust recover`";
     uint64_t count = node_entries_left(h->node, h->db->id);
     char text[256];
-    struct cell *c;
 
     if (count == 0) {
         return;
@@ -54,7 +53,5 @@ void health_add_status(struct hosted *h, struct rows *r)
         snprintf(text, sizeof text, "this member's log has %" PRIu64 " more %s, which may be committed. %s", count,
             count == 1 ? "entry" : "entries", advice);
     }
-    c = row_new(r);
-    cell_text(r, &c[0], "behind_log");
-    cell_text(r, &c[1], text);
+    cell_text(r, row_new_named(r, "behind_log"), text);
 }

@@ -90,7 +90,7 @@ static bool exists(const char *path, const char *suffix)
     return lstat(suffixed(path, suffix, name), &st) == 0 || (errno != ENOENT && errno != ENOTDIR);
 }
 
-static int flush_parent(const char *path, struct err *e)
+int placement_flush_parent(const char *path, struct err *e)
 {
     char dir[LONG_PATH_SIZE];
 
@@ -245,7 +245,7 @@ static int remove_directory(const char *path, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    return rmdir(dir) == 0 ? flush_parent(path, e) : folder_flush(dir, e); /* somebody else's files stay */
+    return rmdir(dir) == 0 ? placement_flush_parent(path, e) : folder_flush(dir, e); /* somebody else's files stay */
 }
 
 static bool has_both_names(const struct paths *paths)
@@ -276,7 +276,7 @@ static bool has_been_copied(const struct placement *p, const struct paths *paths
 
 static int remove_file(const char *path, struct err *e)
 {
-    return unlink(path) == 0 ? flush_parent(path, e) : err_sys(e, errno, "cannot remove %s", path);
+    return unlink(path) == 0 ? placement_flush_parent(path, e) : err_sys(e, errno, "cannot remove %s", path);
 }
 
 /* Removes the stand-in. Its file goes last, because that is what end_move looks for. */
@@ -353,7 +353,7 @@ static int set_aside(const struct placement *p, const char *path, const char *st
         if (!is_file_store(stem) && path_records_are_complete(p->first->path)) {
             path_record_copy(p->first->path, aside);
         }
-        rv = rename(path, aside) == 0 ? flush_parent(aside, e) : err_sys(e, errno, "cannot rename %s", path);
+        rv = rename(path, aside) == 0 ? placement_flush_parent(aside, e) : err_sys(e, errno, "cannot rename %s", path);
     } else if (rv == DUST_OK && kind == FILE_EMPTY) {
         unlink(path);
     }
@@ -381,13 +381,13 @@ static int set_dropped_aside(const struct placement *p, const char *path, const 
     data_file(moved, DATA_PATH_SIZE, p->first->path, DATA_OTHERS "/dropped-%" PRIu64, id);
     rv = exists(path, "") ? checkpoint_recover(p->first->base, path, e) : DUST_OK;
     if (rv == DUST_OK && unmark_inspect(p->first->base, path).kind == FILE_MARKED && rename(path, moved) == 0) {
-        rv = flush_parent(moved, e);
-        rv = rv == DUST_OK ? flush_parent(path, e) : rv;
+        rv = placement_flush_parent(moved, e);
+        rv = rv == DUST_OK ? placement_flush_parent(path, e) : rv;
     }
     if (rv == DUST_OK && exists(moved, "")) {
         (void)unmark_former(p->first->base, moved, NULL); /* on a full disk it stays a read-only copy */
         rename(moved, former_database_path(p->first->path, p->listing.name, id, complete));
-        rv = flush_parent(moved, e);
+        rv = placement_flush_parent(moved, e);
     }
 
     /* A file on another file system is still there, and so is the state directory. */
@@ -479,7 +479,7 @@ static int make_parents(const struct paths *paths, struct err *e)
                 (void)!fchmodat(AT_FDCWD, part, root.st_mode & 07777, AT_SYMLINK_NOFOLLOW);
             }
         }
-        rv = flush_parent(part, e);
+        rv = placement_flush_parent(part, e);
     }
     return rv;
 }
@@ -561,7 +561,7 @@ static int complete(struct placement *p, const struct paths *paths, bool has_lab
     if (rv == DUST_OK) {
         rv = make_file(p, e);
     }
-    return rv == DUST_OK && (p->is_stand_in || !placement_is_empty(p)) ? flush_parent(p->path, e) : rv;
+    return rv == DUST_OK && (p->is_stand_in || !placement_is_empty(p)) ? placement_flush_parent(p->path, e) : rv;
 }
 
 /* ---- copying ---- */
@@ -588,10 +588,10 @@ static int copy_database(const char *from, const char *to, struct err *e)
 
     /* The label has to be durable before the file appears, or a crash could leave a marked file without one. */
     if (rv == DUST_OK) {
-        rv = flush_parent(spare, e);
+        rv = placement_flush_parent(spare, e);
     }
     if (rv == DUST_OK) {
-        rv = flush_parent(to, e);
+        rv = placement_flush_parent(to, e);
     }
     if (rv != DUST_OK || !exists(from, "")) {
         return rv;
@@ -600,7 +600,7 @@ static int copy_database(const char *from, const char *to, struct err *e)
     /* SQLite would play a former file's journal back into this one. */
     unlink(suffixed(to, "-journal", target));
     rv = file_copy(from, spare, to, e);
-    return rv == DUST_OK ? flush_parent(to, e) : rv;
+    return rv == DUST_OK ? placement_flush_parent(to, e) : rv;
 }
 
 static int copy_in(const struct paths *paths, struct err *e)
@@ -669,7 +669,7 @@ static int move_in(struct placement *p, const struct paths *paths, struct err *e
             return errno == EXDEV ? copy_in(paths, e) : err_sys(e, errno, "cannot move %s to %s", from, to);
         }
         if (rv == DUST_OK) {
-            rv = flush_parent(paths->own, e);
+            rv = placement_flush_parent(paths->own, e);
         }
     }
 
@@ -680,9 +680,9 @@ static int move_in(struct placement *p, const struct paths *paths, struct err *e
                               : err_sys(e, errno, "cannot move %s to %s", paths->stand_in, paths->own);
     }
     if (rv == DUST_OK) {
-        rv = flush_parent(paths->own, e);
+        rv = placement_flush_parent(paths->own, e);
     }
-    return rv == DUST_OK ? flush_parent(paths->stand_in, e) : rv;
+    return rv == DUST_OK ? placement_flush_parent(paths->stand_in, e) : rv;
 }
 
 /* Is the file at its own path this database's, as far as its header tells? */
@@ -948,8 +948,8 @@ static int move_part(const char *from, const char *to, const char *suffix, struc
         rv = err_sys(e, errnum, "cannot move %s to %s", source, target);
         return is_lasting ? DUST_AGAIN : rv;
     }
-    rv = flush_parent(to, e);
-    return rv == DUST_OK ? flush_parent(from, e) : rv;
+    rv = placement_flush_parent(to, e);
+    return rv == DUST_OK ? placement_flush_parent(from, e) : rv;
 }
 
 /* Moves the file or the data directory from the former name to the stand-in's path. DUST_AGAIN: no rename can move

@@ -66,4 +66,7 @@ bool placement_is_empty(const struct placement *p);
 /* Could a stand-in move to this path, as far as the file there goes? */
 bool placement_is_free(sqlite3_vfs *base, const char *path);
 
+/* Flushes the directory that has this absolute path. */
+int placement_flush_parent(const char *path, struct err *e);
+
 #endif

@@ -1,7 +1,6 @@
 #include "raft/databases/task.h"
 
 #include <stdio.h>
-#include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
 
@@ -12,12 +11,10 @@
 #include "raft/health/backup_copy.h"
 #include "raft/identity/placement_lock.h"
 #include "raft/replication/catalog.h"
-#include "raft/util/smallfile.h"
 #include "vfs/db/overwritten.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
 
 static void remove_store(const struct database *db)
@@ -92,11 +89,7 @@ static int open_sums(struct task *t)
  * would undo what is reported as saved, and leave the file older than its checksums. */
 static int flush_directory(struct task *t)
 {
-    char dir[PATH_SIZE + 32];
-
-    snprintf(dir, sizeof dir, "%.*s", (int)(patterns_file_name(t->place.path) - t->place.path), t->place.path);
-    dir[strlen(dir) > 1 ? strlen(dir) - 1 : 1] = '\0';
-    return folder_flush(dir, &t->e);
+    return placement_flush_parent(t->place.path, &t->e);
 }
 
 /* Runs a step of placement.h under the placement lock. `dust run --files` may be writing a file out at the same
