@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <sqlite3ext.h>
-#include <unistd.h>
 
 #include "ext/conn/lookup.h"
 #include "ext/member/begin.h"

@@ -15,7 +15,6 @@
 #include "raft/health/scrub.h"
 
 #include <stdlib.h>
-#include <time.h>
 
 #include "raft/core/state.h"
 #include "raft/health/replaced_file.h"

@@ -1,7 +1,6 @@
 #include "raft/node/forked.h"
 
 #include <stdbool.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -18,7 +18,6 @@
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/destination.h"
-#include "tools/dust/directory.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/loose_copy.h"
 #include "tools/dust/progress.h"

@@ -1,6 +1,5 @@
 /* What only looks: status, members, databases, log, sql. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -6,7 +6,6 @@
 #include "vfs/db/database.h"
 
 #include <sodium.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>

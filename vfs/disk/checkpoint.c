@@ -58,7 +58,6 @@
  * for a GiB of 4 KiB pages). Everything blocks; the thread is the caller's; no state outlives a call. */
 #include "vfs/disk/checkpoint.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
