@@ -32,7 +32,7 @@ static bool was_replaced[FLAGS_MAX];
 /* ---- texts that live as long as the process ---- */
 
 /* Returns zeroed memory. Nothing has been begun while flags are read, so it exits if there is none. */
-char *flags_new_text(size_t len)
+static char *new_text(size_t len)
 {
     struct kept_text {
         struct kept_text *next;
@@ -44,8 +44,6 @@ char *flags_new_text(size_t len)
     if (kept == NULL) {
         exit(complain(EXIT_FAILED, "out of memory"));
     }
-
-    /* The list keeps every text reachable, so that none counts as a leak. */
     kept->next = all;
     all = kept;
     return kept->text;
@@ -56,7 +54,7 @@ static char *trimmed(const char *text, enum flag_syntax syntax)
     size_t n;
     const char *start = pasted_trim(text, syntax, &n);
 
-    return memcpy(flags_new_text(n), start, n);
+    return memcpy(new_text(n), start, n);
 }
 
 static const char *joined(const char *list, const char *separator, const char *more)
@@ -67,7 +65,7 @@ static const char *joined(const char *list, const char *separator, const char *m
     if (list[0] == '\0' || more[0] == '\0') {
         return list[0] == '\0' ? more : list;
     }
-    text = flags_new_text(len);
+    text = new_text(len);
     snprintf(text, len + 1, "%s%s%s", list, list[strlen(list) - 1] == separator[0] ? "" : separator, more);
     return text;
 }

@@ -23,7 +23,4 @@ const char *flags_any_given(const struct request *r, enum flag_group group);
 /* Warns if the time of this flag has not come yet. */
 void flags_warn_of_future(const char *name, uint64_t time_us);
 
-/* Room for a text of `len` bytes, which is kept until the command ends. */
-char *flags_new_text(size_t len);
-
 #endif

@@ -5,7 +5,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/identity/label.h"
 #include "tools/common/complain.h"
 #include "tools/file_replication/set_aside.h"
 #include "tools/file_replication/skipped.h"
@@ -54,13 +53,18 @@ static enum listed look_in_catalog(struct sync *s, const char *path)
         (int64_t)LISTED_AS_IMPORTING, (int64_t)LISTED_WITH_CONTENT, path);
 }
 
+static bool has_label(const char *path)
+{
+    return access(DATA_FILE(path, DATA_LABEL), F_OK) == 0;
+}
+
 /* Returns whether the file is between being a plain file and being a database. After a withdrawal the label stays until
  * the file is a plain one again. */
 static bool is_being_imported(struct sync *s, const char *path)
 {
     enum listed listed = look_in_catalog(s, path);
 
-    return listed == LISTED_AS_IMPORTING || (listed == NOT_LISTED && label_exists(path));
+    return listed == LISTED_AS_IMPORTING || (listed == NOT_LISTED && has_label(path));
 }
 
 static void mark_parts(struct sync *s, struct watcher *w, const char *database)
@@ -112,7 +116,7 @@ bool databases_freeze(struct sync *s, struct imports *imports, struct watcher *w
     }
 
     /* The catalog is asked seldom, because that lists every database. A data directory has no label for a moment. */
-    if (label_exists(path) ? !has_recorded_part(s, database) : !is_data_directory) {
+    if (has_label(path) ? !has_recorded_part(s, database) : !is_data_directory) {
         return false;
     }
     if (is_being_imported(s, path)) {
@@ -121,7 +125,7 @@ bool databases_freeze(struct sync *s, struct imports *imports, struct watcher *w
     }
 
     /* The import has ended before it was noticed, so the former files have to get their tombstones now. */
-    if (is_data_directory && label_exists(path)) {
+    if (is_data_directory && has_label(path)) {
         mark_parts(s, w, database);
     }
     return false;

@@ -9,25 +9,34 @@
 #include "tools/common/complain.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/text.h"
-#include "tools/dust/flags.h"
-#include "vfs/util/fd.h"
 #include "vfs/util/typed.h"
 
 /* Formats a text with SQLite's printf, and keeps it until the command ends, so that callers need not free it. */
 const char *formatted(const char *format, ...)
 {
+    struct kept_text {
+        struct kept_text *next;
+        char text[];
+    };
+    static struct kept_text *all;
+    struct kept_text *kept;
     va_list args;
-    char *text, *kept;
+    char *text;
 
     va_start(args, format);
     text = sqlite3_vmprintf(format, args);
     va_end(args);
-    if (text == NULL) {
+    kept = text != NULL ? malloc(sizeof *kept + strlen(text) + 1) : NULL;
+    if (kept == NULL) {
         exit(complain(EXIT_FAILED, "out of memory"));
     }
-    kept = memcpy(flags_new_text(strlen(text)), text, strlen(text) + 1);
+    memcpy(kept->text, text, strlen(text) + 1);
     sqlite3_free(text);
-    return kept;
+
+    /* The list keeps every text reachable, so that none counts as a leak. */
+    kept->next = all;
+    all = kept;
+    return kept->text;
 }
 
 const char *quoted(const char *word)
@@ -82,7 +91,9 @@ static enum answer ask(const struct request *r, const char *question)
     if (terminal != NULL && tcgetpgrp(fileno(terminal)) == getpgrp()) {
         answer = read_answer(terminal);
     }
-    stream_close(terminal);
+    if (terminal != NULL) {
+        fclose(terminal);
+    }
     if (answer == ANSWER_NONE) {
         putchar('\n');
     }
