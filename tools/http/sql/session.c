@@ -387,17 +387,19 @@ static void add_cause(struct session *s, const char *cause)
 const char *session_error(struct session *s)
 {
     int code = sqlite3_errcode(s->db) & 0xff;
+    const char *refusal = s->sandbox.refusal;
     sqlite3_stmt *stmt = NULL;
 
     snprintf(s->error, sizeof s->error, "%s", sqlite3_errmsg(s->db));
-    if (s->sandbox.refusal != NULL) {
-        add_cause(s, s->sandbox.refusal);
+    if (refusal == NULL && code == SQLITE_ERROR) {
+        refusal = function_refusal_behind(s->error, s->kind == SESSION_WRITE);
+    }
+    if (refusal != NULL) {
+        add_cause(s, refusal);
         s->sandbox.refusal = NULL;
     } else if (schema_is_unknown_to(s->error)) {
         snprintf(s->error + strlen(s->error), sizeof s->error - strlen(s->error), ". " OWN_SQLITE_ADVICE,
             sqlite3_libversion());
-    } else if (code == SQLITE_ERROR) {
-        add_cause(s, function_refusal_behind(s->error, s->kind == SESSION_WRITE));
     } else if (code == SQLITE_BUSY || code == SQLITE_IOERR || code == SQLITE_FULL || code == SQLITE_CANTOPEN) {
         /* SQLite does not let a VFS supply a message, so dust keeps the cause in its status. */
         if (statement_start(s->db, "SELECT dust_status('connection_error')", NULL, &stmt) == SQLITE_ROW) {
