@@ -38,13 +38,9 @@ const char *node_address(const struct node *n, const struct raft_server *server)
 /* Records when a member was last heard, and at which address if that is not the configuration's. */
 bool addresses_heard(struct node *n, const struct raft_server *server, const char *address)
 {
-    struct sighting *s = MEMBER_RECORD(n->addresses->members, server->id);
+    struct sighting *s = ADD_RECORD(n, n->addresses->members, server->id);
     bool news = strcmp(node_address(n, server), address) != 0;
 
-    /* A member without a record gets one that no present member has. */
-    if (s == NULL && (s = VACANT_RECORD(n, n->addresses->members)) != NULL) {
-        *s = (struct sighting){.id = server->id};
-    }
     if (s == NULL) {
         return false;
     }

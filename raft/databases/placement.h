@@ -66,7 +66,7 @@ bool placement_is_empty(const struct placement *p);
 /* Could a stand-in move to this path, as far as the file there goes? */
 bool placement_is_free(sqlite3_vfs *base, const char *path);
 
-/* Flushes the directory that has this absolute path. */
+/* Flushes the directory that contains this path, which has to be absolute. */
 int placement_flush_parent(const char *path, struct err *e);
 
 #endif

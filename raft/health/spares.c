@@ -64,18 +64,6 @@ static int64_t silence_ms(const struct node *n, const struct raft_server *s)
     return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
 }
 
-/* Finds the record of a member's absence, or starts one in a place that no present member has. NULL: there is no
- * room. */
-static struct absence *absence_of(struct node *n, raft_id id)
-{
-    struct absence *a = MEMBER_RECORD(n->spares->absences, id);
-
-    if (a == NULL && (a = VACANT_RECORD(n, n->spares->absences)) != NULL) {
-        *a = (struct absence){.id = id};
-    }
-    return a;
-}
-
 /* Adds up for how long each member has been down. Returns whether all voters are known to be up. A new leader that has
  * never heard a member counts from its election, which must not be taken for a sign of life. */
 static bool count_absences(struct node *n)
@@ -89,7 +77,7 @@ static bool count_absences(struct node *n)
     }
     n->spares->voters = roles_shape(n)->voters;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        struct absence *a = absence_of(n, s->id);
+        struct absence *a = ADD_RECORD(n, n->spares->absences, s->id);
         int64_t silence = silence_ms(n, s);
 
         if (a != NULL && silence >= timeout) {

@@ -51,17 +51,6 @@ struct cluster_status *cluster_status_new(void)
 
 /* ---- on the leader ---- */
 
-/* Returns the member's record, which is new if it had none. NULL: the table is full. */
-static struct member_clock *add_clock(struct node *n, raft_id id)
-{
-    struct member_clock *c = MEMBER_RECORD(n->cluster_status->clocks, id);
-
-    if (c == NULL && (c = VACANT_RECORD(n, n->cluster_status->clocks)) != NULL) {
-        *c = (struct member_clock){.id = id};
-    }
-    return c;
-}
-
 static uint64_t echo_of(const struct node *n, raft_id id)
 {
     const struct member_clock *c = MEMBER_RECORD(n->cluster_status->clocks, id);
@@ -163,7 +152,7 @@ void cluster_status_fill_state(
 
 void cluster_status_read_request(struct node *n, raft_id from, const struct lease_request *request)
 {
-    struct member_clock *c = add_clock(n, from);
+    struct member_clock *c = ADD_RECORD(n, n->cluster_status->clocks, from);
 
     if (c == NULL) {
         return;

@@ -155,17 +155,6 @@ void divergence_offered(struct node *n, const struct history_point *confirmed, r
 
 /* ---- on the leader ---- */
 
-/* Returns the member's record, which is new if it had none. NULL: the table is full. */
-static struct witness *add_witness(struct node *n, raft_id id)
-{
-    struct witness *w = MEMBER_RECORD(n->divergence->witnesses, id);
-
-    if (w == NULL && (w = VACANT_RECORD(n, n->divergence->witnesses)) != NULL) {
-        *w = (struct witness){.id = id};
-    }
-    return w;
-}
-
 /* Copies what is known of each voter, the leader included, and returns their number. */
 static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMBERS])
 {
@@ -298,7 +287,8 @@ void divergence_reported(struct node *n, raft_id from, const struct history_poin
 {
     const struct history_point own = own_point(n, from != n->self.id ? theirs->index : 0);
     const struct vid *ours = own.index != 0 ? &own.version : NULL;
-    struct witness *w = ours != NULL || (n->unconfirmed && from != n->self.id) ? add_witness(n, from) : NULL;
+    bool is_witness = ours != NULL || (n->unconfirmed && from != n->self.id);
+    struct witness *w = is_witness ? ADD_RECORD(n, n->divergence->witnesses, from) : NULL;
     bool differs = w != NULL && ours != NULL && !vid_equal(ours, &theirs->version);
 
     /* An unconfirmed leader also keeps reports that it cannot compare, to notice a voter that is stuck. */

@@ -3,11 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "tools/common/member_path.h"
 #include "tools/common/progress_line.h"
 #include "tools/dust/progress.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 
 #define EVERY_MS 200
@@ -43,7 +43,7 @@ static void *show(void *arg)
 
     pthread_mutex_lock(&p->mutex);
     while (!p->over) {
-        struct timespec until;
+        struct timespec until = deadline_in_ms(EVERY_MS);
 
         p->bytes.done = progress_bytes(p->file);
         if (progress_has_terminal()) {
@@ -51,10 +51,6 @@ static void *show(void *arg)
         } else {
             byte_progress_add(&p->bytes, 0);
         }
-        clock_gettime(CLOCK_REALTIME, &until);
-        until.tv_nsec += EVERY_MS * 1000000L;
-        until.tv_sec += until.tv_nsec / 1000000000L;
-        until.tv_nsec %= 1000000000L;
         pthread_cond_timedwait(&p->cond, &p->mutex, &until);
     }
     pthread_mutex_unlock(&p->mutex);
@@ -77,7 +73,7 @@ struct progress *progress_begin_logged(const char *what, const char *file, int64
     p->file = file;
     byte_progress_begin(&p->bytes, what, whole);
     pthread_mutex_init(&p->mutex, NULL);
-    pthread_cond_init(&p->cond, NULL);
+    cond_init_monotonic(&p->cond);
     if (pthread_create(&p->thread, NULL, show, p) != 0) {
         free(p);
         return NULL;
