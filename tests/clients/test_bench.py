@@ -275,7 +275,7 @@ def test_http_notices_a_lost_row_and_a_failed_request(tmp_path):
         cluster = served.Served(tmp_path)
         stack.callback(cluster.end)
         cluster.start()
-        connection = stack.enter_context(served.connect(cluster.workers[0].target))
+        connection = stack.enter_context(served.connect(cluster.targets[0]))
         inserts = over_http.Requests(cluster, "insert", 4)
         inserts.measure(0.2)
         rows = cluster.rows

@@ -2,38 +2,47 @@
 import argparse
 import contextlib
 import itertools
+import math
+import subprocess
 from dataclasses import dataclass, field
 
 from report import Report
 from served import Served
-from systems import KEYS, Failed, System
+from systems import HERE, KEYS, PATIENCE_S, Failed
 from workloads import WARM_UP_S, Samples, measure_in_turn
 
 ROWS = {"Insert, 64 clients": ("insert", 64), "Insert, 1 client": ("insert", 1),
         "Linearizable point read, 64 clients": ("read", 64)}
+LAST_ANSWERS_S = 0.5
 RUNS = itertools.count(1)  # each run inserts its own range of unique numbers
 
 
 @dataclass
 class Requests:
-    """Clients on the leader. `work` is a command of worker.c."""
-    system: System
+    """Clients on the leader. `work` is an argument of requests.lua."""
+    system: Served
     work: str
     clients: int
     samples: Samples = field(default_factory=Samples)
 
     def measure(self, seconds: float) -> None:
-        times_ns = f"{round(min(WARM_UP_S, seconds) * 1e9)} {round(seconds * 1e9)}"
+        warm_up = min(WARM_UP_S, seconds)
         first_or_keys = next(RUNS) << 32 if self.work == "insert" else KEYS
-        answer = self.system.order()[0].do(f"{self.work} {self.clients} {times_ns} {first_or_keys}")
-        done, failures, _ = self.samples.add([answer], seconds)
+        wrk = subprocess.run(
+            ["wrk", "--threads=1", f"--connections={self.clients}", f"--timeout={PATIENCE_S}s",
+             f"--duration={math.ceil(warm_up + seconds + LAST_ANSWERS_S)}s", f"--script={HERE}/requests.lua",
+             f"http://{self.system.leader()}", self.work, str(warm_up), str(seconds), str(first_or_keys)],
+            capture_output=True, text=True, check=False)
+        if wrk.returncode != 0 or wrk.stderr:
+            raise Failed(f"wrk has failed: {wrk.stderr}")
+        done, _, sent = self.samples.add([wrk.stdout.splitlines()[-3:]], seconds)
         if self.work == "insert":
             self.system.rows += done
-            self.system.errors += failures
+            self.system.errors += sent - done
 
 
-def check_rows(system: System) -> None:
-    """Raises Failed unless every member has the acknowledged rows. Inserts that failed may be there too."""
+def check_rows(system: Served) -> None:
+    """Raises Failed unless every member has the acknowledged rows. Other inserts that were sent may be there too."""
     rows = system.count()
     if len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors:
         raise Failed(f"{system.name}: wrong data: {system.rows} rows were acknowledged, but the members have {rows}")

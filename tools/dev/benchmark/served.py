@@ -1,4 +1,4 @@
-"""Three `dust serve --http` processes, as a system to measure. Its workers are HTTP clients (http.c)."""
+"""Three `dust serve --http` processes, as a system to measure."""
 import contextlib
 import http.client
 import json
@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from systems import BUILD, KEYS, PATIENCE_S, TEXT, Failed, System, Worker, address, release, until
+from systems import BUILD, KEYS, PATIENCE_S, TEXT, Failed, System, address, release, until
 
 MEMBERS = 3
 TABLES = ("CREATE TABLE foo(id INTEGER PRIMARY KEY, name TEXT)", "CREATE TABLE p(id INTEGER PRIMARY KEY, name TEXT)",
@@ -34,9 +34,9 @@ def request(connection: http.client.HTTPConnection, path: str, sql: str) -> dict
     return result
 
 
-def value(worker: Worker, sql: str, level: str) -> Any:
-    """The first value that a query gives on the worker's member."""
-    with connect(worker.target) as connection:
+def value(target: str, sql: str, level: str) -> Any:
+    """The first value that a query gives on the member with this HTTP address."""
+    with connect(target) as connection:
         return request(connection, f"/db/query?level={level}", sql)["values"][0][0]
 
 
@@ -44,23 +44,23 @@ class Served(System):
     def __init__(self, folder: str, command: str = os.path.join(BUILD, "dust")):
         super().__init__("dust over HTTP", folder)
         self.command = command
+        self.targets: list[str] = []
 
     def path(self, member: int) -> str:
         return os.path.join(self.dir, f"{member}.db")
 
     def start(self) -> None:
         """The caller calls end() afterwards, also if this fails."""
-        binds, targets = [address() for _ in range(MEMBERS)], [address() for _ in range(MEMBERS)]
+        binds, self.targets = ([address() for _ in range(MEMBERS)] for _ in range(2))
         release()
-        for i, (bind, target) in enumerate(zip(binds, targets)):
+        for i, (bind, target) in enumerate(zip(binds, self.targets)):
             with open(self._log(i), "w") as log:
                 self.servers.append(subprocess.Popen(
                     [self.command, "serve", self.path(i), "--bind", bind,
                      "--join", ",".join(binds), "--bootstrap-expect", str(MEMBERS), "--http", target],
                     stdin=subprocess.DEVNULL, stdout=log, stderr=log))
-            self.workers.append(Worker("bench-http", target))
         until("all members to vote", self._all_vote)
-        with connect(self.order()[0].target) as connection:
+        with connect(self.leader()) as connection:
             for sql in TABLES:
                 request(connection, "/db/execute", sql)
 
@@ -72,14 +72,17 @@ class Served(System):
             if server.poll() is not None:
                 raise Failed(f"dust serve exited with status {server.returncode}: {self._log(i).read_text().strip()}")
         try:
-            return all(value(worker, "SELECT count(*) FROM dust_members WHERE role = 'voter'", "none") == MEMBERS
-                       for worker in self.workers)
+            return all(value(target, "SELECT count(*) FROM dust_members WHERE role = 'voter'", "none") == MEMBERS
+                       for target in self.targets)
         except Failed:
             return False  # a server is still starting
 
-    def leads(self, worker: Worker) -> bool:
-        return bool(value(worker, "SELECT dust_role() = 'leader'", "none"))
+    def leader(self) -> str:
+        """Its HTTP address."""
+        sql = "SELECT dust_role() = 'leader'"
+        return str(until("a leader", lambda: next((t for t in self.targets if value(t, sql, "none")), None)))
 
     def count(self) -> list[int]:
-        """A linearizable read waits until the member has everything, and then reads the member's own copy."""
-        return [value(worker, "SELECT count(DISTINCT name) FROM foo", "linearizable") for worker in self.workers]
+        """The rows in foo, on each member. A linearizable read waits until the member has everything,
+        and then reads the member's own copy."""
+        return [value(target, "SELECT count(DISTINCT name) FROM foo", "linearizable") for target in self.targets]

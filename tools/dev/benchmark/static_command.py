@@ -21,7 +21,7 @@ class Inserts:
     samples: Samples = field(default_factory=Samples)
 
     def measure(self, seconds: float) -> None:
-        leader = self.system.path(self.system.workers.index(self.system.order()[0]))
+        leader = self.system.path(self.system.targets.index(self.system.leader()))
         done = subprocess.run([self.system.command, "bench", leader, "--json", "--clients", str(self.clients),
                                "--seconds", f"{round(seconds * 1000)}ms"], capture_output=True, text=True, check=False)
         if done.returncode != 0:

@@ -1,4 +1,4 @@
-"""What is measured: systems, each with workers (script.c or worker.c)."""
+"""What is measured: systems, each with workers (script.c)."""
 import contextlib
 import os
 import shutil
@@ -122,10 +122,6 @@ class System:
 
     def settle(self) -> None:
         """Waits until all members have everything."""
-
-    def count(self) -> list[int]:
-        """Rows in foo, on each member, when all have everything. Only for systems that worker.c drives."""
-        raise NotImplementedError
 
     def on_each(self, sql: str) -> list[str]:
         """The only row of a query, on each member."""
