@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import tool
-from cluster import PYTHON, address, wait_until
+from cluster import PYTHON, SLOW, address, wait_until
 from machines import Machine, share_programs
 from pause_machines import PauseSite
 
@@ -114,7 +114,7 @@ def test_a_swap_after_the_check_gives_nothing_away(box, dust, command):
     m.output_of(*user(APP), "mkdir", "-p", "backups/daily")
     swapper = subprocess.Popen(m.argv(*user(APP), PYTHON, "-c", SWAPPER, box.path("roots")))
     m.attempt("env", "-u", "TMPDIR", dust, command, "data", "backups/daily/new/")
-    assert swapper.wait(30) == 0
+    assert swapper.wait(30 * SLOW) == 0
     assert {(path.name, path.stat().st_uid) for path in Path(box.path("roots")).rglob("*")} <= {
         ("new", 0), ("new.partial", 0)}
 
