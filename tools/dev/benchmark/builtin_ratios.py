@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from report import Report, number
-from systems import BUILD, HERE, Dust, Failed, System, Worker
+from systems import BUILD, HERE, ROOT, Dust, Failed, System, Worker
 from vacuum import ROWS_PER_MIB, create_database
 from workloads import SEEDS, WARM_UP_S, Samples, measure_in_turn
 
@@ -111,8 +111,8 @@ def dynamic(opt: argparse.Namespace, folder: str) -> Report:
 
 def static(opt: argparse.Namespace, folder: str) -> Report:
     program = os.path.join(folder, "bench-script-static")
-    built = subprocess.run(["cc", "-O2", "-static", "-D_GNU_SOURCE", os.path.join(HERE, "script.c"), "-o", program,
-                            "-lsqlite3", "-lm", "-pthread"], capture_output=True, text=True, check=False)
+    built = subprocess.run(["cc", "-O2", "-static", "-D_GNU_SOURCE", "-I", ROOT, os.path.join(HERE, "script.c"),
+                            "-o", program, "-lsqlite3", "-lm", "-pthread"], capture_output=True, text=True, check=False)
     if built.returncode != 0:
         raise Failed(f"cannot link a static program: {built.stderr}")
     return reads(opt, folder, "Static program", program, with_random=False)
