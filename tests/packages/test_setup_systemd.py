@@ -317,6 +317,7 @@ def test_an_upgrade_is_migrated_without_dust_and_rolled_back_from_a_tar_file(sit
         m.run(line_for(application, JOIN) + " --yes", invitation)
     application.write(a, "before")
     upgrade, roll_back = [block.text.replace("sudo ", "").replace("gitea", "powerdns")
+                          .replace("dust rehearse", "dust rehearse --yes")
                           for block in blocks((ROOT / "docs/setup.md").read_text())
                           if block.heading == "Upgrading the application"]
     migration = ("sqlite3 /var/lib/powerdns/pdns.sqlite3 'ALTER TABLE records ADD note'\n"

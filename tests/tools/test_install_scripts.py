@@ -16,6 +16,7 @@ OTHER = "x86_64" if MACHINE == "aarch64" else "aarch64"
 BUILDERS = {
     "static/build": 'out=$1/static-$2',
     "build-standalone": 'mkdir "$1"; exit',
+    "musl/build": 'echo "musl for ${1##*/}" >&2; exit',
     **{f"{kind}/build": f'out=$2/{kind}-${{1##*/stage-}}' for kind in ("deb", "tarball", "python")},
     "node/build": 'out=${!#}/node-for-$(($# - 1))',
 }
@@ -56,8 +57,16 @@ def test_each_package_is_in_dist_before_the_next_is_built(tree, arguments, made)
     assert sorted(checked.stdout.splitlines()) == sorted(f"{name}: OK" for name in made)
 
 
+@pytest.mark.skipif(MACHINE != "x86_64", reason="needs an x86-64 processor")
+@pytest.mark.parametrize("arguments, has_musl", [("musl", True), ("all", True), ("x86_64", False)])
+def test_the_extension_for_musl_joins_the_packages_for_x86_64(tree, arguments, has_musl):
+    done = attempt(tree, "tools/package", arguments)
+    assert (done.returncode, done.stderr) == (0, "musl for stage-x86_64\n" * has_musl)
+    assert "dist/python-x86_64" in done.stdout
+
+
 @pytest.mark.parametrize("line", ["package arm64", "package static mips", "package x86_64 static", "package --help",
-                                  "package ", "install --help"])
+                                  "package ", "package static musl", "install --help"])
 def test_wrong_arguments_get_the_usage(tree, line):
     done = attempt(tree, *f"tools/{line}".split(" "))
     assert done.returncode == 1 and done.stderr.startswith("usage: ") and f"tools/{line.split()[0]} " in done.stderr
