@@ -350,7 +350,8 @@ void join_promote_tick(struct node *n)
     }
     leader = node_leader(n, &address);
     if (self->role == RAFT_VOTER) {
-        if (n->raft.commit_index >= n->raft.configuration_uncommitted_index) {
+        /* The entry can still be truncated unless it is committed. After a restart, only the log tells. */
+        if (!inside_has_change(&n->raft, n->raft.commit_index + 1)) {
             promotion_over(n, MEMBER_VOTER);
         }
     } else if (leader != 0 && n->raft.last_applied >= n->self.promotion) {
