@@ -45,7 +45,8 @@ def test_exports_only_the_entry_points(unpacked):
 def test_command_exports_sqlite_and_none_of_its_other_libraries(unpacked):
     exported = {name for _, name in symbols(unpacked / "bin" / "dust", "--defined-only") if "@GLIBC_" not in name}
     assert {"sqlite3_backup_init", "sqlite3_vfs_register"} <= exported
-    assert {name for name in exported if not name.startswith("sqlite3_")} == {"dust_opener", "dust_check_creation"}
+    own = {"dust_opener", "dust_check_creation", "dust_command_mark"}
+    assert {name for name in exported if not name.startswith("sqlite3_")} == own
     assert [name for _, name in symbols(unpacked / "lib" / "libdust-http.so", "--defined-only")] == ["dust_http_module"]
     exported = symbols(unpacked / "lib" / "libdust-archive.so", "--defined-only")
     assert [name for _, name in exported] == ["dust_archive_module"]
