@@ -55,6 +55,23 @@ def test_an_import_with_exclusive_locking_leaves_wal_mode_and_returns(box, membe
     assert plain(box.path("copy.db"), CONTENT) == program.sql(CONTENT) and program.stderr == []
 
 
+def test_an_exclusive_connection_opens_its_wal_again_with_the_shared_index(box, member):
+    """It has closed its WAL for another journal mode, but the change of the header is rolled back."""
+    program = through_view(box, member.path)
+    program.script("PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; CREATE TABLE u(x UNIQUE); " + ROWS)
+    assert "UNIQUE" in program.py("""
+        setting = conn.execute("PRAGMA journal_mode = MEMORY")
+        try:
+            conn.execute("INSERT OR ROLLBACK INTO u VALUES(1), (1)")
+        except sqlite3.IntegrityError as error:
+            result = str(error)
+        setting.close()
+        """)
+    program.script("PRAGMA locking_mode = NORMAL; " + ROWS)
+    assert program.one("SELECT count(*) FROM t") == 120
+    assert_same(member, program)
+
+
 BESIDE_PRAGMA = """
     mode, statement = arg
     setting = conn.execute("PRAGMA journal_mode = " + mode)

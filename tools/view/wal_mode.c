@@ -213,6 +213,13 @@ int wal_mode_lock(struct view *v, const struct caller *c, enum view_file file, c
     if (!wal_mode_settle(v) && lock->l_type != F_UNLCK) {
         return EAGAIN;
     }
+
+    /* Only a connection without a WAL opens the index. So the exclusive one has closed its own, though it has kept its
+     * lock, and must not find the index from before its commits. */
+    if (file == VIEW_INDEX && lock->l_type == F_RDLCK && lock->l_start == WAL_LOCK_IN_USE && v->is_exclusive &&
+        (v->state >= VIEW_ACQUIRING || !end_exclusive_mode(v))) {
+        return EAGAIN;
+    }
     return file == VIEW_INDEX ? lock_index(v, c, lock) : lock_database(v, lock);
 }
 
