@@ -45,8 +45,11 @@ static const char *state_of(const struct node *n, const struct catalog_row *row)
         return database_cache_is_usable(row) && !applier_lags(r) ? "awake" : "catching up";
     }
 
-    /* A database that is not open is up to date if its file has the head, or is just getting it. */
-    return row->state == ROW_CLOSING || vid_equal(&row->saved, &row->listing.head) ? "asleep" : "catching up";
+    /* Its last checkpoint may still be writing the file. */
+    if (row->state == ROW_CLOSING) {
+        return "awake";
+    }
+    return vid_equal(&row->saved, &row->listing.head) ? "asleep" : "catching up";
 }
 
 static char *copy_error(const struct node *n, const struct catalog_row *row)

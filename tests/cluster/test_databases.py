@@ -9,7 +9,7 @@ import pytest
 
 from cluster import LIB, SqlError, plain, wait_until
 from directories import Directory, agree, directories
-from held_lookups import SLOW_LOOKUPS
+from held_lookups import SLOW_LOOKUPS, HeldLookups
 
 
 def make(path, rows=3, mode="delete", size=10):
@@ -298,6 +298,25 @@ def test_an_idle_database_sleeps_and_wakes_again(box):
         assert "pages" not in os.listdir(m.file("7.db-dust"))
     fill(b, "7.db", 8)
     assert values(a, "7.db") == [7, 8]
+
+
+def test_a_database_is_not_called_asleep_during_its_last_checkpoint(box):
+    """An operator who has waited for that state may move or copy the file."""
+    lookups = HeldLookups("* */x.db*")
+    a, = directories(box, 1, env=lookups.env)
+    fill(a, "x.db", 1)
+    states_during_calls = set()
+
+    def is_asleep():
+        call = lookups.poll()
+        state = a.states()["x.db"]
+        if call is not None:
+            states_during_calls.add(state)
+            call.close()
+        return state == "asleep" and call is None and "pages" not in os.listdir(a.file("x.db-dust"))
+    with lookups:
+        wait_until("asleep", is_asleep, 60)
+    assert states_during_calls & {"awake", "asleep"} == {"awake"}
 
 
 def test_more_databases_can_be_in_use_than_stay_awake_unused(box):
