@@ -5,6 +5,7 @@ from datetime import datetime
 
 import tool
 from cluster import wait_until
+from data_machines import DataSite
 from sync_machines import FILES, SyncSite, describe
 from test_sync_saved import EACH_DB, dust, rows
 
@@ -194,3 +195,23 @@ def test_a_file_that_only_an_earlier_generation_has(box):
     assert "give its --generation" in dust("history", a.url, "--file", "late")
     a.restore("late")
     assert a.out.read_text() == "late\n"
+
+
+def test_a_restore_into_the_directory_of_a_waiting_member_warns(box):
+    site = DataSite(box, 2)
+    archive = site[0].folder / "archive"
+    archive.mkdir()
+    url = f"file://{archive}"
+    holder = site.start("--archive", url)
+    waiting, = (m for m in site if m is not holder)
+    holder.shell("echo one > a")
+    holder.commit()
+    waiting.await_files_of(holder)
+    wait_until("the file is archived", lambda: " 4  a" in tool.run("history", url, "--file", "a", code=None), 60)
+
+    warning = "does not run the program"
+    assert warning in dust("restore", url, waiting.data / "b", "--file", "a")
+    assert warning not in dust("restore", url, waiting.folder / "b", "--file", "a")
+    assert warning not in dust("restore", url, holder.data / "c", "--file", "a")
+    dust("pause", waiting.data)
+    assert warning not in dust("restore", url, waiting.data / "d", "--file", "a")

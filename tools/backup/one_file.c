@@ -12,6 +12,10 @@
 
 #include "tools/backup/versions.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/local_files.h"
+#include "tools/common/pause_record.h"
+#include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/directory.h"
@@ -432,6 +436,25 @@ static int choose_destination(const char *given, const char *path, char out[REAL
     return EXIT_OK;
 }
 
+static void warn_if_waiting(void *path, const struct sync_status *status)
+{
+    if (!status->is_holder && local_files_is_covered(status->directories, path)) {
+        log_warning("this machine does not run the program, so dust sets %s aside unless it is excluded from "
+                    "replication. Restore it on the machine that runs the program",
+            (const char *)path);
+    }
+}
+
+/* Warns if the result is in the directory of a waiting member, whose own changes are not replicated. */
+static void check_destination_is_replicated(const char *to)
+{
+    char first[REAL_PATH_SIZE], real[REAL_PATH_SIZE];
+
+    if (member_responsible_for(to, first) && !pause_record_exists(first)) {
+        sync_status_visit(first, warn_if_waiting, (void *)real_path(to, real));
+    }
+}
+
 /* Fetches the packs of the path that was found, writes it to the destination `given`, and says which version that is.
  * Returns an exit code. */
 static int restore_found(struct job *j, const char *given)
@@ -466,6 +489,7 @@ static int restore_found(struct job *j, const char *given)
     if (deliver(&p, store, to, strcmp(to, given) != 0) != EXIT_OK) {
         return EXIT_FAILED;
     }
+    check_destination_is_replicated(to);
     if (f->holds_databases) {
         log_warning(
             "the databases in %s are left out. Restore each with --database, or everything without --file", path);
