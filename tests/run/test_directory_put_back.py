@@ -104,6 +104,20 @@ def test_the_pause_is_where_it_is_typed(box):
         wait_until("another runs it", lambda: any(each.new_reports() for each in site.besides(m)))
 
 
+def test_a_failure_just_before_the_pause_is_not_blamed_on_the_resume(box):
+    """The start record lags, so a script can pause and resume before it shows that failure."""
+    with PauseSite(box, 1) as site:
+        m = site.form()
+        for n_failures in range(2, 8, 2):
+            m.dust("pause")
+            (m.folder / "broken").touch()
+            m.dust("resume", code=1)
+            wait_until("the next failure", lambda: m.log().count("exited with 9") >= n_failures, 90)  # noqa: B023
+            m.dust("pause")
+            (m.folder / "broken").unlink()
+            assert "runs on" in m.dust("resume")
+
+
 def test_a_pause_after_a_restart_needs_no_word_from_a_machine_that_is_down(box):
     with PauseSite(box, 3) as site:
         holder = site.form()

@@ -309,6 +309,7 @@ static int check_may_resume(const struct program_lock *p, const struct request *
 static int await_start(struct program_lock *p, const struct request *r, const struct machine *paused)
 {
     const char *lack = "no member has taken the lock";
+    uint64_t resume_token = program_lock_row(p).token;
 
     for (uint64_t until_ms = clock_ms() + timeout_ms_of(r); clock_ms() < until_ms; poll(NULL, 0, 2 * LOOK_MS)) {
         struct lock_row row = program_lock_row(p);
@@ -325,8 +326,14 @@ static int await_start(struct program_lock *p, const struct request *r, const st
                 machine_name(paused), m.problem[0] != '\0' ? ", because " : "", m.problem);
         }
 
-        /* A new failure on the paused machine ends the wait, because the operator's change may be its cause. */
+        /* The record lags, so it may only now show a run from before the pause. A refusal to resume is no run, and
+         * leaves the token as it was. */
         m = program_lock_machine(p, paused->id);
+        if (m.token < resume_token && row.state != LOCK_PAUSED) {
+            continue;
+        }
+
+        /* A new failure on the paused machine ends the wait, because the operator's change may be its cause. */
         if (m.n_failures != 0 && m.n_failures != paused->n_failures && m.problem[0] != '\0') {
             lack = formatted("%s", m.problem);
             break;
