@@ -447,6 +447,18 @@ static void begin_command(struct conn *c, const char *sql)
     }
 }
 
+/* SQLite keeps a snapshot beyond the transaction's end while another statement is unfinished, but only if it has the
+ * file locked. So a parked file is locked again before `stmt`, if that may end the transaction. */
+static void unpark_before_end(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    bool may_end = is_commit(sql) || is_rollback(sql) || begins_with(sql, "RELEASE");
+
+    if (may_end && upgrade_is_parked(c->files) && !is_only_one_running(c, stmt)) {
+        fix_at_this_step(c);
+        conn_run(c, "PRAGMA main.schema_version");
+    }
+}
+
 /* Updates the transaction's phase when one of the program's statements begins, and records what it is going to read. */
 void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
@@ -471,6 +483,10 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         conn_run(c, "BEGIN"); /* so that the program has something to roll back */
     } else if (r->phase != PHASE_NONE && is_outside) {
         end(c); /* SQLite has rolled back, outside any statement */
+    }
+
+    if (r->phase == PHASE_READING || r->phase == PHASE_FIXED) {
+        unpark_before_end(c, stmt, sql);
     }
 
     /* Then follow the statement. One that writes is left to auto_mode_before_write. */

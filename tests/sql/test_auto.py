@@ -301,6 +301,23 @@ def test_an_unfinished_statement_does_not_cost_the_snapshot(m, cursor, use):
     assert m.py(BESIDE_A_CURSOR, {"cursor": cursor, "use": use}) == [[0], *errors]
 
 
+@pytest.mark.parametrize("begin, end", [("BEGIN", "COMMIT"), ("BEGIN", "ROLLBACK"), ("SAVEPOINT s", "RELEASE s")])
+@pytest.mark.parametrize("mode", ["deferred", "auto"])
+def test_an_unfinished_query_of_a_temporary_table_keeps_the_snapshot_after_the_transaction(m, mode, begin, end):
+    m.script("PRAGMA dust_transactions = %s; CREATE TEMP TABLE scratch AS VALUES(1), (2), (3)" % mode)
+    assert m.py("""
+        read = lambda: conn.execute("SELECT v FROM t WHERE k = 1").fetchall()[0][0]
+        conn.execute(arg[0])
+        result = [read()]
+        conns["other"].execute("UPDATE t SET v = 1")
+        unfinished = conn.execute("SELECT * FROM scratch")
+        conn.execute(arg[1])
+        result.append(read())
+        unfinished.close()
+        result.append(read())
+    """, [begin, end]) == [0, 0, 1]
+
+
 HIDDEN_READ = """
 import sqlite3
 def check_schema():
