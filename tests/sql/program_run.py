@@ -7,6 +7,7 @@ and shortens a sequence that fails. test_program.py runs a few hundred. For more
     DUST_TMP=/dev/shm /usr/bin/python3 tests/sql/program_run.py auto --first 1 --count 20000"""
 import argparse
 import collections
+import contextlib
 import dataclasses
 import json
 import os
@@ -221,7 +222,11 @@ class Model:
         violation = site.check(sequence)
         if violation is None:
             return None
+        is_like_plain = self.is_same_without_dust(site, sequence, violation)
         self.sites.pop(idle_s).close()
+        if is_like_plain:
+            self.counts["the same without dust"] += 1
+            return None
 
         # After a long wait, a transaction may have lost the lock at a moment that the replay does not know.
         if idle_s == SHORT_IDLE_S and site.calls_s >= idle_s:
@@ -229,6 +234,19 @@ class Model:
             calls = [call for call in sequence.calls if call[0] != "overtake"]
             return self.check(dataclasses.replace(sequence, calls=calls))
         return violation
+
+    def is_same_without_dust(self, site, sequence, violation):
+        """The replay ignores settings, but a rolled back change of the journal mode makes SQLite itself lock otherwise.
+        dust is then right if every answer and the final content equal those of the same calls without it."""
+        if self.way != "view" or not sequence.changes_modes or violation.at is None:
+            return False
+        with contextlib.closing(Site(CONTROL, LONG_IDLE_S, collections.Counter())) as control:
+            try:
+                control.record(sequence)
+                program_replay.compare_files(site.backup(), control.path)
+            except Violation:
+                return False
+            return control.trace == site.trace
 
     def shortened(self, sequence, violation):
         """Leaves out each call without which the violation still occurs."""
