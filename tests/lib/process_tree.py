@@ -10,11 +10,16 @@ from cluster import Process, wait_until
 
 
 def is_running(pid: int) -> bool:
-    try:
-        with open("/proc/%d/stat" % pid) as file:
-            return file.read().rpartition(") ")[2][0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+    """The main thread can be a zombie while others still have the process's sockets and locks."""
+    threads: list[str] = []
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        threads = os.listdir("/proc/%d/task" % pid)
+    for thread in threads:
+        path = f"/proc/{pid}/task/{thread}/stat"
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(path) as file:
+            if file.read().rpartition(") ")[2][:1] not in "ZX":
+                return True
+    return False
 
 
 def children(pid: int) -> list[int]:
