@@ -12,7 +12,7 @@ from cluster import scaled
 @pytest.mark.parametrize("n", [2, 3])
 def test_counter(box, n, hook):
     members = box.cluster(n, trace=hook == "no hook")
-    times = scaled(1000, 20)
+    times = 1000  # not scaled: a fast machine does a few hundred in one turn with the write lease
     members[0].sql("CREATE TABLE counter(v INTEGER)")
     members[0].sql("INSERT INTO counter VALUES(0)")
     box.settle(*members)
