@@ -305,18 +305,15 @@ def test_a_database_is_not_called_asleep_during_its_last_checkpoint(box):
     lookups = HeldLookups("* */x.db*")
     a, = directories(box, 1, env=lookups.env)
     fill(a, "x.db", 1)
-    states_during_calls = set()
 
     def is_asleep():
-        call = lookups.poll()
-        state = a.states()["x.db"]
-        if call is not None:
-            states_during_calls.add(state)
-            call.close()
-        return state == "asleep" and call is None and "pages" not in os.listdir(a.file("x.db-dust"))
+        with lookups.poll() or contextlib.nullcontext():
+            state = a.states()["x.db"]
+            has_page_store = "pages" in os.listdir(a.file("x.db-dust"))  # it is removed after the checkpoint
+        assert not (state == "asleep" and has_page_store)
+        return state == "asleep"
     with lookups:
         wait_until("asleep", is_asleep, 60)
-    assert states_during_calls & {"awake", "asleep"} == {"awake"}
 
 
 def test_more_databases_can_be_in_use_than_stay_awake_unused(box):

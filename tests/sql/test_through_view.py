@@ -52,6 +52,7 @@ LEFT_OUT = {
     "It tests transactions=auto, which works inside the program's SQLite.": (BOTH, [
         "test_a_write_follows_only_what_still_holds", "test_a_blob_that_was_missing_during_a_query_counts_as_read",
         "test_a_callback_that_stops_the_extra_statements_loses_no_update",
+        "test_an_unfinished_query_of_a_temporary_table_keeps_the_snapshot_after_the_transaction",
         "test_a_full_text_query_that_sqlite_prepares_again_does_not_fail",
         "test_after_a_refusal_the_query_takes_the_lock_first", "test_a_rare_refusal_is_borne_but_not_two_in_a_row",
         "test_a_migration_that_reads_a_pragma_gets_the_lock_on_its_retry",
