@@ -14,6 +14,7 @@ unit = {
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'spill', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
     'addresses', 'archivers', 'early_commit', 'holder', 'lock_progress', 'log_reader', 'placement', 'reports', 'slow_disk',
+    'storage',
   ],
   'ext': [
     'adopt', 'call', 'target',

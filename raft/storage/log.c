@@ -64,7 +64,7 @@ static void use_file(struct log *l, struct log_file *f)
 
 /* A file is opened by its name, and what is written to one in another folder is found by nobody. Asked when it is open: it
  * is in the right one then, if that is where it was before. */
-static int in_place(const struct log *l, struct err *e)
+int log_in_place(const struct log *l, struct err *e)
 {
     return place_lost(&l->place, l->dir)
                ? err_set(e, DUST_IO,
@@ -104,7 +104,7 @@ static int next_file(struct log *l, struct err *e)
         }
     }
     rv = log_file_open(f, l->dir, e);
-    rv = rv == DUST_OK ? in_place(l, e) : rv;
+    rv = rv == DUST_OK ? log_in_place(l, e) : rv;
     if (rv != DUST_OK) {
         log_file_free(f);
         return rv;
@@ -157,8 +157,11 @@ int log_tend(struct log *l, struct err *e)
     struct log_file *doomed, *fresh = NULL;
     unsigned number = 0;
     bool is_streaming;
-    int rv = DUST_OK;
+    int rv = log_in_place(l, e); /* files are removed by name, and another member's have the same names */
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
     pthread_mutex_lock(&l->mutex);
     is_streaming = l->files.is_streaming;
     doomed = l->files.doomed;
@@ -173,7 +176,7 @@ int log_tend(struct log *l, struct err *e)
     if (number != 0) {
         rv = log_file_make(&fresh, l->dir, number, is_streaming, e);
     }
-    if (fresh != NULL && in_place(l, e) != DUST_OK) {
+    if (fresh != NULL && log_in_place(l, e) != DUST_OK) {
         log_file_free(fresh); /* where it is it may stay: it is empty, and another's */
         return DUST_IO;
     }
@@ -232,7 +235,7 @@ const uint8_t *log_map(const struct log *l, const struct log_place *place, struc
 {
     const uint8_t *base = log_file_map(l->dir, place->file, place->file_bytes, to);
 
-    return in_place(l, NULL) == DUST_OK ? base : NULL;
+    return log_in_place(l, NULL) == DUST_OK ? base : NULL;
 }
 
 /* ---- a batch ---- */

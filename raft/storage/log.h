@@ -107,6 +107,9 @@ const uint8_t *log_map(const struct log *l, const struct log_place *place, struc
  * those of the entries if entries came one by one. Cheap. */
 uint64_t log_disk_bytes(struct log *l);
 
+/* DUST_IO if the log's path no longer leads to the directory that it was opened in. Blocking; any thread. */
+int log_in_place(const struct log *l, struct err *e);
+
 /* Should log_tend be called? Cheap. */
 bool log_wants(struct log *l);
 

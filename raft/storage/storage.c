@@ -199,7 +199,11 @@ static void put_run(struct work *work)
 {
     struct job *j = work->data;
 
-    j->result = snapshot_save(j->storage->dir, j->storage->term.key, j->put.snapshot, &j->err);
+    /* The file is replaced by name, so in another member's directory it would overwrite that member's snapshot. */
+    j->result = log_in_place(j->storage->log, &j->err);
+    if (j->result == DUST_OK) {
+        j->result = snapshot_save(j->storage->dir, j->storage->term.key, j->put.snapshot, &j->err);
+    }
 }
 
 /* What waited goes on; if the snapshot could not be stored, libraft is told, and whoever owns us begins anew. */
