@@ -8,7 +8,7 @@ import sqlite3
 import pytest
 
 from cluster import LIB, SqlError, plain, wait_until
-from directories import Directory, agree, directories
+from directories import RESTING_SCRUB, Directory, agree, directories
 from held_lookups import SLOW_LOOKUPS, HeldLookups
 
 
@@ -286,7 +286,7 @@ def test_a_uri_can_name_the_member(box):
 
 
 def test_an_idle_database_sleeps_and_wakes_again(box):
-    a, b = directories(box, 2)
+    a, b = directories(box, 2, env=RESTING_SCRUB)
     before = [(m.threads(), len(os.listdir("/proc/%d/fd" % m.pid))) for m in (a, b)]
     for i in range(80):
         fill(a, "%d.db" % i, i)
@@ -303,7 +303,7 @@ def test_an_idle_database_sleeps_and_wakes_again(box):
 def test_a_database_is_not_called_asleep_during_its_last_checkpoint(box):
     """An operator who has waited for that state may move or copy the file."""
     lookups = HeldLookups("* */x.db*")
-    a, = directories(box, 1, env=lookups.env)
+    a, = directories(box, 1, env={**RESTING_SCRUB, **lookups.env})
     fill(a, "x.db", 1)
 
     def is_asleep():
@@ -328,14 +328,11 @@ def test_more_databases_can_be_in_use_than_stay_awake_unused(box):
 @pytest.mark.parametrize("state", ["awake", "asleep"])
 @pytest.mark.parametrize("what", ["x.db", "x.db-dust", "x.db*"])
 def test_deleted_files_are_fetched_again(box, state, what):
-    a, b, c = directories(box)
+    a, b, c = directories(box, env=RESTING_SCRUB)
     fill(a, "x.db", 1)
     a.compact()
     assert values(b, "x.db") == [1]
     b.await_state("x.db", state)
-    if state == "asleep":  # it counts as that while it is still being closed
-        open_files = [b.file("x.db-dust/" + name) for name in ("pages", "socket")]
-        wait_until("it is closed", lambda: not any(map(os.path.exists, open_files)))
     for path in glob.glob(b.file(what)):
         (shutil.rmtree if os.path.isdir(path) else os.remove)(path)
     fill(b, "x.db", 2)
@@ -345,7 +342,7 @@ def test_deleted_files_are_fetched_again(box, state, what):
 
 
 def test_an_old_copy_in_place_of_a_database_is_left_alone(box):
-    a, b = directories(box, 2)
+    a, b = directories(box, 2, env=RESTING_SCRUB)
     fill(b, "x.db", 1)
     old = content(b.file("x.db"))
     fill(b, "x.db", 2)
@@ -358,7 +355,7 @@ def test_an_old_copy_in_place_of_a_database_is_left_alone(box):
 
 
 def test_a_single_member_says_what_to_do_about_a_deleted_file(box):
-    a, = directories(box, 1)
+    a, = directories(box, 1, env=RESTING_SCRUB)
     fill(a, "x.db", 1)
     fill(a, "y.db", 2)
     a.await_state("x.db", "asleep")

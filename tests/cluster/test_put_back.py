@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from cluster import DUST, PYTHON, Process, address, copy_folder, plain, wait_until
-from directories import Directory, agree, directories
+from directories import RESTING_SCRUB, Directory, agree, directories
 from ext4_disk import ext4_disk
 from held_lookups import HeldLookups
 from services import Service, is_ready
@@ -348,7 +348,7 @@ def test_processes_that_open_the_file_at_once_all_get_it(box):
 def test_an_open_that_another_overtakes_gets_the_file_too(box):
     """The first has found the old database awake, and is about to look whether that has connections."""
     lookups = HeldLookups("open */x.db-dust")
-    a, = directories(box, 1, env={"DUST_SCRUB_INTERVAL": "24h", **lookups.env})
+    a, = directories(box, 1, env={**RESTING_SCRUB, **lookups.env})
     other, path = box.worker("other", env=a.env), a.file("x.db")
     plain(box.path("backup"), "CREATE TABLE t AS SELECT 'saved' AS x")
     add(a, "x.db", "mistake")
@@ -482,7 +482,7 @@ def test_the_command_changes_nothing_for_a_file_that_is_not_sound(box):
 
 
 def test_the_command_works_if_the_backup_was_put_back_on_every_member(box):
-    a, b = directories(box, 2, env={"DUST_TIMEOUT": "3s"})
+    a, b = directories(box, 2, env={"DUST_TIMEOUT": "3s", **RESTING_SCRUB})
     add(a, "x.db", "saved")
     shutil.copy(a.file("x.db"), box.path("backup"))
     add(b, "x.db", "mistake")

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from directories import directories
+from directories import RESTING_SCRUB, directories
 from test_rename import PATTERN, await_files, fill, rename, values
 
 
@@ -24,7 +24,7 @@ def names(site):
 
 @pytest.mark.parametrize("is_client", [False, True])
 def test_opening_one_database_of_a_moved_directory_renames_all(box, is_client):
-    a, b, c = directories(box, pattern=PATTERN)
+    a, b, c = directories(box, pattern=PATTERN, env=RESTING_SCRUB)
     for name in "acme/x.db", "acme/deep/y.db":
         fill(a, name, name)
     for name in names(a):

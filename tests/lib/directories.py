@@ -6,6 +6,9 @@ from typing import Any
 
 from cluster import Box, Worker, address, wait_until
 
+# For a test that changes the files of a sleeping database. In other tests the scrub wakes one every five seconds.
+RESTING_SCRUB = {"DUST_SCRUB_INTERVAL": "6h"}
+
 
 class Directory(Worker):
     def __init__(self, box: Box, name: str, join: "Directory | None" = None, pattern: str = "*.db",
