@@ -39,6 +39,8 @@ CAUSES = [
     (r"this member was removed from its cluster|this member is offline and no longer takes part", "replace"),
     (r"the files that the program has written are not stored .* (taking too long|has stopped watching)", OUTAGE),
     (r"the webhook .* cannot deliver .* 503", "receiver_down"),
+    # The rule of --data binds the tenants' clients only while the command is their host process.
+    (r"can become a database only on the machine that runs the program", "takeover"),
 ]
 
 CAPTURE = """

@@ -45,7 +45,8 @@ def test_several_databases():
 def test_a_server_that_hangs_and_crashes():
     server = run(2, scaled(40, 40), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
     assert server["copies"] > 1 and server["acknowledged"] > 0, server
-    assert (server["with libdust.so"] > 0) == (seeds.draw(2) % 10 in (2, 4, 6, 8)), server
+    has_view = seeds.draw(2) % 10 in (1, 3, 7, 9)  # odd seeds, except for every fifth, which has --db
+    assert (server["with libdust.so"] == 0) == has_view, server
 
 
 def test_the_doctor_warns_if_no_copy_could_follow():
