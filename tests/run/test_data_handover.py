@@ -91,6 +91,7 @@ def test_only_the_holder_makes_a_database_and_a_path_can_be_a_file_again(box):
         holder = site.start()
         standby = site.besides(holder)[0]
         wait_until("the standby has the file", (standby.data / "tenant").exists)
+        at_start = standby.log()  # a slow start warns that the holder has yet to store its files
         for name in "tenant", "new":
             done = standby.attempt(standby.dust, "sql", "CREATE TABLE stale(x)", "data/" + name)
             assert done.returncode == 1 and "only on the machine that runs the program" in done.stderr
@@ -99,7 +100,7 @@ def test_only_the_holder_makes_a_database_and_a_path_can_be_a_file_again(box):
         holder.output_of(holder.dust, "sql", "INSERT INTO t VALUES(2)", "data/tenant")
         await_handed_over(site, holder, "tenant")
         assert tool.sql(str(standby.data / "tenant"), "SELECT x FROM t") == [[1], [2]]
-        assert standby.set_aside() == {} and "warning" not in standby.log()
+        assert standby.set_aside() == {} and "warning" not in standby.log().removeprefix(at_start)
 
         holder.shell("rm tenant; echo text > tenant")
         holder.commit()
