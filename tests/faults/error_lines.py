@@ -39,7 +39,7 @@ CAUSES = [
     (r"this member was removed from its cluster|this member is offline and no longer takes part", "replace"),
     (r"the files that the program has written are not stored .* (taking too long|has stopped watching)", OUTAGE),
     (r"the webhook .* cannot deliver .* 503", "receiver_down"),
-    # The rule of --data binds the tenants' clients only while the command is their host process.
+    # After a takeover, `dust run` may host the member. It refuses a new database unless its machine runs the program.
     (r"can become a database only on the machine that runs the program", "takeover"),
 ]
 

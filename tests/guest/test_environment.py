@@ -252,7 +252,9 @@ def test_run_reports_a_program_with_its_own_sqlite(box):
                  ["PRAGMA journal_mode=OFF; CREATE TABLE d(x)"]):
         said = run_writer(box, *args)
         assert said.count("app.db is NOT replicated") == 1 and "--builtin-sqlite" in said
-    os.utime(box.path("app.db"), (0, 0))  # or the last write may be in the clock tick in which the reader starts
+
+    # A write in the same clock tick as the reader's start would count as the reader's, so make the file look old.
+    os.utime(box.path("app.db"), (0, 0))
     assert run_writer(box, "SELECT * FROM a") == ""
     os.mkdir(box.path("\x1b[2J\x9b"))
     assert "/?[2J??/app.db is NOT replicated" in run_writer(box, "CREATE TABLE a(x)", cwd=box.path("\x1b[2J\x9b"))
