@@ -23,6 +23,7 @@ RELEASES = {
     "0.5.0": ("7beb007d", ["libdust.so", "libdust-run.so", "dust"]),
     "0.6.0": ("4128d238", ["libdust.so", "libdust-data.so", "libdust-retry.so", "dust"]),
     "0.7.0": ("d7de0583", ["libdust.so", "libdust-data.so", "libdust-retry.so", "dust"]),
+    "0.8.0": ("b6219485", ["libdust.so", "libdust-data.so", "libdust-retry.so", "dust"]),
 }
 
 

@@ -1,7 +1,7 @@
 # What the tools share: where the project is, what it needs, how it is built. Sourced by bash scripts.
 
 dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-dust_last_release=d7de0583 # 0.7.0
+dust_last_release=b6219485 # 0.8.0
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
     libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
     libcurl4-openssl-dev libzstd-dev python3"
