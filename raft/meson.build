@@ -167,6 +167,7 @@ dustraft_sources = files(
   'databases/requests.c',
   'databases/start_over.c',
   'databases/task.c',
+  'databases/vacated.c',
   'databases/rename_cleanup.c',
   'databases/abandoned.c',
   'databases/database_cache.c',

@@ -1,20 +1,27 @@
 /* The record is the file `last-stop` in the member's data directory. It is an array of entries in the order of their ids, each with 8
- * bytes of id, little-endian, and 16 of version. */
+ * bytes of id, little-endian, and 16 of version. The file `spent-log` has the number of a start, in decimal. The member counts each start
+ * durably before it commits anything, so that file is void from the next start on. */
 #include "raft/databases/last_stop.h"
 
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/vacated.h"
+#include "raft/libraft/inside.h"
 #include "raft/replication/catalog.h"
+#include "raft/util/smallfile.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
 
 #define CALL_MS 1000U
+#define NUMBER_SIZE 16
 
 struct stop_entry {
     uint8_t id[8];
@@ -59,6 +66,11 @@ struct vid last_stop_version(const char *first, uint64_t id)
     return version;
 }
 
+static bool has_head_in_file(const struct catalog_row *row)
+{
+    return row_has_content(row) && !row->has_stand_in && vid_equal(&row->saved, &row->listing.head);
+}
+
 /* Answers with an entry for each database. Its version is all zeros unless its own file has the head. */
 static void list_run(struct node *n, struct job *job)
 {
@@ -68,7 +80,7 @@ static void list_run(struct node *n, struct job *job)
         const struct catalog_row *row = catalog_at(n, i);
 
         put64(entries[i].id, row->listing.id);
-        if (row_has_content(row) && !row->has_stand_in && vid_equal(&row->saved, &row->listing.head)) {
+        if (has_head_in_file(row)) {
             entries[i].version = row->saved;
         }
     }
@@ -98,6 +110,42 @@ static void write_record(const char *first, struct stop_entry *entries, size_t c
     close(fd);
 }
 
+/* Answers with the number of this start if the log is spent, and otherwise with 0. */
+static void spent_run(struct node *n, struct job *job)
+{
+    bool is_spent = n->raft.configuration.n == 1 && n->raft.last_applied == inside_last_index(&n->raft);
+
+    for (unsigned i = 0; is_spent && i < catalog_size(n); i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        is_spent = row->dropped_at != 0 || !row_has_content(row) || has_head_in_file(row);
+    }
+    call_answer((struct call *)job, DUST_OK, NULL, is_spent ? n->self.starts : 0, NULL);
+}
+
+static void note_spent_log(struct node *n)
+{
+    struct call_result r = {.data = NULL};
+    char number[NUMBER_SIZE];
+
+    if (jobs_call(n, spent_run, 0, 0, CALL_MS, &r, NULL) != DUST_OK || r.num == 0) {
+        return;
+    }
+    snprintf(number, sizeof number, "%u\n", (unsigned)r.num);
+    (void)smallfile_save(n->db->dir, DATA_SPENT_LOG, number, strlen(number), NULL);
+}
+
+bool last_stop_has_spent_log(const char *first)
+{
+    char number[NUMBER_SIZE];
+    struct member self;
+
+    if (smallfile_read(DATA_FILE(first, DATA_SPENT_LOG), number, sizeof number - 1, &(size_t){0}, NULL) != DUST_OK) {
+        return false;
+    }
+    return member_load(DATA_DIR(first), &self, NULL) == DUST_OK && strtoul(number, NULL, 10) == self.starts;
+}
+
 void last_stop_save(struct node *n)
 {
     struct call_result r = {.data = NULL};
@@ -106,4 +154,7 @@ void last_stop_save(struct node *n)
         write_record(n->db->path, r.data, r.num);
     }
     free(r.data);
+    if (vacated_is_kept(n->db->path)) { /* only the list of `dust run --data` is judged with it */
+        note_spent_log(n);
+    }
 }

@@ -13,6 +13,7 @@
 #ifndef DUST_RAFT_DATABASES_LAST_STOP_H
 #define DUST_RAFT_DATABASES_LAST_STOP_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "vfs/format/vid.h"
@@ -23,5 +24,8 @@ void last_stop_save(struct node *n);
 
 /* `first` is the path of the member's first database. All zeros if there is no entry. */
 struct vid last_stop_version(const char *first, uint64_t id);
+
+/* For a member that is not running: was it alone, and did its last start end with every commit in its databases' files? */
+bool last_stop_has_spent_log(const char *first);
 
 #endif

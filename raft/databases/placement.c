@@ -3,6 +3,7 @@
  *   - No symbolic link below the root is followed.
  *   - While a pause has handed the paths out, a database only leaves its own path, and nothing else there is touched.
  *   - The label is written first and removed last, so an interrupted step is found and repeated.
+ *   - Before a database's files leave their name, that is recorded (vacated.h).
  *
  * Failure cases
  *   - A stand-in's data directory has moved into place, and its file has not: the next open moves that too.
@@ -31,6 +32,7 @@
 #include <unistd.h>
 
 #include "raft/databases/file_copy.h"
+#include "raft/databases/vacated.h"
 #include "raft/identity/root.h"
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
@@ -218,6 +220,11 @@ static bool is_handed_out(const struct placement *p)
 }
 
 /* ---- removing ---- */
+
+static int note_vacated(const struct placement *p, uint64_t id, struct err *e)
+{
+    return is_file_store(p->listing.name) ? DUST_OK : vacated_note(p->first->path, id, e);
+}
 
 /* Removes the first `count` of own_names from the data directory. */
 static int remove_own_files(const char *dir, size_t count, struct err *e)
@@ -410,6 +417,9 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     OFF_STACK(struct paths, paths, 1);
     int rv = find_paths(p, paths, e);
 
+    if (rv == DUST_OK) {
+        rv = note_vacated(p, p->listing.id, e);
+    }
     if (rv == DUST_OK && has_no_links(paths) && !is_handed_out(p)) {
         rv = find_owner(p, paths, paths->own, &p->label, &owner, e);
     }
@@ -642,8 +652,14 @@ static int find_own_path(struct placement *p, struct paths *paths, enum owner *o
 /* Removes what an earlier database of that name has left there. */
 static int clear_own_path(const struct placement *p, enum owner *owner, struct err *e)
 {
+    int rv;
+
     if (*owner != OWNER_EARLIER) {
         return DUST_OK;
+    }
+    rv = note_vacated(p, p->label.id, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
     *owner = OWNER_NONE;
     return set_dropped_aside(p, p->path, p->path, p->label.id, e);
@@ -1017,6 +1033,10 @@ static int park(const struct placement *p, struct placement *at, const struct pa
     int rv = has_no_links(former) ? find_owner(at, former, former->own, &at->label, &owner, e) : DUST_OK;
 
     if (rv != DUST_OK || (owner != OWNER_THIS && owner != OWNER_NONE)) {
+        return rv;
+    }
+    rv = note_vacated(p, p->listing.id, e);
+    if (rv != DUST_OK) {
         return rv;
     }
     if (owner == OWNER_THIS && has_lost_import(at, &at->label)) {

@@ -17,6 +17,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/vacated.h"
 #include "raft/replication/catalog.h"
 #include "vfs/disk/unmark.h"
 
@@ -101,6 +102,9 @@ int start_over_run(struct node *n, const struct import_hook *hook, const char *p
     const uint64_t arg[CALL_ARGS] = {l->id, import_new_token()};
     int rv = jobs_call_bytes(n, reserve_run, arg, l->name, strlen(l->name), CALL_MS, NULL, e);
 
+    if (rv == DUST_OK) {
+        rv = vacated_note(n->db->path, l->id, e);
+    }
     if (rv == DUST_OK) {
         rv = make_plain(n, hook, path, e);
     }

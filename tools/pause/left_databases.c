@@ -1,10 +1,13 @@
 #include "tools/pause/left_databases.h"
 
-#include <fcntl.h>
+#include <errno.h>
 #include <poll.h>
 #include <stdatomic.h>
 
+#include "raft/databases/last_stop.h"
+#include "raft/databases/vacated.h"
 #include "raft/identity/label.h"
+#include "raft/util/smallfile.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/database_file/names.h"
@@ -13,7 +16,6 @@
 #include "tools/dust/ready.h"
 #include "tools/pause/hand_out.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/thread.h"
@@ -43,38 +45,80 @@ static struct file_facts inspect(const struct paused_directory *p, const struct 
 
 /* ---- keeping the list ---- */
 
-/* Reads the counters, and saves the list if it has changed. A file that is not the member's gets the counter 0. */
-static void save(struct paused_directory *p)
+/* It is 0 unless the file is that database's own. */
+static uint64_t read_counter(const struct paused_directory *p, const struct paused_database *d)
+{
+    struct file_facts file = inspect(p, d);
+    struct label label;
+
+    /* A checkpoint that is under way may be rolled back. */
+    if (file.kind != FILE_MARKED || paused_has_journal(p, d)) {
+        return 0;
+    }
+
+    /* After a rename, the name's former database may not have left yet. */
+    if (label_load(OWN_PATH(p, d, DATA_SUFFIX), &label, NULL) != DUST_OK || label.id != d->id) {
+        return 0;
+    }
+    return header_change_counter(file.header);
+}
+
+/* Reads the counters, and saves the list if it has changed. Returns whether the saved list is this one. */
+static bool save(struct paused_directory *p)
 {
     uint64_t sum =
         names_hash(p->record.peers.others) + p->record.peers.others_have_majority + 2 * (uint64_t)p->record.is_flushed;
 
     for (struct paused_database *d = p->record.databases; d < p->record.databases + p->record.n_databases; d++) {
-        struct file_facts file = inspect(p, d);
+        d->index = read_counter(p, d);
+        sum += (names_hash(d->name) + 1) * (2 * d->id + 1) * (2 * d->index + 1);
+    }
+    if (pause_record_exists(p->first)) {
+        return false;
+    }
+    if (sum == keeper.saved_sum && file_exists(DATA_FILE(p->first, LEFT_RECORD))) {
+        return true;
+    }
+    if (pause_record_save_as(p->first, LEFT_RECORD, &p->record, NULL) != DUST_OK) {
+        return false;
+    }
+    keeper.saved_sum = sum;
+    return true;
+}
 
-        /* A checkpoint that is under way may be rolled back. */
-        d->index = file.kind == FILE_MARKED && !paused_has_journal(p, d) ? header_change_counter(file.header) : 0;
-        sum += (names_hash(d->name) + d->id) * (2 * d->index + 1);
+/* Returns as vacated_begin does. A list that has missed drops and renames must not come into force again. */
+static int64_t begin_list(const char *first)
+{
+    if (!vacated_is_kept(first) && unlink(DATA_FILE(first, LEFT_RECORD)) == 0 &&
+        folder_flush(DATA_DIR(first), NULL) != DUST_OK) {
+        return -1;
     }
-    if (!pause_record_exists(p->first) &&
-        (sum != keeper.saved_sum || access(DATA_FILE(p->first, LEFT_RECORD), F_OK) != 0) &&
-        pause_record_save_as(p->first, LEFT_RECORD, &p->record, NULL) == DUST_OK) {
-        keeper.saved_sum = sum;
-    }
+    return vacated_begin(first);
+}
+
+static bool list_databases(struct paused_directory *p)
+{
+    bool is_listed = open_to_hold(p->first, false, &p->member) == SQLITE_OK &&
+                     sqlite3_exec(p->member, STALE, NULL, NULL, NULL) == SQLITE_OK &&
+                     hand_out_begin_record(p, false) == DUST_OK;
+
+    sqlite3_close(p->member);
+    p->member = NULL;
+    return is_listed;
 }
 
 /* Opening a member that has stopped would start it. */
 static void look(struct paused_directory *p)
 {
+    int64_t vacated_length;
+
     if (pause_record_exists(p->first) || ready_host_pid(p->first) == 0) {
         return;
     }
-    if (open_to_hold(p->first, false, &p->member) == SQLITE_OK &&
-        sqlite3_exec(p->member, STALE, NULL, NULL, NULL) == SQLITE_OK && hand_out_begin_record(p, false) == DUST_OK) {
-        save(p);
+    vacated_length = begin_list(p->first);
+    if (vacated_length >= 0 && list_databases(p) && save(p)) {
+        vacated_clear(p->first, vacated_length);
     }
-    sqlite3_close(p->member);
-    p->member = NULL;
 }
 
 static void *keep(void *unused)
@@ -109,22 +153,27 @@ void left_databases_finish(void)
 {
     if (!keeper.is_on && keeper.list.record.n_databases != 0 && is_member(keeper.list.first)) {
         keeper.list.record.is_flushed = true; /* here it says that the list is final */
-        save(&keeper.list);
+        (void)save(&keeper.list);
     }
 }
 
 /* ---- at the start ---- */
+
+static bool is_in_force(const struct paused_directory *p, const struct paused_database *d)
+{
+    return d->index != 0 && !vacated_has(p->first, d->id);
+}
 
 static bool is_replaced(const struct paused_directory *p, const struct paused_database *d)
 {
     struct file_facts file = inspect(p, d);
     struct label label;
 
-    if (d->index == 0) {
+    if (!is_in_force(p, d)) {
         return false;
     }
 
-    /* The program's own deletion looks the same, and only an orderly stop has certainly listed that. */
+    /* A volume that is not mounted looks like a deletion, so after a crash that alone proves nothing. */
     if (!file_exists(OWN_PATH(p, d, DATA_SUFFIX)) && (file.kind == FILE_MARKED || p->record.is_flushed)) {
         return true;
     }
@@ -137,26 +186,25 @@ static bool is_replaced(const struct paused_directory *p, const struct paused_da
     return header_change_counter(file.header) < d->index;
 }
 
-static bool lacks_commits(const struct paused_directory *p, const struct paused_database *d)
-{
-    struct head_facts facts;
-
-    return inspect(p, d).kind == FILE_MARKED && head_facts_read(AT_FDCWD, OWN_PATH(p, d, ""), &facts) &&
-           !facts.is_in_file;
-}
-
 /* A cluster of one has nothing from which it could fill an emptied directory. */
 static bool has_changed(const struct paused_directory *p, bool is_alone)
 {
-    bool has_any = is_alone && p->record.n_databases != 0 && !paused_has_files(p->path, false), needs_log = false;
+    bool has_had_any = false;
 
     for (const struct paused_database *d = p->record.databases; d < p->record.databases + p->record.n_databases; d++) {
-        bool is_other = is_replaced(p, d);
-
-        has_any = has_any || is_other;
-        needs_log = needs_log || (is_alone && !is_other && lacks_commits(p, d));
+        if (is_replaced(p, d)) {
+            return true;
+        }
+        has_had_any = has_had_any || is_in_force(p, d);
     }
-    return has_any && !needs_log;
+    return is_alone && has_had_any && !paused_has_files(p->path, false);
+}
+
+/* Only a final list can do without the record of drops and renames. */
+static bool load_list(struct paused_directory *p)
+{
+    return pause_record_load_from(p->first, LEFT_RECORD, &p->record, NULL) == DUST_OK &&
+           (p->record.is_flushed || vacated_is_kept(p->first));
 }
 
 void left_databases_check(const char *first)
@@ -165,8 +213,7 @@ void left_databases_check(const char *first)
     bool is_alone;
 
     name_directory(&p, first);
-    if (pause_record_exists(first) || ready_host_pid(first) != 0 ||
-        pause_record_load_from(first, LEFT_RECORD, &p.record, NULL) != DUST_OK) {
+    if (pause_record_exists(first) || ready_host_pid(first) != 0 || !load_list(&p)) {
         return;
     }
     is_alone = p.record.peers.others[0] == '\0';
@@ -180,4 +227,54 @@ void left_databases_check(const char *first)
     } else if (hand_out_as_found(&p) != DUST_OK) {
         log_warning("%s", p.e.text);
     }
+}
+
+/* ---- the log of a cluster of one ---- */
+
+/* Stops at a database that has a label, unless the list shows that its file is not the member's own. */
+static bool check_labelled(void *directory, const char *path, bool is_state_directory)
+{
+    struct paused_directory *p = directory;
+    const char *name = path + strlen(p->path) + 1;
+    int name_length = (int)(strlen(name) - strlen(DATA_SUFFIX));
+
+    if (!is_state_directory || !file_exists(DATA_IN(path, DATA_LABEL))) {
+        return true;
+    }
+    for (const struct paused_database *d = p->record.databases; d < p->record.databases + p->record.n_databases; d++) {
+        if (strcmp(OWN_PATH(p, d, DATA_SUFFIX), path) == 0 && is_replaced(p, d)) {
+            return true;
+        }
+    }
+    err_set(&p->e, DUST_REFUSED,
+        "data was replaced after an unclean stop, and %.*s may lack commits that only dust's log has. To take the "
+        "directory as it is, run `dust resume %s`. To replay the log, add `--use cluster`",
+        name_length, name, p->path);
+    return false;
+}
+
+int left_databases_check_log(const char *first, struct err *e)
+{
+    static struct paused_directory p;
+
+    name_directory(&p, first);
+    if (last_stop_has_spent_log(first) || hand_out_is_marked(first)) {
+        return DUST_OK;
+    }
+    if (pause_record_load(first, &p.record, &p.e) == DUST_OK) {
+        paused_visit(p.path, check_labelled, &p);
+    }
+    pause_record_clear(&p.record);
+    *e = p.e;
+    return e->code;
+}
+
+int left_databases_keep_log(const char *first, struct err *e)
+{
+    const char *record = DATA_FILE(first, PAUSE_RECORD);
+
+    if (unlink(record) != 0) {
+        return err_sys(e, errno, "cannot delete %s", record);
+    }
+    return folder_flush(DATA_DIR(first), e);
 }

@@ -148,7 +148,8 @@ struct loss {
     char first[PAUSE_TEXT_SIZE], aside[PATH_MAX];
     struct vid cluster; /* zeros if it is not known */
     bool knows_peers;
-    bool goes_on; /* it was a cluster of one whose databases were replaced, so it does not wait */
+    bool goes_on;   /* it was a cluster of one whose databases were replaced, so it waits only if something is wrong */
+    bool needs_log; /* … and one of them may lack commits */
     struct pause_peers peers;
     struct resume_request request;
     struct err e;
@@ -213,7 +214,7 @@ static int check_request(struct loss *l)
             "the application's user may not write to %s. Run `chown -R %u:%u %s`, and `dust resume` again", directory,
             (unsigned)geteuid(), (unsigned)getegid(), directory);
     }
-    if (l->request.choice == USE_CLUSTER && !can_rejoin(l)) {
+    if (l->request.choice == USE_CLUSTER && !can_rejoin(l) && !l->needs_log) {
         return err_set(&l->e, DUST_REFUSED,
             "this machine has lost the cluster's data, and no majority of other members can send it. Put a backup into "
             "%s, and run `dust resume`. If another member has the data, run `dust recover --in-place` there",
@@ -329,6 +330,17 @@ static bool is_lost(const char *first)
     return (pause_state_is_suspect(first) || pause_state_is_refused(first)) && ready_host_pid(first) == 0;
 }
 
+static int restart_with_log(struct loss *l)
+{
+    if (left_databases_keep_log(l->first, &l->e) != DUST_OK) {
+        resume_request_answer(&l->request, l->e.text);
+        return complain(EXIT_FAILED, "%s", l->e.text);
+    }
+    resume_request_tell(&l->request, "The member starts with its log.");
+    snprintf(start.passed_on, sizeof start.passed_on, VARIABLE "=");
+    lost_state_restart();
+}
+
 int lost_state_await_resume(const struct request *r)
 {
     static struct loss l;
@@ -343,8 +355,12 @@ int lost_state_await_resume(const struct request *r)
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, r->data, r->data);
     }
     find_peers(&l);
-    if (!l.goes_on || check_request(&l) != DUST_OK) {
+    l.needs_log = l.goes_on && left_databases_check_log(l.first, &l.e) != DUST_OK;
+    if (!l.goes_on || l.needs_log || check_request(&l) != DUST_OK) {
         await_sound_request(&l);
+    }
+    if (l.needs_log && l.request.choice == USE_CLUSTER) {
+        return restart_with_log(&l);
     }
     if (set_state_aside(&l) != DUST_OK) {
         resume_request_tell(&l.request, "`dust run` has to be started again: %s", l.e.text);

@@ -31,6 +31,8 @@
 #define DATA_FOLDER_DELETED "folder-deleted" /* … or the directory that it is in */
 #define DATA_WRITES "writes"
 #define DATA_LAST_STOP "last-stop"
+#define DATA_SPENT_LOG "spent-log"
+#define DATA_VACATED "vacated"
 #define DATA_LATE_ARRIVALS "late-arrivals"
 
 /* These return `out`, which is cut if it is too small: see path_check. */
