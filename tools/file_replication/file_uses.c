@@ -17,7 +17,6 @@
 #define PROC_NAME_SIZE (NAME_MAX + 32)
 #define FLAGS_FIELD "flags:"
 #define OCTAL 8
-#define UPLOAD_GROWTHS 8U
 
 struct file_use *file_uses_find(struct file_uses *all, uint64_t device, uint64_t inode)
 {
@@ -62,23 +61,9 @@ void file_uses_note(struct file_uses *all, const struct flush_request *r)
     } else {
         /* This writer can change any part of the file, so reading its end is no longer enough. */
         f->is_only_appended_to = false;
-        f->was_finished = true;
         f->was_opened_write_only = r->kind == FLUSH_OPEN_WRITE_ONLY;
         f->opened_ms = clock_ms();
     }
-}
-
-void file_uses_after_reading(struct file_uses *all, const struct stat *st, bool has_only_grown)
-{
-    struct file_use *f = find_or_add(all, st->st_dev, st->st_ino);
-
-    f->n_growths++;
-    f->was_finished = f->was_finished || !has_only_grown;
-}
-
-bool file_use_is_upload(const struct file_use *f)
-{
-    return f->n_growths >= UPLOAD_GROWTHS && !f->was_finished && !f->was_flushed;
 }
 
 /* With the same size, it may be the flushed file itself, which has got a new name. */
@@ -96,8 +81,7 @@ void file_uses_forget_writers(struct file_uses *all, const struct stat *st)
     struct file_use *f = file_uses_find(all, st->st_dev, st->st_ino);
 
     if (f != NULL) {
-        f->has_appender = f->is_only_appended_to = f->was_finished = false;
-        f->n_growths = 0;
+        f->has_appender = f->is_only_appended_to = false;
     }
 }
 
@@ -105,7 +89,6 @@ void file_uses_forget_all_writers(struct file_uses *all)
 {
     for (struct file_use *f = all->files; f < all->files + FILE_USES_MAX; f++) {
         f->is_only_appended_to = f->was_opened_write_only = false;
-        f->n_growths = 0;
     }
 }
 

@@ -22,8 +22,6 @@ struct file_use {
     uint64_t opened_ms; /* at the last notice of another open than for appending */
     bool has_appender, is_only_appended_to;
     bool was_opened_write_only; /* so its next close cannot end a mapping */
-    unsigned n_growths;         /* readings in a row that found only new bytes at its end */
-    bool was_finished;          /* it has been closed, or changed in another way than by growing */
     bool was_flushed;
     uint64_t flushed_size;
 };
@@ -41,12 +39,6 @@ void file_uses_note(struct file_uses *all, const struct flush_request *r);
 
 /* Before the file is read whole. `has_grown`: the manifest has it as a large file, and with fewer bytes. */
 void file_uses_before_reading(struct file_uses *all, const struct stat *st, bool has_grown);
-
-/* After that. `has_only_grown`: all its former blocks are unchanged, and it is still open. */
-void file_uses_after_reading(struct file_uses *all, const struct stat *st, bool has_only_grown);
-
-/* Is a new file still being written from its beginning to its end, as an upload is? */
-bool file_use_is_upload(const struct file_use *f);
 
 /* The inode may be another file's now. */
 void file_uses_forget_flush(struct file_uses *all, const struct stat *st);

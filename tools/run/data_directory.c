@@ -80,15 +80,12 @@ int data_directory_apply(struct request *r)
         return EXIT_FAILED;
     }
 
-    /* --data implies a lock, --restart and the largest --files-max. data_directory_choose_lock may rename the lock. */
+    /* --data implies a lock and --restart. data_directory_choose_lock may rename the lock. */
     if (r->lock == NULL) {
         r->lock = lock;
     }
     if (!r->no_restart && !r->no_wait) {
         r->restart = true;
-    }
-    if (flags_given(r, "--files-max") == NULL && typed_is_blank(getenv("DUST_FILES_MAX"))) {
-        r->files_max = SYNC_FILE_MAX;
     }
     return resolve_directory(r);
 }

@@ -108,7 +108,8 @@ int file_settings_make(struct launch_plan *plan)
     if (r->lock == NULL) {
         return file_settings_export(plan);
     }
-    settings = (struct sync_settings){.lock = r->lock, .patterns = plan->patterns, .max_bytes = r->files_max};
+    settings = (struct sync_settings){.lock = r->lock, .patterns = plan->patterns};
+    settings.max_bytes = r->files_max != 0 ? r->files_max : SYNC_NO_MAX_BYTES;
     name_member(&settings, plan->member);
     settings.is_ahead = getenv(AHEAD_VARIABLE) != NULL;
 
