@@ -13,7 +13,9 @@
 #include <stdbool.h>
 
 #include "ext/conn/adopt.h"
+#include "ext/conn/answers.h"
 #include "ext/conn/conn.h"
+#include "ext/conn/probes.h"
 #include "ext/conn/program_trace.h"
 #include "ext/conn/vfs_hooks.h"
 #include "ext/dust.h"
@@ -101,6 +103,7 @@ static void init_lib(struct sqlite_lib *lib)
     vfs_init(lib);
     vfs_replace_unix(lib);
     program_trace_start(lib);
+    answers_start(lib);
 }
 
 /* Keeps the shared object that contains this copy of SQLite in memory. A member outlives its connections and goes on
@@ -162,6 +165,7 @@ static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api)
                      : api->mprintf("dust: out of memory, or more than %d copies of SQLite in one process", LIBS_MAX);
         return SQLITE_ERROR;
     }
+    probes_run(lib);
     c = conn_of(lib, db);
     if (c == NULL) {
         return SQLITE_NOMEM;

@@ -38,6 +38,9 @@ dustext_sources = files(
   'member/stayed_plain.c',
 
   'conn/adopt.c',
+  'conn/answers.c',
+  'conn/probes.c',
+  'conn/unseen_commit.c',
   'conn/attached.c',
   'conn/auto_mode.c',
   'conn/checkpoint_pragma.c',

@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ext/conn/answers.h"
 #include "ext/conn/attached.h"
 #include "ext/conn/auto_mode.h"
 #include "ext/conn/checkpoint_pragma.h"
@@ -114,22 +115,6 @@ static int busy_timeout_of(struct conn *c)
     ms = pragma_int(c->lib, c->db, "PRAGMA busy_timeout");
     c->inside = false;
     return ms;
-}
-
-bool conn_interrupted(struct conn *c)
-{
-    const sqlite3_api_routines *api = c->lib->api;
-    sqlite3_stmt *stmt = NULL;
-    int rc;
-
-    c->inside = true;
-    rc = api->prepare_v2(c->db, "SELECT 1", -1, &stmt, NULL);
-    if (rc == SQLITE_OK) {
-        rc = api->step(stmt);
-    }
-    api->finalize(stmt);
-    c->inside = false;
-    return rc == SQLITE_INTERRUPT;
 }
 
 static bool has_file(struct conn *c, const char *name, sqlite3_file **file)
@@ -448,6 +433,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         queries_begin(c, stmt, sql);
     } else {
         queries_begin_write(c, stmt);
+        answers_begin(c, stmt, sql);
     }
     if (!writes_here || c->writer != NULL) {
         return;
@@ -474,6 +460,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 static void on_end(struct conn *c, sqlite3_stmt *stmt)
 {
     if (!c->inside) {
+        answers_end(c, stmt);
         end_savepoint(c);
         lost_transaction_check(c, stmt);
     }
@@ -500,6 +487,9 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
 {
     struct conn *c = ctx;
 
+    if (answers_handle_event(c, event)) {
+        return 0;
+    }
     program_trace_call(c, event, p, x);
     switch (event) {
     case SQLITE_TRACE_STMT:
@@ -591,7 +581,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
         }
     }
     if (c->files == NULL) {
-        c->writer = c->locker = c->unguarded = c->interrupted = NULL;
+        c->writer = c->locker = c->unguarded = c->interrupted = c->answering = NULL;
         if (!c->end_told) { /* nothing else would forget it: it was open before dust was loaded, say */
             if (c->hooked) {
                 program_trace_restore(c);

@@ -21,7 +21,7 @@ void savepoint_end(struct conn *c);
 /* For the statement hook, if savepoint_due is set: this statement begins. */
 void savepoint_end_before(struct conn *c, const char *sql);
 
-/* The host callbacks `write_failed` and `error_reported` of the VFS. */
+/* For the host callbacks `write_failed` and `error_reported` of the VFS. */
 int savepoint_write_failed(struct dfile *f, int rc);
 void savepoint_error_reported(void);
 

@@ -4,6 +4,7 @@
 
 #include "ext/conn/conn.h"
 #include "ext/conn/savepoint.h"
+#include "ext/conn/unseen_commit.h"
 #include "ext/member/added_registry.h"
 #include "ext/member/environment.h"
 #include "ext/member/first_use.h"
@@ -79,6 +80,6 @@ const struct host vfs_hooks = {
     .last_closing = registry_last_closing,
     .checkpoint = registry_checkpoint,
     .failed = log_failure,
-    .write_failed = savepoint_write_failed,
+    .write_failed = unseen_commit_write_failed,
     .error_reported = savepoint_error_reported,
 };

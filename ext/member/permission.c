@@ -137,15 +137,16 @@ int permission_check_level(struct sqlite_lib *lib, const char *name, const char 
     enum consistency level = level_of(lib, name);
     struct err why;
 
-    *unmet = level == CONSISTENCY_LINEARIZABLE ? "linearizable" : level == CONSISTENCY_FRESH ? "fresh" : NULL;
+    *unmet = level > CONSISTENCY_LOCAL ? consistency_names[level] : NULL;
 
     /* The command sets the level of each of its connections, and dust_backup() reads at that of its caller. */
     if (*unmet == NULL || &dust_opener != NULL || registry_in_function) {
         return DUST_OK;
     }
     permission_refuse(name, &why);
-    return err_set(
-        e, DUST_REFUSED, "consistency=%s: %s. To read the checkpoint, use consistency=stale", *unmet, why.text);
+    return err_set(e, DUST_REFUSED,
+        "consistency=%s: %s. To read the checkpoint, which may be out of date, use consistency=local", *unmet,
+        why.text);
 }
 
 /* Finds out what a new connection may do. If it can only read the last checkpoint, this logs why, or fails if its level

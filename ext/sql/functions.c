@@ -31,11 +31,10 @@
 #include "ext/util/sqlite_api.h"
 #include "ext/util/version.h"
 #include "vfs/file/cksumvfs.h"
+#include "vfs/file/interrupt.h"
 #include "vfs/file/private_cache.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
-
-#define WAIT_SLICE_MS 100 /* so soon sqlite3_interrupt() is heard */
 
 struct function;
 struct registration {
@@ -284,14 +283,14 @@ static void fn_join(struct args *a, struct hosted *h)
     text(a, h->address);
 }
 
-/* Fills in the warning only if the connection reads at this level. */
-static void warn_if_behind_log(struct args *a, struct hosted *h, int level, char warning[ERR_TEXT_MAX])
+/* Fills in the warning only for a connection at the level `stale`, or only for one at another. */
+static void warn_if_behind_log(struct args *a, struct hosted *h, bool at_stale, char warning[ERR_TEXT_MAX])
 {
     const struct dfile *f = lookup_file(a->c);
     struct rows out = {.n = 0};
     struct err e;
 
-    if (h != NULL && f != NULL && f->consistency == level &&
+    if (h != NULL && f != NULL && (f->consistency == CONSISTENCY_STALE) == at_stale &&
         tables_status(a->c, h, "behind_log", &out, &e) == DUST_OK && out.cells[0].type == CELL_TEXT) {
         snprintf(warning, ERR_TEXT_MAX, "; warning: %s", out.cells[0].text);
     }
@@ -305,13 +304,13 @@ static void fn_backup(struct args *a, struct hosted *h)
     struct err e;
     const char *path = main_path(a, &e);
 
-    warn_if_behind_log(a, h, CONSISTENCY_STALE, warning); /* first, because the member may catch up during the copy */
+    warn_if_behind_log(a, h, true, warning); /* first, because the member may catch up during the copy */
     if (path == NULL || (h == NULL && permission_of(path) == PERMISSION_WRITE && unmarked(a, path, &e) != DUST_OK) ||
         backup_run(a->c->lib, path, lookup_file(a->c), arg_text(a, 0), &n, &size, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }
-    warn_if_behind_log(a, h, CONSISTENCY_LOCAL, warning); /* such a copy has waited for the member to catch up */
+    warn_if_behind_log(a, h, false, warning); /* such a copy has waited for the member to catch up */
     snprintf(said, sizeof said, "%d pages of %d bytes%s", n, size, warning);
     text(a, said);
 }
@@ -422,7 +421,7 @@ static int call_wait(struct args *a, const struct callable *what, struct hosted 
         if (rv != DUST_OK || out->n == 0 || out->cells[0].i != 0 || left <= 0) {
             return rv;
         }
-        if (conn_interrupted(a->c)) {
+        if (interrupt_flag_is_set(a->c->lib, a->c->db)) {
             return err_set(e, DUST_INTERRUPTED, "interrupted");
         }
         rows_free(out);

@@ -12,9 +12,9 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 
-static bool confirms_reads(struct dfile *f)
+static enum consistency level_of(struct dfile *f)
 {
-    return f->consistency > CONSISTENCY_LOCAL;
+    return (enum consistency)f->consistency;
 }
 
 static bool holds_lease(struct dfile *f)
@@ -186,7 +186,7 @@ static uint64_t share_progress(struct dfile *f, uint64_t token, uint64_t progres
 const struct run_api run_api = {
     .version = DUST_VERSION_TEXT,
     .file_of = file_of,
-    .confirms_reads = confirms_reads,
+    .level_of = level_of,
     .holds_lease = holds_lease,
     .has_left = has_left,
     .checkpoint = checkpoint,
@@ -205,17 +205,13 @@ const struct run_api run_api = {
     .is_newest = direct_is_newest,
     .locate = direct_locate,
     .set_shown = direct_set_shown,
-    .set_following = direct_set_following,
-    .tell_moved = direct_tell_moved,
     .use_lease = direct_use_lease,
-    .await_lease = direct_await_lease,
-    .keep_lease = direct_keep_lease,
+    .set_lock_expiry = direct_set_lock_expiry,
     .size = direct_size,
     .read = direct_read,
     .write = direct_write,
     .describe = direct_describe,
     .commit = direct_commit,
-    .commit_through = direct_commit_through,
     .changes = direct_changes,
     .wait = wait_for_entry,
     .follow_pause = follow_pause,

@@ -10,6 +10,7 @@
 #include "raft/databases/name_wait.h"
 #include "raft/health/feed_report.h"
 #include "raft/health/program_report.h"
+#include "vfs/db/consistency.h"
 #include "vfs/file/direct.h"
 #include "vfs/format/lock_table.h"
 
@@ -28,8 +29,7 @@ struct run_api {
     /* NULL unless the VFS has opened it as a member's. */
     struct dfile *(*file_of)(sqlite3_file *file);
 
-    /* Was it opened with the consistency `fresh` or `linearizable`? */
-    bool (*confirms_reads)(struct dfile *f);
+    enum consistency (*level_of)(struct dfile *f);
 
     /* Does this member hold the write lease? Whoever waits for the write lock then waits for a writer here. */
     bool (*holds_lease)(struct dfile *f);
@@ -65,17 +65,13 @@ struct run_api {
     bool (*is_newest)(struct dfile *f);
     uint64_t (*locate)(struct dfile *f, struct head_page *out);
     void (*set_shown)(struct dfile *f, bool is_shown);
-    void (*set_following)(struct dfile *f, bool is_following);
-    void (*tell_moved)(struct dfile *f);
-    struct store *(*use_lease)(struct dfile *f);
-    void (*await_lease)(struct store *s);
-    void (*keep_lease)(struct dfile *f);
+    bool (*use_lease)(struct dfile *f);
+    void (*set_lock_expiry)(struct dfile *f, uint64_t token, uint64_t until_ms);
     uint64_t (*size)(struct dfile *f);
     int (*read)(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);
     int (*write)(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);
     void (*describe)(struct dfile *f, const char *text);
     int (*commit)(struct dfile *f, struct err *e);
-    int (*commit_through)(struct dfile *f, const struct dfile *mirror, struct err *e);
     void (*changes)(struct dfile *older, struct dfile *newer, direct_changed_fn changed, void *ctx);
 
     /* Waits until the member has applied an entry after *index, and updates that. */

@@ -23,6 +23,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 #define ATTEMPT_MS 2000u /* how long one attempt waits before the next, which may go to another leader */
 #define PAUSE_MS 50u     /* between two attempts, at most */
@@ -77,7 +78,7 @@ int forward_call(
         if (rv == DUST_OK && result != NULL) {
             *result = r.num;
         }
-        if ((rv != DUST_AGAIN && rv != DUST_NOLEADER) || clock_ms() >= until) {
+        if ((rv != DUST_AGAIN && rv != DUST_NOLEADER) || wait_is_over(until)) {
             break;
         }
         /* A new leader commits an entry as soon as it is elected, which ends this wait early. */

@@ -82,20 +82,19 @@ static void wake(void *replica)
     jobs_wake(((struct replica *)replica)->node);
 }
 
-/* Implements replicator.confirm_read. Besides the levels of consistency, that carries the wait for all members and two
- * wake-ups. */
-static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
+/* Implements replicator.confirm_read. Besides the confirmations of reads, that carries the wait for all members and a
+ * wake-up. */
+static int confirm(void *replica, int request, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
-    switch (level) {
+    switch (request) {
     case CONFIRM_ALL_MEMBERS:
         member_wait_for_members(replica, timeout_ms);
         return DUST_OK;
-    case CONFIRM_UNUSED:
     case CONFIRM_WAKE:
         wake(replica);
         return DUST_OK;
     default:
-        return read_index_confirm(replica, level, freshness_ms, timeout_ms, e);
+        return read_index_confirm(replica, request, freshness_ms, timeout_ms, e);
     }
 }
 

@@ -14,7 +14,6 @@
 #include "raft/health/start_table.h"
 #include "raft/membership/features.h"
 #include "raft/replication/archivers.h"
-#include "vfs/store/mirror.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/disk_room.h"
@@ -83,16 +82,6 @@ static struct health_line begin_line(struct node *n)
     return line;
 }
 
-static bool lacks_read_lease(const struct node *n)
-{
-    FOR_EACH_REPLICA (r, n) {
-        if (read_lease_state(r->db->store) == READ_LEASE_HELD && mirrors_are_held_back(r->db->store)) {
-            return true;
-        }
-    }
-    return read_lease_state(n->db->store) >= READ_LEASE_BEHIND;
-}
-
 /* Adds what is gathered only when the line is sent: the disk's space, the oldest writer, the read lease and the
  * archivers' lag. */
 static void finish_line(struct node *n, struct health_line *line)
@@ -109,7 +98,7 @@ static void finish_line(struct node *n, struct health_line *line)
         line->flags |= HEALTH_WRITING;
         line->write_lock_ms = capped(clock_ms() - holder.since_ms);
     }
-    if (lacks_read_lease(n)) {
+    if (read_lease_state(n->db->store) >= READ_LEASE_BEHIND) {
         line->flags |= HEALTH_NO_READ_LEASE;
     }
     if (archivers_lag(n, &lag_ms)) {

@@ -18,12 +18,10 @@
  *   - A grant's index includes all that writers were told while its member did not count as a holder.
  *
  * Failure cases
- *   - A holder is paused or cut off, or its disk hangs: commits wait once, until its record ends.
- *   - A holder's connection is closed: its process counts as ended, and is not waited for. If only the connection has
- *     broken, reads there can miss commits for the rest of the lease.
- *   - A new leader cannot reach a member, and has not heard from it lately: commits wait once, because the member may
- *     hold a lease from the earlier leader.
- *   - A holder is removed from the cluster: it is not waited for.
+ *   - A holder is killed, paused or cut off, or its disk hangs: commits wait once, until its record ends. A closed connection proves
+ *     nothing, because the member's client processes may still be reading.
+ *   - A new leader cannot reach a member: commits wait once, because the member may hold a lease from the earlier leader.
+ *   - A holder is removed from the cluster: its record runs out, and a new leader makes one for it.
  *   - A member's release is unknown, because it is joining or has been down since all restarted: leases are granted. If it
  *     turns out to run a release whose writers do not wait, it gets no write lease until those leases have ended.
  *   - Messages are reordered: a release ends only the requests that it names. */
@@ -45,8 +43,8 @@
 #include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
 
+#define MAX_RECORDS (2 * MAX_MEMBERS) /* with those of removed members */
 #define LATE_TICKS 10U
-#define SILENT_MS 10          /* a member without a connection has ended if it is also silent for this long */
 #define PROMPT_COMMITS 2U     /* an entry is shown promptly within this many times its commit's duration, */
 #define PROMPT_US 5000U       /* and this much more */
 #define TOLERATED_SHARE 4U    /* long waits may take one part in so many of the writers' time */
@@ -70,7 +68,6 @@ struct record {
     uint64_t accepted, released; /* the newest such requests */
     raft_index shown;
     raft_index least_grant;
-    bool has_ended;
 
     struct sample sample;
     uint64_t judged_us; /* when the last sample ended */
@@ -83,6 +80,8 @@ struct record {
 };
 
 struct read_lease_leader {
+    unsigned n_members;        /* at the last poll. These two outlast the term */
+    uint64_t removed_until_ms; /* until then, a member that was removed may hold a lease */
     raft_term term;
     raft_index highest_told;
     uint64_t granted_until_ms; /* when the last lease of this term ends */
@@ -90,7 +89,7 @@ struct read_lease_leader {
     raft_index commit_at_tick[LATE_TICKS];
     raft_index overdue; /* a member that shows less is behind */
     unsigned n_records;
-    struct record records[MAX_MEMBERS];
+    struct record records[MAX_RECORDS];
 };
 
 #define FOR_EACH_RECORD(h, l) for (struct record * (h) = (l)->records; (h) < (l)->records + (l)->n_records; (h)++)
@@ -104,22 +103,7 @@ struct read_lease_leader *read_lease_leader_new(void)
 
 static bool is_holder(const struct record *h, uint64_t now)
 {
-    return now < h->holds_until_ms && !h->has_ended;
-}
-
-/* Decides whether the member's process has ended or the member was removed, so that commits need not wait for it. After
- * a long silence, a missing connection does not show that the member has ended: the watchdog may have closed it, or the
- * member may have moved to another address. */
-static bool has_ended(struct node *n, const struct record *h)
-{
-    const struct raft_server *member = inside_server(&n->raft, h->id);
-    int64_t silent_ms;
-
-    if (member == NULL || h->id == n->self.id || peers_connected(n->peers, node_address(n, member))) {
-        return member == NULL;
-    }
-    silent_ms = peers_last_heard_ms(n->peers, node_address(n, member));
-    return silent_ms >= SILENT_MS && silent_ms < PEER_WATCHDOG_MS;
+    return now < h->holds_until_ms;
 }
 
 /* Returns the leader's state, which begins afresh in each term. */
@@ -127,21 +111,25 @@ static struct read_lease_leader *state_in_this_term(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     struct read_lease_leader *l = n->read_lease_leader;
+    uint64_t removed_until_ms;
 
     assert(node_is_leader(n));
     if (l->term == n->raft.current_term) {
         return l;
     }
+    removed_until_ms = l->removed_until_ms;
     memset(l, 0, sizeof *l);
     l->term = n->raft.current_term;
+    l->n_members = conf->n;
+    l->removed_until_ms = removed_until_ms;
+    l->records[l->n_records++].holds_until_ms = removed_until_ms; /* its id is no member's */
 
     /* Any member may still hold a lease from the previous leader, so all count as holders at first. */
     for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS && !BUG(SUCCESSOR); i++) {
         struct record *h = &l->records[l->n_records++];
 
         h->id = conf->servers[i].id;
-        h->holds_until_ms = clock_ms() + READ_LEASE_OVER_MS;
-        h->has_ended = has_ended(n, h) || features_member_lacks(n, h->id, FEATURE_READ_LEASE);
+        h->holds_until_ms = features_member_lacks(n, h->id, FEATURE_READ_LEASE) ? 0 : clock_ms() + READ_LEASE_OVER_MS;
     }
     return l;
 }
@@ -161,11 +149,11 @@ static struct record *record_of(struct node *n, raft_id id)
         if (h->id == id) {
             return h;
         }
-        if (!node_knows(n, h->id)) {
+        if (!node_knows(n, h->id) && !is_holder(h, clock_ms())) {
             unused = h;
         }
     }
-    if (unused == NULL && l->n_records < MAX_MEMBERS) {
+    if (unused == NULL && l->n_records < MAX_RECORDS) {
         unused = &l->records[l->n_records++];
     }
     if (unused != NULL) {
@@ -257,7 +245,7 @@ static void note_stall(struct node *n, struct record *h, uint64_t now)
     h->next_bar_ms = bar_ms == 0 ? BAR_LEAST_MS : 2 * (h->barred_until_ms - now);
 }
 
-/* Finds the holders that have ended or fallen behind, and forgives those that were slow long ago. */
+/* Finds the holders that have fallen behind, and forgives those that were slow long ago. */
 void read_lease_leader_tick(struct node *n)
 {
     struct read_lease_leader *l = node_is_leader(n) && !n->stopping ? state_in_this_term(n) : NULL;
@@ -273,8 +261,7 @@ void read_lease_leader_tick(struct node *n)
     FOR_EACH_RECORD (h, l) {
         bool was_late = h->is_late;
 
-        h->has_ended = h->has_ended || (is_holder(h, now) && has_ended(n, h));
-        h->is_late = is_holder(h, now) && h->shown < l->overdue;
+        h->is_late = is_holder(h, now) && h->id != 0 && h->shown < l->overdue;
         if (h->is_late && !was_late) {
             note_stall(n, h, now);
         }
@@ -366,7 +353,6 @@ void read_lease_leader_reported(
         h->shown = 0;
     }
     h->incarnation = incarnation;
-    h->has_ended = false;
     h->shown = report->shown > h->shown ? report->shown : h->shown;
     h->released = report->released > h->released ? report->released : h->released;
     h->wants_until_ms = report->wants ? now + READ_LEASE_OVER_MS : 0;
@@ -430,15 +416,28 @@ static void send_entries_promptly(struct node *n, raft_id id)
     }
 }
 
+/* Every member notes a removal, because it may be the next leader. */
+static void note_removal(struct node *n)
+{
+    struct read_lease_leader *l = n->read_lease_leader;
+
+    if (n->raft.configuration.n < l->n_members) {
+        l->removed_until_ms = clock_ms() + READ_LEASE_OVER_MS;
+    }
+    l->n_members = n->raft.configuration.n;
+}
+
 /* Tells waiting writers what the holders show, and hurries new entries to the members that want a lease. */
 void read_lease_leader_poll(struct node *n)
 {
-    struct read_lease_leader *l = node_is_leader(n) && !n->stopping ? state_in_this_term(n) : NULL;
+    struct read_lease_leader *l;
     uint64_t now_us;
 
-    if (l == NULL) {
+    note_removal(n);
+    if (!node_is_leader(n) || n->stopping) {
         return;
     }
+    l = state_in_this_term(n);
     now_us = clock_us();
     FOR_EACH_RECORD (h, l) {
         /* While the proposer holds a batch, the writer's entry may not be in the log yet. So look again next time. */

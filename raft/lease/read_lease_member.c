@@ -2,24 +2,23 @@
  * for that. Writers do: a commit returns only when every holder shows it.
  *
  * A lease is a ReadIndex (replication/read_index.c) whose answer stays good for READ_LEASE_MS from the request. A member
- * has one for all its databases. It *shows* an index when it has applied it, and its views have followed
- * (vfs/store/mirror.h). The leader's part is in read_lease_leader.c, and the readers' part in vfs/store/read_lease.h.
+ * has one for all its databases. It *shows* an index when it has applied it. The leader's part is in
+ * read_lease_leader.c, and the readers' part in vfs/store/read_lease.h. The only member of a cluster needs no lease.
  *
  *   RPC_READ_LEASE          member to leader: what it shows, and every RENEW_MS a request
  *   RPC_READ_LEASE_ANSWER   leader to member: a grant or a refusal, or what the other holders show
  *
- *   off ──there are other members or views, and no member runs an older release──▶ idle
+ *   off ──there are other members, and no member runs an older release──▶ idle
  *   idle ──somebody reads──▶ asking: readers wait
  *   asking, waived, held ──it shows the index of a grant──▶ held
- *   asking ──no leader, no answer in time, or a refusal──▶ waived: readers go on with what the member has
+ *   asking ──no leader, no answer in time, or a refusal──▶ waived: each reader asks, or goes on at `local`
  *   held ──a refusal, or the lease expires──▶ waived
  *   held, waived ──the word expires because this process has stood still──▶ asking
  *   held, waived ──nobody has read for IDLE_MS──▶ idle
  *   held ──other members have committed UNREAD_COMMITS_MAX times since the last read──▶ idle
  *
  * The last step keeps a rare reader, such as a health check, from slowing every commit. Its next read asks again, which
- * costs about as much as those commits have paid. A member with a view in WAL mode does not take that step, because it
- * cannot see every read of the program.
+ * costs about as much as those commits have paid.
  *
  * Invariants
  *   - If a commit has returned, every member whose lease has not expired shows it.
@@ -32,8 +31,6 @@
  *   - A message is lost: the next request repeats the report, and a writer's member asks again at each tick.
  *   - The leader changes: the lease runs on, and the member reports to the new leader at once.
  *   - A database is paused or replays the log: it has no lease meanwhile, and holds up no commit.
- *   - A view cannot move: the member falls behind. After STUCK_VIEW_TICKS it stops waiting for that view, so that its other
- *     readers have a lease again. The status and the doctor report no lease until the view has moved.
  *   - This machine's clock stops with the machine: reads can miss commits until the member has read its socket. */
 #include "raft/lease/read_lease_member.h"
 
@@ -47,13 +44,10 @@
 #include "raft/membership/features.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
-#include "vfs/store/mirror.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
-#include "vfs/util/numbers.h"
 
 #define RENEW_MS 100U
-#define STUCK_VIEW_TICKS (2000U / TICK_MS)
 #define IDLE_MS 10000U
 #define UNREAD_COMMITS_MAX 8U
 #define UNREAD_LEAST_MS 10U  /* so that a reader that has waited for the lease gets to use it */
@@ -69,7 +63,7 @@ struct read_lease_member {
     unsigned unread_commits;            /* of other members, since the last read. Those applied together count once */
     raft_index counted, counted_before; /* the applied index at the last two counts */
     uint64_t seen_ticks;
-    bool is_possible;
+    bool is_possible, is_alone;
 
     uint64_t request;                /* the newest */
     uint64_t released;               /* answers to requests up to this one are ignored */
@@ -77,7 +71,6 @@ struct read_lease_member {
     struct read_lease_answer answer; /* waits until its index is shown; request 0: none */
     raft_term term;
     raft_index shown, reported;
-    uint64_t shown_tick; /* when `shown` last grew, or had nothing to grow by */
     bool must_report;
 
     raft_index visible;     /* the other holders show what is committed up to here, */
@@ -138,11 +131,11 @@ static void publish(struct node *n)
     uint64_t word = read_lease_word(n->read_lease_member->state, n->read_lease_member->until_ms);
 
     FOR_EACH_REPLICA (r, n) {
-        read_lease_publish(r->db->store, applier_lags(r) ? 0 : word);
+        read_lease_publish(r->db->store, applier_lags(r) ? 0 : word, n->read_lease_member->is_alone);
     }
 }
 
-void read_lease_member_stop(struct node *n)
+static void turn_off(struct node *n)
 {
     struct read_lease_member *m = n->read_lease_member;
 
@@ -150,8 +143,8 @@ void read_lease_member_stop(struct node *n)
         enter(m, READ_LEASE_OFF, 0);
         forget_requests(m);
         m->shown = 0;
-        publish(n);
     }
+    publish(n);
 }
 
 /* Returns whether the member has applied something since the last call. A commit is known to be this member's own only
@@ -172,28 +165,12 @@ static bool count_commits(struct node *n)
     return true;
 }
 
-static bool has_following_view(const struct node *n)
-{
-    FOR_EACH_REPLICA (r, n) {
-        if (mirrors_are_following(r->db->store)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Has the lease cost the other members' writers more than it has saved this member's readers? */
-static bool is_wasted(const struct node *n, uint64_t now)
+static bool is_wasted(const struct read_lease_member *m, uint64_t now)
 {
-    const struct read_lease_member *m = n->read_lease_member;
     bool is_recent = now - m->read_ms < UNREAD_LEAST_MS || now - m->held_since_ms < UNREAD_LEAST_MS;
 
-    if (m->state != READ_LEASE_HELD || m->is_asking || is_recent || m->unread_commits < UNREAD_COMMITS_MAX) {
-        return false;
-    }
-
-    /* Not every read through a view is seen here, so the lease may be in use after all. */
-    return !has_following_view(n);
+    return m->state == READ_LEASE_HELD && !m->is_asking && !is_recent && m->unread_commits >= UNREAD_COMMITS_MAX;
 }
 
 /* Asks for a lease when somebody has read, and gives it back when it no longer pays. */
@@ -211,7 +188,7 @@ static void follow_readers(struct node *n, uint64_t now)
     }
     if (has_read && !wants_lease(m)) {
         begin_asking(m, now);
-    } else if (wants_lease(m) && (now - m->read_ms >= IDLE_MS || is_wasted(n, now))) {
+    } else if (wants_lease(m) && (now - m->read_ms >= IDLE_MS || is_wasted(m, now))) {
         /* The time tells a reader that is still waiting until when the lease was good. */
         enter(m, READ_LEASE_IDLE, now < m->until_ms ? now : m->until_ms);
         forget_requests(m);
@@ -254,30 +231,12 @@ static void follow_clock(struct node *n, uint64_t now)
     }
 }
 
-/* Advances the index that this member shows: what it has applied, as far as its views have followed. */
 static void update_shown(struct node *n)
 {
     struct read_lease_member *m = n->read_lease_member;
-    bool has_stuck_view = n->ticks - m->shown_tick >= STUCK_VIEW_TICKS && m->state > READ_LEASE_HELD;
-    raft_index shown = fsm_applied(n);
 
-    if (shown <= m->shown || fsm_stuck(n) != NULL || n->disputed) {
-        m->shown_tick = n->ticks;
-        return;
-    }
-    FOR_EACH_REPLICA (r, n) {
-        /* One view that cannot move must not cost the other readers their lease. */
-        if (has_stuck_view) {
-            mirrors_give_up_on_laggards(r->db->store);
-        }
-        shown = least(shown, mirrors_shown_index(r->db->store));
-    }
-    if (shown > m->shown) {
-        m->shown = shown;
-        m->shown_tick = n->ticks;
-    }
-    if (shown < fsm_applied(n)) {
-        jobs_look_again(n); /* a view in a client process wakes nobody */
+    if (fsm_applied(n) > m->shown && fsm_stuck(n) == NULL && !n->disputed) {
+        m->shown = fsm_applied(n);
     }
 }
 
@@ -427,6 +386,26 @@ static void keep_lease(struct node *n, uint64_t now)
     publish(n);
 }
 
+/* Until the last other member's removal is applied, that one may have commits which this one lacks. */
+static bool is_alone(const struct node *n)
+{
+    if (n->raft.configuration.n != 1 || !node_knows(n, n->self.id)) {
+        return false;
+    }
+    return n->read_lease_member->is_alone || !inside_has_change(&n->raft, n->raft.last_applied + 1);
+}
+
+/* The leader is told, so that no commit waits for this member's lease to expire. */
+void read_lease_member_stop(struct node *n)
+{
+    bool was_on = n->read_lease_member->state != READ_LEASE_OFF;
+
+    turn_off(n);
+    if (was_on && n->running && n->peers != NULL) {
+        report_to_leader(n, clock_boot_ms(), false);
+    }
+}
+
 /* Brings this member's read lease up to date, and reports to the leader. */
 void read_lease_member_poll(struct node *n)
 {
@@ -447,15 +426,13 @@ void read_lease_member_poll(struct node *n)
         forget_requests(m);
     }
     if (is_tick || !m->is_possible) {
-        /* The only member needs a lease too if it has a view, which could miss the commit of another process. */
-        bool is_needed = n->raft.configuration.n > 1 || has_following_view(n);
-
-        m->is_possible = is_needed && !features_known_to_lack(n, FEATURE_READ_LEASE);
+        m->is_possible = n->raft.configuration.n > 1 && !features_known_to_lack(n, FEATURE_READ_LEASE);
     }
+    m->is_alone = is_alone(n);
     if (m->is_possible && n->state != NODE_FAILED) {
         keep_lease(n, now);
     } else {
-        read_lease_member_stop(n);
+        turn_off(n);
     }
     report_to_leader(n, now, is_tick);
 
@@ -491,13 +468,6 @@ raft_index read_lease_visible(struct replica *r, raft_index awaited)
             return awaited;
         }
         m->awaited_ms = node_now(n);
-    }
-
-    /* This member's own lease also covers its views, so the writer waits for them too. */
-    if (m->state == READ_LEASE_HELD || m->answer.request != 0) {
-        raft_index by_views = mirrors_shown_index(r->db->store); /* it can go back after a checkpoint */
-
-        return least(visible, by_views > m->shown ? by_views : m->shown);
     }
     return visible;
 }

@@ -51,6 +51,7 @@
 #include "vfs/util/array.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 #define RESEND_MS 60u
 #define VERIFY_POLL_NS 5000000      /* between two checks of whether the database is still being verified */
@@ -610,7 +611,7 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
 
     /* Neither the history nor pages without trusted checksums are read until they have been compared with others'. */
     while (atomic_load(&r->db->verifying) || !atomic_load(&r->node->read_index->is_compared)) {
-        if (clock_ms() >= until) {
+        if (wait_is_over(until)) {
             return err_set(e, DUST_BUSY, "this member %s. Try again, or use another member",
                 atomic_load(&r->db->verifying)
                     ? "has lost its page checksums, and is comparing its database with another member's"
@@ -633,7 +634,7 @@ int read_index_catch_up(struct replica *r, uint32_t timeout_ms, struct err *e)
 }
 
 /* Decides whether a read may begin at its consistency level, and catches up with the leader first if it has to. */
-int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
+int read_index_confirm(void *ctx, int request, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
     struct replica *r = ctx;
     uint64_t begun_us;
@@ -644,7 +645,7 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
     }
 
     /* A `fresh` read asks nobody. It goes by the time at which this member was last known to be current. */
-    if (consistency == CONSISTENCY_FRESH) {
+    if (request == CONFIRM_FRESH) {
         uint64_t fresh = atomic_load(&r->node->read_index->fresh_ms), now = clock_boot_ms();
 
         if (fresh == 0 || (now > fresh && now - fresh > freshness_ms)) {
@@ -662,5 +663,5 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
     times_add(&r->db->metrics.times[TIMING_CONFIRM], clock_us() - begun_us);
 
     /* A local read needs no leader if the member has caught up meanwhile in another way. */
-    return rv != DUST_OK && consistency == CONSISTENCY_LOCAL && atomic_load(&r->db->caught_up) ? DUST_OK : rv;
+    return rv != DUST_OK && request == CONFIRM_CAUGHT_UP && atomic_load(&r->db->caught_up) ? DUST_OK : rv;
 }

@@ -21,7 +21,7 @@ void read_index_deinit(struct node *n);
 /* ---- SQL threads ---- */
 
 /* replicator.confirm_read (vfs/db/replicator.h); `ctx` is the replica. Waits at most timeout_ms. */
-int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
+int read_index_confirm(void *ctx, int request, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
 
 /* Wait until this member has applied everything that was committed before the call. DUST_NOLEADER: no leader confirmed
  * the index in time. DUST_BUSY: this member did not reach it in time. */

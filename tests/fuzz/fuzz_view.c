@@ -81,9 +81,8 @@ static int write_bytes(struct dfile *f, const void *bytes, size_t n, uint64_t of
     return DUST_OK;
 }
 
-static int commit(struct dfile *f, const struct dfile *mirror, struct err *e)
+static int commit(struct dfile *f, struct err *e)
 {
-    (void)mirror;
     check(header_valid(f->page) && size_of(f) != 0 && size_of(f) <= backed_bytes + PAGE_SIZE_MAX);
     if (!has_majority || header_change_counter(f->page) != header_change_counter(head.page) + 1) {
         return err_set(e, DUST_VOID, "it was aborted");
@@ -121,6 +120,18 @@ static bool never(struct dfile *f)
     return false;
 }
 
+static bool always(struct dfile *f)
+{
+    (void)f;
+    return true;
+}
+
+static enum consistency level_of(struct dfile *f)
+{
+    (void)f;
+    return CONSISTENCY_CURRENT;
+}
+
 static void ignore(struct dfile *f)
 {
     (void)f;
@@ -136,23 +147,24 @@ static void ignore_shown(struct dfile *f, bool is_shown)
     (void)f, (void)is_shown;
 }
 
-static const struct run_api in_memory = {.confirms_reads = never,
+static const struct run_api in_memory = {.level_of = level_of,
+    .use_lease = always,
     .holds_lease = never,
     .has_left = never,
     .set_token = ignore_token,
     .note_work = ignore,
     .pin = pin,
+    .pin_confirmed = pin,
     .queue = begin,
     .begin = begin,
     .release = ignore,
     .is_newest = is_newest,
     .locate = locate,
     .set_shown = ignore_shown,
-    .set_following = ignore_shown,
     .size = size_of,
     .read = read_bytes,
     .write = write_bytes,
-    .commit_through = commit,
+    .commit = commit,
     .changes = tell_changes,
     .wait = wait_for_close};
 
@@ -258,9 +270,8 @@ static void lock(const struct program *p, enum view_file file, short type, off_t
 {
     struct caller c = caller_of(SYS_fcntl, file, F_SETLK, 0, 0);
 
-    if (view_prepare_lock(p->view, &c, file, &(struct flock){.l_type = type, .l_start = start, .l_len = length}) == 0) {
-        byte_lock(p->fds[file], type, start, length);
-    }
+    c.args[0] = (uint64_t)p->fds[file];
+    (void)view_lock(p->view, &c, file, &(struct flock){.l_type = type, .l_start = start, .l_len = length});
 }
 
 static void lock_step(const struct program *p, short type)

@@ -217,18 +217,20 @@ static int open_with_settings(struct client *c)
 
 static bool open_db(struct client *c)
 {
-    static const char *const levels[] = {"stale", "local", "fresh", "linearizable"};
     static const int timeouts[] = {0, 100, 1000, 5000};
-    char text[96];
+    char text[96] = "";
     int rc = open_with_settings(c);
 
     if (rc != SQLITE_OK) {
         return false;
     }
     sqlite3_busy_timeout(c->db, timeouts[chance_below(4)]);
-    c->level = chance(4000) ? CONSISTENCY_LOCAL : (int)chance_below(4);
+    c->level = chance(4000) ? CONSISTENCY_CURRENT : (int)chance_below(CONSISTENCY_LINEARIZABLE + 1);
     c->seen_n = 0;
-    snprintf(text, sizeof text, "PRAGMA dust_consistency=%s; PRAGMA dust_freshness=%d", levels[c->level], FRESHNESS_MS);
+    if (c->level != CONSISTENCY_CURRENT) { /* which has to be the default */
+        snprintf(text, sizeof text, "PRAGMA dust_consistency=%s; PRAGMA dust_freshness=%d", consistency_names[c->level],
+            FRESHNESS_MS);
+    }
     c->hooked = chance_below(100) >= client_habits.hookless;
     if (!c->hooked) {
         take_hook(c->db, SQLITE_TRACE_STMT, own_trace, NULL);
@@ -250,10 +252,16 @@ static bool open_db(struct client *c)
 
 /* ---- reading ---- */
 
+/* Must a read that begins now see every commit that has returned? */
+static bool sees_all(const struct client *c)
+{
+    return c->level == CONSISTENCY_LINEARIZABLE ||
+           (c->level == CONSISTENCY_CURRENT && !leases_clock_has_stopped(c->machine));
+}
+
 static uint64_t least_to_see(const struct client *c)
 {
     uint64_t least = c->seen_n, freshness_ns = leases_real_ns(c->machine, (FRESHNESS_MS + 5) * MS_NS);
-    bool sees_all = c->level == CONSISTENCY_LINEARIZABLE || leases_cover(c->machine, c->db);
 
     if (c->level != CONSISTENCY_STALE && c->machine->acked_at_start > least && !c->machine->leaving) {
         least = c->machine->acked_at_start;
@@ -261,7 +269,7 @@ static uint64_t least_to_see(const struct client *c)
     if (c->machine->seen_n > least) {
         least = c->machine->seen_n;
     }
-    if (sees_all && history_acked() > least) {
+    if (sees_all(c) && history_acked() > least) {
         least = history_acked();
     }
     if (c->level == CONSISTENCY_FRESH && history_acked_ago(freshness_ns) > least) {
@@ -280,7 +288,7 @@ static void saw(struct client *c, const struct state *s)
 
 static void do_read(struct client *c)
 {
-    static const char *const how[] = {"stale read", "local read", "fresh read", "linearizable read"};
+    static const char *const how[] = {"stale read", "local read", "fresh read", "default read", "linearizable read"};
     uint64_t least = least_to_see(c);
     bool twice = !c->immediate && chance(1500); /* otherwise BEGIN starts a write transaction */
     struct state s, again;
@@ -293,7 +301,7 @@ static void do_read(struct client *c)
         snprintf(c->complaint, sizeof c->complaint, "%s: %s", how[c->level], sqlite3_errmsg(c->db));
     } else {
         tally()->reads[c->level]++;
-        if (c->level == CONSISTENCY_LOCAL) {
+        if (c->level == CONSISTENCY_CURRENT) {
             leases_count_read(c->db);
         }
         history_check_read(c->machine, &s, least, how[c->level]);
@@ -344,8 +352,10 @@ static int step_once(sqlite3_stmt *stmt)
 static int read_within(struct client *c, struct op *op, struct state *s)
 {
     uint64_t least = c->level == CONSISTENCY_STALE || c->machine->leaving ? 0 : c->machine->acked_at_start;
-    int rc = read_row(c->read, s);
+    int rc;
 
+    least = op->least > least ? op->least : least;
+    rc = read_row(c->read, s);
     if (rc == SQLITE_OK) {
         tally()->reads_in_writes++;
         if (!c->session.speculative || !c->session.writing) {
@@ -564,6 +574,7 @@ static void do_write(struct client *c, bool cells)
         locks_choose_token(c->machine, c->db, op, clients.finishing);
     }
     task_set_note(op);
+    op->least = sees_all(c) ? history_acked() : 0;
     if (cells) {
         op->script = must(calloc(1, sizeof *op->script));
         op->script->least = least_to_see(c);
@@ -602,6 +613,39 @@ static void do_write(struct client *c, bool cells)
     }
 }
 
+/* Checks the answer of a write that changes nothing. It fails on a constraint if the state is at least `n`, and finds no row otherwise. */
+static void check_answer(const struct client *c, int rc, uint64_t n, uint64_t least)
+{
+    cover(COVERED_CONSTRAINT, rc == SQLITE_CONSTRAINT);
+    cover(COVERED_UNCHANGED, rc == SQLITE_OK);
+    cover(COVERED_ANSWER_REPLACED, rc == SQLITE_INTERRUPT);
+    if (rc == SQLITE_CONSTRAINT && history_n() < n) {
+        violation("m%u: a constraint error comes from state %llu, which is not agreed", c->machine->number,
+            (unsigned long long)n);
+    }
+    if (rc == SQLITE_OK && least >= n) {
+        violation("m%u: a write finds no row of state %llu or later, and has to see %llu at least", c->machine->number,
+            (unsigned long long)n, (unsigned long long)least);
+    }
+}
+
+static void do_write_nothing(struct client *c)
+{
+    static const char *const begins[] = {"", "", "BEGIN", "BEGIN IMMEDIATE"};
+    static const char *const conflicts[] = {"ABORT", "FAIL", "ROLLBACK"};
+    uint64_t least = least_to_see(c);
+    uint64_t n = chance(3000) ? history_acked() : history_n() + 1;
+    int rc = run(c, "%s", begins[chance_below(4)]);
+
+    if (rc == SQLITE_OK) {
+        rc = run(c, "UPDATE OR %s head SET k = 2 WHERE n >= %llu", conflicts[chance_below(3)], (unsigned long long)n);
+        check_answer(c, rc & 0xff, n, least);
+    }
+    if (sqlite3_get_autocommit(c->db) == 0) {
+        run(c, "ROLLBACK");
+    }
+}
+
 static void client_run(void *arg)
 {
     struct client *c = arg;
@@ -618,6 +662,8 @@ static void client_run(void *arg)
         }
         if (locks_are_used && !clients.finishing && chance(700)) {
             locks_take(c->machine);
+        } else if (!clients.finishing && !c->session.speculative && chance(800)) {
+            do_write_nothing(c);
         } else if (clients.finishing || chance_below(100) < writes) {
             do_write(c, cells);
         } else if (chance(9700)) {

@@ -47,6 +47,7 @@ struct op {
     uint64_t position; /* in the history; 0: none */
     enum { OP_PENDING, OP_ACKED, OP_REFUSED, OP_UNKNOWN } fate;
     uint64_t acked_before; /* the newest position acknowledged to anybody before it began */
+    uint64_t least;        /* the oldest state that it may read */
     bool has_read;
     struct state read;     /* what it found */
     struct script *script; /* NULL: it does not use the cells */

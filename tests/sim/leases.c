@@ -18,7 +18,6 @@ struct clock {
     uint64_t lost_ns;              /* in earlier freezes */
     uint64_t frozen_ns, thawed_ns; /* the last freeze */
     bool is_frozen;
-    uint64_t disconnected_ns;
 };
 
 /* What a member has last published in its first database. */
@@ -86,13 +85,6 @@ void leases_paused(struct machine *m)
     }
 }
 
-void leases_disconnected(const struct machine *m)
-{
-    if (m != NULL) {
-        clocks[m->number].disconnected_ns = world.now_ns;
-    }
-}
-
 static bool is_held(sqlite3 *db)
 {
     sqlite3_file *file = NULL;
@@ -101,12 +93,11 @@ static bool is_held(sqlite3 *db)
     return file_of(file) != NULL && read_lease_is_held(file_of(file)->store);
 }
 
-static bool is_excused(const struct machine *m)
+bool leases_clock_has_stopped(const struct machine *m)
 {
     const struct clock *c = &clocks[m->number];
-    uint64_t excused_ns = c->thawed_ns > c->disconnected_ns ? c->thawed_ns : c->disconnected_ns;
 
-    return m->leaving || c->is_frozen || world.now_ns <= excused_ns + READ_LEASE_OVER_MS * MS_NS;
+    return c->is_frozen || (c->thawed_ns != 0 && world.now_ns <= c->thawed_ns + READ_LEASE_OVER_MS * MS_NS);
 }
 
 /* Clients read too seldom to meet every moment, so this stands for a read at each one that matters. */
@@ -115,7 +106,7 @@ static void check_holder(const struct machine *m)
     const struct lease *l = &leases[m->number];
     uint64_t position = l->position > m->position ? l->position : m->position;
 
-    if (!m->up || l->life != m->life || is_excused(m) || leases_clock_ns(m) / MS_NS >= l->until_ms) {
+    if (!m->up || l->life != m->life || leases_clock_has_stopped(m) || leases_clock_ns(m) / MS_NS >= l->until_ms) {
         return;
     }
     if (position < acked_position) {
@@ -132,16 +123,16 @@ void leases_acked(uint64_t position)
     }
 }
 
-void __wrap_read_lease_publish(struct store *s, uint64_t word);
-void __real_read_lease_publish(struct store *s, uint64_t word);
+void __wrap_read_lease_publish(struct store *s, uint64_t word, bool is_alone);
+void __real_read_lease_publish(struct store *s, uint64_t word, bool is_alone);
 
-void __wrap_read_lease_publish(struct store *s, uint64_t word)
+void __wrap_read_lease_publish(struct store *s, uint64_t word, bool is_alone)
 {
     const struct machine *m = task_machine();
     struct lease *l = &leases[m->number];
     struct head_info head;
 
-    __real_read_lease_publish(s, word);
+    __real_read_lease_publish(s, word, is_alone);
     if (acked_position == 0 || tenants_own(s)) {
         return;
     }
@@ -154,16 +145,9 @@ void __wrap_read_lease_publish(struct store *s, uint64_t word)
     }
 }
 
-bool leases_cover(const struct machine *m, sqlite3 *db)
-{
-    bool is_covered = is_held(db) && !is_excused(m);
-
-    cover(COVERED_LEASED, is_covered);
-    return is_covered;
-}
-
 void leases_count_read(sqlite3 *db)
 {
+    cover(is_held(db) ? COVERED_LEASED : COVERED_UNLEASED, true);
     if (faults_none_yet()) {
         cover(COVERED_CALM_READ, true);
         cover(COVERED_CALM_LEASED, is_held(db));

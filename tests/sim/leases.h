@@ -1,8 +1,7 @@
 /* leases - each machine's own CLOCK_BOOTTIME, and which reads a read lease covers.
  *
  * That clock has an offset, and runs up to 3% faster or slower than the time by which the leader and the writers wait.
- * During some pauses it stops. A lease promises nothing just after such a pause, after the loss of a connection to a
- * member that lives, or on a member that is being removed. */
+ * During some pauses it stops. A lease promises nothing just after such a pause, and that is the only exception. */
 #ifndef DUST_SIM_LEASES_H
 #define DUST_SIM_LEASES_H
 
@@ -24,16 +23,13 @@ void leases_vary(void);
 /* The machine has been paused. */
 void leases_paused(struct machine *m);
 
-/* Another member has found that it has no connection to this one. */
-void leases_disconnected(const struct machine *m);
-
-/* Does a read that begins now have to see every commit that has returned? */
-bool leases_cover(const struct machine *m, sqlite3 *db);
+/* Has its clock stood still within the time of a lease? */
+bool leases_clock_has_stopped(const struct machine *m);
 
 /* The commit at this position of the history has returned. Checks that every holder has it. */
 void leases_acked(uint64_t position);
 
-/* A `local` read has ended. */
+/* A default read has ended. */
 void leases_count_read(sqlite3 *db);
 
 #endif

@@ -17,7 +17,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/sim/leases.h"
 #include "tests/sim/loop.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
@@ -308,12 +307,7 @@ const char *__wrap_nn_strerror(int error)
 /* Of NN_STAT_CURRENT_CONNECTIONS, the only one asked for. */
 uint64_t __wrap_nn_get_statistic(int s, int statistic)
 {
-    bool has_tried = sockets[s].to != sockets[s].machine; /* see nn_connect */
-
     (void)statistic;
-    if (has_tried && !sockets[s].connected && !sockets[s].believed) {
-        leases_disconnected(sockets[s].to);
-    }
     return sockets[s].connected || sockets[s].believed;
 }
 

@@ -224,8 +224,9 @@ static void tally_print(const struct tally *t)
            "open); %llu in parts\n",
         N(t->acknowledged), N(t->refused), N(t->unknown), N(t->outcomes_agreed), N(t->outcomes_void),
         N(t->outcomes_open), N(t->in_parts));
-    printf("# reads: %llu stale, %llu local, %llu fresh, %llu linearizable, %llu in write transactions; %llu refused\n",
-        N(t->reads[0]), N(t->reads[1]), N(t->reads[2]), N(t->reads[3]), N(t->reads_in_writes), N(t->reads_refused));
+    printf("# reads: %llu stale, %llu local, %llu fresh, %llu default, %llu linearizable, %llu in write "
+           "transactions; %llu refused\n",
+        N(t->reads[0]), N(t->reads[1]), N(t->reads[2]), N(t->reads[3]), N(t->reads[4]), N(t->reads_in_writes), N(t->reads_refused));
     coverage_print(t->covered);
     printf(
         "# faults: %llu kills, %llu power losses, %llu cuts, %llu one-way cuts, %llu connections reset, %llu pauses, "
@@ -410,7 +411,7 @@ static void report(struct report *r, bool ok, const char *text)
 static bool everything_met(const struct tally *t)
 {
     return t->acknowledged > 0 && t->refused > 0 && t->unknown > 0 && t->outcomes_agreed > 0 && t->outcomes_void > 0 &&
-           t->in_parts > 0 && t->reads[0] > 0 && t->reads[1] > 0 && t->reads[2] > 0 && t->reads[3] > 0 &&
+           t->in_parts > 0 && t->reads[0] > 0 && t->reads[1] > 0 && t->reads[2] > 0 && t->reads[3] > 0 && t->reads[4] > 0 &&
            t->reads_refused > 0 && t->crashes > 0 && t->power_losses > 0 && t->cuts > 0 && t->one_way_cuts > 0 &&
            t->resets > 0 && t->pauses > 0 && t->disk_faults > 0 && t->transfers > 0 && t->removals > 0 &&
            t->moves > 0 && t->lost_disks > 0 && t->roles > 0 && t->elections > 0 && t->snapshots > 0 && t->installs > 0 && t->pulls > 0 &&
@@ -486,7 +487,7 @@ static int run_ci(const struct options *base, unsigned share)
     report(&r, everything_met(&sum), "every kind of fault, of answer and of way to catch up was met");
     report(&r, coverage_complete(sum.covered), "every kind of read occurred");
     report(&r, 100 * sum.covered[COVERED_CALM_LEASED] >= 95 * sum.covered[COVERED_CALM_READ],
-        "at least 95% of the local reads without a fault had a lease");
+        "at least 95% of the default reads without a fault had a lease");
     printf("# %llu seeds in %lld s\n", N(n_seeds + 2 * opt.n_seeds), (long long)(time(NULL) - begun));
     printf("%u passed, %u failed, 0 skipped\n", r.n_passed, r.n_failed);
     return r.n_failed == 0 ? 0 : 1;

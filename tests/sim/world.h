@@ -23,7 +23,7 @@
 struct tally {
     uint64_t acknowledged, refused, unknown, in_parts;
     uint64_t outcomes_agreed, outcomes_void, outcomes_open;
-    uint64_t reads[4]; /* by enum consistency */
+    uint64_t reads[5]; /* by enum consistency */
     uint64_t reads_refused, reads_in_writes;
     uint64_t covered[COVERED_KINDS];
     uint64_t crashes, power_losses, cuts, one_way_cuts, resets, pauses, disk_faults;

@@ -193,14 +193,12 @@ static void check_read_lease(struct exam *x, const struct listed_member *m)
     if (!m->is_current || !is(reported(x, m, "lacks_read_lease"), "1")) {
         return;
     }
-    f.problem = say("%z is too slow for a read lease, because writers would have to wait for it. So its reads can miss "
-                    "the latest commits",
+    f.problem = say("%z is too slow for a read lease, because writers would have to wait for it. So each of its reads "
+                    "waits for the leader",
         subject_of(m));
-    f.advice = say(
-        "If `dust run` there is paused, or logs that its program keeps SQLite's write lock, restart it. Otherwise give "
-        "the member more processor time, or a faster disk or network. Or give its programs --consistency linearizable, "
-        "which costs each read a "
-        "round trip, or `stale` if they can do with older data. To compare the members:");
+    f.advice =
+        say("Give the member more processor time, or a faster disk or network. Or give its programs --consistency "
+            "local if they can do with older data. To compare the members:");
     f.command = say("dust sql 'SELECT id, flush_ms, lag FROM dust_health JOIN dust_members USING (id)' %s", x->db);
     findings_add(x->out, f);
 }

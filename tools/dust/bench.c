@@ -28,7 +28,7 @@ static const struct work {
     {"insert, plain SQLite", true, true, NULL, "INSERT INTO dust_bench(client, n, text) VALUES(?1, ?2, 'some text of a row')"},
     {"insert", false, true, NULL, "INSERT INTO dust_bench(client, n, text) VALUES(?1, ?2, 'some text of a row')"},
     {"read, plain SQLite", true, false, NULL, "SELECT text FROM dust_bench WHERE id = ?2"},
-    {"read, local", false, false, NULL, "SELECT text FROM dust_bench WHERE id = ?2"},
+    {"read, current", false, false, NULL, "SELECT text FROM dust_bench WHERE id = ?2"},
     {"read, linearizable", false, false, "PRAGMA dust_consistency = linearizable",
         "SELECT text FROM dust_bench WHERE id = ?2"},
 };

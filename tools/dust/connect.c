@@ -28,6 +28,7 @@
 #define PLAIN_BUSY_MS 30000
 #define LEADER_WAIT_MS 1500
 #define LOCAL "PRAGMA dust_consistency = local" /* whatever level the member keeps */
+#define CURRENT "PRAGMA dust_consistency = current"
 #define OWN_LEVEL_SIZE 64
 #define LEADER_LOOK_MS 20
 #define COMMIT_WAIT_MIN_MS 1000 /* --timeout 0 means not to wait for a lock, but every commit takes some time */
@@ -345,11 +346,17 @@ static int give_up(sqlite3 **db, const char *path)
     return rv;
 }
 
+/* A level that the member keeps is for its programs. It must not make a backup of old data look current. */
+static bool ignores_kept_level(const struct request *r)
+{
+    return r->command->id == COMMAND_BACKUP && r->values[option_named("consistency") - option_table] == NULL;
+}
+
 int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db)
 {
     struct request reading = *r;
-    char own_level[OWN_LEVEL_SIZE] = LOCAL;
-    bool confirm, ignores_kept_level;
+    char own_level[OWN_LEVEL_SIZE] = CURRENT;
+    bool confirm;
     int rv;
 
     reading.only_reads = true;
@@ -369,12 +376,14 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         log_warning("%s is read as a plain file. The cluster takes it when it is written to", path);
         return EXIT_OK;
     }
-    /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
-    confirm = leader_known(r, *db) || was_removed(*db);
+    if (ignores_kept_level(r)) {
+        snprintf(own_level, sizeof own_level, CURRENT);
+    }
 
-    /* A level that the member keeps is for its programs. It must not make a backup of old data look current. */
-    ignores_kept_level = r->command->id == COMMAND_BACKUP && confirm && strcmp(own_level, STALE) == 0;
-    sqlite3_exec(*db, ignores_kept_level ? LOCAL : own_level, NULL, NULL, NULL);
+    /* With a leader, one read waits until a member that has just been started has caught up. Whether the data is current is left to
+     * each statement, because those that show the status need no majority. */
+    confirm = leader_known(r, *db) || was_removed(*db);
+    sqlite3_exec(*db, strcmp(own_level, CURRENT) == 0 ? LOCAL : own_level, NULL, NULL, NULL);
     sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
     if (!may_be_stale) {
         deadline_begin(r, path, NO_ANSWER);
@@ -387,9 +396,7 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         return give_up(db, path);
     }
     sqlite3_busy_timeout(*db, r->timeout_ms);
-    if (r->stale) {
-        sqlite3_exec(*db, STALE, NULL, NULL, NULL);
-    }
+    sqlite3_exec(*db, r->stale ? STALE : own_level, NULL, NULL, NULL);
     return EXIT_OK;
 }
 

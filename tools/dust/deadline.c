@@ -104,7 +104,7 @@ static bool needs_leader(sqlite3 *db, sqlite3_stmt *stmt)
         return true;
     }
     level = one_text(db, "PRAGMA dust_consistency", NULL);
-    needs = level != NULL && strcmp(level, "linearizable") == 0;
+    needs = level != NULL && (strcmp(level, "current") == 0 || strcmp(level, "linearizable") == 0);
     sqlite3_free(level);
     return needs;
 }
@@ -121,7 +121,10 @@ void deadline_begin_statement(const struct request *r, sqlite3 *db, sqlite3_stmt
         /* Either hook stops the timer, so that it cannot end the process during a long query or a commit. */
         sqlite3_commit_hook(db, on_progress, NULL);
         sqlite3_progress_handler(db, PROGRESS_STEPS, on_progress, NULL);
-        deadline_begin(r, sqlite3_db_filename(db, "main"), "no leader is known, and the statement has changed nothing");
+        deadline_begin(r, sqlite3_db_filename(db, "main"),
+            "no leader is known, and the statement has changed nothing. A query works with --consistency local, but "
+            "its "
+            "result may be out of date");
     }
     sqlite3_free(leader);
 }

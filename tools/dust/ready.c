@@ -223,7 +223,7 @@ static int confirm_read(struct link *link, uint64_t until, struct err *e)
     struct pack body = {.p = bytes, .room = sizeof bytes};
     struct err why;
 
-    pack_uint(&body, CONSISTENCY_LINEARIZABLE, 4);
+    pack_uint(&body, CONFIRM_BY_MAJORITY, 4);
     pack_uint(&body, 0, 4);
     pack_uint(&body, wait_ms < LINK_WAIT_MAX_MS ? wait_ms : LINK_WAIT_MAX_MS, 4);
     if (ask(link, LINK_CONFIRM, &body, NULL, until, &why) != DUST_OK) {

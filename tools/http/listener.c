@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "tools/http/certificate.h"
@@ -116,17 +115,7 @@ static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
  * use up the descriptors that the member needs for its log. */
 static void fit_to_file_limit(struct server *s)
 {
-    struct rlimit files;
-    uint64_t most;
-
-    if (getrlimit(RLIMIT_NOFILE, &files) != 0) {
-        return;
-    }
-    files.rlim_cur = files.rlim_max;
-    if (setrlimit(RLIMIT_NOFILE, &files) != 0) {
-        getrlimit(RLIMIT_NOFILE, &files);
-    }
-    most = files.rlim_cur / FILES_PER_CONNECTION;
+    uint64_t most = fd_raise_limit() / FILES_PER_CONNECTION;
 
     /* The connections that are accepted only to be refused need descriptors too. */
     most = most > 2 * EXCESS_CONNECTIONS ? most - EXCESS_CONNECTIONS : most / 2 + 1;

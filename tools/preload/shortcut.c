@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -34,12 +35,23 @@ struct entry {
 static struct entry entries[ENTRIES];
 static int first_descriptor = INT_MAX;
 
-__attribute__((constructor)) static void read_variable(void)
+/* A forked child shares its parent's open file descriptions, and must leave their locks alone. */
+static void forget_descriptors(void)
+{
+    for (unsigned i = 0; i < ENTRIES; i++) {
+        if (entries[i].fd != 0) {
+            entries[i].fd = 0;
+        }
+    }
+}
+
+__attribute__((constructor)) static void begin(void)
 {
     const char *text = getenv(FIRST_DESCRIPTOR_VARIABLE);
     int saved = errno;
 
     first_descriptor = text != NULL ? (int)strtol(text, NULL, 10) : INT_MAX;
+    pthread_atfork(NULL, NULL, forget_descriptors);
     errno = saved;
 }
 
@@ -118,22 +130,11 @@ static bool is_current(struct entry *e, int fd)
     }
 
     /* Without a read lease, the cluster may have commits that the store lacks. */
-    if (b->lease_at != 0 && read_lease_has_expired(*(_Atomic uint64_t *)(void *)((char *)e->store + b->lease_at))) {
+    if (b->lease_at != 0 && !read_lease_covers((const void *)((char *)e->store + b->lease_at))) {
         return false;
     }
     return *(_Atomic uint32_t *)(void *)((char *)e->store + b->ended_at) == 0 &&
            *(_Atomic uint64_t *)(void *)((char *)e->store + b->newest_at) == shown;
-}
-
-/* Returns whether a reader's lock may go untrapped. If the view moves for a reader, it expects that thread's next lock
- * to be the same read again, and must see it. */
-static bool may_read(struct entry *e, int fd)
-{
-    static _Thread_local bool was_behind __attribute__((tls_model("initial-exec")));
-    bool is_expected = was_behind;
-
-    was_behind = !is_current(e, fd);
-    return !was_behind && !is_expected;
 }
 
 /* A connection locks WAL_LOCK_IN_USE before anything else in an index that it has opened. So what is known of the descriptor
@@ -145,8 +146,8 @@ static bool passes_on_index(struct entry *e, int fd, const struct flock *lock)
     if (lock->l_start == WAL_LOCK_IN_USE && !identify(e, fd, &st)) {
         e->fd = 0;
     }
-    return lock_is_on_read_marks(lock) && e->fd == fd && has_flag(e, STATUS_PAGE_OWN_LOCKS) &&
-           (lock->l_type != F_RDLCK || may_read(e, fd));
+    return lock_is_on_read_marks(lock) && e->fd == fd && has_flag(e, STATUS_PAGE_OPEN) &&
+           (lock->l_type != F_RDLCK || is_current(e, fd));
 }
 
 static bool passes_on_database(struct entry *e, int fd, const struct flock *lock)
@@ -154,6 +155,13 @@ static bool passes_on_database(struct entry *e, int fd, const struct flock *lock
     struct stat st;
 
     return lock->l_type != F_WRLCK && identify(e, fd, &st) && has_flag(e, STATUS_PAGE_ROLLBACK) && is_current(e, fd);
+}
+
+/* The view takes the descriptor's other locks on the same open file description (tools/view/lockers.h). */
+static bool lock_untrapped(int fd, struct flock lock)
+{
+    lock.l_pid = 0;
+    return syscall(SYS_fcntl, fd, UNTRAPPED | F_OFD_SETLK, &lock) == 0;
 }
 
 /* A lock that fails may have met the view's own, which a trapped call waits for. */
@@ -171,7 +179,7 @@ bool shortcut_fcntl(int fd, int command, long argument)
         return false;
     }
     passes = range_by_number(fd) == RANGE_INDEX ? passes_on_index(e, fd, lock) : passes_on_database(e, fd, lock);
-    return release(e, saved, passes && syscall(SYS_fcntl, fd, UNTRAPPED | F_SETLK, lock) == 0);
+    return release(e, saved, passes && lock_untrapped(fd, *lock));
 }
 
 /* Answers fstat() on a view's database without a trap, if the view has a rollback journal and is current. Only a view
@@ -189,8 +197,8 @@ bool shortcut_fstat(int fd, void *out)
         return release(e, saved, false);
     }
 
-    /* SQLite compares these with what it finds at the path, so they have to be those of the member's file. */
-    st->st_dev = ((const struct status_page *)e->status_page)->device;
+    /* SQLite compares these with what it finds at the path, so they are those of the member's file, as in a trapped call. */
+    st->st_dev = ((const struct status_page *)e->status_page)->device + own_device_offset(fd);
     st->st_ino = ((const struct status_page *)e->status_page)->inode;
     st->st_nlink = 1;
     return release(e, saved, true);

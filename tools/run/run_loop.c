@@ -631,8 +631,11 @@ static void keep_lock(struct loop *l, struct run *run)
 
     /* The launcher enforces the deadline, even if this process gets stuck. A lost lock's deadline is now. */
     if (!run->is_lost) {
-        launcher_set_deadline(l->settings.launcher,
-            news == CLAIM_LOST ? (struct deadline){now, now + LOST_GRACE_MS} : claim_deadline(&l->claim));
+        struct deadline deadline =
+            news == CLAIM_LOST ? (struct deadline){now, now + LOST_GRACE_MS} : claim_deadline(&l->claim);
+
+        member_api->set_lock_expiry(l->claim.file.f, l->claim.token, deadline.stop_ms);
+        launcher_set_deadline(l->settings.launcher, deadline);
     }
     run->is_lost = news == CLAIM_LOST;
     if (news == CLAIM_ASKED_TO_MOVE && run->kill_ms == 0) {

@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "tools/view/confirmed.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/byte_lock.h"
@@ -88,16 +87,39 @@ static enum range range_of(const struct view *v, enum view_file file)
     return file == VIEW_INDEX ? RANGE_INDEX : RANGE_LOG;
 }
 
-/* Answers the program's open with one of its spare descriptors, or else with a new one for the view's private file. */
+unsigned view_count_open(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
+{
+    unsigned n;
+
+    if (file != VIEW_DATABASE) {
+        return descriptors_count(v->filter, c, v->fds[file], file == VIEW_INDEX ? RANGE_INDEX : RANGE_LOG, most);
+    }
+    n = descriptors_count(v->filter, c, v->fds[file], RANGE_DATABASE, most);
+    return n < most ? n + descriptors_count(v->filter, c, v->fds[file], RANGE_PARTIAL, most - n) : n;
+}
+
+static bool has_locks(enum view_file file)
+{
+    return file == VIEW_DATABASE || file == VIEW_INDEX;
+}
+
+/* The caller has been given a copy of `fd` with this answer, which is returned. */
+static int64_t keep_or_close(struct view *v, const struct caller *c, enum view_file file, int fd, int64_t answer)
+{
+    if (answer >= 0 && has_locks(file)) {
+        lockers_add(&v->lockers, c, (int)answer, fd, file);
+    } else {
+        close(fd);
+    }
+    return answer;
+}
+
+/* Answers the program's open with a new descriptor for the view's private file. */
 int64_t view_give_descriptor(
     struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes)
 {
-    int64_t answer = file == VIEW_DATABASE ? view_take_spare(v, c, flags & O_ACCMODE) : -1;
+    int64_t answer;
     int fd;
-
-    if (answer >= 0) {
-        return answer;
-    }
 
     /* The view makes all writes to the WAL and the journal, so they are opened for reading, and a write that it misses
      * fails. The database's write locks need a descriptor for writing. */
@@ -114,11 +136,7 @@ int64_t view_give_descriptor(
     answer = file != VIEW_DATABASE || byte_lock(fd, F_RDLCK, LOCK_BYTE_LENT, 1)
                  ? descriptors_give(v->filter, c, fd, range_of(v, file))
                  : -errno;
-    close(fd);
-    if (answer >= 0 && v->confirmed != NULL) {
-        confirmed_forget(v->confirmed, c, (int)answer);
-    }
-    return answer;
+    return keep_or_close(v, c, file, fd, answer);
 }
 
 int64_t view_give_descriptor_at(struct view *v, const struct caller *c, int number)
@@ -130,11 +148,7 @@ int64_t view_give_descriptor_at(struct view *v, const struct caller *c, int numb
         return -errno;
     }
     answer = byte_lock(fd, F_RDLCK, LOCK_BYTE_LENT, 1) ? caller_give(c, fd, number, true) : -errno;
-    close(fd);
-    if (answer >= 0 && v->confirmed != NULL) {
-        confirmed_forget(v->confirmed, c, number);
-    }
-    return answer;
+    return keep_or_close(v, c, VIEW_DATABASE, fd, answer);
 }
 
 bool view_complete_file(struct view *v)
@@ -147,12 +161,16 @@ bool view_complete_file(struct view *v)
     return is_complete;
 }
 
-int64_t view_share(struct view *v, const struct caller *c, int which)
+int64_t view_share(struct view *v, const struct caller *c, enum view_file file, int which)
 {
     struct head_page page;
     int64_t answer;
     int fd;
 
+    /* With the status page, a child would take locks on its parent's description. */
+    if (has_locks(file) && !lockers_is_owner(&v->lockers, c)) {
+        return -EPERM;
+    }
     pthread_mutex_lock(&v->mutex);
     member_api->locate(v->shown, &page);
     fd = fd_reopen(which == SHARED_STORE ? page.fd : v->status_page_fd, O_RDONLY);

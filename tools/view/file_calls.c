@@ -47,53 +47,20 @@ static int64_t reply(struct view_table *list, const struct caller *c, uint64_t a
 
 /* ---- locks ---- */
 
-/* Returns whether the call concerns only a reader's mark in the WAL index, and can be left to the kernel. Before a read
- * begins, it brings the view up to date. In a static program, readers make two of these calls for each transaction. So
- * theirs pass without a look at the descriptor, unless there are several views. */
-static bool passes_as_readers_lock(struct view_table *list, const struct caller *c, const struct flock *lock)
-{
-    struct target t;
-
-    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_INDEX || !lock_is_on_read_marks(lock) ||
-        list->has_confirmed_reads) {
-        return false;
-    }
-    if (lock->l_type != F_RDLCK) {
-        return true;
-    }
-    t.shown = view_table_only(list);
-    if (t.shown == NULL) {
-        identify(list, c, (int)c->args[0], &t);
-    }
-    if (t.shown == NULL) {
-        return false;
-    }
-    view_catch_up(t.shown->view, c->thread);
-    view_table_put(t.shown);
-    return true;
-}
-
-static bool has_lock(struct view *v, const struct caller *c)
-{
-    return view_confirms_reads(v) ? view_knows_locker(v, c) : caller_has_lock(c, (int)c->args[0]);
-}
-
-/* Answers F_GETLK, which the view does itself wherever the kernel's answer would mislead SQLite. */
+/* Answers F_GETLK, with another answer wherever the true one would mislead SQLite. */
 static int64_t test_lock(struct view_table *list, const struct caller *c, struct target t, struct flock lock)
 {
     int error = 0;
 
-    if (t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE && has_lock(t.shown->view, c)) {
+    if (t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE && view_knows_locker(t.shown->view, c)) {
         /* Recent SQLite versions leave WAL mode only if no other process uses the WAL index, so the view hides its own
          * lock from them. A connection that is opening the index makes the same call, but holds no lock yet, and gets the
          * true answer. The lock on the database file keeps other connections out. */
         lock.l_type = F_UNLCK;
     } else if (t.file == VIEW_DATABASE && lock.l_start == LOCK_BYTE_RESERVED) {
         lock.l_type = F_WRLCK; /* so that SQLite does not take the journal of the member's checkpoint for a hot one */
-    } else if (view_confirms_reads(t.shown->view)) {
-        error = view_test_lock(t.shown->view, c, t.file, &lock);
     } else {
-        return ANSWER_PASS;
+        error = view_test_lock(t.shown->view, c, t.file, &lock);
     }
     return error == 0 ? reply(list, c, c->args[2], &lock, sizeof lock) : -error;
 }
@@ -102,7 +69,7 @@ static int64_t take_lock(const struct caller *c, struct target t, const struct f
 {
     int error = view_note_lock(t.shown->view, c, t.file, lock);
 
-    return error == 0 ? view_lock(t.shown->view, c, t.file, lock) : -error;
+    return -(error == 0 ? view_lock(t.shown->view, c, t.file, lock) : error);
 }
 
 /* SQLite's read lock, or its read of the counter, on a descriptor that is not a view's. If it becomes one, the result is as that of `identify`. */
@@ -129,9 +96,6 @@ static int64_t on_lock(struct view_table *list, const struct caller *c, bool is_
     if (!caller_read(c, c->args[2], &lock, sizeof lock)) {
         return errno == EFAULT ? -EFAULT : fail_closed(list, c, errno);
     }
-    if (!is_test && passes_as_readers_lock(list, c, &lock)) {
-        return ANSWER_PASS;
-    }
     answer = identify(list, c, (int)c->args[0], &t);
 
     /* A process that was taken for a plain reader may show by this lock that it is SQLite. */
@@ -152,9 +116,14 @@ static int64_t on_lock(struct view_table *list, const struct caller *c, bool is_
  * so. A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
 static bool hand_back(const struct caller *c, const struct view_entry *s)
 {
-    return caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
-           view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 &&
-           real_file_give(c, s->path, (int)c->args[0], O_CLOEXEC, false) >= 0;
+    bool is_handed_back = caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
+                          view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 &&
+                          real_file_give(c, s->path, (int)c->args[0], O_CLOEXEC, false) >= 0;
+
+    if (is_handed_back) {
+        view_forget_descriptor(s->view, c);
+    }
+    return is_handed_back;
 }
 
 static bool find_offset(const struct caller *c, uint64_t *offset)
@@ -260,11 +229,10 @@ static int64_t describe_as(struct view_table *list, const struct caller *c, cons
     return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
 }
 
-/* Answers fstat on the database with the real file's status and the copy's size. With confirmed reads, each connection
- * is told of a device number of its own (confirmed.h). */
+/* Answers fstat on the database with the real file's status and the copy's size. Each connection is told of a device
+ * number of its own (lockers.h). */
 static int64_t describe(struct view_table *list, const struct caller *c, const struct view_entry *s)
 {
-    bool has_own_device = view_confirms_reads(s->view) && !view_knows_locker(s->view, c);
     struct stat copy;
 
     if (view_is_cut_off(s->view)) {
@@ -273,7 +241,7 @@ static int64_t describe(struct view_table *list, const struct caller *c, const s
     if (fstat(view_descriptor(s->view, VIEW_DATABASE), &copy) != 0) {
         return -errno;
     }
-    return describe_as(list, c, s->path, copy.st_size, NULL, has_own_device ? (dev_t)(uint32_t)c->args[0] << 32 : 0);
+    return describe_as(list, c, s->path, copy.st_size, NULL, own_device_offset((int)c->args[0]));
 }
 
 static int64_t on_truncate(const struct caller *c, struct target t)
@@ -285,13 +253,14 @@ static int64_t on_truncate(const struct caller *c, struct target t)
 
 static int64_t on_close(const struct caller *c, struct target t)
 {
-    bool was_last = false;
-    int64_t answer = t.file == VIEW_DATABASE ? view_close_descriptor(t.shown->view, c, &was_last) : ANSWER_PASS;
-
-    if (was_last) {
+    if (t.file != VIEW_DATABASE) {
+        return ANSWER_PASS;
+    }
+    view_forget_descriptor(t.shown->view, c);
+    if (view_count_open(t.shown->view, c, VIEW_DATABASE, 2) <= 1) {
         view_note_last_close(t.shown->view);
     }
-    return answer;
+    return ANSWER_PASS;
 }
 
 /* Answers any call but a lock on one of a view's descriptors. */
@@ -320,7 +289,8 @@ static int64_t on_data(struct view_table *list, const struct caller *c, struct t
     case SYS_statx:
         return describe(list, c, t.shown);
     case SYS_fcntl:
-        return (int)c->args[1] == F_GET_SHARED ? view_share(t.shown->view, c, (int)c->args[2]) : on_duplicate(c, t);
+        return (int)c->args[1] == F_GET_SHARED ? view_share(t.shown->view, c, t.file, (int)c->args[2])
+                                               : on_duplicate(c, t);
     case SYS_flock:
     case SYS_lseek:
         return ANSWER_PASS;
@@ -367,7 +337,8 @@ static int64_t on_other_file(struct view_table *list, const struct caller *c, in
         if (reader_identify(list, c, fd, &reader) && reader.is_snapshot && reader.has_name) {
             const struct timespec time = snapshot_time(&reader.status);
 
-            return describe_as(list, c, reader.path, reader.status.st_size, &time, 0);
+            return describe_as(list, c, reader.path, reader.status.st_size, &time,
+                reader_may_be_sqlite(&reader) ? own_device_offset(fd) : 0);
         }
         return ANSWER_PASS;
     case SYS_flock:

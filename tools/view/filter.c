@@ -114,8 +114,8 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
     /* The preloaded library marks the calls that it has found safe with UNTRAPPED (shortcut.h). */
     trap_range(c, f, SYS_preadv2, 0, RANGE_PARTIAL, &SCMP_A5(SCMP_CMP_NE, UNTRAPPED));
     trap_range(c, f, SYS_newfstatat, 0, DATABASES, &SCMP_A3(SCMP_CMP_NE, UNTRAPPED | AT_EMPTY_PATH));
-    trap_range(c, f, SYS_fcntl, 0, DATABASES, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
-    trap_range(c, f, SYS_fcntl, 0, RANGE_INDEX, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
+    trap_range(c, f, SYS_fcntl, 0, DATABASES, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_OFD_SETLK));
+    trap_range(c, f, SYS_fcntl, 0, RANGE_INDEX, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_OFD_SETLK));
     trap_range(c, f, SYS_fcntl, 0, RANGE_LOG, &SCMP_A1(SCMP_CMP_EQ, F_GET_SHARED));
     if (c->scope == FILTER_ALL) {
         trap_range(c, f, SYS_getdents64, 0, RANGE_DIRECTORY, NULL);

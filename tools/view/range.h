@@ -3,6 +3,7 @@
 #define DUST_TOOLS_VIEW_RANGE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 enum range {
     RANGE_DATABASE,
@@ -23,6 +24,12 @@ static inline enum range range_by_number(int fd)
 static inline bool range_is_database(enum range range)
 {
     return range == RANGE_DATABASE || range == RANGE_PARTIAL;
+}
+
+/* What is added to the device number of a database's descriptor, so that SQLite takes it for a file of its own (lockers.h). */
+static inline uint64_t own_device_offset(int fd)
+{
+    return (uint64_t)(uint32_t)fd << 32;
 }
 
 #endif

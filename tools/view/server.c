@@ -21,6 +21,7 @@
 #include "tools/view/name_calls.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/super_journal.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 
 /* Since Linux 6.6. The answer then runs on the caller's core, which saves a wake-up. */
@@ -294,6 +295,7 @@ struct server *server_start(int listener, struct view_settings settings)
         close(listener);
         return NULL;
     }
+    fd_raise_limit(); /* this process has a descriptor for each of the program's (lockers.h) */
     s->listener = listener;
     view_table_init(&s->list, settings);
     pthread_mutex_init(&s->mutex, NULL);

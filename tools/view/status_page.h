@@ -2,7 +2,7 @@
  *
  * libdust-retry.so (shortcut.c) maps a view's status page, and the first page of the member's page store, for reading. It gets
  * both with a trapped fcntl of its own. The view is *current* if `shown` is the newest version in that store, and the
- * read lease there has not expired. The member
+ * read lease there covers a read. The member
  * changes the store before it acknowledges a commit, so a reader that begins after that is trapped, and the view catches up.
  *
  *   closed or not current ◀──▶ current ──another host process──▶ a new epoch, and the program maps the new store
@@ -13,7 +13,7 @@
  *   - The page of a commit frame is always trapped. Other frames may go straight into the WAL, where the commit finds them.
  *
  * Failure cases
- *   - The program cannot map one of the two: its calls are trapped.
+ *   - The program cannot map one of the two, or has inherited the descriptor (lockers.h): its calls are trapped.
  *   - The view is closed, and the number of its file is used again: the old status page says that it is closed. */
 #ifndef DUST_TOOLS_VIEW_STATUS_PAGE_H
 #define DUST_TOOLS_VIEW_STATUS_PAGE_H
@@ -35,9 +35,8 @@ struct status_page {
 
 enum {
     STATUS_PAGE_OPEN = 1,
-    STATUS_PAGE_WHOLE = 2,     /* the copy is */
-    STATUS_PAGE_ROLLBACK = 4,  /* the journal mode */
-    STATUS_PAGE_OWN_LOCKS = 8, /* the program holds its locks itself (confirmed.h) */
+    STATUS_PAGE_WHOLE = 2,    /* the copy is */
+    STATUS_PAGE_ROLLBACK = 4, /* the journal mode */
 };
 
 /* A command of fcntl, which returns a new descriptor of one of these. */

@@ -160,7 +160,8 @@ static void note_write_lock(struct view *v)
         v->stuck.is_write_lock_logged = true;
         view_complain(v, 0,
             "the program keeps SQLite's write lock, in a transaction that has timed out or in a checkpoint that waits "
-            "for readers. Until that ends, its connections miss what others commit. If it does not end, restart the "
+            "for readers. Until that ends, its connections cannot see what others commit. If it does not end, restart "
+            "the "
             "program");
     }
 }
@@ -187,7 +188,7 @@ void view_note_held_back(struct view *v)
 
 /* ---- for `dust run` ---- */
 
-static enum stuck_cause find_cause(const struct view *v)
+static enum stuck_cause find_cause(struct view *v)
 {
     bool is_still_used = v->stuck.last_refused_ms - v->stuck.first_refused_ms >= STUCK_REFUSED_MS;
 

@@ -1,8 +1,7 @@
 /* The program's transactions in the cluster. Both modes use these.
  *
- * SQLite asks for its write lock while it holds a mutex that all connections of the process to that file need for a read. So
- * the call waits long only if there is no other. Otherwise it fails soon, the program waits in its busy handler, and its place
- * in the queue is kept meanwhile. That handler counts only its own sleep, so the tries after the first are short. */
+ * A call for the write lock waits long only for another member. Otherwise it fails soon, the program waits in its busy handler, and its
+ * place in the queue is kept meanwhile. That handler counts only its own sleep, so the tries after the first are short. */
 #include <assert.h>
 #include <errno.h>
 #include <poll.h>
@@ -21,8 +20,8 @@
 #include "vfs/util/data_scope.h"
 #include "vfs/util/refusals.h"
 
-#define ALONE_WAIT_MS 5000U /* it outlasts an election */
-#define SHARED_WAIT_MS 100U /* it outlasts a hand-over of the write lease */
+#define FIRST_WAIT_MS 5000U /* it outlasts an election */
+#define LOCAL_WAIT_MS 100U  /* it outlasts a hand-over of the write lease */
 #define SLICE_MS 20U
 #define PING_MS 1000U
 #define PINGS 2 /* one for a new connection to the host process, and one for the request */
@@ -55,6 +54,7 @@ void view_set_state(struct view *v, enum view_state to)
     assert(to == VIEW_IDLE ? v->writer == NULL : v->writer != NULL && v->writer != v->shown);
     assert(to != VIEW_KEPT || (!v->txn.has_written && !v->txn.was_kept));
     v->state = to;
+    pthread_cond_broadcast(&v->state_changed);
     v->early.holder = 0;
 }
 
@@ -160,15 +160,6 @@ bool view_is_repeated(const struct view *v, const struct caller *c)
 
 /* ---- beginning ---- */
 
-/* Returns how long a call may wait for the write lock. `c` is NULL for a call that holds no mutex. */
-static uint32_t wait_limit_ms(struct view *v, const struct caller *c, bool is_retry)
-{
-    if (c != NULL && v->confirmed == NULL && view_count_open(v, c, VIEW_DATABASE, 2) > 1) {
-        return is_retry ? 0 : SHARED_WAIT_MS;
-    }
-    return is_retry ? SLICE_MS : ALONE_WAIT_MS;
-}
-
 /* Waits in the queue for the member's write lock for one slice of time. A host process that is slow to answer must not
  * be taken for another writer. A retry does not wait for it again. */
 static int queue_for_lock(struct view *v, struct dfile *f, uint32_t slice_ms, bool is_retry, struct err *e)
@@ -191,7 +182,7 @@ static int queue_for_lock(struct view *v, struct dfile *f, uint32_t slice_ms, bo
 /* Waits for the write lock and begins the member's transaction, without the mutex. Returns one of dust's codes. */
 static int await_lock(struct view *v, struct dfile *f, const struct caller *c, bool is_retry, struct err *e)
 {
-    uint32_t slice_ms = is_retry ? RETRY_SLICE_MS : SLICE_MS;
+    uint32_t slice_ms = is_retry ? RETRY_SLICE_MS : SLICE_MS, limit_ms = is_retry ? SLICE_MS : FIRST_WAIT_MS;
 
     for (uint64_t began_ms = clock_ms(), elsewhere_ms = began_ms;; slice_ms = SLICE_MS) {
         uint64_t asked_ms = clock_ms();
@@ -201,12 +192,11 @@ static int await_lock(struct view *v, struct dfile *f, const struct caller *c, b
             rv = member_api->begin(f, SLICE_MS, e);
         }
 
-        /* The program may open a connection meanwhile, so the limit is worked out each time. While this member has the
-         * write lease, the other writer is a local one, as a plain file could have too. That is soon left to the busy
-         * handler. */
+        /* While this member has the write lease, the other writer is a local one, as a plain file could have too. That is
+         * soon left to the busy handler. */
         elsewhere_ms = member_api->holds_lease(f) ? elsewhere_ms : clock_ms();
-        if (rv != DUST_BUSY || clock_ms() - began_ms >= wait_limit_ms(v, c, is_retry) ||
-            (c != NULL && (clock_ms() - elsewhere_ms >= SHARED_WAIT_MS || !caller_is_waiting(c)))) {
+        if (rv != DUST_BUSY || clock_ms() - began_ms >= limit_ms ||
+            (c != NULL && (clock_ms() - elsewhere_ms >= LOCAL_WAIT_MS || !caller_is_waiting(c)))) {
             return rv;
         }
         poll(NULL, 0, clock_ms() == asked_ms ? 1 : 0);
@@ -381,7 +371,7 @@ int view_commit(struct view *v, uint32_t n_pages)
     view_unlock(v);
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
     if (rv == DUST_OK) {
-        rv = member_api->commit_through(v->writer, v->shown, &e);
+        rv = member_api->commit(v->writer, &e);
     }
     pthread_mutex_lock(&v->mutex);
     pthread_mutex_lock(&v->copy.mutex); /* this may use the file, as the copy does */

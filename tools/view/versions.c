@@ -26,21 +26,13 @@ int view_complain(struct view *v, int error, const char *text)
  * has to see a writer's end, and the first reader after one that has died. */
 static bool must_see_readers(struct view *v)
 {
-    if (v->is_cut_off || v->early.holder != 0 || early_lock_is_due(v)) {
+    if (v->is_cut_off || v->early.holder != 0 || early_lock_is_due(v) || reads_must_be_seen(v)) {
         return true;
     }
     if (v->form.is_wal) {
         return v->is_exclusive;
     }
     return v->state > VIEW_ACQUIRING || v->answered.call.thread != 0 || copy_is_stale(&v->copy);
-}
-
-/* In WAL mode a reader beside another takes no lock, so only the writers' wait keeps it up to date. */
-bool view_is_following(const struct view *v)
-{
-    bool can_move = v->form.is_wal && !v->is_exclusive && !v->is_cut_off;
-
-    return can_move && v->confirmed == NULL && v->status_page->lease_at != 0;
 }
 
 /* The writes of a longer transaction are trapped, because they show the member that it is not idle. */
@@ -55,10 +47,9 @@ void view_unlock(struct view *v)
 {
     struct head_page page;
 
-    member_api->set_following(v->shown, view_is_following(v));
-    v->status_page->shown = v->confirmed == NULL && !must_see_readers(v) ? member_api->locate(v->shown, &page) : 0;
-    v->status_page->flags = STATUS_PAGE_OPEN | (v->confirmed == NULL ? STATUS_PAGE_OWN_LOCKS : 0) |
-                            (v->copy.is_whole ? STATUS_PAGE_WHOLE : 0) | (v->form.is_wal ? 0 : STATUS_PAGE_ROLLBACK);
+    v->status_page->shown = must_see_readers(v) ? 0 : member_api->locate(v->shown, &page);
+    v->status_page->flags =
+        STATUS_PAGE_OPEN | (v->copy.is_whole ? STATUS_PAGE_WHOLE : 0) | (v->form.is_wal ? 0 : STATUS_PAGE_ROLLBACK);
     v->status_page->frame_page_size = allows_untrapped_frames(v) ? v->facts.page_size : 0;
     pthread_mutex_unlock(&v->mutex);
 }
@@ -68,8 +59,9 @@ bool view_is_locked_exclusively(const struct view *v)
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
 }
 
-bool view_is_lent(const struct view *v)
+bool view_is_lent(struct view *v)
 {
+    lockers_sweep(&v->lockers, NULL); /* they keep an ended process's description, and with it this lock */
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
 }
 
@@ -146,11 +138,6 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     v->stuck = (struct stuck){0};
     v->is_cut_off = v->is_retired;
     member_api->set_shown(f, true);
-    member_api->set_following(f, view_is_following(v));
-    member_api->set_following(before, false);
-    if (f != v->writer && view_is_following(v)) {
-        member_api->tell_moved(f);
-    }
 
     /* The old version is released only after the copy has stopped reading from it. */
     copy_set_source(&v->copy, f, facts.size);

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "tools/common/unnamed_file.h"
-#include "tools/view/confirmed.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -17,10 +16,8 @@
 #include "vfs/util/thread.h"
 
 #define TICK_MS 40U
-#define GATHER_MS                                                                                                      \
-    2 /* after a commit, so that a busy cluster's commits are shown many at a time, unless they wait for that */
+#define GATHER_MS 2 /* after a commit, so that a busy cluster's commits are shown many at a time */
 #define KEEP_LEASE_MS 1000U
-#define RETRY_WITHIN_MS 10U
 #define JOURNAL_END_BYTES 28U /* a journal that is kept ends with a header of so many zeros */
 
 /* ---- following the member ---- */
@@ -29,7 +26,6 @@ struct follow_state {
     uint64_t index, kept_lease_ms;
     bool has_advanced;  /* the last wait has changed `index` */
     bool was_held_back; /* the view was behind, but had to keep quiet */
-    bool is_awaited;    /* commits wait for the view, so it does not gather them */
 };
 
 /* Sleeps until the member has applied another entry, or a tick has passed. */
@@ -45,18 +41,20 @@ static void await_commits(struct view *v, struct follow_state *f)
         poll(NULL, 0, TICK_MS);
     } else if (rv != DUST_OK) {
         poll(NULL, 0, (int)wait_ms);
-    } else if (f->has_advanced && !f->is_awaited) {
+    } else if (f->has_advanced) {
         poll(NULL, 0, GATHER_MS);
     }
 }
 
-/* Keeps the member's read lease alive while the program has the database open. The caller holds the mutex. */
+/* Keeps the member's read lease alive while the program has the database open, because its reads are trapped only without one. In WAL
+ * mode, others' commits do not end it either. The caller holds the mutex. */
 static void keep_lease_if_due(struct view *v, struct follow_state *f)
 {
-    bool is_due = v->status_page->lease_at != 0 && clock_ms() - f->kept_lease_ms >= KEEP_LEASE_MS;
+    bool takes_lease = v->reads.level != CONSISTENCY_STALE && v->reads.level != CONSISTENCY_LINEARIZABLE;
+    bool is_due = clock_ms() - f->kept_lease_ms >= KEEP_LEASE_MS || (f->has_advanced && v->form.is_wal);
 
-    if (is_due && view_is_lent(v)) {
-        member_api->keep_lease(v->shown);
+    if (takes_lease && is_due && view_is_lent(v)) {
+        (void)member_api->use_lease(v->shown);
         f->kept_lease_ms = clock_ms();
     }
 }
@@ -64,15 +62,6 @@ static void keep_lease_if_due(struct view *v, struct follow_state *f)
 static bool is_quiet(const struct view *v)
 {
     return clock_ms() < v->quiet_until_ms;
-}
-
-/* Notes what await_commits needs to know about the view. The caller holds the mutex. */
-static void plan_next_wait(struct view *v, struct follow_state *f)
-{
-    bool is_following = view_is_following(v) && v->state < VIEW_WRITING;
-
-    f->is_awaited = is_following && (!f->has_advanced || !member_api->is_newest(v->shown));
-    f->was_held_back = is_quiet(v) && !member_api->is_newest(v->shown);
 }
 
 /* Shows the newest version, unless the program is about to get a lock. When no commits arrive, it also tidies the WAL.
@@ -99,13 +88,11 @@ static void *follow(void *arg)
 
     while (!v->is_closing) {
         await_commits(v, &f);
-        if (v->confirmed != NULL) {
-            confirmed_sweep(v->confirmed);
-        }
+        lockers_sweep(&v->lockers, NULL);
         pthread_mutex_lock(&v->mutex);
         view_tick_transaction(v);
         keep_lease_if_due(v, &f);
-        plan_next_wait(v, &f);
+        f.was_held_back = is_quiet(v) && !member_api->is_newest(v->shown);
         refresh_unless_quiet(v, &f);
         view_tick_stuck(v);
         view_unlock(v);
@@ -113,44 +100,7 @@ static void *follow(void *arg)
     return NULL;
 }
 
-/* It lets go of the mutex meanwhile, because the lease begins only when the view has moved. */
-static void await_lease(struct view *v)
-{
-    struct store *store = v->status_page->lease_at != 0 ? member_api->use_lease(v->shown) : NULL;
-
-    if (store != NULL) {
-        view_unlock(v);
-        member_api->await_lease(store);
-        pthread_mutex_lock(&v->mutex);
-    }
-}
-
-/* SQLite finds that the WAL has changed while it took its lock, and tries again. That try must not move the view too. */
-void view_catch_up(struct view *v, pid_t thread)
-{
-    pthread_mutex_lock(&v->mutex);
-    await_lease(v);
-    if (v->catching_up == thread && clock_ms() - v->behind_ms < RETRY_WITHIN_MS) {
-        v->catching_up = 0;
-    } else if (v->form.is_wal && (v->is_exclusive || !member_api->is_newest(v->shown))) {
-        uint32_t changes = wal_index_changes(&v->index);
-
-        view_refresh(v);
-        v->catching_up = wal_index_changes(&v->index) != changes ? thread : 0;
-    }
-    view_unlock(v);
-}
-
 /* ---- life ---- */
-
-static int open_confirmed(struct view *v, struct err *e)
-{
-    struct confirmed *confirmed = NULL;
-    int rv = confirmed_open(&confirmed, v->path, e);
-
-    v->confirmed = confirmed;
-    return rv;
-}
 
 /* Opens the view's files of the member, and pins the first version to show. */
 static int open_member(struct view *v, uint64_t token, struct err *e)
@@ -163,8 +113,8 @@ static int open_member(struct view *v, uint64_t token, struct err *e)
             member_api->set_token(v->pins[i].f, token);
         }
     }
-    if (rv == DUST_OK && member_api->confirms_reads(v->watcher.f)) {
-        rv = open_confirmed(v, e);
+    if (rv == DUST_OK) {
+        rv = reads_open(v, token, e);
     }
     if (rv == DUST_OK) {
         rv = member_api->pin(v->pins[0].f, e);
@@ -199,7 +149,7 @@ static int open_status_page(struct view *v)
     *v->status_page = (struct status_page){.epoch = 1,
         .newest_at = page.newest_at,
         .ended_at = page.ended_at,
-        .lease_at = page.lease_at,
+        .lease_at = v->reads.level != CONSISTENCY_STALE ? page.lease_at : 0,
         .device = real.st_dev,
         .inode = real.st_ino,
         .wal_inode = wal.st_ino};
@@ -256,7 +206,9 @@ int view_open(struct view **out, const char *path, uint64_t token, const struct 
     view_count(1);
     v->filter = filter;
     pthread_mutex_init(&v->mutex, NULL);
-    pthread_mutex_init(&v->spares_mutex, NULL);
+    cond_init_monotonic(&v->state_changed);
+    pthread_mutex_init(&v->reads.asking, NULL);
+    lockers_init(&v->lockers, v->fds);
     rv = open_member(v, token, e);
     if (rv == DUST_OK) {
         rv = start(v, e);
@@ -303,14 +255,15 @@ void view_close(struct view *v)
         member_file_close(&v->pins[i]);
     }
     member_file_close(&v->watcher);
-    confirmed_close(v->confirmed);
+    member_file_close(&v->reads.file);
+    lockers_deinit(&v->lockers);
     copy_close(&v->copy);
     wal_index_close(&v->index);
     close_if_open(v->fds[VIEW_WAL]);
     close_if_open(v->fds[VIEW_JOURNAL]);
     close_if_open(v->status_page_fd);
-    view_forget_spares(v);
-    pthread_mutex_destroy(&v->spares_mutex);
+    pthread_mutex_destroy(&v->reads.asking);
+    pthread_cond_destroy(&v->state_changed);
     pthread_mutex_destroy(&v->mutex);
     free(v->path);
     free(v);
@@ -322,54 +275,58 @@ int view_descriptor(const struct view *v, enum view_file file)
     return v->fds[file];
 }
 
-int view_keep_connections_apart(struct view *v, struct err *e)
-{
-    int rv = DUST_OK;
-
-    pthread_mutex_lock(&v->mutex);
-    if (v->confirmed == NULL) {
-        rv = open_confirmed(v, e);
-    }
-    view_unlock(v);
-    return rv;
-}
-
 /* ---- the program's calls ---- */
 
-bool view_confirms_reads(const struct view *v)
+/* What a lock needs of the view, before it is taken or released. */
+static int prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
 {
-    return v->confirmed != NULL;
-}
+    int error = reads_prepare_lock(v, c, file, lock);
 
-int view_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
-{
-    int error = 0;
+    if (error != 0 || (file == VIEW_INDEX && lock_is_on_read_marks(lock))) {
+        return error;
+    }
 
-    pthread_mutex_lock(&v->mutex);
-    if (file == VIEW_DATABASE && lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_PENDING) {
-        await_lease(v);
+    /* The modes look at the locks of others, so those of ended processes have to go first. */
+    if (lock->l_type != F_UNLCK) {
+        lockers_sweep(&v->lockers, c);
     }
     if (v->form.is_wal) {
-        error = wal_mode_lock(v, c, file, lock);
-    } else if (file == VIEW_DATABASE) {
-        error = rollback_mode_lock(v, c, lock);
+        return wal_mode_lock(v, c, file, lock);
+    }
+    return file == VIEW_DATABASE ? rollback_mode_lock(v, c, lock) : 0;
+}
+
+int view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
+{
+    int error;
+
+    if (file == VIEW_INDEX && lock_is_on_read_marks(lock) && lock->l_type != F_RDLCK) {
+        return lockers_set(&v->lockers, c, file, *lock);
+    }
+
+    /* The lock is taken under the mutex, so that the view's own thread is not in its way. */
+    pthread_mutex_lock(&v->mutex);
+    error = prepare_lock(v, c, file, lock);
+    if (error == 0) {
+        error = lockers_set(&v->lockers, c, file, *lock);
     }
     view_unlock(v);
     return error;
 }
 
-int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
+int view_test_lock(struct view *v, const struct caller *c, enum view_file file, struct flock *lock)
 {
-    int error;
+    return lockers_test(&v->lockers, c, file, lock);
+}
 
-    if (v->confirmed != NULL) {
-        return -confirmed_lock(v, c, file, lock);
-    }
-    if (file == VIEW_INDEX && lock->l_type == F_RDLCK && lock_is_on_read_marks(lock)) {
-        view_catch_up(v, c->thread);
-    }
-    error = view_prepare_lock(v, c, file, lock);
-    return error == 0 ? ANSWER_PASS : -error;
+bool view_knows_locker(struct view *v, const struct caller *c)
+{
+    return lockers_has_locked(&v->lockers, c);
+}
+
+void view_forget_descriptor(struct view *v, const struct caller *c)
+{
+    lockers_forget(&v->lockers, c);
 }
 
 /* The writer's thread may have ended. */

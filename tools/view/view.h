@@ -17,7 +17,7 @@
  * cases the program holds the kernel's lock when it writes, so the view cannot have moved. The view then asks the cluster.
  *
  * Invariants
- *   - The program reads only committed versions, in their order, and its own transaction.
+ *   - The program reads only committed versions, in their order, and its own transaction. reads.c decides how new they have to be.
  *   - The call that commits returns only when a majority has the transaction. Otherwise it fails.
  *   - In WRITING, the program sees the parent of the transaction, or a newer version. If it is newer, the parent check
  *     rejects the transaction.
@@ -67,10 +67,6 @@ void view_close(struct view *v);
 /* The view's own descriptor, from which the program's are made. */
 int view_descriptor(const struct view *v, enum view_file file);
 
-/* Makes each connection share nothing with the others of its process, as confirmed reads do (confirmed.h). It is for a view that
- * has not been lent yet. Returns one of dust's codes. */
-int view_keep_connections_apart(struct view *v, struct err *e);
-
 /* Can the caller's open or deletion of the journal be for a transaction in this view? */
 bool view_expects_journal_call(struct view *v, const struct caller *c, bool is_deletion);
 
@@ -106,13 +102,13 @@ int64_t view_give_descriptor_at(struct view *v, const struct caller *c, int numb
 bool view_complete_file(struct view *v);
 
 /* Does a process of the program still have the database open? */
-bool view_is_lent(const struct view *v);
+bool view_is_lent(struct view *v);
 
 /* How many descriptors of the file the caller's process has, up to `most`; that many if it cannot be inspected. */
-unsigned view_count_open(struct view *v, const struct caller *c, enum view_file file, unsigned most);
+unsigned view_count_open(const struct view *v, const struct caller *c, enum view_file file, unsigned most);
 
 /* Answers F_GET_SHARED (status_page.h). */
-int64_t view_share(struct view *v, const struct caller *c, int which);
+int64_t view_share(struct view *v, const struct caller *c, enum view_file file, int which);
 
 /* The program is about to read this range of a copy that was not whole. Returns whether the kernel can do that now. With
  * `must_fill`, it is filled if there is room. */
@@ -123,21 +119,15 @@ int view_read_bytes(struct view *v, uint8_t *out, size_t *n, uint64_t offset);
 
 /* ---- the program's other calls ---- */
 
-/* Answers a call that takes or releases this lock. */
-int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
-
-/* Does each read wait for a confirmation? The view then holds the program's locks for it (confirmed.h). */
-bool view_confirms_reads(const struct view *v);
-
-/* Has the descriptor in the caller's first argument been used for a lock? Makes F_GETLK's test for it. */
-bool view_knows_locker(struct view *v, const struct caller *c);
+/* Takes, releases or tests a lock in the kernel's place (lockers.h). */
+int view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
 int view_test_lock(struct view *v, const struct caller *c, enum view_file file, struct flock *lock);
 
-/* A thread of the program is about to read in WAL mode: shows what the member has applied. */
-void view_catch_up(struct view *v, pid_t thread);
+/* Has the descriptor in the caller's first argument been used for a trapped lock? */
+bool view_knows_locker(struct view *v, const struct caller *c);
 
-/* Answers the caller's close of a descriptor of the database, and tells whether that was its last. */
-int64_t view_close_descriptor(struct view *v, const struct caller *c, bool *was_last);
+/* That descriptor is about to be closed or replaced. */
+void view_forget_descriptor(struct view *v, const struct caller *c);
 
 /* These take the place of the program's calls. Any of them may commit. */
 int view_write(

@@ -8,6 +8,7 @@
 
 #include "tools/common/member_file.h"
 #include "tools/view/copy.h"
+#include "tools/view/lockers.h"
 #include "tools/view/status_page.h"
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
@@ -93,13 +94,40 @@ struct early_lock {
     pid_t holder;      /* the process for whose read the view is KEPT, or 0 */
 };
 
+#define RESTARTS_MAX 16U
+
+/* A thread for which the view has just moved, so that SQLite begins its read again. */
+struct restart {
+    pid_t thread; /* 0: none */
+    uint64_t since_ms;
+};
+
+/* See reads.c. */
+struct reads {
+    enum consistency level;
+
+    pthread_mutex_t asking; /* over the fields below. The readers that wait for it share the next confirmation */
+    struct member_file file;
+    _Atomic uint64_t n_asked;
+    int result; /* of the last one */
+    struct err why;
+    uint32_t counter;
+    uint64_t answered_ms;
+
+    /* Under the view's mutex. */
+    uint64_t stuck_ms; /* when the view last failed to move */
+    bool is_refusing;
+    struct restart restarts[RESTARTS_MAX];
+};
+
 struct view {
     char *path;
     const struct filter *filter;
     int fds[VIEW_FILES];
     struct copy copy;
     struct wal_index index;
-    struct confirmed *_Atomic confirmed; /* NULL: reads are local, and connections share their locks */
+    struct lockers lockers;
+    struct reads reads;
     struct status_page *status_page;
     int status_page_fd;
     struct member_file pins[VIEW_PINS], watcher;
@@ -111,6 +139,7 @@ struct view {
 
     pthread_mutex_t mutex; /* taken before the copy's */
     enum view_state state;
+    pthread_cond_t state_changed;
     struct view_transaction txn;
     struct answered_call answered;
     struct dfile *writer; /* NULL in IDLE */
@@ -125,10 +154,8 @@ struct view {
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
     uint64_t queued_ms;
-    struct err refusal;           /* why the view is QUEUED */
-    pthread_mutex_t spares_mutex; /* it may be taken under `mutex` */
-    struct spare *spares;         /* closing.c */
-    atomic_bool is_cut_off;       /* it cannot follow the member, so the program must not read */
+    struct err refusal;     /* why the view is QUEUED */
+    atomic_bool is_cut_off; /* it cannot follow the member, so the program must not read */
     char reported[ERR_TEXT_MAX];
 
     /* stuck.c */
@@ -138,7 +165,6 @@ struct view {
     bool is_retired;
 
     /* WAL mode. */
-    pid_t catching_up; /* the thread for which the view has just moved, and which will try again */
     struct checkpointer checkpointer;
     uint32_t commit_frame, commit_pages; /* from the header of a commit frame; 0: the last header was another */
     uint32_t commit_pgno;
@@ -174,8 +200,6 @@ bool view_measure(struct dfile *f, struct version_facts *out);
 /* All that differs must have been marked in the copy. */
 void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts);
 
-/* Do commits wait for the view to show them? */
-bool view_is_following(const struct view *v);
 void view_set_form(struct view *v, struct header_form form);
 
 /* Shows the newest version, if SQLite's locks allow that. Returns whether it is shown. In WRITING it needs `is_granting`: the
@@ -329,15 +353,15 @@ void rollback_mode_note_journal(struct view *v, size_t n, uint64_t offset);
 /* The program's journal has ended, or its writer has gone. */
 void rollback_mode_forget_journal(struct view *v);
 
-/* ---- view.c ---- */
+/* ---- reads.c ---- */
 
-/* What a lock needs of the view, before it is taken or released. It takes the mutex. */
-int view_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
+/* Returns one of dust's codes. No mutex is needed. */
+int reads_open(struct view *v, uint64_t token, struct err *e);
 
-/* ---- closing.c ---- */
+/* Before any lock or unlock. If it begins a read, this waits until the read may begin, with the mutex released. */
+int reads_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
 
-/* A descriptor that the caller's process has closed and still has, with this access mode; or -1. */
-int view_take_spare(struct view *v, const struct caller *c, int mode);
-void view_forget_spares(struct view *v);
+/* Do readers' locks have to be trapped, although the view is current? */
+bool reads_must_be_seen(const struct view *v);
 
 #endif

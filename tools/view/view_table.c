@@ -140,12 +140,6 @@ enum stuck_cause view_table_stuck_cause(struct view_table *list)
     return cause;
 }
 
-struct view_entry *view_table_only(struct view_table *list)
-{
-    pthread_mutex_lock(&list->finding);
-    return take(list, list->first != NULL && list->first->next == NULL ? list->first : NULL);
-}
-
 struct view_entry *view_table_with(struct view_table *list, const struct stat *st, enum view_file *file)
 {
     pthread_mutex_lock(&list->finding);
@@ -253,22 +247,6 @@ void view_table_forget(struct view_table *list, const char *path)
     close_unused(list, path);
 }
 
-/* Does the program use another view of the same inode? */
-static bool has_twin(struct view_table *list, const struct view_entry *of)
-{
-    const struct view_entry *s;
-
-    pthread_mutex_lock(&list->finding);
-    for (s = list->first; s != NULL; s = s->next) {
-        if (s != of && s->real_inode == of->real_inode && view_is_lent(s->view)) {
-            break;
-        }
-    }
-    pthread_mutex_unlock(&list->finding);
-    return s != NULL;
-}
-
-/* A view that keeps its connections apart is slower, so it also goes when its twin has. */
 void view_table_forget_if_gone(struct view_table *list, const char *path)
 {
     struct view_entry *s = view_table_at(list, path);
@@ -277,7 +255,7 @@ void view_table_forget_if_gone(struct view_table *list, const char *path)
     if (s != NULL && view_retire_if_obsolete(s->view)) {
         s->is_retired = true;
     } else if (s != NULL) {
-        is_outdated = s->real_inode != file_inode(path) || (s->has_twin && !has_twin(list, s));
+        is_outdated = s->real_inode != file_inode(path);
     }
     view_table_put(s);
     if (is_outdated) {
@@ -306,14 +284,6 @@ static struct view_entry *make(struct view_table *list, const char *path)
     }
     memcpy(s->path, path, strlen(path) + 1);
     s->real_inode = file_inode(path);
-
-    /* SQLite shares locks by inode, so new connections must be kept from sharing with those of an older view. */
-    s->has_twin = has_twin(list, s);
-    if (s->has_twin && view_keep_connections_apart(s->view, &e) != DUST_OK) {
-        log_notice("%s: %s", path, e.text);
-        close_all(s);
-        return NULL;
-    }
     for (enum view_file file = 0; file < VIEW_FILES; file++) {
         fstat(view_descriptor(s->view, file), &s->files[file]);
     }
@@ -334,7 +304,6 @@ struct view_entry *view_table_add(struct view_table *list, const char *path, boo
     }
     if (s == NULL && list->settings.open_member(path, may_create) && (s = make(list, path)) != NULL) {
         pthread_mutex_lock(&list->finding);
-        list->has_confirmed_reads = list->has_confirmed_reads || view_confirms_reads(s->view);
         s->next = list->first;
         list->first = s;
         take(list, s);

@@ -9,8 +9,8 @@
  *
  * Invariants
  *   - Of the views at one path, at most one is not retired.
- *   - An old connection shares nothing with a new one. SQLite shares locks and the WAL index by inode, which a rename keeps, so
- *     the new view then keeps its connections apart. SQLite also finds its journal by name: see view_table_for_part.
+ *   - An old connection shares nothing with a new one. No two connections share locks or the WAL index (lockers.h). But
+ *     SQLite finds its journal by name: see view_table_for_part.
  *
  * Any thread. What a function returns has to be given back with view_table_put. */
 #ifndef DUST_TOOLS_VIEW_VIEW_TABLE_H
@@ -31,7 +31,6 @@ struct view_entry {
     ino_t real_inode;  /* another one means that the database was dropped or fetched again */
     atomic_uint users; /* calls that have it. It grows only under the list's `finding` */
     atomic_bool is_retired;
-    bool has_twin; /* an older view of the same inode was in use when this one was made */
     char path[];
 };
 
@@ -51,8 +50,7 @@ struct view_table {
     struct view_settings settings;
     struct view_entry *first; /* under `finding` */
     pthread_mutex_t adding, warning, finding;
-    atomic_bool has_failed;          /* see fail_closed.h */
-    atomic_bool has_confirmed_reads; /* a view has had them */
+    atomic_bool has_failed; /* see fail_closed.h */
     atomic_bool has_had_too_many;
     atomic_bool is_closing;
     atomic_uint n_filling;        /* threads that finish a reader's snapshot, until is_closing (readers.h) */
@@ -78,9 +76,6 @@ struct view_entry *view_table_for_part(
 
 /* The cause of any that is stuck. It never waits for a view. */
 enum stuck_cause view_table_stuck_cause(struct view_table *list);
-
-/* NULL unless there is exactly one. */
-struct view_entry *view_table_only(struct view_table *list);
 
 /* Those that pass a test, which takes no mutex. Returns how many it has put into `out`. */
 size_t view_table_select(

@@ -167,6 +167,11 @@ void wal_index_tear(struct wal_index *w)
     top_of(w)->copies[1].changes++;
 }
 
+void wal_index_set_torn(struct wal_index *w, bool is_torn)
+{
+    __atomic_store_n(&top_of(w)->copies[1].unused, is_torn, __ATOMIC_SEQ_CST);
+}
+
 uint32_t wal_index_frames(const struct wal_index *w)
 {
     atomic_thread_fence(memory_order_seq_cst);
@@ -302,14 +307,11 @@ int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, 
     return error;
 }
 
-/* Makes the WAL begin again at its first frame, if all frames are checkpointed and no reader uses one. */
-bool wal_index_restart(struct wal_index *w)
+/* Does the work of wal_index_restart, which holds the checkpoint lock. */
+static bool restart(struct wal_index *w)
 {
     struct header h = top_of(w)->copies[0];
 
-    if (h.frames == 0) {
-        return true;
-    }
     if (wal_index_checkpointed(w) != h.frames || !byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_1, MARKS - 1)) {
         return false;
     }
@@ -321,6 +323,22 @@ bool wal_index_restart(struct wal_index *w)
     forget_checkpoint(w);
     byte_lock(w->fd, F_UNLCK, WAL_LOCK_READ_1, MARKS - 1);
     return true;
+}
+
+/* Before version 3.51.3, a checkpoint does not notice a restart, and marks the new frames as done without copying them. */
+bool wal_index_restart(struct wal_index *w)
+{
+    bool is_restarted;
+
+    if (wal_index_frames(w) == 0) {
+        return true;
+    }
+    if (wal_index_checkpointed(w) != wal_index_frames(w) || !byte_lock(w->fd, F_WRLCK, WAL_LOCK_CHECKPOINT, 1)) {
+        return false;
+    }
+    is_restarted = restart(w);
+    byte_lock(w->fd, F_UNLCK, WAL_LOCK_CHECKPOINT, 1);
+    return is_restarted;
 }
 
 /* Does the work of wal_index_checkpoint, which holds the checkpoint lock. It follows SQLite's walCheckpoint. */

@@ -29,6 +29,9 @@ void wal_index_bar(struct wal_index *w);
 /* With the write lock: makes the header look half written, so that the next reader asks for that lock. */
 void wal_index_tear(struct wal_index *w);
 
+/* The same, or its undoing, without any lock. A commit undoes it too. */
+void wal_index_set_torn(struct wal_index *w, bool is_torn);
+
 /* The last committed frame, and the last one that the database file has too. */
 uint32_t wal_index_frames(const struct wal_index *w);
 uint32_t wal_index_checkpointed(const struct wal_index *w);
@@ -56,7 +59,7 @@ int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t
 /* `frame` has room for a header before the page. If `n_pages` is not 0, this commits, and new readers see the frames. */
 int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, uint32_t pgno, uint32_t n_pages);
 
-/* With the write lock: begins again at the first frame, if all are checkpointed and no reader uses one. */
+/* With the write lock: begins again at the first frame, if all are checkpointed, and no reader or checkpoint uses one. */
 bool wal_index_restart(struct wal_index *w);
 
 /* If no reader is behind the last frame and no program makes a checkpoint, calls `update`, which makes the database file

@@ -15,6 +15,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/own_fds.h"
+#include "vfs/util/wait_scope.h"
 
 #define LOOK_MS 100
 #define LOOK_FOR_FILES_MS 1000U
@@ -139,7 +140,7 @@ static int await_answer(
             if (!receive(fd, wait->barrier, h, token, &answer)) {
                 err_set(&answer, DUST_IO, "`dust run` has stopped watching them. The program has to exit");
             }
-        } else if (clock_ms() - heard_ms >= wait->timeout_ms) {
+        } else if (wait_is_over(heard_ms + wait->timeout_ms)) {
             err_set(&answer, DUST_IO, "that is taking too long. Try again, and see `dust doctor`");
         }
 

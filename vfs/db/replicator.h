@@ -6,14 +6,24 @@
 #ifndef DUST_VFS_REPLICATOR_H
 #define DUST_VFS_REPLICATOR_H
 
+#include "vfs/db/consistency.h"
 #include "vfs/format/entry.h"
 #include "vfs/store/store.h"
 #include "vfs/write/commit.h"
 
 enum effect {
-    EFFECT_NONE,  /* not yet; it may, if it is sent (again), or is on its way still */
+    EFFECT_NONE, /* not yet; it may, if it is sent (again), or is on its way still */
     EFFECT_TAKEN,
-    EFFECT_NEVER  /* another transaction was agreed on in its place */
+    EFFECT_NEVER /* another transaction was agreed on in its place */
+};
+
+/* What confirm_read waits for. Client processes send these numbers. */
+enum confirm_request {
+    CONFIRM_CAUGHT_UP = 1,   /* the member has caught up since its start */
+    CONFIRM_FRESH = 2,       /* … and was current at most freshness_ms ago */
+    CONFIRM_BY_MAJORITY = 3, /* it has all that was committed before the call */
+    CONFIRM_ALL_MEMBERS = 4, /* the members that are up show what this one has applied */
+    CONFIRM_WAKE = 6,        /* nothing: the event loop is to look at the readers of the page store */
 };
 
 struct replicator {
@@ -30,9 +40,9 @@ struct replicator {
      * NULL if nothing ever does. Any thread. */
     void (*hurry)(void *ctx);
 
-    /* May a reader trust the agreed version now, at this consistency? Waits at most timeout_ms. DUST_OK, DUST_BUSY,
+    /* May a reader trust the agreed version now, as an enum confirm_request asks? Waits at most timeout_ms. DUST_OK, DUST_BUSY,
      * DUST_NOLEADER. SQL threads. */
-    int (*confirm_read)(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
+    int (*confirm_read)(void *ctx, int request, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
 
     /* A write transaction on the head, whose seq this is, has changed nothing. Has it seen all that was committed before it
      * began, provided that this version commits? `grant`: of the write lock (turn_grant_of), which is passed on as early as
@@ -51,16 +61,5 @@ struct replicator {
     /* The turn inside the member has waiters at a shut gate, or nobody uses it any more. Any thread. */
     void (*turn_changed)(void *ctx);
 };
-
-enum consistency { CONSISTENCY_STALE, CONSISTENCY_LOCAL, CONSISTENCY_FRESH, CONSISTENCY_LINEARIZABLE };
-
-/* In place of a consistency, for confirm_read: wait until the members that are up show what this one has applied. */
-#define CONFIRM_ALL_MEMBERS (CONSISTENCY_LINEARIZABLE + 1)
-
-/* A client process of version 0.4.0 may send this. */
-#define CONFIRM_UNUSED (CONSISTENCY_LINEARIZABLE + 2)
-
-/* Likewise in place of a consistency: the event loop is to look at the readers of the page store. Does not wait. */
-#define CONFIRM_WAKE (CONSISTENCY_LINEARIZABLE + 3)
 
 #endif

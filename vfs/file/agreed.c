@@ -4,6 +4,7 @@
 #include <sqlite3ext.h>
 #include <string.h>
 
+#include "vfs/file/interrupt.h"
 #include "vfs/file/memjournal.h"
 #include "vfs/file/statements.h"
 #include "vfs/format/mark.h"
@@ -15,6 +16,8 @@
 
 int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, uint32_t timeout_ms)
 {
+    INTERRUPTIBLE(f);
+
     if (store_attached(f->store) && seq == f->snap.seq && !f->snap_ahead) {
         return DUST_OK; /* as it was when it was taken */
     }
@@ -98,7 +101,8 @@ int file_header_agreed(struct dfile *f, const uint8_t *page)
     if (rv == DUST_OK) {
         memcpy(f->lasting, lasting, sizeof f->lasting);
     }
-    return rv == DUST_BUSY ? SQLITE_INTERRUPT : sqlite_code(rv); /* (to be told BUSY, SQLite would wait all over again) */
+    return rv == DUST_BUSY ? SQLITE_INTERRUPT
+                           : sqlite_code(rv); /* (to be told BUSY, SQLite would wait all over again) */
 }
 
 /* Is that the schema that this file is, on its connection? */

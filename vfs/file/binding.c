@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "vfs/file/interrupt.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 
@@ -66,6 +67,13 @@ int file_refuse_left(struct dfile *f)
     return file_refuse(f, DUST_CLOSED, database_left_text(f->db));
 }
 
+static int await_host(struct dfile *f, uint64_t until_ms, uint32_t *generation, uint32_t *owner, struct err *e)
+{
+    INTERRUPTIBLE(f);
+
+    return attachment_wait(f->db, until_ms, generation, owner, e);
+}
+
 int file_pin(struct dfile *f)
 {
     uint64_t until = clock_coarse_ms() + TAKEOVER_MS;
@@ -90,7 +98,7 @@ int file_pin(struct dfile *f)
         if (store_state(f->store) == STORE_LEFT) {
             return file_refuse_left(f);
         }
-        rv = attachment_wait(f->db, until, &generation, &owner, &e);
+        rv = await_host(f, until, &generation, &owner, &e);
         if (rv != DUST_OK && rv != DUST_EXISTS) {
             return file_fail(f, &e, false);
         }

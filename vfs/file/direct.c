@@ -5,8 +5,9 @@
 #include <string.h>
 
 #include "vfs/file/file.h"
-#include "vfs/file/other_members.h"
+#include "vfs/ipc/attachment.h"
 #include "vfs/store/changed_pages.h"
+#include "vfs/store/lock_tokens.h"
 #include "vfs/store/mirror.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
@@ -45,6 +46,7 @@ int direct_pin_confirmed(struct dfile *f, struct err *e)
 int direct_pin(struct dfile *f, struct err *e)
 {
     f->consistency = f->consistency == CONSISTENCY_STALE ? CONSISTENCY_STALE : CONSISTENCY_LOCAL;
+    f->takes_no_lease = true;
     return direct_pin_confirmed(f, e);
 }
 
@@ -136,9 +138,6 @@ uint64_t direct_locate(struct dfile *f, struct head_page *out)
         file_bind(f);
     }
     *out = head_page_of(f->store);
-    if (!other_members_uses_lease(f)) {
-        out->lease_at = 0;
-    }
     return is_readable(f) ? f->snap.seq : 0;
 }
 
@@ -147,32 +146,18 @@ void direct_set_shown(struct dfile *f, bool is_shown)
     mirror_mark(f->store, &f->snap, is_shown);
 }
 
-void direct_set_following(struct dfile *f, bool is_following)
+bool direct_use_lease(struct dfile *f)
 {
-    mirror_set_following(f->store, &f->snap, is_following);
+    read_lease_note_use(f->store);
+    return read_lease_covers(read_lease_sign_of(f->store)) && is_readable(f) && store_caught_up(f->store);
 }
 
-void direct_tell_moved(struct dfile *f)
+void direct_set_lock_expiry(struct dfile *f, uint64_t token, uint64_t until_ms)
 {
-    if (!store_attached(f->store) && is_readable(f) && read_lease_state(f->store) != READ_LEASE_OFF) {
-        f->db->rep.confirm_read(f->db->rep.ctx, CONFIRM_WAKE, 0, 0, NULL);
-    }
-}
+    struct store *s = database_bound(f->db);
 
-struct store *direct_use_lease(struct dfile *f)
-{
-    return read_lease_use(f->store) ? store_ref(f->store) : NULL;
-}
-
-void direct_await_lease(struct store *s)
-{
-    read_lease_await(s);
+    lock_tokens_set_expiry(s, token, until_ms);
     store_close(s);
-}
-
-void direct_keep_lease(struct dfile *f)
-{
-    (void)read_lease_use(f->store);
 }
 
 uint64_t direct_size(struct dfile *f)
@@ -225,16 +210,6 @@ int direct_commit(struct dfile *f, struct err *e)
     }
     write_state_accept(f);
     file_unlock(f, rv == DUST_OK ? SQLITE_LOCK_SHARED : SQLITE_LOCK_NONE);
-    return rv;
-}
-
-int direct_commit_through(struct dfile *f, const struct dfile *mirror, struct err *e)
-{
-    int rv;
-
-    f->mirror = mirror;
-    rv = direct_commit(f, e);
-    f->mirror = NULL;
     return rv;
 }
 

@@ -52,17 +52,12 @@ uint64_t direct_locate(struct dfile *f, struct head_page *out);
 /* Says whether a program is shown the version that it holds. Schema changes then wait for it (vfs/store/mirror.h). */
 void direct_set_shown(struct dfile *f, bool is_shown);
 
-/* Says whether commits wait for it under a read lease, and tells the member that one need not wait any longer. */
-void direct_set_following(struct dfile *f, bool is_following);
-void direct_tell_moved(struct dfile *f);
+/* A program reads, or may be reading unseen, so the member is to ask for a read lease, or keep it. Returns whether one covers the
+ * newest version in the file's store (vfs/store/read_lease.h). */
+bool direct_use_lease(struct dfile *f);
 
-/* A program begins to read (vfs/store/read_lease.h). Unless the result is NULL, it has to be passed to
- * direct_await_lease, during which the file may be used by another thread. */
-struct store *direct_use_lease(struct dfile *f);
-void direct_await_lease(struct store *s);
-
-/* A program may be reading unseen. */
-void direct_keep_lease(struct dfile *f);
+/* As lock_tokens_set_expiry, for a file of the first database. */
+void direct_set_lock_expiry(struct dfile *f, uint64_t token, uint64_t until_ms);
 
 /* The size of its version, which may end with padding. */
 uint64_t direct_size(struct dfile *f);
@@ -76,9 +71,6 @@ void direct_describe(struct dfile *f, const char *text);
 
 /* Page 1 must have a new change counter, and the new size. DUST_UNKNOWN: the transaction may still commit. */
 int direct_commit(struct dfile *f, struct err *e);
-
-/* The same for the program that is shown `mirror`, which the commit then does not wait for. */
-int direct_commit_through(struct dfile *f, const struct dfile *mirror, struct err *e);
 
 /* Commits a transaction that changes no data, and replaces the table of named locks with this encoded one. */
 int direct_commit_locks(struct dfile *f, const uint8_t *table, size_t len, struct err *e);

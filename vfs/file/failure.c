@@ -82,6 +82,14 @@ int file_refuse(struct dfile *f, int code, const char *text)
     return file_fail(f, &e, false);
 }
 
+/* A program cannot tell at which step its interrupt has arrived, so every interrupted commit has the same code. */
+int file_refuse_interrupted_commit(struct dfile *f)
+{
+    file_set_unknown(f, NULL, 0);
+    return file_refuse(
+        f, DUST_UNKNOWN, "the commit was interrupted before it had changed anything. It is safe to retry");
+}
+
 void file_set_unknown(struct dfile *f, const struct vid *id, uint64_t after)
 {
     for (struct dfile *g = f->conn != NULL ? f->lib->host->files_of(f->lib, f->conn) : NULL; g != NULL; g = g->next) {

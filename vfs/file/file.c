@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "vfs/file/fencing.h"
+#include "vfs/file/interrupt.h"
 #include "vfs/file/layout.h"
 #include "vfs/file/other_members.h"
 #include "vfs/format/mark.h"
@@ -333,6 +334,7 @@ static int f_check_reserved(sqlite3_file *file, int *out)
 static int agreed_too(struct dfile *f)
 {
     bool is_newest, has_lost;
+    INTERRUPTIBLE(f);
     struct err lost;
     int rv;
 
@@ -345,6 +347,11 @@ static int agreed_too(struct dfile *f)
     file_pass_turn(f);
     rv = is_newest ? file_wait_agreed(f, f->snap.seq, &f->snap_id) : DUST_STALE;
     f->snap_ahead = f->snap_ahead && rv != DUST_OK;
+    f->speculation.gives_answer = false; /* the result below is the statement's */
+    f->speculation.is_unconfirmed = f->speculation.is_unconfirmed && !is_newest;
+    if (rv != DUST_OK && wait_cancelled() != DUST_OK) {
+        return file_refuse_interrupted_commit(f);
+    }
     if (rv == DUST_VOID || (rv == DUST_OK && store_snap_void(f->store, &f->snap))) {
         return SQLITE_BUSY_SNAPSHOT;
     }
@@ -396,6 +403,7 @@ static int f_control(sqlite3_file *file, int op, void *arg)
         return file_pragma(f, arg);
     case FCNTL_NO_READ_LEASE:
         f->takes_no_lease = true;
+        f->consistency = f->consistency == CONSISTENCY_CURRENT ? CONSISTENCY_LOCAL : f->consistency;
         return SQLITE_OK;
     case SQLITE_FCNTL_PDB:
         file_connection(f, *(sqlite3 **)arg);

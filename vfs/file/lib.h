@@ -9,6 +9,7 @@
 
 #include <sqlite3.h>
 #include <stdbool.h>
+#include <stddef.h>
 
 struct sqlite3_api_routines;
 struct database;
@@ -25,7 +26,8 @@ struct host {
     int (*permission)(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e);
     /* The full path of a main database is being opened, with its URI parameters behind the name. If it is a member's,
      * *db is set and a reference taken; it stays NULL for any other file. */
-    int (*open)(struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e);
+    int (*open)(
+        struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e);
     /* The file of the last `open` in this thread is ready. May be NULL. */
     void (*opened)(struct dfile *f);
     /* … and it is a placeholder (vfs/util/placeholder.h). An error fails the open; DUST_NOTFOUND as that of a missing file.
@@ -61,13 +63,18 @@ struct host {
 
 struct sqlite_lib {
     const struct sqlite3_api_routines *api;
-    sqlite3_vfs *base; /* the VFS that was the default before us */
-    sqlite3_vfs vfs;   /* ours */
+    sqlite3_vfs *base;       /* the VFS that was the default before us */
+    sqlite3_vfs vfs;         /* ours */
     sqlite3_vfs *registered; /* ours as SQLite knows it: &vfs, or the object that vfs_replace_unix has taken over */
     sqlite3_vfs unix_copy;   /* what `base` points to after vfs_replace_unix */
     struct sqlite_lib *next; /* in the list of vfs/file/vfs.c */
     const struct host *host;
     unsigned number; /* of this copy, from 0 */
+
+    /* What ext/conn/probes.h has found. */
+    _Atomic bool is_probed;
+    _Atomic bool can_replace_results; /* see ext/conn/answers.h */
+    _Atomic size_t interrupt_flag_at; /* see interrupt.h */
 };
 
 /* Fill in lib->vfs, leading to lib->base. */

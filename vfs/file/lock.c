@@ -17,9 +17,11 @@
 
 #include <sqlite3ext.h>
 
+#include "vfs/file/busy_credit.h"
+#include "vfs/file/confirmation.h"
 #include "vfs/file/forked.h"
+#include "vfs/file/interrupt.h"
 #include "vfs/file/layout.h"
-#include "vfs/file/other_members.h"
 #include "vfs/file/statements.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
@@ -34,13 +36,6 @@
  * transaction. Behind a long queue that is later, or all in it would. */
 #define TURN_AWAIT_MS 10
 #define TURN_AWAIT_WRITERS_PER_MS 6
-/* A read that has to be confirmed waits this long by itself, whatever the busy timeout; then SQLite's busy handler
- * decides whether to go on, and each retry waits a little: what the handler counts is only its own sleep. A linearizable
- * read begins again each time, and must have time for a round of messages. */
-#define CONFIRM_WAIT_MS 5000
-#define CONFIRM_RETRY_MS 2
-#define CONFIRM_ROUND_MS 100
-#define CONFIRM_RETRY_WITHIN_MS 500 /* SQLite's own handler sleeps 100 ms at most */
 
 /* ---- the turn and waiting, here or with the host ---- */
 
@@ -48,12 +43,14 @@ static int take_turn(struct dfile *f, uint32_t timeout_ms)
 {
     uint64_t asked_ms = clock_coarse_ms();
     uint32_t ms = timeout_ms;
+    INTERRUPTIBLE(f);
     int rv;
 
     waiting_asked(f);
     do {
         rv = store_attached(f->store) ? remote_take_turn(f, ms, 0, false) : turn_take(&f->db->turn, &f->ticket, ms, 0);
-    } while (rv == DUST_BUSY && timeout_ms == 0 && (ms = waiting_for_held_up_ms(f, asked_ms)) != 0);
+    } while (rv == DUST_BUSY && timeout_ms == 0 && wait_cancelled() == DUST_OK &&
+             (ms = waiting_for_held_up_ms(f, asked_ms)) != 0);
     if (rv == DUST_OK) {
         waiting_granted(f);
     } else {
@@ -115,44 +112,6 @@ void file_at_work(struct dfile *f)
     }
 }
 
-/* May what this member has be shown, at this level? */
-static int confirm_read(struct dfile *f, int level)
-{
-    struct database *db = f->db;
-    uint32_t wait_ms = CONFIRM_WAIT_MS;
-    struct err e;
-    int rv;
-
-    if (level == CONSISTENCY_STALE || f->adopting ||
-        (level == CONSISTENCY_LOCAL && store_caught_up(f->store) && store_state(f->store) == STORE_LIVE)) {
-        return SQLITE_OK;
-    }
-    if (f->unconfirmed_ms != 0 && clock_ms() - f->unconfirmed_ms < CONFIRM_RETRY_WITHIN_MS) {
-        wait_ms = level == CONSISTENCY_LINEARIZABLE ? CONFIRM_ROUND_MS : CONFIRM_RETRY_MS;
-    }
-    rv = store_attached(f->store) ? remote_confirm(f, level, wait_ms, &e)
-                                  : db->rep.confirm_read(db->rep.ctx, level, f->freshness_ms, wait_ms, &e);
-    f->unconfirmed_ms = rv == DUST_OK ? 0 : clock_ms();
-    if (rv == DUST_OK) {
-        return SQLITE_OK;
-    }
-    rv = file_fail(f, &e, false);
-    return rv == SQLITE_READONLY && (f->conn == NULL || statements_running_write(f->lib, f->conn) == NULL)
-               ? SQLITE_CANTOPEN /* it is reading that is refused */
-               : rv;
-}
-
-int file_confirm_snapshot(struct dfile *f)
-{
-    struct head_info agreed;
-
-    if (confirm_read(f, CONSISTENCY_LINEARIZABLE) != SQLITE_OK) {
-        return DUST_BUSY;
-    }
-    store_agreed(f->store, &agreed);
-    return agreed.seq > f->snap.seq || store_state(f->store) != STORE_LIVE ? DUST_STALE : DUST_OK;
-}
-
 bool file_is_newest(struct dfile *f)
 {
     struct database *db = f->db;
@@ -163,11 +122,12 @@ bool file_is_newest(struct dfile *f)
         return true;
     }
     if (!store_attached(f->store)) {
-        rv = db->rep.confirm_unchanged(db->rep.ctx, f->snap.seq, turn_grant_of(&db->turn, &f->ticket), CONFIRM_WAIT_MS, &e);
+        rv = db->rep.confirm_unchanged(
+            db->rep.ctx, f->snap.seq, turn_grant_of(&db->turn, &f->ticket), CONFIRM_WAIT_MS, &e);
     } else if (lock_info_is_served(f->store)) {
         rv = remote_confirm_unchanged(f, CONFIRM_WAIT_MS, &e);
     } else {
-        rv = file_confirm_snapshot(f);
+        rv = confirmation_check_snapshot(f);
     }
     return rv == DUST_OK && store_state(f->store) == STORE_LIVE;
 }
@@ -208,17 +168,14 @@ void file_pin_to_write(struct dfile *f)
  * snapshot was taken, it is of that one's store, which may still be behind what was seen before. */
 static int pin_confirmed(struct dfile *f)
 {
-    int level = speculation_defer_confirmation(f) ? CONSISTENCY_LOCAL : f->consistency;
-
     for (;;) {
         uint32_t bound;
         int rc;
 
         file_bind_now(f);
         bound = f->n_bound;
-        rc = store_state(f->store) == STORE_LEFT ? file_refuse_left(f) : confirm_read(f, level);
+        rc = store_state(f->store) == STORE_LEFT ? file_refuse_left(f) : confirmation_await(f);
         if (rc == SQLITE_OK) {
-            other_members_await_lease(f);
             rc = file_pin(f);
         }
         if (rc != SQLITE_OK || f->n_bound == bound) {
@@ -358,7 +315,7 @@ static const char *no_turn(int code)
 {
     switch (code) {
     case DUST_FULL:
-        return "cannot write: the disk that holds this member's log is full. Free some space; reads still work";
+        return "cannot write: the disk that holds this member's log is full. Free some space";
     case DUST_CLOSED:
         return "this member is shutting down";
     case DUST_REFUSED:
@@ -366,10 +323,10 @@ static const char *no_turn(int code)
                "dust_status('failure') shows why";
     case DUST_MOVED:
         return "cannot write: this member's database file or state directory was removed, renamed or replaced. Move it "
-               "back (see dust_status for details); reads still work";
+               "back (see dust_status for details)";
     default:
         return "cannot write: the disk that holds this member's log is failing (see dust_status for details). Writes "
-               "resume when the disk recovers; reads still work";
+               "resume when the disk recovers";
     }
 }
 
@@ -381,7 +338,8 @@ static bool comes_back(struct dfile *f)
     if (file_in_transaction(f)) {
         return false;
     }
-    if (!f->hooked || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
+    if (!f->hooked || f->busy == NULL ||
+        f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
         return true;
     }
     f->waits = f->waits || f->busy(f->busy_arg) != 0;
@@ -407,6 +365,7 @@ static int say_stale(struct dfile *f)
 /* Get the turn without the hook's help: the snapshot exists already. */
 static int take_turn_late(struct dfile *f)
 {
+    uint64_t began_ms = clock_ms();
     struct head_info head;
     int rv;
 
@@ -414,6 +373,7 @@ static int take_turn_late(struct dfile *f)
     if (head.seq != f->snap.seq && file_in_transaction(f)) {
         return say_stale(f);
     }
+    (void)busy_credit_remains();
     rv = file_take_place(f, waiting_allowed_ms(f, late_wait_ms(f)), WAITING_LEASE_MS);
     if (rv == DUST_BUSY && !comes_back(f)) {
         file_leave_queue(f);
@@ -421,6 +381,9 @@ static int take_turn_late(struct dfile *f)
     }
     if (rv == DUST_BUSY && file_in_transaction(f)) {
         note_conflict(f);
+    }
+    if (rv == DUST_BUSY) {
+        busy_credit_add(began_ms);
     }
     if (rv != DUST_OK) {
         return rv == DUST_BUSY ? waiting_refuse(f) : file_refuse(f, rv, no_turn(rv));
@@ -441,7 +404,8 @@ static int lock_reserved(struct dfile *f)
     }
     if (f->loss != LOSS_NONE) {
         f->loss = LOSS_REPORTED;
-        return file_refuse(f, DUST_VOID, "this connection's transaction has failed, and is gone: roll back and retry all of it");
+        return file_refuse(
+            f, DUST_VOID, "this connection's transaction has failed, and is gone: roll back and retry all of it");
     }
     rc = upgrade_check_write(f);
     if (rc != SQLITE_OK) {
@@ -529,6 +493,9 @@ int file_lock(struct dfile *f, int level)
     if (f->loss == LOSS_NO_READS) {
         return SQLITE_INTERRUPT; /* the wait that failed has recorded why */
     }
+    if (f->speculation.lock_refusal != SQLITE_OK) {
+        return f->speculation.lock_refusal;
+    }
     if (f->shared) {
         say_shared(&e);
         file_fail(f, &e, false);
@@ -548,7 +515,9 @@ int file_lock(struct dfile *f, int level)
     if (rc == SQLITE_OK) {
         f->lock = level;
     }
-    return rc;
+
+    /* SQLite's busy handler would go on waiting. A commit's lock is left out, because COMMIT must not end with that code. */
+    return rc == SQLITE_BUSY && level < SQLITE_LOCK_EXCLUSIVE && interrupt_is_pending(f) ? SQLITE_INTERRUPT : rc;
 }
 
 /* To the version committed, which may be in another store: there was another host meanwhile. */
@@ -633,7 +602,7 @@ static void end_writing(struct dfile *f)
     }
     f->layered = (struct layered){.kind = f->layered.kind};
     f->joint = (struct joint){.journal = NULL};
-    f->torn = f->snap_lost = f->pager_differs = f->remote.resent = false;
+    f->torn = f->snap_lost = f->is_kept = f->pager_differs = f->remote.resent = false;
     write_state_move(f, next);
     sqltext_forget(&f->sql);
     file_pass_turn(f);
@@ -645,7 +614,14 @@ void file_unlock(struct dfile *f, int level)
         return;
     }
     if (level <= SQLITE_LOCK_SHARED) {
+        bool is_undone = f->write_state == WRITE_OPEN;
+
+        /* The write lock is passed on first, so that the next writer need not wait for this statement's answer. */
         end_writing(f);
+        if (is_undone && f->speculation.gives_answer) {
+            speculation_await_answer(f);
+            f->refused = f->refused || f->speculation.has_false_answer;
+        }
     }
     if (level == SQLITE_LOCK_NONE && f->before_read) {
         file_pass_turn(f);

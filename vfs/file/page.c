@@ -135,7 +135,8 @@ static int read_checked(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
     int rc;
 
     do {
-        rc = is_whole_page(f, n, offset) ? read_whole(f, (uint32_t)(offset / n) + 1, buf) : read_part(f, buf, n, offset);
+        rc =
+            is_whole_page(f, n, offset) ? read_whole(f, (uint32_t)(offset / n) + 1, buf) : read_part(f, buf, n, offset);
     } while (rc == SQLITE_CORRUPT && ahead_drop(&f->ahead)); /* it may have been repaired since it was read */
     return rc;
 }
@@ -250,5 +251,8 @@ int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t 
     }
     speculation_note(f, seq);
     rv = speculation_wait(f, false);
+    if (rv == DUST_BUSY && !f->has_turn && !f->snap_ahead && f->last.code == DUST_NOLEADER) {
+        return SQLITE_BUSY; /* a query of dust's own tables has read another one too */
+    }
     return rv == DUST_BUSY ? SQLITE_INTERRUPT : sqlite_code(rv); /* as in file_header_agreed */
 }

@@ -1,24 +1,21 @@
 /* PRAGMAs on a member's database. Those that would take dust's ground from under it are answered as programs expect
  * and change nothing; those of dust's own are handled; all others are SQLite's. */
-#include <poll.h>
 #include <sqlite3ext.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "vfs/file/confirmation.h"
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
 #include "vfs/file/up_to_date.h"
 #include "vfs/file/wal_answer.h"
-#include "vfs/util/clock.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/plain_notes.h"
 #include "vfs/util/text_match.h"
 
 #define CATCH_UP_WAIT_MS 500
 #define MMAP_SIZE_MAX 0x7fff0000 /* SQLite's default limit */
-
-static const char *const consistencies[] = {"stale", "local", "fresh", "linearizable"};
 
 static int answer(struct dfile *f, char **arg, const char *text)
 {
@@ -28,26 +25,19 @@ static int answer(struct dfile *f, char **arg, const char *text)
 
 /* SQLite reads the schema for PRAGMA journal_mode. That must not make the PRAGMA fail for want of a leader. Programs send
  * it right after opening, so a member that has just started gets a moment to catch up. */
-static bool reads_at_once(const struct dfile *f)
+static bool reads_at_once(struct dfile *f)
 {
-    uint64_t until = clock_ms() + CATCH_UP_WAIT_MS;
-
-    if (f->consistency != CONSISTENCY_LOCAL || f->store == NULL) {
-        return f->consistency == CONSISTENCY_STALE;
-    }
-    while (!store_caught_up(f->store) && store_state(f->store) == STORE_LIVE && clock_ms() < until) {
-        poll(NULL, 0, 1);
-    }
-    return store_caught_up(f->store);
+    return confirmation_is_at_hand(f, CATCH_UP_WAIT_MS);
 }
 
 /* SQLite names the column of a VFS's answer after its value, so SQLite itself answers wherever that is safe. It may
  * really switch to the modes that only differ in what becomes of the journal, which is in memory here. A connection that
  * has kept another VFS has to stay in MEMORY. */
-static bool sqlite_may_set(const struct dfile *f, const char *mode)
+static bool sqlite_may_set(struct dfile *f, const char *mode)
 {
-    return strcmp(mode, "wal") != 0 && strcmp(mode, "off") != 0 && (file_uses_dust_vfs(f) || strcmp(mode, "memory") == 0) &&
-           f->conn != NULL && f->lib->api->get_autocommit(f->conn) != 0 && reads_at_once(f);
+    return strcmp(mode, "wal") != 0 && strcmp(mode, "off") != 0 &&
+           (file_uses_dust_vfs(f) || strcmp(mode, "memory") == 0) && f->conn != NULL &&
+           f->lib->api->get_autocommit(f->conn) != 0 && reads_at_once(f);
 }
 
 /* Writers here never block readers nor readers writers: `wal` is the nearest name for that. But OFF may have been set by way
@@ -148,15 +138,16 @@ static int page_size(struct dfile *f, char **arg)
 static int dust_consistency(struct dfile *f, char **arg)
 {
     if (arg[2] == NULL) {
-        return answer(f, arg, consistencies[f->consistency]);
+        return answer(f, arg, consistency_names[f->consistency]);
     }
-    for (int i = 0; i < 4; i++) {
-        if (strcasecmp(arg[2], consistencies[i]) == 0) {
+    for (int i = 0; i <= CONSISTENCY_LINEARIZABLE; i++) {
+        if (strcasecmp(arg[2], consistency_names[i]) == 0) {
             f->consistency = i;
-            return answer(f, arg, consistencies[i]);
+            return answer(f, arg, consistency_names[i]);
         }
     }
-    arg[0] = f->lib->api->mprintf("dust_consistency: \"%s\" is not one of stale, local, fresh, linearizable", arg[2]);
+    arg[0] = f->lib->api->mprintf(
+        "dust_consistency: \"%s\" is not one of stale, local, fresh, current, linearizable", arg[2]);
     return SQLITE_ERROR;
 }
 
@@ -167,8 +158,8 @@ static int dust_freshness(struct dfile *f, char **arg)
         unsigned long ms = strtoul(arg[2], &end, 10);
 
         if (*arg[2] == '\0' || *arg[2] == '-' || *end != '\0' || ms == 0 || ms > 86400000) {
-            arg[0] = f->lib->api->mprintf("dust_freshness: \"%s\" is not a number of milliseconds from 1 to 86400000",
-                arg[2]);
+            arg[0] = f->lib->api->mprintf(
+                "dust_freshness: \"%s\" is not a number of milliseconds from 1 to 86400000", arg[2]);
             return SQLITE_ERROR;
         }
         f->freshness_ms = (uint32_t)ms;

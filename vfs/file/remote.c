@@ -7,10 +7,11 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 #define LOOK_MS 2000u       /* after so long without an answer to a call: does the host live? */
 #define SPARE_LEAST_MS 100u /* … when a busy handler asks again and again */
-#define CHANGE_MS 8000u  /* for another process to take over */
+#define CHANGE_MS 8000u     /* for another process to take over */
 #define HELLO_MS 2000u
 #define PLACE_MS 60000u
 
@@ -109,7 +110,7 @@ int remote_connected(struct dfile *f, uint64_t until_ms, struct err *e)
             return DUST_OK;
         }
         remote_disconnect(f);
-        if (rv == DUST_VERSION || rv == DUST_NOMEM || clock_ms() >= until_ms) {
+        if (rv == DUST_VERSION || rv == DUST_NOMEM || wait_is_over(until_ms)) {
             return rv == DUST_NOTFOUND || rv == DUST_CLOSED || rv == DUST_AGAIN
                        ? err_set(e, DUST_BUSY, "this member's host process is not responding")
                        : rv;
@@ -283,7 +284,7 @@ int remote_take_turn(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms, bo
         if (rv == DUST_BUSY && !place) {
             remote_pass_turn(f);
         }
-        if (rv != DUST_CLOSED || clock_ms() >= change_until) {
+        if (rv != DUST_CLOSED || wait_is_over(change_until)) {
             return rv == DUST_CLOSED ? DUST_BUSY : rv;
         }
     }
@@ -358,7 +359,7 @@ bool remote_ping(struct dfile *f, uint32_t timeout_ms)
 
 /* ---- reads ---- */
 
-int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e)
+int remote_confirm(struct dfile *f, int what, uint32_t wait_ms, struct err *e)
 {
     uint64_t until = clock_ms() + wait_ms;
     uint32_t spare_ms = wait_ms < SPARE_LEAST_MS ? SPARE_LEAST_MS : wait_ms < SPARE_MS ? wait_ms : SPARE_MS;
@@ -371,20 +372,20 @@ int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e)
         int rv = remote_connected(f, until, e);
 
         if (rv == DUST_EXISTS) {
-            return f->db->rep.confirm_read(f->db->rep.ctx, level, f->freshness_ms, left, e);
+            return f->db->rep.confirm_read(f->db->rep.ctx, what, f->freshness_ms, left, e);
         }
         if (rv != DUST_OK) {
             return rv;
         }
-        pack_uint(&k, (uint64_t)level, 4);
+        pack_uint(&k, (uint64_t)what, 4);
         pack_uint(&k, f->freshness_ms, 4);
         pack_uint(&k, left, 4);
         rv = request(f, LINK_CONFIRM, &k, now + left + spare_ms, e);
-        if (rv == DUST_AGAIN && clock_ms() < until) {
+        if (rv == DUST_AGAIN && !wait_is_over(until)) {
             poll(NULL, 0, AGAIN_MS);
             continue;
         }
-        if (rv != DUST_CLOSED || clock_ms() >= until) {
+        if (rv != DUST_CLOSED || wait_is_over(until)) {
             return rv == DUST_CLOSED ? err_set(e, DUST_BUSY, "this member's host process has exited") : rv;
         }
     }
@@ -397,11 +398,11 @@ int remote_confirm_unchanged(struct dfile *f, uint32_t wait_ms, struct err *e)
     struct pack k = {.p = body, .room = sizeof body};
     int rv = DUST_AGAIN;
 
-    pack_uint(&k, CONSISTENCY_LINEARIZABLE, 4);
+    pack_uint(&k, CONFIRM_BY_MAJORITY, 4);
     pack_uint(&k, 0, 4);
     pack_uint(&k, wait_ms, 4);
     pack_uint(&k, f->snap.seq, 8);
-    while (rv == DUST_AGAIN && clock_ms() < until) {
+    while (rv == DUST_AGAIN && !wait_is_over(until)) {
         if (remote_connected(f, clock_ms(), e) != DUST_OK || store_state(f->store) != STORE_LIVE) {
             return DUST_CLOSED;
         }
@@ -427,7 +428,7 @@ static int wait_here(struct dfile *f, const struct vid *id, uint64_t until)
 
             return rv == DUST_OK && store_seq_of(s, id) == 0 ? DUST_VOID : rv; /* its snapshot is of another store */
         }
-        if (now >= until) {
+        if (wait_is_over(until)) {
             return DUST_BUSY;
         }
         nanosleep(&ms5, NULL);
@@ -465,7 +466,7 @@ int remote_wait_agreed(struct dfile *f, uint64_t seq, const struct vid *id, uint
         pack_uint(&k, until > now ? until - now : 0, 4);
         pack_bytes(&k, id->b, sizeof id->b);
         rv = request(f, LINK_AGREED, &k, until + SPARE_MS, &e);
-        if (rv != DUST_CLOSED || clock_ms() >= until) {
+        if (rv != DUST_CLOSED || wait_is_over(until)) {
             return rv == DUST_CLOSED ? DUST_BUSY : rv;
         }
     }
@@ -514,8 +515,8 @@ static int answer_to_call(struct dfile *f, uint32_t number, struct link_msg *m)
     return rv;
 }
 
-int remote_call(struct dfile *f, const void *body, size_t n, bool repeat, bool (*rows)(void *ctx, const struct link_msg *m),
-    void *ctx, struct err *e)
+int remote_call(struct dfile *f, const void *body, size_t n, bool repeat,
+    bool (*rows)(void *ctx, const struct link_msg *m), void *ctx, struct err *e)
 {
     uint64_t change_until = clock_ms() + CHANGE_MS;
     struct pack k = {.p = (uint8_t *)body, .n = n};

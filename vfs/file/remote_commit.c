@@ -8,6 +8,7 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/intake.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 /* A slot for the version to come, in the store of the host as it is now. */
 static int have_next_slot(struct dfile *f, struct store **of, uint32_t *slot, struct err *e)
@@ -149,7 +150,7 @@ int remote_commit(struct dfile *f, struct sealed *sealed, uint64_t *after, struc
     for (;;) {
         f->remote.resent = again;
         rv = commit_once(f, sealed, &again, &known, after, &until, e);
-        if (known || clock_ms() >= until || (rv != DUST_CLOSED && !again)) {
+        if (known || wait_is_over(until) || (rv != DUST_CLOSED && !again)) {
             break;
         }
         if (rv != DUST_CLOSED) {

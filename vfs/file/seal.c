@@ -18,6 +18,7 @@
 
 #include "vfs/file/fencing.h"
 #include "vfs/file/file.h"
+#include "vfs/file/interrupt.h"
 #include "vfs/file/layout.h"
 #include "vfs/file/other_members.h"
 #include "vfs/file/shell_hint.h"
@@ -26,7 +27,6 @@
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
 #include "vfs/store/lock_tokens.h"
-#include "vfs/store/mirror.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -170,9 +170,6 @@ static int stage(struct dfile *f, struct commit *commit, struct sealed **sealed,
         nodes[i] = pages[i].node;
     }
     rv = seal_txn(f, &parent, n_pages, pages, n, sealed, e);
-    if (rv == DUST_OK && f->mirror != NULL && f->mirror->store == f->store) {
-        mirror_note_own_commit(f->store, f->mirror->snap.slot, &(*sealed)->id);
-    }
     if (rv != DUST_OK || store_attached(f->store)) {
         goto done;
     }
@@ -249,7 +246,9 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
     bool lacks_majority = false;
     int rc;
 
-    if (rv == COMMIT_PENDING) {
+    if (rv == COMMIT_PENDING && wait_cancelled() != DUST_OK) {
+        err_set(e, DUST_UNKNOWN, "the commit was interrupted while it waited for a majority");
+    } else if (rv == COMMIT_PENDING) {
         int disk = store_attached(f->store) ? DUST_OK : turn_refuses(&f->db->turn);
 
         err_set(e, DUST_UNKNOWN,
@@ -310,11 +309,12 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
     uint32_t n_pages;
     struct err e;
     bool is_schema_change;
+    INTERRUPTIBLE(f);
     int rv;
 
     assert(f->write_state == WRITE_COMMITTING && txn_find(&f->txn, 1) != 0);
     if (fencing_await_files(f, &e) != DUST_OK) {
-        return file_fail(f, &e, true);
+        return wait_cancelled() != DUST_OK ? file_refuse_interrupted_commit(f) : file_fail(f, &e, true);
     }
     if (store_attached(f->store) &&
         store_state(f->store) >= STORE_CLOSED) { /* what it was made on was not there to read */
@@ -364,6 +364,18 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
     return SQLITE_OK;
 }
 
+bool file_keep_failed_commit(struct dfile *f)
+{
+    bool is_one_file = f->next == NULL && f->lib->host->files_of(f->lib, f->conn) == f && !f->joint.has_super_journal;
+
+    if (!is_one_file || f->layered.kind == LAYER_ABOVE || file_wal_before(f) != NULL) {
+        return false;
+    }
+    f->is_kept = f->torn = f->snap_lost = true;
+    file_pass_turn(f);
+    return true;
+}
+
 int file_commit(struct dfile *f)
 {
     uint8_t before[HEADER_SIZE];
@@ -376,6 +388,9 @@ int file_commit(struct dfile *f)
     rc = is_commit(f, before, &yes);
     if (rc != SQLITE_OK) {
         return rc;
+    }
+    if (f->is_kept && f->lib->api->get_autocommit(f->conn) != 0 && (yes || txn_find(&f->txn, 1) == 0)) {
+        return SQLITE_BUSY; /* the program commits again, and f->last still has the cause */
     }
     if (f->write_state == WRITE_FAILED) {
         if (yes || (txn_find(&f->txn, 1) == 0 && f->txn.n_pages != 0)) {

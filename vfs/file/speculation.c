@@ -1,5 +1,6 @@
 #include "vfs/file/speculation.h"
 
+#include "vfs/file/confirmation.h"
 #include "vfs/file/file.h"
 #include "vfs/file/statements.h"
 #include "vfs/util/bug.h"
@@ -53,12 +54,10 @@ static int wait_for_what_was_read(struct dfile *f)
     return file_wait_to_show(f); /* it reports an abort, and can wait across a takeover */
 }
 
-bool speculation_defer_confirmation(struct dfile *f)
+/* A statement that has waited for the write lock in vain reads nothing, unless it gets that lock after all. */
+bool speculation_only_writes(const struct dfile *f)
 {
-    bool only_writes = f->has_turn && f->by_hook && f->speculation.in_write;
-
-    f->speculation.is_unconfirmed = f->consistency == CONSISTENCY_LINEARIZABLE && only_writes;
-    return f->speculation.is_unconfirmed;
+    return f->speculation.in_write && ((f->has_turn && f->by_hook) || f->in_vain);
 }
 
 static bool is_unconfirmed(const struct dfile *f)
@@ -71,10 +70,10 @@ bool speculation_may_wait(const struct dfile *f)
     return f->snap_ahead || is_unconfirmed(f);
 }
 
-/* Gets the linearizable confirmation that was put off when the snapshot was taken. */
+/* Gets the confirmation that was put off when the snapshot was taken. */
 static int confirm(struct dfile *f)
 {
-    int rv = file_confirm_snapshot(f);
+    int rv = confirmation_check_snapshot(f);
 
     f->speculation.is_unconfirmed = rv != DUST_OK;
     if (rv != DUST_STALE) {
@@ -111,6 +110,18 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
         s->read_seq = 0;
     }
     return rv;
+}
+
+void speculation_await_answer(struct dfile *f)
+{
+    struct speculation *s = &f->speculation;
+
+    /* After an error of dust's, the statement says nothing about the data. */
+    if (BUG(ANSWER) || f->has_failed || f->options.speculative_reads || !speculation_may_wait(f)) {
+        return;
+    }
+    s->in_write = false;
+    s->has_false_answer = speculation_wait(f, false) != DUST_OK;
 }
 
 void speculation_begin_query(struct dfile *f)

@@ -15,8 +15,9 @@
  *   unguarded    Pages are handed over at once. A write transaction is in this state while a statement runs that shows
  *                no rows but those of RETURNING, and always with the option speculative_reads.
  *
- * At the consistency `linearizable`, a snapshot that is taken for a write begins unconfirmed, because the commit is
- * checked against its parent anyway. The first guarded read asks for the confirmation.
+ * A write that ends without a change waits then, because no commit will confirm its result (ext/conn/answers.h).
+ *
+ * A snapshot that is taken for a write may begin unconfirmed (confirmation.h). The first wait asks for the confirmation.
  *
  * Invariants:
  * - A new snapshot begins with no uncommitted page in SQLite's cache, because the cache of a speculative snapshot is
@@ -47,10 +48,13 @@ struct speculation {
     bool in_write;     /* the running statement needs no guard */
     bool had_query;    /* a query has begun, and may be unfinished */
     bool is_unconfirmed;
+    bool gives_answer;     /* the running statement's result depends on the data, if it changes nothing */
+    bool has_false_answer; /* … and the wait for that data has failed */
+    int lock_refusal;      /* the SQLite code for every new lock, while such a result is replaced; else SQLITE_OK */
 };
 
-/* A snapshot is about to be taken. Returns whether its linearizable confirmation is left to speculation_wait. */
-bool speculation_defer_confirmation(struct dfile *f);
+/* Is the next snapshot one for a write, whose commit is checked against its parent? */
+bool speculation_only_writes(const struct dfile *f);
 
 /* False if speculation_wait has nothing to do for the snapshot that is held. */
 bool speculation_may_wait(const struct dfile *f);
@@ -61,6 +65,9 @@ void speculation_note(struct dfile *f, uint64_t seq);
 /* Unless the transaction is unguarded, waits until what it has read is committed, or its whole snapshot. Returns
  * DUST_OK, DUST_VOID or DUST_BUSY, and records the error. */
 int speculation_wait(struct dfile *f, bool whole_snapshot);
+
+/* The statement that gives an answer has changed nothing. Waits as a query would, and sets `has_false_answer`. */
+void speculation_await_answer(struct dfile *f);
 
 /* For the statement hook. A query begins, and calls speculation_wait next. */
 void speculation_begin_query(struct dfile *f);

@@ -2,6 +2,7 @@
 
 #include <sqlite3ext.h>
 #include <stddef.h>
+#include <string.h>
 
 static bool is_running(const sqlite3_api_routines *api, sqlite3 *conn, bool queries_only)
 {
@@ -53,6 +54,32 @@ bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
         }
     }
     return false;
+}
+
+/* SQLite lists the newest statement first. It lists a query before it loads the schema for it, and gives it its text last. */
+bool statements_only_prepare_query(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    sqlite3_stmt *newest = lib->api->next_stmt(conn, NULL);
+
+    return newest != NULL && lib->api->sql(newest) == NULL && !statements_any_is_running(lib, conn);
+}
+
+static bool may_only_show_status(const char *sql)
+{
+    return sql != NULL && strcasestr(sql, "dust_") != NULL && strcasestr(sql, "sqlite_") == NULL &&
+           strcasestr(sql, "pragma") == NULL;
+}
+
+bool statements_may_only_show_status(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    const sqlite3_api_routines *api = lib->api;
+
+    for (sqlite3_stmt *s = api->next_stmt(conn, NULL); s != NULL; s = api->next_stmt(conn, s)) {
+        if (api->stmt_busy(s) && !(api->stmt_readonly(s) && may_only_show_status(api->sql(s)))) {
+            return false;
+        }
+    }
+    return api->get_autocommit(conn) != 0 && statements_any_is_running(lib, conn);
 }
 
 sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *conn)

@@ -23,6 +23,12 @@ bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 /* A statement that may write, or a BLOB that is open for writing. */
 bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
+/* Is SQLite preparing a query, while no statement is running? */
+bool statements_only_prepare_query(const struct sqlite_lib *lib, sqlite3 *conn);
+
+/* Are the running statements queries outside a transaction, which name something of dust's, and cannot show the first page? */
+bool statements_may_only_show_status(const struct sqlite_lib *lib, sqlite3 *conn);
+
 /* One that may write, and has SQL text; NULL if there is none. */
 sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *conn);
 

@@ -6,6 +6,7 @@
 
 #include "vfs/file/file.h"
 #include "vfs/file/statements.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
 
 #define PAGES_MAX 1024u
@@ -104,6 +105,14 @@ bool upgrade_keeps_snapshot(struct dfile *f)
     return u->keeps_snapshot;
 }
 
+static bool is_known_current(const struct dfile *f)
+{
+    if (f->consistency == CONSISTENCY_CURRENT) {
+        return read_lease_covers(read_lease_sign_of(f->store));
+    }
+    return f->consistency != CONSISTENCY_LINEARIZABLE;
+}
+
 /* Decides whether a parked file goes on with its old snapshot when SQLite locks it again. */
 void upgrade_resume(struct dfile *f)
 {
@@ -124,7 +133,7 @@ void upgrade_resume(struct dfile *f)
      * snapshot, and if it belongs to a new one, it must not read an old one. */
     store_agreed(f->store, &newest);
     f->upgrade.is_recording = false;
-    if (newest.seq != f->snap.seq || f->consistency == CONSISTENCY_LINEARIZABLE) {
+    if (newest.seq != f->snap.seq || !is_known_current(f)) {
         f->upgrade.is_refused = f->upgrade.was_unannounced = true;
         f->pager_seq = UINT64_MAX; /* so that no page comes from SQLite's cache */
     }

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "vfs/file/broken.h"
+#include "vfs/file/busy_credit.h"
 #include "vfs/file/checkpoint_reader.h"
 #include "vfs/file/file.h"
 #include "vfs/file/journals.h"
@@ -209,7 +210,9 @@ static int v_randomness(sqlite3_vfs *vfs, int n, char *out)
 
 static int v_sleep(sqlite3_vfs *vfs, int us)
 {
-    return lib_of(vfs)->base->xSleep(lib_of(vfs)->base, us);
+    int left_us = busy_credit_take(us);
+
+    return us - left_us + (left_us != 0 || us == 0 ? lib_of(vfs)->base->xSleep(lib_of(vfs)->base, left_us) : 0);
 }
 
 static int v_current_time(sqlite3_vfs *vfs, double *out)
@@ -295,6 +298,7 @@ void vfs_replace_unix(struct sqlite_lib *lib)
     __atomic_store_n(&object->xDelete, v_delete, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xFullPathname, v_full_pathname, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xGetLastError, v_last_error, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&object->xSleep, v_sleep, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xOpen, v_open, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->zName, lib->vfs.zName, __ATOMIC_SEQ_CST);
 }

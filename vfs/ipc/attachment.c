@@ -12,6 +12,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
+#include "vfs/util/wait_scope.h"
 
 #define HELLO_MS 2000u
 #define TRY_MS 20u       /* between two tries to find a host */
@@ -476,13 +477,12 @@ int attachment_wait(struct database *db, uint64_t until_ms, uint32_t *generation
     }
     pthread_mutex_lock(&a->mutex);
     while (a->state == LOST || a->state == TAKING) {
-        uint64_t now = clock_ms();
         struct timespec when;
 
-        if (now >= until_ms) {
+        if (wait_is_over(until_ms)) {
             break;
         }
-        when = deadline_in_ms((uint32_t)(until_ms - now < 60000 ? until_ms - now : 60000));
+        when = wait_slice_end(until_ms);
         pthread_cond_timedwait(&a->changed, &a->mutex, &when);
     }
     *generation = a->generation;

@@ -23,10 +23,11 @@
 #include "vfs/store/lock_info.h"
 #include "vfs/store/lock_tokens.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 #define PARK_MS 5000u
-#define LOOK_MS 10000u       /* for everything committed to be applied */
-#define ASK_MS 20u           /* between two tries to have the crew look */
+#define LOOK_MS 10000u /* for everything committed to be applied */
+#define ASK_MS 20u     /* between two tries to have the crew look */
 #define PARTS_MAX (1u << 20)
 #define OTHER_TEXT "the transaction was aborted because another one was committed first: roll back and retry"
 #define LOST_TEXT "the transaction was sent to a host process that has since exited, and it could not be resent: %.300s"
@@ -155,7 +156,7 @@ static void wait_for_parent(struct database *db, const struct vid *parent, uint6
     struct head_info head;
 
     for (store_head(db->store, &head); !vid_equal(&head.id, parent); store_head(db->store, &head)) {
-        if (clock_ms() >= until_ms) {
+        if (wait_is_over(until_ms)) {
             return;
         }
         nanosleep(&ms5, NULL); /* another process has it, and sends it */
@@ -201,8 +202,8 @@ static int commit_here(struct database *db, struct sealed *sealed, uint32_t read
 }
 
 /* *staged: from then on the answer is its outcome; an error before that is of this process alone. */
-static int stage_here(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap, uint64_t *after,
-    uint64_t until_ms, bool *staged, struct err *e)
+static int stage_here(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap,
+    uint64_t *after, uint64_t until_ms, bool *staged, struct err *e)
 {
     struct sealed *copy;
     uint32_t reader;
@@ -227,7 +228,7 @@ static int await_effect(
             db->rep.ctx, &sealed->id, &sealed->parent, now < *until_ms ? (uint32_t)(*until_ms - now) : 1, effect, e);
 
         later = store_patience(db->store, 0, db->options.timeout_ms);
-        if (later <= *until_ms) {
+        if (later <= *until_ms || wait_cancelled() != DUST_OK) {
             return rv;
         }
         *until_ms = later;
@@ -238,8 +239,8 @@ static int await_effect(
 }
 
 /* It may have been sent before. True: the answer is known, and is *rv. */
-static bool known(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap, uint64_t *until_ms,
-    int *rv, struct err *e)
+static bool known(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap,
+    uint64_t *until_ms, int *rv, struct err *e)
 {
     enum effect effect = EFFECT_NONE;
 
@@ -271,8 +272,8 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
     }
     rv = stage_here(db, sealed, slot, snap, after, until_ms, &staged, e);
     if (staged && again && rv == DUST_CLOSED) {
-        return err_set(e, DUST_UNKNOWN,
-            "this member was stopped, and the previous host process had already sent the transaction");
+        return err_set(
+            e, DUST_UNKNOWN, "this member was stopped, and the previous host process had already sent the transaction");
     }
     if (staged || !again) {
         return rv;
@@ -281,8 +282,8 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
     return known(db, sealed, slot, snap, &until_ms, &rv, e) ? rv : err_set(e, DUST_UNKNOWN, LOST_TEXT, why.text);
 }
 
-int intake_here(struct database *db, const struct sealed *sealed, bool again, bool kept, uint32_t slot, struct snap *snap,
-    uint64_t *after, uint64_t until_ms, struct err *e)
+int intake_here(struct database *db, const struct sealed *sealed, bool again, bool kept, uint32_t slot,
+    struct snap *snap, uint64_t *after, uint64_t until_ms, struct err *e)
 {
     int rv;
 
@@ -403,7 +404,7 @@ static void run_search(struct crew_job *job)
     free(w);
     pthread_mutex_lock(&g->mutex);
     if (g->intake.result == INTAKE_LOOKING) { /* else it has been given up */
-        g->intake.result = rv != DUST_OK             ? rv
+        g->intake.result = rv != DUST_OK            ? rv
                            : effect == EFFECT_TAKEN ? INTAKE_FOUND
                            : effect == EFFECT_NEVER ? INTAKE_NEVER
                                                     : INTAKE_NOT_FOUND;

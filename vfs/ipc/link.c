@@ -17,6 +17,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/wait_scope.h"
 
 #define BACKLOG 128
 
@@ -130,7 +131,8 @@ int link_listen(int *fd, const char *dir, struct err *e)
     unlink(path);
     *fd = fd_high(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     /* The mode that it has before it is bound is that of its name. */
-    if (*fd < 0 || fchmod(*fd, 0600) != 0 || bind(*fd, (struct sockaddr *)&a, sizeof a) != 0 || listen(*fd, BACKLOG) != 0) {
+    if (*fd < 0 || fchmod(*fd, 0600) != 0 || bind(*fd, (struct sockaddr *)&a, sizeof a) != 0 ||
+        listen(*fd, BACKLOG) != 0) {
         rv = err_sys(e, errno, "cannot listen on %s", path);
         fd_release(fd);
     } else {
@@ -162,11 +164,12 @@ int link_connect(int *fd, const char *dir, struct err *e)
 
         rv = why == ENOENT || why == ECONNREFUSED ? err_set(e, DUST_NOTFOUND, "no process listens on %s/socket", dir)
              /* A new socket is private for a moment. */
-             : why == EACCES                      ? err_set(e, DUST_AGAIN, "no permission to connect to %s/socket", dir)
-             : why == EAGAIN                      ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
-                                                  : err_sys(e, why, "cannot connect to %s/socket", dir);
+             : why == EACCES ? err_set(e, DUST_AGAIN, "no permission to connect to %s/socket", dir)
+             : why == EAGAIN ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
+                             : err_sys(e, why, "cannot connect to %s/socket", dir);
         fd_release(fd);
-    } else if (link_peer(*fd, &pid, &uid) && link_has_ended(pid)) { /* a child that it has forked listens, and does not know */
+    } else if (link_peer(*fd, &pid, &uid) &&
+               link_has_ended(pid)) { /* a child that it has forked listens, and does not know */
         close(*fd);
         *fd = -1;
         rv = err_set(e, DUST_NOTFOUND, "the process that listened on %s/socket has exited", dir);
@@ -236,14 +239,13 @@ void link_close(struct link *l)
 static int wait_for(int fd, short events, uint64_t until_ms)
 {
     for (;;) {
-        uint64_t now = clock_ms(), left = until_ms > now ? until_ms - now : 0;
         struct pollfd p = {.fd = fd, .events = events};
-        int n = poll(&p, 1, left < INT_MAX ? (int)left : INT_MAX);
+        int n = poll(&p, 1, (int)wait_slice_ms(until_ms));
 
         if (n > 0) {
             return DUST_OK;
         }
-        if (n == 0 && clock_ms() >= until_ms) {
+        if (n == 0 && wait_is_over(until_ms)) {
             return DUST_BUSY;
         }
         if (n < 0 && errno != EINTR) {
@@ -259,8 +261,8 @@ void link_hold(struct link *l, uint8_t type, const void *body, size_t n)
     l->n_held = LINK_HEAD + n;
 }
 
-int link_send(struct link *l, uint8_t type, const void *head, size_t n_head, const void *body, size_t n_body,
-    uint64_t until_ms)
+int link_send(
+    struct link *l, uint8_t type, const void *head, size_t n_head, const void *body, size_t n_body, uint64_t until_ms)
 {
     uint8_t first[LINK_HEAD];
     struct iovec v[4] = {{l->held, l->n_held}, {first, sizeof first}, {(void *)head, n_head}, {(void *)body, n_body}};

@@ -11,7 +11,7 @@ struct head_page {
     int fd;             /* the store's own, which lasts as long as the store */
     uint32_t newest_at; /* the offset of 64 bits: the number of the newest committed version */
     uint32_t ended_at;  /* of 32 bits, which are 0 until another store takes over or the member leaves */
-    uint32_t lease_at;  /* of the word of read_lease.h; 0: the reader takes no lease */
+    uint32_t lease_at;  /* of the struct read_lease_sign */
 };
 
 struct head_page head_page_of(const struct store *s);

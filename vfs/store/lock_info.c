@@ -44,6 +44,7 @@ void lock_info_set_member(struct store *s, uint64_t id, const char *address)
 void lock_info_set_cut_off(struct store *s, bool is_cut_off)
 {
     if (s->head != NULL && lock_info_is_cut_off(s) != is_cut_off) {
+        atomic_store(&s->head->cut_off_ms, is_cut_off ? clock_ms() : 0);
         atomic_store(&s->head->is_cut_off, is_cut_off);
     }
 }
@@ -51,6 +52,13 @@ void lock_info_set_cut_off(struct store *s, bool is_cut_off)
 bool lock_info_is_cut_off(const struct store *s)
 {
     return s->head != NULL && atomic_load(&s->head->is_cut_off) != 0;
+}
+
+uint64_t lock_info_cut_off_for_ms(const struct store *s)
+{
+    uint64_t since_ms = s->head != NULL ? atomic_load(&s->head->cut_off_ms) : 0, now_ms = clock_ms();
+
+    return since_ms != 0 && since_ms < now_ms ? now_ms - since_ms : 0;
 }
 
 void lock_info_note_loss(struct store *s, bool was_idle)

@@ -53,6 +53,9 @@ uint64_t lock_info_member(const struct store *s, char address[LOCK_ADDRESS_SIZE]
 /* Is this member without a leader that hears it and a majority? What it knows of other members is then out of date. */
 bool lock_info_is_cut_off(const struct store *s);
 
+/* For how long it has been so; 0 if it is not. */
+uint64_t lock_info_cut_off_for_ms(const struct store *s);
+
 #define CUT_OFF_TEXT                                                                                                   \
     "this member cannot reach the leader or a majority of the voters. Check that they are running, and that the "      \
     "network works in both directions"

@@ -3,6 +3,9 @@
 #include <assert.h>
 
 #include "vfs/store/store_impl.h"
+#include "vfs/util/clock.h"
+
+#define TAG_BITS 16 /* an expiry shares its word with a part of its token */
 
 bool lock_tokens_table_holds(const struct lock_table *t, uint64_t token)
 {
@@ -95,4 +98,21 @@ uint64_t lock_tokens_at(const struct store *s, unsigned place)
 {
     assert(place < LOCKS_MAX);
     return s->head->named_locks.held[place];
+}
+
+static uint16_t tag_of(uint64_t token)
+{
+    return (uint16_t)(token / LOCKS_MAX);
+}
+
+void lock_tokens_set_expiry(struct store *s, uint64_t token, uint64_t until_ms)
+{
+    s->readers->token_expiry[token % LOCKS_MAX] = until_ms << TAG_BITS | tag_of(token);
+}
+
+bool lock_tokens_has_expired(const struct store *s, uint64_t token)
+{
+    uint64_t word = s->readers->token_expiry[token % LOCKS_MAX];
+
+    return word != 0 && (uint16_t)word == tag_of(token) && clock_boot_ms() >= word >> TAG_BITS;
 }

@@ -47,4 +47,9 @@ bool lock_tokens_has_any(const struct store *s);
 /* The token in this place, which is less than LOCKS_MAX; or 0. */
 uint64_t lock_tokens_at(const struct store *s, unsigned place);
 
+/* The holder says when its program is stopped unless the lock is renewed, by clock_boot_ms(). That only ends waits, so a token may
+ * take another's place. For the first database's store, in any process. */
+void lock_tokens_set_expiry(struct store *s, uint64_t token, uint64_t until_ms);
+bool lock_tokens_has_expired(const struct store *s, uint64_t token);
+
 #endif

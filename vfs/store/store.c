@@ -25,7 +25,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include "vfs/format/page_sum.h"
@@ -167,7 +166,7 @@ void store_close(struct store *s)
         atomic_store(&s->head->state, STORE_CLOSED);
         place_note_fd(&own, s->fd);
         if (!place_lost(&own, s->path)) { /* else the data directory is another member's by now */
-            unlink(s->path); /* not emptied: others may have it mapped */
+            unlink(s->path);              /* not emptied: others may have it mapped */
         }
     }
     region_close(&s->region);
@@ -198,7 +197,6 @@ static bool take_slot(struct store *s, uint32_t from, uint32_t to, uint32_t *slo
             while (seen < i + 1 && !atomic_compare_exchange_weak(&s->readers->n_slots, &seen, i + 1)) {
             }
             atomic_store(&s->slots[i].shown, 0); /* the mark of an earlier reader (mirror.h) */
-            atomic_store(&s->slots[i].following, 0);
             *slot = i;
             return true;
         }
@@ -298,8 +296,8 @@ static uint32_t size_at(struct store *s, uint64_t seq)
         uint64_t gen = atomic_load_explicit(&s->head->gen, memory_order_acquire);
         bool still = stands_still(s, gen, &p);
         struct place first = lookup(s, 1, seq);
-        uint32_t size = first.node != 0 ? first.n_pages
-                                        : atomic_load_explicit(&s->head->base_n_pages, memory_order_relaxed);
+        uint32_t size =
+            first.node != 0 ? first.n_pages : atomic_load_explicit(&s->head->base_n_pages, memory_order_relaxed);
 
         atomic_thread_fence(memory_order_acquire);
         if (still && atomic_load_explicit(&s->head->gen, memory_order_relaxed) == gen) {
@@ -335,7 +333,8 @@ static void pin(struct store *s, uint32_t slot, struct snap *snap, _Atomic uint6
     }
     snap->slot = slot;
     snap->seq = seq;
-    snap->n_pages = has_ended(s) ? 0 : size_at(s, seq); /* (whoever is attached looks at the state before it uses that) */
+    snap->n_pages =
+        has_ended(s) ? 0 : size_at(s, seq); /* (whoever is attached looks at the state before it uses that) */
 }
 
 void store_pin(struct store *s, uint32_t slot, struct snap *snap)
@@ -370,8 +369,7 @@ void store_unpin(struct store *s, struct snap *snap)
 
 void node_seal(struct store *s, uint32_t n)
 {
-    atomic_store_explicit(
-        &node_at(s, n)->sum, (uint32_t)page_sum(frame_at(s, n), s->page_size), memory_order_relaxed);
+    atomic_store_explicit(&node_at(s, n)->sum, (uint32_t)page_sum(frame_at(s, n), s->page_size), memory_order_relaxed);
 }
 
 bool store_frame_sound(struct store *s, uint32_t node, uint64_t sum)

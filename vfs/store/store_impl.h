@@ -13,6 +13,7 @@
 #include "vfs/store/locals.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/store/lock_tokens.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/store/store.h"
 #include "vfs/util/racy.h"
 #include "vfs/util/region.h"
@@ -67,13 +68,14 @@ struct store_head {
     _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
     _Atomic uint32_t records_times; /* see commit_time.h; likewise */
     _Atomic uint64_t newest_time_us;
-    struct lock_info lock;          /* likewise */
-    struct lock_tokens named_locks; /* likewise */
-    _Atomic uint32_t awaits_mirrors; /* likewise */
-    uint32_t reserved[2]; /* 0; client processes of version 0.4.0 read them */
-    _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
+    struct lock_info lock;           /* likewise */
+    struct lock_tokens named_locks;  /* likewise */
+    _Atomic uint32_t awaits_mirrors; /* 1; client processes of version 0.8.0 read it */
+    uint32_t reserved[2];            /* 0; client processes of version 0.4.0 read them */
+    _Atomic uint32_t is_cut_off;     /* see lock_info.h; likewise */
     struct last_change last_change;
-    _Alignas(64) _Atomic uint64_t read_lease; /* see read_lease.h */
+    _Alignas(64) struct read_lease_sign read_lease;
+    _Atomic uint64_t cut_off_ms; /* since when, by clock_ms(); 0: it is not cut off, or that is not known */
     _Alignas(64) struct file_stamp file_stamp;
 };
 
@@ -83,7 +85,8 @@ struct store_readers {
     _Alignas(64) struct conflict conflicts[CONFLICT_PLACES];
     _Alignas(64) _Atomic uint32_t has_read; /* these two: see read_lease.h */
     _Atomic uint64_t given_up_lease;
-    _Atomic uint32_t had_mirror; /* a slot has had the mark `following` */
+    _Atomic uint32_t had_mirror;                           /* processes of version 0.8.0 use it */
+    _Alignas(64) _Atomic uint64_t token_expiry[LOCKS_MAX]; /* see lock_tokens.h */
 };
 
 _Static_assert(sizeof(struct store_head) <= READERS_AT && sizeof(struct store_readers) <= SLOTS_AT - READERS_AT,
@@ -96,8 +99,8 @@ struct store_slot {         /* a cache line of its own: each reader writes its s
     _Atomic uint64_t seq;   /* snapshot held, 0 for none; or what it is offered by (SLOT_OFFERED) */
     _Atomic uint32_t owner; /* STORE_HOST, or the number of an attached process; 0 for free */
     _Atomic uint32_t dead; /* the version with this seq (its low half), which was held here, has become void; 0: none */
-    _Atomic uint64_t shown, following, given_up, own_commit; /* see mirror.h */
-    uint64_t unused[2];
+    _Atomic uint64_t shown; /* see mirror.h */
+    uint64_t unused[5];
 };
 
 struct store_node {

@@ -4,9 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "vfs/store/store_impl.h"
 #include "vfs/store/read_lease.h"
+#include "vfs/store/store_impl.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 #define MANY 4096u /* pages, which take some milliseconds */
 
@@ -410,9 +411,17 @@ struct version *store_oldest_speculative(struct store *s)
     return v;
 }
 
+/* Under the mutex. False: the wait is over. */
+static bool await_change(struct store *s, uint64_t until_ms)
+{
+    struct timespec wake = wait_slice_end(until_ms);
+
+    return pthread_cond_timedwait(&s->changed, &s->mutex, &wake) != ETIMEDOUT || !wait_is_over(until_ms);
+}
+
 int store_wait_agreed(struct store *s, uint64_t seq, uint32_t timeout_ms)
 {
-    struct timespec until = deadline_in_ms(timeout_ms);
+    uint64_t until = clock_ms() + timeout_ms;
     int rv = DUST_BUSY;
     bool late = false;
 
@@ -435,7 +444,7 @@ int store_wait_agreed(struct store *s, uint64_t seq, uint32_t timeout_ms)
         if (late || s->closing) {
             break;
         }
-        late = pthread_cond_timedwait(&s->changed, &s->mutex, &until) == ETIMEDOUT;
+        late = !await_change(s, until);
     }
     s->waiters--;
     pthread_mutex_unlock(&s->mutex);
@@ -479,19 +488,20 @@ uint64_t store_patience(struct store *s, uint64_t since_ms, uint32_t timeout_ms)
         return since_ms + timeout_ms;
     }
     /* What was applied may be this very commit, which then waits for the holders of read leases. */
-    return applied_ms + (timeout_ms > 2 * READ_LEASE_MS || read_lease_state(s) == READ_LEASE_OFF ? timeout_ms : 2 * READ_LEASE_MS);
+    return applied_ms +
+           (timeout_ms > 2 * READ_LEASE_MS || read_lease_state(s) == READ_LEASE_OFF ? timeout_ms : 2 * READ_LEASE_MS);
 }
 
 int store_wait_applied(struct store *s, uint64_t index, uint32_t timeout_ms)
 {
-    struct timespec until = deadline_in_ms(timeout_ms);
+    uint64_t until = clock_ms() + timeout_ms;
     bool late = false;
     int rv;
 
     pthread_mutex_lock(&s->mutex);
     s->waiters++;
     while (s->applied < index && !late && !s->closing) {
-        late = pthread_cond_timedwait(&s->changed, &s->mutex, &until) == ETIMEDOUT;
+        late = !await_change(s, until);
     }
     rv = s->applied >= index ? DUST_OK : DUST_BUSY;
     s->waiters--;

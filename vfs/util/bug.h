@@ -23,6 +23,8 @@
 #define BUG_OMIT 18      /* a cut that deletes stored content leaves out a file over --files-max */
 #define BUG_GROWN 19     /* any large file that has grown counts as a log, of which only the end is read */
 #define BUG_MAPPED 20    /* a flush waits only for the changes that the kernel has reported */
+#define BUG_UNCOVERED 21 /* a default read goes on without a read lease */
+#define BUG_ANSWER 22    /* a write that has changed nothing does not wait for what it has read */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

@@ -33,6 +33,16 @@ int fd_high(int fd)
     return high;
 }
 
+uint64_t fd_raise_limit(void)
+{
+    struct rlimit files = {0};
+
+    getrlimit(RLIMIT_NOFILE, &files);
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){files.rlim_max, files.rlim_max});
+    getrlimit(RLIMIT_NOFILE, &files);
+    return files.rlim_cur;
+}
+
 void fd_close_those(bool (*is_one)(int fd, void *ctx), void *ctx)
 {
     DIR *all = opendir("/proc/self/fd");
@@ -78,7 +88,8 @@ bool fd_write_all(int fd, const void *bytes, size_t n, off_t offset)
 {
     for (size_t done = 0; done < n;) {
         const char *rest = (const char *)bytes + done;
-        ssize_t part = offset == FD_POSITION ? write(fd, rest, n - done) : pwrite(fd, rest, n - done, offset + (off_t)done);
+        ssize_t part =
+            offset == FD_POSITION ? write(fd, rest, n - done) : pwrite(fd, rest, n - done, offset + (off_t)done);
 
         if (part > 0) {
             done += (size_t)part;

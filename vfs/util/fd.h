@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <sys/types.h>
 #include <unistd.h>
@@ -21,6 +22,9 @@ int fd_high(int fd);
 /* Could the program open as many more now, at most FD_LEFT_MAX? Any thread. */
 #define FD_LEFT_MAX 32u
 bool fd_left(unsigned n);
+
+/* Raises this process's limit on open files as far as allowed, and returns it. Not for the library, whose process is the program's. */
+uint64_t fd_raise_limit(void);
 
 /* Close all those that are one of these. For a forked child: no lock is taken, and it is done even if the program has as many
  * files open as it may have. */

@@ -7,6 +7,7 @@
 #include "vfs/format/entry.h"
 #include "vfs/store/store.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 
 struct commit *commit_new(size_t room)
 {
@@ -65,13 +66,15 @@ bool commit_abandon(struct commit *c)
 
 static int wait_for(struct commit *c, uint32_t timeout_ms, bool then_abandon, struct err *e)
 {
-    struct timespec until = deadline_in_ms(timeout_ms);
-    bool in_time = true;
+    uint64_t until = clock_ms() + timeout_ms;
 
-    while (atomic_load(&c->state) != COMMIT_DONE && in_time) {
+    while (atomic_load(&c->state) != COMMIT_DONE && !wait_is_over(until)) {
+        struct timespec wake = wait_slice_end(until);
         uint32_t seen = wakeup_seen(&c->outcome);
 
-        in_time = atomic_load(&c->state) == COMMIT_DONE || wakeup_wait(&c->outcome, seen, &until);
+        if (atomic_load(&c->state) != COMMIT_DONE) {
+            wakeup_wait(&c->outcome, seen, &wake);
+        }
     }
     if (then_abandon) {
         commit_abandon(c);
@@ -102,6 +105,6 @@ int commit_wait_agreed(struct commit *c, struct store *s, uint32_t timeout_ms, s
         rv = wait_for(c, (uint32_t)(until - now), false, e);
         until = store_patience(s, since, timeout_ms);
         now = clock_ms();
-    } while (rv == COMMIT_PENDING && until > now);
+    } while (rv == COMMIT_PENDING && until > now && wait_cancelled() == DUST_OK);
     return rv == COMMIT_PENDING ? wait_for(c, 0, true, e) : rv;
 }

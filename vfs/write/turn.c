@@ -6,6 +6,7 @@
 
 #include "vfs/util/clock.h"
 #include "vfs/util/err.h"
+#include "vfs/util/wait_scope.h"
 
 void turn_init(struct turn *t, uint32_t timeout_ms, void (*notify)(void *ctx), void *ctx)
 {
@@ -160,7 +161,9 @@ static void grant_next(struct turn *t)
     k->granted_ms = now_us / 1000;
     t->holder = k;
     t->grants++;
-    t->held = (struct turn_holder){.grant = t->grants, .process = k->process, .since_ms = k->granted_ms,
+    t->held = (struct turn_holder){.grant = t->grants,
+        .process = k->process,
+        .since_ms = k->granted_ms,
         .wanted_since_ms = t->first != NULL ? k->granted_ms : 0};
     if (t->waits != NULL) {
         times_add(t->waits, now_us - k->asked_us);
@@ -244,7 +247,8 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
         struct timespec when;
         uint32_t seen;
 
-        if (!stay && !t->open && t->holder == NULL && until < gate_until) { /* (a holder here is an ordinary conflict) */
+        if (!stay && !t->open && t->holder == NULL &&
+            until < gate_until) { /* (a holder here is an ordinary conflict) */
             limit = gate_until;
         }
         wake = limit;
@@ -252,7 +256,7 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
             rv = DUST_CLOSED;
         } else if (t->refusing != DUST_OK) {
             rv = t->refusing;
-        } else if (now >= limit) {
+        } else if (wait_is_over(limit)) {
             rv = DUST_BUSY;
         }
         if (rv == DUST_BUSY && stay) {
@@ -272,7 +276,7 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
             }
             wake = lost < wake ? lost : wake;
         }
-        when = deadline_in_ms((uint32_t)(wake - now));
+        when = wait_slice_end(wake);
         seen = wakeup_seen(&k->news);
         unlock(t);
         wakeup_wait(&k->news, seen, &when);
@@ -460,8 +464,11 @@ struct turn_use turn_watch(struct turn *t, enum turn_notify notify)
     struct turn_use use;
 
     pthread_mutex_lock(&t->mutex);
-    use = (struct turn_use){.waiting = t->n_waiting, .idle = is_idle(t), .busy = t->busy_score >= TURN_BUSY_SCORE,
-        .grants = t->grants, .writes = t->writes};
+    use = (struct turn_use){.waiting = t->n_waiting,
+        .idle = is_idle(t),
+        .busy = t->busy_score >= TURN_BUSY_SCORE,
+        .grants = t->grants,
+        .writes = t->writes};
     t->watched = !use.idle && (notify == TURN_NOTIFY_ALWAYS || (notify == TURN_NOTIFY_UNLESS_BUSY && !use.busy));
     unlock(t);
     return use;

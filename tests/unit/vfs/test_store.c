@@ -3,15 +3,15 @@
  * A page's content is the number of the version that wrote it, all over; which versions write which pages is a
  * function of both, so that what any snapshot has to see can be computed. Page 1 is written by every version. */
 #undef NDEBUG
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <cmocka.h>
 #include <pthread.h>
 #include <sched.h>
+#include <setjmp.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdatomic.h>
+#include <stddef.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -100,7 +100,7 @@ static int set_up(void **state)
     over = false;
     n_checked = 0;
     return store_open(&store, path, &e) == DUST_OK && store_format(store, PAGE, &first, 0, PAGES, &e) == DUST_OK ? 0
-                                                                                                                : -1;
+                                                                                                                 : -1;
 }
 
 static int tear_down(void **state)
@@ -602,8 +602,9 @@ static void most_addresses_are_left(void **state)
         FILE *f = fopen("/proc/self/statm", "re");
 
         snprintf(new_path, sizeof new_path, "%s.new", path);
-        most.rlim_cur = most.rlim_max =
-            f != NULL && fgets(line, sizeof line, f) != NULL ? strtoul(line, NULL, 10) * (rlim_t)getpagesize() + ((rlim_t)1100 << 20) : 0;
+        most.rlim_cur = most.rlim_max = f != NULL && fgets(line, sizeof line, f) != NULL
+                                            ? strtoul(line, NULL, 10) * (rlim_t)getpagesize() + ((rlim_t)1100 << 20)
+                                            : 0;
         if (setrlimit(RLIMIT_AS, &most) != 0 || store_attach(&other, path, 7, NULL) != DUST_OK ||
             store_open(&mine, new_path, NULL) != DUST_OK) {
             _exit(1);
@@ -805,31 +806,6 @@ static void the_next_reader_in_a_mirrors_slot_is_none(void **state)
     }
 }
 
-static void only_its_own_commit_does_not_wait_for_a_mirror(void **state)
-{
-    struct vid aborted = id_of(99), own = id_of(1);
-    struct snap snap;
-    uint32_t slot;
-
-    (void)state;
-    assert_int_equal(store_slot_take(store, &slot, NULL), DUST_OK);
-    store_pin(store, slot, &snap);
-    mirror_set_following(store, &snap, true);
-    store_publish(store, stage(1), 10);
-    mirror_note_own_commit(store, slot, &aborted);
-    assert_int_equal(mirrors_shown_index(store), 9);
-    mirror_note_own_commit(store, slot, &own);
-    assert_int_equal(mirrors_shown_index(store), UINT64_MAX);
-    fold();
-    assert_int_equal(mirrors_shown_index(store), UINT64_MAX);
-    store_publish(store, stage(2), 20);
-    assert_int_equal(mirrors_shown_index(store), 19);
-    fold();
-    assert_in_range(mirrors_shown_index(store), 0, 19);
-    store_unpin(store, &snap);
-    store_slot_give(store, slot);
-}
-
 static void no_slot_left(void **state)
 {
     struct head_info at;
@@ -935,7 +911,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_host_from_elsewhere, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_host_that_stands_still, set_up, tear_down),
         cmocka_unit_test_setup_teardown(the_next_reader_in_a_mirrors_slot_is_none, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(only_its_own_commit_does_not_wait_for_a_mirror, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_slot_left, set_up, tear_down),
         cmocka_unit_test_setup_teardown(not_there_yet, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_commit_that_is_applied_late_keeps_its_time, set_up, tear_down),

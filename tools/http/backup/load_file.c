@@ -170,7 +170,7 @@ bool load_file(struct http_request *r, unsigned otherwise)
     sqlite3 *source = NULL;
     bool loaded = false;
 
-    if (!prepare_header(r, header) || (s = session_take(r, SESSION_WRITE, LEVEL_LOCAL)) == NULL) {
+    if (!prepare_header(r, header) || (s = session_take(r, SESSION_WRITE, LEVEL_CURRENT)) == NULL) {
         return false;
     }
 

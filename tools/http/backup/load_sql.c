@@ -284,7 +284,7 @@ bool load_sql(struct http_request *r, struct load_outcome *out)
     if (out->status != 0) {
         return true;
     }
-    l.session = session_take(r, SESSION_WRITE, LEVEL_LOCAL);
+    l.session = session_take(r, SESSION_WRITE, LEVEL_CURRENT);
     if (l.session == NULL) {
         return false;
     }

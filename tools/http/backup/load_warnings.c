@@ -118,7 +118,7 @@ void load_warnings_init(struct load_warnings *w, struct http_database *d)
 {
     struct server *server = d->server;
     char error[HTTP_ERROR_MAX];
-    struct survey s = {.warnings = w, .session = session_take_for_server(d, SESSION_WRITE, LEVEL_LOCAL, error)};
+    struct survey s = {.warnings = w, .session = session_take_for_server(d, SESSION_WRITE, LEVEL_CURRENT, error)};
 
     w->n = 0;
     if (s.session == NULL) {

@@ -90,7 +90,7 @@ static enum combined insert_all(struct http_database *d, struct waiting_insert *
 {
     struct server *server = d->server;
     char error[HTTP_ERROR_MAX];
-    struct session *session = session_take_for_server(d, SESSION_WRITE, LEVEL_LOCAL, error);
+    struct session *session = session_take_for_server(d, SESSION_WRITE, LEVEL_CURRENT, error);
     enum combined result = COMBINED_ALONE;
     sqlite3 *db;
     bool good;

@@ -160,7 +160,7 @@ static void reply_writes(struct http_request *r, struct write_job *job, bool is_
 static void write_alone(struct http_request *r, const struct body *body, bool shows_reads)
 {
     _Atomic uint64_t deadline_ms = clock_ms() + param_ms(r, "timeout", TIMEOUT_MS);
-    struct session *session = session_take(r, SESSION_WRITE, LEVEL_LOCAL);
+    struct session *session = session_take(r, SESSION_WRITE, LEVEL_CURRENT);
     struct shape shape = body->is_hqt ? (struct shape){0} : shape_of(r);
     struct output out = {.pretty = shape.pretty};
     struct spool spool;

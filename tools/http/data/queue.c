@@ -87,7 +87,7 @@ static void write_batch(struct queue *q, struct write_job *job)
     struct session *session;
 
     /* These requests have been accepted, so keep trying until the database is gone or a stop's time is up. */
-    while ((session = session_take_for_server(q->served, SESSION_WRITE, LEVEL_LOCAL, job->error)) == NULL) {
+    while ((session = session_take_for_server(q->served, SESSION_WRITE, LEVEL_CURRENT, job->error)) == NULL) {
         if (clock_ms() >= atomic_load(&q->deadline_ms) || http_database_is_gone(q->served->path, q->served->id)) {
             return;
         }

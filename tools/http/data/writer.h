@@ -32,7 +32,7 @@
 #include "tools/http/sql/rows.h"
 
 struct write_job {
-    struct patience patience; /* it has the session, which is a SESSION_WRITE at LEVEL_LOCAL */
+    struct patience patience; /* it has the session, which is a SESSION_WRITE at LEVEL_CURRENT */
     const struct item *items;
     size_t n_items;
     unsigned n_requests; /* that the items come from, if they are several */

@@ -94,11 +94,11 @@ static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_
  * the schema since this one was last used. */
 static int prepare(struct session *session, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
 {
-    int rc = session_prepare_once(session, sql, n, stmt, tail);
+    int rc = session_prepare(session, sql, n, stmt, tail);
 
     if (rc == SQLITE_ERROR) {
         sqlite3_exec(session_db(session), SQL_LOAD_SCHEMA, NULL, NULL, NULL);
-        rc = session_prepare_once(session, sql, n, stmt, tail);
+        rc = session_prepare(session, sql, n, stmt, tail);
     }
     return rc;
 }

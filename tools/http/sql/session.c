@@ -296,7 +296,7 @@ static void set_or_discard(struct session *s, const char *pragma)
 /* Sets the consistency of the session's reads. It runs a PRAGMA only for a value that changes. */
 void session_set_level(struct session *s, enum level level, uint64_t freshness_ms)
 {
-    static const char *const names[] = {"stale", "local", "fresh", "linearizable"};
+    static const char *const names[] = {"stale", "current", "fresh", "linearizable"};
     char sql[64];
 
     if (level != s->level) {
@@ -326,7 +326,7 @@ enum interruption session_interruption(struct session *s)
     return atomic_load(&s->watch.reason);
 }
 
-int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
+int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
 {
     int rc;
 
@@ -334,20 +334,6 @@ int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt
     s->sandbox.compiling = sql;
     rc = sqlite3_prepare_v2(s->db, sql, n, stmt, tail);
     s->sandbox.compiling = NULL;
-    return rc;
-}
-
-int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
-{
-    int rc = session_prepare_once(s, sql, n, stmt, tail);
-
-    if (rc == SQLITE_ERROR && s->level == LEVEL_LOCAL && s->sandbox.refusal == NULL &&
-        sqlite3_txn_state(s->db, NULL) == SQLITE_TXN_NONE && sqlite3_get_autocommit(s->db)) {
-        session_set_level(s, LEVEL_LINEARIZABLE, 0);
-        (void)run_own(s, "PRAGMA schema_version"); /* afterwards this member has every earlier commit */
-        session_set_level(s, LEVEL_LOCAL, 0);
-        rc = session_prepare_once(s, sql, n, stmt, tail);
-    }
     return rc;
 }
 

@@ -36,8 +36,8 @@ enum session_kind {
     SESSION_KINDS
 };
 
-/* dust's read consistency. Writes need only LEVEL_LOCAL, because a writer always sees the newest version. */
-enum level { LEVEL_STALE, LEVEL_LOCAL, LEVEL_FRESH, LEVEL_LINEARIZABLE };
+/* dust's read consistency. Writes use LEVEL_CURRENT, at which they wait only for an answer that no commit confirms. */
+enum level { LEVEL_STALE, LEVEL_CURRENT, LEVEL_FRESH, LEVEL_LINEARIZABLE };
 
 struct session;
 
@@ -72,10 +72,6 @@ void session_limit(struct session *s, uint64_t ms);
 enum interruption session_interruption(struct session *s);
 
 /* sqlite3_prepare_v2 for a client's SQL. */
-int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
-
-/* The same, but at LEVEL_LOCAL it tries again on the newest schema if that fails, because the client may just
- * have created the table on another member. */
 int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
 
 /* Like sqlite3_finalize, but a short statement is kept, in place of the one kept before. */

@@ -1,0 +1,142 @@
+"""A default read through the view sees every commit that has returned, or it fails (tools/view/reads.c)."""
+import os
+import signal
+
+import pytest
+
+from cluster import PYTHON, SqlError, wait_until
+from programs import dust_run, said, through_view
+
+MODES = pytest.mark.parametrize("mode", ["wal", "delete"])
+READ = "SELECT x FROM t"
+
+
+def start(box, mode, n=3):
+    members = box.cluster(n)
+    box.led_by(*members)
+    members[0].script("CREATE TABLE t(x); INSERT INTO t VALUES(0)")
+    program = through_view(box, members[-1].path, timeout=0)
+    assert program.one("PRAGMA journal_mode = " + mode) == mode
+    program.open(members[-1].path, conn="second", timeout=0)
+    return members, program
+
+
+def read_or_busy(program):
+    try:
+        return program.one(READ)
+    except SqlError as error:
+        assert error.name.startswith("SQLITE_BUSY"), error
+        return None
+
+
+@pytest.mark.sanitize
+def test_a_read_beside_an_open_one_sees_every_commit(box):
+    (a, b, c), program = start(box, "wal")
+    for i in range(1, 61):
+        program.script("BEGIN; " + READ, conn="second")
+        [a, b, c, program][i % 4].sql("UPDATE t SET x = ?", i)
+        assert (program.one(READ), program.one(READ, conn="second")) == (i, i - 1)
+        program.sql("COMMIT", conn="second")
+    assert program.stderr == []
+
+
+def test_with_a_rollback_journal_it_waits_for_the_open_one(box):
+    (a, _, _), program = start(box, "delete")
+    program.script("BEGIN; " + READ, conn="second")
+    a.sql("UPDATE t SET x = 1")
+    assert read_or_busy(program) is None
+    said(program, "--consistency local")
+    program.sql("PRAGMA busy_timeout = 30000")
+    waiting = program.start("sql", conn="main", sql=READ)
+    program.sql("COMMIT", conn="second")
+    assert program.get(waiting) == [[1]]
+
+
+@MODES
+@pytest.mark.sanitize
+def test_a_read_fails_without_a_majority(box, mode):
+    (a, _), program = start(box, mode, 2)
+    program.script("BEGIN; " + READ, conn="second")
+    a.freeze()
+    wait_until("a read is refused", lambda: read_or_busy(program) is None)
+    said(program, "--consistency local")
+    assert program.one(READ, conn="second") == 0  # its snapshot stays
+    a.thaw()
+    wait_until("reads work again", lambda: read_or_busy(program) == 0)
+    program.sql("COMMIT", conn="second")
+    program.sql("UPDATE t SET x = 1")
+    assert (a.one(READ), program.one("PRAGMA integrity_check")) == (1, "ok")
+
+
+@MODES
+def test_a_read_waits_while_dust_run_is_paused(box, mode):
+    (a, _, _), program = start(box, mode)
+    program.sql("PRAGMA busy_timeout = 30000")
+    for i in range(1, 4):
+        assert [program.one(READ) for _ in range(3)] == [i - 1] * 3
+        program.freeze()  # only `dust run`
+        a.sql("UPDATE t SET x = ?", i)
+        waiting = program.start("sql", conn="main", sql=READ)
+        program.thaw()
+        assert program.get(waiting) == [[i]]
+
+
+@MODES
+def test_a_forked_child_leaves_its_parents_locks_alone(box, mode):
+    (a,), program = start(box, mode, 1)
+    program.script("BEGIN IMMEDIATE; UPDATE t SET x = 1")
+    program.py("""
+        child = os.fork()
+        if child == 0:
+            os.closerange(3, 1 << 16)
+            os._exit(0)
+        os.waitpid(child, 0)
+    """)
+    assert program.error("UPDATE t SET x = 2", conn="second").name == "SQLITE_BUSY"
+    program.sql("COMMIT")
+    assert a.one(READ) == 1
+
+
+def test_a_child_that_outlives_its_parent_keeps_none_of_its_locks(box):
+    (a,), program = start(box, "wal", 1)
+    grandchild = program.py("""
+        import subprocess
+        code = '''if True:
+            import os, sqlite3, sys, time
+            db = sqlite3.connect(sys.argv[1], isolation_level=None)
+            db.executescript("BEGIN IMMEDIATE; UPDATE t SET x = 1")
+            if os.fork() == 0:
+                print(os.getpid(), flush=True)
+                time.sleep(100)
+            os._exit(0)'''
+        child = subprocess.Popen([sys.executable, "-c", code, arg], stdout=subprocess.PIPE)
+        result = int(child.stdout.readline())
+        child.wait()
+    """, a.path)
+    try:
+        program.script("PRAGMA busy_timeout = 10000; UPDATE t SET x = x + 2")
+        assert a.one(READ) == 2
+    finally:
+        os.kill(grandchild, signal.SIGKILL)
+
+
+@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+def test_a_waiting_read_ends_when_the_lock_is_lost(box, way):
+    a, b = box.cluster(2)
+    a.script("CREATE TABLE t(x); INSERT INTO t VALUES(0)")
+    code = """if True:
+        import signal, sqlite3, sys
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("stopped in good order", file=sys.stderr)))
+        db = sqlite3.connect(sys.argv[1], timeout=600)
+        db.execute("SELECT x FROM t").fetchall()
+        print("is reading", file=sys.stderr, flush=True)
+        while True:
+            try:
+                db.execute("SELECT x FROM t").fetchall()
+            except sqlite3.OperationalError:
+                pass
+    """
+    run = dust_run(box, "--db", b.path, "--lock", "app", *way, "--", PYTHON, "-c", code, b.path)
+    said(run, "is reading")
+    a.freeze()
+    said(run, "stopped in good order")
