@@ -188,9 +188,10 @@ class Timeline:
         for slot, value in enumerate(self.values):
             self.spans[slot, value].append((since[slot], self.last))
 
-    def misfit(self, facts, place=None):
-        """The first fact that no state has in common with those before it, or None. `place` names the state."""
-        possible = [(0, self.last) if place is None else (place, place)]
+    def misfit(self, facts, place=None, least=0):
+        """The first fact that no state has in common with those before it, or None. `place` names the state,
+        and `least` the earliest."""
+        possible = [(least, self.last) if place is None else (place, place)]
         for fact in facts:
             spans = self.spans.get((fact.slot, fact.value), [])
             possible = [(max(a, c), min(b, d)) for a, b in possible for c, d in spans if max(a, c) <= min(b, d)]

@@ -10,7 +10,7 @@ An operation without its second line is unknown.
 
 Write transactions of the workloads bank, list, counter and cells insert a row into `hist`, whose key is the place they take
 among all of them; so what a reader sees is to be exactly what replaying `hist` up to the last row it sees gives
-(history.py). The workloads set and register do without, and use single statements.
+(history.py). The workloads set, register and claim do without.
 
 Each connection chooses speculative_reads and transactions at random, and changes them now and then.
 """
@@ -22,13 +22,13 @@ import threading
 import time
 
 import cells
-import leases
 from take_hook import take_hook
 
 ACCOUNTS = 8
 START = 100
 KEYS = 6
 REGISTERS = 3
+CLAIMS_PER_S = 4
 MODES = ["deferred", "immediate", "auto"]
 BEGINS = ["BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN", "BEGIN", "SAVEPOINT outermost"]
 
@@ -40,6 +40,7 @@ CREATE TABLE counter(id INTEGER PRIMARY KEY, v INT NOT NULL);
 CREATE TABLE element(value TEXT NOT NULL, pad BLOB);
 CREATE INDEX element_value ON element(value);
 CREATE TABLE register(k TEXT PRIMARY KEY, v TEXT);
+CREATE TABLE claim(k TEXT PRIMARY KEY, op TEXT);
 """ + cells.SCHEMA
 FIRST_ROWS = "INSERT INTO account VALUES %s; INSERT INTO counter VALUES(1, 0), (2, 0);" % ", ".join(
     "(%d, %d)" % (i + 1, START) for i in range(ACCOUNTS))
@@ -94,7 +95,7 @@ class Client(threading.Thread):
     """One thread: a connection for writing, and one for each level of reading as needed."""
 
     classify = staticmethod(classify)
-    levels = ["stale", "local", "local", "fresh", "linearizable", "linearizable"]
+    levels = ["stale", "local", "default", "default", "default", "fresh", "linearizable"]
 
     def __init__(self, path, history, name, seed, mix, busy):
         super().__init__(daemon=True)
@@ -112,7 +113,7 @@ class Client(threading.Thread):
 
     # ---- connections ----
 
-    def conn(self, level="local"):
+    def conn(self, level="default"):
         c = self.conns.get(level)
         if c is None:
             speculative, mode = self.settings(level)
@@ -120,25 +121,26 @@ class Client(threading.Thread):
                 "file:%s?speculative_reads=%d&transactions=%s%s" % (self.path, speculative, mode, self.options), uri=True,
                 timeout=self.busy, isolation_level=None, check_same_thread=False, factory=Connection)
             c.speculative, c.mode = speculative, mode
-            c.execute("PRAGMA dust_consistency = " + level)
+            if level != "default":
+                c.execute("PRAGMA dust_consistency = " + level)
             if self.random.random() < self.hookless:
                 take_hook(c)
             self.conns[level] = c
         return c
 
-    def settings(self, level="local"):
+    def settings(self, level="default"):
         """speculative_reads and transactions. The connections of the other levels never take the write lock."""
-        return self.random.random() < 0.35, self.random.choice(MODES) if level == "local" else "deferred"
+        return self.random.random() < 0.35, self.random.choice(MODES) if level == "default" else "deferred"
 
     def op_settings(self):
-        c = self.conns.get("local")
+        c = self.conns.get("default")
         if c is not None:
             c.speculative, c.mode = self.settings()
             try:
                 c.execute("PRAGMA dust_speculative_reads = %d" % c.speculative)
                 c.execute("PRAGMA dust_transactions = " + c.mode)
             except sqlite3.Error:
-                self.conns.pop("local").close()
+                self.conns.pop("default").close()
 
     def run(self):
         names = [n for n, w in self.mix.items() for _ in range(w)]
@@ -159,7 +161,7 @@ class Client(threading.Thread):
             except sqlite3.Error:
                 pass
 
-    def do(self, what, body, level="local"):
+    def do(self, what, body, level="default"):
         """One operation: body(connection) gives its result. Errors end it; a transaction left open is rolled back."""
         try:
             c = self.conn(level)
@@ -328,7 +330,7 @@ class Client(threading.Thread):
                 c.execute("RELEASE outermost" if begin.startswith("SAVEPOINT") else "COMMIT")
             return {"n": n}
 
-        mode = self.conns["local"].mode if "local" in self.conns else "deferred"
+        mode = self.conns["default"].mode if "default" in self.conns else "deferred"
         self.do(dict(what, op="cells" if writes else "cells_read", begin=begin, mode=mode), body)
 
     def op_cells(self):
@@ -339,18 +341,12 @@ class Client(threading.Thread):
         """A read outside any transaction."""
         self.on_cells(None, cells.Statements.read, False, True)
 
-    def lease(self, level):
-        """What leases.py has to know of a read that is about to begin."""
-        host, is_held = leases.look(self.path) if level == "local" else (None, False)
-        return {"lease": leases.HOST if host == os.getpid() else leases.CLIENT} if is_held else {}
-
     def op_read(self):
         """A snapshot of everything, at some level."""
         level = self.random.choice(self.levels)
         key = int(time.monotonic() / 30) * KEYS + self.random.randrange(KEYS)
 
         def body(c, op):
-            lease = self.lease(level)
             c.execute("BEGIN")
             n, last = self.last(c)
             accounts = [r[0] for r in c.execute("SELECT balance FROM account ORDER BY id")]
@@ -359,7 +355,7 @@ class Client(threading.Thread):
             (elements,), = c.execute("SELECT max(rowid) FROM element")
             c.execute("COMMIT")
             return {"n": n, "last": last, "accounts": accounts, "lists": lists, "v": v, "takeover": takeover.is_set(),
-                    "bumps": bumps, "elements": elements or 0, **lease}
+                    "bumps": bumps, "elements": elements or 0}
 
         self.do({"op": "read", "level": level}, body, level)
 
@@ -400,6 +396,27 @@ class Client(threading.Thread):
 
         self.do({"op": "cas", "k": k}, body)
 
+    def op_claim(self, k=None):
+        """Inserts a key that others want too, with or without a transaction."""
+        k = k or str(int(time.monotonic() * CLAIMS_PER_S))
+        begin = self.random.choice([None, None, "BEGIN", "BEGIN IMMEDIATE"])
+        conflict = self.random.choice(["", "", "OR ROLLBACK", "OR IGNORE"])
+
+        def body(c, op):
+            if begin:
+                c.execute(begin)
+            try:
+                is_new = c.execute("INSERT %s INTO claim VALUES(?, ?)" % conflict, (k, op)).rowcount == 1
+            except sqlite3.IntegrityError:
+                is_new = False
+            if begin and is_new:
+                c.execute("COMMIT")
+            self.rollback(c)
+            return {"duplicate": not is_new}
+
+        provisional = "default" not in self.conns or self.conns["default"].speculative
+        self.do({"op": "claim", "k": k, "ignores": conflict == "OR IGNORE", "provisional": provisional}, body)
+
     def op_look(self):
         """The register, linearizable."""
         k = self.register_key()
@@ -423,6 +440,7 @@ class Doomed(Client):
     def op_doomed(self):
         def fill(s):
             self.changed = s.to_be_aborted()
+            s.conn.execute("INSERT INTO claim VALUES(?1, ?1)", (s.op,))
             self.op = s.op
             self.written.set()
             self.cut_off.wait(30)
@@ -438,13 +456,17 @@ class Witness(Client):
 
     def __init__(self, doomed):
         super().__init__(doomed.path, doomed.history, doomed.history.who + "/witness", doomed.random.random(),
-                         {"witness": 8, "cell": 1}, 2.0)
+                         {"witness": 8, "cell": 1, "claim_doomed": 5}, 2.0)
         self.hookless, self.running, self.pause = 0.02, ALWAYS, 0
         self.doomed = doomed
         self.speculative_ops = self.random.randrange(8)
 
-    def settings(self, level="local"):
+    def settings(self, level="default"):
         return self.ops < self.speculative_ops, self.random.choices(MODES, [1, 4, 2])[0]
+
+    def op_claim_doomed(self):
+        self.op_settings()
+        self.op_claim(self.doomed.op)
 
     def op_witness(self):
         def fill(s):
@@ -467,7 +489,7 @@ ALWAYS = threading.Event()
 ALWAYS.set()
 
 MIX = {"bank": 3, "list": 4, "counter": 2, "peek": 4, "read": 5, "add": 3, "bump": 1, "write": 2, "cas": 1, "look": 2,
-       "cells": 12, "cell": 2, "settings": 1}
+       "cells": 12, "cell": 2, "claim": 4, "settings": 1}
 READER_PAUSE_S = 0.5
 
 

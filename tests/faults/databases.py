@@ -174,7 +174,7 @@ class Databases:
             self.wrong("%s has disappeared" % name)
             return
         found = history.Checker(ops, self.states[name], client.ACCOUNTS, client.START).check()
-        found += self.run.leases.check(ops.values())
+        found += self.run.answers.check(ops, self.states[name])
         for text in found + waiting.violations(self.run.waiting.longest(ops.values())):
             self.wrong("%s: %s" % (name, text))
 

@@ -30,6 +30,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), "lib"))
 sys.path.insert(0, HERE)
 sys.dont_write_bytecode = sys.pycache_prefix is None  # leave no __pycache__ in the tree
 
+import answers  # noqa: E402
 import cells  # noqa: E402
 import cluster  # noqa: E402
 import client  # noqa: E402
@@ -38,7 +39,6 @@ import error_lines  # noqa: E402
 import everything  # noqa: E402
 import healed  # noqa: E402
 import history  # noqa: E402
-import leases  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
 import supervised  # noqa: E402
@@ -74,10 +74,6 @@ class Network:
 
     def link(self, a, b, state="open", delay=0, jitter=0, loss=0, dup=0, reorder=0):
         assert self.tell("link %s %s %s %d %d %d %d %d" % (a, b, state, delay, jitter, loss, dup, reorder)) == "ok"
-
-    def trace(self, path):
-        answer = self.tell("trace " + path)
-        assert answer == "ok", answer
 
     def stat(self):
         return dict(zip(("passed", "dropped", "delayed", "doubled", "reordered"), map(int, self.tell("stat").split())))
@@ -218,6 +214,9 @@ class Member(cluster.Worker):
             self.client_process = cluster.Worker(self.box_, self.name + "-client", load=False, env=self.environment())
             self.load(self.client_process)
             start(self.client_process, "c", self.run.threads // 2)
+            if self.library() == cluster.LIB:
+                self.client_process.py("import command_client; command_client.start(*arg)",
+                                       [cluster.DUST, self.box_.path(self.name + "-backup.db")])
         self.view.start()
         self.server.start()
         self.services.start()
@@ -266,7 +265,6 @@ class Member(cluster.Worker):
 
     def wipe(self):
         self.kill9()
-        self.run.leases.end_removal(self.name)
         shutil.rmtree(self.dir)
         os.makedirs(self.dir)
         power.clear(self.undo)
@@ -310,7 +308,6 @@ class Run:
         self.box = cluster.Box("faults")
         self.keyed = args.key == "yes" or (args.key is None and (args.everything or self.seed >> 1 & 1 == 1))
         self.net = Network(self.seed, self.box.make_key() if self.keyed else None)
-        self.net.trace(self.box.path("connections.log"))
         self.begun = time.monotonic()
         self.log_file = open(os.path.join(self.box.dir, "faults.log"), "w")
         self.counts = {}
@@ -323,7 +320,7 @@ class Run:
         self.has_older_flags = self.seed % 5 == 0 or LIBS[0] != LIBS[1]  # an earlier release may lack --data
         self.survival = {survival.SURVIVED: 0, survival.WARNED: 0}
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
-        self.leases = leases.Leases()
+        self.answers = answers.Answers()
         self.upgrades, self.to_upgrade = args.upgrade, []
         if self.upgrades:
             self.to_upgrade = self.random.sample(self.members, len(self.members))
@@ -587,6 +584,7 @@ class Run:
             "accounts": [r[0] for r in sql("SELECT balance FROM account ORDER BY id")],
             "counters": dict(sql("SELECT id, v FROM counter")),
             "register": dict(sql("SELECT k, v FROM register")),
+            "claims": dict(sql("SELECT k, op FROM claim")),
             "cells": cells.read_slots(sql),
         }
 
@@ -596,9 +594,7 @@ class Run:
         ops = history.load([p for p in paths if os.path.exists(p)])
         c = history.Checker(ops, final, client.ACCOUNTS, client.START)
         self.violations += c.check() + view_process.unexpected_errors(ops.values())
-        with open(self.box.path("connections.log")) as lines:
-            self.leases.add_connections(lines, SLOW)
-        self.violations += self.leases.check(ops.values())
+        self.violations += self.answers.check(ops, final)
         c.notes["view"] = view_process.count(ops.values(), self.ages)
         c.notes["longest wait"] = self.waiting.longest(ops.values())
         self.violations += waiting.violations(c.notes["longest wait"])
@@ -609,7 +605,7 @@ class Run:
             c.notes["everything"] = self.everything.notes
         c.notes["error lines"] = self.errors.check()
         added, c.notes["databases"] = self.databases.check()
-        c.notes["leased reads"], c.notes["leased reads exempt"] = self.leases.counts, self.leases.exempt
+        c.notes["answers"] = self.answers.counts
         outcomes = {}
         for op in [*ops.values(), *added]:
             outcomes[op.outcome] = outcomes.get(op.outcome, 0) + 1
@@ -665,6 +661,7 @@ def upgrade(run):
     """The next member comes back with the build under test."""
     m = run.to_upgrade.pop()
     m.kill9()
+    run.answers.since = time.monotonic_ns()
     yield m.name
     m.come_back()
     yield m.name + " is back"
@@ -939,7 +936,6 @@ def replace(run):
     others = [x for x in up if x is not m]
     id_ = m.ask("SELECT dust_id()")
     run.leaving.add(m)  # without an answer it may yet be removed
-    run.leases.begin_removal(m.name)
     if id_ is None or run.random.choice(others).ask("SELECT dust_remove(%d)" % id_, 40) is None:
         return
     m.wipe()
@@ -989,7 +985,7 @@ def takeover(run):
     m.services.kill()
     m.server.kill()
     heirs = [p for p in (m.client_process, m.view.process) if p is not None]
-    m.client_process.py("import client; client.takeover.set()")
+    m.client_process.py("import client, command_client; client.takeover.set(); command_client.hold()")
     for p in heirs:
         p.freeze()  # it must not append to the undo log before that is mended
     cluster.Worker.kill9(m)
@@ -1058,7 +1054,7 @@ def main():
     p.add_argument("--supervise", action="store_true", help="also hang and crash a server under `dust run --data`")
     p.add_argument("--everything", action="store_true", help="several databases, --supervise, a key, a spare, an archive, "
                    "the feed, a webhook and HTTP")
-    p.add_argument("--upgrade", action="store_true", help="from DUST_OTHER_LIB, a release without read leases")
+    p.add_argument("--upgrade", action="store_true", help="from DUST_OTHER_LIB, an earlier release")
     p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))

@@ -86,7 +86,8 @@ class State:
 
 class Checker:
     def __init__(self, ops, final, accounts=8, start=100):
-        """final: hist [(n, op, effect)], elements [value], accounts, counters {id: v}, register {k: v}, cells [value]."""
+        """final: hist [(n, op, effect)], elements [value], accounts, counters {id: v}, register {k: v}, claims {k: op},
+        cells [value]."""
         self.ops, self.final = ops, final
         self.n_accounts, self.start = accounts, start
         self.violations = []
@@ -193,7 +194,7 @@ class Checker:
             if (level is None and n <= before) or (level == "linearizable" and n < before):
                 self.wrong("time", "%s (%s) is at place %d, but %d had been seen before it began" % (
                     op.id, level or "write", n, before))
-            if level in ("local", "fresh") and n < member:
+            if level in ("local", "fresh", "default") and n < member:
                 self.wrong("time", "%s (%s) went back to place %d from %d on its member" % (op.id, level, n, member))
             if level == "stale" and n < process and not op.result.get("takeover"):
                 self.wrong("time", "%s (stale) went back to place %d from %d in its process" % (op.id, n, process))
@@ -339,7 +340,7 @@ def outcomes_of(o, value):
         return [value] if o.result["v"] == value else []
     if kind == "write":
         return [o.id]
-    # A compare-and-set is two statements: the read may be older than the write (its level is local), the write is atomic.
+    # A compare-and-set is two statements: the read may be older than the write (it is not linearizable), the write is atomic.
     if o.outcome != "ok":
         return [o.id]
     if o.result["done"]:

@@ -49,7 +49,7 @@ HARNESS = Finder(["product", "tests/faults_proxy", "tests/libfaults_preload.so"]
 FILES = Finder(["product"], lambda _, seed, args: [*PYTHON, ROOT / "tests/run/sync_sequences.py", "--seed", seed,
                                                    "--seconds", 0], r"^VIOLATION .*")
 FINDERS = {
-    **dict.fromkeys(["ack", "parent", "read", "sync", "resend", "row", "upgrade"], HARNESS),
+    **dict.fromkeys(["ack", "parent", "read", "sync", "resend", "row", "upgrade", "uncovered", "answer"], HARNESS),
     **dict.fromkeys(["barrier", "closes", "drain", "omit", "grown", "mapped"], FILES),
     **dict.fromkeys(["expiry", "successor", "unshown"], simulation()),
     "fence": simulation("--locks"),

@@ -62,8 +62,7 @@ def main():
         outcomes.update(result.get("outcomes", {}))
         network.update(result.get("network", {}))
         reads.update(result.get("notes", {}).get("reads", {}))
-        reads.update({"leased, " + kind: n for kind, n in result.get("notes", {}).get("leased reads", {}).items()})
-        sums["exempt"] += result.get("notes", {}).get("leased reads exempt", 0)
+        reads.update(result.get("notes", {}).get("answers", {}))
         added.update(result.get("notes", {}).get("databases", {}))
         added.update(result.get("notes", {}).get("everything", {}))
         added.update(result.get("notes", {}).get("survival", {}))
@@ -80,7 +79,6 @@ def main():
     print("outcomes: " + ", ".join("%s %d" % i for i in sorted(outcomes.items(), key=lambda i: -i[1])))
     print("messages: " + ", ".join("%s %d" % i for i in network.items()))
     print("reads: " + "; ".join("%s %d" % i for i in reads.items()))
-    print("leased reads that were exempt: %d" % sums["exempt"])
     print("longest time without a commit, in s: " + ", ".join("%s %g" % i for i in sorted(longest.items())))
     for kind, times in replaced.items():
         print("the next copy after a %s, in s: median %g, longest %g, of %d" % (

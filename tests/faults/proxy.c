@@ -21,7 +21,6 @@
  *     link FROM TO cut|hold|open DELAY JITTER LOSS DUP REORDER
  *     reset FROM TO                    break the connections of the link
  *     stat                             messages passed, dropped, delayed, doubled, reordered
- *     trace PATH                       write "MS TO" there when a connection is made, carries its first message, or ends
  * It ends with its input. What waits is bounded by what is sent in the meantime; a connection over QUEUE_MAX is broken.
  */
 #include <arpa/inet.h>
@@ -81,7 +80,7 @@ struct pipe { /* a connection: client → us → member */
     int from, to; /* members; from is -1 until the first message */
     uint8_t *in;  /* received and not yet a whole message */
     size_t n_in, room_in;
-    bool greeted, used;
+    bool greeted;
     struct message *queue; /* in the order of sending */
     size_t queued;
     uint64_t last_due_ms;
@@ -103,7 +102,6 @@ static int n_members;
 static struct link links[MEMBERS][MEMBERS];
 static struct pipe *pipes;
 static int ep;
-static int trace_fd = -1;
 static uint64_t counts[5];
 enum { PASSED, DROPPED, DELAYED, DOUBLED, REORDERED };
 
@@ -113,13 +111,6 @@ static uint64_t now_ms(void)
 
     clock_gettime(CLOCK_MONOTONIC, &t);
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
-
-static void trace(const struct pipe *p)
-{
-    if (trace_fd >= 0) {
-        dprintf(trace_fd, "%llu %s\n", (unsigned long long)now_ms(), members[p->to].name);
-    }
 }
 
 static bool chance(unsigned of_1000)
@@ -230,10 +221,6 @@ static void pass(struct pipe *p, const uint8_t *data, size_t len)
     const struct link *l = &plain;
     uint64_t now = now_ms(), due = now;
 
-    if (!p->used) {
-        p->used = true;
-        trace(p);
-    }
     if (p->from < 0) {
         p->from = reader != NULL && channel_is_sealed(body, len - 8) ? of_sealed(body, len - 8) : of_plain(body, len - 8);
     }
@@ -396,7 +383,6 @@ static struct sockaddr_in address_of(int port)
 
 static void pipe_close(struct pipe *p)
 {
-    trace(p);
     close(p->client.fd);
     close(p->server.fd);
     while (p->queue != NULL) {
@@ -435,7 +421,6 @@ static void accept_one(int to)
     epoll_ctl(ep, EPOLL_CTL_ADD, p->server.fd, &e);
     p->next = pipes;
     pipes = p;
-    trace(p);
 }
 
 static void sweep(void)
@@ -545,10 +530,6 @@ static const char *command(char *line)
     }
     if (sscanf(line, "reset %15s %15s", a, b) == 2) {
         return do_reset(a, b);
-    }
-    if (strncmp(line, "trace ", 6) == 0 && trace_fd < 0) {
-        trace_fd = open(line + 6, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-        return trace_fd >= 0 ? "ok" : strerror(errno);
     }
     if (strncmp(line, "stat", 4) == 0) {
         snprintf(text, sizeof text, "%llu %llu %llu %llu %llu", (unsigned long long)counts[PASSED],

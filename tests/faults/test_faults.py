@@ -32,8 +32,9 @@ def run(fixed_seed, seconds, members, sqlite, *flags):
 def test_mixed(members):
     seconds = scaled(60, 60) if members == 3 else scaled(30, 30)
     sqlite = "old,current" if members == 3 else "debian"
-    view = run({3: 1, 5: 3}[members], seconds, members, sqlite)["view"]
-    assert all(counts["operations"] > 0 for counts in view.values()), view
+    notes = run({3: 1, 5: 3}[members], seconds, members, sqlite)
+    assert all(counts["operations"] > 0 for counts in notes["view"].values()), notes
+    assert all(n > 0 for kind, n in notes["answers"].items() if "rollback journal" not in kind), notes
 
 
 @pytest.mark.sanitize

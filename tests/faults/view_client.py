@@ -1,9 +1,7 @@
 """The workloads of client.py, for a program that has its own SQLite and runs under `dust run --builtin-sqlite`.
 
-Its reads never go back within its process, but may be a moment behind its member, which is what `stale` promises.
-Under a read lease they must also see every commit that has returned (leases.py).
-Under `--consistency linearizable` they are recorded, and so checked, as linearizable ones. Every I/O error leaves the
-outcome unknown.
+Its reads are recorded, and so checked, as default ones, or as linearizable ones under `--consistency linearizable`.
+Every I/O error leaves the outcome unknown.
 
 It also runs checkpoints of every kind: between its transactions, in the middle of them, and automatically."""
 import ctypes
@@ -12,9 +10,9 @@ import sqlite3
 
 import cells
 import client
-import leases
 
-MIX = {name: weight for name, weight in client.MIX.items() if name not in ("look", "settings")} | {"checkpoint": 3}
+MIX = {name: weight for name, weight in client.MIX.items() if name not in ("look", "settings")}
+MIX |= {"checkpoint": 3, "read": 15}
 LINEARIZABLE_MIX = MIX | {"read": 30, "look": 10}
 CHECKPOINTS = ["PASSIVE", "FULL", "RESTART", "TRUNCATE"]
 AUTOCHECKPOINTS = [0, 1, 10, 1000]  # in pages
@@ -23,7 +21,8 @@ LINGER_S = 0.03
 
 
 class Client(client.Client):
-    age = journal_mode = first_host = None
+    age = journal_mode = None
+    is_reading = False
 
     @staticmethod
     def classify(e):
@@ -33,7 +32,7 @@ class Client(client.Client):
     def unknown_id(self, c):
         return None
 
-    def conn(self, level="local"):
+    def conn(self, level="default"):
         """The connection "beside" runs checkpoints while this thread is in a transaction, so it hardly waits."""
         if level not in self.conns:
             timeout = LINGER_S if level == "beside" else self.busy
@@ -51,16 +50,16 @@ class Client(client.Client):
             self.conns[level] = c
         return self.conns[level]
 
-    def do(self, what, body, level="local"):
+    def do(self, what, body, level="default"):
         what = dict(what, sqlite=self.age, journal_mode=self.journal_mode)
         return super().do(what, body, level)
 
-    def lease(self, level):
-        host, is_held = leases.look(self.path) if level != "linearizable" else (None, False)
-        may_be_held_back = self.journal_mode != "wal" or host != self.first_host
-        return {"lease": leases.VIEW, "may_be_held_back": may_be_held_back} if is_held else {}
+    def op_read(self):
+        self.is_reading = True
+        super().op_read()
+        self.is_reading = False
 
-    def op_checkpoint(self, level="local"):
+    def op_checkpoint(self, level="default"):
         kind = self.random.choice(CHECKPOINTS)
 
         def body(c, op):
@@ -70,12 +69,12 @@ class Client(client.Client):
         self.do({"op": "checkpoint", "kind": kind}, body, level)
 
     def last(self, c):
-        """A transaction's first read. The later ones must fit, also after a checkpoint. Linearizable readers linger,
-        because SQLite makes no system call for a lock that another thread of the process holds already."""
+        """A transaction's first read. The later ones must fit, also after a checkpoint. Readers linger, so that others
+        begin beside them."""
         row = super().last(c)
         if self.journal_mode == "wal" and self.random.random() < 0.1:
             self.op_checkpoint("beside")
-        if c is self.conns.get("linearizable") and self.random.random() < 0.5:
+        if self.is_reading and self.random.random() < 0.5:
             self.stop.wait(LINGER_S * self.random.random())
         return row
 
@@ -101,10 +100,9 @@ def start(path, history_path, who, seed, threads, pause, age, journal_mode, line
     """client.stop() ends the threads."""
     handle_signal()
     history = client.History(history_path, who)
-    level, mix = ("linearizable", LINEARIZABLE_MIX) if linearizable else ("stale", MIX)
+    level, mix = ("linearizable", LINEARIZABLE_MIX) if linearizable else ("default", MIX)
     for i in range(threads):
         c = Client(path, history, "%s/%d" % (who, i), "%s/%s/%d" % (seed, who, i), mix, 8.0)
         c.pause, c.age, c.journal_mode, c.levels = pause, age, journal_mode, [level]
-        c.first_host, _ = leases.look(path)
         client.clients.append(c)
         c.start()

@@ -5,7 +5,6 @@ import random
 import select
 import signal
 import threading
-import time
 
 import cluster
 import history
@@ -14,7 +13,7 @@ from view_client import CHECKPOINTS
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 JOURNAL_MODES = ["wal"] * 9 + ["delete", "truncate", "persist"]
-THREADS = 2
+THREADS = 3
 LINEARIZABLE_THREADS = 4
 DYING_NS = 10**9
 
@@ -68,7 +67,6 @@ class View:
             self.run.violations.append("client: %s has ended by itself (%s): %s" % (
                 process.name, process.p.returncode, "".join(process.stderr[-20:])))
         if self.pidfd is not None:
-            since = time.monotonic_ns()
             if only != "the program":
                 process.kill9()
             if only != "dust run":
@@ -82,7 +80,6 @@ class View:
                 self.run.violations.append("client: %s goes on after a kill of %s" % (process.name, only or "both"))
             self.kill_program()
             os.close(self.pidfd)
-            self.run.leases.view_killed(self.member.name, since)
         process.kill9()
         with open(self.member.box_.path("stderr-" + process.name), "a") as file:
             file.writelines(process.stderr)
