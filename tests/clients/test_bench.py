@@ -122,7 +122,7 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["placement", "--writers", 6], 5 + 2),
     (["lock"], 12),
     (["reads", "--megabytes", 4], 9),
-    (["leases", "--writers", 4, "--rtt-ms", 0], 2 + 12),
+    (["leases", "--writers", 4, "--rtt-ms", 0], 3 + 12),
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
     (["databases", "--databases", 20], 2 + 3),

@@ -533,6 +533,37 @@ def test_a_log_is_not_read_whole_for_each_commit(box, way, line):
     assert holder.stored() == {"log": (holder.data / "log").stat().st_size}
 
 
+def test_a_commit_covers_a_large_file_and_an_edit_while_it_grows(box):
+    holder = SyncSite(box, 1).start(*FILES)
+    fd = holder.run.py("result = os.open('data/export', os.O_RDWR | os.O_CREAT)")
+    for _ in range(11):
+        holder.run.py("os.write(arg, b'a' * (8 << 20))", fd)
+        holder.commit()
+    assert holder.stored() == {"export": 88 << 20}
+    store = "SELECT hex(content) FROM entry WHERE size > 0"
+    (before,), = in_store(holder, store)
+    holder.run.py("os.pwrite(arg, b'edit', 5 << 20); os.write(arg, b'b')", fd)
+    holder.commit()
+    assert not in_store(holder, store)[0][0].startswith(before)
+
+    holder.shell("head -c 70000000 /dev/zero > ../upload; mv ../upload upload")
+    holder.commit()
+    assert holder.stored()["upload"] == 70000000
+
+
+def test_a_file_that_cannot_be_stored_makes_commits_fail(box):
+    holder = SyncSite(box, 1).start(*FILES)
+    holder.shell("truncate -s 40G ../huge; mv ../huge huge")
+    assert holder.run.error("INSERT INTO t VALUES(1)").name.startswith(("SQLITE_IOERR", "SQLITE_TOOBIG"))
+    assert "--files-exclude" in said(holder.run, "larger than 32 GiB")
+    holder.shell("rm huge")
+    wait_until("commits work again", lambda: holder.run.py("""
+        import contextlib
+        with contextlib.suppress(sqlite3.Error):
+            result = conn.execute("INSERT INTO t VALUES(1)").rowcount
+    """))
+
+
 def test_a_file_over_the_limit_is_stored_meanwhile_or_named(box):
     machines = SyncSite(box)
     holder = machines.start(*FILES, "--files-max", "100K")

@@ -1,4 +1,5 @@
 """A default read through the view sees every commit that has returned, or it fails (tools/view/reads.c)."""
+import fcntl
 import os
 import signal
 
@@ -118,6 +119,26 @@ def test_a_child_that_outlives_its_parent_keeps_none_of_its_locks(box):
         assert a.one(READ) == 2
     finally:
         os.kill(grandchild, signal.SIGKILL)
+
+
+def test_the_wal_is_not_restarted_under_a_checkpoint(box):
+    """SQLite before 3.51.3 would count the new WAL's frames as copied, and then read old pages."""
+    def salt_after_commit(value):
+        a.sql("UPDATE t SET x = ?", value)
+        assert program.one(READ) == value
+        return program.py("result = os.pread(sys.wal, 8, 16)")
+
+    (a,), program = start(box, "wal", 1)
+    program.py("sys.wal, sys.shm = (os.open(arg + end, os.O_RDWR | os.O_NOFOLLOW) for end in ('-wal', '-shm'))", a.path)
+    checkpoint_lock = "import fcntl; fcntl.lockf(sys.shm, arg, 1, 121)"
+    salt_after_commit(1)
+    wait_until("all is copied", lambda: len(set(program.sql("PRAGMA wal_checkpoint")[0][1:])) == 1)
+    salt = program.py("result = os.pread(sys.wal, 8, 16)")
+    program.py(checkpoint_lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    assert salt_after_commit(2) == salt
+    program.py(checkpoint_lock, fcntl.LOCK_UN)
+    program.sql("PRAGMA wal_checkpoint")
+    assert salt_after_commit(3) != salt
 
 
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])

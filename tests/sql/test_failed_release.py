@@ -41,15 +41,29 @@ def assert_ended(m, conn):
     assert "no transaction is active" in m.error("COMMIT", conn=conn).text
 
 
-@pytest.mark.parametrize("trace, code", [(False, "SQLITE_BUSY_SNAPSHOT"), (True, "SQLITE_IOERR_WRITE")])
-def test_a_refused_commit(box, trace, code):
+@pytest.mark.parametrize("begin, commit", [("BEGIN", "COMMIT"), ("SAVEPOINT s", "RELEASE s")])
+def test_without_the_hook_a_refused_commit_stays_open_and_fails_again(box, begin, commit):
     m = start(box, "a", "idle_timeout=500ms")
-    m.again(conn="slow", trace=trace)
+    m.again(conn="slow", trace=True)
+    m.script(begin + "; INSERT INTO t VALUES('lost')", conn="slow")
+    m.sql("INSERT INTO t VALUES('first')")  # it gets the write lock after idle_timeout
+    assert [m.error(commit, conn="slow").name for _ in range(2)] == ["SQLITE_BUSY"] * 2
+    with pytest.raises(SqlError, match="locked"):
+        m.py("conn.commit()", conn="slow")
+    m.sql("INSERT INTO t VALUES('second')")  # the failed transaction holds nobody up
+    m.sql("ROLLBACK", conn="slow")
+    m.script(begin + "; INSERT INTO t VALUES('third'); " + commit, conn="slow")
+    assert m.sql("SELECT v FROM t", conn="slow") == [("first",), ("second",), ("third",)]
+
+
+def test_a_refused_commit(box):
+    m = start(box, "a", "idle_timeout=500ms")
+    m.again(conn="slow")
     m.script("SAVEPOINT s; INSERT INTO t VALUES('lost')", conn="slow")
     m.sql("INSERT INTO t VALUES('first')")  # it gets the write lock after idle_timeout
     failure = m.error("RELEASE s", conn="slow")
     assert_ended(m, "slow")
-    assert failure.name == code
+    assert failure.name == "SQLITE_BUSY_SNAPSHOT"
     for sql in "SAVEPOINT s", "INSERT INTO t VALUES('second')", "RELEASE s":
         m.sql(sql, conn="slow")
     assert m.sql("SELECT v FROM t") == [("first",), ("second",)]

@@ -15,7 +15,7 @@ from systems import BUILD, LIB, ROOT, Failed
 from transactions import compare
 from workloads import BUSY_READER_MS, POINT_READ, RARE_READER_MS, WORKLOADS, Case, Workload, shares, start_cluster
 
-PARTS = ("leader", "members", "reads", "follower", "readers", "rare-readers", "create")
+PARTS = ("leader", "members", "reads", "follower", "readers", "rare-readers", "follower-reads", "alone", "create")
 DEFAULT_PARTS = PARTS[:3]
 BUILD_OPTIONS = ("optimization", "debug", "b_ndebug", "b_lto")
 
@@ -60,6 +60,8 @@ def rate_rows(opt: argparse.Namespace, parts: list[str]) -> dict[str, tuple[Work
             rows |= {f"{workload.title}, {n} over all members": (workload, shares(n, 3)) for n in (3, opt.writers)}
     if "reads" in parts:
         rows |= {f"{POINT_READ.title}, {n} on the leader": (POINT_READ, [n]) for n in (1, 8)}
+    if "follower-reads" in parts:
+        rows |= {f"{POINT_READ.title}, {n} on a follower": (POINT_READ, [0, n]) for n in (1, 8)}
     return rows
 
 
@@ -69,7 +71,8 @@ def rates(opt: argparse.Namespace, folder: str, builds: dict[str, str], parts: l
         return Report()
     pause_ms = BUSY_READER_MS if "readers" in parts else RARE_READER_MS if "rare-readers" in parts else 0
     with contextlib.ExitStack() as stack:
-        clusters = {build: start_cluster(stack, folder, rtt_ms, lib) for build, lib in builds.items()}
+        clusters = {build: start_cluster(stack, folder, rtt_ms, lib, members=1 if "alone" in parts else 3)
+                    for build, lib in builds.items()}
         cases = {(row, build): Case(cluster, workload, threads, reader_pause_ms=pause_ms)
                  for row, (workload, threads) in rows.items() for build, cluster in clusters.items()}
         report = compare(opt, f"Per second, {network(rtt_ms)}", cases)

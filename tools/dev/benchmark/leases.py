@@ -1,13 +1,18 @@
 """The group `leases`: what readers on every member cost the writers."""
 import argparse
 import contextlib
+import dataclasses
 import signal
 import time
 
 from report import Report, network, number, ratio, with_range
 from systems import Dust, Failed, until
 from transactions import FAILOVER_WRITERS, RTT_MS
-from workloads import BUSY_READER_MS, RARE_READER_MS, WARM_UP_S, WORKLOADS, Case, measure_in_turn, start_cluster
+from workloads import (BUSY_READER_MS, POINT_READ, RARE_READER_MS, WARM_UP_S, WORKLOADS, Case, measure_in_turn,
+                       start_cluster)
+
+TIMED_READ = dataclasses.replace(POINT_READ, is_long=True)
+ELECTION_S = 3  # long enough for one after a silent leader
 
 
 def rates(opt: argparse.Namespace, folder: str, rtt_ms: float) -> Report:
@@ -32,7 +37,7 @@ def rates(opt: argparse.Namespace, folder: str, rtt_ms: float) -> Report:
 def slowest_commit_s(cluster: Dust, seconds: float, is_killed: bool) -> float:
     """Of the writers on the leader, while a follower that holds a lease is killed or paused."""
     def has_lease() -> bool:
-        follower.sql("PRAGMA dust_consistency = local; PRAGMA user_version; PRAGMA dust_consistency = stale")
+        follower.sql("PRAGMA dust_consistency = current; PRAGMA user_version; PRAGMA dust_consistency = stale")
         return follower.sql("SELECT dust_status('read_lease')") == ["held"]
 
     def strike() -> None:
@@ -56,14 +61,39 @@ def slowest_commit_s(cluster: Dust, seconds: float, is_killed: bool) -> float:
     return max(case.samples.latencies_ms) / 1e3
 
 
+def slowest_read_s(cluster: Dust, is_killed: bool) -> float:
+    """Of a reader on a follower, while the leader is killed or paused."""
+    def strike() -> None:
+        time.sleep(2 * WARM_UP_S)
+        if is_killed:
+            cluster.workers.pop(place).kill()
+        else:
+            leader.p.send_signal(signal.SIGSTOP)
+            time.sleep(ELECTION_S)
+            leader.p.send_signal(signal.SIGCONT)
+
+    leader = cluster.order()[0]
+    place = cluster.workers.index(leader)
+    case = Case(cluster, TIMED_READ, [0, 1], think_ms=1)
+    case.measure(2 * WARM_UP_S + (1 if is_killed else ELECTION_S), strike)
+    if case.samples.failures:
+        raise Failed(f"{case.samples.failures} reads failed when the leader stopped: {case.samples.failure}")
+    if is_killed:
+        cluster.member(place).sql("PRAGMA user_version")
+    return max(case.samples.latencies_ms) / 1e3
+
+
 def measure(opt: argparse.Namespace, folder: str) -> Report:
     with contextlib.ExitStack() as stack:
         cluster = start_cluster(stack, folder, 0)
         killed_s, paused_s = ([slowest_commit_s(cluster, opt.seconds, is_killed) for _ in range(opt.reps)]
                               for is_killed in (True, False))
+        reads_s = [[slowest_read_s(cluster, is_killed) for _ in range(opt.reps)] for is_killed in (True, False)]
     report = Report(f"Under {FAILOVER_WRITERS} writers on the leader, the slowest commit takes {with_range(killed_s)} "
-                    f"s if a follower with a lease is killed, and {with_range(paused_s)} s if it is paused.",
-                    measurements={"killed_s": killed_s, "paused_s": paused_s})
+                    f"s if a follower with a lease is killed, and {with_range(paused_s)} s if it is paused. "
+                    f"The slowest read on a follower takes {with_range(reads_s[0])} s if the leader is killed, and "
+                    f"{with_range(reads_s[1])} s if it is paused.",
+                    measurements={"killed_s": killed_s, "paused_s": paused_s, "reads_s": reads_s})
     for rtt_ms in sorted({0, RTT_MS if opt.rtt_ms is None else opt.rtt_ms}):
         report.extend(rates(opt, folder, rtt_ms))
     return report

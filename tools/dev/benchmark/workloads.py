@@ -52,8 +52,7 @@ class Workload:
 
 SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
 AUTO = "PRAGMA dust_transactions = auto"
-# Loading the schema is a read, whose lease would outlast the sample. A connection that has run for a while has none.
-CONNECT = "PRAGMA dust_consistency = stale; PRAGMA synchronous = FULL; PRAGMA dust_consistency = local"
+CONNECT = "PRAGMA synchronous = FULL"
 BUSY_READER_MS, RARE_READER_MS = 5, 1000  # the mean pause between two reads
 LOCKED = "database is locked"
 WORK = r"\sleep 2000 us"
@@ -70,6 +69,8 @@ WORKLOADS = {
     "returning": Workload("`INSERT … RETURNING id`", (INSERT + " RETURNING id",), Totals(history_rows=1)),
     "read-write": Workload("Read, then write", READ_WRITE, Totals(accounts=1)),
     "pgbench": Workload("pgbench", PGBENCH, Totals(1, 1, 1, 1)),
+    "ignored": Workload("`INSERT OR IGNORE` of an existing row", ("INSERT OR IGNORE INTO accounts(id) VALUES(?1)",),
+                        Totals()),
     "blind-linearizable": Workload("Blind `INSERT`, `linearizable`", (INSERT,), Totals(history_rows=1),
                                    "PRAGMA dust_consistency = linearizable"),
     "read-write-auto": Workload("Read, then write, `auto`", ("BEGIN", *READ_WRITE[1:]), Totals(accounts=1), AUTO),
@@ -134,8 +135,9 @@ def start_plain(stack: contextlib.ExitStack, folder: str, flush_ms: float = 0) -
     return system
 
 
-def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB, flush_ms: float = 0) -> Dust:
-    system = Dust(folder, 3, lib=lib, rtt_ms=rtt_ms, tables=TABLES, flush_ms=flush_ms)
+def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB, flush_ms: float = 0,
+                  members: int = 3) -> Dust:
+    system = Dust(folder, members, lib=lib, rtt_ms=rtt_ms, tables=TABLES, flush_ms=flush_ms)
     stack.callback(system.end)
     return system
 
