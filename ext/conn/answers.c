@@ -2,6 +2,7 @@
 
 #include <sqlite3ext.h>
 
+#include "ext/conn/lost_transaction.h"
 #include "ext/util/target.h"
 #include "vfs/util/rebind.h"
 
@@ -12,7 +13,7 @@ static const sqlite3_api_routines *shared; /* of the copy of SQLite that the dyn
 /* The write that this thread is running through redirected_step. */
 static _Thread_local struct redirected {
     sqlite3_stmt *stmt;
-    struct conn *refusing; /* its connection, if its result has to be replaced */
+    struct conn *refusing; /* its connection, if its success has to be replaced */
 } redirected;
 
 /* ---- replacing a result ---- */
@@ -72,7 +73,6 @@ static int redirected_step(sqlite3_stmt *stmt)
     if (refusing == NULL) {
         return rc;
     }
-    refusing->in_transaction = shared->get_autocommit(refusing->db) == 0 ? stmt : NULL;
     return fail_again(refusing, stmt, SECOND_RUN_AFTER_STEP, SQLITE_INTERRUPT);
 }
 
@@ -84,23 +84,26 @@ void answers_start(struct sqlite_lib *lib)
     }
 }
 
-/* SQLite keeps the second run's SQLITE_NOMEM only inside a transaction, and that run gets it only for a new lock. */
+/* The rollback comes first, because the statement may have changed the schema or another database. SQLite keeps a second run's
+ * SQLITE_NOMEM only inside a transaction, and that run gets it only for a new lock. */
 static void replace_success(struct conn *c, sqlite3_stmt *stmt)
 {
     conn_run(c, "ROLLBACK");
+    if (redirected.stmt == stmt) {
+        redirected.refusing = c;
+        return;
+    }
     (void)fail_again(c, stmt, SECOND_RUN_IN_HOOK, SQLITE_NOMEM);
+    lost_transaction_check(c, stmt);
     conn_run(c, "BEGIN");
 }
 
+/* A failure is replaced at once. If it were SQLITE_SCHEMA, SQLite would otherwise run the statement again, and might commit it. */
 static void replace_result(struct conn *c, sqlite3_stmt *stmt)
 {
     const sqlite3_api_routines *api = c->lib->api;
     bool has_succeeded;
 
-    if (redirected.stmt == stmt) {
-        redirected.refusing = c;
-        return;
-    }
     c->second_run = SECOND_RUN_IN_HOOK; /* the reset reports the statement's end once more */
     has_succeeded = api->reset(stmt) == SQLITE_OK;
     c->second_run = SECOND_RUN_NONE;
@@ -126,10 +129,10 @@ static bool can_replace_result(const struct conn *c, const sqlite3_stmt *stmt)
 {
     const sqlite3_api_routines *api = c->lib->api;
 
-    if (redirected.stmt == stmt) {
-        return true;
+    if (!c->lib->can_replace_results) {
+        return false;
     }
-    return c->lib->can_replace_results && (api->libversion_number() >= KEEPS_NOMEM || api->get_autocommit(c->db) != 0);
+    return redirected.stmt == stmt || api->libversion_number() >= KEEPS_NOMEM || api->get_autocommit(c->db) != 0;
 }
 
 void answers_begin(struct conn *c, sqlite3_stmt *stmt, const char *sql)

@@ -12,7 +12,7 @@
  *
  * The hook cannot return an error. But SQLite takes a statement's error only after the hook, so a second run that is interrupted
  * replaces it. Only SQLITE_NOMEM can replace a success there. So a shared SQLite's sqlite3_step is redirected (vfs/util/rebind.h), and
- * makes that second run itself.
+ * makes the second run for a success itself.
  *
  * Invariant: a second run changes nothing. It is interrupted before its first change, and gets no new lock on a member's database.
  *

@@ -36,6 +36,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
 
+
 struct function;
 struct registration {
     const struct function *f; /* one of these */

@@ -1,6 +1,7 @@
 """A write that changes nothing answers only from committed data (ext/conn/answers.h), and an interrupt ends every wait.
 
 The earlier transaction cannot commit while the followers are stopped."""
+import textwrap
 import time
 
 import pytest
@@ -59,19 +60,27 @@ def roll_back(scene):
     scene.reader.py("conn.rollback()", conn="reader")
 
 
+def assert_commit_fails(scene):
+    with pytest.raises(SqlError, match="no transaction is active"):
+        scene.reader.py("conn.commit()", conn="reader")
+
+
 @pytest.mark.sanitize
-@pytest.mark.parametrize("place", ["host", "client"])
-def test_no_answer_comes_from_an_uncommitted_row(box, place):
-    scene = Scene(box, place, timeout_ms=500)
+@pytest.mark.parametrize("place, level", [("host", "current"), ("client", "local")])
+def test_no_answer_comes_from_an_uncommitted_row(box, place, level):
+    scene = Scene(box, place, 500, level)
     scene.sql("SELECT * FROM hot")
     for begin, sql in [("", DUPLICATE % "ABORT"), ("BEGIN IMMEDIATE", DUPLICATE % "ABORT"),
                        ("BEGIN", DUPLICATE % "FAIL"), ("BEGIN", DUPLICATE % "ROLLBACK"),
                        ("", DUPLICATE % "IGNORE"), ("BEGIN IMMEDIATE", DUPLICATE % "IGNORE"),
-                       ("BEGIN", "DELETE FROM cold WHERE NOT EXISTS (SELECT 1 FROM hot WHERE id = 2)")]:
+                       ("BEGIN", "DELETE FROM cold WHERE NOT EXISTS (SELECT 1 FROM hot WHERE id = 2)"),
+                       ("BEGIN IMMEDIATE", "CREATE TEMP TABLE copy AS SELECT * FROM hot")]:
         with scene.uncommitted(EARLIER):
             scene.sql(begin)
             assert scene.error(sql).startswith(("SQLITE_INTERRUPT", "SQLITE_BUSY")), (begin, sql)
-            roll_back(scene)
+        if begin:
+            assert_commit_fails(scene)
+        roll_back(scene)
         forget_earlier(scene)
     assert scene.sql("SELECT * FROM hot UNION ALL SELECT * FROM cold") == [(1, 0), (1, 0)]
 
@@ -86,9 +95,9 @@ def test_nor_does_it_with_a_static_sqlite(box, age):
         with scene.uncommitted(EARLIER):
             scene.sql(begin)
             assert scene.reader.py(STEP_DIRECTLY, DUPLICATE % conflict, conn="reader") == code
-            if begin:
-                scene.error("COMMIT")
-            roll_back(scene)
+        if begin:
+            assert_commit_fails(scene)
+        roll_back(scene)
         scene.sql("BEGIN")
         assert scene.reader.py(STEP_DIRECTLY, DUPLICATE % conflict, conn="reader") == (
             DONE if conflict == "IGNORE" else CONSTRAINT)
@@ -123,6 +132,31 @@ def test_a_deferred_foreign_key_is_not_refused_for_an_uncommitted_deletion(box):
         roll_back(scene)
 
 
+@pytest.mark.quiet
+def test_a_healthy_cluster_replaces_no_result(box):
+    """Beside writers on every member and changes of the schema, on members that hold no read lease."""
+    members = box.cluster(3)
+    members[0].script("CREATE TABLE t(id INTEGER PRIMARY KEY); CREATE TABLE log(x); INSERT INTO t VALUES(1)")
+    code = """
+        import collections
+        conn, errors, end = connect(arg[0]), collections.Counter(), time.monotonic() + 3
+        while time.monotonic() < end:
+            try:
+                conn.execute(arg[1].replace("NAME", "t%d" % time.monotonic_ns()))
+            except sqlite3.Error as error:
+                errors[error.sqlite_errorname] += 1
+            time.sleep(arg[2])
+        result = list(errors)
+    """
+    work = [(m, sql, pause) for m in members for sql, pause in [
+        ("INSERT INTO log VALUES(1)", 0), ("INSERT INTO log VALUES(2)", 0), ("INSERT INTO t VALUES(1)", 0.03)]]
+    work.append((members[1], "CREATE TABLE NAME(x)", 0.2))
+    jobs = [m.start("py", conn=str(i), code=textwrap.dedent(code), arg=[m.path, sql, pause])
+            for i, (m, sql, pause) in enumerate(work)]
+    for (m, sql, _), job in zip(work, jobs):
+        assert m.get(job) == (["SQLITE_CONSTRAINT_PRIMARYKEY"] if "INTO t" in sql else []), sql
+
+
 def interrupt(scene, sql):
     code, seconds = scene.reader.py(INTERRUPTED, sql, conn="reader")
     roll_back(scene)
@@ -133,7 +167,7 @@ def interrupt(scene, sql):
 
 @pytest.mark.parametrize("place, age", [("host", None), ("client", None), ("client", "current")])
 def test_an_interrupt_ends_every_wait(box, place, age):
-    scene = Scene(box, place)
+    scene = Scene(box, place, level="current")
     if age is not None:
         use_program(scene, age)
     scene.sql("SELECT * FROM hot")
@@ -151,7 +185,7 @@ def test_an_interrupt_ends_every_wait(box, place, age):
 
 @pytest.mark.parametrize("sql", ["SELECT * FROM hot", "UPDATE hot SET n = 1"])
 def test_dusts_wait_counts_against_the_busy_timeout(box, sql):
-    scene = Scene(box, "host")
+    scene = Scene(box, "host", level="current")
     scene.sql("SELECT * FROM hot")
     scene.sql("PRAGMA busy_timeout = 6000")
     for follower in scene.followers:

@@ -74,7 +74,7 @@ def test_parameters_of_others(box):
         w = box.worker(env=own)
         w.open(given, uri=True)
         assert w.one("SELECT dust_id()") == 1
-        assert w.one("PRAGMA dust_consistency") == "local"
+        assert w.one("PRAGMA dust_consistency") == "current"
         w.end()
     w = box.worker()
     assert "linearizabel" in w.open_error("file:%s?consistency=linearizabel" % box.path("a.db"), uri=True).text

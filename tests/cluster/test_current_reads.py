@@ -75,6 +75,25 @@ def test_a_member_that_is_cut_off_refuses_reads_and_still_shows_its_status(box, 
     assert wait_until("it reads again", lambda: count_or_busy(client)) == 1
 
 
+def test_a_new_table_is_not_reported_as_missing_by_the_command(proxied):
+    net, (a, _, c) = proxied
+    cut_off(net, "c", "cut")
+    a.sql("CREATE TABLE newer(x)")
+    assert "no such table" not in tool.run("sql", "--timeout", "1s", "SELECT * FROM newer", c.path, code=3)
+
+
+@pytest.mark.quiet
+def test_a_distant_member_without_a_lease_reads_again_after_a_partition(proxied):
+    net, (_, _, c) = proxied
+    c.sql("PRAGMA dust_consistency = linearizable")
+    cut_off(net, "c", "hold")
+    assert count_or_busy(c) is None
+    for other in "ab":
+        net.link("c", other, delay=150)
+        net.link(other, "c", delay=150)
+    wait_until("it reads again", lambda: count_or_busy(c) == 0)
+
+
 def test_a_client_process_misses_no_commit_just_after_its_host_has_died(box):
     a, b, c = box.cluster(3)
     box.led_by(a, b, c)

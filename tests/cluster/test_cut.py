@@ -79,6 +79,7 @@ def test_a_log_that_cannot_be_cut(box):
     alone = []
     for i in range(3):
         a.open(a.path, conn="alone%d" % i)
+        a.sql("PRAGMA dust_consistency = local", conn="alone%d" % i)  # it has to read the schema
         alone.append(a.start("sql", conn="alone%d" % i, sql="INSERT INTO t VALUES('alone')", params=[]))
     wait_until("they are in the leader's log", lambda: a.status()["stored_index"] == stored + 3, 20)
     a.freeze()

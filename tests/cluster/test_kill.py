@@ -189,7 +189,7 @@ def test_kill_in_a_checkpoint(box):
 
 
 def test_majority_lost_and_back(box):
-    """Two of three gone: no write is acknowledged, reads go on; when they are back, so are writes."""
+    """Two of three gone: no write is acknowledged, local reads go on; when they are back, so are writes."""
     a, b, c = cluster_of_three(box)
     a.sql("INSERT INTO acked(who, seq) VALUES('x', 1)")
     box.settle(a, b, c)
@@ -198,6 +198,7 @@ def test_majority_lost_and_back(box):
     a.open(a.path, conn="short", timeout=0.5)
     e = a.error("INSERT INTO acked(who, seq) VALUES('x', 2)", conn="short", timeout=60)
     assert e.name in ("SQLITE_BUSY", "SQLITE_IOERR_COMMIT_ATOMIC"), e
+    a.sql("PRAGMA dust_consistency = local")
     assert a.one("SELECT count(*) FROM acked") == 1
     later = a.start("sql", sql="INSERT INTO acked(who, seq) VALUES('x', 3)", params=[])
     b.restart(open_=False)

@@ -244,6 +244,7 @@ def test_a_commit_that_fails_after_its_journal_is_discarded(box, who, mode):
     box.led_by(a, b)
     w = a if who == "host" else client_of(box, a)
     digest = "SELECT sum(length(x)) FROM t"
+    w.sql("PRAGMA dust_consistency = local")
     w.sql("PRAGMA journal_mode=" + mode)
     w.py("import threading; threading.query = conn.execute('SELECT id FROM t')")
     w.sql("UPDATE t SET x = zeroblob(951)")

@@ -179,9 +179,11 @@ def test_a_lease_outlasts_the_join_of_another_member(box):
     joining.join()
 
 
-def test_reads_go_on_without_a_leader_and_without_the_host_process(box):
+def test_local_reads_go_on_without_a_leader_and_without_the_host_process(box):
     a, b, c = cluster(box)
     client = box.member("client", path=c.path).again()
+    for reader in c, client:
+        reader.sql("PRAGMA dust_consistency = local")
     hold(c)
     a.kill9()
     b.kill9()

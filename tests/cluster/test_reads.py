@@ -299,7 +299,7 @@ def test_what_is_not_agreed_is_not_copied(box, copy):
         with pytest.raises(SqlError) as e:
             for sql in copy.split("; "):
                 leader.sql(sql, conn="second")
-        assert e.value.name.startswith("SQLITE_BUSY")
+        assert e.value.name.startswith(("SQLITE_BUSY", "SQLITE_INTERRUPT")), e.value
     assert leader.sql("SELECT v FROM other.t", conn="second") == []
 
 
@@ -341,6 +341,7 @@ def test_a_plain_main_does_not_keep_a_members_part_from_being_rolled_back(box):
     leader.sql("CREATE TABLE mine(x)", conn="p")
     leader.sql("INSERT INTO mine VALUES('old')", conn="p")
     leader.sql("ATTACH ? AS m", leader.path, conn="p")
+    leader.sql("PRAGMA m.dust_consistency = local", conn="p")
     for m in others:
         m.freeze()
     leader.sql("BEGIN", conn="p")

@@ -76,7 +76,7 @@ def test_a_vote_that_finds_the_disk_full_says_so_to_writers(box, members):
     box.settle(*members)
     with open(box.path("c.control"), "r+b") as file:
         os.pwrite(file.fileno(), struct.pack("<i", 3), 0)  # no write finds space, as with copy-on-write
-    c.sql("PRAGMA busy_timeout = 0")
+    c.script("PRAGMA busy_timeout = 0; SELECT * FROM t")
     a.kill9()
     wait_until("it cannot store the term", lambda: "term" in str(c.one("SELECT dust_status('failure')")), every=0.005)
     assert c.error("INSERT INTO t VALUES(0)").name == "SQLITE_FULL"

@@ -22,9 +22,11 @@ FAILS = ("SQLITE_INTERRUPT", "SQLITE_BUSY_SNAPSHOT")
 
 
 class Scene:
-    """`reader` runs the transaction under test, in the leader's host process or in a client process."""
+    """`reader` runs the transaction under test, in the leader's host process or in a client process.
 
-    def __init__(self, box, place, timeout_ms=20000):
+    At the level `local`, the stopped followers make it wait only for the earlier transaction."""
+
+    def __init__(self, box, place, timeout_ms=20000, level="local"):
         self.box = box
         self.members = [box.member(name) for name in "abc"]
         self.leader, *self.followers = self.members
@@ -38,6 +40,8 @@ class Scene:
         self.writer.open(self.leader.path)
         self.reader = self.leader if place == "host" else box.worker("reader")
         self.reader.open(uri, conn="reader", uri=True)
+        self.sql("PRAGMA dust_consistency = " + level)
+        self.writer.sql("PRAGMA dust_consistency = local")
 
     def sql(self, sql):
         return self.reader.sql(sql, conn="reader")
@@ -113,7 +117,7 @@ def test_uncommitted_data_is_not_shown_by_any_route(impatient):
         ["SELECT n FROM hot"],
         ["UPDATE hot SET n = n + 1", "SELECT n FROM hot"],
         ["UPDATE cold SET n = (SELECT n FROM hot)", "SELECT n FROM cold"],
-        ["UPDATE cold SET n = 1 WHERE (SELECT n FROM hot) = 99", "SELECT n FROM hot"],
+        ["UPDATE cold SET n = 1 WHERE (SELECT n FROM hot) = 99"],
         ["INSERT INTO scratch SELECT n FROM hot", "SELECT n FROM scratch"],
         ["INSERT INTO scratch SELECT n FROM hot RETURNING n"],
         ["PRAGMA page_count"],

@@ -372,7 +372,7 @@ def test_restore_and_recover(box, served):
 
 
 def test_no_majority(box, served):
-    """A write that cannot be agreed on ends with a code of its own, and reads go on."""
+    """A write that cannot be agreed on ends with a code of its own, and local reads go on."""
     a = served.paths[0]
     run("sql", "CREATE TABLE t(x)", a)
     for s in served.serves[1:]:
@@ -380,7 +380,7 @@ def test_no_majority(box, served):
     p = subprocess.run([DUST, "sql", "INSERT INTO t VALUES(1)", a, "--timeout", "1000"], capture_output=True, text=True,
                        env=child_env(), stdin=subprocess.DEVNULL, timeout=100 * SLOW)
     assert p.returncode in (3, 4) and p.stderr.startswith("dust: "), p  # no leader, or it had just been handed in
-    assert json.loads(run("sql", "SELECT count(*) AS n FROM t", a, "--json")) == [{"n": 0}]
+    assert json.loads(run("sql", "--consistency", "local", "SELECT count(*) AS n FROM t", a, "--json")) == [{"n": 0}]
 
 
 def test_a_member_without_a_leader_is_looked_at(box, served):

@@ -142,6 +142,7 @@ def test_a_member_that_has_kept_running_has_all_its_commits(box):
     wait_until("it has no leader", lambda: crash.a.one("SELECT dust_leader()") is None)
     done = attempt("backup", "--stale", "--timeout", "300", box.path("copy.db"), crash.a.path)
     assert done.returncode == 0 and "`dust recover`" in done.stderr and content(box.path("copy.db")) == ROWS
+    crash.a.sql("PRAGMA dust_consistency = local")
     assert "`dust recover`" in crash.a.one("SELECT dust_backup(?)", box.path("local.db"))
 
 

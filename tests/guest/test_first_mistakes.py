@@ -94,7 +94,8 @@ def test_the_shell_prints_one_line_for_each_statement_without_a_majority(box, ro
             shown = answer(terminal, line)
             hint, = hints(shown)
             assert ("dust_outcome" in hint) == ("disk I/O error" in shown)
-        assert hints(answer(terminal, "SELECT * FROM t;")) == []
+        assert len(hints(answer(terminal, "SELECT * FROM t;"))) == 1
+        assert hints(answer(terminal, "PRAGMA dust_consistency = local; SELECT * FROM t;")) == []
 
     with shell(box, "a.db") as terminal:
         assert len(hints(answer(terminal, ".timeout 300\nSELECT * FROM t;"))) == 1

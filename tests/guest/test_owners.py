@@ -149,6 +149,10 @@ def test_a_user_who_may_only_read(site, box, running):
     site.create(0o640)
     if running:
         site.serve(OWNER)
+    assert site.python(COLLEAGUE, 'print(attempt("SELECT * FROM t"))') == ["SQLITE_CANTOPEN"]
+    assert "--consistency local" in site.dust(COLLEAGUE, "sql", "SELECT * FROM t", site.path, code=1)
+    assert "--consistency local" in site.dust(COLLEAGUE, "backup", box.path("backup.db"), site.path, code=1)
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.python(COLLEAGUE, """
 for name in (path, "file:%s?mode=ro" % path):
     print(attempt("SELECT * FROM t", name), attempt("INSERT INTO t VALUES(2)", name))
@@ -181,6 +185,7 @@ def test_a_user_who_may_only_read_asks_for_current_data(site, box, level):
     added = box.path("data/added.db")
     site.python(OWNER, 'attempt("CREATE TABLE t AS SELECT 1 AS x", "file:%s?member=" + path)' % added)
     read = 'print(attempt("SELECT * FROM t", "file:%s?%s"))'
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.python(STRANGER, """
 c = sqlite3.connect(":memory:")
 c.execute("ATTACH ? AS other", (path,))
@@ -219,6 +224,7 @@ print(attempt("PRAGMA dust_consistency = %s"), attempt("PRAGMA dust_consistency 
 def test_a_read_only_directory(site):
     site.create(0o644)
     os.chmod(os.path.dirname(site.path), 0o555)
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.python(OWNER, 'print(attempt("SELECT * FROM t"), attempt("DELETE FROM t"))') == [
         "[(1,)] SQLITE_READONLY"]
 
@@ -227,6 +233,7 @@ def test_a_read_only_mount(site, box):
     site.create(0o644)
     if site.run(ROOT, "unshare", "-m", "true").returncode != 0:
         pytest.skip("cannot make a mount namespace")
+    site.env["DUST_CONSISTENCY"] = "local"
     script = """mount --bind -o ro "$1" "$1" && "$2" sql "SELECT x FROM t" "$3" && "$2" recover "$3" "$4" >&2"""
     done = site.run(ROOT, "unshare", "-m", "sh", "-c", script, "sh", os.path.dirname(site.path), site.bin + "/dust",
                     site.path, box.path("new.db"))
@@ -238,6 +245,7 @@ def test_chmod_counts_at_the_next_open(site, served):
     site.create(0o644)
     if served:
         site.serve(OWNER)
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.python(OWNER, """
 for mode in (0o644, 0o444, 0o000, 0o600):
     os.chmod(path, mode)
@@ -263,6 +271,7 @@ def test_a_private_data_directory_of_an_older_release(site):
     for f in site.files():
         os.chown(f, 0, 0)
         os.chmod(f, 0o700 if os.path.isdir(f) else 0o600)
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.sql(OWNER, "SELECT * FROM t") == [[1]]
     assert "as root" in site.dust(OWNER, "leave", site.path, code=1)
     site.dust(ROOT, "status", site.path)
@@ -299,6 +308,7 @@ def test_a_member_checkpoints_after_its_file_became_read_only(site):
     assert "cannot serve" in site.dust(OWNER, "serve", site.path, code=1)
     host.terminate()
     assert host.wait() == 0
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.sql(OWNER, "SELECT count(*) FROM t") == [[2]]
 
 
@@ -307,6 +317,7 @@ def test_a_live_reader_outlasts_the_host_process(site):
     site.create(0o644)
     host = site.serve(OWNER)
     os.chmod(site.path, 0o444)
+    site.env["DUST_CONSISTENCY"] = "local"
     assert site.python(OWNER, f"""
 import select, subprocess
 live = sqlite3.connect(path)

@@ -745,7 +745,7 @@ def not_chosen(site):
 
 
 def start_with_huge_file(site):
-    m, = site.start_programs(FILES).holder_first()
+    m, = site.start_programs(FILES + " --files-max 64M").holder_first()
     m.type("truncate -s 40G huge; mv huge uploads/")
     m.finds("files_unstored")
     return m

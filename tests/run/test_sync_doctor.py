@@ -73,7 +73,7 @@ def test_the_costliest_file_and_its_exclusion(box, flags):
 
 def test_a_large_file_that_is_not_stored_yet_and_then_never(box):
     machines = SyncSite(box)
-    holder = machines.start(*FILES)
+    holder = machines.start(*FILES, "--files-max", "64M")
     holder.shell("truncate -s 40G ../huge; mv ../huge huge")
     holder.commit()
     for machine in machines:

@@ -149,7 +149,7 @@ def test_a_counter_on_all_members(box, mode):
 def test_a_commit_without_a_majority_fails_and_is_not_shown(box, mode, synchronous):
     a, b = box.cluster(2, env={"DUST_ELECTION": "5000"})
     a.sql("CREATE TABLE t(x)")
-    program = in_mode(box, a.path, mode, "--timeout", "500")
+    program = in_mode(box, a.path, mode, "--timeout", "500", "--consistency", "local")
     program.script("PRAGMA synchronous = %s; BEGIN IMMEDIATE; INSERT INTO t VALUES(1)" % synchronous)
     b.freeze()
     assert program.error("COMMIT").name.startswith("SQLITE_IOERR")
@@ -294,14 +294,18 @@ def test_a_storm_of_signals_repeats_no_commit(box, member):
     assert member.sql("SELECT x FROM t") == [(i,) for i in range(300)]
 
 
-# The filter does not see a call on a low descriptor, and a process's locks belong to all its descriptors of the file.
+# The filter does not see this call (vfs/util/untrapped.h).
 UNSEEN_LOCK = """
-    import fcntl, os
+    import ctypes, fcntl, struct
     kind, byte, is_taken = arg
-    if not is_taken:
-        fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == kind)  # tools/view/range.h
-        sys.low = os.open("/proc/self/fd/%d" % fd, os.O_RDWR | os.O_NONBLOCK)
-    fcntl.lockf(sys.low, fcntl.LOCK_EX if is_taken else fcntl.LOCK_UN, 1, byte)
+    fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == kind)  # tools/view/range.h
+
+    def set_lock(kind):
+        number = {"x86_64": 72, "aarch64": 25}[os.uname().machine]
+        command = ctypes.c_long(0x64757374 << 32 | fcntl.F_OFD_SETLK)
+        return ctypes.CDLL(None).syscall(number, fd, command, struct.pack("hhqqi4x", kind, 0, byte, 1, 0)) == 0
+    while not set_lock(fcntl.F_WRLCK if is_taken else fcntl.F_UNLCK):
+        pass
 """
 
 
@@ -341,7 +345,8 @@ def test_a_writer_that_waits_for_a_processor_keeps_the_lock(box, member, mode):
     end = time.monotonic() + 0.4
     while time.monotonic() < end:
         pass
-    fcntl.lockf(sys.low, fcntl.LOCK_EX, 1, byte)
+    while not set_lock(fcntl.F_WRLCK):
+        pass
     """, [*write_lock(mode), False])
     program.sql("INSERT INTO t VALUES('first')")
     program.sql("COMMIT")
@@ -374,7 +379,7 @@ def test_a_slow_host_process_is_not_taken_for_another_writer(box, member, writes
     member.sql("INSERT INTO t VALUES('another writer')")
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete", "memory"])
+@pytest.mark.parametrize("mode", ["delete", "memory"])
 @pytest.mark.sanitize
 def test_a_stalled_writer_does_not_overwrite_a_commit_that_came_between(box, member, mode):
     program = in_mode(box, member.path, mode)

@@ -98,6 +98,28 @@ def test_a_forked_child_leaves_its_parents_locks_alone(box, mode):
     assert a.one(READ) == 1
 
 
+@MODES
+def test_connections_with_unix_excl_share_their_lock(box, mode):
+    a, = box.cluster(1)
+    a.script("CREATE TABLE t(x); INSERT INTO t VALUES(0)")
+    program = through_view(box)
+    for conn in "main", "second":
+        program.open("file:%s?vfs=unix-excl" % a.path, conn=conn, uri=True, timeout=0)
+        program.script("PRAGMA journal_mode = %s; UPDATE t SET x = x + 1" % mode, conn=conn)
+    assert program.one(READ) == a.one(READ) == 2
+
+
+def test_a_descriptor_that_has_locked_is_the_same_file_as_its_path(box):
+    """Some VFSs that are written in Go check that before each transaction."""
+    (a,), program = start(box, "delete", 1)
+    program.close("second")
+    program.sql("BEGIN IMMEDIATE")
+    assert program.py("""
+        fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == 0)  # tools/view/range.h
+        result = os.path.samestat(os.fstat(fd), os.stat(arg))
+    """, a.path)
+
+
 def test_a_child_that_outlives_its_parent_keeps_none_of_its_locks(box):
     (a,), program = start(box, "wal", 1)
     grandchild = program.py("""

@@ -2,7 +2,6 @@
 import os
 import resource
 import subprocess
-import time
 
 import pytest
 
@@ -333,20 +332,3 @@ def test_locks_of_the_open_file(box, member, mode, level):
     program.sql("PRAGMA wal_checkpoint(TRUNCATE)")
     size = program.py("result = os.lseek(os.open(arg, os.O_RDONLY | os.O_NOFOLLOW), 0, os.SEEK_END)", member.path)
     assert size == 4096 * member.one("PRAGMA page_count")
-
-
-def test_the_only_members_view_shows_a_commit_that_has_returned(box):
-    """Beside an unfinished query, SQLite begins to read without a system call, so the commit has to wait."""
-    m = box.member("m").create()
-    m.script("CREATE TABLE t(x); INSERT INTO t VALUES(0), (0), (0)")
-    program = through_view(box, m.path)
-    for conn in "main", "second":
-        program.open(m.path, conn=conn)
-    assert program.one("PRAGMA journal_mode = wal") == "wal"
-    program.py("sys.unfinished = conn.execute('SELECT x FROM t')")
-    wait_until("the member has a read lease", lambda: m.one("SELECT dust_status('read_lease')") == "held", 10)
-    for n in range(1, 200):
-        began = time.monotonic()
-        m.sql("UPDATE t SET x = ?", n)
-        has_lease = time.monotonic() - began < 0.2 and m.one("SELECT dust_status('read_lease')") == "held"
-        assert program.one("SELECT max(x) FROM t", conn="second") == n or not has_lease

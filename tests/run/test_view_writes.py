@@ -159,7 +159,7 @@ def test_an_update_after_a_query_that_outlasts_the_pragma_commits(box, member):
 def test_only_leaving_wal_mode_conflicts_with_nothing_and_needs_no_majority(box):
     a, b = box.cluster(2)
     a.sql("CREATE TABLE t(x)")
-    program = through_view(box, a.path)
+    program = through_view(box, a.path, "--consistency", "local")
     program.py("sys.setting = conn.execute('PRAGMA journal_mode = DELETE')")
     b.sql("INSERT INTO t VALUES(1)")
     assert program.py("result = sys.setting.fetchall()[0][0]") == "delete"

@@ -207,7 +207,7 @@ def test_consistency_in_the_uri(m):
     w.open("file:%s?consistency=stale" % m.path, uri=True)
     w.open(m.path, conn="other")
     assert w.one("PRAGMA dust_consistency") == "stale"
-    assert w.one("PRAGMA dust_consistency", conn="other") == "local"
+    assert w.one("PRAGMA dust_consistency", conn="other") == "current"
 
 
 def test_without_the_automatic_extension(m):

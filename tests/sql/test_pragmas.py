@@ -106,9 +106,9 @@ def test_marks_are_hidden(m):
 
 
 def test_consistency(m):
-    assert m.one("PRAGMA dust_consistency") == "local"
+    assert m.one("PRAGMA dust_consistency") == "current"
     m.sql("CREATE TABLE t(x)")
-    for c in ("stale", "local", "fresh", "linearizable", "LOCAL"):
+    for c in ("stale", "local", "fresh", "current", "linearizable", "LOCAL"):
         assert m.one("PRAGMA dust_consistency=" + c) == c.lower()
         assert m.one("PRAGMA dust_consistency") == c.lower()
         m.sql("INSERT INTO t VALUES(1)")

@@ -355,7 +355,7 @@ static bool ignores_kept_level(const struct request *r)
 int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db)
 {
     struct request reading = *r;
-    char own_level[OWN_LEVEL_SIZE] = CURRENT;
+    char own_level[OWN_LEVEL_SIZE] = LOCAL;
     bool confirm;
     int rv;
 
@@ -364,6 +364,9 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
     rv = open_at(&reading, path, STALE, db);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (ignores_kept_level(r)) {
+        snprintf(own_level, sizeof own_level, CURRENT);
     }
     if (is_checkpoint_only(*db)) {
         if (!r->stale && sqlite3_exec(*db, own_level, NULL, NULL, NULL) != SQLITE_OK) {
@@ -376,10 +379,6 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         log_warning("%s is read as a plain file. The cluster takes it when it is written to", path);
         return EXIT_OK;
     }
-    if (ignores_kept_level(r)) {
-        snprintf(own_level, sizeof own_level, CURRENT);
-    }
-
     /* With a leader, one read waits until a member that has just been started has caught up. Whether the data is current is left to
      * each statement, because those that show the status need no majority. */
     confirm = leader_known(r, *db) || was_removed(*db);

@@ -207,6 +207,17 @@ static int open_for_sql(struct request *r, const char *path, const char *sql, sq
     return open_to_read(r, path, r->stale || strcasestr(sql, "dust_consistency") != NULL, db);
 }
 
+/* On a member that is cut off, SQLite would say that a new table does not exist. The read in between fails there instead. */
+static int prepare_on_current_schema(sqlite3 *db, const char *sql, sqlite3_stmt **stmt, const char **rest)
+{
+    int rc = sqlite3_prepare_v2(db, sql, -1, stmt, rest);
+
+    if (rc == SQLITE_ERROR && sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL) == SQLITE_BUSY) {
+        return SQLITE_BUSY;
+    }
+    return rc == SQLITE_ERROR ? sqlite3_prepare_v2(db, sql, -1, stmt, rest) : rc;
+}
+
 int run_sql(struct request *r)
 {
     int at = database_argument(r);
@@ -230,7 +241,7 @@ int run_sql(struct request *r)
         int rc;
 
         deadline_begin_statement(r, db, NULL);
-        rc = sqlite3_prepare_v2(db, sql, -1, &stmt, &sql);
+        rc = prepare_on_current_schema(db, sql, &stmt, &sql);
         deadline_end();
         if (rc == SQLITE_OK && stmt != NULL) {
             deadline_begin_statement(r, db, stmt);

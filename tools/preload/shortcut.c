@@ -160,7 +160,7 @@ static bool passes_on_database(struct entry *e, int fd, const struct flock *lock
 /* The view takes the descriptor's other locks on the same open file description (tools/view/lockers.h). */
 static bool lock_untrapped(int fd, struct flock lock)
 {
-    lock.l_pid = 0;
+    lock = lock_for_description(lock);
     return syscall(SYS_fcntl, fd, UNTRAPPED | F_OFD_SETLK, &lock) == 0;
 }
 
@@ -197,7 +197,7 @@ bool shortcut_fstat(int fd, void *out)
         return release(e, saved, false);
     }
 
-    /* SQLite compares these with what it finds at the path, so they are those of the member's file, as in a trapped call. */
+    /* SQLite compares these with what it finds at the path, so they are those of the member's file. A writer's call is trapped, and gets the true device. */
     st->st_dev = ((const struct status_page *)e->status_page)->device + own_device_offset(fd);
     st->st_ino = ((const struct status_page *)e->status_page)->inode;
     st->st_nlink = 1;

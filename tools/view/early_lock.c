@@ -63,10 +63,10 @@ static void hold(struct view *v, pid_t process)
     v->kept_until_ms = clock_ms() + HOLD_MS;
 }
 
-/* Another connection of the same thread cannot go on while this one waits. */
-static bool has_lock_already(const struct view *v, const struct caller *c, pid_t process)
+/* Another connection of the same process may not be able to go on while this one waits. */
+static bool has_lock_already(const struct view *v, pid_t process)
 {
-    return v->early.holder == process || rollback_mode_is_writing(v, c);
+    return v->early.holder == process || (v->state == VIEW_WRITING && caller_process(&v->txn.granted_to) == process);
 }
 
 /* Waits for the cluster's write lock before one of the first reads of a new database, and keeps it for that reader. */
@@ -79,7 +79,7 @@ void early_lock_take(struct view *v, const struct caller *c)
         return;
     }
     process = caller_process(c);
-    while (early_lock_is_due(v) && !has_lock_already(v, c, process)) {
+    while (early_lock_is_due(v) && !has_lock_already(v, process)) {
         int rv = try_to_take(v);
 
         if (rv == DUST_OK) {

@@ -241,7 +241,7 @@ static int64_t describe(struct view_table *list, const struct caller *c, const s
     if (fstat(view_descriptor(s->view, VIEW_DATABASE), &copy) != 0) {
         return -errno;
     }
-    return describe_as(list, c, s->path, copy.st_size, NULL, own_device_offset((int)c->args[0]));
+    return describe_as(list, c, s->path, copy.st_size, NULL, view_device_offset(s->view, c));
 }
 
 static int64_t on_truncate(const struct caller *c, struct target t)

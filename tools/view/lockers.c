@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/view/range.h"
 #include "tools/view/sqlite_file.h"
 #include "vfs/util/byte_lock.h"
 #include "vfs/util/clock.h"
@@ -23,6 +24,7 @@ struct locker {
     enum view_file file;
     bool is_owner;
     bool has_locked;
+    bool locks_for_process; /* as the VFS unix-excl does, whose only lock is EXCLUSIVE */
 };
 
 void lockers_init(struct lockers *all, const int *files)
@@ -37,7 +39,7 @@ static void remove_locker(struct locker **at)
     struct locker *l = *at;
 
     *at = l->next;
-    byte_lock(l->own, F_UNLCK, 0, LOCK_BYTE_SHARED + LOCK_BYTES_SHARED);
+    byte_lock(l->own, F_UNLCK, 0, LOCK_BYTE_LENT);
     close(l->own);
     free(l);
 }
@@ -232,6 +234,23 @@ bool lockers_has_locked(struct lockers *all, const struct caller *c)
     return describe(all, c).has_locked;
 }
 
+uint64_t lockers_device_offset(struct lockers *all, const struct caller *c)
+{
+    int fd = (int)c->args[0];
+
+    if (lockers_has_locked(all, c)) {
+        return 0;
+    }
+    pthread_mutex_lock(&all->mutex);
+    for (const struct locker *l = all->first; l != NULL; l = l->next) {
+        if (l->locks_for_process && has_thread(l->process, c->thread)) {
+            fd = l->fd;
+        }
+    }
+    pthread_mutex_unlock(&all->mutex);
+    return own_device_offset(fd);
+}
+
 /* The caller holds the mutex. */
 static int set(struct lockers *all, const struct caller *c, struct locker *l, const struct flock *lock)
 {
@@ -240,6 +259,12 @@ static int set(struct lockers *all, const struct caller *c, struct locker *l, co
         if (fcntl(l->own, F_OFD_SETLK, lock) != 0) {
             return errno;
         }
+    }
+    if (!l->has_locked) {
+        l->locks_for_process = l->file == VIEW_DATABASE && lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_SHARED;
+    }
+    if (l->locks_for_process) {
+        all->had_process_lock = true;
     }
     l->has_locked = true;
     return 0;
@@ -250,7 +275,7 @@ int lockers_set(struct lockers *all, const struct caller *c, enum view_file file
     struct locker *l;
     int error;
 
-    lock.l_pid = 0;
+    lock = lock_for_description(lock);
     pthread_mutex_lock(&all->mutex);
     l = find_or_add(all, c, file);
     error = l != NULL ? set(all, c, l, &lock) : ENOLCK;

@@ -20,6 +20,7 @@
 #define DUST_TOOLS_VIEW_LOCKERS_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #include "tools/view/view.h"
 
@@ -28,6 +29,7 @@ struct lockers {
     struct locker *first; /* those of one process follow each other */
     const int *files;     /* the view's own descriptors, by enum view_file */
     uint64_t swept_ms;
+    atomic_bool had_process_lock; /* a connection has used unix-excl */
 };
 
 void lockers_init(struct lockers *all, const int *files);
@@ -43,6 +45,10 @@ void lockers_forget(struct lockers *all, const struct caller *c);
 
 bool lockers_is_owner(struct lockers *all, const struct caller *c);
 bool lockers_has_locked(struct lockers *all, const struct caller *c);
+
+/* What to add to its device number. SQLite looks at that before its first lock. Afterwards it is the true one, because some VFSs compare
+ * it with the path's. With unix-excl, a new connection has to share the lock of its process. */
+uint64_t lockers_device_offset(struct lockers *all, const struct caller *c);
 
 /* In the kernel's place: F_SETLK, and F_GETLK. */
 int lockers_set(struct lockers *all, const struct caller *c, enum view_file file, struct flock lock);

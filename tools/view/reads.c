@@ -19,6 +19,7 @@
  *
  * Any thread. */
 #include <errno.h>
+#include <stdio.h>
 
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
@@ -60,6 +61,9 @@ bool reads_must_be_seen(const struct view *v)
         if (is_due(&v->reads.restarts[i])) {
             return true;
         }
+    }
+    if (v->lockers.had_process_lock && view_is_locked_exclusively(v)) {
+        return true; /* a new connection has to be told of the same device (lockers.h) */
     }
     return v->reads.is_refusing || !(trusts_lease(v) || v->reads.level == CONSISTENCY_STALE);
 }
@@ -151,7 +155,7 @@ static int await_version(struct view *v, const struct caller *c, uint32_t counte
         if (clock_ms() >= until_ms || !caller_is_waiting(c)) {
             v->reads.stuck_ms = clock_ms();
             return err_set(e, DUST_BUSY,
-                "a read was refused, because another connection of the program holds a lock that keeps the newest "
+                "another connection of the program holds a lock that keeps the newest "
                 "commit from being shown. End that connection's transaction. To read older data instead, use "
                 "--consistency local");
         }
@@ -204,6 +208,7 @@ static void set_refusing(struct view *v, bool is_refusing)
 /* Returns 0 or EAGAIN. A view that is cut off refuses the read by itself. */
 static int admit(struct view *v, const struct caller *c)
 {
+    char text[ERR_TEXT_MAX + sizeof "a read was refused: "];
     struct err e;
     int rv = confirm(v, c, &e);
 
@@ -211,7 +216,11 @@ static int admit(struct view *v, const struct caller *c)
     if (rv == DUST_OK) {
         return 0;
     }
-    return rv == DUST_NOLEADER ? EAGAIN : view_complain(v, EAGAIN, e.text); /* the library logs the first */
+    if (rv == DUST_NOLEADER && v->reads.level == CONSISTENCY_CURRENT) {
+        return EAGAIN; /* the library has logged why */
+    }
+    snprintf(text, sizeof text, "a read was refused: %s", e.text);
+    return view_complain(v, EAGAIN, text);
 }
 
 static int admit_to_wal(struct view *v, const struct caller *c)
@@ -225,6 +234,13 @@ static int admit_to_wal(struct view *v, const struct caller *c)
     return error;
 }
 
+/* A writer changes its reader's lock when it restarts the WAL, which begins no read. */
+static bool is_writers_descriptor(const struct view *v, const struct caller *c)
+{
+    return v->state == VIEW_WRITING && c->thread == v->txn.thread && (int)c->args[0] == v->txn.fd &&
+           !v->txn.was_resumed;
+}
+
 static int prepare_index_lock(struct view *v, const struct caller *c, const struct flock *lock)
 {
     bool is_on_read_marks = lock_is_on_read_marks(lock);
@@ -236,7 +252,7 @@ static int prepare_index_lock(struct view *v, const struct caller *c, const stru
     }
     is_restart = take_restart(v, c->thread);
     if (is_on_read_marks) {
-        return is_restart ? 0 : admit_to_wal(v, c);
+        return is_restart || is_writers_descriptor(v, c) ? 0 : admit_to_wal(v, c);
     }
     if (!v->reads.is_refusing || v->is_cut_off) {
         return 0;

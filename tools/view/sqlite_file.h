@@ -21,6 +21,19 @@ enum { AT_WRITE_VERSION = 18, AT_READ_VERSION = 19, AT_COUNTER = 24, AT_PAGES = 
 #define LOCK_BYTE_SHARED (LOCK_BYTE_PENDING + 2)
 #define LOCK_BYTES_SHARED 510
 
+/* The first byte after SQLite's locks. The view locks it on each descriptor that it gives out, to see that the database is open. */
+#define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED)
+
+/* Turns a lock of the program's into one of an open file description. SQLite unlocks the whole file, which must leave that byte out. */
+static inline struct flock lock_for_description(struct flock lock)
+{
+    lock.l_pid = 0;
+    if (lock.l_len == 0 && lock.l_start < LOCK_BYTE_LENT) {
+        lock.l_len = LOCK_BYTE_LENT - lock.l_start;
+    }
+    return lock;
+}
+
 /* And in the WAL index. */
 enum {
     WAL_LOCK_WRITE = 120,

@@ -160,9 +160,8 @@ static void note_write_lock(struct view *v)
         v->stuck.is_write_lock_logged = true;
         view_complain(v, 0,
             "the program keeps SQLite's write lock, in a transaction that has timed out or in a checkpoint that waits "
-            "for readers. Until that ends, its connections cannot see what others commit. If it does not end, restart "
-            "the "
-            "program");
+            "for readers. Until that ends, its connections cannot see what others commit. If it does not end, "
+            "restart the program");
     }
 }
 

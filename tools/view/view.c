@@ -324,6 +324,11 @@ bool view_knows_locker(struct view *v, const struct caller *c)
     return lockers_has_locked(&v->lockers, c);
 }
 
+uint64_t view_device_offset(struct view *v, const struct caller *c)
+{
+    return lockers_device_offset(&v->lockers, c);
+}
+
 void view_forget_descriptor(struct view *v, const struct caller *c)
 {
     lockers_forget(&v->lockers, c);

@@ -126,6 +126,9 @@ int view_test_lock(struct view *v, const struct caller *c, enum view_file file, 
 /* Has the descriptor in the caller's first argument been used for a trapped lock? */
 bool view_knows_locker(struct view *v, const struct caller *c);
 
+/* What to add to that descriptor's device number. */
+uint64_t view_device_offset(struct view *v, const struct caller *c);
+
 /* That descriptor is about to be closed or replaced. */
 void view_forget_descriptor(struct view *v, const struct caller *c);
 

@@ -13,8 +13,6 @@
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
 
-#define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
-
 #define GRANT_MS 50U /* for the kernel to give a lock that the view has let through */
 #define VIEW_PINS 3  /* the version that is shown, the writer's, and the next one to show */
 

@@ -12,9 +12,9 @@
 #include "vfs/write/commit.h"
 
 enum effect {
-    EFFECT_NONE, /* not yet; it may, if it is sent (again), or is on its way still */
+    EFFECT_NONE,  /* not yet; it may, if it is sent (again), or is on its way still */
     EFFECT_TAKEN,
-    EFFECT_NEVER /* another transaction was agreed on in its place */
+    EFFECT_NEVER  /* another transaction was agreed on in its place */
 };
 
 /* What confirm_read waits for. Client processes send these numbers. */

@@ -101,8 +101,7 @@ int file_header_agreed(struct dfile *f, const uint8_t *page)
     if (rv == DUST_OK) {
         memcpy(f->lasting, lasting, sizeof f->lasting);
     }
-    return rv == DUST_BUSY ? SQLITE_INTERRUPT
-                           : sqlite_code(rv); /* (to be told BUSY, SQLite would wait all over again) */
+    return rv == DUST_BUSY ? SQLITE_INTERRUPT : sqlite_code(rv); /* (to be told BUSY, SQLite would wait all over again) */
 }
 
 /* Is that the schema that this file is, on its connection? */

@@ -43,7 +43,7 @@ static int reader_control(sqlite3_file *file, int op, void *arg)
     }
     pragma[0] = r->lib->api->mprintf("dust_consistency: \"%s\" is not possible, because this user can only read the "
                                      "last checkpoint. Run as a user who may write to the database and its directory, "
-                                     "or read at the level stale",
+                                     "or accept older data with --consistency local or consistency=local",
         pragma[2]);
     return SQLITE_ERROR;
 }

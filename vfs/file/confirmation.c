@@ -17,7 +17,8 @@
 
 /* After a failure, the program's busy handler decides whether to go on, and each try is short. */
 #define RETRY_MS 2U
-#define RETRY_ROUND_MS 100U  /* for one that needs a round of messages */
+#define RETRY_ROUND_MS 100U /* for one that needs a round of messages */
+#define STATUS_WAIT_MS 200U
 #define RETRY_WITHIN_MS 500U /* SQLite's own handler sleeps 100 ms at most */
 
 #define USE_LOCAL                                                                                                      \
@@ -45,12 +46,24 @@ static bool use_lease(struct dfile *f)
 
 /* ---- asking the member ---- */
 
+static bool is_retry(const struct dfile *f)
+{
+    return f->unconfirmed_ms != 0 && clock_ms() - f->unconfirmed_ms < RETRY_WITHIN_MS;
+}
+
 static uint32_t choose_wait_ms(const struct dfile *f, enum confirm_request request)
 {
-    uint64_t cut_off_ms = f->consistency == CONSISTENCY_CURRENT ? lock_info_cut_off_for_ms(f->store) : 0;
+    uint64_t cut_off_ms = lock_info_cut_off_for_ms(f->store);
 
-    if (f->unconfirmed_ms != 0 && clock_ms() - f->unconfirmed_ms < RETRY_WITHIN_MS) {
-        return request == CONFIRM_BY_MAJORITY ? RETRY_ROUND_MS : RETRY_MS;
+    /* A distant leader or a backlog can take longer than a short try, so the tries grow while there is a leader. */
+    if (is_retry(f) && request == CONFIRM_BY_MAJORITY) {
+        return cut_off_ms != 0 ? RETRY_ROUND_MS : f->retry_wait_ms;
+    }
+    if (is_retry(f)) {
+        return RETRY_MS;
+    }
+    if (f->consistency != CONSISTENCY_CURRENT) {
+        return CONFIRM_WAIT_MS;
     }
     return CONFIRM_WAIT_MS - (uint32_t)least(cut_off_ms, CONFIRM_WAIT_MS - RETRY_ROUND_MS);
 }
@@ -98,8 +111,12 @@ static int ask(struct dfile *f, enum confirm_request request, uint32_t wait_ms, 
 
 static int ask_and_note(struct dfile *f, enum confirm_request request, struct err *e)
 {
-    int rv = ask(f, request, choose_wait_ms(f, request), e);
+    uint32_t wait_ms = choose_wait_ms(f, request);
+    bool is_first = !is_retry(f);
+    int rv = ask(f, request, wait_ms, e);
 
+    f->retry_wait_ms =
+        is_first || wait_ms < RETRY_ROUND_MS ? RETRY_ROUND_MS : (uint32_t)least(2ULL * wait_ms, CONFIRM_WAIT_MS);
     f->unconfirmed_ms = rv == DUST_OK || rv == DUST_INTERRUPTED ? 0 : clock_ms();
     return rv;
 }
@@ -115,23 +132,31 @@ static int refuse(struct dfile *f, const struct err *e)
 
 /* ---- before a snapshot ---- */
 
-/* For a read at `current` that has no confirmation. Returns whether it may begin all the same. */
-static bool lets_status_pass(struct dfile *f, const struct err *e)
+static bool may_pass_unconfirmed(const struct dfile *f)
 {
-    if (f->consistency != CONSISTENCY_CURRENT || e->code != DUST_NOLEADER || f->conn == NULL || !has_caught_up(f)) {
-        return false;
-    }
-    if (statements_only_prepare_query(f->lib, f->conn)) {
-        return true;
-    }
-    if (!statements_may_only_show_status(f->lib, f->conn)) {
-        return false;
-    }
+    return f->consistency == CONSISTENCY_CURRENT && f->conn != NULL && has_caught_up(f);
+}
 
-    /* If it reads a table after all, that has to reach the file, and not SQLite's cache. */
+/* The status matters most when the member is in trouble, so such a query hardly waits. If it reads a table after all, that has to reach
+ * the file, and not SQLite's cache. */
+static int begin_status_query(struct dfile *f)
+{
+    struct err e;
+
+    if (ask(f, CONFIRM_BY_MAJORITY, STATUS_WAIT_MS, &e) == DUST_OK) {
+        return SQLITE_OK;
+    }
+    if (e.code != DUST_NOLEADER) {
+        return refuse(f, &e);
+    }
     f->speculation.is_unconfirmed = true;
     f->pager_seq = UINT64_MAX;
-    return true;
+    return SQLITE_OK;
+}
+
+static bool lets_schema_pass(const struct dfile *f, const struct err *e)
+{
+    return e->code == DUST_NOLEADER && may_pass_unconfirmed(f) && statements_only_prepare_query(f->lib, f->conn);
 }
 
 /* Returns a SQLite code. */
@@ -143,7 +168,7 @@ static int await(struct dfile *f, enum confirm_request request)
     int rc = SQLITE_BUSY;
 
     if (!is_paid_for) {
-        if (ask_and_note(f, request, &e) == DUST_OK || lets_status_pass(f, &e)) {
+        if (ask_and_note(f, request, &e) == DUST_OK || lets_schema_pass(f, &e)) {
             return SQLITE_OK;
         }
         rc = refuse(f, &e);
@@ -192,23 +217,40 @@ int confirmation_await(struct dfile *f)
     if (f->consistency == CONSISTENCY_CURRENT && (only_writes ? is_covered(f) : use_lease(f))) {
         return SQLITE_OK;
     }
-    return only_writes ? begin_unconfirmed(f) : await(f, CONFIRM_BY_MAJORITY);
+    if (only_writes) {
+        return begin_unconfirmed(f);
+    }
+    if (may_pass_unconfirmed(f) && statements_may_only_show_status(f->lib, f->conn)) {
+        return begin_status_query(f);
+    }
+    return await(f, CONFIRM_BY_MAJORITY);
 }
 
 /* ---- later ---- */
 
+static bool has_every_commit(const struct dfile *f)
+{
+    struct head_info agreed;
+
+    store_agreed(f->store, &agreed);
+    return agreed.seq <= f->snap.seq && store_state(f->store) == STORE_LIVE;
+}
+
+bool confirmation_covers_snapshot(struct dfile *f)
+{
+    return f->consistency == CONSISTENCY_CURRENT && use_lease(f) && has_every_commit(f);
+}
+
 int confirmation_check_snapshot(struct dfile *f)
 {
     bool has_lease = f->consistency == CONSISTENCY_CURRENT && use_lease(f);
-    struct head_info agreed;
     struct err e;
 
     if (!has_lease && ask_and_note(f, CONFIRM_BY_MAJORITY, &e) != DUST_OK) {
         (void)refuse(f, &e);
         return DUST_BUSY;
     }
-    store_agreed(f->store, &agreed);
-    return agreed.seq > f->snap.seq || store_state(f->store) != STORE_LIVE ? DUST_STALE : DUST_OK;
+    return has_every_commit(f) ? DUST_OK : DUST_STALE;
 }
 
 bool confirmation_is_at_hand(struct dfile *f, uint32_t wait_ms)

@@ -36,6 +36,9 @@ int confirmation_await(struct dfile *f);
 /* For an unconfirmed snapshot. Returns DUST_OK, DUST_STALE if it lacks a commit, or DUST_BUSY with its reason recorded. */
 int confirmation_check_snapshot(struct dfile *f);
 
+/* Does a lease confirm it, so that no wait is needed? */
+bool confirmation_covers_snapshot(struct dfile *f);
+
 /* Would a read begin at once? It waits for up to `wait_ms` for that, and records no error. */
 bool confirmation_is_at_hand(struct dfile *f, uint32_t wait_ms);
 

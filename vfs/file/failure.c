@@ -86,8 +86,7 @@ int file_refuse(struct dfile *f, int code, const char *text)
 int file_refuse_interrupted_commit(struct dfile *f)
 {
     file_set_unknown(f, NULL, 0);
-    return file_refuse(
-        f, DUST_UNKNOWN, "the commit was interrupted before it had changed anything. It is safe to retry");
+    return file_refuse(f, DUST_UNKNOWN, "the commit was interrupted before it had changed anything. It is safe to retry");
 }
 
 void file_set_unknown(struct dfile *f, const struct vid *id, uint64_t after)

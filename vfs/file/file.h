@@ -21,11 +21,11 @@
 #include "vfs/file/lib.h"
 #include "vfs/file/remote.h"
 #include "vfs/file/speculation.h"
-#include "vfs/file/sqltext.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/file/upgrade.h"
 #include "vfs/file/waiting.h"
 #include "vfs/file/write_state.h"
+#include "vfs/file/sqltext.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/txn.h"
 #include "vfs/write/pace.h"
@@ -60,42 +60,43 @@ struct dfile {
     struct dfile_methods methods;
     struct sqlite_lib *lib;
     struct database *db;
-    struct ahead ahead;           /* hosted here: pages of app.db */
+    struct ahead ahead;     /* hosted here: pages of app.db */
     struct pagecache_user cached; /* … likewise */
     uint8_t *spare_page;          /* see file_spare_page */
     uint32_t spare_page_size;
     struct sums_peek *peek; /* hosted elsewhere: the checksums of app.db */
-    struct store *store;    /* in which `snap` is, or the next one will be; one reference */
-    uint32_t n_bound;       /* how often that has become another one */
-    struct remote remote;   /* used while the member is hosted by another process */
-    struct dfile *next;     /* of the same connection */
+    struct store *store; /* in which `snap` is, or the next one will be; one reference */
+    uint32_t n_bound;    /* how often that has become another one */
+    struct remote remote; /* used while the member is hosted by another process */
+    struct dfile *next;  /* of the same connection */
     struct journal_name journal;
-    sqlite3 *conn;      /* NULL until known */
-    bool shared;        /* another connection has it too, by a shared cache */
-    sqlite3_file *real; /* the file underneath */
+    sqlite3 *conn;       /* NULL until known */
+    bool shared;         /* another connection has it too, by a shared cache */
+    sqlite3_file *real;  /* the file underneath */
     const sqlite3_io_methods *real_methods;
     char *placeholder; /* its name, if it was opened as one (vfs/util/placeholder.h); else NULL */
-    bool forked;       /* inherited from the process that this one was forked from: see forked.h */
+    bool forked; /* inherited from the process that this one was forked from: see forked.h */
     bool is_bystander; /* see vfs/db/users.h */
     bool adopting;
-    bool adopted;              /* an open connection's own file, taken over */
-    bool maybe_off;            /* it may be in SQLite's journal_mode=OFF: see pragma.c */
-    bool own_pragma;           /* the PRAGMA being prepared comes from the statement hook, not from the program */
-    const char *journal_mode;  /* the one that the program set last; NULL: none */
-    bool journal_mode_real;    /* SQLite is in that mode, and can report it itself */
-    bool saw_journal_mode;     /* the program's last PRAGMA journal_mode came here, so it has not set OFF */
-    bool naming_wal;           /* see wal_answer.c */
-    bool said_exclusive;       /* the program has set locking_mode=EXCLUSIVE */
-    bool page_size_set;        /* the program has asked for a page size other than dust's */
+    bool adopted; /* an open connection's own file, taken over */
+    bool maybe_off; /* it may be in SQLite's journal_mode=OFF: see pragma.c */
+    bool own_pragma;          /* the PRAGMA being prepared comes from the statement hook, not from the program */
+    const char *journal_mode; /* the one that the program set last; NULL: none */
+    bool journal_mode_real;   /* SQLite is in that mode, and can report it itself */
+    bool saw_journal_mode;    /* the program's last PRAGMA journal_mode came here, so it has not set OFF */
+    bool naming_wal;          /* see wal_answer.c */
+    bool said_exclusive;      /* the program has set locking_mode=EXCLUSIVE */
+    bool page_size_set;       /* the program has asked for a page size other than dust's */
     uint32_t vacuum_page_size; /* one that it asked for too late, which counts for VACUUM INTO; 0: none */
-    int64_t mmap_size;         /* as the program has set it */
-    int lock;                  /* SQLITE_LOCK_… */
+    int64_t mmap_size;        /* as the program has set it */
+    int lock;     /* SQLITE_LOCK_… */
     int consistency;
     bool takes_no_lease; /* see FCNTL_NO_READ_LEASE */
     enum statements statements;
     struct file_options options;
     uint32_t freshness_ms;
     uint64_t unconfirmed_ms; /* when a read was last refused for want of a confirmation, 0 if the last was not */
+    uint32_t retry_wait_ms;  /* … and for how long the next try may wait (confirmation.c) */
 
     struct snap snap;
     bool snap_ahead;    /* its version may not be agreed yet */
@@ -106,9 +107,9 @@ struct dfile {
     bool has_slot[2];
     struct store *next_store; /* hosted elsewhere: where next_snap is, in next_slot; may be that of another host */
     uint32_t next_slot;
-    uint64_t pager_seq;                   /* the version that the pager's cache is of; 0: unknown */
-    uint8_t pager_bytes[16];              /* bytes 24..39 as the pager last saw them */
-    bool pager_known;                     /* pager_bytes is valid */
+    uint64_t pager_seq; /* the version that the pager's cache is of; 0: unknown */
+    uint8_t pager_bytes[16]; /* bytes 24..39 as the pager last saw them */
+    bool pager_known;   /* pager_bytes is valid */
     uint8_t lasting[HEADER_LASTING_SIZE]; /* of the header, as it last got to see them of an agreed version */
     bool pager_differs; /* what the transaction being written has in page 1 is not what the pager has there */
 
@@ -116,18 +117,17 @@ struct dfile {
     struct pace pace;
     bool has_turn;
     uint64_t kept_ms; /* when it was last prolonged, by clock_coarse_ms */
-    bool has_place;   /* … or its ticket may be in the queue, with nobody waiting on it */
-    bool by_hook;     /* … taken by the statement hook, before the snapshot */
+    bool has_place; /* … or its ticket may be in the queue, with nobody waiting on it */
+    bool by_hook; /* … taken by the statement hook, before the snapshot */
     bool before_read; /* … taken before the transaction's first read, and kept until it ends (transactions=immediate) */
-    bool in_vain;     /* … not to be had by the hook for the statement under way, within its time */
-    bool hooked;      /* the hook has told of a write, and so tells when one is over */
+    bool in_vain; /* … not to be had by the hook for the statement under way, within its time */
+    bool hooked;  /* the hook has told of a write, and so tells when one is over */
     int (*busy)(void *); /* SQLite's busy handler; NULL: not known, the connection was open before */
     void *busy_arg;
     bool waits; /* it has one that waits */
     struct waiting waiting;
-    uint64_t token; /* of the named lock that its commits need (fencing.h); 0: none */
-    struct store
-        *expiry_store; /* while a read waits: the one that says when that lock expires (interrupt.h); else NULL */
+    uint64_t token;       /* of the named lock that its commits need (fencing.h); 0: none */
+    struct store *expiry_store; /* while a read waits: the one that says when that lock expires (interrupt.h); else NULL */
     struct stuck_sign stuck_sign;
     const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */
     size_t locks_len;
@@ -136,19 +136,19 @@ struct dfile {
     struct layered layered;
     struct joint joint;
     enum write_state write_state;
-    bool torn;       /* The write transaction could not read a page, so a statement may have stopped partway. */
-    bool snap_lost;  /* It is torn because its snapshot is gone, and reads no more pages. */
-    bool is_kept;    /* Its commit has failed with SQLITE_BUSY, so SQLite keeps it open: see file_keep_failed_commit. */
-    bool undone;     /* The last write transaction ended without being accepted. The statement hook clears this. */
-    bool refused;    /* SQLite got an error for a commit, or has rolled back after one of dust's. Likewise. */
+    bool torn;      /* The write transaction could not read a page, so a statement may have stopped partway. */
+    bool snap_lost; /* It is torn because its snapshot is gone, and reads no more pages. */
+    bool is_kept;   /* Its commit has failed with SQLITE_BUSY, so SQLite keeps it open: see file_keep_failed_commit. */
+    bool undone;    /* The last write transaction ended without being accepted. The statement hook clears this. */
+    bool refused;   /* SQLite got an error for a commit, or has rolled back after one of dust's. Likewise. */
     bool has_failed; /* dust has recorded an error. Likewise. */
     enum loss loss;
     struct snap next_snap;
     struct vid next_id; /* of the version committed */
     uint64_t next_after;
     struct sqltext sql; /* of the transaction so far */
-    struct err last;    /* of the last failure */
-    uint64_t last_us;   /* … when */
+    struct err last;   /* of the last failure */
+    uint64_t last_us;  /* … when */
     uint64_t hinted_ms; /* when this statement last lacked a majority, or 0 (shell_hint.h) */
     struct vid unknown; /* the last transaction whose outcome was unknown; none: there was none */
     uint64_t unknown_after;
@@ -285,7 +285,7 @@ void file_set_unknown(struct dfile *f, const struct vid *id, uint64_t after);
 
 /* An error of this code and text, as file_fail. */
 int file_refuse(struct dfile *f, int code, const char *text);
-int file_refuse_left(struct dfile *f);               /* … that the member has left its cluster */
+int file_refuse_left(struct dfile *f); /* … that the member has left its cluster */
 int file_refuse_interrupted_commit(struct dfile *f); /* … of a commit that has sent nothing */
 
 /* Read page bytes as the file's transaction or snapshot sees them. Returns a SQLite code. */

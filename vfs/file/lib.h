@@ -26,8 +26,7 @@ struct host {
     int (*permission)(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e);
     /* The full path of a main database is being opened, with its URI parameters behind the name. If it is a member's,
      * *db is set and a reference taken; it stays NULL for any other file. */
-    int (*open)(
-        struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e);
+    int (*open)(struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e);
     /* The file of the last `open` in this thread is ready. May be NULL. */
     void (*opened)(struct dfile *f);
     /* … and it is a placeholder (vfs/util/placeholder.h). An error fails the open; DUST_NOTFOUND as that of a missing file.
@@ -63,8 +62,8 @@ struct host {
 
 struct sqlite_lib {
     const struct sqlite3_api_routines *api;
-    sqlite3_vfs *base;       /* the VFS that was the default before us */
-    sqlite3_vfs vfs;         /* ours */
+    sqlite3_vfs *base; /* the VFS that was the default before us */
+    sqlite3_vfs vfs;   /* ours */
     sqlite3_vfs *registered; /* ours as SQLite knows it: &vfs, or the object that vfs_replace_unix has taken over */
     sqlite3_vfs unix_copy;   /* what `base` points to after vfs_replace_unix */
     struct sqlite_lib *next; /* in the list of vfs/file/vfs.c */
@@ -73,7 +72,7 @@ struct sqlite_lib {
 
     /* What ext/conn/probes.h has found. */
     _Atomic bool is_probed;
-    _Atomic bool can_replace_results; /* see ext/conn/answers.h */
+    _Atomic bool can_replace_results;  /* see ext/conn/answers.h */
     _Atomic size_t interrupt_flag_at; /* see interrupt.h */
 };
 

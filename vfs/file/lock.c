@@ -122,8 +122,7 @@ bool file_is_newest(struct dfile *f)
         return true;
     }
     if (!store_attached(f->store)) {
-        rv = db->rep.confirm_unchanged(
-            db->rep.ctx, f->snap.seq, turn_grant_of(&db->turn, &f->ticket), CONFIRM_WAIT_MS, &e);
+        rv = db->rep.confirm_unchanged(db->rep.ctx, f->snap.seq, turn_grant_of(&db->turn, &f->ticket), CONFIRM_WAIT_MS, &e);
     } else if (lock_info_is_served(f->store)) {
         rv = remote_confirm_unchanged(f, CONFIRM_WAIT_MS, &e);
     } else {
@@ -338,8 +337,7 @@ static bool comes_back(struct dfile *f)
     if (file_in_transaction(f)) {
         return false;
     }
-    if (!f->hooked || f->busy == NULL ||
-        f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
+    if (!f->hooked || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
         return true;
     }
     f->waits = f->waits || f->busy(f->busy_arg) != 0;
@@ -404,8 +402,7 @@ static int lock_reserved(struct dfile *f)
     }
     if (f->loss != LOSS_NONE) {
         f->loss = LOSS_REPORTED;
-        return file_refuse(
-            f, DUST_VOID, "this connection's transaction has failed, and is gone: roll back and retry all of it");
+        return file_refuse(f, DUST_VOID, "this connection's transaction has failed, and is gone: roll back and retry all of it");
     }
     rc = upgrade_check_write(f);
     if (rc != SQLITE_OK) {
@@ -614,11 +611,15 @@ void file_unlock(struct dfile *f, int level)
         return;
     }
     if (level <= SQLITE_LOCK_SHARED) {
-        bool is_undone = f->write_state == WRITE_OPEN;
+        bool gives_answer = f->write_state == WRITE_OPEN && f->speculation.gives_answer;
 
-        /* The write lock is passed on first, so that the next writer need not wait for this statement's answer. */
+        if (gives_answer) {
+            speculation_confirm_answer(f);
+        }
+
+        /* The write lock is passed on now, so that the next writer need not wait for this statement's answer. */
         end_writing(f);
-        if (is_undone && f->speculation.gives_answer) {
+        if (gives_answer) {
             speculation_await_answer(f);
             f->refused = f->refused || f->speculation.has_false_answer;
         }
@@ -677,6 +678,7 @@ int file_take_turn(struct dfile *f, uint32_t timeout_ms)
     f->has_place = false;
     f->has_turn = f->by_hook = rv == DUST_OK;
     f->in_vain = rv == DUST_BUSY;
+    f->speculation.is_turn_refused = rv != DUST_OK;
     f->kept_ms = clock_coarse_ms();
     return rv;
 }
@@ -691,7 +693,7 @@ void file_drop_torn_pages(struct dfile *f)
 
 void file_return_turn(struct dfile *f)
 {
-    f->in_vain = false;
+    f->in_vain = f->speculation.is_turn_refused = false;
     if (!write_is_active(f->write_state) && !f->forked &&
         !(f->before_read && f->lib->api->get_autocommit(f->conn) == 0)) {
         if (f->has_place && !f->has_turn) { /* nobody would wait at it */

@@ -135,8 +135,7 @@ static int read_checked(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
     int rc;
 
     do {
-        rc =
-            is_whole_page(f, n, offset) ? read_whole(f, (uint32_t)(offset / n) + 1, buf) : read_part(f, buf, n, offset);
+        rc = is_whole_page(f, n, offset) ? read_whole(f, (uint32_t)(offset / n) + 1, buf) : read_part(f, buf, n, offset);
     } while (rc == SQLITE_CORRUPT && ahead_drop(&f->ahead)); /* it may have been repaired since it was read */
     return rc;
 }

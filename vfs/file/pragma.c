@@ -35,9 +35,8 @@ static bool reads_at_once(struct dfile *f)
  * has kept another VFS has to stay in MEMORY. */
 static bool sqlite_may_set(struct dfile *f, const char *mode)
 {
-    return strcmp(mode, "wal") != 0 && strcmp(mode, "off") != 0 &&
-           (file_uses_dust_vfs(f) || strcmp(mode, "memory") == 0) && f->conn != NULL &&
-           f->lib->api->get_autocommit(f->conn) != 0 && reads_at_once(f);
+    return strcmp(mode, "wal") != 0 && strcmp(mode, "off") != 0 && (file_uses_dust_vfs(f) || strcmp(mode, "memory") == 0) &&
+           f->conn != NULL && f->lib->api->get_autocommit(f->conn) != 0 && reads_at_once(f);
 }
 
 /* Writers here never block readers nor readers writers: `wal` is the nearest name for that. But OFF may have been set by way
@@ -158,8 +157,8 @@ static int dust_freshness(struct dfile *f, char **arg)
         unsigned long ms = strtoul(arg[2], &end, 10);
 
         if (*arg[2] == '\0' || *arg[2] == '-' || *end != '\0' || ms == 0 || ms > 86400000) {
-            arg[0] = f->lib->api->mprintf(
-                "dust_freshness: \"%s\" is not a number of milliseconds from 1 to 86400000", arg[2]);
+            arg[0] = f->lib->api->mprintf("dust_freshness: \"%s\" is not a number of milliseconds from 1 to 86400000",
+                arg[2]);
             return SQLITE_ERROR;
         }
         f->freshness_ms = (uint32_t)ms;

@@ -11,7 +11,7 @@
 
 #define LOOK_MS 2000u       /* after so long without an answer to a call: does the host live? */
 #define SPARE_LEAST_MS 100u /* … when a busy handler asks again and again */
-#define CHANGE_MS 8000u     /* for another process to take over */
+#define CHANGE_MS 8000u  /* for another process to take over */
 #define HELLO_MS 2000u
 #define PLACE_MS 60000u
 
@@ -515,8 +515,8 @@ static int answer_to_call(struct dfile *f, uint32_t number, struct link_msg *m)
     return rv;
 }
 
-int remote_call(struct dfile *f, const void *body, size_t n, bool repeat,
-    bool (*rows)(void *ctx, const struct link_msg *m), void *ctx, struct err *e)
+int remote_call(struct dfile *f, const void *body, size_t n, bool repeat, bool (*rows)(void *ctx, const struct link_msg *m),
+    void *ctx, struct err *e)
 {
     uint64_t change_until = clock_ms() + CHANGE_MS;
     struct pack k = {.p = (uint8_t *)body, .n = n};

@@ -17,13 +17,13 @@ struct dfile;
 
 struct remote {
     struct link link;
-    uint32_t generation;      /* of the host that it leads to */
-    uint32_t turn_number;     /* of the request for the turn that is not answered yet, 0: there is none */
+    uint32_t generation;  /* of the host that it leads to */
+    uint32_t turn_number; /* of the request for the turn that is not answered yet, 0: there is none */
     struct store *turn_store; /* where that is said; one reference, while there is the turn or a request for it */
-    uint32_t turn_slot;       /* of this file, in that store */
-    bool turn;                /* the file has the turn, of that host */
-    bool resent;              /* the last transaction had been seen by a host before the one that answered */
-    bool old_turn;            /* it had, when the host before that ended: the next one keeps it for this process */
+    uint32_t turn_slot;   /* of this file, in that store */
+    bool turn;            /* the file has the turn, of that host */
+    bool resent;          /* the last transaction had been seen by a host before the one that answered */
+    bool old_turn;        /* it had, when the host before that ended: the next one keeps it for this process */
 };
 
 /* The write turn. As turn_take, turn_take_place (`place`), turn_pass or turn_drop, turn_held, turn_keep. The host alone
@@ -57,8 +57,8 @@ void remote_damage(struct dfile *f, uint32_t pgno, bool in_pages);
 /* A call of the room above. `rows` is given the body of each LINK_ROWS, and may refuse to go on. `repeat`: it changes
  * nothing, and is asked again of the next host if the first has ended before it has answered; else DUST_UNKNOWN.
  * DUST_EXISTS: this process is the host: do it here. */
-int remote_call(struct dfile *f, const void *body, size_t n, bool repeat,
-    bool (*rows)(void *ctx, const struct link_msg *m), void *ctx, struct err *e);
+int remote_call(struct dfile *f, const void *body, size_t n, bool repeat, bool (*rows)(void *ctx, const struct link_msg *m),
+    void *ctx, struct err *e);
 
 void remote_close(struct dfile *f);
 

@@ -2,6 +2,7 @@
 
 #include "vfs/file/confirmation.h"
 #include "vfs/file/file.h"
+#include "vfs/file/interrupt.h"
 #include "vfs/file/statements.h"
 #include "vfs/util/bug.h"
 
@@ -54,10 +55,10 @@ static int wait_for_what_was_read(struct dfile *f)
     return file_wait_to_show(f); /* it reports an abort, and can wait across a takeover */
 }
 
-/* A statement that has waited for the write lock in vain reads nothing, unless it gets that lock after all. */
+/* A statement that has not got the write lock reads nothing, unless it gets that lock after all. */
 bool speculation_only_writes(const struct dfile *f)
 {
-    return f->speculation.in_write && ((f->has_turn && f->by_hook) || f->in_vain);
+    return f->speculation.in_write && ((f->has_turn && f->by_hook) || f->in_vain || f->speculation.is_turn_refused);
 }
 
 static bool is_unconfirmed(const struct dfile *f)
@@ -112,16 +113,41 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
     return rv;
 }
 
+/* After an error of dust's, the statement says nothing about the data. */
+static bool answer_must_wait(const struct dfile *f)
+{
+    return !BUG(ANSWER) && !f->has_failed && !f->options.speculative_reads && speculation_may_wait(f);
+}
+
+void speculation_confirm_answer(struct dfile *f)
+{
+    struct speculation *s = &f->speculation;
+    INTERRUPTIBLE(f);
+
+    if (!answer_must_wait(f) || !is_unconfirmed(f)) {
+        return;
+    }
+    if (confirmation_covers_snapshot(f)) {
+        s->is_unconfirmed = false;
+    } else if (file_is_newest(f)) {
+        s->is_unconfirmed = false;
+        speculation_note(f, f->snap.seq); /* that confirmation holds only if the whole snapshot commits */
+    } else {
+        file_refuse(f, DUST_VOID,
+            "the statement was interrupted: no majority has confirmed that the data which it read is current. Retry "
+            "it");
+        s->has_false_answer = true;
+    }
+}
+
 void speculation_await_answer(struct dfile *f)
 {
     struct speculation *s = &f->speculation;
 
-    /* After an error of dust's, the statement says nothing about the data. */
-    if (BUG(ANSWER) || f->has_failed || f->options.speculative_reads || !speculation_may_wait(f)) {
-        return;
+    if (answer_must_wait(f) && !s->has_false_answer) {
+        s->in_write = false;
+        s->has_false_answer = speculation_wait(f, false) != DUST_OK;
     }
-    s->in_write = false;
-    s->has_false_answer = speculation_wait(f, false) != DUST_OK;
 }
 
 void speculation_begin_query(struct dfile *f)

@@ -48,6 +48,7 @@ struct speculation {
     bool in_write;     /* the running statement needs no guard */
     bool had_query;    /* a query has begun, and may be unfinished */
     bool is_unconfirmed;
+    bool is_turn_refused;  /* to the running statement, as when the disk is full */
     bool gives_answer;     /* the running statement's result depends on the data, if it changes nothing */
     bool has_false_answer; /* … and the wait for that data has failed */
     int lock_refusal;      /* the SQLite code for every new lock, while such a result is replaced; else SQLITE_OK */
@@ -65,6 +66,10 @@ void speculation_note(struct dfile *f, uint64_t seq);
 /* Unless the transaction is unguarded, waits until what it has read is committed, or its whole snapshot. Returns
  * DUST_OK, DUST_VOID or DUST_BUSY, and records the error. */
 int speculation_wait(struct dfile *f, bool whole_snapshot);
+
+/* The statement that gives an answer is being rolled back, and still has the write lock. Afterwards, the next writer's commit could
+ * not be told from one that it has missed. So this gets the confirmation, or sets `has_false_answer`. */
+void speculation_confirm_answer(struct dfile *f);
 
 /* The statement that gives an answer has changed nothing. Waits as a query would, and sets `has_false_answer`. */
 void speculation_await_answer(struct dfile *f);

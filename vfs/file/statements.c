@@ -1,5 +1,6 @@
 #include "vfs/file/statements.h"
 
+#include <ctype.h>
 #include <sqlite3ext.h>
 #include <stddef.h>
 #include <string.h>
@@ -64,9 +65,25 @@ bool statements_only_prepare_query(const struct sqlite_lib *lib, sqlite3 *conn)
     return newest != NULL && lib->api->sql(newest) == NULL && !statements_any_is_running(lib, conn);
 }
 
+/* Has it a word that begins with dust_, and is no call of a function? */
+static bool names_dusts_table(const char *sql)
+{
+    for (const char *word = sql; (word = strcasestr(word, "dust_")) != NULL; word++) {
+        const char *end = word;
+
+        while (isalnum((unsigned char)*end) || *end == '_') {
+            end++;
+        }
+        if (*end != '(' && (word == sql || !(isalnum((unsigned char)word[-1]) || word[-1] == '_'))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool may_only_show_status(const char *sql)
 {
-    return sql != NULL && strcasestr(sql, "dust_") != NULL && strcasestr(sql, "sqlite_") == NULL &&
+    return sql != NULL && names_dusts_table(sql) && strcasestr(sql, "sqlite_") == NULL &&
            strcasestr(sql, "pragma") == NULL;
 }
 

@@ -26,7 +26,7 @@ bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 /* Is SQLite preparing a query, while no statement is running? */
 bool statements_only_prepare_query(const struct sqlite_lib *lib, sqlite3 *conn);
 
-/* Are the running statements queries outside a transaction, which name something of dust's, and cannot show the first page? */
+/* Are the running statements queries outside a transaction, which name a table of dust's, and cannot show the first page? */
 bool statements_may_only_show_status(const struct sqlite_lib *lib, sqlite3 *conn);
 
 /* One that may write, and has SQL text; NULL if there is none. */

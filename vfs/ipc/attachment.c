@@ -10,9 +10,9 @@
 
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
-#include "vfs/util/wait_scope.h"
 
 #define HELLO_MS 2000u
 #define TRY_MS 20u       /* between two tries to find a host */

@@ -26,8 +26,8 @@
 #include "vfs/util/wait_scope.h"
 
 #define PARK_MS 5000u
-#define LOOK_MS 10000u /* for everything committed to be applied */
-#define ASK_MS 20u     /* between two tries to have the crew look */
+#define LOOK_MS 10000u       /* for everything committed to be applied */
+#define ASK_MS 20u           /* between two tries to have the crew look */
 #define PARTS_MAX (1u << 20)
 #define OTHER_TEXT "the transaction was aborted because another one was committed first: roll back and retry"
 #define LOST_TEXT "the transaction was sent to a host process that has since exited, and it could not be resent: %.300s"
@@ -202,8 +202,8 @@ static int commit_here(struct database *db, struct sealed *sealed, uint32_t read
 }
 
 /* *staged: from then on the answer is its outcome; an error before that is of this process alone. */
-static int stage_here(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap,
-    uint64_t *after, uint64_t until_ms, bool *staged, struct err *e)
+static int stage_here(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap, uint64_t *after,
+    uint64_t until_ms, bool *staged, struct err *e)
 {
     struct sealed *copy;
     uint32_t reader;
@@ -239,8 +239,8 @@ static int await_effect(
 }
 
 /* It may have been sent before. True: the answer is known, and is *rv. */
-static bool known(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap,
-    uint64_t *until_ms, int *rv, struct err *e)
+static bool known(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap, uint64_t *until_ms,
+    int *rv, struct err *e)
 {
     enum effect effect = EFFECT_NONE;
 
@@ -272,8 +272,8 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
     }
     rv = stage_here(db, sealed, slot, snap, after, until_ms, &staged, e);
     if (staged && again && rv == DUST_CLOSED) {
-        return err_set(
-            e, DUST_UNKNOWN, "this member was stopped, and the previous host process had already sent the transaction");
+        return err_set(e, DUST_UNKNOWN,
+            "this member was stopped, and the previous host process had already sent the transaction");
     }
     if (staged || !again) {
         return rv;
@@ -282,8 +282,8 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
     return known(db, sealed, slot, snap, &until_ms, &rv, e) ? rv : err_set(e, DUST_UNKNOWN, LOST_TEXT, why.text);
 }
 
-int intake_here(struct database *db, const struct sealed *sealed, bool again, bool kept, uint32_t slot,
-    struct snap *snap, uint64_t *after, uint64_t until_ms, struct err *e)
+int intake_here(struct database *db, const struct sealed *sealed, bool again, bool kept, uint32_t slot, struct snap *snap,
+    uint64_t *after, uint64_t until_ms, struct err *e)
 {
     int rv;
 
@@ -404,7 +404,7 @@ static void run_search(struct crew_job *job)
     free(w);
     pthread_mutex_lock(&g->mutex);
     if (g->intake.result == INTAKE_LOOKING) { /* else it has been given up */
-        g->intake.result = rv != DUST_OK            ? rv
+        g->intake.result = rv != DUST_OK             ? rv
                            : effect == EFFECT_TAKEN ? INTAKE_FOUND
                            : effect == EFFECT_NEVER ? INTAKE_NEVER
                                                     : INTAKE_NOT_FOUND;

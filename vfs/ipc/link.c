@@ -14,10 +14,10 @@
 
 #include "vfs/util/array.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wait_scope.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/wait_scope.h"
 
 #define BACKLOG 128
 
@@ -131,8 +131,7 @@ int link_listen(int *fd, const char *dir, struct err *e)
     unlink(path);
     *fd = fd_high(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     /* The mode that it has before it is bound is that of its name. */
-    if (*fd < 0 || fchmod(*fd, 0600) != 0 || bind(*fd, (struct sockaddr *)&a, sizeof a) != 0 ||
-        listen(*fd, BACKLOG) != 0) {
+    if (*fd < 0 || fchmod(*fd, 0600) != 0 || bind(*fd, (struct sockaddr *)&a, sizeof a) != 0 || listen(*fd, BACKLOG) != 0) {
         rv = err_sys(e, errno, "cannot listen on %s", path);
         fd_release(fd);
     } else {
@@ -164,12 +163,11 @@ int link_connect(int *fd, const char *dir, struct err *e)
 
         rv = why == ENOENT || why == ECONNREFUSED ? err_set(e, DUST_NOTFOUND, "no process listens on %s/socket", dir)
              /* A new socket is private for a moment. */
-             : why == EACCES ? err_set(e, DUST_AGAIN, "no permission to connect to %s/socket", dir)
-             : why == EAGAIN ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
-                             : err_sys(e, why, "cannot connect to %s/socket", dir);
+             : why == EACCES                      ? err_set(e, DUST_AGAIN, "no permission to connect to %s/socket", dir)
+             : why == EAGAIN                      ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
+                                                  : err_sys(e, why, "cannot connect to %s/socket", dir);
         fd_release(fd);
-    } else if (link_peer(*fd, &pid, &uid) &&
-               link_has_ended(pid)) { /* a child that it has forked listens, and does not know */
+    } else if (link_peer(*fd, &pid, &uid) && link_has_ended(pid)) { /* a child that it has forked listens, and does not know */
         close(*fd);
         *fd = -1;
         rv = err_set(e, DUST_NOTFOUND, "the process that listened on %s/socket has exited", dir);
@@ -261,8 +259,8 @@ void link_hold(struct link *l, uint8_t type, const void *body, size_t n)
     l->n_held = LINK_HEAD + n;
 }
 
-int link_send(
-    struct link *l, uint8_t type, const void *head, size_t n_head, const void *body, size_t n_body, uint64_t until_ms)
+int link_send(struct link *l, uint8_t type, const void *head, size_t n_head, const void *body, size_t n_body,
+    uint64_t until_ms)
 {
     uint8_t first[LINK_HEAD];
     struct iovec v[4] = {{l->held, l->n_held}, {first, sizeof first}, {(void *)head, n_head}, {(void *)body, n_body}};

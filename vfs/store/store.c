@@ -25,6 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "vfs/format/page_sum.h"
@@ -166,7 +167,7 @@ void store_close(struct store *s)
         atomic_store(&s->head->state, STORE_CLOSED);
         place_note_fd(&own, s->fd);
         if (!place_lost(&own, s->path)) { /* else the data directory is another member's by now */
-            unlink(s->path);              /* not emptied: others may have it mapped */
+            unlink(s->path); /* not emptied: others may have it mapped */
         }
     }
     region_close(&s->region);
@@ -296,8 +297,8 @@ static uint32_t size_at(struct store *s, uint64_t seq)
         uint64_t gen = atomic_load_explicit(&s->head->gen, memory_order_acquire);
         bool still = stands_still(s, gen, &p);
         struct place first = lookup(s, 1, seq);
-        uint32_t size =
-            first.node != 0 ? first.n_pages : atomic_load_explicit(&s->head->base_n_pages, memory_order_relaxed);
+        uint32_t size = first.node != 0 ? first.n_pages
+                                        : atomic_load_explicit(&s->head->base_n_pages, memory_order_relaxed);
 
         atomic_thread_fence(memory_order_acquire);
         if (still && atomic_load_explicit(&s->head->gen, memory_order_relaxed) == gen) {
@@ -333,8 +334,7 @@ static void pin(struct store *s, uint32_t slot, struct snap *snap, _Atomic uint6
     }
     snap->slot = slot;
     snap->seq = seq;
-    snap->n_pages =
-        has_ended(s) ? 0 : size_at(s, seq); /* (whoever is attached looks at the state before it uses that) */
+    snap->n_pages = has_ended(s) ? 0 : size_at(s, seq); /* (whoever is attached looks at the state before it uses that) */
 }
 
 void store_pin(struct store *s, uint32_t slot, struct snap *snap)
@@ -369,7 +369,8 @@ void store_unpin(struct store *s, struct snap *snap)
 
 void node_seal(struct store *s, uint32_t n)
 {
-    atomic_store_explicit(&node_at(s, n)->sum, (uint32_t)page_sum(frame_at(s, n), s->page_size), memory_order_relaxed);
+    atomic_store_explicit(
+        &node_at(s, n)->sum, (uint32_t)page_sum(frame_at(s, n), s->page_size), memory_order_relaxed);
 }
 
 bool store_frame_sound(struct store *s, uint32_t node, uint64_t sum)

@@ -68,11 +68,11 @@ struct store_head {
     _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
     _Atomic uint32_t records_times; /* see commit_time.h; likewise */
     _Atomic uint64_t newest_time_us;
-    struct lock_info lock;           /* likewise */
-    struct lock_tokens named_locks;  /* likewise */
+    struct lock_info lock;          /* likewise */
+    struct lock_tokens named_locks; /* likewise */
     _Atomic uint32_t awaits_mirrors; /* 1; client processes of version 0.8.0 read it */
-    uint32_t reserved[2];            /* 0; client processes of version 0.4.0 read them */
-    _Atomic uint32_t is_cut_off;     /* see lock_info.h; likewise */
+    uint32_t reserved[2]; /* 0; client processes of version 0.4.0 read them */
+    _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
     struct last_change last_change;
     _Alignas(64) struct read_lease_sign read_lease;
     _Atomic uint64_t cut_off_ms; /* since when, by clock_ms(); 0: it is not cut off, or that is not known */
@@ -85,7 +85,7 @@ struct store_readers {
     _Alignas(64) struct conflict conflicts[CONFLICT_PLACES];
     _Alignas(64) _Atomic uint32_t has_read; /* these two: see read_lease.h */
     _Atomic uint64_t given_up_lease;
-    _Atomic uint32_t had_mirror;                           /* processes of version 0.8.0 use it */
+    _Atomic uint32_t had_mirror; /* processes of version 0.8.0 use it */
     _Alignas(64) _Atomic uint64_t token_expiry[LOCKS_MAX]; /* see lock_tokens.h */
 };
 

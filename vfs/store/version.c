@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "vfs/store/read_lease.h"
 #include "vfs/store/store_impl.h"
+#include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wait_scope.h"
 
@@ -488,8 +488,7 @@ uint64_t store_patience(struct store *s, uint64_t since_ms, uint32_t timeout_ms)
         return since_ms + timeout_ms;
     }
     /* What was applied may be this very commit, which then waits for the holders of read leases. */
-    return applied_ms +
-           (timeout_ms > 2 * READ_LEASE_MS || read_lease_state(s) == READ_LEASE_OFF ? timeout_ms : 2 * READ_LEASE_MS);
+    return applied_ms + (timeout_ms > 2 * READ_LEASE_MS || read_lease_state(s) == READ_LEASE_OFF ? timeout_ms : 2 * READ_LEASE_MS);
 }
 
 int store_wait_applied(struct store *s, uint64_t index, uint32_t timeout_ms)

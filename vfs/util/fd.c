@@ -88,8 +88,7 @@ bool fd_write_all(int fd, const void *bytes, size_t n, off_t offset)
 {
     for (size_t done = 0; done < n;) {
         const char *rest = (const char *)bytes + done;
-        ssize_t part =
-            offset == FD_POSITION ? write(fd, rest, n - done) : pwrite(fd, rest, n - done, offset + (off_t)done);
+        ssize_t part = offset == FD_POSITION ? write(fd, rest, n - done) : pwrite(fd, rest, n - done, offset + (off_t)done);
 
         if (part > 0) {
             done += (size_t)part;

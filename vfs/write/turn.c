@@ -161,9 +161,7 @@ static void grant_next(struct turn *t)
     k->granted_ms = now_us / 1000;
     t->holder = k;
     t->grants++;
-    t->held = (struct turn_holder){.grant = t->grants,
-        .process = k->process,
-        .since_ms = k->granted_ms,
+    t->held = (struct turn_holder){.grant = t->grants, .process = k->process, .since_ms = k->granted_ms,
         .wanted_since_ms = t->first != NULL ? k->granted_ms : 0};
     if (t->waits != NULL) {
         times_add(t->waits, now_us - k->asked_us);
@@ -247,8 +245,7 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
         struct timespec when;
         uint32_t seen;
 
-        if (!stay && !t->open && t->holder == NULL &&
-            until < gate_until) { /* (a holder here is an ordinary conflict) */
+        if (!stay && !t->open && t->holder == NULL && until < gate_until) { /* (a holder here is an ordinary conflict) */
             limit = gate_until;
         }
         wake = limit;
@@ -464,11 +461,8 @@ struct turn_use turn_watch(struct turn *t, enum turn_notify notify)
     struct turn_use use;
 
     pthread_mutex_lock(&t->mutex);
-    use = (struct turn_use){.waiting = t->n_waiting,
-        .idle = is_idle(t),
-        .busy = t->busy_score >= TURN_BUSY_SCORE,
-        .grants = t->grants,
-        .writes = t->writes};
+    use = (struct turn_use){.waiting = t->n_waiting, .idle = is_idle(t), .busy = t->busy_score >= TURN_BUSY_SCORE,
+        .grants = t->grants, .writes = t->writes};
     t->watched = !use.idle && (notify == TURN_NOTIFY_ALWAYS || (notify == TURN_NOTIFY_UNLESS_BUSY && !use.busy));
     unlock(t);
     return use;

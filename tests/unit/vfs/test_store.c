@@ -3,15 +3,15 @@
  * A page's content is the number of the version that wrote it, all over; which versions write which pages is a
  * function of both, so that what any snapshot has to see can be computed. Page 1 is written by every version. */
 #undef NDEBUG
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
 #include <cmocka.h>
 #include <pthread.h>
 #include <sched.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -100,7 +100,7 @@ static int set_up(void **state)
     over = false;
     n_checked = 0;
     return store_open(&store, path, &e) == DUST_OK && store_format(store, PAGE, &first, 0, PAGES, &e) == DUST_OK ? 0
-                                                                                                                 : -1;
+                                                                                                                : -1;
 }
 
 static int tear_down(void **state)
@@ -602,9 +602,8 @@ static void most_addresses_are_left(void **state)
         FILE *f = fopen("/proc/self/statm", "re");
 
         snprintf(new_path, sizeof new_path, "%s.new", path);
-        most.rlim_cur = most.rlim_max = f != NULL && fgets(line, sizeof line, f) != NULL
-                                            ? strtoul(line, NULL, 10) * (rlim_t)getpagesize() + ((rlim_t)1100 << 20)
-                                            : 0;
+        most.rlim_cur = most.rlim_max =
+            f != NULL && fgets(line, sizeof line, f) != NULL ? strtoul(line, NULL, 10) * (rlim_t)getpagesize() + ((rlim_t)1100 << 20) : 0;
         if (setrlimit(RLIMIT_AS, &most) != 0 || store_attach(&other, path, 7, NULL) != DUST_OK ||
             store_open(&mine, new_path, NULL) != DUST_OK) {
             _exit(1);
