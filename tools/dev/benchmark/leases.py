@@ -61,7 +61,7 @@ def slowest_commit_s(cluster: Dust, seconds: float, is_killed: bool) -> float:
     return max(case.samples.latencies_ms) / 1e3
 
 
-def slowest_read_s(cluster: Dust, is_killed: bool) -> float:
+def slowest_read_ms(cluster: Dust, is_killed: bool) -> float:
     """Of a reader on a follower, while the leader is killed or paused."""
     def strike() -> None:
         time.sleep(2 * WARM_UP_S)
@@ -80,7 +80,7 @@ def slowest_read_s(cluster: Dust, is_killed: bool) -> float:
         raise Failed(f"{case.samples.failures} reads failed when the leader stopped: {case.samples.failure}")
     if is_killed:
         cluster.member(place).sql("PRAGMA user_version")
-    return max(case.samples.latencies_ms) / 1e3
+    return max(case.samples.latencies_ms)
 
 
 def measure(opt: argparse.Namespace, folder: str) -> Report:
@@ -88,12 +88,12 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
         cluster = start_cluster(stack, folder, 0)
         killed_s, paused_s = ([slowest_commit_s(cluster, opt.seconds, is_killed) for _ in range(opt.reps)]
                               for is_killed in (True, False))
-        reads_s = [[slowest_read_s(cluster, is_killed) for _ in range(opt.reps)] for is_killed in (True, False)]
+        reads_ms = [[slowest_read_ms(cluster, is_killed) for _ in range(opt.reps)] for is_killed in (True, False)]
     report = Report(f"Under {FAILOVER_WRITERS} writers on the leader, the slowest commit takes {with_range(killed_s)} "
                     f"s if a follower with a lease is killed, and {with_range(paused_s)} s if it is paused. "
-                    f"The slowest read on a follower takes {with_range(reads_s[0])} s if the leader is killed, and "
-                    f"{with_range(reads_s[1])} s if it is paused.",
-                    measurements={"killed_s": killed_s, "paused_s": paused_s, "reads_s": reads_s})
+                    f"The slowest read on a follower takes {with_range(reads_ms[0])} ms if the leader is killed, and "
+                    f"{with_range(reads_ms[1])} ms if it is paused.",
+                    measurements={"killed_s": killed_s, "paused_s": paused_s, "reads_ms": reads_ms})
     for rtt_ms in sorted({0, RTT_MS if opt.rtt_ms is None else opt.rtt_ms}):
         report.extend(rates(opt, folder, rtt_ms))
     return report

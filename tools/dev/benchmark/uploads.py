@@ -127,9 +127,16 @@ def large_file(mebibytes: int, folder: str) -> str:
         seconds = time.monotonic() - began
         if holder.status("term") != term or not all(filecmp.cmp(paths[0], path, shallow=False) for path in paths[1:]):
             raise Failed("the large file has cost an election, or a copy of it differs")
-    return (f"A file of {mebibytes:,} MiB is on all members after {number(seconds)} s. `dust run` has at most "
-            f"{number(memory_mb)} MB of memory besides mapped files, and the slowest commit takes "
-            f"{number(slowest)} s.")
+    return (f"A file of {mebibytes:,} MiB, written with a commit after each MiB, is on all members after "
+            f"{number(seconds)} s. `dust run` has at most {number(memory_mb)} MB of memory besides mapped files, "
+            f"and the slowest commit takes {number(slowest)} s.")
+
+
+def growing_upload(mebibytes: int, folder: str) -> str:
+    with cluster(folder, *FILES) as (holder, _, _):
+        commit_s, read_s = holder.do("growing", mebibytes), holder.do("read", 0.2)
+    return (f"Beside an open upload of {mebibytes:,} MiB that grows, a commit takes {number(commit_s * 1000)} ms, or "
+            f"{number(commit_s / read_s)} times as long as reading the file from the page cache.")
 
 
 def flushed_upload(opt: argparse.Namespace, folder: str) -> str:
@@ -153,5 +160,6 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
     count = opt.databases * FILES_PER_DATABASE
     tables = [commits(opt, folder), [["After a kill", "Seconds until the next copy starts", "Memory in MB"],
                                      *(takeover(n, folder) for n in (0, count // 10, count))]]
-    sentences = [large_file(2 * opt.megabytes, folder), flushed_upload(opt, folder), flushes(opt, folder)]
+    sentences = [large_file(2 * opt.megabytes, folder), growing_upload(4 * opt.megabytes, folder),
+                 flushed_upload(opt, folder), flushes(opt, folder)]
     return Report(" ".join(sentences), tables)

@@ -4,6 +4,7 @@ import itertools
 import os
 import random
 import sqlite3
+import statistics
 import sys
 import threading
 import time
@@ -11,6 +12,7 @@ from collections.abc import Callable
 
 NAMES = itertools.count()
 MIB = 1 << 20
+GROWTHS = 15
 INDEX_BYTES, PAGE_BYTES = 32 * MIB, 4096
 
 
@@ -77,6 +79,26 @@ def write_large(mebibytes: float) -> float:
     return slowest
 
 
+def beside_growing(mebibytes: float) -> float:
+    """Returns the median time of a commit after one more MiB of an open upload that has this size."""
+    with open("data/growing", "wb", buffering=0) as file:
+        for _ in range(int(mebibytes)):
+            file.write(os.urandom(MIB))
+        commit()
+        seconds = []
+        for _ in range(GROWTHS):
+            file.write(os.urandom(MIB))
+            seconds.append(mean_seconds(commit, 0))
+    return statistics.median(seconds)
+
+
+def read_growing() -> None:
+    with open("data/growing", "rb", buffering=0) as file:
+        block = bytearray(MIB // 4)
+        while file.readinto(block):
+            pass
+
+
 def time_flushed_upload(mebibytes: float) -> float:
     """Returns the time of a flushed file in `data`, to that of three plain copies beside it."""
     content = os.urandom(int(mebibytes) * MIB)
@@ -109,6 +131,8 @@ ACTIONS: dict[str, Callable[[float], float]] = {
     "flush": flush_pages,
     "hash": lambda seconds: mean_seconds(hash_index, seconds),
     "large": write_large,
+    "growing": beside_growing,
+    "read": lambda seconds: mean_seconds(read_growing, seconds),
     "flushed": time_flushed_upload,
     "many": write_many,
 }
