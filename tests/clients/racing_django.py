@@ -1,4 +1,4 @@
-"""Django with its own SQLite backend and default settings. Each line of the input is a name, for which the threads race.
+"""Django with its own backend and default settings. Each line of the input is a name, for which the threads race.
 
 It prints one line for each race: how many threads have created the row, and the errors."""
 import json

@@ -2,10 +2,12 @@
 import fcntl
 import os
 import signal
+import time
 
 import pytest
 
 from cluster import PYTHON, SqlError, wait_until
+from deadline import within
 from programs import dust_run, said, through_view
 
 MODES = pytest.mark.parametrize("mode", ["wal", "delete"])
@@ -67,6 +69,20 @@ def test_a_read_fails_without_a_majority(box, mode):
     program.sql("COMMIT", conn="second")
     program.sql("UPDATE t SET x = 1")
     assert (a.one(READ), program.one("PRAGMA integrity_check")) == (1, "ok")
+
+
+def test_a_read_does_not_wait_for_its_own_threads_transaction(box):
+    a, = box.cluster(1, env={"DUST_IDLE_TIMEOUT": "500ms"})
+    a.script("CREATE TABLE t(x); INSERT INTO t VALUES(0)")
+    program = through_view(box, a.path, timeout=0)
+    program.script("PRAGMA journal_mode = wal; BEGIN IMMEDIATE")
+    a.sql("UPDATE t SET x = 1")  # it gets the write lock after idle_timeout
+    began = time.monotonic()
+    with pytest.raises(SqlError, match="locked"):
+        program.py("sqlite3.connect(arg, timeout=0).execute('SELECT x FROM t')", a.path)
+    within(time.monotonic() - began, 3)
+    program.sql("ROLLBACK")
+    assert program.one(READ) == 1
 
 
 @MODES

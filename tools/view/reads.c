@@ -141,6 +141,12 @@ static bool shows(struct view *v, uint32_t counter)
     return (int32_t)(v->facts.counter - counter) >= 0 || (is_own_commit && trusts_lease(v)) || view_refresh(v);
 }
 
+/* A transaction of the same thread cannot end while this call waits, and other members' writers may be waiting for it. */
+static bool is_in_own_way(const struct view *v, const struct caller *c)
+{
+    return v->state == VIEW_WRITING && v->txn.thread == c->thread;
+}
+
 /* It may have to wait for the end of the program's own commit, or with a rollback journal for its readers. It releases the mutex
  * meanwhile. */
 static int await_version(struct view *v, const struct caller *c, uint32_t counter, struct err *e)
@@ -152,7 +158,7 @@ static int await_version(struct view *v, const struct caller *c, uint32_t counte
     while (!shows(v, counter) && !v->is_cut_off) {
         struct timespec look = deadline_in_ms(1);
 
-        if (clock_ms() >= until_ms || !caller_is_waiting(c)) {
+        if (clock_ms() >= until_ms || !caller_is_waiting(c) || is_in_own_way(v, c)) {
             v->reads.stuck_ms = clock_ms();
             return err_set(e, DUST_BUSY,
                 "another connection of the program holds a lock that keeps the newest "
