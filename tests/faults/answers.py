@@ -60,7 +60,7 @@ def way_of(op, is_beside):
 
 
 def is_duplicate(op):
-    return op.what["op"] == "claim" and op.result.get("duplicate") and not op.what["provisional"]
+    return op.what["op"] == "claim" and op.result.get("duplicate") and not op.result["provisional"]
 
 
 class Answers:

@@ -412,10 +412,9 @@ class Client(threading.Thread):
             if begin and is_new:
                 c.execute("COMMIT")
             self.rollback(c)
-            return {"duplicate": not is_new}
+            return {"duplicate": not is_new, "provisional": c.speculative}
 
-        provisional = "default" not in self.conns or self.conns["default"].speculative
-        self.do({"op": "claim", "k": k, "ignores": conflict == "OR IGNORE", "provisional": provisional}, body)
+        self.do({"op": "claim", "k": k, "ignores": conflict == "OR IGNORE"}, body)
 
     def op_look(self):
         """The register, linearizable."""
@@ -456,17 +455,13 @@ class Witness(Client):
 
     def __init__(self, doomed):
         super().__init__(doomed.path, doomed.history, doomed.history.who + "/witness", doomed.random.random(),
-                         {"witness": 8, "cell": 1, "claim_doomed": 5}, 2.0)
+                         {"witness": 8, "cell": 1}, 2.0)
         self.hookless, self.running, self.pause = 0.02, ALWAYS, 0
         self.doomed = doomed
         self.speculative_ops = self.random.randrange(8)
 
     def settings(self, level="default"):
         return self.ops < self.speculative_ops, self.random.choices(MODES, [1, 4, 2])[0]
-
-    def op_claim_doomed(self):
-        self.op_settings()
-        self.op_claim(self.doomed.op)
 
     def op_witness(self):
         def fill(s):
@@ -478,6 +473,21 @@ class Witness(Client):
         self.op_settings()
         self.on_cells(self.random.choice(BEGINS), fill, writes, self.random.random() < 0.02,
                       after=self.doomed.op if self.doomed.is_alive() else None)
+
+
+class Claimant(Client):
+    """Inserts the doomed transaction's key, with default settings."""
+
+    def __init__(self, doomed):
+        super().__init__(doomed.path, doomed.history, doomed.history.who + "/claimant", doomed.random.random(),
+                         {"claim_doomed": 1}, 2.0)
+        self.hookless, self.running, self.pause, self.doomed = 0, ALWAYS, 0.05, doomed
+
+    def settings(self, level="default"):
+        return False, "deferred"
+
+    def op_claim_doomed(self):
+        self.op_claim(self.doomed.op)
 
 
 clients = []
@@ -536,6 +546,10 @@ def begin_doomed():
 def commit_doomed():
     """A member gives up the write lease when nobody waits for the write lock, so several witnesses queue for it first."""
     doomed = clients[-1]
+    if doomed.random.random() < 0.5:  # it has to be first in the queue, where it may keep the witnesses waiting
+        clients.append(Claimant(doomed))
+        clients[-1].start()
+        time.sleep(0.05)
     for _ in range(3):
         clients.append(Witness(doomed))
         clients[-1].start()
@@ -548,7 +562,7 @@ def resume():
     for c in clients:
         if isinstance(c, Doomed):
             c.cut_off.set()
-        elif isinstance(c, Witness):
+        elif isinstance(c, (Witness, Claimant)):
             c.stop.set()
     running.set()
 

@@ -30,7 +30,7 @@ def read_cell(value):
 
 
 def claim(second, key, provisional=False, **result):
-    return operation("c#1", second, {"op": "claim", "k": key, "ignores": False, "provisional": provisional}, **result)
+    return operation("c#1", second, {"op": "claim", "k": key, "ignores": False}, provisional=provisional, **result)
 
 
 COMMITS = [operation("a#1", 10, {"op": "cells"}, n=5), operation("a#1", 11, {"op": "bump"}, v=5),
