@@ -110,7 +110,7 @@ def test_the_loading_connection_gets_the_kept_options(box):
 def test_a_variable_or_a_flag_changes_what_is_kept(box, path, serve):
     running = box.worker()
     running.open(path)
-    assert kept(path) == {"consistency": "local", "statements": "text"}
+    assert kept(path) == {"consistency": "current", "statements": "text"}
     run("run", "--statements", "off", "--", SHELL, path, "SELECT dust_id()")
     serve(path, "--consistency", "fresh", env={"DUST_CONSISTENCY": "stale"})
     assert kept(path) == {"consistency": "fresh", "statements": "off"}
@@ -130,7 +130,7 @@ def test_a_parameter_or_a_short_subcommand_changes_nothing_that_is_kept(box, pat
     assert "stale" in shell(".open " + path, "PRAGMA dust_consistency;",
                             env={"DUST_DB": "other.db", "DUST_CONSISTENCY": "stale"})
     assert "public" in logged(path) and "secret" not in logged(path)
-    assert kept(path) == {"consistency": "local", "statements": "text"}
+    assert kept(path) == {"consistency": "current", "statements": "text"}
 
 
 def test_a_parameter_overrides_a_variable_and_an_empty_variable_is_not_set(box):

@@ -27,8 +27,7 @@
 #define SHOW_MS 5000U
 #define RETRY_SHOW_MS 20U
 #define RETRY_WITHIN_MS 500U
-#define REST_MS 400U   /* after a failure, because the busy handler does not count the time of further questions */
-#define RESTART_MS 10U /* for SQLite to begin a read again */
+#define REST_MS 400U /* after a failure, because the busy handler does not count the time of further questions */
 
 /* ---- life ---- */
 
@@ -50,29 +49,11 @@ static bool trusts_lease(const struct view *v)
 
 /* ---- reads that begin again ---- */
 
-static bool is_due(const struct restart *r)
-{
-    return r->thread != 0 && clock_ms() - r->since_ms < RESTART_MS;
-}
-
-bool reads_must_be_seen(const struct view *v)
-{
-    for (unsigned i = 0; i < RESTARTS_MAX; i++) {
-        if (is_due(&v->reads.restarts[i])) {
-            return true;
-        }
-    }
-    if (v->lockers.had_process_lock && view_is_locked_exclusively(v)) {
-        return true; /* a new connection has to be told of the same device (lockers.h) */
-    }
-    return v->reads.is_refusing || !(trusts_lease(v) || v->reads.level == CONSISTENCY_STALE);
-}
-
 /* Without room, the read is confirmed once more. */
 static void expect_restart(struct view *v, pid_t thread)
 {
     for (struct restart *r = v->reads.restarts; r < v->reads.restarts + RESTARTS_MAX; r++) {
-        if (!is_due(r)) {
+        if (!restart_is_due(r)) {
             *r = (struct restart){thread, clock_ms()};
             return;
         }
@@ -86,7 +67,7 @@ static bool take_restart(struct view *v, pid_t thread)
 
     for (struct restart *r = v->reads.restarts; r < v->reads.restarts + RESTARTS_MAX; r++) {
         if (r->thread == thread) {
-            was_due = was_due || is_due(r);
+            was_due = was_due || restart_is_due(r);
             r->thread = 0;
         }
     }

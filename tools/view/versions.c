@@ -22,6 +22,20 @@ int view_complain(struct view *v, int error, const char *text)
     return error;
 }
 
+/* Returns whether reads.c has to see a read although a lease covers it. */
+static bool reads_must_be_seen(const struct view *v)
+{
+    for (unsigned i = 0; i < RESTARTS_MAX; i++) {
+        if (restart_is_due(&v->reads.restarts[i])) {
+            return true;
+        }
+    }
+    if (v->lockers.had_process_lock && view_is_locked_exclusively(v)) {
+        return true; /* a new connection has to be told of the same device (lockers.h) */
+    }
+    return v->reads.is_refusing || v->reads.level == CONSISTENCY_FRESH || v->reads.level == CONSISTENCY_LINEARIZABLE;
+}
+
 /* Returns whether readers' locks have to be trapped even while the view is current. With a rollback journal, the view
  * has to see a writer's end, and the first reader after one that has died. */
 static bool must_see_readers(struct view *v)

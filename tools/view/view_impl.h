@@ -12,6 +12,7 @@
 #include "tools/view/status_page.h"
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
+#include "vfs/util/clock.h"
 
 #define GRANT_MS 50U /* for the kernel to give a lock that the view has let through */
 #define VIEW_PINS 3  /* the version that is shown, the writer's, and the next one to show */
@@ -93,12 +94,18 @@ struct early_lock {
 };
 
 #define RESTARTS_MAX 16U
+#define RESTART_MS 10U /* for SQLite to begin a read again */
 
 /* A thread for which the view has just moved, so that SQLite begins its read again. */
 struct restart {
     pid_t thread; /* 0: none */
     uint64_t since_ms;
 };
+
+static inline bool restart_is_due(const struct restart *r)
+{
+    return r->thread != 0 && clock_ms() - r->since_ms < RESTART_MS;
+}
 
 /* See reads.c. */
 struct reads {
@@ -358,8 +365,5 @@ int reads_open(struct view *v, uint64_t token, struct err *e);
 
 /* Before any lock or unlock. If it begins a read, this waits until the read may begin, with the mutex released. */
 int reads_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
-
-/* Do readers' locks have to be trapped, although the view is current? */
-bool reads_must_be_seen(const struct view *v);
 
 #endif
