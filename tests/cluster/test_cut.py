@@ -26,6 +26,7 @@ def test_a_change_that_was_not_agreed(box):
     stored = a.status()["stored_index"]
     a.open(a.path, conn="change")
     a.open(a.path, conn="write")
+    a.sql("SELECT * FROM t", conn="write")  # reading the schema needs a majority
     b.freeze()  # without a majority that is up no change is begun: so a has just heard them
     c.freeze()
     change = a.start("sql", conn="change", sql="SELECT dust_demote(?)", params=[target])

@@ -236,9 +236,9 @@ def test_leader_removed_while_it_was_down(box):
     box.settle(a, b, c)
     reader = hold_up_checkpoint(a)
     a.many("INSERT INTO t VALUES(?)", [[i] for i in range(10)])
+    a.again(conn="writer").sql("SELECT * FROM t", conn="writer")  # reading the schema needs a majority
     b.kill9()
     c.kill9()
-    a.again(conn="writer")
     stored = a.status()["stored_index"]
     a.start("sql", conn="writer", sql="INSERT INTO t VALUES('not agreed on')", params=[])
     wait_until("it is in the log", lambda: a.status()["stored_index"] > stored)

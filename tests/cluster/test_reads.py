@@ -225,6 +225,7 @@ def test_without_a_leader_the_functions_tell_why(box):
 
 def leader_and_others(box, members):
     leader = box.leader(*members)
+    leader.sql("SELECT count(*) FROM sqlite_master")  # reading the schema needs a majority
     return leader, [m for m in members if m is not leader]
 
 
@@ -233,6 +234,7 @@ def leader_with_two_connections(box):
     leader, others = leader_and_others(box, three(box, timeout=2000))
     for conn in ("first", "second"):
         leader.again(conn=conn)
+        leader.sql("PRAGMA dust_consistency = local", conn=conn)  # so that it waits only for uncommitted data
         leader.sql("SELECT count(*) FROM t", conn=conn)
     return leader, others
 
@@ -360,6 +362,7 @@ def test_a_plain_main_in_wal_mode_keeps_its_part(box):
     leader.sql("PRAGMA journal_mode=WAL", conn="p")
     leader.sql("CREATE TABLE mine(x)", conn="p")
     leader.sql("ATTACH ? AS m", leader.path, conn="p")
+    leader.sql("PRAGMA m.dust_consistency = local", conn="p")
     for m in others:
         m.freeze()
     leader.sql("BEGIN", conn="p")

@@ -24,12 +24,14 @@ def record(recording, box, alone, agreed):
     a.sql("INSERT INTO t VALUES('before', x'')")
     box.settle(*members)
     a.checkpoint()  # alone, a member applies nothing that app.db has not
+    a.sql("PRAGMA dust_consistency = local")
     stored = a.status()["stored_index"]
     b.kill9()
     c.kill9()
     jobs = []
     for i in range(alone[0]):
         a.open(a.path, conn="alone%d" % i)
+        a.sql("PRAGMA dust_consistency = local", conn="alone%d" % i)  # it has to read the schema
         jobs.append(a.start("sql", conn="alone%d" % i, sql="INSERT INTO t VALUES('alone', randomblob(?))", params=[alone[1]]))
         stored += 1
         wait_until("it is in the leader's log", lambda: a.status()["stored_index"] >= stored, 20)
