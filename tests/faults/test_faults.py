@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+import answers
 import seeds
 from cluster import SLOW, scaled
 
@@ -34,7 +35,8 @@ def test_mixed(members):
     sqlite = "old,current" if members == 3 else "debian"
     notes = run({3: 1, 5: 3}[members], seconds, members, sqlite)
     assert all(counts["operations"] > 0 for counts in notes["view"].values()), notes
-    assert all(n > 0 for kind, n in notes["answers"].items() if "rollback journal" not in kind), notes
+    usual = [answers.HOST, answers.CLIENT, answers.SQL, answers.BACKUP, answers.WAL_BESIDE, *answers.DUPLICATES]
+    assert all(notes["answers"][kind] > 0 for kind in usual), notes  # long.py asks for the rarer ways too
 
 
 @pytest.mark.sanitize

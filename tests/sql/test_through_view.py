@@ -45,6 +45,7 @@ LEFT_OUT = {
     "It needs dust's URI parameters or PRAGMAs, or that dust refuses one of SQLite's. The view sees neither.": (BOTH, [
         "test_consistency_in_the_uri", "test_consistency", "test_no_reading_without_a_snapshot",
         "test_a_refused_commit", "test_an_unknown_outcome", "test_no_journal_by_way_of_another_database",
+        "test_without_the_hook_a_refused_commit_stays_open_and_fails_again",
         "test_a_named_rollback_to_a_savepoint_leaves_no_transaction_of_dusts_open",
         "test_other_statements_do_not_end_the_loss", "test_a_program_that_knows_of_the_loss_goes_on",
         "test_a_loop_of_commits_never_succeeds", "test_the_next_user_of_a_pooled_connection_is_the_last_to_fail",
