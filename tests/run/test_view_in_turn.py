@@ -207,14 +207,14 @@ def test_leases_begin_when_the_last_member_is_upgraded(box, version):
     in_turn(b, program)
 
 
-def test_the_lease_is_not_called_held_while_a_reader_keeps_a_view_behind(box, members):
+def test_a_view_that_a_reader_keeps_behind_refuses_reads(box, members):
     a, _, c = members
     program = view(box, c.path, "delete")
     program.open(c.path, conn="other")
     program.script("BEGIN; SELECT count(*) FROM t", conn="other")
     wait_until("it has a lease", lambda: lease(c) == "held")
     a.sql(INSERT)
-    assert (program.one("SELECT count(*) FROM t"), lease(c)) == (0, "behind")
+    assert program.error("SELECT count(*) FROM t").name == "SQLITE_BUSY"
     program.sql("COMMIT", conn="other")
     wait_until("it has caught up", lambda: program.one("SELECT count(*) FROM t") == 1 and lease(c) == "held")
 
@@ -245,38 +245,21 @@ def test_a_view_waits_for_a_member_that_was_paused(box, members, mode):
     assert program.get(read) == [[1]]
 
 
-def test_a_view_that_cannot_move_costs_the_other_readers_their_lease_only_once(box, members):
+def test_a_view_that_cannot_move_costs_the_other_readers_nothing(box, members):
     a, b, c = members
-    processes = tree(view(box, c.path).pid)
+    program = view(box, c.path)
+    processes = tree(program.pid)
     wait_until("only the view reads", lambda: lease(b) == "idle")
-    c.sql("PRAGMA dust_consistency = local")
+    c.sql("PRAGMA dust_consistency = current")
     signal_all(processes, signal.SIGSTOP)
     try:
-        a.sql(INSERT)
-        wait_until("it loses the lease", lambda: lease(c) != "held")
-        wait_until("commits wait for it again", lambda: c.sql("SELECT * FROM t") and waits(a, 20) == 20)
         for _ in range(ROUNDS):
             a.sql(INSERT)
             assert c.one("SELECT count(*) FROM t") == a.one("SELECT count(*) FROM t")
-        assert lease(c) == "behind"
+        wait_until("it has a lease", lambda: c.sql("SELECT * FROM t") and lease(c) == "held")
     finally:
         signal_all(processes, signal.SIGCONT)
-    wait_until("the view has caught up", lambda: lease(c) == "held")
-
-
-def test_a_commit_waits_for_a_view_whose_writer_has_lost_the_lock(box):
-    """The view cannot show that commit, so its member must have lost the lease when the commit returns."""
-    a = box.member("a").create()
-    box.member("b").join(a)
-    c = box.member("c", env={"DUST_IDLE_TIMEOUT": "500"}).join(a)
-    a.sql("CREATE TABLE t(x)")
-    program = view(box, c.path)
-    wait_until("it has a lease", lambda: lease(c) == "held")
-    program.sql("BEGIN IMMEDIATE")
-    a.sql(INSERT)
-    wait_until("it is without the lease", lambda: lease(c) != "held", timeout=5)
-    program.sql("ROLLBACK")
-    assert program.one("SELECT count(*) FROM t") == 1
+    assert program.one("SELECT count(*) FROM t") == ROUNDS
 
 
 @pytest.mark.parametrize("holder", ["idle writer", "checkpoint"])
@@ -294,14 +277,11 @@ def test_a_program_that_holds_its_view_back_is_reported(box, holder):
         program.open(c.path, conn="other", timeout=100)
         program.start("sql", conn="other", sql="PRAGMA wal_checkpoint(TRUNCATE)", params=[])
 
-    def commits_wait():
-        return waits(a, 20) == 20
-    wait_until("the member loses its lease", lambda: not commits_wait() and lease(c) != "held")
-    wait_until("the member stops waiting for the view", commits_wait)
-    assert lease(c) == "behind"
-    said(program, "keeps SQLite's write lock")
-    wait_until("the doctor says so", lambda: "no_read_lease" in tool.run("doctor", "--json", a.path, code=None))
+    wait_until("the view is held back", lambda: a.sql(INSERT) or any("keeps SQLite's write lock" in line
+                                                                     for line in program.stderr))
+    program.open(c.path, conn="late", timeout=0)
+    assert program.error("SELECT count(*) FROM t", conn="late").name.startswith("SQLITE_BUSY")
+    said(program, "a read was refused")
     program.sql("ROLLBACK")
-    wait_until("the view has caught up", lambda: lease(c) == "held")
+    program.sql("PRAGMA busy_timeout = 30000")
     assert program.one("SELECT count(*) FROM t") == a.one("SELECT count(*) FROM t")
-    wait_until("the finding ends", lambda: a.one("SELECT max(lacks_read_lease) FROM dust_reports") == 0)
