@@ -251,7 +251,7 @@ def test_many_that_send_again(box):
     n, in_crew = 140, 128
     b.freeze()
     c.freeze()
-    job = w.start("py", conn="job", code=MANY, arg={"path": "file:%s?timeout=60000" % a.path, "n": n})
+    job = w.start("py", conn="job", code=MANY, arg={"path": "file:%s?timeout=60000&consistency=local" % a.path, "n": n})
     wait_until("all are on their way", lambda: a.status()["in_flight"] == n, 60)
     w.freeze()
     a.kill9()
