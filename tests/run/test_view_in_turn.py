@@ -8,7 +8,6 @@ import sys
 import pytest
 
 import old_release
-import tool
 from cluster import ROOT, free_port, scaled, wait_until
 from directories import agree, directories
 from process_tree import signal_all, tree
