@@ -3,7 +3,7 @@ project('dust', 'c',
   license: 'MIT',
   meson_version: '>=0.64',
   default_options: [
-    'c_std=gnu11',
+    'c_std=gnu2x',
     'warning_level=2',
     'buildtype=debugoptimized',
     'b_ndebug=true', # nothing may end a host program; tools/check also makes builds with assertions
