@@ -165,6 +165,7 @@ dustraft_sources = files(
   'databases/rename_check.c',
   'databases/replica_parts.c',
   'databases/requests.c',
+  'databases/seen_logs.c',
   'databases/start_over.c',
   'databases/task.c',
   'databases/vacated.c',

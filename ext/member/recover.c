@@ -530,7 +530,7 @@ int recovery_run_one(struct recovery *r, struct err *e)
     if (rv == DUST_OK) {
         rv = open_copy(r, e);
     }
-    if (rv == DUST_OK && r->has_folder && !r->force && r->log == NULL) {
+    if (rv == DUST_OK && r->has_folder && r->checks_majority && r->log == NULL) {
         rv = recovery_check_majority(r, e);
     }
     if (rv == DUST_OK) {
@@ -560,8 +560,8 @@ int recovery_run_one(struct recovery *r, struct err *e)
     return rv;
 }
 
-int recover_run(
-    struct sqlite_lib *lib, const char *src, const char *dest, bool force, char said[ERR_TEXT_MAX], struct err *e)
+int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, enum recover_mode mode,
+    char said[ERR_TEXT_MAX], struct err *e)
 {
     struct recovery *r = calloc(1, sizeof *r);
     char hex[VID_HEX_SIZE], unread[80] = "";
@@ -571,7 +571,8 @@ int recover_run(
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     r->lib = lib;
-    r->force = force;
+    r->force = mode == RECOVER_FORCED;
+    r->checks_majority = mode == RECOVER_LOST;
     rv = full_name(lib, src, r->src, e);
     if (rv == DUST_OK) {
         rv = full_name(lib, dest, r->dest, e);

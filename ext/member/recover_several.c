@@ -103,8 +103,8 @@ static int read_log(struct several *s, struct err *e)
                    "Without a log, move each file away from its -dust directory and recover it by itself");
     }
 
-    /* Unless it is forced, a recovery is refused while the old cluster still has a majority. */
-    return rv == DUST_OK && !log->force ? recovery_check_majority(log, e) : rv;
+    /* Unless it is forced or of a copy, a recovery is refused while the old cluster still has a majority. */
+    return rv == DUST_OK && log->checks_majority ? recovery_check_majority(log, e) : rv;
 }
 
 /* Finds the name under which a database's files are on this machine. The files of a renamed database may not have moved
@@ -307,6 +307,7 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         s->request = r;
         s->log.lib = r->lib;
         s->log.force = r->force;
+        s->log.checks_majority = r->checks_majority;
         snprintf(s->log.src, PATH_SIZE - 1, "%.1000s", first);
         snprintf(s->log.dest, PATH_SIZE - 1, "%.1000s-recovering", r->dest);
         said[0] = '\0';

@@ -89,10 +89,15 @@ static void fn_recover(struct args *a, struct hosted *h)
     int rv;
 
     (void)h;
-    if (a->n > 2 && (word == NULL || strcmp(word, "force") != 0)) {
-        rv = err_set(&e, DUST_MISUSE, "dust_recover(src, dest, 'force'): the third argument can only be 'force'");
+    if (a->n <= 2) {
+        rv = recover_run(a->c->lib, arg_text(a, 0), arg_text(a, 1), RECOVER_LOST, said, &e);
+    } else if (word != NULL && (strcmp(word, "force") == 0 || strcmp(word, "copy") == 0)) {
+        enum recover_mode mode = strcmp(word, "force") == 0 ? RECOVER_FORCED : RECOVER_COPY;
+
+        rv = recover_run(a->c->lib, arg_text(a, 0), arg_text(a, 1), mode, said, &e);
     } else {
-        rv = recover_run(a->c->lib, arg_text(a, 0), arg_text(a, 1), a->n > 2, said, &e);
+        rv = err_set(
+            &e, DUST_MISUSE, "dust_recover(src, dest, 'force'): the third argument can only be 'force' or 'copy'");
     }
     if (rv != DUST_OK) {
         fail(a, &e);

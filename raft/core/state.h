@@ -182,6 +182,7 @@ struct node {
     struct read_lease_leader *read_lease_leader;
     struct read_lease_member *read_lease_member;
     struct single_member *single_member;
+    struct seen_logs *seen_logs;
     struct condition *condition;
     struct fast_election *fast_election;
     struct key_reload *key_reload;

@@ -12,6 +12,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/seen_logs.h"
 #include "raft/databases/vacated.h"
 #include "raft/libraft/inside.h"
 #include "raft/replication/catalog.h"
@@ -156,5 +157,6 @@ void last_stop_save(struct node *n)
     free(r.data);
     if (vacated_is_kept(n->db->path)) { /* only the list of `dust run --data` is judged with it */
         note_spent_log(n);
+        seen_logs_save(n);
     }
 }

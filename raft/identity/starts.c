@@ -91,6 +91,16 @@ void starts_has(struct starts *s, uint64_t id, uint64_t boot, uint64_t index)
     }
 }
 
+void starts_recall(struct starts *s, uint64_t id, uint64_t boot, uint64_t had, uint64_t before)
+{
+    unsigned i = find(s, id);
+
+    if (i < s->n) {
+        s->line[i].had = had;
+        s->line[i].before = s->line[i].boot == boot ? before : had;
+    }
+}
+
 uint64_t starts_had_before(const struct starts *s, uint64_t id)
 {
     unsigned i = find(s, id);

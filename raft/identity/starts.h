@@ -64,6 +64,9 @@ uint64_t starts_known(const struct starts *s, uint64_t id);
 void starts_has(struct starts *s, uint64_t id, uint64_t boot, uint64_t index);
 uint64_t starts_had_before(const struct starts *s, uint64_t id);
 
+/* After starts_load: what had been noted of member `id` when its known start was `boot` (databases/seen_logs.h). */
+void starts_recall(struct starts *s, uint64_t id, uint64_t boot, uint64_t had, uint64_t before);
+
 /* Somebody knows of the start `known` of this member, which is at the start `own`: is that another one's, so that this
  * is the copy? */
 bool starts_is_copy(uint64_t own, uint64_t known);

@@ -13,6 +13,7 @@
 #include "raft/core/jobs.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/databases/seen_logs.h"
 #include "raft/health/moved_files.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/join.h"
@@ -439,6 +440,7 @@ int node_start(struct node **out, struct database *db, const struct node_options
     n->boot = STARTS_BOOT(n->self.starts + (opt->mode == NODE_RESUME), randombytes_random() | 1u);
     n->started_ms = clock_boot_ms();
     starts_load(&n->starts, &n->self);
+    seen_logs_load(n);
     db->origin = n->self.id;
     n->replicas->noted = n->self.file_version;
     store_set_durable(db->store, 0, &n->replicas->noted);

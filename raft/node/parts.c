@@ -10,6 +10,7 @@
 #include "raft/databases/member_wait.h"
 #include "raft/databases/rename_cleanup.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/databases/seen_logs.h"
 #include "raft/health/condition.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/feeds.h"
@@ -145,6 +146,7 @@ static const struct node_events events = {
     X(folder_claims, folder_claims_new)                                                                                \
     X(read_lease_leader, read_lease_leader_new)                                                                        \
     X(read_lease_member, read_lease_member_new)                                                                        \
+    X(seen_logs, seen_logs_new)                                                                                        \
     X(member_wait, member_wait_new)                                                                                    \
     X(database_cache, database_cache_new)                                                                              \
     X(event_loop, loop_new)                                                                                            \

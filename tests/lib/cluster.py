@@ -118,6 +118,9 @@ def address():
     return "127.0.0.1:%d" % free_port()
 
 
+STATE_HOME = tempfile.TemporaryDirectory(prefix="dust-state-", ignore_cleanup_errors=True)
+
+
 def child_env(extra=None):
     # pytest deletes a variable between two tests, while other threads may be starting processes.
     env = {k: v for k in os.environ if (v := os.environ.get(k)) is not None}
@@ -127,6 +130,7 @@ def child_env(extra=None):
         del env[k]
     if os.environ.get("DUST_PRELOAD"):
         env["LD_PRELOAD"] = os.environ["DUST_PRELOAD"]
+    env["XDG_STATE_HOME"] = STATE_HOME.name  # for the records that `dust run --data` keeps outside its directory
     env["DUST_SCRUB_INTERVAL"] = "0"  # the scrub never rests, so that every test also looks for corrupt pages
     env.update(extra or {})
     return env

@@ -133,6 +133,11 @@ bool pause_record_had_power_cut(const struct pause_record *record)
     return !record->is_flushed && (boot[0] == '\0' || strcmp(boot, record->boot) != 0);
 }
 
+bool pause_record_is_copy(const char *first, const char *name, const struct pause_record *record)
+{
+    return record->identity != identity_of(DATA_FILE(first, name));
+}
+
 bool pause_state_is_suspect(const char *first)
 {
     struct pause_record record;
@@ -141,7 +146,7 @@ bool pause_state_is_suspect(const char *first)
 
     /* An entrypoint's chown after a power cut changes the pulse too, and must not pass the remains off as a roll-back. */
     if (rv == DUST_OK) {
-        is_suspect = record.identity != identity_of(DATA_FILE(first, PAUSE_RECORD)) ||
+        is_suspect = pause_record_is_copy(first, PAUSE_RECORD, &record) ||
                      !pause_stamp_is_intact(first, record.token) ||
                      (is_pulse_restored(first) && !pause_record_had_power_cut(&record)) ||
                      pause_find_saved_store(first, (char[DATA_PATH_SIZE]){0});

@@ -90,6 +90,9 @@ bool pause_stamp_is_intact(const char *first, uint64_t token);
 /* A copy by `dust backup` has no state directory, but it has a plain file with the name of the member's store of files. */
 bool pause_find_saved_store(const char *first, char out[DATA_PATH_SIZE]);
 
+/* Was the file with this record written by something other than pause_record_save_as? */
+bool pause_record_is_copy(const char *first, const char *name, const struct pause_record *record);
+
 /* For a member that is not running: is its state a copy that was made in a pause, or was it overwritten in one? */
 bool pause_state_is_suspect(const char *first);
 

@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/outside_record.h"
 #include "tools/common/text.h"
 #include "tools/dust/archiving.h"
 #include "tools/dust/before_leave.h"
@@ -237,9 +238,11 @@ static int leave(sqlite3 *db)
 
 int run_leave(struct request *r)
 {
+    char first[REAL_PATH_SIZE];
     sqlite3 *db;
     int rv = connect_member(r, r->args[0], &db);
 
+    first_database_named(r->args[0], first);
     if (rv == EXIT_OK && before_leave(r, db) != EXIT_OK) {
         sqlite3_close(db);
         return EXIT_FAILED;
@@ -252,6 +255,9 @@ int run_leave(struct request *r)
             deadline_begin(r, r->args[0], NOT_CONFIRMED);
         }
         rv = leave(db);
+        if (rv == EXIT_OK) {
+            outside_record_forget(first);
+        }
         rv = rv == EXIT_OK ? archived : rv;
         deadline_end();
         sqlite3_close(db);

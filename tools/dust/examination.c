@@ -12,6 +12,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/pause_record.h"
+#include "tools/common/put_back.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
@@ -24,6 +25,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/empty_directories.h"
+#include "tools/dust/greeting.h"
 #include "tools/dust/loose_copy.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
@@ -202,26 +204,55 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     return rv;
 }
 
+static void add_replaced(const char *first, struct findings *found)
+{
+    char dir[PATH_SIZE];
+
+    names_directory_of(first, dir);
+    findings_add(found,
+        (struct finding){FINDING_CRITICAL, CHECK_PROGRAM_PAUSED, 0,
+            sqlite3_mprintf("The data in %s was replaced, so the application does not start on this machine", dir),
+            sqlite3_mprintf("To set it aside and keep the cluster's, add `--use cluster`. To make it the cluster's "
+                            "data, start the service and run:"),
+            sqlite3_mprintf("dust resume %z", shell_word(dir))});
+}
+
+static bool has_lost_state(const char *first)
+{
+    bool is_hidden = strcmp(patterns_file_name(first), DIRECTORY_MEMBER) == 0;
+
+    if (ready_host_pid(first) != 0) {
+        return false;
+    }
+    return pause_state_is_suspect(first) || (is_hidden && (pause_state_is_refused(first) || put_back_is_found(first)));
+}
+
 /* Adds a finding for a directory that waits for `dust resume`, outside a pause. Returns whether its member waits too. */
 static bool examine_pause(const char *first, struct findings *found)
 {
-    bool is_hidden = strcmp(patterns_file_name(first), DIRECTORY_MEMBER) == 0;
-    bool is_lost =
-        ready_host_pid(first) == 0 && (pause_state_is_suspect(first) || (is_hidden && pause_state_is_refused(first)));
+    bool is_lost = has_lost_state(first);
     struct pause_record record;
-    char dir[PATH_SIZE];
 
     if ((pause_record_load(first, &record, NULL) == DUST_OK && record.is_inherited) || is_lost) {
-        names_directory_of(first, dir);
-        findings_add(found,
-            (struct finding){FINDING_CRITICAL, CHECK_PROGRAM_PAUSED, 0,
-                sqlite3_mprintf("The data in %s was replaced, so the application does not start on this machine", dir),
-                sqlite3_mprintf("To set it aside and keep the cluster's, add `--use cluster`. To make it the cluster's "
-                                "data, start the service and run:"),
-                sqlite3_mprintf("dust resume %z", shell_word(dir))});
+        add_replaced(first, found);
     }
     pause_record_clear(&record);
     return is_lost;
+}
+
+/* Adds that finding for a directory without a member, if `dust run` is waiting for it. */
+static bool examine_directory_without_member(const char *path, struct findings *found)
+{
+    char first[REAL_PATH_SIZE + sizeof DIRECTORY_MEMBER + 1];
+    struct outside_record record;
+
+    snprintf(first, sizeof first, "%s/" DIRECTORY_MEMBER, real_path(path, (char[REAL_PATH_SIZE]){0}));
+    if (put_back_judge(first, &record) != PUT_BACK_NO_STATE ||
+        greeting_listener_at(record.peers.bind) != LISTENER_WAITING) {
+        return false;
+    }
+    add_replaced(first, found);
+    return true;
 }
 
 /* A running member answers only a user who may write to both its socket and its database. */
@@ -243,6 +274,9 @@ int examine_member(const struct request *r, const char *path, bool prints_checks
     int rv;
 
     if (!is_member(first_database_named(path, first))) {
+        if (examine_directory_without_member(path, found)) {
+            return EXIT_OK;
+        }
         if (loose_copy_is(path)) {
             return loose_copy_complain(EXIT_NO_MEMBER, path);
         }

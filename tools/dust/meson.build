@@ -9,7 +9,7 @@ dust_command_sources += webhook_sources + tables + files(
   'before_leave.c', 'behind_log.c', 'bench.c', 'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c',
   'command_line.c', 'config_file.c', 'config_flags.c', 'connect.c', 'copy.c', 'database_path.c', 'deadline.c',
   'destination.c', 'directory.c', 'doctor.c', 'drop.c', 'empty_directories.c', 'examination.c', 'feeding.c', 'files.c', 'flags.c',
-  'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c', 'known_archives.c', 'look.c', 'loose_copy.c', 'member_id.c',
+  'greeting.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c', 'known_archives.c', 'look.c', 'loose_copy.c', 'member_id.c',
   'member_options.c', 'member_state.c', 'move_lock.c', 'only_database.c', 'output.c', 'own_stack.c', 'own_start.c',
   'pasted.c', 'plan.c', 'port_keeper.c', 'progress.c', 'promotion.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c',
   'rename.c', 'restore_if_empty.c', 'restored.c', 'saved_files.c', 'saved_owners.c', 'schema.c', 'serve.c',

@@ -29,10 +29,9 @@
 
 /* ---- the record ---- */
 
-static void note_peers(struct paused_directory *p)
+void hand_out_note_peers(sqlite3 *member, const char *first, struct pause_peers *peers)
 {
-    struct pause_peers *peers = &p->record.peers;
-    char *others = one_text(p->member,
+    char *others = one_text(member,
         "SELECT group_concat(address) FROM (SELECT address FROM temp.dust_members WHERE id != dust_id() "
         "ORDER BY role != 'voter' LIMIT 8)",
         NULL);
@@ -40,8 +39,8 @@ static void note_peers(struct paused_directory *p)
 
     snprintf(peers->others, sizeof peers->others, "%s", others != NULL ? others : "");
     sqlite3_free(others);
-    peers->others_have_majority = (uint64_t)one_int(p->member, OTHERS_HAVE_MAJORITY, 0);
-    if (member_load(DATA_DIR(p->first), &self, NULL) == DUST_OK) {
+    peers->others_have_majority = (uint64_t)one_int(member, OTHERS_HAVE_MAJORITY, 0);
+    if (member_load(DATA_DIR(first), &self, NULL) == DUST_OK) {
         snprintf(peers->bind, sizeof peers->bind, "%s", self.bind);
     }
 }
@@ -57,7 +56,7 @@ int hand_out_begin_record(struct paused_directory *p, bool is_handed_out)
     p->record.token = p->rules.token;
     p->record.had_files = !is_handed_out || paused_has_files(p->path, false);
     p->record.is_inherited = !is_handed_out;
-    note_peers(p);
+    hand_out_note_peers(p->member, p->first, &p->record.peers);
     sqlite3_prepare_v2(p->member, "SELECT path, id, idx, state = 'blocked' " APPLICATIONS_DATABASES, -1, &row, NULL);
     while ((rc = sqlite3_step(row)) == SQLITE_ROW) {
         const char *path = (const char *)sqlite3_column_text(row, PATH);

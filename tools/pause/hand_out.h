@@ -7,6 +7,9 @@
 #define OTHERS_HAVE_MAJORITY                                                                                           \
     "SELECT 2 * sum(id != dust_id() AND state = 'up') > count(*) FROM temp.dust_members WHERE role = 'voter'"
 
+/* Asks the member for its addresses and those of the others. */
+void hand_out_note_peers(sqlite3 *member, const char *first, struct pause_peers *peers);
+
 /* Begins a record with the application's databases. Unless they are to be handed out, it is an inherited one. */
 int hand_out_begin_record(struct paused_directory *p, bool is_handed_out);
 

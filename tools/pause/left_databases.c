@@ -10,11 +10,13 @@
 #include "raft/util/smallfile.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
+#include "tools/common/put_back.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/pause/hand_out.h"
+#include "tools/pause/record_keeper.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/file_tests.h"
@@ -126,16 +128,19 @@ static void *keep(void *unused)
     for (uint64_t next_ms = 0; keeper.is_on; poll(NULL, 0, LOOK_MS)) {
         if (clock_ms() >= next_ms) {
             look(&keeper.list);
+            record_keeper_look();
             next_ms = clock_ms() + EVERY_MS + MS_FOR_EACH_DATABASE * keeper.list.record.n_databases;
         }
     }
     look(&keeper.list);
+    record_keeper_look();
     return unused;
 }
 
-void left_databases_start(const char *first)
+void left_databases_start(const char *first, const char *replicated)
 {
     name_directory(&keeper.list, first);
+    record_keeper_start(keeper.list.first, replicated);
     keeper.is_on = true;
     if (thread_begin(&keeper.thread, keep, NULL) != 0) {
         keeper.is_on = false;
@@ -151,10 +156,14 @@ void left_databases_stop(void)
 
 void left_databases_finish(void)
 {
-    if (!keeper.is_on && keeper.list.record.n_databases != 0 && is_member(keeper.list.first)) {
+    if (keeper.is_on) {
+        return;
+    }
+    if (keeper.list.record.n_databases != 0 && is_member(keeper.list.first)) {
         keeper.list.record.is_flushed = true; /* here it says that the list is final */
         (void)save(&keeper.list);
     }
+    record_keeper_finish();
 }
 
 /* ---- at the start ---- */
@@ -207,23 +216,42 @@ static bool load_list(struct paused_directory *p)
            (p->record.is_flushed || vacated_is_kept(p->first));
 }
 
-void left_databases_check(const char *first)
+/* Members may swap addresses, and a directory may be copied to a new machine. But a copy at another member's address is that
+ * member's backup. */
+static bool is_copy_at_other_address(const struct paused_directory *p, const char *address)
+{
+    char others[PAUSE_TEXT_SIZE + 2], own[PAUSE_TEXT_SIZE + 2];
+
+    snprintf(others, sizeof others, ",%s,", p->record.peers.others);
+    snprintf(own, sizeof own, ",%s,", address != NULL ? address : "?");
+    return strstr(others, own) != NULL && pause_record_is_copy(p->first, LEFT_RECORD, &p->record);
+}
+
+/* A record without its stamp makes the state count as lost (lost_state.h). */
+static void give_state_up(const char *first)
+{
+    (void)rename(DATA_FILE(first, LEFT_RECORD), DATA_FILE(first, PAUSE_RECORD));
+}
+
+void left_databases_check(const char *first, const char *address)
 {
     static struct paused_directory p;
     bool is_alone;
 
     name_directory(&p, first);
-    if (pause_record_exists(first) || ready_host_pid(first) != 0 || !load_list(&p)) {
+    if (pause_record_exists(first) || ready_host_pid(first) != 0 || put_back_is_found(first) || !load_list(&p)) {
+        return;
+    }
+    if (is_copy_at_other_address(&p, address)) {
+        give_state_up(first);
         return;
     }
     is_alone = p.record.peers.others[0] == '\0';
     if (!has_changed(&p, is_alone)) {
         return;
     }
-
-    /* A record without its stamp makes the state count as lost (lost_state.h). */
     if (is_alone) {
-        (void)rename(DATA_FILE(first, LEFT_RECORD), DATA_FILE(first, PAUSE_RECORD));
+        give_state_up(first);
     } else if (hand_out_as_found(&p) != DUST_OK) {
         log_warning("%s", p.e.text);
     }

@@ -17,8 +17,8 @@
 
 #include "vfs/util/err.h"
 
-/* Before the member starts. `first` is its first database. */
-void left_databases_check(const char *first);
+/* Before the member starts. `first` is its first database. `address` is where the others are to reach it, or NULL. */
+void left_databases_check(const char *first, const char *address);
 
 /* For a cluster of one in which that check has found a replacement. DUST_REFUSED: a database may need the log, and *e says what to do. */
 int left_databases_check_log(const char *first, struct err *e);
@@ -26,8 +26,8 @@ int left_databases_check_log(const char *first, struct err *e);
 /* Takes the finding back, so that the member starts with its log. */
 int left_databases_keep_log(const char *first, struct err *e);
 
-/* Keeps the list current, on a thread. */
-void left_databases_start(const char *first);
+/* Keeps the list and the outside record (record_keeper.h) current, on a thread. */
+void left_databases_start(const char *first, const char *replicated);
 void left_databases_stop(void);
 
 /* After the member has made its last checkpoints. */

@@ -7,15 +7,23 @@
 #include <sys/wait.h>
 
 #include "raft/identity/database_name.h"
+#include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
+#include "tools/common/put_back.h"
+#include "tools/dust/flags.h"
+#include "tools/dust/greeting.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/restored.h"
 #include "tools/pause/comparison.h"
+#include "tools/pause/copied_log.h"
 #include "tools/pause/left_databases.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/file_tests.h"
 #include "vfs/util/tree.h"
 
 #define VARIABLE "LIBDUST_LOST_STATE" /* REJOINED; or the cluster's id, and the fields of struct pause_peers */
@@ -24,12 +32,15 @@
 #define ADDED_VARIABLES 5U
 #define VARIABLE_SIZE (2 * PAUSE_TEXT_SIZE + 128)
 #define LOOK_MS 50
+#define OTHERS_START_MS 10000U /* the operator may have started all machines just now */
+#define CALL_AGAIN_MS 250
 
 static struct {
     char **argv, **environment; /* the added variables come first */
     char program[PATH_MAX], directory[VARIABLE_SIZE];
     sigset_t blocked, ignored;
     char inherited[VARIABLE_SIZE], passed_on[VARIABLE_SIZE];
+    struct vid copied_from; /* the cluster whose databases the directory had, without a member */
 } start = {.passed_on = VARIABLE "=unknown"};
 
 /* ---- restarting ---- */
@@ -141,6 +152,13 @@ bool lost_state_has_rejoined(void)
     return strcmp(start.inherited, REJOINED) == 0;
 }
 
+bool lost_state_has_joined_with_copy(const char *first)
+{
+    struct member self;
+
+    return member_load(DATA_DIR(first), &self, NULL) == DUST_OK && vid_equal(&self.cluster, &start.copied_from);
+}
+
 /* ---- waiting ---- */
 
 struct loss {
@@ -151,12 +169,39 @@ struct loss {
     bool goes_on;   /* it was a cluster of one whose databases were replaced, so it waits only if something is wrong */
     bool needs_log; /* … and one of them may lack commits */
     struct pause_peers peers;
+    enum put_back put_back;
+    struct outside_record outside; /* if that has found a put-back */
+    unsigned n_running, n_waiting; /* of the other voters in it */
     struct resume_request request;
     struct err e;
 };
 
-/* The former process knows best. A record may come from another machine, or be a backup that is being tried out, so it
- * counts only at its own address. */
+static bool has_lost_state_while_running(void)
+{
+    return start.inherited[0] != '\0' && !lost_state_has_rejoined();
+}
+
+static bool goes_by_outside_record(const struct loss *l)
+{
+    return l->put_back != PUT_BACK_NONE && !has_lost_state_while_running();
+}
+
+/* A cluster of one goes on unasked, unless the copy is of a member that has others. It may only go on in an archive that has accepted
+ * this machine, so that a copy on a staging machine never takes the archive over. */
+static void take_peers_from_outside(struct loss *l)
+{
+    bool was_alone = l->outside.peers.others[0] == '\0';
+    struct member copied;
+    bool copy_has_others = member_load(DATA_DIR(l->first), &copied, NULL) == DUST_OK && !member_is_alone(&copied);
+
+    l->knows_peers = true;
+    l->peers = l->outside.peers;
+    l->goes_on = was_alone && !copy_has_others;
+    l->cluster = l->outside.has_archive || !was_alone ? l->outside.cluster : (struct vid){{0}};
+}
+
+/* The former process knows best, and then the outside record. A record in the directory may come from another machine, or be a
+ * backup that is being tried out, so it counts only at its own address. */
 static void find_peers(struct loss *l)
 {
     struct pause_record record;
@@ -169,6 +214,10 @@ static void find_peers(struct loss *l)
         l->knows_peers = true;
         return;
     }
+    if (goes_by_outside_record(l)) {
+        take_peers_from_outside(l);
+        return;
+    }
     if (member_load(DATA_DIR(l->first), &self, NULL) == DUST_OK) {
         l->cluster = self.cluster;
     }
@@ -179,6 +228,42 @@ static void find_peers(struct loss *l)
         l->goes_on = record.is_inherited && record.peers.others[0] == '\0';
     }
     pause_record_clear(&record);
+}
+
+static void count_others(struct loss *l)
+{
+    char list[PAUSE_TEXT_SIZE], *rest = list;
+
+    snprintf(list, sizeof list, "%s", l->peers.others);
+    l->n_running = l->n_waiting = 0;
+    for (unsigned i = 0; i < l->outside.n_other_voters && rest != NULL; i++) {
+        enum listener found = greeting_listener_at(strsep(&rest, ","));
+
+        l->n_running += found == LISTENER_MEMBER;
+        l->n_waiting += found == LISTENER_WAITING;
+    }
+}
+
+/* The operator may have stopped or restored the other machines too, so this asks them. Whoever wants the cluster's data needs no
+ * majority of the former cluster, because one of them may have begun a new one. */
+static void call_others(struct loss *l)
+{
+    unsigned n_needed = l->request.choice == USE_CLUSTER ? 1 : l->outside.majority;
+    uint64_t until_ms = clock_ms() + OTHERS_START_MS;
+
+    count_others(l);
+    while (
+        l->n_running < n_needed && l->n_running + l->n_waiting < l->outside.n_other_voters && clock_ms() < until_ms) {
+        poll(NULL, 0, CALL_AGAIN_MS);
+        count_others(l);
+    }
+    l->peers.others_have_majority = l->n_running >= n_needed;
+}
+
+/* Then no machine has the cluster's data, and a new cluster gives up nothing. */
+static bool have_all_lost_state(const struct loss *l)
+{
+    return l->n_waiting != 0 && l->n_waiting == l->outside.n_other_voters;
 }
 
 static bool can_rejoin(const struct loss *l)
@@ -203,6 +288,22 @@ static bool check_database(void *loss, const char *path, bool is_state_directory
     return false;
 }
 
+static int refuse_without_majority(struct loss *l)
+{
+    if (goes_by_outside_record(l)) {
+        return err_set(&l->e, DUST_REFUSED,
+            "only %u of the other voters run with their data, which is no majority. Start the others, and run this "
+            "again. If "
+            "`dust resume` has begun a new cluster on one of them, add `--use cluster`. If they are lost for good, "
+            "`--use directory` begins a new cluster here, which they then join with empty directories",
+            l->n_running);
+    }
+    return err_set(&l->e, DUST_REFUSED,
+        "this member cannot join its cluster again, because %s. To begin a new cluster with this directory, run `dust "
+        "resume --use directory`. Any former members have to be stopped first, and then join with empty directories",
+        l->knows_peers ? "the other voters have no majority without it" : "`dust run` has no --join");
+}
+
 static int check_request(struct loss *l)
 {
     bool was_alone = l->knows_peers && l->peers.others[0] == '\0';
@@ -224,18 +325,12 @@ static int check_request(struct loss *l)
         return DUST_OK;
     }
     rv = comparison_check_layout(directory, true, 0, &l->e);
-    if (rv == DUST_OK && was_alone) {
+    if (rv == DUST_OK && (was_alone || have_all_lost_state(l))) {
         l->e.code = DUST_OK;
         paused_visit(directory, check_database, l);
         return l->e.code;
     }
-    if (rv != DUST_OK || can_rejoin(l)) {
-        return rv;
-    }
-    return err_set(&l->e, DUST_REFUSED,
-        "this member cannot join its cluster again, because %s. To begin a new cluster with this directory, run `dust "
-        "resume --use directory`. Any former members have to be stopped first, and then join with empty directories",
-        l->knows_peers ? "the other voters have no majority without it" : "`dust run` has no --join");
+    return rv != DUST_OK || can_rejoin(l) ? rv : refuse_without_majority(l);
 }
 
 static int move_aside(struct loss *l, const char *path)
@@ -265,6 +360,9 @@ static int set_state_aside(struct loss *l)
 {
     if (!former_content_path(l->first, "state-of-dust", l->aside) || mkdir(l->aside, 0700) != 0) {
         return err_sys(&l->e, errno, "cannot create a directory in %s/" FORMER_CONTENT_DIR, l->r->data);
+    }
+    if (l->put_back == PUT_BACK_WHOLE && l->request.choice != USE_CLUSTER) {
+        copied_log_replay(l->r->data, l->first, &l->request);
     }
     paused_strip_labels(l->r->data, &l->request);
     if (tree_walk(l->r->data, 1, move_state_file, l)) {
@@ -296,6 +394,17 @@ static void add_missing_options(const struct loss *l)
     }
 }
 
+static void judge_again(struct loss *l)
+{
+    struct outside_record record;
+    enum put_back now = put_back_judge(l->first, &record);
+
+    /* If the member's own state is back, then its log is whole too. */
+    if (l->put_back != PUT_BACK_NONE) {
+        l->put_back = now != PUT_BACK_NONE ? now : PUT_BACK_WHOLE;
+    }
+}
+
 static void await_sound_request(struct loss *l)
 {
     if (l->goes_on) {
@@ -306,6 +415,11 @@ static void await_sound_request(struct loss *l)
             "cluster's instead",
             l->r->data, l->r->data);
     }
+    if (goes_by_outside_record(l)) {
+        log_notice(
+            "dust knows that from %s. If you have moved a member to this place, delete that file, and start again",
+            outside_record_path(l->first, &l->outside, (char[PATH_MAX]){0}));
+    }
     signal(SIGTERM, exit_in_order); /* process 1 of a container ignores it otherwise */
     port_keeper_set_greeting(LOST_STATE_GREETING);
     port_keeper_start(l->r->bind != NULL ? l->r->bind : l->peers.bind);
@@ -314,7 +428,13 @@ static void await_sound_request(struct loss *l)
         if (!resume_request_take(&l->request, l->r->data)) {
             continue;
         }
+
+        /* The operator may have put another copy back meanwhile. */
+        judge_again(l);
         find_peers(l);
+        if (goes_by_outside_record(l)) {
+            call_others(l);
+        }
         if (check_request(l) == DUST_OK) {
             return;
         }
@@ -322,12 +442,89 @@ static void await_sound_request(struct loss *l)
     }
 }
 
-static bool is_lost(const char *first)
+static const char *own_address(const struct request *r)
 {
-    if (start.inherited[0] != '\0' && !lost_state_has_rejoined()) {
+    const char *advertised = flags_given(r, "--advertise");
+
+    advertised = advertised != NULL ? advertised : getenv("DUST_ADVERTISE");
+    return advertised != NULL ? advertised : r->bind;
+}
+
+/* Without a member, these are no put-back: an empty directory, one that `dust restore` or `dust recover` has filled, one whose member
+ * has another first database, and that of a cluster of one which is now to join another. */
+static bool has_backup_without_state(const struct loss *l)
+{
+    const struct request *r = l->r;
+    const char *address = own_address(r);
+    bool joins_others = r->join != NULL && (address == NULL || strcmp(r->join, address) != 0);
+    char other[REAL_PATH_SIZE];
+
+    if (!has_marks(l->first, false) && restored_read_origin(l->first, (uint8_t[ORIGIN_SIZE]){0})) {
+        return false;
+    }
+    if (l->outside.peers.others[0] == '\0' && joins_others) {
+        return false;
+    }
+    if (members_in_directory(r->data, other) != 0 && file_exists(DATA_FILE(other, DATA_MEMBER))) {
+        return false;
+    }
+    return paused_has_files(r->data, false);
+}
+
+static enum put_back find_put_back(struct loss *l)
+{
+    enum put_back found;
+
+    if (lost_state_has_rejoined() || ready_host_pid(l->first) != 0) {
+        return PUT_BACK_NONE;
+    }
+    found = put_back_judge(l->first, &l->outside);
+    return found == PUT_BACK_NO_STATE && !has_backup_without_state(l) ? PUT_BACK_NONE : found;
+}
+
+/* Stops at a database whose label leads to no member. */
+static bool note_copied_label(void *unused, const char *path, bool is_state_directory)
+{
+    char database[PAUSE_PATH_SIZE], first[REAL_PATH_SIZE];
+    struct label label;
+
+    (void)unused;
+    if (!is_state_directory || label_load(path, &label, NULL) != DUST_OK) {
         return true;
     }
-    return (pause_state_is_suspect(first) || pause_state_is_refused(first)) && ready_host_pid(first) == 0;
+    snprintf(database, sizeof database, "%.*s", (int)(strlen(path) - strlen(DATA_SUFFIX)), path);
+    if (is_directory_member(first_database(database, first)) && !is_member(first)) {
+        start.copied_from = label.cluster;
+    }
+    return vid_none(&start.copied_from);
+}
+
+/* Without an outside record, a backup that lacks the hidden files still shows by its labels. Only the join tells whether they are
+ * that cluster's, and it must find plain files, which it leaves alone. */
+static void note_copy_before_join(struct loss *l)
+{
+    if (l->r->join == NULL || is_member(l->first)) {
+        return;
+    }
+    paused_visit(l->r->data, note_copied_label, NULL);
+    if (!vid_none(&start.copied_from)) {
+        paused_strip_labels(l->r->data, &l->request);
+    }
+}
+
+static bool is_lost(const struct loss *l)
+{
+    if (has_lost_state_while_running() || l->put_back != PUT_BACK_NONE) {
+        return true;
+    }
+    return (pause_state_is_suspect(l->first) || pause_state_is_refused(l->first)) && ready_host_pid(l->first) == 0;
+}
+
+/* A copy by `dust backup` has no state to set aside, and its store of files is a part of it. */
+static int go_on_with_saved_store(struct loss *l)
+{
+    return restored_begin_from(l->first, &l->cluster, &l->e) == DUST_OK ? EXIT_OK
+                                                                        : complain(EXIT_FAILED, "%s", l->e.text);
 }
 
 static int restart_with_log(struct loss *l)
@@ -347,15 +544,20 @@ int lost_state_await_resume(const struct request *r)
 
     l = (struct loss){.r = r, .request = NO_RESUME_REQUEST};
     snprintf(l.first, sizeof l.first, "%s/" DIRECTORY_MEMBER, r->data);
-    left_databases_check(real_path(l.first, (char[REAL_PATH_SIZE]){0}));
-    if (!is_lost(l.first)) {
+    l.put_back = find_put_back(&l);
+    left_databases_check(real_path(l.first, (char[REAL_PATH_SIZE]){0}), own_address(r));
+    if (!is_lost(&l)) {
+        note_copy_before_join(&l);
         return EXIT_OK;
     }
     if (r->no_wait) {
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, r->data, r->data);
     }
     find_peers(&l);
-    l.needs_log = l.goes_on && left_databases_check_log(l.first, &l.e) != DUST_OK;
+    if (l.goes_on && l.put_back == PUT_BACK_NO_STATE && pause_find_saved_store(l.first, (char[DATA_PATH_SIZE]){0})) {
+        return go_on_with_saved_store(&l);
+    }
+    l.needs_log = l.goes_on && l.put_back == PUT_BACK_NONE && left_databases_check_log(l.first, &l.e) != DUST_OK;
     if (!l.goes_on || l.needs_log || check_request(&l) != DUST_OK) {
         await_sound_request(&l);
     }
@@ -369,6 +571,13 @@ int lost_state_await_resume(const struct request *r)
     resume_request_tell(&l.request, "%s, so this machine %s.",
         l.goes_on ? "The data was replaced" : "dust's own state was deleted or replaced",
         can_rejoin(&l) ? "joins its cluster again" : "begins a new cluster with the directory");
+    if (have_all_lost_state(&l)) {
+        resume_request_tell(
+            &l.request, "The other machines were restored too. Run `dust resume --use cluster` on each.");
+    }
+    if (!can_rejoin(&l) && vid_none(&l.cluster)) { /* without an origin, the next start would find another put-back */
+        outside_record_forget(l.first);
+    }
     add_missing_options(&l);
     snprintf(start.passed_on, sizeof start.passed_on, VARIABLE "=%s", can_rejoin(&l) ? REJOINED : "");
     lost_state_restart();

@@ -19,9 +19,6 @@
 #include "tools/common/pause_record.h"
 #include "tools/dust/command.h"
 
-/* The waiting process says this at its member's address, so that a `dust resume` elsewhere does not take it for dead. */
-#define LOST_STATE_GREETING "waiting for dust resume\n"
-
 /* Remembers how the process was started. Call it before the environment changes. */
 void lost_state_init(char **argv);
 
@@ -30,6 +27,9 @@ int lost_state_await_resume(const struct request *r);
 
 /* Has this process set its former state aside in order to join again? */
 bool lost_state_has_rejoined(void);
+
+/* Had the directory copies of the databases of the cluster that this new member has joined? */
+bool lost_state_has_joined_with_copy(const char *first);
 
 /* Sets what lost_state_restart passes on. */
 void lost_state_remember(const char *first, const struct pause_record *record);

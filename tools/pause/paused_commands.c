@@ -9,6 +9,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/put_back.h"
 #include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
@@ -182,16 +183,17 @@ static bool find_paused(const struct request *r, const char *argument, char firs
         return false;
     }
     if (r->command->id == COMMAND_EXEC) { /* a job's member would repair the directory by halves */
-        left_databases_check(first);
+        left_databases_check(first, NULL);
     }
-    return pause_record_exists(first);
+    return pause_record_exists(first) || (ready_host_pid(first) == 0 && put_back_is_found(first));
 }
 
 static int look_at_argument(const struct request *r, int i, const char *first, char *directory)
 {
     bool is_running = ready_host_pid(first) != 0;
 
-    if (!command_is_among(r->command, "resume doctor") && !is_running && pause_state_is_suspect(first)) {
+    if (!command_is_among(r->command, "resume doctor") && !is_running &&
+        (pause_state_is_suspect(first) || put_back_is_found(first))) {
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, directory, directory);
     }
     if (command_is_among(r->command, NEED_DATABASES) || (r->command->id == COMMAND_LEAVE && is_running)) {

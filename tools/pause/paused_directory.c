@@ -375,7 +375,7 @@ static bool strip_label(void *stripping, const char *path, bool is_state_directo
         return true;
     }
     is_wal = has_marks(database, false) && !plain_notes_is_rollback_mode(database);
-    if (head_facts_read(AT_FDCWD, database, &facts) && !facts.is_in_file) {
+    if (has_marks(database, false) && head_facts_read(AT_FDCWD, database, &facts) && !facts.is_in_file) {
         resume_request_tell(s->request,
             "%s was copied while it was in use, so it may lack the commits of the last few seconds before that.",
             database);

@@ -200,7 +200,7 @@ static int begin_as_new_member(void)
     if (access(manifest, F_OK) == 0 || !pausing.loop.claim->waits || pausing.loop.plan->host.request->join == NULL) {
         return DUST_NOTFOUND;
     }
-    inherits = take_over_pause() && paused_has_files(p->path, true);
+    inherits = (take_over_pause() && paused_has_files(p->path, true)) || lost_state_has_joined_with_copy(p->first);
     return inherits || lost_state_has_rejoined() ? run_step(hand_out_inherit) : DUST_NOTFOUND;
 }
 
@@ -238,7 +238,7 @@ int pausing_begin(struct pausing_settings settings)
     if (!pausing.is_possible) {
         return EXIT_OK;
     }
-    left_databases_start(p->first);
+    left_databases_start(p->first, settings.plan->files->paths);
     sync_set_mode(SYNC_SUSPENDED);
     rv = pause_record_load(p->first, &p->record, &p->e);
     if (rv == DUST_OK) {

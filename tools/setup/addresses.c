@@ -13,6 +13,7 @@
 #include "raft/net/roster.h"
 #include "raft/util/address_input.h"
 #include "tools/common/complain.h"
+#include "tools/dust/greeting.h"
 #include "tools/setup/dialog.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -29,35 +30,6 @@ static const char *text_of(const struct sockaddr *socket_address, unsigned port)
     getnameinfo(socket_address, is_v6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in), host, sizeof host,
         NULL, 0, NI_NUMERICHOST);
     return formatted(is_v6 ? "[%s]:%u" : "%s:%u", host, port);
-}
-
-/* Opens a socket, and calls bind or connect on it with the address. Returns -1, with errno, if that fails. */
-static int open_socket(const struct address *a, int type, bool listens)
-{
-    const struct addrinfo hints = {.ai_socktype = type};
-    int n = (int)(strrchr(a->text, ':') - a->text), fd = -1, on = 1;
-
-    /* An IPv6 address loses its brackets. */
-    const char *host = a->is_v6 ? formatted("%.*s", n - 2, a->text + 1) : formatted("%.*s", n, a->text);
-    struct addrinfo *found = NULL;
-
-    if (getaddrinfo(host, a->text + n + 1, &hints, &found) != 0) {
-        errno = EHOSTUNREACH;
-        return -1;
-    }
-    fd = socket(found->ai_family, type | SOCK_CLOEXEC, 0);
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &(struct timeval){.tv_sec = 2}, sizeof(struct timeval)); /* for connect */
-    if (fd >= 0 && (listens ? bind(fd, found->ai_addr, found->ai_addrlen) != 0 || listen(fd, SOMAXCONN) != 0
-                            : connect(fd, found->ai_addr, found->ai_addrlen) != 0)) {
-        int error = errno;
-
-        close(fd);
-        fd = -1;
-        errno = error;
-    }
-    freeaddrinfo(found);
-    return fd;
 }
 
 /* Returns the number of the family's addresses that other machines might reach, and their list. */
@@ -118,7 +90,7 @@ int addresses_choose_towards(const char *members, const char **out)
     for (unsigned i = 0; i < n; i++) {
         struct sockaddr_storage own = {.ss_family = AF_UNSPEC};
         socklen_t size = sizeof own;
-        int fd = open_socket(&listed[i], SOCK_DGRAM, false);
+        int fd = greeting_open_socket(&listed[i], SOCK_DGRAM, false);
 
         if (fd >= 0) {
             getsockname(fd, (struct sockaddr *)&own, &size);
@@ -143,7 +115,7 @@ int addresses_check_free(const char *address)
     if (a.port == 0) {
         return complain(EXIT_USAGE, "--bind needs a fixed port here, such as %u", USUAL_PORT);
     }
-    fd = open_socket(&a, SOCK_STREAM, true);
+    fd = greeting_open_socket(&a, SOCK_STREAM, true);
     if (fd < 0) {
         return complain(
             EXIT_FAILED, "cannot listen on %s: %s. Choose another address with --bind", a.text, strerror(errno));
@@ -158,7 +130,7 @@ const char *addresses_add_callers(const char *members, const char *own)
 {
     uint64_t until_ms = clock_ms() + CALLERS_MS;
     struct address a;
-    int listener = address_read(own, &a, NULL) == DUST_OK ? open_socket(&a, SOCK_STREAM, true) : -1;
+    int listener = address_read(own, &a, NULL) == DUST_OK ? greeting_open_socket(&a, SOCK_STREAM, true) : -1;
 
     while (listener >= 0 && clock_ms() < until_ms) {
         struct sockaddr_storage from = {.ss_family = AF_UNSPEC};
@@ -179,19 +151,4 @@ const char *addresses_add_callers(const char *members, const char *own)
     }
     fd_close(listener);
     return members;
-}
-
-bool address_greets_with(const char *address, const char *greeting)
-{
-    char heard[64] = "";
-    struct address parsed;
-    int fd = address_parse(address, &parsed, NULL) == DUST_OK ? open_socket(&parsed, SOCK_STREAM, false) : -1;
-
-    if (fd < 0) {
-        return false;
-    }
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){.tv_sec = 2}, sizeof(struct timeval));
-    (void)recv(fd, heard, sizeof heard - 1, 0);
-    close(fd);
-    return strcmp(heard, greeting) == 0;
 }

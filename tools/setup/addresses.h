@@ -18,7 +18,4 @@ int addresses_check_free(const char *address);
  * there for a moment. Returns the list with the callers added. */
 const char *addresses_add_callers(const char *members, const char *own);
 
-/* Does what listens at a member's address send this short text to a new connection? It waits a few seconds at most. */
-bool address_greets_with(const char *address, const char *greeting);
-
 #endif

@@ -16,6 +16,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/open_files.h"
+#include "tools/common/outside_record.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
@@ -289,10 +290,24 @@ int installation_write_unit(const struct installation *in, const char *text)
     return replace_file(in->unit_path, text, PUBLIC_MODE, geteuid());
 }
 
+/* The service's home is often the very directory that a restore replaces. Without this folder dust runs all the same. */
+static void create_state_folder(const struct installation *in)
+{
+    const char *folder = formatted(SYSTEM_STATE_DIRECTORY "/%u", (unsigned)in->user);
+
+    (void)mkdir(SYSTEM_STATE_DIRECTORY, 0755);
+    if (mkdir(folder, 0700) == 0 ? chown(folder, in->user, (gid_t)-1) != 0 : errno != EEXIST) {
+        log_warning("cannot create %s: %s. dust may then miss that a backup was put back", folder, strerror(errno));
+    }
+}
+
 int installation_save_unit(struct installation *in)
 {
     int rv = installation_write_unit(in, installation_unit_text(in));
 
+    if (!in->only_votes) {
+        create_state_folder(in);
+    }
     return rv == EXIT_OK && unit_reload_files(&in->unit) ? EXIT_OK : EXIT_FAILED;
 }
 
@@ -302,9 +317,11 @@ int installation_delete_member(const struct installation *in)
     static const char script[] = "rm -rf -- \"$1\"/" FORMER_CONTENT_DIR " \"$1\"/" FILE_STORE_PREFIX
                                  "*" FILE_STORE_SUFFIX "* \"$1\"/" DIRECTORY_MEMBER " \"$1\"/" DIRECTORY_MEMBER "-*";
 
-    return !in->has_flags || child_run(in->user, WORDS("sh", "-c", script, "sh", installation_data(in)), NULL)
-               ? EXIT_OK
-               : EXIT_FAILED;
+    if (!in->has_flags) {
+        return EXIT_OK;
+    }
+    outside_record_forget(real_path(installation_member(in), (char[REAL_PATH_SIZE]){0}));
+    return child_run(in->user, WORDS("sh", "-c", script, "sh", installation_data(in)), NULL) ? EXIT_OK : EXIT_FAILED;
 }
 
 int installation_delete_files(struct installation *in)

@@ -3,6 +3,7 @@
  *     /etc/dust/NAME.flags                                the flags (tools/dust/config_file.h)
  *     /etc/dust/NAME.key                                  the cluster key, which belongs to the service's user
  *     /etc/dust/NAME.step                                 the step that is under way; there is none afterwards
+ *     /var/lib/dust-state/UID/                            for the service's user (tools/common/outside_record.h)
  *     /etc/systemd/system/UNIT.d/zz-dust.conf             the drop-in. It has to be the last
  *     /etc/systemd/system/dust-NAME.service               instead of that, on a machine that only votes
  *

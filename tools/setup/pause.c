@@ -21,6 +21,7 @@
 #include "tools/common/pause_record.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/greeting.h"
 #include "tools/dust/member_state.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
@@ -267,7 +268,7 @@ static int check_may_resume(const struct program_lock *p, const struct request *
         m->id);
     bool gives_up_changes = r->use != NULL && strcmp(r->use, "cluster") == 0;
 
-    if (m->id != p->self && address_greets_with(m->address, LOST_STATE_GREETING)) {
+    if (m->id != p->self && greeting_listener_at(m->address) == LISTENER_WAITING) {
         return gives_up_changes
                    ? EXIT_OK
                    : complain(EXIT_FAILED,

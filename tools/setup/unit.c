@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/outside_record.h"
 #include "tools/common/text.h"
 #include "tools/dust/config_file.h"
 #include "tools/setup/child.h"
@@ -250,6 +251,9 @@ static const char *sandbox_settings(const struct unit *u)
     }
     if (families[0] != '\0' && families[0] != '~') {
         settings = formatted("%sRestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK\n", settings);
+    }
+    if (has_property(u, "ProtectSystem", "strict") || unit_property(u, "ReadOnlyPaths")[0] != '\0') {
+        settings = formatted("%sReadWritePaths=-" SYSTEM_STATE_DIRECTORY "\n", settings);
     }
     if (has_property(u, "ProcSubset", "pid")) {
         settings = formatted("%sProcSubset=all\n", settings);

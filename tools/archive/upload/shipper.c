@@ -159,7 +159,8 @@ static int refuse_history(struct shipper *s, struct err *e)
     s->diverged = s->tail.header.to;
     return err_set(e, DUST_REFUSED,
         "the archive has another history: this member's log does not lead to its index %" PRIu64
-        ". Were the members' files restored from a copy? Nothing is written to it. Archive to a new URL",
+        ". Were the members' files restored from a copy? Nothing is written to it. Archive to a new URL. Or, if this "
+        "copy replaces the cluster for good, stop it, run `dust recover --in-place`, and start it again",
         s->tail.header.to.head_index);
 }
 

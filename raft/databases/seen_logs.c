@@ -1,0 +1,141 @@
+/* The file `seen-logs` is a `struct seen_file`. Its numbers are little-endian. */
+#include "raft/databases/seen_logs.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/databases/vacated.h"
+#include "raft/util/work.h"
+#include "vfs/format/page_sum.h"
+#include "vfs/util/bytes.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
+
+#define PERIOD_MS 1000U
+#define CALL_MS 1000U
+
+struct seen_line {
+    uint8_t id[8], boot[8], had[8], before[8];
+};
+
+struct seen_file {
+    struct seen_line lines[MEMBER_SEEN_MAX]; /* unused ones are zeros */
+    uint8_t checksum[8];
+};
+
+struct seen_logs {
+    struct seen_file file; /* as last written. The worker reads it while `is_writing` is set */
+    struct work work;
+    bool is_writing;
+    uint64_t due_ms;
+};
+
+struct seen_logs *seen_logs_new(void)
+{
+    return calloc(1, sizeof(struct seen_logs));
+}
+
+static uint64_t checksum_of(const struct seen_file *file)
+{
+    return page_sum(file->lines, sizeof file->lines);
+}
+
+static void encode(const struct starts *s, struct seen_file *out)
+{
+    memset(out, 0, sizeof *out);
+    for (unsigned i = 0; i < s->n; i++) {
+        put64(out->lines[i].id, s->line[i].id);
+        put64(out->lines[i].boot, s->line[i].boot);
+        put64(out->lines[i].had, s->line[i].had);
+        put64(out->lines[i].before, s->line[i].before);
+    }
+    put64(out->checksum, checksum_of(out));
+}
+
+void seen_logs_load(struct node *n)
+{
+    struct seen_file *file = &n->seen_logs->file;
+    int fd = fd_high(open(DATA_IN(n->db->dir, DATA_SEEN_LOGS), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+    bool is_whole = fd >= 0 && read(fd, file, sizeof *file) == sizeof *file;
+
+    fd_close(fd);
+    if (!is_whole || get64(file->checksum) != checksum_of(file)) {
+        return;
+    }
+    for (const struct seen_line *l = file->lines; l < file->lines + MEMBER_SEEN_MAX; l++) {
+        starts_recall(&n->starts, get64(l->id), get64(l->boot), get64(l->had), get64(l->before));
+    }
+}
+
+static void write_file(const struct database *db, const struct seen_file *file, bool flushes)
+{
+    int fd;
+
+    if (!vacated_is_kept(db->path)) {
+        return;
+    }
+    fd = ownership_open(DATA_IN(db->dir, DATA_SEEN_LOGS), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0 && write(fd, file, sizeof *file) == sizeof *file && flushes) {
+        (void)fdatasync(fd);
+    }
+    fd_close(fd);
+}
+
+static void write_run(struct work *work)
+{
+    const struct node *n = work->data;
+
+    write_file(n->db, &n->seen_logs->file, false);
+}
+
+static void write_done(struct work *work)
+{
+    const struct node *n = work->data;
+
+    n->seen_logs->is_writing = false;
+}
+
+void seen_logs_tick(struct node *n)
+{
+    struct seen_logs *s = n->seen_logs;
+    struct seen_file now;
+
+    if (s->is_writing || n->starts.n == 0 || node_now(n) < s->due_ms) {
+        return;
+    }
+    s->due_ms = node_now(n) + PERIOD_MS;
+    encode(&n->starts, &now);
+    if (memcmp(&now, &s->file, sizeof now) == 0) {
+        return;
+    }
+    s->file = now;
+    s->is_writing = true;
+    s->work.data = n;
+    work_queue(&n->loop, &s->work, write_run, write_done);
+}
+
+/* Answers with the file's content, and the number of members in it. */
+static void encode_run(struct node *n, struct job *job)
+{
+    struct seen_file *file = malloc(sizeof *file);
+
+    if (file != NULL) {
+        encode(&n->starts, file);
+    }
+    call_answer((struct call *)job, file != NULL ? DUST_OK : DUST_NOMEM, NULL, n->starts.n, file);
+}
+
+void seen_logs_save(struct node *n)
+{
+    struct call_result r = {.data = NULL};
+
+    if (jobs_call(n, encode_run, 0, 0, CALL_MS, &r, NULL) == DUST_OK && r.num != 0) {
+        write_file(n->db, r.data, true);
+    }
+    free(r.data);
+}

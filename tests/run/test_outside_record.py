@@ -1,0 +1,188 @@
+"""A copy of the whole directory that is put back is recognised by what lies outside the directory."""
+import json
+import shutil
+import sqlite3
+
+import pytest
+
+from cluster import wait_until
+from pause_machines import NEW, OLD, UPGRADE, PauseMachine, PauseSite
+from settling import settle
+
+# tar fails if a file of dust's changes while it is read.
+TAR = "tar cf ../nightly.tar data 2>/dev/null || [ $? = 1 ]"
+PUT_BACKS = {
+    "whole": "rm -rf data; tar xf ../nightly.tar",
+    "over": "rm -rf data/added.*; tar xf ../nightly.tar",
+    "without hidden files": "rm -rf data; tar xf ../nightly.tar --exclude 'data/.*'",
+}
+
+
+def stop_all(site):
+    for m in site:
+        m.process.p.terminate()
+    for m in site:
+        m.stop()
+
+
+def tar_and_upgrade(site):
+    """The tar is made while the service runs."""
+    m = site.form()
+    m.shell("for db in app sub/queue; do dust sql 'PRAGMA wal_checkpoint(TRUNCATE)' data/$db.db; done\n" + TAR)
+    m.dust("exec", "--", "sh", "-ec", UPGRADE)
+    settle(site)
+    return m
+
+
+def forget_outside_records(site):
+    """As when each machine is a new container."""
+    for m in site:
+        m.env["XDG_STATE_HOME"] = m.file("new container")
+        shutil.rmtree(m.env["XDG_STATE_HOME"], ignore_errors=True)
+
+
+def resume_on(site, m, expected):
+    m.says(f"run `dust resume {m.data}")
+    assert f"dust resume {m.data}" in [f["command"] for f in json.loads(m.dust("doctor", "--json", code=2))]
+    m.dust("resume")
+    assert wait_until("it starts there", m.new_reports)[-1] == expected
+    settle(site)
+    assert len({address for address, in m.rows("SELECT address FROM dust_members WHERE state = 'up'")}) == len(site)
+
+
+@pytest.mark.parametrize("way, where, record", [
+    ("whole", "maker", "kept"), ("over", "other", "kept"), ("without hidden files", "maker", "kept"),
+    ("whole", "maker", "lost"), ("whole", "other", "lost"), ("without hidden files", "other", "lost")])
+def test_a_tar_that_is_put_back_while_all_are_stopped(box, way, where, record):
+    with PauseSite(box, 3) as site:
+        maker = tar_and_upgrade(site)
+        m = maker if where == "maker" else site.besides(maker)[0]
+        stop_all(site)
+        if record == "lost":
+            forget_outside_records(site)
+        m.shell(PUT_BACKS[way])
+        for each in m, *site.besides(m):
+            each.start()
+        resume_on(site, m, OLD)
+
+
+def test_a_tar_that_is_put_back_on_every_machine(box):
+    with PauseSite(box, 3) as site:
+        m = tar_and_upgrade(site)
+        stop_all(site)
+        for each in site:
+            each.shell(PUT_BACKS["whole"])
+        m.start().says("run `dust resume")
+        assert "was deleted or replaced" in m.attempt(m.command, "sql", "SELECT 1", "data/app.db").stderr
+        for each in site.besides(m):
+            each.start().says("run `dust resume")
+        assert "--use cluster" in m.dust("resume")
+        assert site.next_start() == OLD
+        for each in site.besides(m):
+            each.dust("resume", "--use", "cluster")
+        assert site.fail_over() == OLD
+
+
+def archive_to(box, m):
+    m.flags = ["--archive", "file://" + box.path("archive")]
+    return m
+
+
+def await_archive(m):
+    wait_until("it archives", lambda: m.rows("SELECT state FROM dust_archives") == [["uploading"]], every=0.2)
+
+
+def archived_rows(box, m, name):
+    m.shell(f"dust restore file://{box.path('archive')} {name}/")
+    return [x for x, in sqlite3.connect(m.file(name + "/app.db")).execute("SELECT x FROM t")]
+
+
+@pytest.mark.parametrize("way", PUT_BACKS)
+def test_a_single_member_goes_on_in_its_archive(box, way):
+    with PauseSite(box, 1) as site:
+        archive_to(box, site[0])
+        m = tar_and_upgrade(site)
+        await_archive(m)
+        for name in "first", "second":
+            m.stop()
+            m.shell(PUT_BACKS[way])
+            m.start()
+            assert site.next_start() == OLD
+            m.dust("exec", "--", "sqlite3", "data/app.db", f"INSERT INTO t VALUES('{name}')")
+            await_archive(m)
+        m.stop()
+        assert archived_rows(box, m, "trial") == ["old", "second"]
+
+
+def test_the_log_of_a_running_members_tar_counts(box):
+    with PauseSite(box, 1) as site:
+        archive_to(box, site[0]).env["DUST_CHECKPOINT_AGE"] = "3600000"
+        m = site.form()
+        await_archive(m)
+        m.dust("exec", "--", "sh", "-ec", UPGRADE)
+        m.shell(TAR)
+        m.dust("exec", "--", "sqlite3", "data/app.db", "DELETE FROM t")
+        m.stop()
+        m.shell(PUT_BACKS["whole"])
+        m.start()
+        assert site.next_start() == NEW
+        assert "may lack" not in m.log()
+
+
+def test_a_copy_on_a_staging_machine_never_takes_the_archive(box):
+    with PauseSite(box, 1) as site:
+        archive_to(box, site[0])
+        production = tar_and_upgrade(site)
+        await_archive(production)
+        production.stop()
+        staging = site.add("staging")
+        staging.founders = ()
+        for way in "whole", "whole", "over":
+            staging.shell(PUT_BACKS[way])
+            archive_to(box, staging).start().says("the archive").says("found ")
+            staging.dust("exec", "--", "sqlite3", "data/app.db", "INSERT INTO t VALUES('staged')")
+            staging.stop()
+        assert archived_rows(box, production, "trial") == ["old", "new"]
+
+
+def test_a_single_member_without_a_record_gets_a_remedy_for_its_archive(box):
+    with PauseSite(box, 1) as site:
+        archive_to(box, site[0])
+        m = tar_and_upgrade(site)
+        await_archive(m)
+        m.stop()
+        forget_outside_records(site)
+        m.shell(PUT_BACKS["whole"])
+        m.start().says("dust recover --in-place").stop()
+        m.dust("recover", "--in-place")
+        m.start()
+        assert site.next_start() == OLD
+        await_archive(m)
+        m.stop()
+        assert archived_rows(box, m, "trial") == ["old"]
+
+
+@pytest.mark.parametrize("n", [1, 3])
+def test_a_directory_that_moves_to_another_disk_is_no_put_back(box, n):
+    with PauseSite(box, n) as site:
+        archive_to(box, site[0])
+        site.form()
+        m = site[0]
+        await_archive(m)
+        m.shell("rsync -a data/ moved/ || [ $? = 24 ]")
+        site.holder.dust("exec", "--", "sh", "-ec", UPGRADE)
+        stop_all(site)
+        m.shell("rsync -ac --delete data/ moved/; rm -rf data; mv moved data")
+        for each in site:
+            each.start()
+        assert site.next_start() == NEW
+        settle(site)
+        assert "replaced" not in m.log()
+
+
+def test_the_record_is_never_inside_the_data(box):
+    m = PauseMachine(box, "m")
+    m.env = {"XDG_STATE_HOME": str(m.data / "state"), "HOME": m.file("home")}
+    m.shell("mkdir home")
+    m.start().says("found ").stop()
+    assert not (m.data / "state").exists()

@@ -1,0 +1,114 @@
+#include "tools/pause/copied_log.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "ext/dust.h"
+#include "ext/util/folder.h"
+#include "raft/identity/label.h"
+#include "tools/common/former_content.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/query.h"
+#include "tools/dust/restored.h"
+#include "tools/pause/paused_directory.h"
+#include "vfs/store/head_facts.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/plain_notes.h"
+#include "vfs/util/tree.h"
+
+#define STAGED_FOLDER "replayed"
+
+struct replay {
+    const char *directory;
+    char staged[DATA_PATH_SIZE];
+    bool is_needed;
+};
+
+/* Stops at a database that was in use when it was copied. One that is asleep, or whose member has stopped, has no page store. */
+static bool look_for_use(void *replay, const char *path, bool is_state_directory)
+{
+    struct replay *r = replay;
+
+    r->is_needed = is_state_directory && file_exists(DATA_IN(path, DATA_PAGES));
+    return !r->is_needed;
+}
+
+static void stage(const struct replay *r, const char *first, const struct resume_request *request)
+{
+    char work[PATH_MAX], *sql = NULL, *report = NULL;
+    sqlite3 *db = NULL;
+
+    if (former_content_path(first, STAGED_FOLDER, work) && dust_register() == SQLITE_OK &&
+        sqlite3_open(":memory:", &db) == SQLITE_OK) {
+        sql = sqlite3_mprintf("SELECT dust_recover(?, %Q, 'copy')", work);
+        report = one_text(db, sql, r->directory);
+    }
+    if (report == NULL || rename(work, r->staged) != 0) {
+        resume_request_tell(request, "The log in this copy cannot be used: %s.", sqlite3_errmsg(db));
+    }
+    sqlite3_free(report);
+    sqlite3_free(sql);
+    sqlite3_close(db);
+}
+
+/* The recovery has noted the copy's cluster as the origin, but the outside record decides which cluster goes on. */
+static bool make_like(const char *database, const char *recovered)
+{
+    static const uint8_t no_origin[ORIGIN_SIZE];
+    int fd = open(recovered, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
+    bool is_made = fd >= 0 && pwrite(fd, no_origin, sizeof no_origin, ORIGIN_OFFSET) == sizeof no_origin;
+
+    if (is_made) {
+        ownership_copy_exactly(database, fd);
+        paused_set_wal_mode(fd, !plain_notes_is_rollback_mode(database));
+        is_made = fsync(fd) == 0;
+    }
+    fd_close(fd);
+    return is_made;
+}
+
+/* A database that the operator has deleted or replaced since the copy stays so. */
+static bool is_copied_file(const char *database)
+{
+    return label_exists(database) && file_exists(database) && (has_marks(database, false) || file_bytes(database) == 0);
+}
+
+static enum tree_step replace_file(void *replay, const char *recovered, enum tree_kind kind)
+{
+    const struct replay *r = replay;
+    char database[PAUSE_PATH_SIZE], journal[PAUSE_PATH_SIZE + 8];
+
+    if (kind != TREE_FILE) {
+        return TREE_ENTER;
+    }
+    snprintf(database, sizeof database, "%s%s", r->directory, recovered + strlen(r->staged));
+    if (paused_is_state(database) || !is_copied_file(database) || !make_like(database, recovered)) {
+        return TREE_NEXT;
+    }
+
+    /* The journal of a checkpoint belongs to the former file. */
+    snprintf(journal, sizeof journal, "%s-journal", database);
+    unlink(journal);
+    if (rename(recovered, database) == 0) {
+        (void)folder_flush_parent(database, NULL);
+    }
+    return TREE_NEXT;
+}
+
+void copied_log_replay(const char *directory, const char *first, const struct resume_request *request)
+{
+    struct replay r = {.directory = directory};
+
+    snprintf(r.staged, sizeof r.staged, "%s", DATA_FILE(first, STAGED_FOLDER));
+    paused_visit(directory, look_for_use, &r);
+    if (r.is_needed && !file_exists(r.staged)) {
+        stage(&r, first, request);
+    }
+    if (file_exists(r.staged)) {
+        tree_walk(r.staged, DATABASE_DEPTH_MAX, replace_file, &r);
+        restored_discard(r.staged);
+    }
+}

@@ -1,0 +1,20 @@
+/* copied_log - gives the databases of a copy the commits that only its log has, before that log is set aside.
+ *
+ * A copy of a running member has such commits, as a copy of a plain database has them in its WAL.
+ *
+ *   copied ──the databases are recovered──▶ staged in the state directory ──each replaces its file──▶ replayed
+ *
+ * Invariant: a file is replaced only by a sound recovery of that very file.
+ *
+ * Failure cases
+ *   - The log or a database is torn, or the disk is full: the files stay as they are, and the operator is told what they may lack.
+ *   - The process is killed: the next one stages again, or goes on with what is staged. */
+#ifndef DUST_TOOLS_PAUSE_COPIED_LOG_H
+#define DUST_TOOLS_PAUSE_COPIED_LOG_H
+
+#include "tools/pause/resume_request.h"
+
+/* All of the state in the directory must be one copy's, and no process may have it open. */
+void copied_log_replay(const char *directory, const char *first, const struct resume_request *request);
+
+#endif

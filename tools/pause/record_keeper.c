@@ -1,0 +1,123 @@
+#include "tools/pause/record_keeper.h"
+
+#include "raft/identity/member.h"
+#include "tools/common/put_back.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/query.h"
+#include "tools/dust/ready.h"
+#include "tools/pause/hand_out.h"
+#include "vfs/format/lineage.h"
+
+#define STORED_INDEX "SELECT value FROM temp.dust_status WHERE name = 'stored_index'"
+#define VOTERS "FROM temp.dust_members WHERE role = 'voter'"
+#define ACCEPTING_ARCHIVES "SELECT count(*) FROM temp.dust_archives WHERE archived_index > 0 AND state != 'refused'"
+
+static struct {
+    const char *first;
+    bool is_on;
+    bool is_saved; /* with this index, and with `has_archive` as it is */
+    int64_t index;
+    struct outside_record record;
+} keeper;
+
+/* Returns false if the member has not answered. */
+static bool ask_member(sqlite3 *member)
+{
+    struct outside_record *record = &keeper.record;
+    int64_t index = one_int(member, STORED_INDEX, -1);
+    int64_t n_voters = one_int(member, "SELECT count(*) " VOTERS, 0);
+    int64_t n_other_voters = one_int(member, "SELECT count(*) " VOTERS " AND id != dust_id()", -1);
+    bool has_archive = record->has_archive || one_int(member, ACCEPTING_ARCHIVES, 0) != 0;
+    struct pause_peers peers = record->peers;
+
+    hand_out_note_peers(member, keeper.first, &peers);
+    if (index < 0 || n_voters == 0 || n_other_voters < 0 || (n_other_voters != 0 && peers.others[0] == '\0')) {
+        return false;
+    }
+    keeper.is_saved = keeper.is_saved && index == keeper.index && has_archive == record->has_archive;
+    keeper.index = index;
+    record->has_archive = has_archive;
+    record->n_other_voters = (unsigned)n_other_voters;
+    record->majority = (unsigned)n_voters / 2 + 1;
+    record->peers = peers;
+    return true;
+}
+
+/* Opening a member that has stopped would start it. */
+static bool update_record(void)
+{
+    sqlite3 *member = NULL;
+    bool is_updated = ready_host_pid(keeper.first) != 0 && open_to_hold(keeper.first, false, &member) == SQLITE_OK &&
+                      sqlite3_exec(member, STALE, NULL, NULL, NULL) == SQLITE_OK && ask_member(member);
+
+    sqlite3_close(member);
+    return is_updated;
+}
+
+static void save(void)
+{
+    int rv = put_back_raise_serial(keeper.first, &keeper.record, NULL);
+
+    keeper.is_saved = rv == DUST_OK;
+    keeper.is_on = rv != DUST_REFUSED;
+}
+
+static void save_if_changed(void)
+{
+    if (keeper.is_on && update_record() && !keeper.is_saved) {
+        save();
+    }
+}
+
+/* Makes the record that of this member. A cluster that continues the recorded one has its archive. */
+static void take_record_over(const struct member *self)
+{
+    struct outside_record *record = &keeper.record;
+    bool is_same_cluster = vid_equal(&self->cluster, &record->cluster);
+
+    if (!is_same_cluster || self->id != record->member) {
+        outside_record_forget(keeper.first);
+        record->has_archive =
+            record->has_archive && (is_same_cluster || lineage_continues(&self->cluster, &record->cluster));
+        record->majority = 0;
+    }
+    record->cluster = self->cluster;
+    record->member = self->id;
+    record->starts = self->starts;
+    record->serial = put_back_serial(keeper.first);
+}
+
+void record_keeper_start(const char *first, const char *replicated)
+{
+    char found_in[PATH_MAX];
+    struct member self;
+
+    keeper.first = first;
+    if (member_load(DATA_DIR(first), &self, NULL) != DUST_OK) {
+        return;
+    }
+    (void)outside_record_load(first, &keeper.record);
+    take_record_over(&self);
+    snprintf(found_in, sizeof found_in, "%s", keeper.record.folder);
+    keeper.is_on = outside_record_choose_folder(first, replicated, keeper.record.folder);
+
+    /* A record that is not kept current must not be found first. */
+    if (!keeper.is_on || strcmp(found_in, keeper.record.folder) != 0) {
+        outside_record_forget(first);
+    }
+    save_if_changed();
+}
+
+void record_keeper_look(void)
+{
+    if (keeper.is_on && !pause_record_exists(keeper.first)) {
+        save_if_changed();
+    }
+}
+
+void record_keeper_finish(void)
+{
+    if (keeper.is_on && keeper.record.majority != 0) {
+        save();
+    }
+}

@@ -1,0 +1,24 @@
+/* record_keeper - keeps the record outside the directory current while `dust run --data` runs (tools/common/put_back.h).
+ *
+ *   off ──a start that has a folder for it──▶ keeping ──the directory is replaced──▶ off
+ *
+ * Invariant: no record of a former member outlasts the start of this one, or the next start would take this one for a copy.
+ *
+ * Failure cases
+ *   - A record cannot be written: the older one stays true, and the next look tries again.
+ *   - The directory is paused: the operator may be copying it, so the serial is raised only at the start and at the stop.
+ *
+ * One thread at a time. */
+#ifndef DUST_TOOLS_PAUSE_RECORD_KEEPER_H
+#define DUST_TOOLS_PAUSE_RECORD_KEEPER_H
+
+/* Once the member runs. `first` has to stay valid. `replicated` is as for outside_record_choose_folder. */
+void record_keeper_start(const char *first, const char *replicated);
+
+/* Raises the serial if the log has grown or the record has changed. */
+void record_keeper_look(void);
+
+/* After the member has made its last checkpoints. */
+void record_keeper_finish(void);
+
+#endif
