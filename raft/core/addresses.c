@@ -74,3 +74,33 @@ uint64_t addresses_silence_ms(const struct node *n, raft_id id)
 
     return s != NULL ? node_now(n) - s->heard_ms : UINT64_MAX;
 }
+
+static bool shares_address(const struct node *n, const struct raft_server *server)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const char *address = node_address(n, server);
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (conf->servers[i].id != server->id && strcmp(node_address(n, &conf->servers[i]), address) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int64_t addresses_last_heard_ms(const struct node *n, const struct raft_server *server)
+{
+    int64_t ms = peers_last_heard_ms(n->peers, node_address(n, server));
+    uint64_t own_ms;
+
+    if (!shares_address(n, server)) {
+        return ms;
+    }
+
+    /* What comes from that address may be the other member's. */
+    own_ms = addresses_silence_ms(n, server->id);
+    if (own_ms == UINT64_MAX) {
+        return -1;
+    }
+    return (int64_t)own_ms > ms ? (int64_t)own_ms : ms;
+}

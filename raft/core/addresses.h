@@ -25,4 +25,8 @@ void addresses_forget_replaced(struct node *n);
 /* Milliseconds since a message from this member was last accepted, whatever its address; UINT64_MAX: never. */
 uint64_t addresses_silence_ms(const struct node *n, raft_id id);
 
+/* Milliseconds since this server's address last gave a sign of life, or -1. If another member has taken that address, only
+ * the server's own messages count. */
+int64_t addresses_last_heard_ms(const struct node *n, const struct raft_server *server);
+
 #endif

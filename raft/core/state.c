@@ -34,9 +34,9 @@ bool node_is_led(const struct node *n)
                                     r->io->time(r->io) - r->election_timer_start < LED_TIMEOUTS * r->election_timeout);
 }
 
-int64_t node_last_heard_ms(const struct node *n, const char *address)
+int64_t node_last_heard_ms(const struct node *n, const struct raft_server *server)
 {
-    int64_t ms = peers_last_heard_ms(n->peers, address);
+    int64_t ms = addresses_last_heard_ms(n, server);
 
     return ms < 0 && node_is_leader(n) ? (int64_t)(node_now(n) - n->changed_ms) : ms;
 }

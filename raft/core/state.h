@@ -238,7 +238,7 @@ bool node_is_led(const struct node *n);
 
 /* How long a member has been silent, or -1 if that is not known. A leader expects to hear from everybody, so it counts
  * from its election. */
-int64_t node_last_heard_ms(const struct node *n, const char *address);
+int64_t node_last_heard_ms(const struct node *n, const struct raft_server *server);
 
 /* The member has started: let node_start return. */
 void node_set_up(struct node *n);

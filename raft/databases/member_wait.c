@@ -122,7 +122,7 @@ static bool is_awaited(struct node *n, const struct wait *w, const struct raft_s
         return false;
     }
     return member->id == n->self.id || (!runs_older_release(n, member->id) && peers_connected(n->peers, address) &&
-                                           node_last_heard_ms(n, address) < (int64_t)n->raft.election_timeout);
+                                           node_last_heard_ms(n, member) < (int64_t)n->raft.election_timeout);
 }
 
 static void add_question(struct node *n, raft_id asker, uint64_t database, const struct shown *m);

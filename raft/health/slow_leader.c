@@ -142,7 +142,7 @@ static raft_id successor_if_unheard(const struct node *n)
 
         voters += s->role == RAFT_VOTER;
         if (s->role == RAFT_VOTER && s->id != n->self.id) {
-            heard += node_last_heard_ms(n, node_address(n, s)) < (int64_t)n->raft.election_timeout / 2;
+            heard += node_last_heard_ms(n, s) < (int64_t)n->raft.election_timeout / 2;
             if (best == conf->n || inside_match(&n->raft, i) > inside_match(&n->raft, best)) {
                 best = i;
             }

@@ -59,7 +59,7 @@ static int64_t silence_ms(const struct node *n, const struct raft_server *s)
     const struct roster_line *line = roster_find(roster, s->id);
 
     if (node_is_leader(n)) {
-        return s->id == n->self.id ? 0 : node_last_heard_ms(n, node_address(n, s));
+        return s->id == n->self.id ? 0 : node_last_heard_ms(n, s);
     }
     return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
 }

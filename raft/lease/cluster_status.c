@@ -106,7 +106,7 @@ size_t cluster_status_begin_heartbeat(struct node *n, uint8_t out[ROSTER_BYTES_M
         line[count++] = (struct roster_line){
             .id = conf->servers[i].id,
             .match_index = self ? n->raft.last_stored : inside_match(&n->raft, i),
-            .heard_ms = self ? 0 : node_last_heard_ms(n, node_address(n, &conf->servers[i])),
+            .heard_ms = self ? 0 : node_last_heard_ms(n, &conf->servers[i]),
             .boot = self ? n->boot : starts_known(&n->starts, conf->servers[i].id),
             .demoted = change_was_demoted(n, conf->servers[i].id),
             .had = starts_had_before(&n->starts, conf->servers[i].id),

@@ -124,7 +124,7 @@ static void on_transfer(struct raft_transfer *req)
 /* A leader expects everybody to speak. */
 static bool is_silent(const struct node *n, const struct raft_server *s)
 {
-    return node_last_heard_ms(n, node_address(n, s)) > (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
+    return node_last_heard_ms(n, s) > (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
 }
 
 /* libraft lets a member that is to be a voter catch up for as long as it takes, and changes nothing else meanwhile. */
@@ -199,7 +199,7 @@ unsigned change_count_voters(const struct node *n)
 bool change_answers_now(const struct node *n, const struct raft_server *s)
 {
     return s->id == n->self.id || (peers_connected(n->peers, node_address(n, s)) &&
-                                      node_last_heard_ms(n, node_address(n, s)) < (int64_t)n->raft.election_timeout);
+                                      node_last_heard_ms(n, s) < (int64_t)n->raft.election_timeout);
 }
 
 static raft_id next_up(const struct node *n, raft_id after, int role, bool is_slow, const char **address)

@@ -179,14 +179,14 @@ void node_view(struct node *n, struct node_view *out)
 /* ---- members ---- */
 
 /* Fill in what this member has heard from another, and what the leader has if its status heartbeat is recent. */
-static void describe_member(struct node *n, struct node_member *m)
+static void describe_member(struct node *n, const struct raft_server *listed, struct node_member *m)
 {
     const struct raft_server *server = inside_server(&n->raft, m->id); /* NULL: it is being removed */
     const struct roster *roster = cluster_status_roster(n);
     const struct roster_line *line = roster_find(roster, m->id);
     uint64_t age = node_now(n) - roster->at_ms, fresh = 2ull * n->raft.election_timeout;
 
-    m->last_contact_ms = node_last_heard_ms(n, m->address);
+    m->last_contact_ms = node_last_heard_ms(n, listed);
     if (node_is_leader(n)) {
         m->has_match = server != NULL;
         m->match_index =
@@ -252,7 +252,7 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
             m->match_index = n->raft.last_stored;
             snprintf(m->state, sizeof m->state, "up");
         } else {
-            describe_member(n, m);
+            describe_member(n, &conf->servers[i], m);
         }
         if (m->has_match) {
             m->lag = last > m->match_index ? last - m->match_index : 0;

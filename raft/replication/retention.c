@@ -72,7 +72,7 @@ void retention_reset(struct node *n)
 /* One that has much to store or to fold is silent for a while. */
 static bool is_up(const struct node *n, unsigned i)
 {
-    int64_t heard = peers_last_heard_ms(n->peers, node_address(n, &n->raft.configuration.servers[i]));
+    int64_t heard = addresses_last_heard_ms(n, &n->raft.configuration.servers[i]);
 
     return heard >= 0 && heard < (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
 }

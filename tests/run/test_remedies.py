@@ -167,6 +167,20 @@ def one_is_down(site):
     return Remedy(site[0], site[-1], says="dust serve" if site.is_served else "--lock app")
 
 
+@row("shared_address", 3)
+def one_has_taken_the_place_of_another(site):
+    first, gone, moved = site.start()
+    gone.kill()
+    moved.kill()
+    moved.env["DUST_BIND"] = gone.address
+    moved.start()
+    site.remove(gone)
+    for m in site:
+        assert m.finds("shared_address", "Otherwise remove it")["level"] == "critical"
+        assert sorted(m.sql(f"SELECT state FROM dust_members WHERE address = '{gone.address}'")) == [["down"], ["up"]]
+    return Remedy(first, says="Otherwise remove it")
+
+
 def new_key():
     return f"dust-key-1:{os.urandom(32).hex()}\n"
 

@@ -264,13 +264,56 @@ static void check_leader(struct exam *x)
     findings_add(x->out, f);
 }
 
+/* Another member that is listed at this one's address. Its id is 0 if there is none. */
+static struct listed_member rival_of(const struct exam *x, const struct listed_member *m)
+{
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member other = exam_member_at(x, i);
+
+        if (other.id != m->id && is(other.address, m->address)) {
+            return other;
+        }
+    }
+    return exam_member_at(x, NO_ROW);
+}
+
+/* Reports two members at one address, once for each pair. Only one process can listen there, so the other is gone. */
+static void check_shared_address(struct exam *x, const struct listed_member *m)
+{
+    struct listed_member rival = rival_of(x, m);
+    const struct listed_member *present = m->is_up ? m : &rival, *gone = m->is_up ? &rival : m;
+    struct finding f = {.level = FINDING_CRITICAL, .check = CHECK_SHARED_ADDRESS};
+
+    if (rival.id <= m->id) {
+        return;
+    }
+    f.problem = say("Members %lld and %lld are both listed at %s", m->id, rival.id, m->address);
+    f.advice = say("One has taken the other's place, as when a machine is given the backup of another. So the cluster "
+                   "has one machine fewer than it counts.");
+    if (m->is_up == rival.is_up) {
+        f.advice = say("%z Start one of them at another address, or take the one that stays down out of the cluster "
+                       "with `dust remove`. To see which that is:",
+            f.advice);
+        f.command = say("dust members %s", x->db);
+    } else {
+        f.member = gone->id;
+        f.advice = say("%z Only member %lld answers there. The machine that it came from can join again with an empty "
+                       "directory, once member %lld is removed. If member %lld still has its data, start it at another "
+                       "address. Otherwise remove it:",
+            f.advice, present->id, gone->id, gone->id);
+        f.command = say("dust remove %lld %s", gone->id, x->db);
+    }
+    findings_add(x->out, f);
+}
+
 /* Reports a member that is down, with the cause if that is known, and otherwise with the command that starts it. */
 static void check_down(struct exam *x, const struct listed_member *m)
 {
     unsigned majority = x->voters / 2 + 1;
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_MEMBER_DOWN, .member = m->id};
 
-    if (!m->is_down) {
+    /* A member whose address another has taken cannot just be started again. */
+    if (!m->is_down || rival_of(x, m).is_up) {
         return;
     }
     f.problem = say("Member %lld at %s is down", m->id, m->address);
@@ -395,6 +438,7 @@ void cluster_check(struct exam *x)
     for (size_t i = 0; i < x->n_members; i++) {
         struct listed_member m = exam_member_at(x, i);
 
+        check_shared_address(x, &m);
         check_down(x, &m);
         check_same_keys(x, &m, keys);
         check_key_file(x, &m);

@@ -15,6 +15,7 @@
     X(CHECK_WRONG_KEY, "wrong_key")                                                                                    \
     X(CHECK_KEYS_DIFFER, "keys_differ")                                                                                \
     X(CHECK_MEMBER_DOWN, "member_down")                                                                                \
+    X(CHECK_SHARED_ADDRESS, "shared_address")                                                                          \
     X(CHECK_CATCHING_UP, "catching_up")                                                                                \
     X(CHECK_DATABASE_MISSING, "database_missing")                                                                      \
     X(CHECK_DATABASE_BLOCKED, "database_blocked")                                                                      \
