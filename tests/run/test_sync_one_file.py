@@ -197,21 +197,23 @@ def test_a_file_that_only_an_earlier_generation_has(box):
     assert a.out.read_text() == "late\n"
 
 
-def test_a_restore_into_the_directory_of_a_waiting_member_warns(box):
+def test_a_restore_into_the_directory_of_a_waiting_member_fails(box):
     site = DataSite(box, 2)
     archive = site[0].folder / "archive"
     archive.mkdir()
     url = f"file://{archive}"
-    holder = site.start("--archive", url)
+    holder = site.start("--archive", url, "--files-exclude", "*.own")
     waiting, = (m for m in site if m is not holder)
     holder.shell("echo one > a")
     holder.commit()
     waiting.await_files_of(holder)
     wait_until("the file is archived", lambda: " 4  a" in tool.run("history", url, "--file", "a", code=None), 60)
 
-    warning = "does not run the program"
-    assert warning in dust("restore", url, waiting.data / "b", "--file", "a")
-    assert warning not in dust("restore", url, waiting.folder / "b", "--file", "a")
-    assert warning not in dust("restore", url, holder.data / "c", "--file", "a")
+    for to, path in ("b", "a"), ("new/", "a"), ("copy.db", "app.db"):
+        assert f"at {holder.address} runs the program" in dust("restore", url, f"{waiting.data}/{to}", "--file", path,
+                                                               code=3)
+        assert not (waiting.data / to).exists()
+    for to in waiting.folder / "b", waiting.data / "b.own", holder.data / "c":
+        dust("restore", url, to, "--file", "a")
     dust("pause", waiting.data)
-    assert warning not in dust("restore", url, waiting.data / "d", "--file", "a")
+    dust("restore", url, waiting.data / "d", "--file", "a")

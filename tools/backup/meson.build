@@ -2,5 +2,5 @@
 backup_sources = files(
   'archive_readers.c', 'archive_source.c', 'backup.c', 'backup_packs.c', 'backup_point.c', 'diff.c', 'one_file.c',
   'recover_in_place.c', 'restore_variables.c', 'table_history.c', 'undo.c', 'undo_choice.c', 'undo_marks.c',
-  'versions.c',
+  'versions.c', 'waiting_member.c',
 )

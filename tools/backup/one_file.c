@@ -11,11 +11,9 @@
 #include <unistd.h>
 
 #include "tools/backup/versions.h"
+#include "tools/backup/waiting_member.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/local_files.h"
-#include "tools/common/pause_record.h"
-#include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/directory.h"
@@ -436,29 +434,11 @@ static int choose_destination(const char *given, const char *path, char out[REAL
     return EXIT_OK;
 }
 
-static void warn_if_waiting(void *path, const struct sync_status *status)
-{
-    if (!status->is_holder && local_files_is_covered(status->directories, path)) {
-        log_warning("this machine does not run the program, so dust sets %s aside unless it is excluded from "
-                    "replication. Restore it on the machine that runs the program",
-            (const char *)path);
-    }
-}
-
-/* Warns if the result is in the directory of a waiting member, whose own changes are not replicated. */
-static void check_destination_is_replicated(const char *to)
-{
-    char first[REAL_PATH_SIZE], real[REAL_PATH_SIZE];
-
-    if (member_responsible_for(to, first) && !pause_record_exists(first)) {
-        sync_status_visit(first, warn_if_waiting, (void *)real_path(to, real));
-    }
-}
-
-/* Fetches the packs of the path that was found, writes it to the destination `given`, and says which version that is.
+/* Fetches the packs of the path that was found, writes it to the destination, and says which version that is.
  * Returns an exit code. */
-static int restore_found(struct job *j, const char *given)
+static int restore_found(const struct request *r, struct job *j)
 {
+    const char *given = r->args[1];
     const struct finding *f = &j->found;
     char store[RESTORED_PATH_SIZE], path[REAL_PATH_SIZE], other[REAL_PATH_SIZE], to[REAL_PATH_SIZE];
     char time[TIME_TEXT_SIZE], generation[32] = "";
@@ -483,13 +463,17 @@ static int restore_found(struct job *j, const char *given)
     if (saved_path_close(&p, &e) != DUST_OK) {
         return fail(j, &e);
     }
+
+    /* This comes last, because the program may move during a download. */
+    if (rv == EXIT_OK) {
+        rv = waiting_member_check_destination(r, to);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }
     if (deliver(&p, store, to, strcmp(to, given) != 0) != EXIT_OK) {
         return EXIT_FAILED;
     }
-    check_destination_is_replicated(to);
     if (f->holds_databases) {
         log_warning(
             "the databases in %s are left out. Restore each with --database, or everything without --file", path);
@@ -530,7 +514,7 @@ static int restore(const struct request *r, struct job *j, bool *is_database)
     }
     *is_database = select_if_database(j);
     if (*is_database) {
-        return EXIT_OK;
+        return waiting_member_check_destination(r, r->args[1]);
     }
     if (flags_given(r, "--bind") != NULL) {
         return complain(EXIT_USAGE, "--bind begins a cluster, which needs a database. Leave out --bind or --file");
@@ -544,7 +528,7 @@ static int restore(const struct request *r, struct job *j, bool *is_database)
             return rv;
         }
     }
-    return j->found.exists ? restore_found(j, r->args[1]) : not_found(j);
+    return j->found.exists ? restore_found(r, j) : not_found(j);
 }
 
 int one_file_restore(const struct request *r, bool *is_database)
