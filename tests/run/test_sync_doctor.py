@@ -54,6 +54,25 @@ def test_a_choice_and_the_files_that_it_sets_aside(box):
         await_none(machine, "files_set_aside")
 
 
+def test_a_wait_for_a_member_that_is_down_names_it_and_the_remedy(box):
+    lost, *others = machines = SyncSite(box, 3)
+    for machine in machines:
+        (machine.data / "file").write_text(machine.name)
+        machine.start(*FILES)
+    finding(lost, "files_blocked", "the machines have different files")
+    lost_id = status(lost)["id"]
+    lost.kill()
+    finding(others[0], "member_down")
+
+    # As if it had failed just after `dust files use`.
+    tool.sql(str(others[0].data / ".dust.app.files"), f"UPDATE member SET is_chosen = (id = {lost_id})")
+    cause = f"member {lost_id} at {lost.address} has the files, and is to store them first, but it is down"
+    found = finding(others[0], "files_blocked", cause)
+    assert "dust files use" in others[1].says(cause).log().partition(cause)[2]
+    tool.run(*shlex.split(found["command"])[1:])
+    assert machines.next_holder() is others[0]
+
+
 @pytest.mark.parametrize("flags", [FILES, (*FILES, "--files", "more")], ids=["one", "two"])
 def test_the_costliest_file_and_its_exclusion(box, flags):
     machines = SyncSite(box, 1)

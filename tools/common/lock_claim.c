@@ -331,7 +331,8 @@ static int pause_row(struct lock_claim *h, struct err *e)
     struct lock_row *row = own_row(h);
 
     if (row != NULL && lock_is_moving(row)) {
-        return err_set(e, DUST_AGAIN, "the lock %s is moving to another member. Wait for that", h->name);
+        return err_set(e, DUST_AGAIN, "the lock %s is moving away from member %llu. Wait for that", h->name,
+            (unsigned long long)row->member);
     }
     if (row == NULL) { /* as between two starts of a program that keeps crashing */
         row = lock_table_add(&h->seen.table, h->name);

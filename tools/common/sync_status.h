@@ -18,10 +18,11 @@
 enum sync_wait {
     SYNC_WAIT_NONE,
     SYNC_WAIT_FAILURE,
-    SYNC_WAIT_SETTINGS, /* the cluster has others */
-    SYNC_WAIT_OFFER,    /* for another member's */
-    SYNC_WAIT_CHOICE,   /* the machines have different files */
-    SYNC_WAIT_SEEDER,   /* another member is to store its files first */
+    SYNC_WAIT_SETTINGS,      /* the cluster has others */
+    SYNC_WAIT_OFFER,         /* for another member's */
+    SYNC_WAIT_CHOICE,        /* the machines have different files */
+    SYNC_WAIT_SEEDER,        /* another member is to store its files first */
+    SYNC_WAIT_ABSENT_SEEDER, /* the same, but it is down, or runs no program */
 };
 
 /* Why the store's table `skipped` names a path (tools/file_replication/skipped.h). The numbers are stored. */

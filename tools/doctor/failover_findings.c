@@ -263,10 +263,16 @@ static bool was_job(const struct exam *x, const char *name)
 
 static void add_pause(struct exam *x, const struct lock_facts *lock)
 {
+    struct listed_member m = exam_member(x, lock->holder);
+    char *advice = m.is_down
+                       ? say("It runs nowhere, and no other member takes over. That member, at %s, is down. Start "
+                             "it, and resume there. To go on without the changes in its directory:",
+                             m.address)
+                       : say("It runs nowhere, and no other member takes over. To start it again:");
+
     findings_add(x->out, (struct finding){FINDING_WARNING, CHECK_PROGRAM_PAUSED, lock->holder,
                              say("The program of the lock %s is paused on member %lld", lock->name, lock->holder),
-                             say("It runs nowhere, and no other member takes over. To start it again:"),
-                             say("dust resume --lock %z %s", shell_word(lock->name), x->db)});
+                             advice, say("dust resume --lock %z %s", shell_word(lock->name), x->db)});
 }
 
 /* Checks that the program of a lock runs, and that it would go on after a failover. */

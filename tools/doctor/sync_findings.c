@@ -98,8 +98,8 @@ static char *exclusion_of(const struct sync_status *status)
 /* Reports that the files keep this member from taking the lock, or the holder from committing. */
 static void check_wait(const struct exam *x, const struct sync_status *status)
 {
-    bool can_choose =
-        status->wait == SYNC_WAIT_SETTINGS || status->wait == SYNC_WAIT_OFFER || status->wait == SYNC_WAIT_CHOICE;
+    bool can_choose = status->wait == SYNC_WAIT_SETTINGS || status->wait == SYNC_WAIT_OFFER ||
+                      status->wait == SYNC_WAIT_CHOICE || status->wait == SYNC_WAIT_ABSENT_SEEDER;
     const char *cause =
         status->problem[0] != '\0' ? status->problem : "the members do not agree on the files or flags yet";
     struct finding f = {.level = FINDING_WARNING, .check = CHECK_FILES_BLOCKED, .member = x->member};

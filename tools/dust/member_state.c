@@ -232,3 +232,22 @@ bool member_state_address_of(const char *first, uint64_t id, char *out, size_t s
     rows_free(&rows);
     return is_found;
 }
+
+const char *member_state_absent_voters(const char *first, char out[ABSENT_VOTERS_SIZE])
+{
+    struct rows rows = {.columns = MEMBERS_COLUMNS};
+    bool is_fetched = ready_fetch(first, "dust_members", &rows);
+
+    out[0] = '\0';
+    for (size_t i = 0; is_fetched && i < rows.n; i++) {
+        const struct cell *row = &rows.cells[i * MEMBERS_COLUMNS];
+        size_t n = strlen(out);
+
+        if (strcmp(text_of(&row[ROLE]), "voter") == 0 && strcmp(text_of(&row[STATE]), "up") != 0) {
+            snprintf(out + n, ABSENT_VOTERS_SIZE - n, "%s member %llu at %s", n == 0 ? ". Not heard from:" : ",",
+                (unsigned long long)cell_get_int(&row[ID]), text_of(&row[ADDRESS]));
+        }
+    }
+    rows_free(&rows);
+    return out;
+}

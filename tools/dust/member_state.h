@@ -35,4 +35,8 @@ void member_state_log_changes(const struct member_state *was, const struct membe
 /* Asks the host process for the address of any member. Returns false if that is not known. */
 bool member_state_address_of(const char *first, uint64_t id, char *out, size_t size);
 
+/* A further sentence for a message about a wait, which names the voters that are not known to be up. It may be empty. Returns `out`. */
+#define ABSENT_VOTERS_SIZE 512
+const char *member_state_absent_voters(const char *first, char out[ABSENT_VOTERS_SIZE]);
+
 #endif

@@ -16,6 +16,7 @@
 #define SAME "names = ?1 AND exclusions = ?2"
 #define OFFERS MEMBERS " WHERE " SAME " AND epoch = ?3"
 #define SETTINGS(s) (s)->settings->names, (s)->settings->exclusions
+#define STILL_COMPARING "the members are still comparing their files"
 #define USE "`dust files use %s`"
 
 /* ---- the offer ---- */
@@ -262,7 +263,7 @@ static bool has_majority(struct sync *s)
 static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t timeout_ms)
 {
     sqlite3_stmt *row = sql_query(&s->store,
-        "SELECT address, state != 'up' OR id IN (SELECT member FROM temp.dust_programs) FROM temp.dust_members "
+        "SELECT address, state != 'up' OR id IN (SELECT member FROM temp.dust_programs), id FROM temp.dust_members "
         "WHERE (role = 'voter' OR state != 'down') AND id NOT IN (SELECT id FROM " OFFERS ") ORDER BY 2 DESC",
         "tti", SETTINGS(s), s->stored.epoch);
 
@@ -276,9 +277,9 @@ static bool lacks_offer(struct sync *s, struct agreement *a, uint64_t timeout_ms
         a->heard_ms = clock_ms();
     }
     snprintf(a->reason, sizeof a->reason,
-        "the member at %.100s has not said yet which files it has. %s. To go on without it, run " USE
+        "member %s at %.100s has not said yet which files it has. %s. To go on without it, run " USE
         " on the machine that has the files",
-        sql_text(row, 0),
+        sql_text(row, 2), sql_text(row, 0),
         sqlite3_column_int(row, 1) ? "Start it with the same flags" : "If it runs no program, this wait ends by itself",
         s->settings->shown);
     sqlite3_reset(row);
@@ -301,7 +302,7 @@ static enum sync_wait judge_offers(struct sync *s, struct agreement *a)
 
     /* Each query sees its own version of the store, so the last offer may have arrived since the count. */
     if (count_digests(s) != n_digests) {
-        snprintf(a->reason, sizeof a->reason, "the members are still comparing their files");
+        snprintf(a->reason, sizeof a->reason, STILL_COMPARING);
         return SYNC_WAIT_OFFER;
     }
 
@@ -350,12 +351,42 @@ static enum sync_wait judge(struct sync *s, struct agreement *a)
     return seeds ? judge_offers(s, a) : SYNC_WAIT_NONE;
 }
 
+/* Names the member that is to store its files first: the chosen one, or else one that has offered files. Of several, it is one that can. */
+static enum sync_wait explain_seeder(struct sync *s, struct agreement *a)
+{
+    sqlite3_stmt *row = sql_query(&s->store,
+        "SELECT id, address, state = 'down', id NOT IN (SELECT member FROM temp.dust_programs) FROM " MEMBERS
+        " WHERE is_chosen OR (" SAME " AND epoch = ?3 AND digest IS NOT NULL) ORDER BY is_chosen IS 1 DESC, 3, 4",
+        "tti", SETTINGS(s), s->stored.epoch);
+    bool is_down, is_absent;
+
+    if (row == NULL || sqlite3_column_int64(row, 0) == s->member) {
+        sqlite3_reset(row);
+        snprintf(a->reason, sizeof a->reason, STILL_COMPARING);
+        return SYNC_WAIT_SEEDER;
+    }
+    is_down = sqlite3_column_int(row, 2) != 0;
+    is_absent = is_down || sqlite3_column_int(row, 3) != 0;
+    if (is_absent) {
+        snprintf(a->reason, sizeof a->reason,
+            "member %s at %.100s has the files, and is to store them first, but %s. Start it. To go on without its "
+            "files, run " USE " on the machine whose files the program is to get",
+            sql_text(row, 0), sql_text(row, 1), is_down ? "it is down" : "its `dust run` does not answer",
+            s->settings->shown);
+    } else {
+        snprintf(a->reason, sizeof a->reason, "member %s at %.100s has the files, and stores them first",
+            sql_text(row, 0), sql_text(row, 1));
+    }
+    sqlite3_reset(row);
+    return is_absent ? SYNC_WAIT_ABSENT_SEEDER : SYNC_WAIT_SEEDER;
+}
+
 enum sync_wait agreement_judge(struct sync *s, struct agreement *a)
 {
     enum sync_wait wait = judge(s, a);
 
     if (wait == SYNC_WAIT_SEEDER) {
-        snprintf(a->reason, sizeof a->reason, "another member has the files, and stores them first");
+        wait = explain_seeder(s, a);
     }
     return sync_ok(s) ? wait : SYNC_WAIT_FAILURE;
 }

@@ -12,6 +12,7 @@
  *
  * Failure cases
  *   - A voter is down, or runs the program with other settings: the rest wait for its offer, and say so.
+ *   - The member that is to seed is lost: the rest wait for it, and name it and `dust files use`.
  *   - A member runs no program: it is not waited for after a while.
  *   - A member with files joins a cluster that has never had any: the directories are seeded again, and the holder gives way. */
 #ifndef DUST_TOOLS_FILE_REPLICATION_AGREEMENT_H

@@ -100,6 +100,11 @@ static void report(struct sync *s, struct reporting *r, enum sync_wait wait, con
     if (wait == SYNC_WAIT_NONE || is_too_early) {
         problem = "";
     }
+
+    /* The same wait is news when it begins again. A failure is not, because that may come and go all the time. */
+    if (wait == SYNC_WAIT_NONE && r->status.wait != SYNC_WAIT_NONE && r->status.wait != SYNC_WAIT_FAILURE) {
+        r->logged[0] = '\0';
+    }
     log_if_new(r, problem);
     r->status.wait = wait;
     snprintf(r->status.problem, sizeof r->status.problem, "%s", problem);

@@ -77,6 +77,8 @@ static bool may_create(struct sync *s)
     uint64_t now_ms = clock_ms();
     bool is_alone = false;
     struct sql first;
+    char awaited[ERR_TEXT_MAX / 2] = "another member";
+    sqlite3_stmt *row;
 
     if (s->unopened_ms == 0) {
         s->unopened_ms = s->unready_ms = now_ms;
@@ -88,16 +90,22 @@ static bool may_create(struct sync *s)
         if (sql_run(&first, "SELECT 1 FROM temp.dust_all_databases WHERE state = 'importing'", "")) {
             s->unopened_ms = s->unready_ms = now_ms;
         }
-        if (sql_run(&first, "SELECT 1 FROM temp.dust_members WHERE id NOT IN (SELECT member FROM temp.dust_programs)",
-                "")) {
+        row = sql_query(&first,
+            "SELECT id, address FROM temp.dust_members WHERE id NOT IN (SELECT member FROM temp.dust_programs) "
+            "ORDER BY is_self",
+            "");
+        if (row != NULL) {
             s->unready_ms = now_ms;
+            snprintf(awaited, sizeof awaited, "member %s at %s", sql_text(row, 0), sql_text(row, 1));
         }
+        sqlite3_reset(row);
         sql_close(&first);
     }
 
     /* Wait until every member has had a program for a moment, but not for ever, because some members never run one. */
     if (!is_alone && now_ms - s->unready_ms < HEAD_START_MS && now_ms - s->unopened_ms < OTHERS_START_MS) {
-        err_set(sync_error(s), DUST_AGAIN, "another member is still starting, and may bring them from a backup");
+        err_set(sync_error(s), DUST_AGAIN,
+            "%s is still starting, and may bring them from a backup. This wait ends by itself", awaited);
     }
     return sync_ok(s);
 }

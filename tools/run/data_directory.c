@@ -16,6 +16,7 @@
 #include "tools/dust/destination.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/loose_copy.h"
+#include "tools/dust/member_state.h"
 #include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
@@ -188,8 +189,9 @@ static int note_store(const char *path, void *count)
 }
 
 /* Returns once the member has every entry that the cluster had committed. */
-static void await_leader(sqlite3 *db)
+static void await_leader(sqlite3 *db, const char *first)
 {
+    char voters[ABSENT_VOTERS_SIZE];
     uint64_t began_ms = clock_ms();
     bool has_logged = false;
 
@@ -198,7 +200,9 @@ static void await_leader(sqlite3 *db)
     while ((sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL) & 0xff) == SQLITE_BUSY) {
         if (!has_logged && clock_ms() - began_ms >= QUIET_MS) {
             has_logged = true;
-            log_notice("waiting for a majority of the cluster, to learn the name of the program's lock");
+            log_notice("waiting for a majority of the cluster, to learn the name of the program's lock%s. Start the "
+                       "members that are down, or see `dust doctor`",
+                member_state_absent_voters(first, voters));
         }
         poll(NULL, 0, LEADER_LOOK_MS);
     }
@@ -227,7 +231,7 @@ static int ask_cluster_for_lock(const char *first)
     int rv = EXIT_OK;
 
     if (open_to_hold(first, false, &db) == SQLITE_OK) {
-        await_leader(db);
+        await_leader(db, first);
         names = names_of_locks(db);
     }
     if (names == NULL) {

@@ -263,6 +263,7 @@ static void log_notes(const struct launch_plan *plan, const char *path)
 static void log_lone_start(const char *directory)
 {
     static bool is_settled;
+    char first[REAL_PATH_SIZE], voters[ABSENT_VOTERS_SIZE];
     char *word;
 
     is_settled = is_settled || member_state_is_ready(host_member());
@@ -271,9 +272,10 @@ static void log_lone_start(const char *directory)
     }
     is_settled = true;
     word = shell_word(directory);
-    log_notice("waiting for the other members. If they are lost for good, or this copy is to run without them, stop "
+    log_notice("waiting for the other members%s. Start them. If they are lost for good, or this copy is to run without "
+               "them, stop "
                "this command, run `dust recover --in-place %s`, and start again",
-        word != NULL ? word : directory);
+        member_state_absent_voters(first_database_named(directory, first), voters), word != NULL ? word : directory);
     sqlite3_free(word);
 }
 

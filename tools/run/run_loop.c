@@ -250,6 +250,7 @@ struct lock_wait {
     uint64_t began_ms, tried_ms;
     uint64_t failing_since_ms; /* no try has returned DUST_AGAIN since this time */
     uint64_t logged_holder;    /* it is 0 until the log has named a holder */
+    bool has_logged_pause;     /* that holder had paused the lock */
     int logged_error;          /* it is DUST_OK until the log has named an error */
 };
 
@@ -286,17 +287,21 @@ static bool is_own_pause(struct lock_claim *h)
 
 static void log_new_holder(const char *first, struct lock_claim *h, struct lock_wait *w)
 {
+    const struct lock_row *row = lock_table_find(&h->seen.table, h->name);
+    bool is_paused = row != NULL && row->state == LOCK_PAUSED;
     uint64_t holder = holder_of(h);
     char address[ADDRESS_TEXT_MAX] = "";
     bool has_address;
 
-    if (holder == 0 || holder == w->logged_holder || is_own_pause(h)) {
+    if (holder == 0 || (holder == w->logged_holder && is_paused == w->has_logged_pause) || is_own_pause(h)) {
         return;
     }
     w->logged_holder = holder;
+    w->has_logged_pause = is_paused;
     has_address = member_state_address_of(first, holder, address, sizeof address);
-    log_notice("waiting for the lock %s, which member %llu holds%s%s", h->name, (unsigned long long)holder,
-        has_address ? " at " : "", address);
+    log_notice("waiting for the lock %s, which member %llu holds%s%s%s", h->name, (unsigned long long)holder,
+        has_address ? " at " : "", address,
+        is_paused ? ". It is paused there until `dust resume`, which works here too if that member is down" : "");
 }
 
 /* Logs who holds the lock, or an error that has lasted, unless the log has said so already. */
