@@ -142,8 +142,8 @@ def test_an_edit_while_the_only_member_is_stopped_is_kept(box):
     holder.stop()
     subprocess.run("echo edited > settings; rm upload", shell=True, cwd=holder.data, check=True)
     machines.start(*FILES)
-    assert [(holder.data / name).read_text() for name in ("settings", "upload")] == ["edited\n", "2\n"]
-    assert in_store(holder, "SELECT files, bytes FROM state") == [[2, 9]]
+    assert (holder.data / "settings").read_text() == "edited\n" and not (holder.data / "upload").exists()
+    assert in_store(holder, "SELECT files, bytes FROM state") == [[1, 7]]
 
 
 @pytest.mark.parametrize("damage", ["echo junk > .member-dust/files-app.manifest", "rm .member-dust/files-app.man*"])

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fnmatch.h>
-#include <mntent.h>
 #include <poll.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -13,7 +12,6 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
-#define MOUNTS "/proc/self/mounts"
 #define COMPARISON_MS 10000U /* from one beginning to the next, at least */
 #define EARLY_COMPARISON_MS 1000U
 #define SLICE_US 4000U
@@ -112,23 +110,18 @@ static void look_for_missed_writes(struct sync *s, struct blind_spots *b, struct
 
 /* ---- mounts ---- */
 
+static void add_to_hash(struct sync *s, const char *key, void *hash)
+{
+    (void)s;
+    *(uint64_t *)hash += names_hash(key);
+}
+
 /* Returns a hash of the mount points in the replicated directories, which does not depend on their order. */
 static uint64_t hash_of_mounts(struct sync *s)
 {
-    FILE *list = setmntent(MOUNTS, "re");
-    char text[FULL_PATH_SIZE], key[KEY_SIZE];
-    struct mntent mount;
     uint64_t hash = 0;
 
-    if (list == NULL) {
-        return 0;
-    }
-    while (getmntent_r(list, &mount, text, sizeof text) != NULL) {
-        if (paths_key_of(s, mount.mnt_dir, key) && !paths_is_excluded(s, key)) {
-            hash += names_hash(key);
-        }
-    }
-    endmntent(list);
+    paths_visit_mounts(s, add_to_hash, &hash);
     return hash;
 }
 

@@ -147,6 +147,12 @@ static void restore_if_missing(struct sync *s, const char *key, void *f)
     }
 }
 
+void follow_restore_missing(struct sync *s, const char *key, struct follow *f)
+{
+    restore_if_missing(s, key, f);
+    manifest_visit_below(s, key, restore_if_missing, f);
+}
+
 static void correct_again(struct sync *s, const char *key, void *f)
 {
     correct(s, f, key);

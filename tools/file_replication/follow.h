@@ -24,6 +24,9 @@ void follow_all(struct sync *s, const struct sync_directory *d, struct follow *f
 /* After one of those: finds what has been changed on this machine, and undoes that, unless it is to be kept. */
 void follow_scan(struct sync *s, const struct sync_directory *d, struct follow *f);
 
+/* Writes out again what the manifest has at this key and below it, and this machine lacks. */
+void follow_restore_missing(struct sync *s, const char *key, struct follow *f);
+
 /* Sets aside the stored files that the directory's own are about to replace. */
 void follow_save_stored(struct sync *s, const struct sync_directory *d, struct follow *f);
 

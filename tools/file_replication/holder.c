@@ -12,6 +12,7 @@
 #include "tools/doctor/protection.h"
 #include "tools/file_replication/crash_remains.h"
 #include "tools/file_replication/database_status.h"
+#include "tools/file_replication/deletions.h"
 #include "tools/file_replication/follow.h"
 #include "tools/file_replication/former_files.h"
 #include "tools/file_replication/kept_edits.h"
@@ -88,10 +89,11 @@ static bool is_collected(const struct sync *s, const struct sync_directory *d)
 static void settle_directory(struct sync *s, struct holder *h, struct sync_directory *d, bool offers, bool compares_all)
 {
     bool was_last = s->stored.holder == s->member && s->local.seq == s->stored.seq;
+    bool has_ended_here = was_last && s->local.is_complete;
     bool keeps_edits = kept_edits_apply(s);
     /* Local changes outrank the store if the directory is being seeded, in the cases of kept_edits.h, and if this
-     * member was the last holder and ended in order. Local deletions do so only in the first two cases. */
-    struct follow f = {.out.keeps_local = !d->is_seeded || keeps_edits || (was_last && s->local.is_complete),
+     * member was the last holder and ended in order. In the last case, deletions.h judges what is missing. */
+    struct follow f = {.out.keeps_local = !d->is_seeded || keeps_edits || has_ended_here,
         .keeps_unstored = s->stored.holder == s->member,
         .keeps_deletions = d->is_seeded ? keeps_edits && d->is_known : offers && d->is_offered,
         .watch = d->is_given ? watcher_add : NULL,
@@ -110,6 +112,9 @@ static void settle_directory(struct sync *s, struct holder *h, struct sync_direc
         follow_all(s, d, &f);
     } else {
         follow_changes(s, d, &f);
+    }
+    if (has_ended_here && d->is_seeded && d->is_known && !f.keeps_deletions) {
+        f.keeps_deletions = deletions_settle(s, d, &f);
     }
     follow_scan(s, d, &f);
     manifest_add_directory(s, d);
@@ -559,5 +564,8 @@ void holder_end(struct sync *s, struct holder *h, bool is_complete)
     databases_forget_imports(&h->cut.capture.imports);
     sql_end(&s->store);
     s->local.is_complete = is_complete;
+    if (is_complete) {
+        deletions_note_stop(s);
+    }
     manifest_save(s);
 }

@@ -24,6 +24,8 @@ static const char schema[] =
     "CREATE TABLE IF NOT EXISTS record(path BLOB PRIMARY KEY, fingerprint, inode, ctime, is_dirty, "
     "is_gone," ENTRY_COLUMNS ");"
     "CREATE TABLE IF NOT EXISTS birth(name PRIMARY KEY, time);"
+    "CREATE TABLE IF NOT EXISTS stop(seq, time);"
+    "CREATE TABLE IF NOT EXISTS mount(path BLOB PRIMARY KEY);"
     "CREATE TABLE IF NOT EXISTS former(" ENTRY_COLUMNS ", path, versions);"
     "CREATE INDEX IF NOT EXISTS by_inode ON record(inode);"
     "CREATE INDEX IF NOT EXISTS by_size ON record(size, substr(content, 1, 8));"
@@ -60,7 +62,7 @@ static void read_state(struct sync *s)
     sqlite3_reset(row);
     if (to->store_id != s->stored.id) {
         *to = (struct manifest_state){.store_id = s->stored.id};
-        sql_script(&s->manifest, "DELETE FROM record; DELETE FROM directory");
+        sql_script(&s->manifest, "DELETE FROM record; DELETE FROM directory; DELETE FROM stop");
     }
 }
 

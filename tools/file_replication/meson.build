@@ -6,6 +6,6 @@ sync_decision_sources = files(
   'sql.c', 'store.c', 'unseen_commits.c', 'watcher.c', 'write_out.c',
 )
 sync_sources = sync_decision_sources + files(
-  'blind_spots.c', 'compaction.c', 'creation.c', 'excluded_path.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c', 'reporting.c', 'sync.c',
-  'saved_path.c', 'superseded.c', 'waiters.c',
+  'blind_spots.c', 'compaction.c', 'creation.c', 'deletions.c', 'excluded_path.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c',
+  'reporting.c', 'sync.c', 'saved_path.c', 'superseded.c', 'waiters.c',
 )

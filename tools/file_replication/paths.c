@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -21,7 +22,6 @@
 
 #define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 #define DEPTH_MAX 100U
-#define LOST_AND_FOUND "lost+found"
 #define CLAIM_BYTE 0x66696c65
 
 /* ---- the directories ---- */
@@ -480,4 +480,22 @@ void paths_walk_root(struct sync *s, const struct sync_directory *d, location_fn
     if (paths_look(s, &at) && visit(s, &at, ctx)) {
         paths_walk(s, &at, visit, ctx);
     }
+}
+
+bool paths_visit_mounts(struct sync *s, void (*visit)(struct sync *s, const char *key, void *ctx), void *ctx)
+{
+    FILE *list = setmntent(MOUNTS, "re");
+    char text[FULL_PATH_SIZE], key[KEY_SIZE];
+    struct mntent mount;
+
+    if (list == NULL) {
+        return false;
+    }
+    while (getmntent_r(list, &mount, text, sizeof text) != NULL) {
+        if (paths_key_of(s, mount.mnt_dir, key) && !paths_is_excluded(s, key)) {
+            visit(s, key, ctx);
+        }
+    }
+    endmntent(list);
+    return true;
 }

@@ -9,6 +9,8 @@
 #include "vfs/util/database_parts.h"
 #include "vfs/util/sync_names.h"
 
+#define MOUNTS "/proc/self/mounts"
+#define LOST_AND_FOUND "lost+found"
 #define FULL_PATH_SIZE (2 * PATH_MAX)
 
 /* A name in an open directory. For one of the directories of --files, the name is ".". */
@@ -81,5 +83,8 @@ static inline bool is_replicated_type(int64_t mode)
 
 /* Does one of the list's exclusions match the key? */
 bool paths_match_any(const char *list, const char *key);
+
+/* Visits the mount points in the directories, unless they are excluded. False: the kernel's list cannot be read. */
+bool paths_visit_mounts(struct sync *s, void (*visit)(struct sync *s, const char *key, void *ctx), void *ctx);
 
 #endif

@@ -16,6 +16,12 @@ enum disk {
 /* The manifest has the inode number of the directory `name`, which is at `path`. */
 enum disk same_disk_check(struct sync *s, const char *name, const char *path);
 
+/* Is the file or directory at `path` the very one that the manifest has for this key? */
+bool same_disk_has_same_file(struct sync *s, const char *key, const char *path);
+
+/* Does the directory with this key lack files, and have nothing left of its former content but hidden names? */
+bool same_disk_is_emptied(struct sync *s, const char *key, const char *directory);
+
 /* Remembers when the directory was created, if its file system knows. */
 void same_disk_remember(struct sync *s, const char *name, const char *path);
 

@@ -41,6 +41,7 @@ static struct {
     _Atomic int64_t n_changed, n_deleted;
     _Atomic uint64_t awaited_ms;
     atomic_bool is_finishing, is_stopping, may_take, lacks_files, is_refused;
+    atomic_bool discards_edits; /* and the manifest does not know that yet */
     pthread_mutex_t mutex;
     const struct waiters *waiters; /* under the mutex: the holder's while it watches, and otherwise NULL */
 } shared = {.wake = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
@@ -208,6 +209,10 @@ static void follow_once(struct worker *w, enum sync_mode mode)
     if (s->store.db == NULL && sync_store_open(s)) {
         manifest_open(s);
         requests_announce(s);
+    }
+    if (sync_ok(s) && atomic_exchange(&shared.discards_edits, false)) {
+        s->local.is_complete = false;
+        manifest_save(s);
     }
     if (sync_ok(s) && sync_store_read_state(s)) {
         agreement_register(s, &w->agreement);
@@ -436,6 +441,11 @@ void sync_stop(void)
 void sync_set_mode(enum sync_mode mode)
 {
     shared.mode = mode;
+}
+
+void sync_discard_edits(void)
+{
+    shared.discards_edits = true;
 }
 
 struct sync_changes sync_collected(void)

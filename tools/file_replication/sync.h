@@ -35,6 +35,9 @@ enum sync_mode {
 };
 void sync_set_mode(enum sync_mode mode);
 
+/* Before a suspension ends without collecting: the store wins, even if this member was the last holder and ended in order. */
+void sync_discard_edits(void);
+
 /* What that settling has found. */
 struct sync_changes {
     int64_t n_changed, n_deleted;

@@ -130,6 +130,7 @@ static bool discard(void)
     let_jobs_in();
     pausing.has_record = false;
     kept_edits_end(pausing.directory.first, pausing.loop.claim->name);
+    sync_discard_edits();
     sync_set_mode(SYNC_ORDINARY);
     return true;
 }
