@@ -185,6 +185,7 @@ dustraft_sources = files(
   'node/parts.c',
   'node/rename_calls.c',
   'node/restart.c',
+  'node/redo.c',
   'node/salvage.c',
 )
 cowsql_sources = cowsql ? files(

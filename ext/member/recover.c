@@ -560,6 +560,44 @@ int recovery_run_one(struct recovery *r, struct err *e)
     return rv;
 }
 
+/* Applies the log to r->dest, a copy of the base. That may have the marks of a later cluster, which has imported it. */
+static int redo_onto_dest(struct recovery *r, struct file_facts *base, struct err *e)
+{
+    int fd = fd_high(open(r->dest, O_RDWR | O_NOFOLLOW | O_CLOEXEC)), rv;
+
+    if (base->kind == FILE_MARKED) {
+        mark_clear(base->header);
+    }
+    if (fd >= 0 && fd_write_all(fd, base->header, sizeof base->header, 0)) {
+        rv = salvage_onto_copy(r->log->db, &r->log->self, r->listing, fd, &r->found, e);
+    } else {
+        rv = err_sys(e, errno, "cannot write %s", r->dest);
+    }
+    fd_close(fd);
+    return rv;
+}
+
+int recovery_run_from_base(struct recovery *r, struct file_facts *base, struct err *e)
+{
+    bool is_database = base->kind == FILE_PLAIN || base->kind == FILE_MARKED;
+    int rv;
+
+    if (!is_database || header_page_size(base->header) != r->listing->page_size) {
+        return err_set(e, DUST_MISUSE, "%s is no copy of that database, which has pages of %u bytes. Use another",
+            r->src, r->listing->page_size);
+    }
+    rv = copy_plain(r, r->src, r->dest, true, e);
+    if (rv == DUST_OK) {
+        rv = redo_onto_dest(r, base, e);
+    }
+    if (rv != DUST_OK) {
+        unlink(r->dest);
+        return rv;
+    }
+    ownership_give(r->src, r->dest);
+    return DUST_OK;
+}
+
 int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, enum recover_mode mode,
     char said[ERR_TEXT_MAX], struct err *e)
 {

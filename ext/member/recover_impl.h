@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include "raft/node/salvage.h"
+#include "vfs/disk/unmark.h"
 #include "vfs/util/path.h"
 
 #define FORCED_RECOVERY "`dust recover --force` or dust_recover(src, dest, 'force')"
@@ -36,6 +37,9 @@ int recovery_check_majority(const struct recovery *r, struct err *e);
 
 /* Makes r->dest from r->src and r->log. On failure nothing is left of it. */
 int recovery_run_one(struct recovery *r, struct err *e);
+
+/* The same from r->src, a copy that the user has supplied for a database whose own file is gone. */
+int recovery_run_from_base(struct recovery *r, struct file_facts *base, struct err *e);
 
 /* Removes what is left of r->dest. */
 void recovery_undo(struct recovery *r, struct err *e);

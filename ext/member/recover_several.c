@@ -1,6 +1,9 @@
 /* Recovers an added database, or all databases of a member into a new directory. The steps are those of recover.c, but the
  * log is copied once, to a scratch directory beside the destination, and the member stays locked until the end.
  *
+ * If the file of a database is gone, the user can put a copy beside its path, as NAME-base. The log is then applied to that
+ * (raft/node/redo.h), and the summary says that the result is unchecked.
+ *
  * Failure case: one of several databases cannot be recovered. The others are kept, and the error names the first that
  * has failed and says how many have. */
 #include <errno.h>
@@ -26,13 +29,15 @@
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
+#define BASE_SUFFIX "-base"
+
 struct several {
     struct recovery *request;
     struct recovery log, one;
     struct root root;
     struct listing *listings;
     struct stored_name *name_records;
-    unsigned n_done, n_failed;
+    unsigned n_done, n_failed, n_from_base;
     struct err failure; /* the first */
 };
 
@@ -150,11 +155,28 @@ static void choose_source(struct several *s, const struct listing *l)
     one->self.page_size = l->page_size;
 }
 
+/* Takes the copy that the user has supplied as the source, if there is one and the database's own file is gone. */
+static bool choose_base(struct recovery *one, struct file_facts *base)
+{
+    size_t n = strlen(one->src);
+
+    if (!one->is_missing || n + sizeof BASE_SUFFIX >= sizeof one->src) {
+        return false;
+    }
+    memcpy(one->src + n, BASE_SUFFIX, sizeof BASE_SUFFIX);
+    *base = unmark_inspect(one->lib->base, one->src);
+    if (base->kind == FILE_MISSING) {
+        memset(one->src + n, 0, sizeof BASE_SUFFIX);
+    }
+    return base->kind != FILE_MISSING;
+}
+
 /* Recovers one database to the new file `dest`. `l` is NULL for the first database. */
 static int recover_one(
     struct several *s, const struct listing *l, const char *dest, const char *part_name, struct err *e)
 {
     struct recovery *one = &s->one;
+    struct file_facts base;
     struct stat st;
     int rv = folder_check_new(dest, e);
 
@@ -174,7 +196,10 @@ static int recover_one(
 
     /* The copy must not be readable by everybody unless the original is. */
     one->mode = placeholder_stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
-    if (rv == DUST_OK) {
+    if (rv == DUST_OK && choose_base(one, &base)) {
+        s->n_from_base++;
+        rv = recovery_run_from_base(one, &base, e);
+    } else if (rv == DUST_OK) {
         rv = recovery_run_one(one, e);
     }
     return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
@@ -226,6 +251,14 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
         return err_set(e, s->failure.code,
             "%u databases are recovered in %.100s, and %u are NOT. The first of those: %.400s", s->n_done, dest,
             s->n_failed, s->failure.text);
+    }
+    if (s->n_from_base != 0) {
+        snprintf(said, ERR_TEXT_MAX,
+            "%.150s has %u plain databases. %u of them began from a " BASE_SUFFIX
+            " file, and dust cannot tell whether that "
+            "fits the log. Run PRAGMA integrity_check on each, and look at the rows before you use them",
+            dest, s->n_done, s->n_from_base);
+        return folder_flush_parent(dest, e);
     }
     snprintf(said, ERR_TEXT_MAX,
         "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Start your usual `dust run` or "

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "raft/node/parts.h"
+#include "raft/node/redo.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/fsm.h"
@@ -80,7 +81,14 @@ static size_t count_until_gap(const struct raft_entry *entries, size_t count, ra
     return i;
 }
 
-static int replay(struct node *n, struct salvage *out, struct err *e)
+/* A plain copy that gets the transactions of one database (redo.h). */
+struct copy {
+    int fd;
+    const struct listing *database;
+};
+
+/* `copy` may be NULL. */
+static int replay(struct node *n, const struct copy *copy, struct salvage *out, struct err *e)
 {
     struct raft_io *io = io_raft_io(n);
     struct raft_snapshot *snapshot = NULL;
@@ -111,6 +119,8 @@ static int replay(struct node *n, struct salvage *out, struct err *e)
     if (n->opt.salvage == SALVAGE_REPLAYS) {
         rv = fsm_replay(n, start, entries, usable, &out->entries, e);
         store_agreed(n->replicas->db->store, &out->head);
+    } else if (copy != NULL) {
+        rv = redo_onto_copy(copy->fd, copy->database, entries, count, e);
     }
     log_content_free(&(struct log_content){.entries = entries, .n = count});
     snapshot_free(snapshot);
@@ -127,7 +137,7 @@ static struct node *new_node(struct database *db)
     return sodium_init() >= 0 ? parts_create(db) : NULL;
 }
 
-static int run_loop(struct node *n, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+static int run_loop(struct node *n, const struct member *self, bool forgiving, const struct copy *copy, struct salvage *out, struct err *e)
 {
     int rv = work_loop_init(&n->loop, e);
 
@@ -148,7 +158,7 @@ static int run_loop(struct node *n, const struct member *self, bool forgiving, s
             rv = err_set(e, rv == RAFT_NOMEM ? DUST_NOMEM : DUST_IO, "the log in %s/raft cannot be opened: %s",
                 n->db->dir, raft_errmsg(&n->raft));
         } else {
-            rv = replay(n, out, e);
+            rv = replay(n, copy, out, e);
             raft_close(&n->raft, closed);
             uv_run(&n->loop, UV_RUN_DEFAULT);
         }
@@ -163,6 +173,7 @@ struct reading {
     struct node *node;
     const struct member *self;
     bool forgiving;
+    const struct copy *copy;
     struct salvage *out;
     struct err *e;
     int rv;
@@ -172,14 +183,14 @@ static void *loop_thread(void *arg)
 {
     struct reading *r = arg;
 
-    r->rv = run_loop(r->node, r->self, r->forgiving, r->out, r->e);
+    r->rv = run_loop(r->node, r->self, r->forgiving, r->copy, r->out, r->e);
     return NULL;
 }
 
 /* On a thread of its own: uv_run alone takes 12 KB of stack, which the application's may not have. */
-static int read_log(struct node *n, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+static int read_log(struct node *n, const struct member *self, bool forgiving, const struct copy *copy, struct salvage *out, struct err *e)
 {
-    struct reading r = {.node = n, .self = self, .forgiving = forgiving, .out = out, .e = e};
+    struct reading r = {.node = n, .self = self, .forgiving = forgiving, .copy = copy, .out = out, .e = e};
     pthread_t thread;
 
     memset(out, 0, sizeof *out);
@@ -208,7 +219,7 @@ int salvage_database(struct database *holder, struct database *target, const str
         n->replicas->id = copy.id;
         n->replicas->label = label != NULL ? &copy : NULL;
     }
-    rv = read_log(n, self, forgiving, out, e);
+    rv = read_log(n, self, forgiving, NULL, out, e);
     if (n != NULL) {
         n->replicas->label = NULL;
     }
@@ -219,6 +230,26 @@ int salvage_database(struct database *holder, struct database *target, const str
 int salvage_run(struct database *db, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
 {
     return salvage_database(db, db, NULL, self, forgiving, out, e);
+}
+
+static struct node *new_listing_node(struct database *holder)
+{
+    struct node *n = new_node(holder);
+
+    if (n != NULL) {
+        n->opt.salvage = SALVAGE_LISTS;
+        n->accepted = true;
+    }
+    return n;
+}
+
+int salvage_onto_copy(struct database *holder, const struct member *self, const struct listing *database, int fd, struct salvage *out, struct err *e)
+{
+    struct node *n = new_listing_node(holder);
+    int rv = read_log(n, self, false, &(struct copy){fd, database}, out, e);
+
+    parts_destroy(n);
+    return rv;
 }
 
 /* Returns how many there are. `out` may be NULL. */
@@ -240,15 +271,11 @@ static size_t copy_name_records(const struct node *n, struct stored_name *out)
 int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
     struct listing **listings, struct stored_name **name_records, struct err *e)
 {
-    struct node *n = new_node(holder);
+    struct node *n = new_listing_node(holder);
     unsigned count = 0;
     int rv;
 
-    if (n != NULL) {
-        n->opt.salvage = SALVAGE_LISTS;
-        n->accepted = true;
-    }
-    rv = read_log(n, self, forgiving, out, e);
+    rv = read_log(n, self, forgiving, NULL, out, e);
     *listings = rv == DUST_OK ? calloc(out->n_added + 1, sizeof **listings) : NULL;
     for (unsigned i = 0; *listings != NULL && i < catalog_size(n); i++) {
         if (catalog_at(n, i)->dropped_at == 0) {

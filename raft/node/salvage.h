@@ -39,6 +39,9 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
 int salvage_database(struct database *holder, struct database *target, const struct label *label,
     const struct member *self, bool forgiving, struct salvage *out, struct err *e);
 
+/* Applies the log to a plain copy of an added database, as redo.h says. `database` is from salvage_list. */
+int salvage_onto_copy(struct database *holder, const struct member *self, const struct listing *database, int fd, struct salvage *out, struct err *e);
+
 /* Only reads the log. *listings gets out->n_added of them. *name records gets the names that the files of renamed ones may have,
  * and ends with the id 0. The caller frees both, also after a failure. */
 int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
