@@ -12,7 +12,7 @@ from test_crash_is_no_restore import CHECKPOINT, restart_in_order
 FILL_LOG = """sqlite3 data/backup.db 'CREATE TABLE filler AS SELECT 1 AS x'
 for n in $(seq 12); do sqlite3 data/backup.db 'UPDATE filler SET x = randomblob(3000000)'; done
 sqlite3 data/app.db 'UPDATE starts SET n = n + 1'"""
-BACKUP = "rm data/backup.db; cp data/app.db data/backup.db\n"
+BACKUP = "rm data/backup.db; cp data/app.db data/backup.db; cp data/sub/queue.db .\n"
 LATE = """sqlite3 data/app.db "INSERT INTO t VALUES('late'); CREATE TABLE big AS SELECT randomblob(700000)"\n"""
 
 
@@ -29,7 +29,7 @@ def test_the_steps_of_the_manual(box):
         m.dust("exec", "--", "sh", "-ec", create("data/backup.db", "former"))
         m.dust("exec", "--", "sh", "-ec", FILL_LOG)
         restart_in_order(site)
-        m.dust("exec", "--", "sh", "-ec", CHECKPOINT + BACKUP + "cp data/sub/queue.db .\n" + LATE + create("data/new.db", "new"))
+        m.dust("exec", "--", "sh", "-ec", CHECKPOINT + BACKUP + LATE + create("data/new.db", "new"))
         m.kill()
 
         # A power cut loses the page stores, and the new database has nothing in its file yet.

@@ -34,12 +34,11 @@ static void note_lock(void *destination, const struct sync_status *status)
 /* Opens the lock's store of files, whose connection also shows the locks. Returns NULL if there is none yet. */
 static sqlite3 *open_store(const struct request *r, const char *first, const char *lock)
 {
-    static struct sync_settings settings;
+    struct sync_settings settings = {.lock = lock};
     char path[PATH_MAX];
     sqlite3 *db = NULL;
 
     snprintf(settings.first, sizeof settings.first, "%s", first);
-    settings.lock = lock;
     if (!is_member(sync_store_path(&settings, path))) {
         return NULL;
     }
