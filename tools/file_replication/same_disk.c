@@ -3,7 +3,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 
-#include "raft/identity/label.h"
+#include "tools/database_file/names.h"
 #include "tools/file_replication/kept_edits.h"
 #include "tools/file_replication/paths.h"
 #include "vfs/util/patterns.h"
@@ -74,7 +74,8 @@ static enum tree_step stop_at_survivor(void *sync, const char *path, enum tree_k
             &s->manifest, "SELECT 1 FROM record WHERE inode = ? AND ctime >= ?", "ii", (int64_t)st.st_ino, birth_ns)) {
         return TREE_STOP;
     }
-    if (kind == TREE_FILE && label_exists(path) && sql_run(&s->manifest, "SELECT time > ? FROM stop", "i", birth_ns)) {
+    if (kind == TREE_FILE && names_is_member(path) &&
+        sql_run(&s->manifest, "SELECT time > ? FROM stop", "i", birth_ns)) {
         return TREE_STOP;
     }
     return TREE_ENTER;
