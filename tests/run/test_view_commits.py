@@ -269,6 +269,33 @@ def test_a_commit_may_end_with_pages_that_sqlite_does_not_write(box, member):
         assert member.one("PRAGMA freelist_count") >= 60 and member.one("PRAGMA integrity_check") == "ok"
 
 
+# ---- the order in which a frame is written ----
+
+@pytest.mark.parametrize("locking", ["normal", "exclusive"])
+@pytest.mark.parametrize("parameter", ["psow=1", "psow=0"])
+def test_old_and_current_sqlite_write_one_wal_in_turn(box, member, locking, parameter):
+    """Since 3.55 a frame's page comes before its header, except in the last of the frames that psow=0 pads with. The
+    small cache makes SQLite write frames early, write them again, and correct their checksums after the commit."""
+    writer = """if True:
+        import sqlite3, sys
+        db = sqlite3.connect(sys.argv[1], uri=True, isolation_level=None)
+        db.executescript(sys.argv[2])"""
+    rows = ROWS % "t"
+    script = f"""PRAGMA locking_mode = {locking}; PRAGMA synchronous = FULL; PRAGMA cache_size = 5;
+        BEGIN; {rows}; UPDATE t SET x = randomblob(3000); COMMIT;
+        INSERT INTO t VALUES(1);
+        PRAGMA wal_checkpoint(RESTART);
+        BEGIN; SAVEPOINT s; {rows}; ROLLBACK TO s; INSERT INTO t VALUES(2); COMMIT;
+        BEGIN; {rows}; ROLLBACK"""
+    program = through_view(box)
+    for turn, age in enumerate(2 * static_sqlite.AGES, 1):
+        argv = [static_sqlite.python(age), "-S", "-c", writer, f"file:{member.path}?{parameter}", script]
+        program.py("import subprocess; subprocess.run(arg, check=True)", argv)
+        assert member.one("SELECT count(*) FROM t") == 62 * turn, age
+        assert member.one("SELECT count(*) FROM t WHERE x = zeroblob(3000)") == 0
+        assert member.one("PRAGMA integrity_check") == "ok"
+
+
 # ---- other ways to lock ----
 
 @pytest.mark.parametrize("parameter", ["vfs=unix-excl", "vfs=unix-none", "vfs=unix-dotfile", "nolock=1"])
@@ -303,9 +330,9 @@ def test_a_connection_without_locks_cannot_use_the_lock_of_another(box, member, 
 
 # ---- calls that are repeated ----
 
-@pytest.mark.sanitize
-def test_a_repeated_call_commits_nothing_twice(box, member, library):
-    program = start(box, library=library)
+@pytest.mark.parametrize("age", [pytest.param("system", marks=pytest.mark.sanitize), "current"])
+def test_a_repeated_call_commits_nothing_twice(box, member, library, age):
+    program = start(box, library=library, python=PYTHON if age == "system" else static_sqlite.python(age))
     alter(program, repeats=1)
     for rows, settings in enumerate(itertools.filterfalse(lambda s: has_hidden_end(*s), SETTINGS)):
         before = member.one("SELECT count(*) FROM dust_log")

@@ -222,7 +222,7 @@ def test_every_test_runs_or_is_named():
 
 
 def test_the_program_has_its_own_sqlite(m, age, journal):
-    assert m.one("SELECT sqlite_version()") == {"old": "3.31.1", "current": "3.54.1"}[age]
+    assert m.one("SELECT sqlite_version()") == {"old": "3.31.1", "current": "3.55.0"}[age]
     mapped = m.py("result = open('/proc/self/maps').read()")
     assert "libsqlite3" not in mapped and "libdust.so" not in mapped
     m.sql("CREATE TABLE t AS SELECT 7")

@@ -223,30 +223,40 @@ static bool is_wal(struct entry *e, int fd, struct stat *st)
     return identify(e, fd, st) && ((const struct status_page *)e->status_page)->wal_inode == st->st_ino;
 }
 
-/* Returns whether a write to the WAL may go untrapped, which any frame's header may, and any page but that of a commit
- * frame. SQLite writes a frame's header, and then its page. The header has the size of the database only in a commit
- * frame. */
-static bool may_write_frame(struct entry *e, int fd, size_t n, off_t offset)
+/* A frame's header has the size of the database only in a commit frame. */
+static bool is_commit_header(const uint8_t *header)
+{
+    return get_be32(header + sizeof(uint32_t)) != 0;
+}
+
+/* Returns whether a write to the WAL may go untrapped, which the first half of any frame may, and the second half of any
+ * but a commit frame. */
+static bool may_write_frame(struct entry *e, int fd, const void *bytes, size_t n, off_t offset)
 {
     uint8_t header[WAL_FRAME_HEADER_BYTES];
+    const struct status_page *status;
     uint32_t page_size;
     struct stat st;
 
-    if (!is_wal(e, fd, &st) || offset > st.st_size) {
+    if (!is_wal(e, fd, &st)) {
         return false;
     }
-    page_size = ((const struct status_page *)e->status_page)->frame_page_size;
-    if (page_size == 0) {
+    status = (const struct status_page *)e->status_page;
+    page_size = status->frame_page_size;
+    if (page_size == 0 || wal_leaves_gap(page_size, (uint64_t)offset, (uint64_t)st.st_size)) {
         return false;
     }
-    if (n == sizeof header) {
-        return wal_is_at_page(page_size, (uint64_t)offset + n);
+    if (wal_is_frame_header(page_size, n, (uint64_t)offset)) {
+        return status->frame_order == FRAME_HEADER_FIRST || !is_commit_header(bytes);
     }
     if (n != page_size || !wal_is_at_page(page_size, (uint64_t)offset)) {
         return false;
     }
+    if (status->frame_order == FRAME_PAGE_FIRST) {
+        return true;
+    }
     return syscall(SYS_pread64, fd, header, sizeof header, offset - (off_t)sizeof header) == sizeof header &&
-           get_be32(header + sizeof(uint32_t)) == 0;
+           !is_commit_header(header);
 }
 
 /* Writes "/proc/self/fd/N". snprintf is not safe in a signal handler. */
@@ -289,7 +299,8 @@ bool shortcut_pwrite(int fd, const void *bytes, size_t n, off_t offset, ssize_t 
     int saved = errno;
 
     *result = (ssize_t)n;
-    return e != NULL && release(e, saved, may_write_frame(e, fd, n, offset) && write_untrapped(fd, bytes, n, offset));
+    return e != NULL &&
+           release(e, saved, may_write_frame(e, fd, bytes, n, offset) && write_untrapped(fd, bytes, n, offset));
 }
 
 /* The cluster has made the commit durable. The WAL is only the program's copy of it. */

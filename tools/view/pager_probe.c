@@ -1,6 +1,6 @@
 /* The structures have begun like this since SQLite 3.17. The fields whose values are known prove that they still do.
  *
- *   after a page's buffer   pBuf, pExtra
+ *   after a page's buffer   8 bytes (since 3.55), and at pPage: pBuf, pExtra
  *   PgHdr, at pExtra        pPage, pData, pExtra, pCache, pDirty, pPager, 32 bits of pgno
  *   Pager                   pVfs, and a byte each of exclusiveMode, journalMode, useJournal, noSync
  *   BtShared                pPager, db
@@ -23,7 +23,7 @@
 #include "tools/common/member_path.h"
 #include "vfs/util/first_word.h"
 
-enum { PGHDR_DATA = 1, PGHDR_CACHE = 3, PGHDR_PAGER = 5, PGHDR_PGNO = 6 };
+enum { PGHDR_PAGE, PGHDR_DATA, PGHDR_CACHE = 3, PGHDR_PAGER = 5, PGHDR_PGNO = 6 };
 enum { PAGER_EXCLUSIVE, PAGER_JOURNAL_MODE, PAGER_USES_JOURNAL, PAGER_NO_SYNC, PAGER_BYTES };
 enum { SHARED_PAGER, SHARED_CONNECTION };
 enum { CONNECTION_STATEMENTS = 1, CONNECTION_DATABASES = 4, CONNECTION_COUNT };
@@ -34,6 +34,7 @@ enum { BTREE_CONNECTION, BTREE_SHARED, BTREE_TRANSACTION };
 enum { JOURNAL_DELETE = 0, JOURNAL_PERSIST = 1, JOURNAL_OFF = 2, JOURNAL_TRUNCATE = 3, JOURNAL_WAL = 5 };
 enum { STATE_LOCKED = 2, STATE_FINISHED = 5 }; /* the states after the first, up to the second, have changes */
 
+#define PAGE_FIELDS_MOVED_BYTES 8U
 #define TRANSACTION_READ 1
 #define TRANSACTION_WRITE 2
 #define STACK_SEARCHED_WORDS 128U
@@ -67,11 +68,12 @@ static bool read_settings(const struct pager *p, uint64_t pager, uint8_t out[PAG
            out[PAGER_JOURNAL_MODE] <= JOURNAL_WAL && out[PAGER_USES_JOURNAL] <= 1 && out[PAGER_NO_SYNC] <= 1;
 }
 
-/* Follows the pointers from the page's buffer to its Pager, on the assumption that a pointer has `width` bytes. */
-static bool probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno, size_t width)
+/* Follows the pointers from the page's buffer to its Pager, on the assumption that a pointer has `width` bytes, and that
+ * pBuf is `distance` bytes from the buffer's start. */
+static bool probe(struct pager *out, const struct caller *c, size_t distance, uint64_t pgno, size_t width)
 {
     struct pager p = {.caller = c, .width = width};
-    uint64_t buffer = field_of(&p, c->args[1] + page_size, 0), header = field_of(&p, c->args[1] + page_size, 1);
+    uint64_t buffer = field_of(&p, c->args[1] + distance, 0), header = field_of(&p, c->args[1] + distance, 1);
     uint8_t settings[PAGER_BYTES];
 
     /* pBuf points at the buffer itself. Any difference from its real address is the start of a WebAssembly memory, so
@@ -81,8 +83,11 @@ static bool probe(struct pager *out, const struct caller *c, size_t page_size, u
         return false;
     }
 
-    /* These two fields have known values, which confirm the layout. */
-    if (field_of(&p, header, PGHDR_DATA) != buffer || (uint32_t)field_of(&p, header, PGHDR_PGNO) != pgno) {
+    /* These fields have known values, which confirm the layout. */
+    if (field_of(&p, header, PGHDR_PAGE) != buffer + distance || field_of(&p, header, PGHDR_DATA) != buffer) {
+        return false;
+    }
+    if (pgno != PAGER_ANY_PAGE && (uint32_t)field_of(&p, header, PGHDR_PGNO) != pgno) {
         return false;
     }
     p.address = field_of(&p, header, PGHDR_PAGER);
@@ -99,7 +104,12 @@ static bool probe(struct pager *out, const struct caller *c, size_t page_size, u
 
 bool pager_probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno)
 {
-    return probe(out, c, page_size, pgno, sizeof(uint64_t)) || probe(out, c, page_size, pgno, sizeof(uint32_t));
+    for (size_t width = sizeof(uint64_t); width >= sizeof(uint32_t); width /= 2) {
+        if (probe(out, c, page_size + PAGE_FIELDS_MOVED_BYTES, pgno, width) || probe(out, c, page_size, pgno, width)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- the connection's other databases ---- */

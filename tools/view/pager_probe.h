@@ -24,6 +24,8 @@ struct pager_transaction {
     bool has_super_journal;
 };
 
+#define PAGER_ANY_PAGE 0U /* for a page whose number is not known */
+
 /* For a caller that writes this page from the buffer in its second argument. False: the structures are not known. */
 bool pager_probe(struct pager *out, const struct caller *c, size_t page_size, uint64_t pgno);
 

@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #define PAGE_SIZE_MAX 65536u
@@ -67,6 +68,19 @@ static inline bool wal_is_at_page(uint32_t page_size, uint64_t offset)
     uint64_t first = WAL_HEADER_BYTES + WAL_FRAME_HEADER_BYTES;
 
     return offset >= first && (offset - first) % (WAL_FRAME_HEADER_BYTES + page_size) == 0;
+}
+
+/* Are these n bytes at this offset exactly the header of a frame? */
+static inline bool wal_is_frame_header(uint32_t page_size, size_t n, uint64_t offset)
+{
+    return n == WAL_FRAME_HEADER_BYTES && wal_is_at_page(page_size, offset + n);
+}
+
+/* Would a write at this offset leave a gap in a WAL of this size? SQLite leaves none, but for the header of a page that it
+ * writes first. */
+static inline bool wal_leaves_gap(uint32_t page_size, uint64_t offset, uint64_t size)
+{
+    return offset > size + (wal_is_at_page(page_size, offset) ? WAL_FRAME_HEADER_BYTES : 0);
 }
 
 #endif

@@ -10,7 +10,8 @@
  * Invariants
  *   - `shown` is 0 before `epoch` changes, and a program reads `shown` first.
  *   - `shown` is 0 whenever the view has to see readers' locks for another reason.
- *   - The page of a commit frame is always trapped. Other frames may go straight into the WAL, where the commit finds them.
+ *   - A transaction's first write, and the write that completes its commit frame, are always trapped. Others may go straight
+ *     into the WAL, where the commit finds them.
  *
  * Failure cases
  *   - The program cannot map one of the two, or has inherited the descriptor (lockers.h): its calls are trapped.
@@ -23,6 +24,9 @@
 
 #include "vfs/util/untrapped.h"
 
+/* Which half of a frame in the WAL a transaction writes first (wal_mode.c). */
+enum frame_order { FRAME_ORDER_UNKNOWN, FRAME_HEADER_FIRST, FRAME_PAGE_FIRST };
+
 struct status_page {
     _Atomic uint64_t shown;
     _Atomic uint32_t epoch;
@@ -31,6 +35,7 @@ struct status_page {
     uint64_t device, inode;                 /* of the member's file */
     uint64_t wal_inode;                     /* of the private WAL */
     _Atomic uint32_t frame_page_size;       /* 0: every write to the WAL has to be trapped */
+    _Atomic uint32_t frame_order;           /* of the transaction that is writing */
 };
 
 enum {

@@ -96,23 +96,35 @@ void view_count(int change)
     n_views += change;
 }
 
-int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno)
+static bool must_check_attached(void)
+{
+    return !splits_commits && n_views != 1;
+}
+
+int view_check_pager(struct view *v, const struct pager *pager)
 {
     struct pager_transaction txn;
-    struct pager pager;
 
     v->txn.may_split = splits_commits;
-    if (v->txn.may_split || n_views == 1 || !pager_probe(&pager, c, page_size, pgno)) {
+    if (pager == NULL || !must_check_attached()) {
         return 0;
     }
 
     /* Only --data keeps a database's journal mode. Without it, WAL mode may be the view's choice, and the program may still rely
      * on an atomic commit. */
-    txn = pager_probe_transaction(&pager, !data_scope_is_set());
+    txn = pager_probe_transaction(pager, !data_scope_is_set());
 
     /* Without a super-journal, SQLite itself commits the databases one by one. */
     v->txn.may_split = txn.n_atomic == 1 || (txn.n_atomic > 1 && txn.is_maintenance);
     return txn.n_atomic > 1 && txn.has_super_journal && !v->txn.may_split ? view_refuse_several(v) : 0;
+}
+
+int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno)
+{
+    struct pager pager;
+    bool is_found = must_check_attached() && pager_probe(&pager, c, page_size, pgno);
+
+    return view_check_pager(v, is_found ? &pager : NULL);
 }
 
 /* ---- calls that are repeated ---- */

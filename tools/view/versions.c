@@ -54,7 +54,8 @@ static bool allows_untrapped_frames(const struct view *v)
 {
     bool is_plain_writer = v->state == VIEW_WRITING && v->form.is_wal && !v->is_exclusive && !v->is_cut_off;
 
-    return is_plain_writer && clock_ms() - v->txn.granted_ms < UNTRAPPED_FRAMES_MS;
+    return is_plain_writer && v->frame_order != FRAME_ORDER_UNKNOWN &&
+           clock_ms() - v->txn.granted_ms < UNTRAPPED_FRAMES_MS;
 }
 
 void view_unlock(struct view *v)
@@ -64,6 +65,7 @@ void view_unlock(struct view *v)
     v->status_page->shown = must_see_readers(v) ? 0 : member_api->locate(v->shown, &page);
     v->status_page->flags =
         STATUS_PAGE_OPEN | (v->copy.is_whole ? STATUS_PAGE_WHOLE : 0) | (v->form.is_wal ? 0 : STATUS_PAGE_ROLLBACK);
+    v->status_page->frame_order = v->frame_order;
     v->status_page->frame_page_size = allows_untrapped_frames(v) ? v->facts.page_size : 0;
     pthread_mutex_unlock(&v->mutex);
 }

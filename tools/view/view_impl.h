@@ -9,6 +9,7 @@
 #include "tools/common/member_file.h"
 #include "tools/view/copy.h"
 #include "tools/view/lockers.h"
+#include "tools/view/pager_probe.h"
 #include "tools/view/status_page.h"
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
@@ -173,6 +174,9 @@ struct view {
     struct checkpointer checkpointer;
     uint32_t commit_frame, commit_pages; /* from the header of a commit frame; 0: the last header was another */
     uint32_t commit_pgno;
+    enum frame_order frame_order;
+    bool has_pager; /* with FRAME_PAGE_FIRST: the writer's has been found */
+    struct pager pager;
     bool is_exclusive; /* the program has written without the index, so that this counts instead: */
     uint32_t exclusive_frames;
     uint8_t frame[WAL_FRAME_HEADER_BYTES + PAGE_SIZE_MAX];
@@ -295,6 +299,9 @@ bool view_is_repeated(const struct view *v, const struct caller *c);
 
 /* The caller is writing this page. Fails if its transaction has changed another replicated database too. */
 int view_check_attached(struct view *v, const struct caller *c, size_t page_size, uint64_t pgno);
+
+/* The same for a caller whose pager was found earlier. It is NULL if the program's memory is not understood. */
+int view_check_pager(struct view *v, const struct pager *pager);
 int view_refuse_several(struct view *v);
 
 /* A view is opened or closed. A single one needs no such check. No mutex is needed. */

@@ -1,6 +1,13 @@
 /* The program's calls in WAL mode.
  *
- * A commit is the write of the commit frame's page. If that fails, SQLite has not touched the index yet, and rolls back.
+ * A commit is the write that completes the commit frame. If that fails, SQLite has not touched the index yet, and rolls back.
+ *
+ * SQLite writes a frame's header and its page separately: the header first until 3.54, and the page first since 3.55. The file
+ * cannot tell which half is new, because a WAL is used again. Programs with both versions may share a view, so the first write
+ * of each transaction decides. That is always trapped.
+ *
+ *   unknown ──a header──▶ header first ──a commit, or another writer──▶ unknown
+ *   unknown ──a page────▶ page first ────the same─────────────────────▶ unknown
  *
  * The program's checkpoints are real ones, though they mostly find their work done. One that waits for readers takes SQLite's
  * write lock, but not the cluster's.
@@ -149,6 +156,9 @@ static int lock_to_write(struct view *v, const struct caller *c)
     if (v->is_cut_off) {
         return lock_to_fail(v);
     }
+    if (v->frame_order != FRAME_ORDER_UNKNOWN && !wal_index_is_locked(&v->index)) {
+        v->frame_order = FRAME_ORDER_UNKNOWN; /* the last writer has rolled back, or died */
+    }
     if (!wal_mode_is_checkpointer(v, c)) {
         int error = view_renew_grant(v, c) ? 0 : begin_writing(v, c);
 
@@ -286,6 +296,17 @@ static int refuse_damaged_index(struct view *v)
     return view_complain(v, EIO, "a write was refused, because the program's WAL index is damaged. Restart `dust run`");
 }
 
+/* Only the buffer of a page leads to the program's pager. If the commit is the write of a header, the pager is the one
+ * that was found at the transaction's first page. */
+static int check_attached(struct view *v, const struct caller *c)
+{
+    if (v->frame_order == FRAME_HEADER_FIRST) {
+        return view_check_attached(v, c, v->facts.page_size, v->commit_pgno);
+    }
+    v->pager.caller = c;
+    return view_check_pager(v, v->has_pager ? &v->pager : NULL);
+}
+
 /* Refuses a commit whose size is not backed by what was written, or that has changed another replicated database too.
  * Every page by which the database grows has a frame. `before` frames are committed, says the program's index. */
 static int check_commit(struct view *v, const struct caller *c, uint32_t before)
@@ -299,7 +320,7 @@ static int check_commit(struct view *v, const struct caller *c, uint32_t before)
     }
     backed_bytes = v->facts.size + (uint64_t)(v->commit_frame - before) * page_size;
     error = view_refuse_if(v, written_check_size(v->commit_pages, page_size, backed_bytes));
-    return error == 0 ? view_check_attached(v, c, page_size, v->commit_pgno) : error;
+    return error == 0 ? check_attached(v, c) : error;
 }
 
 /* Commits the transaction whose commit frame the program has just written. */
@@ -308,6 +329,7 @@ static int commit(struct view *v, const struct caller *c)
     uint32_t before = committed_frames(v), seen = v->facts.counter;
     int error = check_commit(v, c, before);
 
+    v->frame_order = FRAME_ORDER_UNKNOWN;
     if (error == 0 && v->state != VIEW_WRITING) {
         error = view_resume(v, c);
     }
@@ -341,16 +363,17 @@ static bool may_write_without_grant(struct view *v)
     if (!v->is_exclusive && !wal_index_is_locked(&v->index) && view_is_locked_exclusively(v)) {
         v->is_exclusive = true;
         v->exclusive_frames = wal_index_frames(&v->index);
+        v->frame_order = FRAME_ORDER_UNKNOWN;
     }
     return v->is_exclusive || wal_index_is_locked(&v->index);
 }
 
-/* SQLite leaves no gap. So the number of a frame, which limits the size of its commit, is backed by what was written. */
+/* The number of a frame limits the size of its commit, so it has to be backed by what was written. */
 static int check_wal_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     off_t end = lseek(v->fds[VIEW_WAL], 0, SEEK_END);
 
-    if (end < 0 || offset > (uint64_t)end) {
+    if (end < 0 || wal_leaves_gap(v->facts.page_size, offset, (uint64_t)end)) {
         return refuse_damaged_index(v);
     }
     return view_refuse_if(v, written_check_wal(bytes, n, offset, v->facts.page_size));
@@ -373,6 +396,20 @@ static int write_after_commit(struct view *v, const uint8_t *bytes, size_t n, ui
     error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
     if (error != 0) {
         return EIO; /* SQLITE_FULL would tell the program that nothing was committed */
+    }
+    return 0;
+}
+
+/* Makes a write to a committed frame with locking_mode=EXCLUSIVE, where a transaction ends with its commit. SQLite may
+ * correct the checksums in the headers, and the kernel may repeat the last call. Neither is part of the next transaction.
+ * A page that changes means that SQLite has rolled back what the cluster has committed. */
+static int write_committed_frame(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    if (wal_is_frame_header(v->facts.page_size, n, offset)) {
+        return write_whole(v->fds[VIEW_WAL], bytes, n, offset) == 0 ? 0 : EIO;
+    }
+    if (pread(v->fds[VIEW_WAL], v->frame, n, (off_t)offset) != (ssize_t)n || memcmp(v->frame, bytes, n) != 0) {
+        return refuse_damaged_index(v);
     }
     return 0;
 }
@@ -423,12 +460,6 @@ static int note_header_of_page(struct view *v, size_t n, uint64_t offset)
     if (n != v->facts.page_size || !wal_is_at_page(v->facts.page_size, offset)) {
         return 0;
     }
-
-    /* With locking_mode=EXCLUSIVE every header is trapped. A transaction then ends with its commit, so a repetition of
-     * that call would find the header again, and look like a second commit. */
-    if (v->is_exclusive) {
-        return 0;
-    }
     offset -= sizeof header;
     if (pread(v->fds[VIEW_WAL], header, sizeof header, (off_t)offset) != sizeof header) {
         return EIO;
@@ -437,11 +468,46 @@ static int note_header_of_page(struct view *v, size_t n, uint64_t offset)
     return 0;
 }
 
-/* Makes the program's write to the WAL, and commits if that completes a commit frame. */
+/* For a transaction's first write to a frame. */
+static void learn_frame_order(struct view *v, const struct caller *c, uint64_t offset)
+{
+    if (!wal_is_at_page(v->facts.page_size, offset)) {
+        v->frame_order = FRAME_HEADER_FIRST;
+        return;
+    }
+    v->frame_order = FRAME_PAGE_FIRST;
+    v->has_pager = pager_probe(&v->pager, c, v->facts.page_size, PAGER_ANY_PAGE);
+}
+
+/* Makes a write to a frame that is not committed, and commits if that completes a commit frame. */
+static int write_frame(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    bool completes_frame;
+    int error;
+
+    if (v->frame_order == FRAME_ORDER_UNKNOWN) {
+        learn_frame_order(v, c, offset);
+    }
+    error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
+    if (error == 0 && v->frame_order == FRAME_HEADER_FIRST) {
+        error = note_header_of_page(v, n, offset);
+    }
+    if (error != 0) {
+        v->commit_frame = 0;
+        return error;
+    }
+    note_if_frame_header(v, bytes, n, offset);
+    if (v->frame_order == FRAME_HEADER_FIRST) {
+        completes_frame = offset + n == end_of_commit_frame(v);
+    } else {
+        completes_frame = wal_is_frame_header(v->facts.page_size, n, offset);
+    }
+    return v->commit_frame != 0 && completes_frame ? commit(v, c) : 0;
+}
+
+/* Makes the program's write to the WAL, if it is allowed. */
 static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    bool restarts_wal = offset < WAL_HEADER_BYTES;
-    bool completes_commit;
     int error;
 
     if (v->state == VIEW_COMMITTED) {
@@ -456,26 +522,15 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
     if (error != 0) {
         return error;
     }
-    error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
-    if (restarts_wal) {
+    if (offset < WAL_HEADER_BYTES) { /* the WAL begins again */
         v->exclusive_frames = 0;
-    }
-    if (error == 0) {
-        error = note_header_of_page(v, n, offset);
-    }
-    if (error != 0 || restarts_wal) {
         v->commit_frame = 0;
-        return error;
+        return write_whole(v->fds[VIEW_WAL], bytes, n, offset);
     }
-
-    /* SQLite writes a frame's header and its page separately. The commit is the write that reaches the end of the
-     * frame. */
-    note_if_frame_header(v, bytes, n, offset);
-    completes_commit = v->commit_frame != 0 && offset + n == end_of_commit_frame(v);
-    if (completes_commit) {
-        return commit(v, c);
+    if (v->is_exclusive && offset < frame_offset(v, v->exclusive_frames + 1)) {
+        return write_committed_frame(v, bytes, n, offset);
     }
-    return 0;
+    return write_frame(v, c, bytes, n, offset);
 }
 
 static bool is_checkpointing(const struct view *v)
