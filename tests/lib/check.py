@@ -11,6 +11,7 @@ import os
 import random
 import shutil
 import sys
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -224,6 +225,15 @@ def print_outputs(results: Sequence[Result]) -> None:
         print(*(f"    {line[:1000]}" for line in lines), sep="\n")
 
 
+def end_at_deadline(run: Check, record: Record) -> None:
+    """Ends this process from another thread, whatever it waits for. The guard then kills the others."""
+    say("the time is up. These processes were running:")
+    print(*check_guard.describe_processes(), *run.steps, sep="\n")
+    run.fail("", "the check was stopped at its deadline. The counts lack the steps that were running")
+    print(*check_results.last_lines(record.results + run.results), sep="\n", flush=True)
+    os._exit(1)
+
+
 def check(plan: check_plan.Plan, record: Record, is_recorded: bool) -> int:
     """The record may have the results of the short tier already."""
     run = Check(plan, record.seed)
@@ -233,7 +243,12 @@ def check(plan: check_plan.Plan, record: Record, is_recorded: bool) -> int:
         print(SHORT_TIER, flush=True)
     if record.seed != 1:
         say(f"DUST_SEED={record.seed}")
+    deadline = os.environ.get("DUST_CHECK_DEADLINE")
+    timer = threading.Timer(float(deadline or 0) - time.time(), end_at_deadline, [run, record])
+    if deadline:
+        timer.start()
     run.run()
+    timer.cancel()
     print_outputs(run.results)
     if record.results:
         say("done; the times and counts below include the short tier, which ran before")

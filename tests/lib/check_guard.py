@@ -18,7 +18,7 @@ import os
 import signal
 import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NoReturn
 
@@ -28,20 +28,35 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 STOPPED = 128 + signal.SIGTERM
 
 
-def _children() -> list[int]:
+def _children(parent: int) -> list[int]:
     found = []
     for path in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
-            if int(path.read_bytes().rpartition(b")")[2].split()[1]) == os.getpid():
+            if int(path.read_bytes().rpartition(b")")[2].split()[1]) == parent:
                 found.append(int(path.parent.name))
     return found
+
+
+def _describe(parent: int, depth: int) -> Iterator[str]:
+    for pid in _children(parent):
+        with contextlib.suppress(OSError):
+            command = " ".join(Path(f"/proc/{pid}/cmdline").read_text(errors="replace").replace("\0", " ").split())
+            variables = Path(f"/proc/{pid}/environ").read_text(errors="replace").split("\0")
+            tests = [variable for variable in variables if variable.startswith("PYTEST_CURRENT_TEST=")]
+            yield "  " * depth + " ".join([str(pid), *tests, command[:200]])
+        yield from _describe(pid, depth + 1)
+
+
+def describe_processes() -> list[str]:
+    """For the check: a line for each process under the guard, with the test that has started it."""
+    return list(_describe(os.getppid(), 1))
 
 
 def _kill_descendants() -> None:
     """The children of a killed child become this process's own."""
     with contextlib.suppress(ChildProcessError):
         while True:
-            for pid in _children():
+            for pid in _children(os.getpid()):
                 with contextlib.suppress(OSError):
                     os.kill(pid, signal.SIGKILL)
             os.wait()

@@ -4,6 +4,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -50,11 +51,11 @@ class Project:
         (root / "asserts.c").write_text("#include <assert.h>\nint main(void) { assert(1 + 1 == 3); }\n")
         (root / SAMPLE).write_text(PRELUDE + tests)
 
-    def start(self, *args):
+    def start(self, *args, **variables):
         env = {name: value for name, value in os.environ.items() if not name.startswith(("DUST_", "PYTEST_"))}
         return subprocess.Popen([sys.executable, "-B", "tests/lib/check.py", *args], cwd=self.root, text=True,
-                                env={**env, "DUST_CHECK_JOBS": "1"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                start_new_session=True)
+                                env={**env, "DUST_CHECK_JOBS": "1", **variables}, stdout=subprocess.PIPE,
+                                stderr=subprocess.STDOUT, start_new_session=True)
 
     def check(self, *args):
         """The exit status, and the last lines without the names of the build and the file."""
@@ -165,3 +166,12 @@ def test_starts_a_daemon():
     check.communicate(timeout=60 * SLOW)  # the guard has the pipe open until it exits
     assert (check.returncode == 0) == (how == "ends")
     assert [pid for pid in (tmp_path / "pids").read_text().split() if Path("/proc", pid).exists()] == []
+
+
+def test_a_check_that_hangs_ends_at_its_deadline(tmp_path):
+    project = Project(tmp_path, "")
+    (tmp_path / "tools/dev/lib.sh").write_text("sleep 600\n")
+    check = project.start("command", DUST_CHECK_DEADLINE=str(time.time() + 5 * SLOW))
+    output = check.communicate(timeout=60 * SLOW)[0]
+    assert check.returncode == 1 and " sleep 600\n" in output, output
+    assert output.endswith("\n0 passed, 1 failed, 0 skipped\n")
