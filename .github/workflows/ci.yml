@@ -19,8 +19,11 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
           persist-credentials: false
-      # Many tests need root, for mounts, namespaces and other users.
-      - run: sudo .ci/run
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
+      # Many tests need root, for mounts, namespaces and other users. The scripts fetch GCC 16 with the runner's conda.
+      - run: sudo env "PATH=$PATH:$CONDA/condabin" .ci/run
 
   packages:
     if: startsWith(github.ref, 'refs/tags/')

@@ -1,7 +1,5 @@
 """The EventSource of Chromium and that of Node.js follow GET /changes through a load balancer, while members fail."""
 import json
-import shutil
-import subprocess
 
 import pytest
 
@@ -50,8 +48,6 @@ class Node(Client):
     COMMAND = ["node", "--experimental-eventsource", "--no-warnings", "-e"]
 
     def __init__(self, box):
-        if not shutil.which("node") or subprocess.run([*self.COMMAND, "EventSource"], capture_output=True).returncode:
-            pytest.skip("there is no Node.js with EventSource on PATH")
         self.box = box
 
     def follow(self, url, path):

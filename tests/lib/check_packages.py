@@ -1,9 +1,11 @@
 """What only some tests need. tools/check installs it when it is about to run those tests."""
-import shutil
 import subprocess
 
 from check_builds import ROOT
 from check_plan import Plan
+from check_results import say
+
+FETCH_LIMIT_SECONDS = 900  # for each command
 
 # For any test of the suite.
 BY_SUITE = {
@@ -20,12 +22,11 @@ BY_SUITE = {
 
 # For the tests of the suite "clients" that are not in the smoke list.
 HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "ruby-activerecord", "golang-go", "golang-github-mattn-go-sqlite3-dev",
-                 "default-jdk-headless", "libxerial-sqlite-jdbc-java", "g++", "make", "python3-django",
+                 "default-jdk-headless", "libxerial-sqlite-jdbc-java", "python3-django",
                  "python3-sqlalchemy", "python3-gunicorn", "uwsgi-core", "uwsgi-plugin-python3", "curl", "iproute2"]
 
 # For the tests of the wheel and the npm package in the suite "packages".
-LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git",
-                     "g++", "make"]
+LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git"]
 
 # For tests/packages/test_containers.py and test_compose.py.
 CONTAINERS = ["podman", "podman-compose", "runc", "netavark", "aardvark-dns", "iptables", "iproute2", "busybox-static",
@@ -43,8 +44,8 @@ RAILS = ["puma", "ruby-activerecord", "ruby-railties", "ruby-sqlite3"]
 # For tests/run/test_roundcube.py. They bring Apache's programs, but not its service.
 ROUNDCUBE = ["roundcube-sqlite3", "roundcube-core", "libapache2-mod-php", "dbconfig-no-thanks"]
 
-# Only on a machine without Node.js, because these packages conflict with other builds of it.
-NODE = ["nodejs", "npm", "libnode-dev"]
+# The suites that run Node.js or npm, outside the short tier.
+NODE = {"sql", "faults", "run", "changes", "clients", "packages"}
 
 # The suites that use the old and the current SQLite, outside the short tier.
 STATIC_SQLITE = {"sql", "faults", "run"}
@@ -59,11 +60,15 @@ WITH_STATIC_COMMAND = {"command", "run", "http", "archive"}
 FETCHED = {
     "http": ["tools/dev/fetch-promtool"],
     "archive": ["tools/dev/fetch-s3-tools"],
-    "run": ["tools/dev/fetch-conda", "gitea", "temporal", "syncthing"],
+    "run": ["tools/dev/fetch-conda", "gitea", "syncthing"],
     "packages": ["tools/dev/fetch-conda", "gitea"],
     "deploy": ["tools/dev/install-haproxy"],
     "clients": ["tools/bench", "--help"],  # it installs PostgreSQL, Gitea and etcd without leaving them running
 }
+
+# For the applications in the suite "run" that only tests with the mark "quiet" use.
+FETCHED_FOR_QUIET = [["tools/dev/fetch-conda", "temporal"], ["tools/dev/install-mailman"],
+                     ["tools/dev/install-orthanc"]]
 
 
 def _suites(plan: Plan) -> list[str]:
@@ -75,6 +80,10 @@ def _needs_static_sqlite(plan: Plan) -> bool:
     return plan.tier != "short" and not STATIC_SQLITE.isdisjoint(_suites(plan))
 
 
+def _has_quiet_applications(plan: Plan) -> bool:
+    return plan.tier not in ("short", "rest") and "run" in _suites(plan)
+
+
 def needed(plan: Plan) -> list[str]:
     suites, is_whole = _suites(plan), plan.tier != "short"
     packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
@@ -83,35 +92,43 @@ def needed(plan: Plan) -> list[str]:
     if is_whole and "archive" in suites:
         packages += ["libfaketime", "openssl"]
     if is_whole and "run" in suites:
-        packages += ["curl", "git", "iproute2", "jq", "python3-pyqt5.qtsql", "libqt5sql5-sqlite", "s6",
-                     *RAILS, *ROUNDCUBE]
+        packages += ["curl", "git", "iproute2", "jq", "python3-pyqt5.qtsql", "libqt5sql5-sqlite", "s6"]
+    if _has_quiet_applications(plan):
+        packages += RAILS + ROUNDCUBE
     if is_whole and ("http" in suites or "changes" in suites):
         packages += BROWSER
     if "packages" in suites:
         packages += LANGUAGE_PACKAGES + CONTAINERS + ARM_MACHINE
         packages += ["musl-tools", "strace", "tcl"]  # for tests/packages/test_static.py and test_musl.py
-    static_sqlite = _needs_static_sqlite(plan)
-    if static_sqlite:
+    if _needs_static_sqlite(plan):
         packages += ["python3-dev"]
-    if static_sqlite or "packages" in suites or ("clients" in suites and is_whole):
-        if not (shutil.which("node") and shutil.which("npm")):
-            packages += NODE
     return packages
 
 
-def fetch(plan: Plan) -> None:
-    """If a program cannot be fetched, its tests are skipped, and check_skips.py decides whether that is a failure."""
+def fetch_commands(plan: Plan) -> list[list[str]]:
     if plan.tier == "short":
-        return
+        return []
     suites = _suites(plan)
     commands = [FETCHED[suite] for suite in suites if suite in FETCHED]
     if "run" in suites:
         commands.append(["tools/dev/install-mediawiki"])
-        commands.append(["tools/dev/install-mailman"])
-        commands.append(["tools/dev/install-orthanc"])
+    if _has_quiet_applications(plan):
+        commands += FETCHED_FOR_QUIET
+    if not NODE.isdisjoint(suites):
+        commands.append(["tools/dev/fetch-conda", "node"])
     if _needs_static_sqlite(plan):  # its tests fail without it
         commands.append(["tools/dev/fetch-sqlite", "old", "current"])
     if not OLD_RELEASES.isdisjoint(suites):
         commands.append(["/usr/bin/python3", "-B", "tests/lib/old_release.py"])
-    for command in commands:
-        subprocess.run(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+    return commands
+
+
+def fetch(plan: Plan) -> None:
+    """If a program cannot be fetched, its tests are skipped, and check_skips.py decides whether that is a failure."""
+    for command in fetch_commands(plan):
+        say(" ".join(command))
+        try:
+            subprocess.run(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+                           timeout=FETCH_LIMIT_SECONDS)
+        except subprocess.TimeoutExpired:
+            say(f"{' '.join(command)}: stopped after {FETCH_LIMIT_SECONDS} s")

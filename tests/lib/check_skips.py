@@ -108,9 +108,6 @@ EXPLANATIONS: dict[str, Callable[..., bool]] = {
     r"^micromamba is needed": lambda build: not shutil.which("micromamba"),
     r"\(tools/dev/fetch-(?:s3-tools|conda)\)$":
         lambda build: not any(map(shutil.which, ["micromamba", "mamba", "conda"])),
-    # Debian 12's is too old. Chromium runs the same tests.
-    r"^there is no Node.js with EventSource":
-        lambda build: not shutil.which("node") or _is_refused("node", "--experimental-eventsource", "-e", "0"),
     # Debian and conda-forge have no such Python, and the test has just searched the machine for one.
     r"^this machine has no Python without enable_load_extension": lambda build: True,
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from language_support import attempt, from_conda_forge, run
+from language_support import run
 
 
 def npm_install(folder, package, *flags, env=None):
@@ -33,14 +33,6 @@ def node_on(system, folder):
 def add_better_sqlite3(project):
     import better_sqlite3  # language_support has put it on the path
     (project / "node_modules" / "better-sqlite3").symlink_to(better_sqlite3.node_modules() / "better-sqlite3")
-
-
-def node_for(driver):
-    """A `node` that has the driver."""
-    probe = "process.exit(require('node:sqlite').DatabaseSync.prototype.loadExtension ? 0 : 1)"
-    if driver == "node:sqlite" and attempt("node", "-e", probe).returncode != 0:
-        return from_conda_forge("node", "nodejs>=24") / "node"
-    return "node"
 
 
 needs_npm = pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")

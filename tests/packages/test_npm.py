@@ -6,7 +6,7 @@ import pytest
 from language_support import VERSION, attempt, check_command, check_failover, failure, only, run
 from manual import ROOT
 from native_support import assert_archives, assert_http_names_its_libraries, assert_serves_http
-from npm_support import add_better_sqlite3, each_driver, needs_npm, node_for, npm_install
+from npm_support import add_better_sqlite3, each_driver, needs_npm, npm_install
 
 pytestmark = needs_npm
 
@@ -20,7 +20,7 @@ def project(dist, tmp_path_factory):
 
 @each_driver
 def test_three_members_survive_the_kill_of_the_leader(project, box, driver):
-    check_failover(box, [node_for(driver), "--no-warnings", project / "member.js", driver])
+    check_failover(box, ["node", "--no-warnings", project / "member.js", driver])
 
 
 def test_command(project, box):
@@ -86,12 +86,12 @@ def test_options_of_load(project):
 
 def test_node_sqlite_without_allow_extension(project):
     code = "require('sqlite-dust').load(new (require('node:sqlite').DatabaseSync)(':memory:'))"
-    assert "Error: dust cannot be loaded" in failure(node_for("node:sqlite"), "-e", code, cwd=project)
+    assert "Error: dust cannot be loaded" in failure("node", "-e", code, cwd=project)
 
 
 def test_types(project, tmp_path):
-    installed = attempt("npm", "install", "--prefix", tmp_path, "--no-audit", "--ignore-scripts", "typescript@5",
-                        "@types/better-sqlite3@7", "@types/node@24")
+    installed = attempt("npm", "install", "--prefix", tmp_path, "--no-audit", "--ignore-scripts", "typescript@7",
+                        "@types/better-sqlite3@9", "@types/node@26")
     if installed.returncode != 0:
         pytest.skip(f"npm could not install TypeScript: {installed.stderr[-300:]}")
     (tmp_path / "node_modules" / "sqlite-dust").symlink_to(project / "node_modules" / "sqlite-dust")

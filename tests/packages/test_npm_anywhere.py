@@ -8,7 +8,7 @@ import pytest
 from language_support import (ELF_RISCV, ELF_S390, VERSION, attempt, failure, git_repository, only, run, stage_for,
                               without_libraries)
 from manual import ROOT
-from npm_support import add_better_sqlite3, each_driver, needs_npm, node_for, node_on, npm_install
+from npm_support import add_better_sqlite3, each_driver, needs_npm, node_on, npm_install
 
 pytestmark = needs_npm
 
@@ -77,7 +77,7 @@ def test_off_linux_every_entry_fails_with_advice(project, tmp_path, system):
 @each_driver
 def test_plain_off_linux(project, box, tmp_path, driver):
     # The driver is loaded first, because it looks at the system too.
-    assert run(node_for(driver), "--no-warnings", cwd=project, stdin=f"""
+    assert run("node", "--no-warnings", cwd=project, stdin=f"""
         const driver = require('{driver}');
         const db = new (driver.DatabaseSync ?? driver)({json.dumps(box.path("app.db"))});
         Object.defineProperty(process, 'platform', {{ value: 'darwin' }});

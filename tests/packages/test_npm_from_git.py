@@ -5,7 +5,7 @@ import pytest
 
 from language_support import check_command, check_failover, failure, git_repository, without_libraries
 from native_support import assert_serves_http
-from npm_support import add_better_sqlite3, each_driver, needs_npm, node_for, npm_install
+from npm_support import add_better_sqlite3, each_driver, needs_npm, npm_install
 
 pytestmark = needs_npm
 
@@ -22,7 +22,7 @@ def project(tmp_path_factory):
 
 @each_driver
 def test_three_members_survive_the_kill_of_the_leader(project, box, driver):
-    check_failover(box, [node_for(driver), "--no-warnings", project / "member.js", driver])
+    check_failover(box, ["node", "--no-warnings", project / "member.js", driver])
 
 
 def test_command(project, box):

@@ -310,12 +310,13 @@ def test_packages_are_installed_only_for_the_tests_that_run():
     assert {"ruby-sqlite3", "golang-go"} <= packages_for("clients") & packages_for("full") - packages_for("")
 
 
-def test_node_is_installed_only_where_there_is_none(tmp_path, monkeypatch):
-    monkeypatch.setenv("PATH", str(tmp_path))
-    assert "nodejs" in packages_for("full") - packages_for("")
-    for program in ("node", "npm"):
-        (tmp_path / program).touch(0o755)
-    assert "nodejs" not in packages_for("full")
+def test_the_first_tier_fetches_nothing_for_the_quiet_tests():
+    def fetched(args):
+        return {word for command in check_packages.fetch_commands(plan_of(args)) for word in command}
+
+    assert {"gitea", "node"} <= fetched("rest")
+    assert {"temporal", "tools/dev/install-mailman"} <= fetched("second") & fetched("run") - fetched("rest")
+    assert {"puma", "roundcube-core"} <= packages_for("second") - packages_for("rest")
 
 
 def test_a_lint_that_crashes_counts_as_a_failure(tmp_path):

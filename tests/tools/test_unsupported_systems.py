@@ -9,7 +9,7 @@ from cluster import SLOW
 from manual import ROOT
 
 SUITABLE = {"meson": "1.3.2-1ubuntu1", "libsqlite3-dev": "3.45.1-1ubuntu2", "libraft-dev": "0.22.0-1",
-            "libseccomp-dev": "2.5.5-1ubuntu3"}
+            "libseccomp-dev": "2.5.5-1ubuntu3", "gcc": "4:16.1.0-1"}
 OLD = {**SUITABLE, "meson": "0.61.2-1", "libsqlite3-dev": "3.37.2-2ubuntu0.3", "libraft-dev": "0.11.3-1"}
 INSTALL = ["-c", ". tools/dev/lib.sh; dust_install"]
 
@@ -100,6 +100,27 @@ def test_an_old_version_is_refused_although_no_package_is_missing(system):
     assert "meson is 0.61.2," in system.refusal(*INSTALL)
 
 
+def test_an_old_gcc_is_refused_unless_another_can_be_fetched(system):
+    system.offer({**SUITABLE, "gcc": "4:12.2.0-3"})
+    assert re.search("GCC is 12.2.0, but dust needs 16 .* install micromamba", system.refusal(*INSTALL))
+    assert system.apt_calls() == []
+
+    system.program("micromamba", "exit 1")
+    system.program("fetch-conda", 'echo "fetch-$1" >>calls')
+    (system.folder / "bin/fetch-conda").rename(system.folder / "tools/dev/fetch-conda")
+    done = system.run("-c", INSTALL[1] + '; echo "${PATH%%:*}"')
+    assert done.stdout.splitlines()[-1] == str(system.folder / "build/gcc/path")
+    assert system.apt_calls() == ["update", "install", "fetch-gcc"]
+
+
+@pytest.mark.parametrize("compiler, before", [
+    ("echo 16.2.0", ""), ("echo clang version 14.0.6", ""), ("echo 12.2.0", ". tools/packaging/standalone/target.sh")])
+def test_a_new_gcc_clang_and_the_packages_need_no_other_compiler(system, compiler, before):
+    system.offer({**SUITABLE, "gcc": "4:12.2.0-3"})
+    system.program("cc", compiler)
+    assert system.run("-c", f". tools/dev/lib.sh\n{before}\ndust_install").returncode == 0
+
+
 def test_without_apt_nobody_is_sent_to_install_packages_in_vain(system):
     for name in ("apt-get", "apt-cache", "dpkg-query"):
         (system.folder / "bin" / name).unlink()
@@ -119,8 +140,9 @@ def test_a_kernel_that_cannot_run_the_view_is_named(system, kernel, is_old):
 
 def test_the_limits_are_those_of_the_build(system):
     system.offer(dict.fromkeys(SUITABLE, "0.1"))
-    needs = dict(re.findall(r"(\w+) is 0.1, but dust needs (.*)\.", system.refusal(*INSTALL)))
+    needs = dict(re.findall(r"(\w+) is 0.1, but dust needs (.*?)\.\s", system.refusal(*INSTALL)))
     build = (ROOT / "meson.build").read_text() + (ROOT / "tools/view/meson.build").read_text()
     for name, prefix in {"meson": "meson_", "SQLite": "'sqlite3', ", "libseccomp": "'libseccomp', "}.items():
         assert f"{prefix}version: '>={needs[name].removesuffix(' or later')}'" in build
+    assert f"cc.version().version_compare('>={needs['GCC'].removesuffix(' or later')}')" in build
     assert needs["raft"].split(" or ") == sorted(re.findall(r"raft.version\(\).startswith\('([\d.]+)\.'\)", build))

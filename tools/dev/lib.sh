@@ -2,6 +2,7 @@
 
 dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dust_last_release=b6219485 # 0.8.0
+dust_is_package=false
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
     libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
     libcurl4-openssl-dev libzstd-dev python3"
@@ -60,10 +61,35 @@ dust_version() {
     fi
 }
 
+# dust_conda: print the path of a program that installs from conda-forge.
+dust_conda() {
+    command -v micromamba || command -v mamba || command -v conda
+}
+
+# dust_cc_version: print the compiler's version, or nothing if it is clang, which has no limit.
+dust_cc_version() {
+    [[ $(${CC:-cc} --version) == *clang* ]] || ${CC:-cc} -dumpfullversion
+}
+
+# dust_old_gcc: print the version of the GCC that the build would get, and succeed, if meson.build would refuse it.
+dust_old_gcc() {
+    local version
+    version=$(dust_version gcc gcc dust_cc_version)
+    ! $dust_is_package && dust_is_older "$version" 16.0 && dust_say "$version"
+}
+
 # dust_check_versions: exit if meson.build would refuse a version that is installed or on offer.
 dust_check_versions() {
     local problems=() version
 
+    if version=$(dust_old_gcc); then
+        if [ -n "${CC:-}" ]; then
+            problems+=("    GCC is $version, but dust needs 16 or later. Name a newer one in CC, or unset CC.")
+        elif [ ! -x "$dust_root/build/gcc/path/cc" ] && ! dust_conda >/dev/null; then
+            problems+=("    GCC is $version, but dust needs 16 or later. Name a newer one in CC, or install micromamba, with which"
+                "    this script fetches one from conda-forge.")
+        fi
+    fi
     version=$(dust_version meson meson meson --version)
     if dust_is_older "$version" 0.64; then
         problems+=("    meson is $version, but dust needs 0.64 or later.")
@@ -156,7 +182,7 @@ dust_apt() {
 
 # Install what is missing of dust_packages, and of what is named, with apt. Does nothing, and needs neither root nor
 # network, when nothing is. Exits first if this system cannot build dust.
-dust_install() {
+dust_install_packages() {
     local missing=() p
 
     dust_check_versions
@@ -187,6 +213,16 @@ dust_install() {
     fi
     dust_say "installing: ${missing[*]}"
     dust_apt install -y --no-install-recommends "${missing[@]}"
+}
+
+# dust_install [PACKAGE ...]: install the packages. If the system's GCC is too old, put conda-forge's first in PATH.
+dust_install() {
+    dust_install_packages "$@"
+    if dust_old_gcc >/dev/null; then
+        dust_say "this system's GCC is too old; using GCC 16 from conda-forge, in build/gcc/"
+        "$dust_root/tools/dev/fetch-conda" gcc || exit
+        export PATH=$dust_root/build/gcc/path:$PATH
+    fi
 }
 
 dust_run_meson() {

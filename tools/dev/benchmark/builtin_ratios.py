@@ -136,26 +136,24 @@ class Requests:
 
 
 def node_modules() -> Path | None:
-    """Where the tests have compiled better-sqlite3 for the `node` on PATH."""
+    """Where the tests have installed better-sqlite3."""
     if not shutil.which("node"):
         return None
-    major = subprocess.check_output(["node", "-p", "parseInt(process.versions.node)"], text=True).strip()
-    found = sorted(Path(BUILD, "clients").glob(f"better-sqlite3-*-node-{major}/complete"))
+    found = sorted(Path(BUILD, "clients").glob("better-sqlite3-*/complete"))
     return found[-1].with_name("node_modules") if found else None
 
 
 def node(opt: argparse.Namespace, folder: str) -> Report:
     modules = node_modules()
     if modules is None:
-        print("Node is not measured: `./tools/check clients` builds its driver.", file=sys.stderr)
+        print("Node is not measured: `./tools/check clients` installs its driver.", file=sys.stderr)
         return Report()
     with contextlib.ExitStack() as stack:
         sides = start_sides(stack, folder, min(NODE_MEBIBYTES, opt.megabytes), os.path.join(HERE, "requests.js"),
                             ("node",), NODE_PATH=str(modules))
         cases = [Requests(side) for side in sides]
         report = measure_in_turn({("Node", case.system.name): case for case in cases}, opt.seconds, opt.reps)
-    report.text = ("A Node request is five point reads and a range, and one in 20 also writes. Its driver, "
-                   "better-sqlite3, is compiled without optimization, which lowers the ratio.")
+    report.text = "A Node request is five point reads and a range with better-sqlite3, and one in 20 also writes."
     report.tables = [[row("Node: request", *(1e6 / case.samples.rate for case in cases)),
                       row("Node: request, processor time",
                           *(statistics.median(case.processor_us[-opt.reps:]) for case in cases))]]

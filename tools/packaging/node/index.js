@@ -18,7 +18,7 @@ function isPlain(options) {
 function load(db, options) {
   if (typeof db?.loadExtension !== 'function') {
     throw new TypeError('load() needs a database that has loadExtension(): ' +
-      'one from better-sqlite3, or from node:sqlite in Node.js 22.13 or later');
+      'one from better-sqlite3 or from node:sqlite');
   }
   // Array.prototype.forEach passes an index as the second argument.
   if (isPlain(typeof options === 'number' ? {} : options ?? {})) {

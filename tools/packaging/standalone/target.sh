@@ -7,6 +7,7 @@
 # shellcheck source=tools/packaging/standalone/sources.sh
 . "$(dirname "${BASH_SOURCE[0]}")/sources.sh"
 
+dust_is_package=true # made with Debian's compilers, whatever their version
 target_packages=(libc6-dev libsqlite3-dev libraft-dev libuv1-dev libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev
     libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcurl4-openssl-dev libzstd-dev)
 
@@ -92,7 +93,7 @@ target_meson_setup() {
             printf '%s\n' "exe_wrapper = $(meson_list "${target_run[@]}")" '[host_machine]' "system = 'linux'" \
                 "cpu_family = '$machine'" "cpu = '$machine'" "endian = 'little'"
         fi
-        printf '%s\n' '[properties]' "pkg_config_libdir = $(meson_list "$2/pkgconfig" "$target_libdir/pkgconfig")"
+        printf '%s\n' '[properties]' 'is_package = true' "pkg_config_libdir = $(meson_list "$2/pkgconfig" "$target_libdir/pkgconfig")"
     } >"$1.ini"
     PKG_CONFIG_PATH='' meson setup "$1" "$dust_root" "--$kind-file=$1.ini" -Dhttp=enabled -Darchive=enabled -Dtests=false \
         -Dbench=false -Ddebug=false -Doptimization=2 "${@:3}"

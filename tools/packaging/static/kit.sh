@@ -41,7 +41,7 @@ add_c_library() {
 
     package=$(dpkg-query --search "$(realpath "$("$triplet-gcc" -print-libgcc-file-name)")" | sed 's/: .*//')
     dpkg-query --show --showformat '${source:Package}=${source:Version}\n' "$package" >>"$2/sources.txt"
-    cp "/usr/share/doc/gcc-$(cc -dumpversion)-base/copyright" "$2/licenses/libgcc.txt"
+    cp "/usr/share/doc/gcc-$("$triplet-gcc" -dumpversion)-base/copyright" "$2/licenses/libgcc.txt"
 }
 
 # notices LIBRARIES: all notices and licences, as one text.
