@@ -32,7 +32,7 @@ struct starts {
         uint64_t id;
         uint64_t boot; /* the number of the start, and below it 32 bits of nonce; 0: not known */
         uint32_t number;
-        uint64_t had;    /* entries that it had stored and that were agreed on, up to this index; not in the file */
+        uint64_t had;    /* entries that it had stored and that were agreed on, up to this index; not in `member` */
         uint64_t before; /* … before the start that is known */
     } line[MEMBER_SEEN_MAX];
     unsigned n;

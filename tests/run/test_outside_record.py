@@ -114,7 +114,8 @@ def test_a_single_member_goes_on_in_its_archive(box, way):
         assert archived_rows(box, m, "trial") == ["old", "second"]
 
 
-def test_the_log_of_a_running_members_tar_counts(box):
+@pytest.mark.parametrize("is_paused", [False, True], ids=["stopped", "paused"])
+def test_the_log_of_a_running_members_tar_counts(box, is_paused):
     with PauseSite(box, 1) as site:
         archive_to(box, site[0]).env["DUST_CHECKPOINT_AGE"] = "3600000"
         m = site.form()
@@ -122,9 +123,9 @@ def test_the_log_of_a_running_members_tar_counts(box):
         m.dust("exec", "--", "sh", "-ec", UPGRADE)
         m.shell(TAR)
         m.dust("exec", "--", "sqlite3", "data/app.db", "DELETE FROM t")
-        m.stop()
+        m.dust("pause") if is_paused else m.stop()
         m.shell(PUT_BACKS["whole"])
-        m.start()
+        m.dust("resume") if is_paused else m.start()
         assert site.next_start() == NEW
         assert "may lack" not in m.log()
 

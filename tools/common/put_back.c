@@ -15,6 +15,17 @@
 #define MARK_NAME_SIZE 60 /* smallfile_save takes no longer one */
 #define NUMBER_SIZE 24
 
+/* Returns 0 if there is no such file. */
+static uint64_t read_number(const char *path)
+{
+    char text[NUMBER_SIZE];
+
+    if (smallfile_read(path, text, sizeof text - 1, &(size_t){0}, NULL) != DUST_OK) {
+        return 0;
+    }
+    return strtoull(text, NULL, 10);
+}
+
 /* ---- the marks ---- */
 
 /* Writes the beginning of the names of that member's marks. The serial follows it. */
@@ -39,15 +50,17 @@ static bool has_mark(const char *first, const struct outside_record *record)
     return is_found;
 }
 
+/* A mark holds the number of the member's start. */
 static int replace_marks(const char *first, const struct outside_record *record, struct err *e)
 {
     struct dir_reader d;
-    char name[MARK_NAME_SIZE];
+    char name[MARK_NAME_SIZE], starts[NUMBER_SIZE];
     size_t length = strlen(mark_prefix(record, name));
     int rv;
 
     snprintf(name + length, sizeof name - length, "%" PRIu64, record->serial);
-    rv = smallfile_save(DATA_DIR(first), name, "", 0, e);
+    snprintf(starts, sizeof starts, "%" PRIu64 "\n", record->starts);
+    rv = smallfile_save(DATA_DIR(first), name, starts, strlen(starts), e);
     if (rv != DUST_OK) {
         return rv;
     }
@@ -64,12 +77,7 @@ static int replace_marks(const char *first, const struct outside_record *record,
 
 uint64_t put_back_serial(const char *first)
 {
-    char text[NUMBER_SIZE];
-
-    if (smallfile_read(DATA_FILE(first, SERIAL_FILE), text, sizeof text - 1, &(size_t){0}, NULL) != DUST_OK) {
-        return 0;
-    }
-    return strtoull(text, NULL, 10);
+    return read_number(DATA_FILE(first, SERIAL_FILE));
 }
 
 static bool is_recorded_member(const struct member *self, const struct outside_record *record)
@@ -99,7 +107,7 @@ int put_back_raise_serial(const char *first, struct outside_record *record, stru
     if (rv == DUST_OK) {
         rv = replace_marks(first, record, e);
     }
-    return rv == DUST_OK ? outside_record_save(first, record, e) : rv;
+    return rv == DUST_OK && record->folder[0] != '\0' ? outside_record_save(first, record, e) : rv;
 }
 
 /* ---- judging ---- */
@@ -141,6 +149,24 @@ enum put_back put_back_judge(const char *first, struct outside_record *record)
         return PUT_BACK_OVER;
     }
     return has_no_ties ? PUT_BACK_NONE : PUT_BACK_WHOLE;
+}
+
+bool put_back_has_one_state(const char *first)
+{
+    struct dir_reader d = {.stream = opendir(DATA_DIR(first))};
+    uint64_t marked_starts = 0;
+    unsigned n_marks = 0;
+    struct member self;
+
+    while (dir_read(&d, true)) {
+        if (strncmp(d.name, MARK_PREFIX, strlen(MARK_PREFIX)) == 0) {
+            n_marks++;
+            marked_starts = read_number(DATA_FILE(first, d.name));
+        }
+    }
+
+    /* A copy from a release without marks has an earlier start. */
+    return n_marks == 1 && member_load(DATA_DIR(first), &self, NULL) == DUST_OK && self.starts == marked_starts;
 }
 
 bool put_back_is_found(const char *first)

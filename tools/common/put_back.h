@@ -31,10 +31,13 @@ enum put_back put_back_judge(const char *first, struct outside_record *record);
 /* Has the directory a member whose state is a copy? */
 bool put_back_is_found(const char *first);
 
+/* Do the marks show, without an outside record, that no two states are mixed in the directory? */
+bool put_back_has_one_state(const char *first);
+
 /* The serial in the state directory; 0 if it has none. */
 uint64_t put_back_serial(const char *first);
 
-/* Raises the serial of the record's member, and saves the record. DUST_REFUSED: the state directory has another serial than *record. */
+/* Raises the serial of the record's member, and saves the record if it has a folder. DUST_REFUSED: the state directory has another serial than *record. */
 int put_back_raise_serial(const char *first, struct outside_record *record, struct err *e);
 
 #endif

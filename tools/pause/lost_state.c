@@ -355,13 +355,31 @@ static enum tree_step move_state_file(void *loss, const char *path, enum tree_ki
     return move_aside(l, path) == DUST_OK ? TREE_NEXT : TREE_STOP;
 }
 
+/* Is the log in the directory wholly that of the copy which was put back? */
+static bool has_log_of_copy(const struct loss *l)
+{
+    struct outside_record outside;
+    struct pause_record record;
+    enum put_back found = put_back_judge(l->first, &outside);
+    bool is_own =
+        pause_record_load(l->first, &record, NULL) == DUST_OK && !pause_record_is_copy(l->first, PAUSE_RECORD, &record);
+
+    pause_record_clear(&record);
+
+    /* A copy that the others have refused has run, and may have got entries from them. */
+    if (is_own || hand_out_is_marked(l->first) || pause_state_is_refused(l->first)) {
+        return false;
+    }
+    return found == PUT_BACK_WHOLE || (found == PUT_BACK_NONE && put_back_has_one_state(l->first));
+}
+
 /* Leaves only the user's files, with plain databases. A new cluster gets the former one as its origin. */
 static int set_state_aside(struct loss *l)
 {
     if (!former_content_path(l->first, "state-of-dust", l->aside) || mkdir(l->aside, 0700) != 0) {
         return err_sys(&l->e, errno, "cannot create a directory in %s/" FORMER_CONTENT_DIR, l->r->data);
     }
-    if (l->put_back == PUT_BACK_WHOLE && l->request.choice != USE_CLUSTER) {
+    if (l->request.choice != USE_CLUSTER && has_log_of_copy(l)) {
         copied_log_replay(l->r->data, l->first, &l->request);
     }
     paused_strip_labels(l->r->data, &l->request);
@@ -394,17 +412,6 @@ static void add_missing_options(const struct loss *l)
     }
 }
 
-static void judge_again(struct loss *l)
-{
-    struct outside_record record;
-    enum put_back now = put_back_judge(l->first, &record);
-
-    /* If the member's own state is back, then its log is whole too. */
-    if (l->put_back != PUT_BACK_NONE) {
-        l->put_back = now != PUT_BACK_NONE ? now : PUT_BACK_WHOLE;
-    }
-}
-
 static void await_sound_request(struct loss *l)
 {
     if (l->goes_on) {
@@ -428,9 +435,6 @@ static void await_sound_request(struct loss *l)
         if (!resume_request_take(&l->request, l->r->data)) {
             continue;
         }
-
-        /* The operator may have put another copy back meanwhile. */
-        judge_again(l);
         find_peers(l);
         if (goes_by_outside_record(l)) {
             call_others(l);

@@ -99,12 +99,15 @@ void record_keeper_start(const char *first, const char *replicated)
     (void)outside_record_load(first, &keeper.record);
     take_record_over(&self);
     snprintf(found_in, sizeof found_in, "%s", keeper.record.folder);
-    keeper.is_on = outside_record_choose_folder(first, replicated, keeper.record.folder);
+    if (!outside_record_choose_folder(first, replicated, keeper.record.folder)) {
+        keeper.record.folder[0] = '\0';
+    }
 
     /* A record that is not kept current must not be found first. */
-    if (!keeper.is_on || strcmp(found_in, keeper.record.folder) != 0) {
+    if (strcmp(found_in, keeper.record.folder) != 0) {
         outside_record_forget(first);
     }
+    keeper.is_on = true;
     save_if_changed();
 }
 

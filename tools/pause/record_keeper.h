@@ -1,10 +1,11 @@
 /* record_keeper - keeps the record outside the directory current while `dust run --data` runs (tools/common/put_back.h).
  *
- *   off ──a start that has a folder for it──▶ keeping ──the directory is replaced──▶ off
+ *   off ──the member starts──▶ keeping ──the directory is replaced──▶ off
  *
  * Invariant: no record of a former member outlasts the start of this one, or the next start would take this one for a copy.
  *
  * Failure cases
+ *   - There is no folder for it: only the serial in the state directory is raised.
  *   - A record cannot be written: the older one stays true, and the next look tries again.
  *   - The directory is paused: the operator may be copying it, so the serial is raised only at the start and at the stop.
  *
