@@ -148,6 +148,18 @@ const char *machine_lacks(const struct machine *m, const char *ports)
     return NULL;
 }
 
+const char *machine_lacks_beside(const struct machine *m, const struct machine *former)
+{
+    const char *colon = strrchr(former->address, ':');
+    size_t n = colon != NULL ? (size_t)(colon - former->address) : 0;
+    bool shares_host =
+        strncmp(m->address, former->address, n + 1) == 0 || strncmp(m->address, "127.", strlen("127.")) == 0;
+    bool is_neighbour = shares_host && strcmp(m->address, former->address) != 0;
+
+    /* Members that share a host cannot have the same ports. Their program then only has to listen at all. */
+    return machine_lacks(m, is_neighbour && m->ports[0] != '\0' ? "" : former->ports);
+}
+
 /* A standby counts if it is about to vote, or could get the lock. */
 const char *program_lock_closed_path(const struct program_lock *p)
 {

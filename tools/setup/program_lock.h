@@ -11,6 +11,8 @@
 #include "tools/dust/command.h"
 
 #define LOOK_MS 50
+#define WATCH_MS 5000U  /* a program has come up only if it stays up for so long */
+#define REPORT_MS 3000U /* for a member's record of a failure to arrive */
 
 struct program_lock {
     sqlite3 *db;
@@ -42,6 +44,9 @@ const char *machine_name(const struct machine *m);
 
 /* Says what the program there still lacks: its health check, or without one any of these ports. NULL: it is up. */
 const char *machine_lacks(const struct machine *m, const char *ports);
+
+/* The same, with the ports that the program had on another machine, or in an earlier run. */
+const char *machine_lacks_beside(const struct machine *m, const struct machine *former);
 
 /* Names two members that cannot reach each other. NULL: there are none. */
 const char *program_lock_closed_path(const struct program_lock *p);

@@ -28,9 +28,7 @@
 #include "tools/setup/timeout.h"
 #include "vfs/util/clock.h"
 
-#define WATCH_MS 5000U
 #define ACCEPT_MS 5000U
-#define REPORT_MS 3000U /* for a member's record of a failure to arrive */
 #define INTERRUPTED "the rehearsal was interrupted"
 
 struct rehearsal {
@@ -161,18 +159,6 @@ static const char *await_lock(struct rehearsal *h, struct visit *v)
     return is_interrupted(h) ? INTERRUPTED : "the lock has not arrived in time";
 }
 
-/* Says what the program on this machine lacks, compared with the one at home, or returns NULL. */
-static const char *find_lack(const struct rehearsal *h, const struct machine *m)
-{
-    const char *colon = strrchr(h->home.address, ':');
-    size_t n = colon != NULL ? (size_t)(colon - h->home.address) : 0;
-    bool shares_host =
-        strncmp(m->address, h->home.address, n + 1) == 0 || strncmp(m->address, "127.", strlen("127.")) == 0;
-
-    /* Members that share a host cannot have the same ports. Their program then only has to listen at all. */
-    return machine_lacks(m, shares_host && m->ports[0] != '\0' ? "" : h->home.ports);
-}
-
 /* Waits a moment for the member's record to say why it has released the lock, and returns that reason. */
 static const char *await_cause(const struct rehearsal *h, const struct visit *v)
 {
@@ -204,7 +190,7 @@ static const char *watch(struct rehearsal *h, struct visit *v)
         const char *lack;
 
         v->machine = program_lock_machine(&h->lock, v->machine.id);
-        lack = v->machine.token == v->token ? find_lack(h, &v->machine) : "it has not started";
+        lack = v->machine.token == v->token ? machine_lacks_beside(&v->machine, &h->home) : "it has not started";
 
         /* A lack is a failure once the application has been up, or its time to start is over. */
         if (lack != NULL && (up_since_ms != 0 || clock_ms() - v->arrived_ms >= timeout_ms_of(h->request))) {
