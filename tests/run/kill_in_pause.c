@@ -1,5 +1,6 @@
 /* Preloaded into `dust run`: kills it just before the KILL_AT-th step that changes a name for a pause. The steps count
- * from when the file `armed` exists. */
+ * from when the file `armed` exists. It also stops the process, once, before it renames a file whose path matches the
+ * pattern in the file `stop-before`. */
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <signal.h>
@@ -26,8 +27,25 @@ static void count_step(const char *path)
     }
 }
 
+static void stop_if_asked(const char *path)
+{
+    char pattern[256] = "";
+    int fd = open("stop-before", O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0) {
+        return;
+    }
+    if (read(fd, pattern, sizeof pattern - 1) > 0 && fnmatch(pattern, path, 0) == 0) {
+        unlinkat(AT_FDCWD, "stop-before", 0);
+        fprintf(stderr, "stopped before %s\n", path);
+        raise(SIGSTOP);
+    }
+    close(fd);
+}
+
 int rename(const char *from, const char *to)
 {
+    stop_if_asked(from);
     count_step(from);
     return renameat(AT_FDCWD, from, AT_FDCWD, to);
 }

@@ -1,6 +1,8 @@
 """Machines whose application reports what it finds at each start, and the operator's ways to copy its directory."""
 import json
 import shlex
+import subprocess
+from pathlib import Path
 
 import tool
 from cluster import PYTHON, wait_until
@@ -60,6 +62,12 @@ PUT_BACKS = {
     "rsync": "rsync -a --delete copy/ data/",
     "swap": "mv data failed; mv copy data",
 }
+
+
+def build_killer(box):
+    library = box.path("kill_in_pause.so")
+    subprocess.run(["cc", "-shared", "-fPIC", Path(__file__).with_name("kill_in_pause.c"), "-o", library], check=True)
+    return library
 
 
 class PauseMachine(Machine):

@@ -4,8 +4,6 @@ import os
 import random
 import re
 import sqlite3
-import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -13,10 +11,10 @@ import old_release
 import seeds
 from cluster import SCALE, plain, wait_until
 from machines import share_programs
-from pause_machines import INSTALL, NEW, OLD, UPGRADE, PauseSite, create
+from pause_machines import INSTALL, NEW, OLD, UPGRADE, PauseSite, build_killer, create
 from test_sync_odd_paths import AS_ROOT, mount  # noqa: F401
 
-STEPS = 32  # more than a pause and a resume have
+STEPS = 40  # more than a pause and a resume have
 
 
 @pytest.fixture
@@ -302,8 +300,7 @@ def test_members_of_the_last_release_take_part(box):
 @pytest.mark.parametrize("number", range(STEPS if SCALE >= 1 else 2))
 def test_a_failure_at_any_step_leaves_no_mixture(box, number, failure):
     step = 1 + (number if SCALE >= 1 else random.Random(f"{seeds.draw()} {number} {failure}").randrange(STEPS))
-    library = box.path("kill_in_pause.so")
-    subprocess.run(["cc", "-shared", "-fPIC", Path(__file__).with_name("kill_in_pause.c"), "-o", library], check=True)
+    library = build_killer(box)
     with PauseSite(box, 1) as site:
         m = site.form(env={"LD_PRELOAD": library, "KILL_AT": str(step)})
         (m.folder / "armed").touch()

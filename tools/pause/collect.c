@@ -6,6 +6,7 @@
 
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
+#include "tools/pause/reopen.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/plain_notes.h"
@@ -14,20 +15,33 @@
 
 /* ---- freeing the paths ---- */
 
-/* Deletes the plain file, whose content the member or the stage has. One that was changed or opened after the comparison, as while
- * `dust run` was down, gets another name instead. */
+/* Takes the plain file from its path, unless it was changed or opened after the comparison. */
 static int free_path(struct paused_directory *p, struct paused_database *d)
 {
-    const char *path = OWN_PATH(p, d, ""), *late = OWN_PATH(p, d, ".changed-in-pause");
-    uint64_t now = paused_fingerprint(p, d);
+    const char *path = OWN_PATH(p, d, "");
+    int rv;
 
-    if (now != 0 && (now != d->compared || paused_check_unused(path, &p->e) != DUST_OK)) {
-        resume_request_tell(&p->request, "%s was changed too late to be collected, and is now %s.", path, late);
-        (void)paused_move(OWN_PATH(p, d, "-wal"), OWN_PATH(p, d, ".changed-in-pause-wal"), NULL);
-        return paused_move(path, late, &p->e);
+    if (paused_fingerprint(p, d) != d->compared) {
+        return err_set(&p->e, DUST_REFUSED, STILL_WRITTEN, path);
     }
-    paused_delete_database(path);
-    return DUST_OK;
+    if (d->compared == 0) {
+        return DUST_OK; /* it has no plain file */
+    }
+    rv = paused_check_unused(path, &p->e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+
+    /* The file goes before its WAL. After a kill in between, it would otherwise pass for one that was put back. */
+    if (d->finding == FOUND_UNCHANGED) {
+        rv = reopen_keep(p, d, path);
+    } else if (unlink(path) != 0) {
+        rv = err_sys(&p->e, errno, "cannot remove %s", path);
+    }
+    if (rv == DUST_OK) {
+        paused_delete_database(path);
+    }
+    return rv;
 }
 
 static bool has_changes(const struct pause_record *record)
@@ -82,7 +96,8 @@ static int move_back(struct paused_directory *p, struct paused_database *d)
     if (rv != DUST_OK) {
         return rv == DUST_NOTFOUND ? DUST_OK : rv;
     }
-    return open_once(p, path);
+    rv = open_once(p, path);
+    return rv == DUST_OK ? reopen_note_placed(p, d) : rv;
 }
 
 /* Compares the file with the database, whose write lock is held. Of the header, only what an application can set counts:
@@ -137,21 +152,31 @@ static int replace_content(struct paused_directory *p, const char *path, int fd)
     return error;
 }
 
-static int commit_changed(struct paused_directory *p, const struct paused_database *d)
+/* A file that cannot be imported is replicated with the other files. */
+static int import_new(struct paused_directory *p, struct paused_database *d)
+{
+    const char *path = OWN_PATH(p, d, "");
+    int rv = reopen_keep_copy(p, d);
+
+    if (rv == DUST_OK) {
+        rv = reopen_note_placed(p, d);
+    }
+    if (rv == DUST_OK && access(path, F_OK) == 0 && open_once(p, path) == DUST_OK) {
+        resume_request_tell(&p->request, "The database %s is new.", path);
+    }
+    return rv;
+}
+
+static int commit_changed(struct paused_directory *p, struct paused_database *d)
 {
     const char *staged = STAGED_PATH(p, d, "");
     char path[PAUSE_PATH_SIZE];
     int rv = paused_look_up(p, d->id, path, &(uint64_t){0}), fd, error;
 
-    assert(p->record.phase == PAUSE_COLLECTING); /* a start after a kill finishes this */
-    if (access(staged, F_OK) != 0 && errno == ENOENT) {
-        return DUST_OK; /* it was committed before an interruption */
-    }
-    if (rv == DUST_NOTFOUND) {
-        return paused_move(staged, OWN_PATH(p, d, ""), &p->e); /* it was dropped elsewhere, so this is a new file */
-    }
-    if (rv == DUST_OK) {
-        rv = open_once(p, path);
+    assert(reopen_is_partly_committed(p->first));
+    if (rv == DUST_NOTFOUND) { /* it was dropped, so this is a new file */
+        rv = paused_move(staged, OWN_PATH(p, d, ""), &p->e);
+        return rv == DUST_OK ? import_new(p, d) : rv;
     }
     if (rv != DUST_OK) {
         return rv;
@@ -166,19 +191,7 @@ static int commit_changed(struct paused_directory *p, const struct paused_databa
         return err_sys(&p->e, error, "cannot commit %s", path);
     }
     plain_notes_set_rollback_mode(path, !paused_is_in_wal_mode(staged));
-    unlink(staged);
-    return DUST_OK;
-}
-
-/* A file that cannot be imported is replicated with the other files. */
-static int import_moved(struct paused_directory *p, struct paused_database *d)
-{
-    const char *path = OWN_PATH(p, d, "");
-
-    if (access(path, F_OK) == 0 && open_once(p, path) == DUST_OK) {
-        resume_request_tell(&p->request, "The database %s is new.", path);
-    }
-    return DUST_OK;
+    return reopen_keep(p, d, staged);
 }
 
 static int drop_deleted(struct paused_directory *p, struct paused_database *d)
@@ -198,37 +211,36 @@ static int drop_deleted(struct paused_directory *p, struct paused_database *d)
     return DUST_OK;
 }
 
-/* If the database was replaced on every machine, no member has pages to commit on top of. It begins anew then. */
-static int commit_or_start_over(struct paused_directory *p, struct paused_database *d)
+/* If the member's file was replaced on every machine, no member has pages to commit on top of. The database begins anew then. */
+static int move_back_or_drop(struct paused_directory *p, struct paused_database *d)
 {
-    int rv = commit_changed(p, d);
+    bool may_lack_pages = p->record.is_inherited || d->fingerprint == 0;
+    int rv = move_back(p, d);
 
-    if (rv == DUST_OK || !p->record.is_inherited) {
-        return rv;
-    }
-    rv = drop_deleted(p, d);
-    if (rv == DUST_OK) {
-        rv = commit_changed(p, d);
-    }
-    return rv == DUST_OK ? import_moved(p, d) : rv;
+    return rv == DUST_AGAIN && may_lack_pages ? drop_deleted(p, d) : rv;
 }
 
 int collect_databases(struct paused_directory *p)
 {
     int rv = paused_save(p, PAUSE_COLLECTING);
 
-    /* Without the mark, the files at the paths are the member's own. */
     if (rv == DUST_OK) {
-        rv = hand_out_is_marked(p->first) ? free_paths(p) : paused_set_mark(p, false);
+        rv = free_paths(p);
     }
     if (rv == DUST_OK) {
         rv = paused_for_each(p, FOUND_UNCHANGED, move_back);
     }
-    if (rv == DUST_OK) {
-        rv = paused_for_each(p, FOUND_CHANGED, commit_or_start_over);
+    if (rv == DUST_OK && has_changes(&p->record)) {
+        rv = reopen_note_first_commit(p);
     }
     if (rv == DUST_OK) {
-        rv = paused_for_each(p, FOUND_NEW, import_moved);
+        rv = paused_for_each(p, FOUND_CHANGED, move_back_or_drop);
+    }
+    if (rv == DUST_OK) {
+        rv = paused_for_each(p, FOUND_CHANGED, commit_changed);
+    }
+    if (rv == DUST_OK) {
+        rv = paused_for_each(p, FOUND_NEW, import_new);
     }
     return rv == DUST_OK ? paused_for_each(p, FOUND_DELETED, drop_deleted) : rv;
 }

@@ -4,8 +4,8 @@
 
 #include "tools/pause/paused_directory.h"
 
-/* Records the findings and acts on them, or goes on from where that was interrupted. The record stays, because the files
- * have yet to be stored. */
+/* Records the findings and acts on them. The record stays, because the files have yet to be stored. After a failure, the
+ * directory has to be reopened (reopen.h). */
 int collect_databases(struct paused_directory *p);
 
 #endif

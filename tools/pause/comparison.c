@@ -2,18 +2,20 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 
 #include "raft/databases/file_copy.h"
 #include "raft/identity/database_name.h"
 #include "tools/common/any_schema.h"
 #include "tools/common/member_path.h"
 #include "tools/file_replication/manifest.h"
+#include "tools/pause/reopen.h"
+#include "tools/pause/room.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/tree.h"
 
-#define STILL_WRITTEN "%s is still being written. Run `dust resume` again afterwards"
 #define OR_USE_CLUSTER "To go on with the data from before the pause instead, add `--use cluster`"
 
 /* ---- the directory as a whole ---- */
@@ -230,6 +232,11 @@ static int compare(struct paused_directory *p, struct paused_database *d)
     bool is_gone = lstat(path, &st) != 0 ? errno == ENOENT || errno == ENOTDIR : S_ISDIR(st.st_mode);
     int rv;
 
+    if (is_gone && d->fingerprint == NO_PLAIN_FILE) {
+        d->finding = FOUND_UNCHANGED;
+        d->compared = 0;
+        return DUST_OK;
+    }
     if (is_gone) {
         d->finding = FOUND_DELETED;
         return check_conflict(p, d);
@@ -258,7 +265,7 @@ static int compare(struct paused_directory *p, struct paused_database *d)
 /* Checking a large database takes long, and the others may have been used meanwhile. */
 static int check_again(struct paused_directory *p, const struct paused_database *d)
 {
-    if (d->finding == FOUND_DELETED) {
+    if (d->finding == FOUND_DELETED || d->compared == 0) {
         return DUST_OK;
     }
     if (paused_fingerprint(p, d) != d->compared) {
@@ -306,6 +313,21 @@ static bool note_if_moved(void *directory, const char *path, bool is_state_direc
     return true;
 }
 
+/* An earlier comparison has added them, and the directory may have changed since. */
+static void forget_moved(struct pause_record *record)
+{
+    size_t n_left = 0;
+
+    for (size_t i = 0; i < record->n_databases; i++) {
+        if (record->databases[i].id != 0) {
+            record->databases[n_left++] = record->databases[i];
+        } else {
+            free(record->databases[i].name);
+        }
+    }
+    record->n_databases = n_left;
+}
+
 static time_t time_of_hand_out(const struct paused_directory *p)
 {
     struct stat mark;
@@ -322,6 +344,7 @@ int comparison_run(struct paused_directory *p)
     int rv = DUST_OK;
 
     paused_clear_stage(p);
+    forget_moved(&p->record);
     if (p->request.choice != USE_DIRECTORY) {
         rv = comparison_check_layout(p->path, p->record.had_files, time_of_hand_out(p), &p->e);
     }
@@ -332,12 +355,16 @@ int comparison_run(struct paused_directory *p)
     for (size_t i = 0; rv == DUST_OK && i < p->record.n_databases; i++) {
         rv = check_again(p, &p->record.databases[i]);
     }
-    if (rv != DUST_OK) {
-        paused_clear_stage(p);
-        return rv;
-    }
-    if (has_deleted) {
+    if (rv == DUST_OK && has_deleted) {
         paused_visit(p->path, note_if_moved, p);
     }
-    return DUST_OK;
+
+    /* The files' share is only an estimate, which the operator may overrule. */
+    if (rv == DUST_OK) {
+        rv = room_check(p, p->request.choice == USE_DIRECTORY ? 0 : time_of_hand_out(p));
+    }
+    if (rv != DUST_OK) {
+        paused_clear_stage(p);
+    }
+    return rv;
 }

@@ -9,7 +9,8 @@
  * put there since this time, if dust's user lacks access to it. */
 int comparison_check_layout(const char *directory, bool had_files, time_t since_s, struct err *e);
 
-/* Gives each database in the record its finding, and stages the changed ones, whole and checked. */
+/* Gives each database in the record its finding, and stages the changed ones, whole and checked. It refuses if the
+ * disk has no room to commit them. */
 int comparison_run(struct paused_directory *p);
 
 #endif

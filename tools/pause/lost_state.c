@@ -22,6 +22,7 @@
 #include "tools/pause/comparison.h"
 #include "tools/pause/copied_log.h"
 #include "tools/pause/left_databases.h"
+#include "tools/pause/reopen.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/tree.h"
@@ -552,7 +553,7 @@ int lost_state_await_resume(const struct request *r)
     left_databases_check(real_path(l.first, (char[REAL_PATH_SIZE]){0}), own_address(r));
     if (!is_lost(&l)) {
         note_copy_before_join(&l);
-        return EXIT_OK;
+        return reopen_before_start(l.first, &l.e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", l.e.text);
     }
     if (r->no_wait) {
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, r->data, r->data);

@@ -21,6 +21,7 @@
 #include "tools/dust/saved_owners.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/paused_directory.h"
+#include "tools/pause/reopen.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 
@@ -191,10 +192,14 @@ static bool find_paused(const struct request *r, const char *argument, char firs
 static int look_at_argument(const struct request *r, int i, const char *first, char *directory)
 {
     bool is_running = ready_host_pid(first) != 0;
+    struct err e;
 
     if (!command_is_among(r->command, "resume doctor") && !is_running &&
         (pause_state_is_suspect(first) || put_back_is_found(first))) {
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, directory, directory);
+    }
+    if (!command_is_among(r->command, "resume doctor") && reopen_before_start(first, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
     }
     if (command_is_among(r->command, NEED_DATABASES) || (r->command->id == COMMAND_LEAVE && is_running)) {
         return complain(

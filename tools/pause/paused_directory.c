@@ -6,6 +6,7 @@
 #include <fnmatch.h>
 #include <poll.h>
 #include <signal.h>
+#include <sys/statvfs.h>
 
 #include "raft/databases/file_copy.h"
 #include "raft/identity/database_name.h"
@@ -23,7 +24,9 @@
 #include "vfs/util/tree.h"
 
 #define STAGED_PREFIX PAUSE_FILE_PREFIX "staged-"
-#define PARKING_MS 30000U /* without progress */
+#define PARKING_MS 30000U  /* without progress */
+#define FULL_DISK_MS 2000U /* likewise, on a disk with less room than this: */
+#define FULL_DISK_BYTES (2U << 20)
 #define PARKING_LOOK_MS 5
 #define AT_VERSIONS 18 /* the two bytes of the header that say whether a database is in WAL mode */
 
@@ -189,7 +192,7 @@ int paused_for_each(struct paused_directory *p, enum pause_finding finding, paus
 static const bool transitions[PAUSE_DISCARDING + 1][PAUSE_DISCARDING + 1] = {
     [PAUSE_HANDING_OUT] = {[PAUSE_OPEN] = true, [PAUSE_DISCARDING] = true},
     [PAUSE_OPEN] = {[PAUSE_COLLECTING] = true, [PAUSE_DISCARDING] = true},
-    [PAUSE_COLLECTING] = {[PAUSE_DISCARDING] = true},
+    [PAUSE_COLLECTING] = {[PAUSE_OPEN] = true, [PAUSE_DISCARDING] = true},
 };
 #endif
 
@@ -213,11 +216,18 @@ int paused_flush(struct paused_directory *p)
     return paused_save(p, p->record.phase);
 }
 
-static int await_parking(struct dfile *member, struct err *e)
+static bool is_disk_full(const char *path)
 {
-    uint64_t fewest = UINT64_MAX, until_ms = UINT64_MAX;
+    struct statvfs disk;
 
-    while (clock_ms() < until_ms) {
+    return statvfs(path, &disk) == 0 && disk.f_blocks != 0 && disk.f_bavail * disk.f_frsize < FULL_DISK_BYTES;
+}
+
+static int await_parking(struct dfile *member, const char *directory, struct err *e)
+{
+    uint64_t fewest = UINT64_MAX, moved_ms = clock_ms();
+
+    while (clock_ms() - moved_ms < PARKING_MS) {
         uint64_t n_left = 0;
         int rv = member_api->follow_pause(member, &n_left, e);
 
@@ -226,7 +236,10 @@ static int await_parking(struct dfile *member, struct err *e)
         }
         if (n_left < fewest) {
             fewest = n_left;
-            until_ms = clock_ms() + PARKING_MS;
+            moved_ms = clock_ms();
+        }
+        if (clock_ms() - moved_ms >= FULL_DISK_MS && is_disk_full(directory)) {
+            return err_set(e, DUST_FULL, "the disk of %s is full. Free some space, and try again", directory);
         }
         poll(NULL, 0, PARKING_LOOK_MS);
     }
@@ -250,7 +263,7 @@ int paused_set_mark(struct paused_directory *p, bool is_marked)
         rv = member_file_open(&member, p->first, &p->e);
     }
     if (rv == DUST_OK) {
-        rv = await_parking(member.f, &p->e);
+        rv = await_parking(member.f, p->path, &p->e);
     }
     member_file_close(&member);
     if (rv == DUST_OK && is_marked && access(DATA_FILE(p->first, PARKED_MARK), F_OK) != 0) {

@@ -10,6 +10,7 @@
 #include "tools/pause/resume_request.h"
 
 #define PAUSE_PATH_SIZE (2 * PAUSE_TEXT_SIZE + 64)
+#define STILL_WRITTEN "%s is still being written. Run `dust resume` again afterwards"
 
 struct paused_directory {
     char path[PAUSE_TEXT_SIZE], first[PAUSE_TEXT_SIZE];

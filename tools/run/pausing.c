@@ -17,6 +17,7 @@
 #include "tools/pause/hand_out.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/lost_state.h"
+#include "tools/pause/reopen.h"
 #include "tools/pause/state_watch.h"
 #include "tools/run/lending.h"
 #include "tools/run/signals.h"
@@ -98,6 +99,9 @@ static void refuse(void)
 
     log_warning("the application stays paused: %s", p->e.text);
     let_jobs_in();
+    if (reopen_is_partly_committed(p->first)) {
+        resume_request_tell(&p->request, PARTLY_COMMITTED_TEXT ".");
+    }
     if (p->request.socket < 0) {
         run_record_note_refusal(pausing.loop.record, p->e.text);
     }
@@ -214,7 +218,9 @@ static int begin_with_record(struct paused_directory *p)
         lost_state_remember(p->first, &p->record);
         lost_state_restart();
     }
-    if (pause_record_had_power_cut(&p->record)) {
+    if (pause_record_had_power_cut(&p->record) && reopen_is_partly_committed(p->first)) {
+        log_warning("this machine lost power. Check what was changed in %s since the last `dust resume`", p->path);
+    } else if (pause_record_had_power_cut(&p->record)) {
         log_warning(POWER_CUT_TEXT);
         pausing.had_power_cut = true;
         phase = PAUSE_DISCARDING;
@@ -400,6 +406,20 @@ static bool await_request(void)
     return false;
 }
 
+/* The cluster's data is no way back once a part of the directory is in it. */
+static int check_request(struct paused_directory *p)
+{
+    if (p->request.choice != USE_CLUSTER) {
+        return run_step(check_directory);
+    }
+    if (reopen_is_partly_committed(p->first)) {
+        return err_set(&p->e, DUST_REFUSED,
+            "the cluster's data may be partly that of this directory already. Run `dust resume` without `--use "
+            "cluster` to finish");
+    }
+    return DUST_OK;
+}
+
 /* Waits until the directory has passed its checks, or is to be discarded. Returns as await_request. */
 static bool stay_open(void)
 {
@@ -413,7 +433,7 @@ static bool stay_open(void)
         log_notice("the program is paused on this machine, and its databases are plain files until `dust resume`");
     }
     while (await_request()) {
-        if (p->request.choice == USE_CLUSTER || run_step(check_directory) == DUST_OK) {
+        if (check_request(p) == DUST_OK) {
             state_watch_stop();
             return true;
         }
@@ -432,20 +452,39 @@ static bool refuse_for_now(void)
     return false;
 }
 
-bool pausing_collect(void)
+/* Opens the directory again after a collection that has not ended. Returns false if that has to be tried again. */
+static bool reopen(void)
 {
     struct paused_directory *p = &pausing.directory;
-    bool is_interrupted = p->record.phase == PAUSE_HANDING_OUT || p->record.phase == PAUSE_DISCARDING;
 
-    if (!pausing.has_record) {
-        return true;
+    pausing.unsettled_ms = 0;
+    sync_set_mode(SYNC_SUSPENDED);
+    if (run_step(reopen_directory) != DUST_OK) {
+        (void)resume_request_take(&p->request, p->path);
+        return refuse_for_now();
     }
-    if (!pausing.loop.claim->is_paused) {
-        return !pausing_keeps_from_lock() && (give_way() || refuse_for_now());
-    }
-    if (p->record.phase == PAUSE_OPEN && !stay_open()) {
+    state_watch_start(p);
+    return true;
+}
+
+/* The operator hears of a failure only when the directory is open, and may then do anything with it. Returns as reopen. */
+static bool reopen_and_refuse(void)
+{
+    struct paused_directory *p = &pausing.directory;
+    struct err cause = p->e;
+
+    if (!reopen()) {
         return false;
     }
+    p->e = cause;
+    refuse();
+    return true;
+}
+
+static bool end_by_discarding(void)
+{
+    struct paused_directory *p = &pausing.directory;
+
     pausing.is_resuming = resume_request_take(&p->request, p->path) || pausing.is_resuming;
     if (pausing.had_power_cut && pausing.is_resuming) {
         resume_request_tell(&p->request, POWER_CUT_TEXT);
@@ -453,15 +492,54 @@ bool pausing_collect(void)
     if (p->request.choice == USE_CLUSTER) {
         resume_request_tell(&p->request, SET_ASIDE_TEXT);
     }
-    if (is_interrupted || p->request.choice == USE_CLUSTER) {
-        return discard() || refuse_for_now();
+    return discard() || refuse_for_now();
+}
+
+/* Serves `dust resume` until the databases are committed, or the directory is discarded. Returns as pausing_collect. */
+static bool collect_when_asked(void)
+{
+    struct paused_directory *p = &pausing.directory;
+
+    while (stay_open()) {
+        if (p->request.choice == USE_CLUSTER) {
+            return end_by_discarding();
+        }
+        if (pausing.had_power_cut) {
+            resume_request_tell(&p->request, POWER_CUT_TEXT);
+        }
+        if (run_step(collect_databases) == DUST_OK) {
+            let_jobs_in();
+            sync_set_mode(SYNC_COLLECTING);
+            return true;
+        }
+        if (!reopen_and_refuse()) {
+            return false;
+        }
     }
-    if (run_step(collect_databases) != DUST_OK) {
-        return refuse_for_now();
+    return false;
+}
+
+bool pausing_collect(void)
+{
+    enum pause_phase phase = pausing.directory.record.phase;
+
+    if (!pausing.has_record) {
+        return true;
     }
-    let_jobs_in();
-    sync_set_mode(SYNC_COLLECTING);
-    return true;
+    if (!pausing.loop.claim->is_paused) {
+        return !pausing_keeps_from_lock() && (give_way() || refuse_for_now());
+    }
+    if (phase == PAUSE_HANDING_OUT || phase == PAUSE_DISCARDING) {
+        return end_by_discarding();
+    }
+    if (phase == PAUSE_COLLECTING && pausing.unsettled_ms != 0) { /* only the files are left */
+        sync_set_mode(SYNC_COLLECTING);
+        return true;
+    }
+    if (phase == PAUSE_COLLECTING && !reopen()) {
+        return false;
+    }
+    return collect_when_asked();
 }
 
 /* The run loop tries again. The store may only be on its way here, so the operator hears of a failure that lasts. */
@@ -476,7 +554,7 @@ static void note_unsettled(void)
     }
     if (clock_ms() - pausing.unsettled_ms >= BUSY_MS) {
         err_set(&pausing.directory.e, DUST_AGAIN, "the files cannot be stored yet. `dust doctor` says why");
-        (void)refuse_for_now();
+        (void)reopen_and_refuse();
     }
 }
 
