@@ -10,10 +10,12 @@
  *   - The paused machine is down: another takes over after `dust resume`, without the changes that were not stored. */
 #include <errno.h>
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "raft/identity/database_name.h"
+#include "raft/util/smallfile.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/local_files.h"
@@ -28,6 +30,7 @@
 #include "tools/dust/subcommands.h"
 #include "tools/pause/hand_out.h"
 #include "tools/pause/lost_state.h"
+#include "tools/pause/reopen.h"
 #include "tools/pause/resume_request.h"
 #include "tools/run/lending.h"
 #include "tools/setup/addresses.h"
@@ -38,6 +41,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
 
+#define FORMER_PORTS SYNC_FILE_PREFIX "former.ports" /* an address, and the ports that the program had there */
 #define SETTINGS_MS 1000U
 #define SERVICE_START_MS 5000U /* `systemctl start` returns before `dust run` is at work */
 
@@ -82,6 +86,52 @@ static struct machine await_pause(struct program_lock *p, const struct request *
 static bool is_handed_out(const struct program_lock *p)
 {
     return pause_record_exists(sqlite3_db_filename(p->db, "main"));
+}
+
+/* ---- the program's ports before the pause ---- */
+
+static struct machine find_last_run(const struct program_lock *p)
+{
+    static const char sql[] = "SELECT member FROM temp.dust_starts WHERE kind = 'lock' AND name = ? AND token != '' "
+                              "ORDER BY CAST(token AS INTEGER) DESC";
+
+    return program_lock_machine(p, strtoull(formatted("%z", one_text(p->db, sql, p->claim.name)), NULL, 10));
+}
+
+/* A start record loses its ports when the service restarts, as in most upgrades. So they are noted in a file until a resume
+ * succeeds. A run without ports does not replace that, because it may be the upgrade that has failed. */
+static void save_former_ports(const struct program_lock *p)
+{
+    struct machine m = find_last_run(p);
+    const char *text = formatted("%s %s", m.address, m.ports);
+    struct err e;
+
+    if (m.ports[0] != '\0' &&
+        smallfile_save(DATA_DIR(sqlite3_db_filename(p->db, "main")), FORMER_PORTS, text, strlen(text), &e) != DUST_OK) {
+        log_warning("%s", e.text);
+    }
+}
+
+/* Only the address and the ports of the result are certain to be set. `recorded` is the last run that the start records had. */
+static struct machine find_former_ports(struct program_lock *p, struct machine recorded)
+{
+    const char *path = DATA_FILE(sqlite3_db_filename(p->db, "main"), FORMER_PORTS);
+    char text[ADDRESS_TEXT_MAX + PORTS_TEXT_SIZE + 1], *ports;
+
+    if (recorded.ports[0] != '\0' && recorded.token != program_lock_row(p).token) {
+        return recorded;
+    }
+    if (smallfile_read(path, text, sizeof text - 1, &(size_t){0}, NULL) == DUST_OK &&
+        (ports = strchr(text, ' ')) != NULL) {
+        snprintf(recorded.address, sizeof recorded.address, "%.*s", (int)(ports - text), text);
+        snprintf(recorded.ports, sizeof recorded.ports, "%s", ports + 1);
+    }
+    return recorded;
+}
+
+static void forget_former_ports(const struct program_lock *p)
+{
+    unlink(DATA_FILE(sqlite3_db_filename(p->db, "main"), FORMER_PORTS));
 }
 
 /* ---- pausing ---- */
@@ -184,6 +234,7 @@ static int pause_program(struct program_lock *p, const struct request *r)
         return rv;
     }
     m = await_pause(p, r, lock_table_find(&p->claim.seen.table, p->claim.name)->member);
+    save_former_ports(p);
     if (!has_state(&m, "paused")) {
         return complain(EXIT_BUSY,
             "the pause is in force, but %s has not confirmed that its program has stopped. Run this again to wait "
@@ -201,6 +252,9 @@ static int pause_program(struct program_lock *p, const struct request *r)
         print_line(
             "Its databases here are plain SQLite files now. `dust resume` replicates what the directory then holds.");
         warn_of_replaced_databases(p, r->args[0]);
+        if (reopen_is_partly_committed(sqlite3_db_filename(p->db, "main"))) {
+            print_line(PARTLY_COMMITTED_TEXT ".");
+        }
         if (one_int(p->db, "SELECT count(*) > 1 FROM temp.dust_members", 0) &&
             !one_int(p->db, OTHERS_HAVE_MAJORITY, 1)) {
             log_warning(
@@ -306,25 +360,66 @@ static int check_may_resume(const struct program_lock *p, const struct request *
     return EXIT_OK;
 }
 
-/* Waits until the application is up. That is no success on another member, if the paused one was to run it. */
-static int await_start(struct program_lock *p, const struct request *r, const struct machine *paused)
+/* Watches a run that has come up. Returns why it has not lasted, or NULL. */
+static const char *watch_run(struct program_lock *p, const struct machine *up, const struct machine *former)
+{
+    const char *lack = NULL;
+
+    for (uint64_t until_ms = clock_ms() + WATCH_MS; lack == NULL && clock_ms() < until_ms; poll(NULL, 0, 2 * LOOK_MS)) {
+        struct lock_row row = program_lock_row(p);
+        struct machine m = program_lock_machine(p, up->id);
+
+        if (row.state == LOCK_PAUSED || lock_is_moving(&row)) {
+            return NULL; /* somebody else has stopped it on purpose */
+        }
+        lack = row.token == up->token && m.token == up->token ? machine_lacks_beside(&m, former) : "it has stopped";
+    }
+    for (uint64_t until_ms = clock_ms() + REPORT_MS; lack != NULL && clock_ms() < until_ms; poll(NULL, 0, LOOK_MS)) {
+        struct machine m = program_lock_machine(p, up->id);
+
+        if (m.problem[0] != '\0') {
+            return formatted("%s", m.problem);
+        }
+    }
+    return lack;
+}
+
+/* Judges a run that has come up. It is no success on another member, if the paused one was to run it. Returns an exit code. */
+static int judge_run(
+    struct program_lock *p, const struct machine *up, const struct machine *paused, const struct machine *former)
+{
+    const char *lack = watch_run(p, up, former);
+    struct machine m;
+
+    if (lack != NULL) {
+        return complain(EXIT_FAILED, "the pause is over, but the application has failed on %s: %s. See `dust doctor`",
+            machine_name(up), lack);
+    }
+    print_line("The application runs on %s.", machine_name(up));
+    forget_former_ports(p);
+    if (up->id == paused->id || !paused->is_up || !has_state(paused, "paused")) {
+        return EXIT_OK;
+    }
+    m = program_lock_machine(p, paused->id);
+    return complain(EXIT_FAILED, "it has not stayed on %s, where it was paused%s%s. See `dust doctor` there",
+        machine_name(paused), m.problem[0] != '\0' ? ", because " : "", m.problem);
+}
+
+/* Waits until the application is up, by the rule of `dust rehearse`. `last` is its last run before the resume, if that is known. */
+static int await_start(
+    struct program_lock *p, const struct request *r, const struct machine *paused, struct machine last)
 {
     const char *lack = "no member has taken the lock";
     uint64_t resume_token = program_lock_row(p).token;
+    struct machine former = find_former_ports(p, last);
 
     for (uint64_t until_ms = clock_ms() + timeout_ms_of(r); clock_ms() < until_ms; poll(NULL, 0, 2 * LOOK_MS)) {
         struct lock_row row = program_lock_row(p);
         struct machine m = program_lock_machine(p, row.member);
 
         /* The token tells the record of this run from that of an earlier one. */
-        if (m.is_up && m.token == row.token && (lack = machine_lacks(&m, "")) == NULL) {
-            print_line("The application runs on %s.", machine_name(&m));
-            if (m.id == paused->id || !paused->is_up || !has_state(paused, "paused")) {
-                return EXIT_OK;
-            }
-            m = program_lock_machine(p, paused->id);
-            return complain(EXIT_FAILED, "it has not stayed on %s, where it was paused%s%s. See `dust doctor` there",
-                machine_name(paused), m.problem[0] != '\0' ? ", because " : "", m.problem);
+        if (m.is_up && m.token == row.token && (lack = machine_lacks_beside(&m, &former)) == NULL) {
+            return judge_run(p, &m, paused, &former);
         }
 
         /* The record lags, so it may only now show a run from before the pause. A refusal to resume is no run, and
@@ -344,13 +439,18 @@ static int await_start(struct program_lock *p, const struct request *r, const st
         return complain(
             EXIT_FAILED, "the application stays paused: %s. Run `dust resume` on %s", lack, machine_name(paused));
     }
+
+    /* A version that keeps running without the ports is reported once, because it may be meant to. */
+    if (program_lock_machine(p, paused->id).n_failures == 0) {
+        forget_former_ports(p);
+    }
     return complain(EXIT_FAILED, "the pause is over, but the application has not come up: %s. See `dust doctor`", lack);
 }
 
 /* Ends the pause once that loses nothing, and waits until the application is up. Returns an exit code. */
 static int resume_program(struct program_lock *p, const struct request *r)
 {
-    struct machine m;
+    struct machine m, last;
     int rv;
 
     /* The pause may have been committed a moment ago, on another member. */
@@ -363,11 +463,12 @@ static int resume_program(struct program_lock *p, const struct request *r)
         return EXIT_OK;
     }
     m = await_pause(p, r, program_lock_row(p).member);
+    last = find_last_run(p);
     rv = check_may_resume(p, r, &m);
     if (rv == EXIT_OK) {
         rv = change_lock(p, r, END_PAUSE);
     }
-    return rv == EXIT_OK ? await_start(p, r, &m) : rv;
+    return rv == EXIT_OK ? await_start(p, r, &m, last) : rv;
 }
 
 /* ---- asking `dust run` ---- */
@@ -487,7 +588,7 @@ int run_resume(struct request *r)
 
         /* With the cluster's data, the program need not have moved here. */
         snprintf(self.state, sizeof self.state, "%s", choice != USE_CLUSTER ? "paused" : "");
-        rv = await_start(&p, r, &self);
+        rv = await_start(&p, r, &self, find_last_run(&p));
     } else if (rv == EXIT_OK) {
         rv = resume_program(&p, r);
     }
