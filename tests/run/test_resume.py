@@ -92,6 +92,19 @@ def test_a_roll_back_after_a_kill_between_the_commits_is_taken_whole(box, n_memb
         assert site.fail_over() == OLD
 
 
+def test_a_collection_of_the_last_release_is_finished(box):
+    with PauseSite(box, 1) as site:
+        m = pause_and_migrate(site, box)
+        resume_until(m, AFTER_A_COMMIT).kill9()
+
+        # 0.8.0 has the same record, deletes a staged file once it is committed, and notes nothing else.
+        committed = m.log().split("stopped before ")[1].split()[0]
+        m.kill().shell(f"rm {committed} data/.member-dust/databases/*.placed data/.member-dust/*.committed")
+        m.start().says("is paused on")
+        m.dust("resume")
+        assert site.next_start() == MIGRATED
+
+
 def test_power_cuts_between_the_commits_leave_only_the_way_forward(box):
     with PauseSite(box, 1) as site:
         m = pause_and_migrate(site, box)

@@ -292,6 +292,11 @@ void paused_clear_stage(const struct paused_directory *p)
 void paused_forget(struct paused_directory *p)
 {
     assert(p->record.phase != PAUSE_OPEN); /* the operator's changes are collected or set aside first */
+
+    /* The mark must not outlast the record, and the record must not outlast the stage, from which it would be reopened. */
+    unlink(DATA_FILE(p->first, COMMITTED_MARK));
+    unlink(DATA_FILE(p->first, PAUSE_RECORD));
+    (void)folder_flush(DATA_DIR(p->first), NULL);
     paused_clear_stage(p);
     tree_walk(DATA_DIR(p->first), 1, delete_matching, (char[]){PAUSE_FILE_PREFIX "*"});
     (void)folder_flush(DATA_DIR(p->first), NULL);

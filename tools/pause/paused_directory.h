@@ -10,6 +10,7 @@
 #include "tools/pause/resume_request.h"
 
 #define PAUSE_PATH_SIZE (2 * PAUSE_TEXT_SIZE + 64)
+#define COMMITTED_MARK PAUSE_FILE_PREFIX "committed" /* see reopen.h */
 #define STILL_WRITTEN "%s is still being written. Run `dust resume` again afterwards"
 
 struct paused_directory {

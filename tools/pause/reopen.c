@@ -13,7 +13,6 @@
 #include "tools/dust/ready.h"
 #include "vfs/util/file_tests.h"
 
-#define COMMITTED_MARK PAUSE_FILE_PREFIX "committed"
 #define KEPT "kept"
 #define PLACED "placed"   /* an empty file */
 #define DELETED "deleted" /* likewise */
