@@ -99,8 +99,9 @@ def test_a_collection_of_the_last_release_is_finished(box):
 
         # 0.8.0 has the same record, deletes a staged file once it is committed, and notes nothing else.
         committed = m.log().split("stopped before ")[1].split()[0]
-        m.kill().shell(f"rm {committed} data/.member-dust/databases/*.placed data/.member-dust/*.committed")
+        m.kill().shell(f"rm {committed} data/.member-dust/databases/*.placed")
         m.start().says("is paused on")
+        assert "can only be finished" in m.dust("resume", "--use", "cluster", code=1)
         m.dust("resume")
         assert site.next_start() == MIGRATED
 

@@ -44,16 +44,6 @@ static int free_path(struct paused_directory *p, struct paused_database *d)
     return rv;
 }
 
-static bool has_changes(const struct pause_record *record)
-{
-    for (size_t i = 0; i < record->n_databases; i++) {
-        if (record->databases[i].finding != FOUND_UNCHANGED) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static int free_paths(struct paused_directory *p)
 {
     int rv = paused_for_each(p, FOUND_UNCHANGED, free_path);
@@ -67,7 +57,7 @@ static int free_paths(struct paused_directory *p)
     paused_strip_labels(p->path, &p->request);
 
     /* Once one database is committed, the rest of the directory has to follow, even after a power cut. */
-    if (has_changes(&p->record)) {
+    if (paused_has_changes(p)) {
         rv = paused_flush(p);
     }
     return rv == DUST_OK ? paused_set_mark(p, false) : rv;
@@ -173,7 +163,7 @@ static int commit_changed(struct paused_directory *p, struct paused_database *d)
     char path[PAUSE_PATH_SIZE];
     int rv = paused_look_up(p, d->id, path, &(uint64_t){0}), fd, error;
 
-    assert(reopen_is_partly_committed(p->first));
+    assert(p->record.phase == PAUSE_COLLECTING && !hand_out_is_marked(p->first)); /* a reopening goes by both */
     if (rv == DUST_NOTFOUND) { /* it was dropped, so this is a new file */
         rv = paused_move(staged, OWN_PATH(p, d, ""), &p->e);
         return rv == DUST_OK ? import_new(p, d) : rv;
@@ -229,9 +219,6 @@ int collect_databases(struct paused_directory *p)
     }
     if (rv == DUST_OK) {
         rv = paused_for_each(p, FOUND_UNCHANGED, move_back);
-    }
-    if (rv == DUST_OK && has_changes(&p->record)) {
-        rv = reopen_note_first_commit(p);
     }
     if (rv == DUST_OK) {
         rv = paused_for_each(p, FOUND_CHANGED, move_back_or_drop);

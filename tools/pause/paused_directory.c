@@ -187,6 +187,16 @@ int paused_for_each(struct paused_directory *p, enum pause_finding finding, paus
     return rv;
 }
 
+bool paused_has_changes(const struct paused_directory *p)
+{
+    for (size_t i = 0; i < p->record.n_databases; i++) {
+        if (p->record.databases[i].finding != FOUND_UNCHANGED) {
+            return true;
+        }
+    }
+    return false;
+}
+
 #ifndef NDEBUG
 /* An empty record reads as PAUSE_HANDING_OUT. The checks run while it is open. A phase is saved again at each start. */
 static const bool transitions[PAUSE_DISCARDING + 1][PAUSE_DISCARDING + 1] = {

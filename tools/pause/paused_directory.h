@@ -63,6 +63,9 @@ int paused_move(const char *from, const char *to, struct err *e);
 typedef int (*paused_step_fn)(struct paused_directory *p, struct paused_database *d);
 int paused_for_each(struct paused_directory *p, enum pause_finding finding, paused_step_fn step);
 
+/* Has the comparison found any database changed, moved or deleted? */
+bool paused_has_changes(const struct paused_directory *p);
+
 int paused_save(struct paused_directory *p, enum pause_phase phase);
 
 /* Flushes the directory's file system, and records that. */

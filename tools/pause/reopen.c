@@ -33,11 +33,6 @@ static const char *stage_path(const struct paused_directory *p, const struct pau
 
 /* ---- while collecting ---- */
 
-int reopen_note_first_commit(struct paused_directory *p)
-{
-    return smallfile_save(DATA_DIR(p->first), COMMITTED_MARK, "", 0, &p->e);
-}
-
 bool reopen_is_partly_committed(const char *first)
 {
     return file_exists(DATA_FILE(first, COMMITTED_MARK));
@@ -76,8 +71,9 @@ int reopen_note_placed(struct paused_directory *p, const struct paused_database 
 
 /* ---- taking the paths from the member ---- */
 
-/* The mark makes the member leave its paths. Only before that does an empty path show a deletion by the operator. */
-static int note_deletions_and_mark(struct paused_directory *p)
+/* The mark makes the member leave its paths. A collection commits only without it, and only then does an empty path show a
+ * deletion by the operator. */
+static int note_progress_and_mark(struct paused_directory *p)
 {
     if (hand_out_is_marked(p->first)) {
         return DUST_OK;
@@ -88,6 +84,9 @@ static int note_deletions_and_mark(struct paused_directory *p)
         if (!file_exists(OWN_PATH(p, d, ""))) {
             (void)rename(STAGE_PATH(p, d, PLACED, ""), STAGE_PATH(p, d, DELETED, ""));
         }
+    }
+    if (paused_has_changes(p) && smallfile_save(DATA_DIR(p->first), COMMITTED_MARK, "", 0, &p->e) != DUST_OK) {
+        return p->e.code;
     }
     return smallfile_save(DATA_DIR(p->first), HAND_OUT_MARK, "", 0, &p->e);
 }
@@ -101,7 +100,7 @@ int reopen_before_start(const char *first, struct err *e)
     names_directory_of(first, p.path);
     if (pause_record_load(first, &p.record, NULL) == DUST_OK && p.record.phase == PAUSE_COLLECTING &&
         ready_host_pid(first) == 0) {
-        rv = note_deletions_and_mark(&p);
+        rv = note_progress_and_mark(&p);
         *e = p.e;
     }
     pause_record_clear(&p.record);
@@ -184,7 +183,7 @@ static int await_free_paths(struct paused_directory *p)
 int reopen_directory(struct paused_directory *p)
 {
     struct pause_record *record = &p->record;
-    int rv = note_deletions_and_mark(p);
+    int rv = note_progress_and_mark(p);
 
     assert(record->phase == PAUSE_COLLECTING);
     if (rv == DUST_OK) {

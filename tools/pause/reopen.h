@@ -24,8 +24,7 @@
     "A `dust resume` has begun to commit this directory, so it can only be finished, and `--use cluster` is refused. " \
     "To finish it, run `dust resume`. To go back instead, put a copy of the whole directory back first"
 
-/* Call the first before a collection's first commit. The note lasts as long as the record. */
-int reopen_note_first_commit(struct paused_directory *p);
+/* Was the directory reopened when a database may have been committed? That lasts as long as the record. */
 bool reopen_is_partly_committed(const char *first);
 
 /* Moves a plain file into the stage: the one at the database's path, or the staged one once that is committed. */
