@@ -1,6 +1,7 @@
 """A resume is all or nothing, and succeeds only if the application comes up."""
 import os
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -38,13 +39,9 @@ def resume_until(m, pattern):
     (m.folder / "stop-before").write_text(pattern)
     command = m.spawn(m.command, "resume", "data")
     m.processes.pop()
-    m.says("stopped before")
+    status = Path(f"/proc/{m.says('stopped before').process.pid}/status")
+    wait_until("it has stopped", lambda: "T (stopped)" in status.read_text())
     return command
-
-
-def leave_room(m, n_bytes):
-    disk = os.statvfs(m.folder)
-    m.shell(f"fallocate -l {disk.f_bavail * disk.f_frsize - n_bytes} more")
 
 
 def test_a_resume_without_room_changes_nothing(box, small_disk):
@@ -52,7 +49,8 @@ def test_a_resume_without_room_changes_nothing(box, small_disk):
     with PauseSite(box, 1) as site:
         m = pause_and_migrate(site, box)
         before = m.rows(HEADS), m.shell(CHECKSUMS)
-        leave_room(m, 9 << 20)
+        disk = os.statvfs(m.folder)
+        m.shell(f"fallocate -l {disk.f_bavail * disk.f_frsize - (9 << 20)} more")
         assert "MB more" in m.dust("resume", code=1)
         assert (m.rows(HEADS), m.shell(CHECKSUMS)) == before
         m.dust("resume", "--use", "cluster")
@@ -67,7 +65,7 @@ def test_a_disk_that_fills_between_the_commits(box, small_disk, n_members, rolls
         assert m is site[0]
         before = m.shell(CHECKSUMS)
         command = resume_until(m, AFTER_A_COMMIT)
-        leave_room(m, 0)
+        m.shell("! cat /dev/zero >more")
         m.process.p.send_signal(signal.SIGCONT)
         wait_until("the resume ends", lambda: not command.alive(), 60)
         assert command.p.returncode == 1 and "No space left" in m.log()
