@@ -127,7 +127,7 @@ def test_the_log_of_a_running_members_tar_counts(box, is_paused):
         m.shell(PUT_BACKS["whole"])
         m.dust("resume") if is_paused else m.start()
         assert site.next_start() == NEW
-        assert "may lack" not in m.log()
+        assert "was copied while it was in use" not in m.log()
 
 
 def test_a_copy_on_a_staging_machine_never_takes_the_archive(box):

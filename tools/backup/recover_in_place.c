@@ -31,6 +31,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/common/outside_record.h"
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
 #include "tools/doctor/retired_member.h"
@@ -351,6 +352,7 @@ int recover_in_place(const struct request *r)
         rv = stage(&p, r->force, &report);
     }
     if (rv == EXIT_OK) {
+        outside_record_forget(p.first);
         rv = switch_files(&p, has_begun, kept);
     }
     if (rv == EXIT_OK && p.self.retired) {

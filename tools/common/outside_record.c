@@ -143,20 +143,21 @@ const char *outside_record_path(const char *first, const struct outside_record *
 static bool parse(const char *text, struct outside_record *out)
 {
     char cluster[VID_HEX_SIZE], end;
-    unsigned has_archive;
+    unsigned has_archive, has_databases;
 
     // NOLINTNEXTLINE(cert-err34-c): a number that overflows only makes the record one of another member
     if (sscanf(text,
             "#%*[^\n] format=1 cluster=%32s member=%" SCNu64 " starts=%" SCNu64 " serial=%" SCNu64
-            " archive=%u other_voters=%u majority=%u bind=%4095s others=%4095s%c",
-            cluster, &out->member, &out->starts, &out->serial, &has_archive, &out->n_other_voters, &out->majority,
-            out->peers.bind, out->peers.others, &end) != 10) {
+            " archive=%u databases=%u other_voters=%u majority=%u bind=%4095s others=%4095s%c",
+            cluster, &out->member, &out->starts, &out->serial, &has_archive, &has_databases, &out->n_other_voters,
+            &out->majority, out->peers.bind, out->peers.others, &end) != 11) {
         return false;
     }
     if (strcmp(out->peers.others, NO_OTHERS) == 0) {
         out->peers.others[0] = '\0';
     }
     out->has_archive = has_archive != 0;
+    out->has_databases = has_databases != 0;
     return vid_parse(&out->cluster, cluster);
 }
 
@@ -189,9 +190,9 @@ int outside_record_save(const char *first, const struct outside_record *r, struc
     snprintf(text, sizeof text,
         "# What dust has left in %.*s. Without this file, it may miss that the directory was replaced.\n"
         "format=1\ncluster=%s\nmember=%" PRIu64 "\nstarts=%" PRIu64 "\nserial=%" PRIu64
-        "\narchive=%d\nother_voters=%u\nmajority=%u\nbind=%s\nothers=%s\n",
+        "\narchive=%d\ndatabases=%d\nother_voters=%u\nmajority=%u\nbind=%s\nothers=%s\n",
         directory_length(first), first, vid_hex(&r->cluster, (char[VID_HEX_SIZE]){0}), r->member, r->starts, r->serial,
-        r->has_archive, r->n_other_voters, r->majority, r->peers.bind,
+        r->has_archive, r->has_databases, r->n_other_voters, r->majority, r->peers.bind,
         r->peers.others[0] != '\0' ? r->peers.others : NO_OTHERS);
     return smallfile_save(r->folder, name_of(first, (char[VID_HEX_SIZE]){0}), text, strlen(text), e);
 }

@@ -33,6 +33,7 @@ struct outside_record {
     uint64_t starts;         /* of that member */
     uint64_t serial;         /* see put_back.h */
     bool has_archive;        /* an archive has accepted this machine's data */
+    bool has_databases;      /* of the application */
     unsigned n_other_voters; /* they come first in the list of the others */
     unsigned majority;       /* of all voters */
     struct pause_peers peers;

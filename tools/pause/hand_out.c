@@ -23,9 +23,6 @@
 #define MEGABYTE 1000000
 #define REPAIR_ATTEMPTS 5
 #define REPAIR_WAIT_MS 1000
-#define APPLICATIONS_DATABASES                                                                                         \
-    "FROM temp.dust_databases WHERE id != 0 AND head IS NOT NULL AND name NOT GLOB '" FILE_STORE_PREFIX                \
-    "*" FILE_STORE_SUFFIX "'"
 
 /* ---- the record ---- */
 

@@ -4,6 +4,9 @@
 
 #include "tools/pause/paused_directory.h"
 
+#define APPLICATIONS_DATABASES                                                                                         \
+    "FROM temp.dust_databases WHERE id != 0 AND head IS NOT NULL AND name NOT GLOB '" FILE_STORE_PREFIX                \
+    "*" FILE_STORE_SUFFIX "'"
 #define OTHERS_HAVE_MAJORITY                                                                                           \
     "SELECT 2 * sum(id != dust_id() AND state = 'up') > count(*) FROM temp.dust_members WHERE role = 'voter'"
 

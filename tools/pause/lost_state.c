@@ -455,8 +455,26 @@ static const char *own_address(const struct request *r)
     return advertised != NULL ? advertised : r->bind;
 }
 
-/* Without a member, these are no put-back: an empty directory, one that `dust restore` or `dust recover` has filled, one whose member
- * has another first database, and that of a cluster of one which is now to join another. */
+static bool stop_at_database(void *is_found, const char *path, bool is_state_directory)
+{
+    *(bool *)is_found = !is_state_directory && paused_is_database(path);
+    return !*(bool *)is_found;
+}
+
+/* A backup has a database, unless the application has none. Other files alone are what the operator has left of a former member. */
+static bool has_data(const struct loss *l)
+{
+    bool has_database = false;
+
+    if (!l->outside.has_databases) {
+        return paused_has_files(l->r->data, false);
+    }
+    paused_visit(l->r->data, stop_at_database, &has_database);
+    return has_database;
+}
+
+/* Without a member, these are no put-back: a directory without data, one that `dust restore` or `dust recover` has filled, one whose
+ * member has another first database, and that of a cluster of one which is now to join another. */
 static bool has_backup_without_state(const struct loss *l)
 {
     const struct request *r = l->r;
@@ -473,7 +491,7 @@ static bool has_backup_without_state(const struct loss *l)
     if (members_in_directory(r->data, other) != 0 && file_exists(DATA_FILE(other, DATA_MEMBER))) {
         return false;
     }
-    return paused_has_files(r->data, false);
+    return has_data(l);
 }
 
 static enum put_back find_put_back(struct loss *l)

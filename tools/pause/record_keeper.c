@@ -37,6 +37,7 @@ static bool ask_member(sqlite3 *member)
     keeper.is_saved = keeper.is_saved && index == keeper.index && has_archive == record->has_archive;
     keeper.index = index;
     record->has_archive = has_archive;
+    record->has_databases = one_int(member, "SELECT count(*) " APPLICATIONS_DATABASES, 0) != 0;
     record->n_other_voters = (unsigned)n_other_voters;
     record->majority = (unsigned)n_voters / 2 + 1;
     record->peers = peers;
