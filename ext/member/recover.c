@@ -200,7 +200,7 @@ int recovery_copy_log(struct recovery *r, struct err *e)
     int rv = DUST_OK;
     DIR *dir;
 
-    for (int i = 0; rv == DUST_OK && i < (r->force ? 1 : 4); i++) {
+    for (int i = 0; rv == DUST_OK && i < (r->force ? 1 : r->forgives_log ? 3 : 4); i++) {
         data_file(from, PATH_SIZE + 300, r->src, "%s", files[i]);
         data_file(to, PATH_SIZE + 300, r->dest, "%s", files[i]);
         rv = copy_plain(r, from, to, i == 0, e);
@@ -346,7 +346,7 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         (void)label_load(data_dir(dir, PATH_SIZE + 16, r->src), &label, NULL);
         label.id = r->listing->id;
     }
-    rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->force, &r->found, e);
+    rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->forgives_log, &r->found, e);
     if (rv == DUST_OK && r->found.has_gap && r->found.head.n_pages != 0) {
         return DUST_OK; /* after a gap, the catalog does not know the database's newest version */
     }
@@ -611,6 +611,7 @@ int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, enum 
     r->lib = lib;
     r->force = mode == RECOVER_FORCED;
     r->checks_majority = mode == RECOVER_LOST;
+    r->forgives_log = mode != RECOVER_LOST;
     rv = full_name(lib, src, r->src, e);
     if (rv == DUST_OK) {
         rv = full_name(lib, dest, r->dest, e);

@@ -10,7 +10,7 @@
 
 enum recover_mode {
     RECOVER_LOST,   /* the member's cluster has lost its majority */
-    RECOVER_COPY,   /* src is a copy, so its cluster may be running */
+    RECOVER_COPY,   /* src is a copy, so its cluster may be running, and its log may end early */
     RECOVER_FORCED
 };
 

@@ -14,6 +14,7 @@ struct recovery {
     struct sqlite_lib *lib;
     char src[PATH_SIZE], dest[PATH_SIZE];
     bool has_folder, force, checks_majority;
+    bool forgives_log;           /* it may end early, or have a gap */
     mode_t mode;                 /* for dest: nobody may read it who may not read src */
     bool made_file, made_folder; /* dest's */
     bool log_lost;               /* it could not be read, not all of it */

@@ -102,7 +102,7 @@ static int read_log(struct several *s, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, &s->name_records, e);
+    rv = salvage_list(log->db, &log->self, log->forgives_log, &log->found, &s->listings, &s->name_records, e);
     if (rv != DUST_OK && rv != DUST_NOMEM) {
         err_add(e, ". With " FORCED_RECOVERY " the readable part of the log is used. "
                    "Without a log, move each file away from its -dust directory and recover it by itself");
@@ -183,6 +183,7 @@ static int recover_one(
     *one = (struct recovery){.lib = s->log.lib,
         .has_folder = true,
         .force = s->log.force,
+        .forgives_log = s->log.forgives_log,
         .self = s->log.self,
         .log = &s->log,
         .listing = l,
@@ -340,6 +341,7 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         s->request = r;
         s->log.lib = r->lib;
         s->log.force = r->force;
+        s->log.forgives_log = r->forgives_log;
         s->log.checks_majority = r->checks_majority;
         snprintf(s->log.src, PATH_SIZE - 1, "%.1000s", first);
         snprintf(s->log.dest, PATH_SIZE - 1, "%.1000s-recovering", r->dest);

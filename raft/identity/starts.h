@@ -21,7 +21,7 @@
  * had come before the start (its line of the roster), and a log that ended before that when it was loaded has lost what it had. A
  * new leader has heard it from the one before it.
  *
- * What cannot be seen: a copy put back while nobody who knows more is up. Pure functions; loop thread. */
+ * What cannot be seen here: a copy put back while nobody who knows more is up (but see databases/seen_logs.h). Pure functions; loop thread. */
 #ifndef DUST_RAFT_STARTS_H
 #define DUST_RAFT_STARTS_H
 

@@ -2,11 +2,12 @@
 import json
 import shutil
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from cluster import wait_until
-from pause_machines import NEW, OLD, UPGRADE, PauseMachine, PauseSite
+from pause_machines import INSTALL, NEW, OLD, UPGRADE, PauseMachine, PauseSite
 from settling import settle
 
 # tar fails if a file of dust's changes while it is read.
@@ -72,15 +73,74 @@ def test_a_tar_that_is_put_back_on_every_machine(box):
         stop_all(site)
         for each in site:
             each.shell(PUT_BACKS["whole"])
+        for each in site:
+            each.founders, each.flags = (), ["--join", ",".join(site.addresses)]  # as `dust setup` leaves them
         m.start().says("run `dust resume")
         assert "was deleted or replaced" in m.attempt(m.command, "sql", "SELECT 1", "data/app.db").stderr
         for each in site.besides(m):
             each.start().says("run `dust resume")
-        assert "--use cluster" in m.dust("resume")
+        with ThreadPoolExecutor() as pool:  # as a tool for many machines would
+            said = list(pool.map(lambda each: each.dust("resume", code=None), site))
+        founders = [each for each, text in zip(site, said) if "begins a new cluster with" in text]
+        assert len(founders) <= 1 and all("--use cluster" in text for text in said)
+        if founders:
+            m = founders[0]
+        else:
+            m.dust("resume")
         assert site.next_start() == OLD
         for each in site.besides(m):
             each.dust("resume", "--use", "cluster")
         assert site.fail_over() == OLD
+
+
+def test_what_is_left_of_a_member_is_no_backup(box):
+    with PauseSite(box, 3) as site:
+        m = site.besides(site.form())[0]
+        m.stop()
+        m.shell("rm -rf data; mkdir data; echo mine > data/settings.ini")
+        m.start()
+        settle(site)
+
+        # With a database of its own it is named, but a resume does not empty the cluster for it.
+        m.stop()
+        m.shell("rm -rf data; mkdir data; sqlite3 data/cache.sqlite 'CREATE TABLE c(x)'")
+        m.start().says(f"run `dust resume {m.data}")
+        assert "none of the application's databases" in m.dust("resume", code=1)
+        m.dust("resume", "--use", "cluster")
+        assert site.fail_over() == OLD
+
+
+def test_a_record_from_before_another_home_is_no_evidence(box):
+    with PauseSite(box, 3) as site:
+        m = site.besides(site.form())[0]
+        m.stop()
+        m.shell("rm -rf data; mkdir data")
+        m.start(env={"XDG_STATE_HOME": m.file("other home")})
+        settle(site)
+        m.stop()
+        m.start()
+        settle(site)
+        assert "dust resume" not in m.log()
+
+
+def test_a_single_member_asks_if_a_tar_is_unpacked_over_a_crash(box):
+    with PauseSite(box, 1) as site:
+        m = tar_and_upgrade(site).kill()
+        m.shell("tar xf ../nightly.tar")
+        m.start().says("may lack commits that only that log had")
+        assert not m.new_reports()
+        m.dust("resume")
+        assert site.next_start()["app.db"] == ["old"]
+
+
+def test_a_single_member_takes_the_edits_of_a_backup_too(box):
+    with PauseSite(box, 1) as site:
+        m = tar_and_upgrade(site)
+        for _ in range(2):
+            m.stop()
+            m.shell(PUT_BACKS["whole"] + "; echo edited > data/version.txt")
+            m.start()
+            assert site.next_start() == {**OLD, "version.txt": "edited"}
 
 
 def archive_to(box, m):
@@ -128,6 +188,40 @@ def test_the_log_of_a_running_members_tar_counts(box, is_paused):
         m.dust("resume") if is_paused else m.start()
         assert site.next_start() == NEW
         assert "was copied while it was in use" not in m.log()
+
+
+@pytest.mark.parametrize("record", ["kept", "lost"])
+def test_a_log_that_grew_while_it_was_copied(box, record):
+    with PauseSite(box, 1) as site:
+        site[0].env["DUST_CHECKPOINT_AGE"] = "3600000"
+        m = site.form()
+        m.dust("exec", "--", "sh", "-ec", UPGRADE)
+        m.shell(TAR)
+        m.dust("exec", "--", "sqlite3", "data/app.db", "DELETE FROM t")
+        m.stop()
+        if record == "lost":
+            forget_outside_records(site)
+        m.shell("cp data/.member-dust/promise .; " + PUT_BACKS["whole"] + "; cp promise data/.member-dust")
+        m.start()
+        if record == "lost":
+            m.says(f"run `dust resume {m.data}").dust("resume")
+        assert site.next_start() == NEW
+
+
+def test_a_copy_from_before_a_restore_is_put_back_without_its_hidden_files(box):
+    """The restore has begun another cluster, in which the same ids and counters occur."""
+    with PauseSite(box, 1) as site:
+        m = site.form()
+        m.dust("exec", "--", "sh", "-ec", "for i in $(seq 9); do for db in app sub/queue; do "
+               "sqlite3 data/$db.db 'UPDATE starts SET n = n + 1'; done; done")
+        m.stop()
+        m.shell("cp -a data copy; rm -rf data; mkdir data\n" + INSTALL + "echo other > data/version.txt")
+        m.start()
+        assert site.next_start()["version.txt"] == "other"
+        m.stop()
+        m.shell("rm -rf data/*; cp -a copy/* data")
+        m.start()
+        assert site.next_start() == OLD and "The data was replaced" in m.log()
 
 
 def test_a_copy_on_a_staging_machine_never_takes_the_archive(box):

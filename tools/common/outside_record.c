@@ -13,6 +13,7 @@
 
 #define TEXT_SIZE (PATH_MAX + 2 * PAUSE_TEXT_SIZE + 512)
 #define NO_OTHERS "-"
+#define FIELDS 13
 
 enum place { IN_XDG_STATE, IN_SYSTEM_STATE, IN_HOME, IN_UNIT_STATE, IN_OWNERS_STATE, PLACES };
 
@@ -143,21 +144,23 @@ const char *outside_record_path(const char *first, const struct outside_record *
 static bool parse(const char *text, struct outside_record *out)
 {
     char cluster[VID_HEX_SIZE], end;
-    unsigned has_archive, has_databases;
+    char has_archive, may_continue, is_final, has_databases;
 
-    // NOLINTNEXTLINE(cert-err34-c): a number that overflows only makes the record one of another member
     if (sscanf(text,
-            "#%*[^\n] format=1 cluster=%32s member=%" SCNu64 " starts=%" SCNu64 " serial=%" SCNu64
-            " archive=%u databases=%u other_voters=%u majority=%u bind=%4095s others=%4095s%c",
-            cluster, &out->member, &out->starts, &out->serial, &has_archive, &has_databases, &out->n_other_voters,
-            &out->majority, out->peers.bind, out->peers.others, &end) != 11) {
+            "#%*[^\n] format=1 cluster=%32s member=%" SCNu64 " starts=%" SCNu64 " serial=%" SCNu64 " identity=%" SCNu64
+            " archive=%c continues=%c final=%c databases=%c other_voters=%u majority=%u bind=%4095s others=%4095s%c",
+            cluster, &out->member, &out->starts, &out->serial, &out->identity, &has_archive, &may_continue, &is_final,
+            &has_databases, &out->n_other_voters, &out->majority, out->peers.bind, out->peers.others,
+            &end) != FIELDS + 1) {
         return false;
     }
     if (strcmp(out->peers.others, NO_OTHERS) == 0) {
         out->peers.others[0] = '\0';
     }
-    out->has_archive = has_archive != 0;
-    out->has_databases = has_databases != 0;
+    out->has_archive = has_archive == '1';
+    out->may_continue = may_continue == '1';
+    out->is_final = is_final == '1';
+    out->has_databases = has_databases == '1';
     return vid_parse(&out->cluster, cluster);
 }
 
@@ -189,11 +192,11 @@ int outside_record_save(const char *first, const struct outside_record *r, struc
 
     snprintf(text, sizeof text,
         "# What dust has left in %.*s. Without this file, it may miss that the directory was replaced.\n"
-        "format=1\ncluster=%s\nmember=%" PRIu64 "\nstarts=%" PRIu64 "\nserial=%" PRIu64
-        "\narchive=%d\ndatabases=%d\nother_voters=%u\nmajority=%u\nbind=%s\nothers=%s\n",
+        "format=1\ncluster=%s\nmember=%" PRIu64 "\nstarts=%" PRIu64 "\nserial=%" PRIu64 "\nidentity=%" PRIu64
+        "\narchive=%d\ncontinues=%d\nfinal=%d\ndatabases=%d\nother_voters=%u\nmajority=%u\nbind=%s\nothers=%s\n",
         directory_length(first), first, vid_hex(&r->cluster, (char[VID_HEX_SIZE]){0}), r->member, r->starts, r->serial,
-        r->has_archive, r->has_databases, r->n_other_voters, r->majority, r->peers.bind,
-        r->peers.others[0] != '\0' ? r->peers.others : NO_OTHERS);
+        r->identity, r->has_archive, r->may_continue, r->is_final, r->has_databases, r->n_other_voters, r->majority,
+        r->peers.bind, r->peers.others[0] != '\0' ? r->peers.others : NO_OTHERS);
     return smallfile_save(r->folder, name_of(first, (char[VID_HEX_SIZE]){0}), text, strlen(text), e);
 }
 

@@ -49,7 +49,7 @@ void pause_record_clear(struct pause_record *record)
 /* ---- telling a copy ---- */
 
 /* A deleted file's inode is often used again at once, so the time of birth counts too, where there is one. */
-static uint64_t identity_of(const char *path)
+uint64_t pause_identity_of(const char *path)
 {
     struct statx st;
 
@@ -135,7 +135,7 @@ bool pause_record_had_power_cut(const struct pause_record *record)
 
 bool pause_record_is_copy(const char *first, const char *name, const struct pause_record *record)
 {
-    return record->identity != identity_of(DATA_FILE(first, name));
+    return record->identity != pause_identity_of(DATA_FILE(first, name));
 }
 
 bool pause_state_is_suspect(const char *first)
@@ -336,7 +336,7 @@ int pause_record_save_as(const char *first, const char *name, struct pause_recor
     if (file == NULL) {
         return err_sys(e, errno, "cannot create %s", fresh);
     }
-    record->identity = identity_of(fresh);
+    record->identity = pause_identity_of(fresh);
     read_boot_id(record->boot);
     if (!write_record(file, record) || rename(fresh, path) != 0) {
         rv = err_sys(e, errno, "cannot write %s", fresh);

@@ -90,6 +90,9 @@ bool pause_stamp_is_intact(const char *first, uint64_t token);
 /* A copy by `dust backup` has no state directory, but it has a plain file with the name of the member's store of files. */
 bool pause_find_saved_store(const char *first, char out[DATA_PATH_SIZE]);
 
+/* A number that no copy of this file or directory has; 0 if it is missing. */
+uint64_t pause_identity_of(const char *path);
+
 /* Was the file with this record written by something other than pause_record_save_as? */
 bool pause_record_is_copy(const char *first, const char *name, const struct pause_record *record);
 

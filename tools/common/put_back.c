@@ -7,6 +7,7 @@
 
 #include "raft/identity/member.h"
 #include "raft/util/smallfile.h"
+#include "vfs/format/lineage.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/tree.h"
 
@@ -104,6 +105,7 @@ int put_back_raise_serial(const char *first, struct outside_record *record, stru
     /* The file may have been replaced although its folder could not be flushed. */
     record->serial = put_back_serial(first);
     record->starts = self.starts;
+    record->identity = pause_identity_of(DATA_DIR(first));
     if (rv == DUST_OK) {
         rv = replace_marks(first, record, e);
     }
@@ -112,20 +114,39 @@ int put_back_raise_serial(const char *first, struct outside_record *record, stru
 
 /* ---- judging ---- */
 
-/* A member that `dust join` or `dust restore` has made here is new, and no copy. */
-static bool has_run_with_data(const char *first)
+bool put_back_has_copied_files(const char *first)
 {
-    return put_back_serial(first) != 0 || file_exists(DATA_FILE(first, LEFT_RECORD)) || pause_record_exists(first);
+    const char *name = pause_record_exists(first) ? PAUSE_RECORD : LEFT_RECORD;
+    struct pause_record record;
+    int rv = pause_record_load_from(first, name, &record, NULL);
+    bool is_copied = rv == DUST_OK ? pause_record_is_copy(first, name, &record) : put_back_serial(first) != 0;
+
+    pause_record_clear(&record);
+    return is_copied;
+}
+
+/* After a crash, a copy may have the same serial. It still shows if it has brought new files into the member's own directory. */
+static bool is_unpacked_over_crash(const char *first, const struct outside_record *record)
+{
+    return !record->is_final && record->identity == pause_identity_of(DATA_DIR(first)) &&
+           file_exists(DATA_FILE(first, LEFT_RECORD)) && put_back_has_copied_files(first);
 }
 
 static bool is_copy(const char *first, const struct member *self, const struct outside_record *record)
 {
     uint64_t serial = put_back_serial(first);
 
+    /* Another member may have been made here since, by a command or by a `dust run` that had another folder for its record. */
     if (!is_recorded_member(self, record)) {
-        return has_run_with_data(first);
+        return put_back_has_copied_files(first);
     }
-    return self->starts < record->starts || (serial != 0 && serial < record->serial);
+    return self->starts < record->starts || (serial != 0 && serial < record->serial) ||
+           is_unpacked_over_crash(first, record);
+}
+
+static bool is_related(const struct vid *copied, const struct vid *recorded)
+{
+    return vid_equal(copied, recorded) || lineage_continues(recorded, copied);
 }
 
 enum put_back put_back_judge(const char *first, struct outside_record *record)
@@ -148,7 +169,7 @@ enum put_back put_back_judge(const char *first, struct outside_record *record)
     if (has_mark(first, record)) {
         return PUT_BACK_OVER;
     }
-    return has_no_ties ? PUT_BACK_NONE : PUT_BACK_WHOLE;
+    return has_no_ties && !is_related(&self.cluster, &record->cluster) ? PUT_BACK_NONE : PUT_BACK_WHOLE;
 }
 
 bool put_back_has_one_state(const char *first)
@@ -166,7 +187,7 @@ bool put_back_has_one_state(const char *first)
     }
 
     /* A copy from a release without marks has an earlier start. */
-    return n_marks == 1 && member_load(DATA_DIR(first), &self, NULL) == DUST_OK && self.starts == marked_starts;
+    return n_marks == 1 && member_load(DATA_DIR(first), &self, NULL) == DUST_OK && self.starts >= marked_starts;
 }
 
 bool put_back_is_found(const char *first)

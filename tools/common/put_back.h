@@ -8,7 +8,7 @@
  *
  * Failure cases
  *   - The disk is full: the serial stays as it is.
- *   - The member crashes: a copy from the last few seconds counts as its own state.
+ *   - The member crashes: a whole copy from the last few seconds counts as its own state.
  *   - The directory is replaced while dust runs: the serial is no longer raised, so the next start finds the copy.
  *
  * `first` is the member's first database, with its real path. The functions block. Any process, but only `dust run` raises. */
@@ -24,12 +24,15 @@ enum put_back {
     PUT_BACK_OVER      /* the copy's state and the member's are mixed */
 };
 
-/* For a member that is not running. *record gets the outside record. A cluster of one without an archive can simply run on a whole
- * copy, so that is PUT_BACK_NONE. */
+/* For a member that is not running. *record gets the outside record. Where a cluster of one without an archive was, another cluster's
+ * member may simply move in, so that is PUT_BACK_NONE. */
 enum put_back put_back_judge(const char *first, struct outside_record *record);
 
 /* Has the directory a member whose state is a copy? */
 bool put_back_is_found(const char *first);
+
+/* Has the state come here as a copy, since `dust run` last ran with it? A move to another disk is one too. */
+bool put_back_has_copied_files(const char *first);
 
 /* Do the marks show, without an outside record, that no two states are mixed in the directory? */
 bool put_back_has_one_state(const char *first);

@@ -60,5 +60,8 @@ enum listener greeting_listener_at(const char *address)
     if (n_heard <= 0) {
         return LISTENER_NONE;
     }
+    if (strcmp(heard, RESUMING_GREETING) == 0) {
+        return LISTENER_RESUMING;
+    }
     return strcmp(heard, LOST_STATE_GREETING) == 0 ? LISTENER_WAITING : LISTENER_MEMBER;
 }

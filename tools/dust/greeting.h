@@ -8,8 +8,9 @@
 
 /* A `dust run` whose state is lost says this at its member's address, so that nobody takes it for dead. */
 #define LOST_STATE_GREETING "waiting for dust resume\n"
+#define RESUMING_GREETING "resuming\n" /* while it is about to use its directory */
 
-enum listener { LISTENER_NONE, LISTENER_WAITING, LISTENER_MEMBER };
+enum listener { LISTENER_NONE, LISTENER_WAITING, LISTENER_RESUMING, LISTENER_MEMBER };
 
 /* It waits a few seconds at most. */
 enum listener greeting_listener_at(const char *address);

@@ -126,6 +126,15 @@ static const char *value_of(const struct request *r, const char *name)
     return r->values[option_named(name) - option_table];
 }
 
+void member_options_drop_join(struct request *r)
+{
+    const struct member_option *join = option_named("join");
+
+    unsetenv(option_spelling(join, FORM_VARIABLE, (char[OPTION_NAME_MAX]){0}));
+    r->values[join - option_table] = NULL;
+    r->join = NULL;
+}
+
 static void copy_fields(struct request *r)
 {
     static const char *const roles[] = {"voter", "standby", "later", "spare"};

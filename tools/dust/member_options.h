@@ -22,6 +22,9 @@ void member_options_set_timeout(struct request *r, uint64_t ms);
 /* Adds the variables, once the command line has been read, and prepares the environment. Returns an exit code. */
 int member_options_finish(struct request *r);
 
+/* For `dust run`: goes on as if --join had not been given. */
+void member_options_drop_join(struct request *r);
+
 /* Warns that the option has no effect on `where`, if a flag or a variable gives it another value than `usual`. */
 void member_options_warn_unless(const struct request *r, const char *name, const char *usual, const char *where);
 

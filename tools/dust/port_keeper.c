@@ -17,7 +17,7 @@
 
 static int listener = -1;
 static pthread_t thread;
-static const char *greeting = "";
+static const char *_Atomic greeting = "";
 
 /* Accepts and closes connections, until the socket is shut down. */
 static void *answer(void *unused)
@@ -27,7 +27,9 @@ static void *answer(void *unused)
         int connection = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
 
         if (connection >= 0) {
-            (void)send(connection, greeting, strlen(greeting), MSG_NOSIGNAL | MSG_DONTWAIT);
+            const char *text = greeting;
+
+            (void)send(connection, text, strlen(text), MSG_NOSIGNAL | MSG_DONTWAIT);
             close(connection);
         } else if (errno == EINVAL) {
             return NULL;

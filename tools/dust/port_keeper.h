@@ -8,7 +8,7 @@
 /* `bind` may be NULL. An address that cannot be used is left for the member to report. */
 void port_keeper_start(const char *bind);
 
-/* Each connection gets this text first. Call it before the start. */
+/* Each connection gets this text first. It has to stay valid. */
 void port_keeper_set_greeting(const char *text);
 
 /* Frees the address. */

@@ -338,6 +338,20 @@ static time_t time_of_hand_out(const struct paused_directory *p)
     return mark.st_mtime;
 }
 
+/* A directory that dust has only found may be what is left of a member, such as its excluded files. */
+static int check_keeps_a_database(struct paused_directory *p)
+{
+    for (size_t i = 0; i < p->record.n_databases; i++) {
+        if (p->record.databases[i].finding != FOUND_DELETED) {
+            return DUST_OK;
+        }
+    }
+    return err_set(&p->e, DUST_REFUSED,
+        "%s has none of the application's databases. Put a backup there, and run `dust resume` again. " OR_USE_CLUSTER
+        ". To delete them on all machines, add `--use directory`",
+        p->path);
+}
+
 int comparison_run(struct paused_directory *p)
 {
     bool has_deleted = false;
@@ -357,6 +371,9 @@ int comparison_run(struct paused_directory *p)
     }
     if (rv == DUST_OK && has_deleted) {
         paused_visit(p->path, note_if_moved, p);
+    }
+    if (rv == DUST_OK && has_deleted && p->record.is_inherited && p->request.choice != USE_DIRECTORY) {
+        rv = check_keeps_a_database(p);
     }
 
     /* The files' share is only an estimate, which the operator may overrule. */

@@ -38,7 +38,7 @@ static bool look_for_use(void *replay, const char *path, bool is_state_directory
 
 static void stage(const struct replay *r, const char *first, const struct resume_request *request)
 {
-    char work[PATH_MAX], *sql = NULL, *report = NULL;
+    char work[PATH_MAX] = "", *sql = NULL, *report = NULL;
     sqlite3 *db = NULL;
 
     if (former_content_path(first, STAGED_FOLDER, work) && dust_register() == SQLITE_OK &&
@@ -46,9 +46,12 @@ static void stage(const struct replay *r, const char *first, const struct resume
         sql = sqlite3_mprintf("SELECT dust_recover(?, %Q, 'copy')", work);
         report = one_text(db, sql, r->directory);
     }
-    if (report == NULL || rename(work, r->staged) != 0) {
-        resume_request_tell(request, "The log in this copy cannot be used: %s.", sqlite3_errmsg(db));
+    if (report == NULL) {
+        resume_request_tell(request, "The log in this copy cannot be used for all databases: %s.", sqlite3_errmsg(db));
     }
+
+    /* After a failure it has those that could be recovered. */
+    (void)rename(work, r->staged);
     sqlite3_free(report);
     sqlite3_free(sql);
     sqlite3_close(db);

@@ -7,7 +7,8 @@
  * Invariant: a file is replaced only by a sound recovery of that very file.
  *
  * Failure cases
- *   - The log or a database is torn, or the disk is full: the files stay as they are, and the operator is told what they may lack.
+ *   - The log ends early, because it grew while it was copied: its readable part counts.
+ *   - A database does not fit the log, or the disk is full: that file stays as it is, and the operator is told what it may lack.
  *   - The process is killed: the next one stages again, or goes on with what is staged. */
 #ifndef DUST_TOOLS_PAUSE_COPIED_LOG_H
 #define DUST_TOOLS_PAUSE_COPIED_LOG_H

@@ -7,6 +7,7 @@
 #include "raft/databases/last_stop.h"
 #include "raft/databases/vacated.h"
 #include "raft/identity/label.h"
+#include "raft/identity/member.h"
 #include "raft/util/smallfile.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
@@ -176,7 +177,9 @@ static bool is_in_force(const struct paused_directory *p, const struct paused_da
 static bool is_replaced(const struct paused_directory *p, const struct paused_database *d)
 {
     struct file_facts file = inspect(p, d);
+    struct member self;
     struct label label;
+    bool has_label;
 
     if (!is_in_force(p, d)) {
         return false;
@@ -189,7 +192,14 @@ static bool is_replaced(const struct paused_directory *p, const struct paused_da
     if (file.kind != FILE_MARKED) {
         return file.kind == FILE_PLAIN && !file.is_blank;
     }
-    if (label_load(OWN_PATH(p, d, DATA_SUFFIX), &label, NULL) == DUST_OK && label.id != d->id) {
+    has_label = label_load(OWN_PATH(p, d, DATA_SUFFIX), &label, NULL) == DUST_OK;
+
+    /* The ids and counters of another cluster say nothing about this one's. */
+    if (has_label && member_load(DATA_DIR(p->first), &self, NULL) == DUST_OK &&
+        !vid_equal(&label.cluster, &self.cluster)) {
+        return true;
+    }
+    if (has_label && label.id != d->id) {
         return label.id < d->id;
     }
     return header_change_counter(file.header) < d->index;

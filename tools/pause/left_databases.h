@@ -1,7 +1,7 @@
 /* left_databases - notices that a database was replaced while dust was stopped, and makes the directory count as paused (README.md).
  *
  * `dust run` keeps a list of the databases, each with its id and the change counter that its file has reached. A file has been replaced
- * if it is a plain database, or an earlier version, or that of an earlier database. The list has the format of a pause record.
+ * if it is a plain database, or an earlier version, or that of an earlier database or another cluster. The list has the format of a pause record.
  *
  * Invariants
  *   - An entry stays true however old the list is. A counter is never ahead of its file, and the member voids an entry before it frees

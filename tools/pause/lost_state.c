@@ -16,6 +16,7 @@
 #include "tools/common/put_back.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/greeting.h"
+#include "tools/dust/member_options.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/restored.h"
@@ -23,13 +24,16 @@
 #include "tools/pause/copied_log.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/reopen.h"
+#include "vfs/format/lineage.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/tree.h"
 
-#define VARIABLE "LIBDUST_LOST_STATE" /* REJOINED; or the cluster's id, and the fields of struct pause_peers */
+#define VARIABLE                                                                                                       \
+    "LIBDUST_LOST_STATE" /* REJOINED; FOUNDING; or the cluster's id, and the fields of struct pause_peers */
 #define DIRECTORY_VARIABLE "LIBDUST_WORKING_DIRECTORY"
 #define REJOINED "rejoined"
+#define FOUNDING "founding"
 #define ADDED_VARIABLES 5U
 #define VARIABLE_SIZE (2 * PAUSE_TEXT_SIZE + 128)
 #define LOOK_MS 50
@@ -171,15 +175,20 @@ struct loss {
     bool needs_log; /* … and one of them may lack commits */
     struct pause_peers peers;
     enum put_back put_back;
-    struct outside_record outside; /* if that has found a put-back */
-    unsigned n_running, n_waiting; /* of the other voters in it */
+    struct outside_record outside;             /* if that has found a put-back */
+    unsigned n_running, n_waiting, n_resuming; /* of the other voters in it */
     struct resume_request request;
     struct err e;
 };
 
+static bool is_founding(void)
+{
+    return strcmp(start.inherited, FOUNDING) == 0;
+}
+
 static bool has_lost_state_while_running(void)
 {
-    return start.inherited[0] != '\0' && !lost_state_has_rejoined();
+    return start.inherited[0] != '\0' && !lost_state_has_rejoined() && !is_founding();
 }
 
 static bool goes_by_outside_record(const struct loss *l)
@@ -187,18 +196,19 @@ static bool goes_by_outside_record(const struct loss *l)
     return l->put_back != PUT_BACK_NONE && !has_lost_state_while_running();
 }
 
-/* A cluster of one goes on unasked, unless the copy is of a member that has others. It may only go on in an archive that has accepted
- * this machine, so that a copy on a staging machine never takes the archive over. */
+/* A cluster of one goes on unasked, unless the copy is of a member that has others. */
 static void take_peers_from_outside(struct loss *l)
 {
-    bool was_alone = l->outside.peers.others[0] == '\0';
-    struct member copied;
-    bool copy_has_others = member_load(DATA_DIR(l->first), &copied, NULL) == DUST_OK && !member_is_alone(&copied);
+    struct member copied = {.id = 0};
+    bool has_member = member_load(DATA_DIR(l->first), &copied, NULL) == DUST_OK;
+
+    /* A copy from a later cluster shows that the application has moved away, and its archive with it. */
+    bool has_moved_on = has_member && lineage_continues(&copied.cluster, &l->outside.cluster);
 
     l->knows_peers = true;
     l->peers = l->outside.peers;
-    l->goes_on = was_alone && !copy_has_others;
-    l->cluster = l->outside.has_archive || !was_alone ? l->outside.cluster : (struct vid){{0}};
+    l->goes_on = l->peers.others[0] == '\0' && (!has_member || member_is_alone(&copied));
+    l->cluster = l->outside.may_continue && !has_moved_on ? l->outside.cluster : (struct vid){{0}};
 }
 
 /* The former process knows best, and then the outside record. A record in the directory may come from another machine, or be a
@@ -236,12 +246,13 @@ static void count_others(struct loss *l)
     char list[PAUSE_TEXT_SIZE], *rest = list;
 
     snprintf(list, sizeof list, "%s", l->peers.others);
-    l->n_running = l->n_waiting = 0;
+    l->n_running = l->n_waiting = l->n_resuming = 0;
     for (unsigned i = 0; i < l->outside.n_other_voters && rest != NULL; i++) {
         enum listener found = greeting_listener_at(strsep(&rest, ","));
 
         l->n_running += found == LISTENER_MEMBER;
-        l->n_waiting += found == LISTENER_WAITING;
+        l->n_waiting += found == LISTENER_WAITING || found == LISTENER_RESUMING;
+        l->n_resuming += found == LISTENER_RESUMING;
     }
 }
 
@@ -252,6 +263,10 @@ static void call_others(struct loss *l)
     unsigned n_needed = l->request.choice == USE_CLUSTER ? 1 : l->outside.majority;
     uint64_t until_ms = clock_ms() + OTHERS_START_MS;
 
+    /* This comes before the calls, so of two machines that resume at once, at least one hears of the other. */
+    if (l->request.choice != USE_CLUSTER) {
+        port_keeper_set_greeting(RESUMING_GREETING);
+    }
     count_others(l);
     while (
         l->n_running < n_needed && l->n_running + l->n_waiting < l->outside.n_other_voters && clock_ms() < until_ms) {
@@ -291,6 +306,14 @@ static bool check_database(void *loss, const char *path, bool is_state_directory
 
 static int refuse_without_majority(struct loss *l)
 {
+    if (goes_by_outside_record(l) && l->outside.n_other_voters < l->outside.majority) {
+        return err_set(&l->e, DUST_REFUSED,
+            "the other voter is no majority without this one. To take this directory, stop the other machine's "
+            "service, "
+            "run `dust resume --use directory` here, and start that machine with an empty directory. To keep the "
+            "cluster's "
+            "data, run `dust recover --in-place` there, start it, and run `dust resume --use cluster` here");
+    }
     if (goes_by_outside_record(l)) {
         return err_set(&l->e, DUST_REFUSED,
             "only %u of the other voters run with their data, which is no majority. Start the others, and run this "
@@ -305,7 +328,7 @@ static int refuse_without_majority(struct loss *l)
         l->knows_peers ? "the other voters have no majority without it" : "`dust run` has no --join");
 }
 
-static int check_request(struct loss *l)
+static int check_directory(struct loss *l)
 {
     bool was_alone = l->knows_peers && l->peers.others[0] == '\0';
     const char *directory = l->r->data;
@@ -332,6 +355,16 @@ static int check_request(struct loss *l)
         return l->e.code;
     }
     return rv != DUST_OK || can_rejoin(l) ? rv : refuse_without_majority(l);
+}
+
+static int check_request(struct loss *l)
+{
+    if (l->request.choice != USE_CLUSTER && l->n_resuming != 0) {
+        return err_set(&l->e, DUST_REFUSED,
+            "`dust resume` is running on another machine too. Run it on one machine only, and then `dust resume --use "
+            "cluster` on the others");
+    }
+    return check_directory(l);
 }
 
 static int move_aside(struct loss *l, const char *path)
@@ -423,9 +456,9 @@ static void await_sound_request(struct loss *l)
             "cluster's instead",
             l->r->data, l->r->data);
     }
-    if (goes_by_outside_record(l)) {
-        log_notice(
-            "dust knows that from %s. If you have moved a member to this place, delete that file, and start again",
+    if (goes_by_outside_record(l) && !l->goes_on) {
+        log_notice("dust knows that from %s. If the directory has a current member, and no backup, delete that file "
+                   "and start again",
             outside_record_path(l->first, &l->outside, (char[PATH_MAX]){0}));
     }
     signal(SIGTERM, exit_in_order); /* process 1 of a container ignores it otherwise */
@@ -443,6 +476,7 @@ static void await_sound_request(struct loss *l)
         if (check_request(l) == DUST_OK) {
             return;
         }
+        port_keeper_set_greeting(LOST_STATE_GREETING);
         resume_request_answer(&l->request, l->e.text);
     }
 }
@@ -543,6 +577,33 @@ static bool is_lost(const struct loss *l)
     return (pause_state_is_suspect(l->first) || pause_state_is_refused(l->first)) && ready_host_pid(l->first) == 0;
 }
 
+/* Stops at a database that was in use. */
+static bool check_unused_database(void *loss, const char *path, bool is_state_directory)
+{
+    struct loss *l = loss;
+
+    if (!is_state_directory || !file_exists(DATA_IN(path, DATA_PAGES))) {
+        return true;
+    }
+    err_set(&l->e, DUST_REFUSED,
+        "dust's log was overwritten or deleted after an unclean stop, and %.*s may lack commits that only that log "
+        "had. To "
+        "take the directory as it is, run `dust resume %s`",
+        (int)(strlen(path) - strlen(DATA_SUFFIX)), path, l->r->data);
+    return false;
+}
+
+/* For a cluster of one. After a crash, a database that the copy has not replaced may be behind. */
+static bool may_lack_commits(struct loss *l)
+{
+    if (l->put_back == PUT_BACK_NONE || l->put_back == PUT_BACK_WHOLE || l->outside.is_final) {
+        return false;
+    }
+    l->e.code = DUST_OK;
+    paused_visit(l->r->data, check_unused_database, l);
+    return l->e.code != DUST_OK;
+}
+
 /* A copy by `dust backup` has no state to set aside, and its store of files is a part of it. */
 static int go_on_with_saved_store(struct loss *l)
 {
@@ -561,10 +622,14 @@ static int restart_with_log(struct loss *l)
     lost_state_restart();
 }
 
-int lost_state_await_resume(const struct request *r)
+int lost_state_await_resume(struct request *r)
 {
     static struct loss l;
 
+    /* A machine that was only meant to join has to begin the new cluster now. */
+    if (is_founding() && !r->may_bootstrap) {
+        member_options_drop_join(r);
+    }
     l = (struct loss){.r = r, .request = NO_RESUME_REQUEST};
     snprintf(l.first, sizeof l.first, "%s/" DIRECTORY_MEMBER, r->data);
     l.put_back = find_put_back(&l);
@@ -581,7 +646,7 @@ int lost_state_await_resume(const struct request *r)
         return go_on_with_saved_store(&l);
     }
     l.needs_log = l.goes_on && l.put_back == PUT_BACK_NONE && left_databases_check_log(l.first, &l.e) != DUST_OK;
-    if (!l.goes_on || l.needs_log || check_request(&l) != DUST_OK) {
+    if (!l.goes_on || l.needs_log || may_lack_commits(&l) || check_request(&l) != DUST_OK) {
         await_sound_request(&l);
     }
     if (l.needs_log && l.request.choice == USE_CLUSTER) {
@@ -602,6 +667,6 @@ int lost_state_await_resume(const struct request *r)
         outside_record_forget(l.first);
     }
     add_missing_options(&l);
-    snprintf(start.passed_on, sizeof start.passed_on, VARIABLE "=%s", can_rejoin(&l) ? REJOINED : "");
+    snprintf(start.passed_on, sizeof start.passed_on, VARIABLE "=%s", can_rejoin(&l) ? REJOINED : FOUNDING);
     lost_state_restart();
 }

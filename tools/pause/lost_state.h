@@ -23,7 +23,7 @@
 void lost_state_init(char **argv);
 
 /* At the start of `dust run`. It returns EXIT_OK at once unless the state is lost, and otherwise only with a failure. */
-int lost_state_await_resume(const struct request *r);
+int lost_state_await_resume(struct request *r);
 
 /* Has this process set its former state aside in order to join again? */
 bool lost_state_has_rejoined(void);

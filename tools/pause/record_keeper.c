@@ -9,16 +9,25 @@
 #include "vfs/format/lineage.h"
 
 #define STORED_INDEX "SELECT value FROM temp.dust_status WHERE name = 'stored_index'"
+#define REFUSING_ARCHIVES "SELECT count(*) FROM temp.dust_archives WHERE state = 'refused'"
 #define VOTERS "FROM temp.dust_members WHERE role = 'voter'"
 #define ACCEPTING_ARCHIVES "SELECT count(*) FROM temp.dust_archives WHERE archived_index > 0 AND state != 'refused'"
 
 static struct {
     const char *first;
     bool is_on;
-    bool is_saved; /* with this index, and with `has_archive` as it is */
+    bool is_saved; /* with this index, and with what the archives last said */
     int64_t index;
     struct outside_record record;
 } keeper;
+
+static void note_archive(bool accepts)
+{
+    struct outside_record *record = &keeper.record;
+
+    keeper.is_saved = keeper.is_saved && record->has_archive == accepts && record->may_continue == accepts;
+    record->has_archive = record->may_continue = accepts;
+}
 
 /* Returns false if the member has not answered. */
 static bool ask_member(sqlite3 *member)
@@ -27,16 +36,19 @@ static bool ask_member(sqlite3 *member)
     int64_t index = one_int(member, STORED_INDEX, -1);
     int64_t n_voters = one_int(member, "SELECT count(*) " VOTERS, 0);
     int64_t n_other_voters = one_int(member, "SELECT count(*) " VOTERS " AND id != dust_id()", -1);
-    bool has_archive = record->has_archive || one_int(member, ACCEPTING_ARCHIVES, 0) != 0;
     struct pause_peers peers = record->peers;
 
     hand_out_note_peers(member, keeper.first, &peers);
     if (index < 0 || n_voters == 0 || n_other_voters < 0 || (n_other_voters != 0 && peers.others[0] == '\0')) {
         return false;
     }
-    keeper.is_saved = keeper.is_saved && index == keeper.index && has_archive == record->has_archive;
+    keeper.is_saved = keeper.is_saved && index == keeper.index;
     keeper.index = index;
-    record->has_archive = has_archive;
+    if (one_int(member, REFUSING_ARCHIVES, 0) != 0) {
+        note_archive(false);
+    } else if (one_int(member, ACCEPTING_ARCHIVES, 0) != 0) {
+        note_archive(true);
+    }
     record->has_databases = one_int(member, "SELECT count(*) " APPLICATIONS_DATABASES, 0) != 0;
     record->n_other_voters = (unsigned)n_other_voters;
     record->majority = (unsigned)n_voters / 2 + 1;
@@ -76,12 +88,15 @@ static void take_record_over(const struct member *self)
     struct outside_record *record = &keeper.record;
     bool is_same_cluster = vid_equal(&self->cluster, &record->cluster);
 
+    if (!is_same_cluster && !lineage_continues(&self->cluster, &record->cluster)) {
+        record->has_archive = false;
+        record->may_continue = !put_back_has_copied_files(keeper.first);
+    }
     if (!is_same_cluster || self->id != record->member) {
         outside_record_forget(keeper.first);
-        record->has_archive =
-            record->has_archive && (is_same_cluster || lineage_continues(&self->cluster, &record->cluster));
         record->majority = 0;
     }
+    record->is_final = false;
     record->cluster = self->cluster;
     record->member = self->id;
     record->starts = self->starts;
@@ -122,6 +137,7 @@ void record_keeper_look(void)
 void record_keeper_finish(void)
 {
     if (keeper.is_on && keeper.record.majority != 0) {
+        keeper.record.is_final = true;
         save();
     }
 }

@@ -2,7 +2,10 @@
  *
  *   off ──the member starts──▶ keeping ──the directory is replaced──▶ off
  *
- * Invariant: no record of a former member outlasts the start of this one, or the next start would take this one for a copy.
+ * Invariants
+ *   - No record of a former member outlasts the start of this one.
+ *   - A new cluster may go on in the archive only if the recorded one began on this machine, or an archive has accepted it here, and none
+ *     has refused it since. So a copy on a staging machine never takes the archive over.
  *
  * Failure cases
  *   - There is no folder for it: only the serial in the state directory is raised.

@@ -12,6 +12,7 @@
 #include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/put_back.h"
 #include "tools/common/shell_word.h"
 #include "tools/database_file/settle.h"
 #include "tools/doctor/refusal_texts.h"
@@ -116,6 +117,9 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     strip_extension_prefix(why);
     has_found_copy =
         rc != SQLITE_OK && (strstr(logged, OLDER_COPY_TEXT) != NULL || strstr(why, OLDER_COPY_TEXT) != NULL);
+
+    /* A copy of a running member may be torn. */
+    has_found_copy = has_found_copy || ((rc & 0xff) == SQLITE_CORRUPT && put_back_has_copied_files(path));
 
     /* Log the library's error if SQLite's message lacks it, and that message only when it changes. */
     if (rc != SQLITE_OK && strstr(why, logged) == NULL) {
