@@ -1,4 +1,6 @@
-"""Three containers that boot a real systemd, each with its own root, on a network with no route out. Needs root."""
+"""Three containers that boot a real systemd, each with its own root, on a network with no route out. Needs root.
+
+They share /mnt/backups."""
 import contextlib
 import os
 import shutil
@@ -71,7 +73,8 @@ class SystemdMachine:
             f"mount -t overlay -o lowerdir={self.base},upperdir=changes,workdir=work overlay root; "
             "mount -t tmpfs tmpfs /run; "
             f"exec systemd-nspawn --quiet --register=no --keep-unit --console=pipe --machine={self.name} "
-            f"--network-namespace-path=/proc/{self.network.pid}/ns/net --directory=root --boot")
+            f"--network-namespace-path=/proc/{self.network.pid}/ns/net --directory=root --boot "
+            "--bind=$PWD/../backups:/mnt/backups")
         _ip(self.switch, f"link set {self.name} up")
         self.nspawn = subprocess.Popen(["unshare", "--mount", "--propagation", "private", "sh", "-ec", script],
                                        cwd=self.folder, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
@@ -131,6 +134,7 @@ class SystemdMachine:
 
 class SystemdSite(list):
     def __init__(self, folder, base):
+        (folder / "backups").mkdir()
         self.switch = _hold_network()
         for line in "link add name hub up type bridge", "address add 192.0.2.100/24 dev hub":
             _ip(self.switch, line)

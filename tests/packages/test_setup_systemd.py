@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import threading
 import time
+from functools import partial
 
 import pytest
 
@@ -43,8 +44,8 @@ SECRET_KEY = only-for-this-test
 ENABLED = false
 """
 
-    def __init__(self, site):
-        self.site = site
+    def __init__(self, site, file_bytes=1000000):
+        self.site, self.file_bytes = site, file_bytes
         self.program = shutil.which("gitea") or shutil.which("gitea", path=ROOT / "build/gitea/bin")
         if self.program is None:
             pytest.skip("gitea is not installed (tools/dev/fetch-conda)")
@@ -64,8 +65,8 @@ ENABLED = false
               "/etc/gitea/app.ini admin user create --username ann --email ann@example.com --password ann-password "
               "--must-change-password=false")
         self.write(m, "files")
-        m.run("cd /root; git init -qb main files; cd files; for i in $(seq 200); do head -c 1000000 /dev/urandom > "
-              "$i; done; "
+        m.run("cd /root; git init -qb main files; cd files; for i in $(seq 200); do "
+              f"head -c {self.file_bytes} /dev/urandom > $i; done; "
               "git -c core.compression=0 add .; git -c user.name=ann -c user.email=ann@example.com commit -qm files; "
               "git -c core.compression=0 -c pack.window=0 push -q http://ann:ann-password@localhost:3000/ann/files "
               "main")
@@ -337,3 +338,61 @@ def test_an_upgrade_is_migrated_without_dust_and_rolled_back_from_a_tar_file(sit
     successor = holder(application, [b, c])
     application.check(successor, ["before"])
     assert successor.run("dig +short @127.0.0.1 migrated.example.test; test ! -e /var/lib/powerdns/upgraded") == ""
+
+
+ARCHIVE = "file:///mnt/backups/gitea"
+NIGHTLY_TAR = "tar cf /mnt/backups/nightly.tar -C /var/lib gitea || [ $? = 1 ]"  # 1: a file changed meanwhile
+UNPACK = "rm -rf /var/lib/gitea; tar xf /mnt/backups/nightly.tar -C /var/lib"
+
+
+def await_archive(m, names):
+    """Until it restores these repositories, both as rows and as directories."""
+    expected = sorted(["files", *names])
+
+    def restores_them():
+        done = m.attempt(f"cd /root; rm -rf trial; dust restore {ARCHIVE} trial/ >&2; cd trial/data; "
+                         "sqlite3 gitea.db 'SELECT name FROM repository ORDER BY name'; ls gitea-repositories/ann")
+        print(done.stdout, done.stderr)
+        return done.stdout.split() == expected + [name + ".git" for name in expected]
+    wait_until(f"the archive restores {expected}", restores_them, 90, 1)
+
+
+@pytest.mark.parametrize("n_machines, target", [(1, "its maker"), (3, "its maker"), (3, "another machine")])
+def test_a_nightly_tar_is_restored_by_the_applications_manual(site, n_machines, target):
+    """Stop the service, replace the directory, and start the service. Only a larger cluster needs a command of dust's."""
+    machines = site[:n_machines]
+    a = machines[0]
+    application = prepare(site, partial(Gitea, file_bytes=1000), machines)
+    a.run(line_for(application, FIRST) + " --yes")
+    for m in machines[1:]:
+        m.run(line_for(application, JOIN) + " --yes", a.run(INVITE))
+    a.run("install -d -o git /mnt/backups/gitea")
+    for m in machines:
+        m.run(f"echo --archive {ARCHIVE} >> /etc/dust/gitea.flags; systemctl restart gitea; dust ready --timeout 60s")
+
+    maker = holder(application, machines)
+    application.write(maker, "saved")
+    await_archive(maker, ["saved"])
+    maker.run(NIGHTLY_TAR)
+    application.write(maker, "discarded")
+    await_archive(maker, ["saved", "discarded"])
+
+    restored = maker if target == "its maker" else next(m for m in machines if m is not maker)
+    for m in machines:
+        m.run("systemctl stop gitea")
+    restored.run(UNPACK)
+    for m in sorted(machines, key=lambda m: m is not restored):
+        m.run("systemctl start gitea")
+    if n_machines > 1:
+        wait_until("it names the command", lambda: "run `dust resume" in restored.run("journalctl -u gitea"), 60, 0.5)
+        print(restored.run("dust resume"))
+
+    running = holder(application, machines)
+    application.check(running, ["saved"])
+    application.write(running, "new")
+    await_archive(running, ["saved", "new"])
+    for m in machines:
+        wait_until(f"the doctor of {m.name} is content", partial(is_healthy, m), 60, 1)
+    if n_machines > 1:
+        running.power_off()
+        application.check(holder(application, [m for m in machines if m is not running]), ["saved", "new"])

@@ -28,7 +28,8 @@ class OperatorMachine(PauseMachine):
         super().__init__(*place)
         self.is_container = False
         self.image, self.namespace = self.box.path(self.name + ".image"), None
-        self.env = {"XDG_STATE_HOME": self.file("state")}
+        # The scrub rests as it does by default, because hundreds of sequences have to share the processors.
+        self.env = {"XDG_STATE_HOME": self.file("state"), "DUST_SCRUB_INTERVAL": "21600000"}
         if has_disk:
             self.output_of("/sbin/mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-N", "4096", "-E", "lazy_journal_init",
                            self.image, "1G")
