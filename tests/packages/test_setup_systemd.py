@@ -133,6 +133,9 @@ def base(tmp_path_factory):
 def site(base, tmp_path):
     with contextlib.closing(SystemdSite(tmp_path, base)) as machines:
         yield machines
+        for m in machines:
+            if m.nspawn is not None:  # pytest shows this after a failure
+                print(f"== {m.name}", m.attempt("journalctl -o cat | grep dust: | tail -n 60").stdout, sep="\n")
     fresh_root.remove(tmp_path)
 
 
@@ -368,7 +371,8 @@ def test_a_nightly_tar_is_restored_by_the_applications_manual(site, n_machines, 
         m.run(line_for(application, JOIN) + " --yes", a.run(INVITE))
     a.run("install -d -o git /mnt/backups/gitea")
     for m in machines:
-        m.run(f"echo --archive {ARCHIVE} >> /etc/dust/gitea.flags; systemctl restart gitea; dust ready --timeout 60s")
+        m.run(f"echo --archive {ARCHIVE} >> /etc/dust/gitea.flags; systemctl restart gitea")
+        wait_until(f"{m.name} is back", lambda m=m: m.attempt("dust ready").returncode == 0, 60, 0.5)
 
     maker = holder(application, machines)
     application.write(maker, "saved")

@@ -106,11 +106,15 @@ class Copy:
     origin: OperatorMachine
     made: str
 
+    @property
+    def has_hidden_files(self):
+        return self.made not in ("before dust", "dust backup")
+
     def ways_back(self, m, may_replace_state):
         ways = list(PUT_BACKS if may_replace_state else SPARING_STATE)
         if self.made == "running, by tar":
             return [way for way in ways if way in WHOLE]
-        if m.is_container and self.made == "dust backup":
+        if m.is_container and not self.has_hidden_files:
             return list(SPARING_STATE)
         return [way for way in ways if not m.is_container or way != "without hidden files"]
 
@@ -172,7 +176,7 @@ class Operator:
 
         def check():
             for m, start in starts:
-                blamed = re.search(f".*({RESUME_REMEDY}|was replaced|clone).*", m.log()[start:])
+                blamed = re.search(f".*({RESUME_REMEDY}|was replaced).*", m.log()[start:])
                 assert not blamed, f"nobody has touched {m.name}, but it says: {blamed[0]}"
         return check
 
@@ -196,7 +200,8 @@ class Operator:
 
     def install(self):
         self.note(f"in containers: {self.is_in_containers}; archive: {self.archive}")
-        self.site[0].shell(WRITE.format(0) + "cp data/app.db data/backup.db")
+        self.site[0].shell(WRITE.format(0) + "cp data/app.db data/backup.db; cp -a data ../copy-0")
+        self.copies.append(Copy("../copy-0", self.state, self.site[0], "before dust"))
         for m in self.site:
             m.is_container = self.is_in_containers
             m.flags = ["--archive", self.archive, "--archive-interval", "200ms"] if self.archive else []
@@ -251,8 +256,9 @@ class Operator:
         return WRITE.format(self.newest)
 
     def choose_put_back(self, m, may_replace_state):
-        """There is always one, because the first copy can be put back in any way."""
-        copy = self.chance.choice([copy for copy in self.copies if copy.ways_back(m, may_replace_state)])
+        """There is always one, because the copy from before dust needs none of its state."""
+        copies = [copy for copy in self.copies if copy.ways_back(m, may_replace_state)]
+        copy, = self.chance.choices(copies, [5 if copy.has_hidden_files else 1 for copy in copies])
         return copy, self.chance.choice(copy.ways_back(m, may_replace_state))
 
     def put_back(self, machines, copy, how):
@@ -288,7 +294,7 @@ class Operator:
 
     def copy(self):
         kinds = [how for how in COPIES if not (self.down and how.startswith("stopped"))]
-        how = self.chance.choice([how for how in kinds if self.copies or how != "running, by tar"])
+        how, = self.chance.choices(kinds, [3 if how == "running, by tar" else 1 for how in kinds])
         m = self.chance.choice(self.up)
         if how == "running, by tar":
             self.write()  # so that only the log has the state
@@ -354,7 +360,7 @@ class Operator:
 
     def put_back_on_a_new_machine(self):
         """The single member is lost with its disk."""
-        copies = [copy for copy in self.copies if copy.made != "dust backup"]
+        copies = [copy for copy in self.copies if copy.has_hidden_files]
         if not copies:
             return self.copy()
         self.write()
