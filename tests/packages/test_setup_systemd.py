@@ -362,7 +362,7 @@ def await_archive(m, names):
 
 @pytest.mark.parametrize("n_machines, target", [(1, "its maker"), (3, "its maker"), (3, "another machine")])
 def test_a_nightly_tar_is_restored_by_the_applications_manual(site, n_machines, target):
-    """Stop the service, replace the directory, and start the service. Only a larger cluster needs a command of dust's."""
+    """Stop the service, replace the directory, and start it. Only a larger cluster needs a command of dust's."""
     machines = site[:n_machines]
     a = machines[0]
     application = prepare(site, partial(Gitea, file_bytes=1000), machines)

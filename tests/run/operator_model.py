@@ -36,7 +36,10 @@ WRITE = """rm -f data/only-*.txt; echo {0} > data/only-{0}.txt; echo {0} > data/
     done
 """
 GROW = "sqlite3 data/sub/queue.db 'DROP TABLE IF EXISTS bulk; CREATE TABLE bulk AS SELECT randomblob(2000000)'\n"
-CHECKPOINT = "for db in $(find data -name '*.db' ! -path '*-dust/*'); do dust sql 'PRAGMA wal_checkpoint(TRUNCATE)' $db; done\n"
+CHECKPOINT = """for db in $(find data -name '*.db' ! -path '*-dust/*'); do
+        dust sql 'PRAGMA wal_checkpoint(TRUNCATE)' $db
+    done
+"""
 
 # What the program does by itself. Each but the last leaves the present state in backup.db.
 DELETE_BACKUP = "rm -f data/backup.db data/backup.db-wal data/backup.db-shm\n"
