@@ -8,7 +8,7 @@ that the operator could expect. An archive has to restore the present state afte
 The model leaves out what dust does not promise:
 - A copy of a running service that is not put back whole may lack its last seconds, so it follows a checkpoint.
 - A machine that has lost dust's state can join again only if both others are up.
-- A container remembers nothing, so it cannot know a directory without dust's state, or a restore on all machines.
+- A container remembers nothing. It cannot know a restore on all machines, or, if it is alone, one without dust's state.
 
 Power cuts and full disks need root. With DUST_TMP=/dev/shm, the disks are in memory."""
 import argparse
@@ -117,9 +117,9 @@ class Copy:
         ways = list(PUT_BACKS if may_replace_state else SPARING_STATE)
         if self.made == "running, by tar":
             return [way for way in ways if way in WHOLE]
-        if m.is_container and not self.has_hidden_files:
-            return list(SPARING_STATE)
-        return [way for way in ways if not m.is_container or way != "without hidden files"]
+        if not m.is_container or len(m.founders) > 1:
+            return ways
+        return [way for way in ways if way != "without hidden files"] if self.has_hidden_files else list(SPARING_STATE)
 
 
 def read_directory(top):
