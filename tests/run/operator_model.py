@@ -390,7 +390,8 @@ class Operator:
         m.shell("rm -rf ../before; mkdir ../before; cp -a data/* ../before\n" + self.new_state() + GROW)
         m.fill_disk(free_bytes)
         failure = self.try_resume(m)
-        if failure is not None:
+        # If it is the application that lacks room, the migration is committed, and a later start has to find it.
+        if failure is not None and not re.search("the pause is over|exited with", failure):
             assert re.search("room|space|full", failure), failure
             self.leave_failed_resume(m, failure, way_out, before)
         m.free_all()
