@@ -13,9 +13,11 @@ The model leaves out what dust does not promise:
 Power cuts and full disks need root. With DUST_TMP=/dev/shm, the disks are in memory."""
 import argparse
 import multiprocessing
+import os
 import random
 import re
 import shutil
+import signal
 import sys
 import time
 import traceback
@@ -512,6 +514,12 @@ def try_seed(args, seed):
     return None
 
 
+def begin_job():
+    """Linux shares the processors among sessions. In one session, the members of all jobs would starve together."""
+    os.setsid()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # the pool ends it so, and its machines have to end too
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--members", type=int, choices=[1, 3], default=3)
@@ -524,7 +532,7 @@ def main():
         parser.error("power cuts and full disks need root and loop devices")
 
     # A forked process would choose the same ports as the others.
-    with multiprocessing.get_context("spawn").Pool(min(args.jobs, args.count)) as pool:
+    with multiprocessing.get_context("spawn").Pool(min(args.jobs, args.count), begin_job) as pool:
         for report in pool.imap_unordered(partial(try_seed, args), range(args.first, args.first + args.count)):
             if report:
                 n_failed += 1
