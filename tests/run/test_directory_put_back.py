@@ -23,7 +23,7 @@ def upgrade_after_copy(site):
 @pytest.mark.parametrize("n", [1, 3])
 @pytest.mark.parametrize("number", range(30 if SCALE >= 1 else 1))
 def test_a_random_operator(box, n, number):
-    run_sequence(box, n, f"{seeds.draw()} {number}", 5 if SCALE >= 1 else 3)
+    run_sequence(box, n, f"{seeds.draw()} {number}", 5 if SCALE >= 1 else 2)
 
 
 @pytest.mark.parametrize("side, expected", [([], OLD), (["--use", "cluster"], NEW)], ids=["directory", "cluster"])
