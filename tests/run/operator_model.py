@@ -87,7 +87,7 @@ PUT_BACKS = {
     "over by tar": DELETE_WALS + UNPACK,
     "without hidden files": "rm -rf data; mkdir data; cp -a {0}/* data/",
 }
-RESUME_REMEDY = "run `dust resume"
+RESUME_REMEDY = "run `dust resume /"  # with the directory
 
 
 @dataclass(frozen=True)
@@ -280,13 +280,15 @@ class Operator:
             self.may_lose_archive = True
 
     def await_restore(self, m, copy, earlier, check=lambda: None):
-        """After the start. A single member needs no command, unless the copy is of a paused directory."""
+        """After the start. A single member needs no command, unless the copy is of a paused directory, or is torn and
+        on a machine without a record."""
         def starts_or_says_how():
             check()
             return m.new_reports() or RESUME_REMEDY in m.log()
         wait_until(f"{m.name} takes the restore, or says how", starts_or_says_how, 90, 0.1)
         if not m.new_reports():
-            assert len(self.site) > 1 or copy.made == "in a pause", "a single member waits for a command"
+            is_torn = self.may_lose_archive and "the readable part ends" in m.log()
+            assert len(self.site) > 1 or copy.made == "in a pause" or is_torn, "a single member waits for a command"
             assert "dust resume" in m.dust("doctor", code=None)
             self.resume(m)
         assert self.state.matches(wait_until("it starts there", m.new_reports, 90)[0]), "the restore is ignored"
