@@ -9,6 +9,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/vacated.h"
+#include "raft/membership/features.h"
 #include "raft/util/work.h"
 #include "vfs/format/page_sum.h"
 #include "vfs/util/bytes.h"
@@ -25,6 +26,7 @@ struct seen_line {
 
 struct seen_file {
     struct seen_line lines[MEMBER_SEEN_MAX]; /* unused ones are zeros */
+    uint8_t releases_size[4], releases[FEATURES_TABLE_SIZE];
     uint8_t checksum[8];
 };
 
@@ -32,6 +34,7 @@ struct seen_logs {
     struct seen_file file; /* as last written. The worker reads it while `is_writing` is set */
     struct work work;
     bool is_writing;
+    bool has_releases_to_merge; /* that needs the configuration, so it waits for the first tick */
     uint64_t due_ms;
 };
 
@@ -42,11 +45,13 @@ struct seen_logs *seen_logs_new(void)
 
 static uint64_t checksum_of(const struct seen_file *file)
 {
-    return page_sum(file->lines, sizeof file->lines);
+    return page_sum(file, offsetof(struct seen_file, checksum));
 }
 
-static void encode(const struct starts *s, struct seen_file *out)
+static void encode(const struct node *n, struct seen_file *out)
 {
+    const struct starts *s = &n->starts;
+
     memset(out, 0, sizeof *out);
     for (unsigned i = 0; i < s->n; i++) {
         put64(out->lines[i].id, s->line[i].id);
@@ -54,6 +59,7 @@ static void encode(const struct starts *s, struct seen_file *out)
         put64(out->lines[i].had, s->line[i].had);
         put64(out->lines[i].before, s->line[i].before);
     }
+    put32(out->releases_size, features_table(n, out->releases));
     put64(out->checksum, checksum_of(out));
 }
 
@@ -64,9 +70,10 @@ void seen_logs_load(struct node *n)
     bool is_whole = fd >= 0 && read(fd, file, sizeof *file) == sizeof *file;
 
     fd_close(fd);
-    if (!is_whole || get64(file->checksum) != checksum_of(file)) {
+    if (!is_whole || get64(file->checksum) != checksum_of(file) || get32(file->releases_size) > sizeof file->releases) {
         return;
     }
+    n->seen_logs->has_releases_to_merge = true;
     for (const struct seen_line *l = file->lines; l < file->lines + MEMBER_SEEN_MAX; l++) {
         starts_recall(&n->starts, get64(l->id), get64(l->boot), get64(l->had), get64(l->before));
     }
@@ -105,11 +112,15 @@ void seen_logs_tick(struct node *n)
     struct seen_logs *s = n->seen_logs;
     struct seen_file now;
 
+    if (s->has_releases_to_merge) {
+        features_merge(n, s->file.releases, get32(s->file.releases_size));
+        s->has_releases_to_merge = false;
+    }
     if (s->is_writing || n->starts.n == 0 || node_now(n) < s->due_ms) {
         return;
     }
     s->due_ms = node_now(n) + PERIOD_MS;
-    encode(&n->starts, &now);
+    encode(n, &now);
     if (memcmp(&now, &s->file, sizeof now) == 0) {
         return;
     }
@@ -119,15 +130,15 @@ void seen_logs_tick(struct node *n)
     work_queue(&n->loop, &s->work, write_run, write_done);
 }
 
-/* Answers with the file's content, and the number of members in it. */
+/* Answers with the file's content, and the number of members in it. A member that is offline has no configuration. */
 static void encode_run(struct node *n, struct job *job)
 {
-    struct seen_file *file = malloc(sizeof *file);
+    struct seen_file *file = n->running ? malloc(sizeof *file) : NULL;
 
     if (file != NULL) {
-        encode(&n->starts, file);
+        encode(n, file);
     }
-    call_answer((struct call *)job, file != NULL ? DUST_OK : DUST_NOMEM, NULL, n->starts.n, file);
+    call_answer((struct call *)job, DUST_OK, NULL, file != NULL ? n->starts.n : 0, file);
 }
 
 void seen_logs_save(struct node *n)

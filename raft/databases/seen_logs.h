@@ -1,5 +1,6 @@
 /* seen_logs - keeps on disk how far each other member has stored its log (identity/starts.h). So a directory that is put back while all
- * members are stopped is still recognised.
+ * members are stopped is still recognised. The file also has each member's release (membership/features.h), so that one which stays
+ * down after such a stop keeps nothing from working.
  *
  * Only members under `dust run --data` keep the file, because only there can a member that is refused join again by itself.
  *

@@ -10,7 +10,8 @@
  *
  * Failure cases
  *   - A member is down when the leader changes: what it last reported still counts.
- *   - All members restart while one is down: that one is unknown until it is started or removed.
+ *   - All members restart while one is down: that one is unknown until it is started or removed, unless it is in
+ *     the file of databases/seen_logs.h.
  *   - The leader runs 0.1.0 and sends no table: it enables no feature. Followers probe each other for their versions.
  *   - The host process runs 0.1.0: its client processes are never told that any page size is supported.
  *   - An older release asks to join a cluster that uses a feature: the leader refuses.

@@ -190,6 +190,35 @@ def test_the_log_of_a_running_members_tar_counts(box, is_paused):
         assert "was copied while it was in use" not in m.log()
 
 
+@pytest.mark.parametrize("where", ["maker", "other"])
+def test_the_log_in_a_waiting_members_tar_counts_without_a_record(box, where):
+    with PauseSite(box, 3) as site:
+        holder = site.form()
+        maker, other = site.besides(holder)
+        holder.dust("exec", "--", "sh", "-ec", UPGRADE)
+        wait_until("it has the files", (maker.data / "added.txt").exists)
+        settle(site)
+        maker.shell(TAR)
+        holder.dust("exec", "--", "sqlite3", "data/app.db", "DELETE FROM t")
+        settle(site)
+        m = maker if where == "maker" else other
+        m.stop()
+        forget_outside_records([m])
+        m.shell(PUT_BACKS["whole"])
+        resume_on(site, m.start(), NEW)
+
+
+def test_a_rename_needs_no_word_from_a_machine_that_has_stayed_down(box):
+    with PauseSite(box, 3) as site:
+        up = site.besides(site.besides(site.form())[0].kill())
+        stop_all(up)
+        for m in up:
+            m.start()
+        site.next_start()
+        site.holder.dust("exec", "--", "mv", "data/sub/queue.db", "data/renamed.db")
+        assert site.holder.rows("SELECT x FROM t", "data/renamed.db") == [["old"]]
+
+
 @pytest.mark.parametrize("record", ["kept", "lost"])
 def test_a_log_that_grew_while_it_was_copied(box, record):
     with PauseSite(box, 1) as site:

@@ -12,7 +12,6 @@
 #include "tools/dust/query.h"
 #include "tools/dust/restored.h"
 #include "tools/pause/paused_directory.h"
-#include "vfs/store/head_facts.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/ownership.h"
@@ -24,37 +23,36 @@
 struct replay {
     const char *directory;
     char staged[DATA_PATH_SIZE];
-    bool is_needed;
 };
 
-/* Stops at a database that was in use when it was copied. One that is asleep, or whose member has stopped, has no page store. */
-static bool look_for_use(void *replay, const char *path, bool is_state_directory)
-{
-    struct replay *r = replay;
-
-    r->is_needed = is_state_directory && file_exists(DATA_IN(path, DATA_PAGES));
-    return !r->is_needed;
-}
-
-static void stage(const struct replay *r, const char *first, const struct resume_request *request)
+void copied_log_stage(const char *directory, const char *first, const struct resume_request *request)
 {
     char work[PATH_MAX] = "", *sql = NULL, *report = NULL;
     sqlite3 *db = NULL;
 
+    /* A member that has stopped in order has no page store, and all of its commits are in the files. */
+    if (!file_exists(DATA_FILE(first, DATA_PAGES)) || file_exists(DATA_FILE(first, STAGED_FOLDER))) {
+        return;
+    }
     if (former_content_path(first, STAGED_FOLDER, work) && dust_register() == SQLITE_OK &&
         sqlite3_open(":memory:", &db) == SQLITE_OK) {
         sql = sqlite3_mprintf("SELECT dust_recover(?, %Q, 'copy')", work);
-        report = one_text(db, sql, r->directory);
+        report = one_text(db, sql, directory);
     }
     if (report == NULL) {
         resume_request_tell(request, "The log in this copy cannot be used for all databases: %s.", sqlite3_errmsg(db));
     }
 
     /* After a failure it has those that could be recovered. */
-    (void)rename(work, r->staged);
+    (void)rename(work, DATA_FILE(first, STAGED_FOLDER));
     sqlite3_free(report);
     sqlite3_free(sql);
     sqlite3_close(db);
+}
+
+void copied_log_discard(const char *first)
+{
+    restored_discard(DATA_FILE(first, STAGED_FOLDER));
 }
 
 /* The recovery has noted the copy's cluster as the origin, but the outside record decides which cluster goes on. */
@@ -101,17 +99,13 @@ static enum tree_step replace_file(void *replay, const char *recovered, enum tre
     return TREE_NEXT;
 }
 
-void copied_log_replay(const char *directory, const char *first, const struct resume_request *request)
+void copied_log_put_in_place(const char *directory, const char *first)
 {
     struct replay r = {.directory = directory};
 
     snprintf(r.staged, sizeof r.staged, "%s", DATA_FILE(first, STAGED_FOLDER));
-    paused_visit(directory, look_for_use, &r);
-    if (r.is_needed && !file_exists(r.staged)) {
-        stage(&r, first, request);
-    }
     if (file_exists(r.staged)) {
         tree_walk(r.staged, DATABASE_DEPTH_MAX, replace_file, &r);
-        restored_discard(r.staged);
+        copied_log_discard(first);
     }
 }

@@ -3,6 +3,7 @@
  * A copy of a running member has such commits, as a copy of a plain database has them in its WAL.
  *
  *   copied ──the databases are recovered──▶ staged in the state directory ──each replaces its file──▶ replayed
+ *   staged ──the others accept the copy as their member──▶ discarded
  *
  * Invariant: a file is replaced only by a sound recovery of that very file.
  *
@@ -16,6 +17,10 @@
 #include "tools/pause/resume_request.h"
 
 /* All of the state in the directory must be one copy's, and no process may have it open. */
-void copied_log_replay(const char *directory, const char *first, const struct resume_request *request);
+void copied_log_stage(const char *directory, const char *first, const struct resume_request *request);
+
+/* These two do nothing unless something is staged. */
+void copied_log_put_in_place(const char *directory, const char *first);
+void copied_log_discard(const char *first);
 
 #endif

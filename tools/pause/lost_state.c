@@ -7,26 +7,22 @@
 #include <sys/wait.h>
 
 #include "raft/identity/database_name.h"
-#include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "tools/common/complain.h"
-#include "tools/common/first_database.h"
 #include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
 #include "tools/common/put_back.h"
-#include "tools/dust/flags.h"
 #include "tools/dust/greeting.h"
 #include "tools/dust/member_options.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/restored.h"
 #include "tools/pause/comparison.h"
-#include "tools/pause/copied_log.h"
+#include "tools/pause/found_copy.h"
 #include "tools/pause/left_databases.h"
+#include "tools/pause/other_voters.h"
 #include "tools/pause/reopen.h"
 #include "vfs/format/lineage.h"
-#include "vfs/util/clock.h"
-#include "vfs/util/file_tests.h"
 #include "vfs/util/tree.h"
 
 #define VARIABLE                                                                                                       \
@@ -37,15 +33,12 @@
 #define ADDED_VARIABLES 5U
 #define VARIABLE_SIZE (2 * PAUSE_TEXT_SIZE + 128)
 #define LOOK_MS 50
-#define OTHERS_START_MS 10000U /* the operator may have started all machines just now */
-#define CALL_AGAIN_MS 250
 
 static struct {
     char **argv, **environment; /* the added variables come first */
     char program[PATH_MAX], directory[VARIABLE_SIZE];
     sigset_t blocked, ignored;
     char inherited[VARIABLE_SIZE], passed_on[VARIABLE_SIZE];
-    struct vid copied_from; /* the cluster whose databases the directory had, without a member */
 } start = {.passed_on = VARIABLE "=unknown"};
 
 /* ---- restarting ---- */
@@ -157,13 +150,6 @@ bool lost_state_has_rejoined(void)
     return strcmp(start.inherited, REJOINED) == 0;
 }
 
-bool lost_state_has_joined_with_copy(const char *first)
-{
-    struct member self;
-
-    return member_load(DATA_DIR(first), &self, NULL) == DUST_OK && vid_equal(&self.cluster, &start.copied_from);
-}
-
 /* ---- waiting ---- */
 
 struct loss {
@@ -175,8 +161,8 @@ struct loss {
     bool needs_log; /* … and one of them may lack commits */
     struct pause_peers peers;
     enum put_back put_back;
-    struct outside_record outside;             /* if that has found a put-back */
-    unsigned n_running, n_waiting, n_resuming; /* of the other voters in it */
+    struct outside_record outside; /* if that has found a put-back */
+    struct other_voters voters;
     struct resume_request request;
     struct err e;
 };
@@ -241,47 +227,6 @@ static void find_peers(struct loss *l)
     pause_record_clear(&record);
 }
 
-static void count_others(struct loss *l)
-{
-    char list[PAUSE_TEXT_SIZE], *rest = list;
-
-    snprintf(list, sizeof list, "%s", l->peers.others);
-    l->n_running = l->n_waiting = l->n_resuming = 0;
-    for (unsigned i = 0; i < l->outside.n_other_voters && rest != NULL; i++) {
-        enum listener found = greeting_listener_at(strsep(&rest, ","));
-
-        l->n_running += found == LISTENER_MEMBER;
-        l->n_waiting += found == LISTENER_WAITING || found == LISTENER_RESUMING;
-        l->n_resuming += found == LISTENER_RESUMING;
-    }
-}
-
-/* The operator may have stopped or restored the other machines too, so this asks them. Whoever wants the cluster's data needs no
- * majority of the former cluster, because one of them may have begun a new one. */
-static void call_others(struct loss *l)
-{
-    unsigned n_needed = l->request.choice == USE_CLUSTER ? 1 : l->outside.majority;
-    uint64_t until_ms = clock_ms() + OTHERS_START_MS;
-
-    /* This comes before the calls, so of two machines that resume at once, at least one hears of the other. */
-    if (l->request.choice != USE_CLUSTER) {
-        port_keeper_set_greeting(RESUMING_GREETING);
-    }
-    count_others(l);
-    while (
-        l->n_running < n_needed && l->n_running + l->n_waiting < l->outside.n_other_voters && clock_ms() < until_ms) {
-        poll(NULL, 0, CALL_AGAIN_MS);
-        count_others(l);
-    }
-    l->peers.others_have_majority = l->n_running >= n_needed;
-}
-
-/* Then no machine has the cluster's data, and a new cluster gives up nothing. */
-static bool have_all_lost_state(const struct loss *l)
-{
-    return l->n_waiting != 0 && l->n_waiting == l->outside.n_other_voters;
-}
-
 static bool can_rejoin(const struct loss *l)
 {
     return l->knows_peers ? l->peers.others_have_majority != 0 : l->r->join != NULL;
@@ -309,18 +254,16 @@ static int refuse_without_majority(struct loss *l)
     if (goes_by_outside_record(l) && l->outside.n_other_voters < l->outside.majority) {
         return err_set(&l->e, DUST_REFUSED,
             "the other voter is no majority without this one. To take this directory, stop the other machine's "
-            "service, "
-            "run `dust resume --use directory` here, and start that machine with an empty directory. To keep the "
-            "cluster's "
-            "data, run `dust recover --in-place` there, start it, and run `dust resume --use cluster` here");
+            "service, run `dust resume --use directory` here, and start that machine with an empty directory. To keep "
+            "the cluster's data, run `dust recover --in-place` there, start it, and run `dust resume --use cluster` "
+            "here");
     }
     if (goes_by_outside_record(l)) {
         return err_set(&l->e, DUST_REFUSED,
             "only %u of the other voters run with their data, which is no majority. Start the others, and run this "
-            "again. If "
-            "`dust resume` has begun a new cluster on one of them, add `--use cluster`. If they are lost for good, "
-            "`--use directory` begins a new cluster here, which they then join with empty directories",
-            l->n_running);
+            "again. If `dust resume` has begun a new cluster on one of them, add `--use cluster`. If they are lost for "
+            "good, `--use directory` begins a new cluster here, which they then join with empty directories",
+            l->voters.n_running);
     }
     return err_set(&l->e, DUST_REFUSED,
         "this member cannot join its cluster again, because %s. To begin a new cluster with this directory, run `dust "
@@ -349,7 +292,7 @@ static int check_directory(struct loss *l)
         return DUST_OK;
     }
     rv = comparison_check_layout(directory, true, 0, &l->e);
-    if (rv == DUST_OK && (was_alone || have_all_lost_state(l))) {
+    if (rv == DUST_OK && (was_alone || other_voters_all_wait(&l->voters))) {
         l->e.code = DUST_OK;
         paused_visit(directory, check_database, l);
         return l->e.code;
@@ -359,7 +302,7 @@ static int check_directory(struct loss *l)
 
 static int check_request(struct loss *l)
 {
-    if (l->request.choice != USE_CLUSTER && l->n_resuming != 0) {
+    if (l->request.choice != USE_CLUSTER && l->voters.n_resuming != 0) {
         return err_set(&l->e, DUST_REFUSED,
             "`dust resume` is running on another machine too. Run it on one machine only, and then `dust resume --use "
             "cluster` on the others");
@@ -389,32 +332,14 @@ static enum tree_step move_state_file(void *loss, const char *path, enum tree_ki
     return move_aside(l, path) == DUST_OK ? TREE_NEXT : TREE_STOP;
 }
 
-/* Is the log in the directory wholly that of the copy which was put back? */
-static bool has_log_of_copy(const struct loss *l)
-{
-    struct outside_record outside;
-    struct pause_record record;
-    enum put_back found = put_back_judge(l->first, &outside);
-    bool is_own =
-        pause_record_load(l->first, &record, NULL) == DUST_OK && !pause_record_is_copy(l->first, PAUSE_RECORD, &record);
-
-    pause_record_clear(&record);
-
-    /* A copy that the others have refused has run, and may have got entries from them. */
-    if (is_own || hand_out_is_marked(l->first) || pause_state_is_refused(l->first)) {
-        return false;
-    }
-    return found == PUT_BACK_WHOLE || (found == PUT_BACK_NONE && put_back_has_one_state(l->first));
-}
-
 /* Leaves only the user's files, with plain databases. A new cluster gets the former one as its origin. */
 static int set_state_aside(struct loss *l)
 {
     if (!former_content_path(l->first, "state-of-dust", l->aside) || mkdir(l->aside, 0700) != 0) {
         return err_sys(&l->e, errno, "cannot create a directory in %s/" FORMER_CONTENT_DIR, l->r->data);
     }
-    if (l->request.choice != USE_CLUSTER && has_log_of_copy(l)) {
-        copied_log_replay(l->r->data, l->first, &l->request);
+    if (l->request.choice != USE_CLUSTER) {
+        found_copy_replay_log(l->r->data, l->first, &l->request);
     }
     paused_strip_labels(l->r->data, &l->request);
     if (tree_walk(l->r->data, 1, move_state_file, l)) {
@@ -471,101 +396,13 @@ static void await_sound_request(struct loss *l)
         }
         find_peers(l);
         if (goes_by_outside_record(l)) {
-            call_others(l);
+            l->peers.others_have_majority = other_voters_call(&l->outside, l->request.choice, &l->voters);
         }
         if (check_request(l) == DUST_OK) {
             return;
         }
         port_keeper_set_greeting(LOST_STATE_GREETING);
         resume_request_answer(&l->request, l->e.text);
-    }
-}
-
-static const char *own_address(const struct request *r)
-{
-    const char *advertised = flags_given(r, "--advertise");
-
-    advertised = advertised != NULL ? advertised : getenv("DUST_ADVERTISE");
-    return advertised != NULL ? advertised : r->bind;
-}
-
-static bool stop_at_database(void *is_found, const char *path, bool is_state_directory)
-{
-    *(bool *)is_found = !is_state_directory && paused_is_database(path);
-    return !*(bool *)is_found;
-}
-
-/* A backup has a database, unless the application has none. Other files alone are what the operator has left of a former member. */
-static bool has_data(const struct loss *l)
-{
-    bool has_database = false;
-
-    if (!l->outside.has_databases) {
-        return paused_has_files(l->r->data, false);
-    }
-    paused_visit(l->r->data, stop_at_database, &has_database);
-    return has_database;
-}
-
-/* Without a member, these are no put-back: a directory without data, one that `dust restore` or `dust recover` has filled, one whose
- * member has another first database, and that of a cluster of one which is now to join another. */
-static bool has_backup_without_state(const struct loss *l)
-{
-    const struct request *r = l->r;
-    const char *address = own_address(r);
-    bool joins_others = r->join != NULL && (address == NULL || strcmp(r->join, address) != 0);
-    char other[REAL_PATH_SIZE];
-
-    if (!has_marks(l->first, false) && restored_read_origin(l->first, (uint8_t[ORIGIN_SIZE]){0})) {
-        return false;
-    }
-    if (l->outside.peers.others[0] == '\0' && joins_others) {
-        return false;
-    }
-    if (members_in_directory(r->data, other) != 0 && file_exists(DATA_FILE(other, DATA_MEMBER))) {
-        return false;
-    }
-    return has_data(l);
-}
-
-static enum put_back find_put_back(struct loss *l)
-{
-    enum put_back found;
-
-    if (lost_state_has_rejoined() || ready_host_pid(l->first) != 0) {
-        return PUT_BACK_NONE;
-    }
-    found = put_back_judge(l->first, &l->outside);
-    return found == PUT_BACK_NO_STATE && !has_backup_without_state(l) ? PUT_BACK_NONE : found;
-}
-
-/* Stops at a database whose label leads to no member. */
-static bool note_copied_label(void *unused, const char *path, bool is_state_directory)
-{
-    char database[PAUSE_PATH_SIZE], first[REAL_PATH_SIZE];
-    struct label label;
-
-    (void)unused;
-    if (!is_state_directory || label_load(path, &label, NULL) != DUST_OK) {
-        return true;
-    }
-    snprintf(database, sizeof database, "%.*s", (int)(strlen(path) - strlen(DATA_SUFFIX)), path);
-    if (is_directory_member(first_database(database, first)) && !is_member(first)) {
-        start.copied_from = label.cluster;
-    }
-    return vid_none(&start.copied_from);
-}
-
-/* Without an outside record, a backup that lacks the hidden files still shows by its labels. Only the join tells whether they are
- * that cluster's, and it must find plain files, which it leaves alone. */
-static void note_copy_before_join(struct loss *l)
-{
-    if (l->r->join == NULL || is_member(l->first)) {
-        return;
-    }
-    paused_visit(l->r->data, note_copied_label, NULL);
-    if (!vid_none(&start.copied_from)) {
-        paused_strip_labels(l->r->data, &l->request);
     }
 }
 
@@ -577,31 +414,20 @@ static bool is_lost(const struct loss *l)
     return (pause_state_is_suspect(l->first) || pause_state_is_refused(l->first)) && ready_host_pid(l->first) == 0;
 }
 
-/* Stops at a database that was in use. */
-static bool check_unused_database(void *loss, const char *path, bool is_state_directory)
+static int prepare_ordinary_start(struct loss *l)
 {
-    struct loss *l = loss;
-
-    if (!is_state_directory || !file_exists(DATA_IN(path, DATA_PAGES))) {
-        return true;
+    if (found_copy_prepare_start(l->r, l->first, &l->e) != DUST_OK || reopen_before_start(l->first, &l->e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", l->e.text);
     }
-    err_set(&l->e, DUST_REFUSED,
-        "dust's log was overwritten or deleted after an unclean stop, and %.*s may lack commits that only that log "
-        "had. To "
-        "take the directory as it is, run `dust resume %s`",
-        (int)(strlen(path) - strlen(DATA_SUFFIX)), path, l->r->data);
-    return false;
+    return EXIT_OK;
 }
 
 /* For a cluster of one. After a crash, a database that the copy has not replaced may be behind. */
 static bool may_lack_commits(struct loss *l)
 {
-    if (l->put_back == PUT_BACK_NONE || l->put_back == PUT_BACK_WHOLE || l->outside.is_final) {
-        return false;
-    }
-    l->e.code = DUST_OK;
-    paused_visit(l->r->data, check_unused_database, l);
-    return l->e.code != DUST_OK;
+    bool has_lost_log = l->put_back == PUT_BACK_OVER || l->put_back == PUT_BACK_NO_STATE;
+
+    return has_lost_log && !l->outside.is_final && found_copy_check_unused(l->r->data, &l->e) != DUST_OK;
 }
 
 /* A copy by `dust backup` has no state to set aside, and its store of files is a part of it. */
@@ -632,11 +458,10 @@ int lost_state_await_resume(struct request *r)
     }
     l = (struct loss){.r = r, .request = NO_RESUME_REQUEST};
     snprintf(l.first, sizeof l.first, "%s/" DIRECTORY_MEMBER, r->data);
-    l.put_back = find_put_back(&l);
-    left_databases_check(real_path(l.first, (char[REAL_PATH_SIZE]){0}), own_address(r));
+    l.put_back = lost_state_has_rejoined() ? PUT_BACK_NONE : found_copy_judge(r, l.first, &l.outside);
+    left_databases_check(real_path(l.first, (char[REAL_PATH_SIZE]){0}), found_copy_own_address(r));
     if (!is_lost(&l)) {
-        note_copy_before_join(&l);
-        return reopen_before_start(l.first, &l.e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", l.e.text);
+        return prepare_ordinary_start(&l);
     }
     if (r->no_wait) {
         return complain(EXIT_FAILED, SUSPECT_STATE_TEXT, r->data, r->data);
@@ -659,7 +484,7 @@ int lost_state_await_resume(struct request *r)
     resume_request_tell(&l.request, "%s, so this machine %s.",
         l.goes_on ? "The data was replaced" : "dust's own state was deleted or replaced",
         can_rejoin(&l) ? "joins its cluster again" : "begins a new cluster with the directory");
-    if (have_all_lost_state(&l)) {
+    if (other_voters_all_wait(&l.voters)) {
         resume_request_tell(
             &l.request, "The other machines were restored too. Run `dust resume --use cluster` on each.");
     }

@@ -28,9 +28,6 @@ int lost_state_await_resume(struct request *r);
 /* Has this process set its former state aside in order to join again? */
 bool lost_state_has_rejoined(void);
 
-/* Had the directory copies of the databases of the cluster that this new member has joined? */
-bool lost_state_has_joined_with_copy(const char *first);
-
 /* Sets what lost_state_restart passes on. */
 void lost_state_remember(const char *first, const struct pause_record *record);
 

@@ -5,11 +5,15 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
+#include "tools/pause/copied_log.h"
 #include "tools/pause/hand_out.h"
 #include "vfs/format/lineage.h"
+#include "vfs/util/clock.h"
 
 #define STORED_INDEX "SELECT value FROM temp.dust_status WHERE name = 'stored_index'"
 #define REFUSING_ARCHIVES "SELECT count(*) FROM temp.dust_archives WHERE state = 'refused'"
+#define CAUGHT_UP "SELECT value FROM temp.dust_status WHERE name = 'caught_up'"
+#define ACCEPTED_MS 4000U
 #define VOTERS "FROM temp.dust_members WHERE role = 'voter'"
 #define ACCEPTING_ARCHIVES "SELECT count(*) FROM temp.dust_archives WHERE archived_index > 0 AND state != 'refused'"
 
@@ -17,6 +21,8 @@ static struct {
     const char *first;
     bool is_on;
     bool is_saved; /* with this index, and with what the archives last said */
+    bool has_caught_up;
+    uint64_t started_ms;
     int64_t index;
     struct outside_record record;
 } keeper;
@@ -44,6 +50,7 @@ static bool ask_member(sqlite3 *member)
     }
     keeper.is_saved = keeper.is_saved && index == keeper.index;
     keeper.index = index;
+    keeper.has_caught_up = one_int(member, CAUGHT_UP, 0) != 0;
     if (one_int(member, REFUSING_ARCHIVES, 0) != 0) {
         note_archive(false);
     } else if (one_int(member, ACCEPTING_ARCHIVES, 0) != 0) {
@@ -109,6 +116,7 @@ void record_keeper_start(const char *first, const char *replicated)
     struct member self;
 
     keeper.first = first;
+    keeper.started_ms = clock_ms();
     if (member_load(DATA_DIR(first), &self, NULL) != DUST_OK) {
         return;
     }
@@ -129,8 +137,15 @@ void record_keeper_start(const char *first, const char *replicated)
 
 void record_keeper_look(void)
 {
+    bool had_caught_up = keeper.has_caught_up;
+
     if (keeper.is_on && !pause_record_exists(keeper.first)) {
         save_if_changed();
+    }
+
+    /* A copy may catch up just before the others refuse it, but not seconds before. */
+    if (had_caught_up && clock_ms() >= keeper.started_ms + ACCEPTED_MS) {
+        copied_log_discard(keeper.first);
     }
 }
 

@@ -14,6 +14,7 @@
 #include "tools/file_replication/sync.h"
 #include "tools/pause/collect.h"
 #include "tools/pause/comparison.h"
+#include "tools/pause/found_copy.h"
 #include "tools/pause/hand_out.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/lost_state.h"
@@ -205,7 +206,7 @@ static int begin_as_new_member(void)
     if (access(manifest, F_OK) == 0 || !pausing.loop.claim->waits || pausing.loop.plan->host.request->join == NULL) {
         return DUST_NOTFOUND;
     }
-    inherits = (take_over_pause() && paused_has_files(p->path, true)) || lost_state_has_joined_with_copy(p->first);
+    inherits = (take_over_pause() && paused_has_files(p->path, true)) || found_copy_is_of_joined_cluster(p->first);
     return inherits || lost_state_has_rejoined() ? run_step(hand_out_inherit) : DUST_NOTFOUND;
 }
 
