@@ -22,8 +22,8 @@
 #define PIPELINE 1
 
 static struct node *n;
-static char address[] = "127.0.0.1:1";
-static struct raft_server servers[] = {{1, address, RAFT_VOTER}, {2, address, RAFT_VOTER}};
+static char own_address[] = "127.0.0.1:2", address[] = "127.0.0.1:1";
+static struct raft_server servers[] = {{1, own_address, RAFT_VOTER}, {2, address, RAFT_VOTER}};
 static struct raft_progress progress[2], *const follower = &progress[1];
 static struct raft_entry entries[LAST + 1];
 static uint64_t payload;
@@ -100,7 +100,7 @@ static int set_up(void **state)
     *follower = (struct raft_progress){.state = PIPELINE, .next_index = 11, .match_index = 10};
     net = (struct network){.connected = true};
     n->self.id = 1;
-    memcpy(n->address, address, sizeof address);
+    memcpy(n->address, own_address, sizeof own_address);
     n->running = n->raft_open = true;
     n->peers = (struct peers *)(void *)&net;
     guard_init(&n->guard, &n->raft);
