@@ -160,6 +160,9 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     if (v.promotion_due) {
         status_text(r, "promotion", "due: this member joined as a voter and is waiting to be promoted");
     }
+    if (v.has_replaced) {
+        status_int(r, "replaced", 1);
+    }
     status_int(r, "leader_id", v.leader_id);
     status_text(r, "leader", v.leader);
     if (lock_info_is_cut_off(h->db->store)) {

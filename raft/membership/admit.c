@@ -208,9 +208,10 @@ static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned
         evict(n, &n->raft.configuration.servers[i], boot, a->address);
     }
     snprintf(text, sizeof text,
-        dead ? "the address %s belongs to member %llu of this cluster, which cannot be replaced until a majority of "
+        dead ? "the address %s " ADDRESS_TAKEN_TEXT
+               " %llu of this cluster, which cannot be replaced until a majority of "
                "the other voters is up"
-             : "the address %s belongs to member %llu of this cluster, which was running a moment ago: stop that "
+             : "the address %s " ADDRESS_TAKEN_TEXT " %llu of this cluster, which was running a moment ago: stop that "
                "member, or use another address",
         a->address, (unsigned long long)id);
     requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
@@ -498,7 +499,8 @@ static void answer_without_leader(struct node *n, struct requester *a)
     for (unsigned i = 0; i < conf->n; i++) {
         if (strcmp(node_address(n, &conf->servers[i]), a->address) == 0) {
             snprintf(text, sizeof text,
-                "the address %s belongs to member %llu of this cluster, which has no leader to replace that member. "
+                "the address %s " ADDRESS_TAKEN_TEXT
+                " %llu of this cluster, which has no leader to replace that member. "
                 "Start the other voters. If the majority is gone for good, run `dust recover` on a survivor",
                 a->address, (unsigned long long)conf->servers[i].id);
         }

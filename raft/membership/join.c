@@ -37,6 +37,7 @@
 
 struct join {
     bool joining;
+    bool has_replaced;
     uint64_t logged_ms;        /* when it last logged what it waits for, or began to wait */
     char logged[ERR_TEXT_MAX]; /* and what that was */
     uint64_t asked_ms, joined_ms;
@@ -101,6 +102,7 @@ void join_reply_received(struct node *n, const struct note *note)
     if (note->code != DUST_OK) {
         note_text(note, text, sizeof text);
         err_set(&j->join_err, note->code, "%s", text);
+        j->has_replaced = j->has_replaced || strstr(text, ADDRESS_TAKEN_TEXT) != NULL;
         if (note->code != DUST_AGAIN) {
             n->events->fail(n, &j->join_err);
         }
@@ -312,6 +314,11 @@ void join_start(struct node *n)
 {
     n->join->joining = true;
     join_tick(n);
+}
+
+bool join_has_replaced(const struct node *n)
+{
+    return n->join->has_replaced;
 }
 
 bool join_active(const struct node *n)

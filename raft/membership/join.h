@@ -10,6 +10,9 @@
 
 struct node;
 
+/* In every reply that asks a process to wait until it can replace the member at its address. */
+#define ADDRESS_TAKEN_TEXT "belongs to member"
+
 /* Allocate the state. NULL: out of memory. */
 struct join *join_new(void);
 
@@ -18,6 +21,9 @@ void join_start(struct node *n);
 
 /* Is this member still joining? */
 bool join_active(const struct node *n);
+
+/* Has this process joined in the place of a member that had its address? */
+bool join_has_replaced(const struct node *n);
 
 /* While it is: repeat the request, check the deadlines, and finish once it has caught up. */
 void join_tick(struct node *n);

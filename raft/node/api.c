@@ -17,6 +17,7 @@
 #include "raft/membership/committed.h"
 #include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
+#include "raft/membership/join.h"
 #include "raft/node/node_impl.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/proposer.h"
@@ -96,6 +97,7 @@ static void view_run(struct node *n, struct job *job)
     v->id = n->self.id;
     snprintf(v->address, sizeof v->address, "%s", n->address);
     v->role = role_of(n);
+    v->has_replaced = join_has_replaced(n);
     v->promotion_due = n->self.promotion != 0;
     key_fingerprints(&n->opt.keys, v->key, sizeof v->key);
     v->failure = n->failure;

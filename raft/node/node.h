@@ -35,6 +35,7 @@ struct node_view {
     char address[ADDRESS_TEXT_MAX], leader[ADDRESS_TEXT_MAX];
     const char *role;   /* leader, follower, candidate, standby, spare, joining, recovering, stopped, failed */
     bool ready;         /* a leader is known and takes transactions */
+    bool has_replaced;  /* this process has joined in the place of a member that had its address */
     bool promotion_due; /* a standby as yet, that asks to be made the voter that it joined as */
     uint64_t turn_holder;
     unsigned in_flight;

@@ -15,6 +15,7 @@ TAR = "tar cf ../nightly.tar data 2>/dev/null || [ $? = 1 ]"
 PUT_BACKS = {
     "whole": "rm -rf data; tar xf ../nightly.tar",
     "over": "rm -rf data/added.*; tar xf ../nightly.tar",
+    "plain": "rm -rf data; mkdir data\n" + INSTALL,
     "without hidden files": "rm -rf data; tar xf ../nightly.tar --exclude 'data/.*'",
 }
 
@@ -53,7 +54,8 @@ def resume_on(site, m, expected):
 
 @pytest.mark.parametrize("way, where, record", [
     ("whole", "maker", "kept"), ("over", "other", "kept"), ("without hidden files", "maker", "kept"),
-    ("whole", "maker", "lost"), ("whole", "other", "lost"), ("without hidden files", "other", "lost")])
+    ("whole", "maker", "lost"), ("whole", "other", "lost"), ("without hidden files", "other", "lost"),
+    ("plain", "maker", "lost")])
 def test_a_tar_that_is_put_back_while_all_are_stopped(box, way, where, record):
     with PauseSite(box, 3) as site:
         maker = tar_and_upgrade(site)

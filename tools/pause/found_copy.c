@@ -9,15 +9,19 @@
 #include "raft/identity/owning_member.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/dust/connect.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/restored.h"
 #include "tools/pause/copied_log.h"
+#include "tools/pause/hand_out.h"
 #include "tools/pause/paused_directory.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
 
 static struct vid labelled_cluster; /* whose databases the directory had, without a member */
+static bool had_plain_database;     /* before the join */
 
 /* ---- with an outside record ---- */
 
@@ -104,13 +108,45 @@ static void prepare_join(const char *directory)
     if (!vid_none(&labelled_cluster)) {
         paused_strip_labels(directory, &NO_RESUME_REQUEST);
     }
+    paused_visit(directory, stop_at_database, &had_plain_database);
+}
+
+static bool has_file_at_clusters_name(sqlite3 *member)
+{
+    sqlite3_stmt *row = NULL;
+    bool is_found = false;
+
+    sqlite3_prepare_v2(member, "SELECT path " APPLICATIONS_DATABASES, -1, &row, NULL);
+    while (!is_found && sqlite3_step(row) == SQLITE_ROW) {
+        const char *path = (const char *)sqlite3_column_text(row, 0);
+
+        is_found = !label_exists(path) && file_bytes(path) > 0;
+    }
+    sqlite3_finalize(row);
+    return is_found;
+}
+
+/* A new machine may come with the databases of a fresh installation. But where a member was, they are what the operator has put back. */
+static bool has_databases_where_member_was(const char *first)
+{
+    sqlite3 *member = NULL;
+    bool is_so = open_to_hold(first, false, &member) == SQLITE_OK &&
+                 sqlite3_exec(member, STALE, NULL, NULL, NULL) == SQLITE_OK &&
+                 one_int(member, "SELECT value FROM temp.dust_status WHERE name = 'replaced'", 0) != 0 &&
+                 has_file_at_clusters_name(member);
+
+    sqlite3_close(member);
+    return is_so;
 }
 
 bool found_copy_is_of_joined_cluster(const char *first)
 {
     struct member self;
 
-    return member_load(DATA_DIR(first), &self, NULL) == DUST_OK && vid_equal(&self.cluster, &labelled_cluster);
+    if (member_load(DATA_DIR(first), &self, NULL) == DUST_OK && vid_equal(&self.cluster, &labelled_cluster)) {
+        return true;
+    }
+    return had_plain_database && has_databases_where_member_was(first);
 }
 
 static int flush(const char *directory, struct err *e)

@@ -23,7 +23,7 @@ enum put_back found_copy_judge(const struct request *r, const char *first, struc
 /* Before a member starts or joins with the directory as it is. */
 int found_copy_prepare_start(const struct request *r, const char *first, struct err *e);
 
-/* Had the directory copies of the databases of the cluster that this new member has joined? */
+/* Had the directory a backup of the cluster that this new member has joined? */
 bool found_copy_is_of_joined_cluster(const char *first);
 
 /* Before the state is set aside: gives the databases the commits of the copy's log, if that can be told from the member's. */

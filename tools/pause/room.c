@@ -8,9 +8,10 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
 
-#define TRANSACTION_COPIES 3   /* in the page store, the log, and the database's file or its journal */
-#define FILE_COPIES 2          /* in the log and the store of files */
-#define SPARE_BYTES (16 << 20) /* the log grows by whole files, and the program needs room for two more to run */
+#define TRANSACTION_COPIES 3 /* in the page store, the log, and the database's file or its journal */
+#define FILE_COPIES 2        /* in the log and the store of files */
+#define SPARE_BYTES                                                                                                    \
+    (24 << 20) /* the log prepares whole files ahead, and the program runs only with room for two more */
 #define MEGABYTE 1000000
 #define LARGEST_PAGE 65536U
 
