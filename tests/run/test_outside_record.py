@@ -69,6 +69,18 @@ def test_a_tar_that_is_put_back_while_all_are_stopped(box, way, where, record):
         resume_on(site, m, OLD)
 
 
+def test_a_copy_by_dust_backup_is_put_back_without_a_record(box):
+    with PauseSite(box, 3) as site:
+        holder = site.form()
+        m = site.besides(holder)[0]
+        holder.shell("dust backup data ../copy/")
+        holder.dust("exec", "--", "sh", "-ec", UPGRADE)
+        m.stop()
+        forget_outside_records([m])
+        m.shell("rm -rf data; cp -a ../copy data")
+        resume_on(site, m.start(), OLD)
+
+
 def test_a_tar_that_is_put_back_on_every_machine(box):
     with PauseSite(box, 3) as site:
         m = tar_and_upgrade(site)
@@ -186,7 +198,7 @@ def test_the_log_of_a_running_members_tar_counts(box, is_paused):
         m.shell(TAR)
         m.dust("exec", "--", "sqlite3", "data/app.db", "DELETE FROM t")
         m.dust("pause") if is_paused else m.stop()
-        m.shell(PUT_BACKS["whole"])
+        m.shell("mkdir copy; tar xf ../nightly.tar -C copy; rsync -ac --delete copy/data/ data/")
         m.dust("resume") if is_paused else m.start()
         assert site.next_start() == NEW
         assert "was copied while it was in use" not in m.log()

@@ -185,7 +185,7 @@ int found_copy_prepare_start(const struct request *r, const char *first, struct 
 
 /* ---- its log ---- */
 
-static bool has_only_log_of_copy(const char *first)
+static bool has_only_log_of_copy(const char *first, bool was_running)
 {
     struct outside_record outside;
     enum put_back found = put_back_judge(first, &outside);
@@ -194,15 +194,21 @@ static bool has_only_log_of_copy(const char *first)
     if (is_own || hand_out_is_marked(first)) {
         return false;
     }
-    return found == PUT_BACK_WHOLE || (found == PUT_BACK_NONE && put_back_has_one_state(first));
+    if (found == PUT_BACK_WHOLE) {
+        return true;
+    }
+
+    /* A copy from just before a pause has the member's own mark. But a restore that has removed the pause's files has removed the rest. */
+    return (found == PUT_BACK_NONE || was_running) && put_back_has_one_state(first);
 }
 
-void found_copy_replay_log(const char *directory, const char *first, const struct resume_request *request)
+void found_copy_replay_log(
+    const char *directory, const char *first, bool was_running, const struct resume_request *request)
 {
     /* A copy that the others have refused was staged before it ran. */
     if (pause_state_is_refused(first)) {
         copied_log_put_in_place(directory, first);
-    } else if (has_only_log_of_copy(first)) {
+    } else if (has_only_log_of_copy(first, was_running)) {
         copied_log_stage(directory, first, request);
         copied_log_put_in_place(directory, first);
     }

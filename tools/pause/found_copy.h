@@ -26,8 +26,10 @@ int found_copy_prepare_start(const struct request *r, const char *first, struct 
 /* Had the directory a backup of the cluster that this new member has joined? */
 bool found_copy_is_of_joined_cluster(const char *first);
 
-/* Before the state is set aside: gives the databases the commits of the copy's log, if that can be told from the member's. */
-void found_copy_replay_log(const char *directory, const char *first, const struct resume_request *request);
+/* Before the state is set aside: gives the databases the commits of the copy's log, if that can be told from the member's.
+ * `was_running`: the state was lost under a running `dust run`. */
+void found_copy_replay_log(
+    const char *directory, const char *first, bool was_running, const struct resume_request *request);
 
 /* For a directory whose log is lost. DUST_REFUSED: a database was in use, and *e says what to do. */
 int found_copy_check_unused(const char *directory, struct err *e);

@@ -339,7 +339,7 @@ static int set_state_aside(struct loss *l)
         return err_sys(&l->e, errno, "cannot create a directory in %s/" FORMER_CONTENT_DIR, l->r->data);
     }
     if (l->request.choice != USE_CLUSTER) {
-        found_copy_replay_log(l->r->data, l->first, &l->request);
+        found_copy_replay_log(l->r->data, l->first, has_lost_state_while_running(), &l->request);
     }
     paused_strip_labels(l->r->data, &l->request);
     if (tree_walk(l->r->data, 1, move_state_file, l)) {

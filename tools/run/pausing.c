@@ -167,10 +167,13 @@ void pausing_claim_backup(const char *first, const char *lock)
     sqlite3 *db = NULL;
     struct err e;
 
-    if (!pause_find_saved_store(first, store) || !is_pause_abandoned(first, lock)) {
+    if (!pause_find_saved_store(first, store)) {
         return;
     }
-    log_notice("the cluster is paused, so the backup in this directory waits for `dust resume` instead");
+    if (!is_pause_abandoned(first, lock) && !found_copy_is_of_joined_cluster(first)) {
+        return;
+    }
+    log_notice("this machine has joined its cluster, so the backup in this directory waits for `dust resume` instead");
     (void)restored_forget_found(first, &e);
     if (former_content_path(first, patterns_file_name(store), aside)) {
         (void)rename(store, aside);
