@@ -26,6 +26,7 @@ dustraft_sources = files(
   'identity/root.c',
   'identity/start_record.c',
   'identity/starts.c',
+  'identity/user_key.c',
 
   'storage/batch.c',
   'storage/descriptor.c',

@@ -29,6 +29,7 @@
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/root.h"
+#include "raft/identity/user_key.h"
 #include "raft/membership/superseded.h"
 #include "raft/net/own_name.h"
 #include "raft/util/address_input.h"
@@ -72,10 +73,10 @@ static int own_addresses(
     int rv = o->keyfile != NULL ? keys_read(o->keyfile, keys, e) : DUST_OK;
 
     if (rv == DUST_OK) {
-        rv = begin_own_address(o->bind, keys->n != 0, bind, e);
+        rv = begin_own_address(o->bind, keys_allow_network(keys), bind, e);
     }
     if (rv == DUST_OK && o->advertise != NULL) {
-        rv = begin_own_address(o->advertise, keys->n != 0, advertise, e);
+        rv = begin_own_address(o->advertise, keys_allow_network(keys), advertise, e);
     }
     if (rv == DUST_OK && address_is_any(o->advertise != NULL ? advertise : bind)) {
         return err_set(e, DUST_MISUSE,
@@ -84,6 +85,13 @@ static int own_addresses(
             (o->advertise != NULL ? advertise : bind)->text);
     }
     return rv;
+}
+
+int begin_keep_keys(struct database *db, struct keys *keys, struct err *e)
+{
+    int rv = keys->n == 0 ? user_key_for(db->path, &db->report, keys, e) : DUST_OK;
+
+    return rv == DUST_OK ? keys_save(db->dir, keys, e) : rv;
 }
 
 int begin_check_own(const struct start_options *o, struct err *e)
@@ -97,7 +105,7 @@ int begin_check_own(const struct start_options *o, struct err *e)
             "bootstrap_expect=%u needs `join`: list the addresses of all members there, or a name that stands for them",
             o->bootstrap_expect);
     }
-    if (rv == DUST_OK && keys.n == 0) {
+    if (rv == DUST_OK && !keys_allow_network(&keys)) {
         rv = own_name_check_loopback(&bind, e);
         rv = rv == DUST_OK && o->advertise != NULL ? own_name_check_loopback(&advertise, e) : rv;
     }
@@ -361,7 +369,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
                            : "is empty");
         goto fail;
     }
-    rv = opt->keys.n != 0 ? keys_save(db->dir, &opt->keys, e) : DUST_OK;
+    rv = begin_keep_keys(db, &opt->keys, e);
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -565,7 +573,7 @@ int begin_joined(
     }
     was_empty = !opt->has_data;
     set_addresses(opt, &bind, o->advertise != NULL ? &advertise : NULL);
-    rv = opt->keys.n != 0 ? keys_save(db->dir, &opt->keys, e) : DUST_OK;
+    rv = begin_keep_keys(db, &opt->keys, e);
     if (rv != DUST_OK) {
         goto fail;
     }

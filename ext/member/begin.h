@@ -10,7 +10,10 @@ int begin_cluster(
 int begin_joined(
     struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e);
 
-/* An address of ours, in a cluster with a key or without. */
+/* Stores the keys in the state directory. If there are none, the member first gets its user's (raft/identity/user_key.h). */
+int begin_keep_keys(struct database *db, struct keys *keys, struct err *e);
+
+/* An address of ours. Unless the member is `keyed`, by more than a local key, it has to be on loopback. */
 int begin_own_address(const char *text, bool keyed, struct address *a, struct err *e);
 
 /* Are `bind` and `advertise` addresses that a member may have? */

@@ -337,7 +337,7 @@ static bool describes_another(const char *list, const char *path, const struct m
 
 /* May the keys in this file replace the member's? A variable that was forgotten after a change of keys must not cut the
  * member off. So DUST_KEYFILE replaces the keys only as one round of a rotation, which always leaves one of them in
- * place. */
+ * place. A local key always gives way. */
 static bool continues_keys(const char *keyfile, const char *dir, struct err *why)
 {
     struct keys given, own;
@@ -345,7 +345,7 @@ static bool continues_keys(const char *keyfile, const char *dir, struct err *why
     if (keys_read(keyfile, &given, why) != DUST_OK) {
         return false;
     }
-    if (keys_load(dir, &own, NULL) != DUST_OK || own.n == 0) {
+    if (keys_load(dir, &own, NULL) != DUST_OK || !keys_allow_network(&own)) {
         return true;
     }
 

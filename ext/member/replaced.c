@@ -183,8 +183,7 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
         lib, SQLITE_NOTICE, "%s was deleted or replaced; its old state directory is now %s", path, old->dir);
 
     /* The new cluster inherits the old one's key, if it had one. */
-    snprintf(old->keyfile, sizeof old->keyfile, "%s/key", old->dir);
-    if (access(old->keyfile, F_OK) != 0) {
+    if (!keys_find(old->dir, old->keyfile)) {
         old->keyfile[0] = '\0';
     }
 

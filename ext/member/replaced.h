@@ -19,7 +19,7 @@ int replaced_error(const char *path, const char *reason, struct err *e);
 struct predecessor {
     struct member self;
     char dir[PATH_SIZE + 16];
-    char keyfile[PATH_SIZE + 32]; /* "" if the cluster had no key */
+    char keyfile[PATH_SIZE]; /* "" if the member had stored no key */
 };
 
 /* The file at `path` is not the database of the member there. If that is a single-member cluster to which nobody has a

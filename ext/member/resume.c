@@ -120,7 +120,7 @@ static int load(const char *path, const char *dir, const struct start_options *o
     return DUST_OK;
 }
 
-/* Keys that were given take the place of those it has. */
+/* Keys that were given take the place of those it has. A member of a release before 0.9.0 may have none yet. */
 static int use_keys(struct database *db, const struct keys *given, struct node_options *opt, struct err *e)
 {
     struct address bind, advertise;
@@ -130,7 +130,7 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
         rv = keys_save(db->dir, given, e);
         opt->keys = *given;
     }
-    if (rv == DUST_OK && opt->keys.n == 0 && address_parse(opt->self.bind, &bind, NULL) == DUST_OK &&
+    if (rv == DUST_OK && !keys_allow_network(&opt->keys) && address_parse(opt->self.bind, &bind, NULL) == DUST_OK &&
         address_parse(opt->self.address, &advertise, NULL) == DUST_OK &&
         !((bind.is_name || address_is_loopback(&bind)) && (advertise.is_name || address_is_loopback(&advertise)))) {
         return err_set(e, DUST_NOTFOUND,
@@ -139,7 +139,7 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
             "yet, create one with `dust key FILE`, and restart every member with it",
             db->dir);
     }
-    return rv;
+    return rv == DUST_OK && opt->keys.n == 0 ? begin_keep_keys(db, &opt->keys, e) : rv;
 }
 
 static void resume_last_change(struct database *db)
@@ -389,7 +389,7 @@ int resume_member(
     rv = load(path, dir, o, &opt->self, e);
     if (rv == DUST_OK && o->keyfile != NULL) {
         rv = keys_read(o->keyfile, &given, e);
-        if (rv == DUST_NOTFOUND && keys_load(dir, &own, NULL) == DUST_OK && own.n != 0) {
+        if (rv == DUST_NOTFOUND && keys_load(dir, &own, NULL) == DUST_OK && keys_allow_network(&own)) {
             rv = DUST_OK; /* it is not needed any more */
         }
         if (keys_load(dir, &own, NULL) == DUST_OK && keys_equal(&own, &given)) {

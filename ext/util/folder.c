@@ -64,7 +64,7 @@ static void remove_by_prefix(const char *path, const char *prefix)
 static int remove_content(const char *path, bool has_been, struct err *e)
 {
     static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new",
-        "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new", "options", "options.new", "root",
+        "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new", "key-local", "key-local.new", "options", "options.new", "root",
         "root.new", "archives", "archives.new", "certificate", DATA_LOCAL_FILES, DATA_UNUSED, DATA_PLACEHOLDER,
         (DATA_PLACEHOLDER "-journal"), DATA_SHAPE, (DATA_SHAPE ".new"), DATA_LAST_STOP, DATA_PLAIN_FILES, DATA_REFUSALS,
         DATA_SPENT_LOG, (DATA_SPENT_LOG ".new"), DATA_VACATED, DATA_SEEN_LOGS,

@@ -44,7 +44,7 @@ struct node_options {
     enum node_mode mode;
     struct database_hooks hooks;
     struct member self;
-    struct keys keys; /* the cluster's keys; with none, the member listens on loopback only */
+    struct keys keys; /* the cluster's keys; with a local one, the member listens on loopback only */
     uint32_t election_ms;
 
     /* NODE_RESUME only. */

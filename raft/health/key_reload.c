@@ -1,11 +1,11 @@
-/* Once a second, a member that has keys reads them again. So any process that may write to the data directory can give
+/* Once a second, a member that was given keys reads them again. So any process that may write to the data directory can give
  * the host process new ones (tools/dust/cluster_keys.c).
  *
  *   idle ──CHECK_TICKS──▶ reading in the thread pool ──other keys──▶ the channel seals and opens with those
  *
  * Invariants
  *   - The keys in use are, or were, those of the file, so a restart never goes back to older ones.
- *   - A member neither gets its first key nor loses its last while it runs.
+ *   - A member neither gets nor loses a local key while it runs.
  *   - Sessions and counters stay, so no message is lost, and none can be replayed.
  *
  * Failure cases
@@ -68,7 +68,8 @@ static void read_done(struct work *work)
     if (k->result == DUST_MISUSE && !k->has_warned) {
         report_warning(
             &n->db->report, "keeping the cluster keys in use: %s. Restore the file before the next start", k->why.text);
-    } else if (k->result == DUST_OK && k->keys.n != 0 && !n->stopping && !keys_equal(&k->keys, &n->opt.keys)) {
+    } else if (k->result == DUST_OK && keys_allow_network(&k->keys) && !n->stopping &&
+               !keys_equal(&k->keys, &n->opt.keys)) {
         use_keys(n, &k->keys);
     }
     k->has_warned = k->result == DUST_MISUSE;
@@ -79,7 +80,7 @@ void key_reload_tick(struct node *n)
 {
     struct key_reload *k = n->key_reload;
 
-    if (n->opt.keys.n == 0 || k->is_reading || n->stopping || n->ticks % CHECK_TICKS != 0) {
+    if (n->opt.keys.is_local || k->is_reading || n->stopping || n->ticks % CHECK_TICKS != 0) {
         return;
     }
     k->work.data = n;

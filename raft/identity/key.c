@@ -1,9 +1,11 @@
 #include "raft/identity/key.h"
 
+#include <errno.h>
 #include <sodium.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "raft/identity/key_text.h"
 #include "raft/util/smallfile.h"
@@ -16,7 +18,12 @@
 #define LINE_LEN (PREFIX_LEN + 2 * KEY_BYTES)
 #define FILE_MAX 4096
 
+#define COMMENT "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n"
+/* In lower case, as key_text_clean leaves it. */
+#define LOCAL_COMMENT "# dust: a local key, for loopback addresses only\n"
+
 _Static_assert(LINE_LEN + 2 <= KEY_LINE_MAX, "a line holds a key");
+_Static_assert(sizeof COMMENT + (size_t)KEYS_MAX * KEY_LINE_MAX <= KEYS_TEXT_MAX, "a text holds all keys");
 
 static void print_line(const uint8_t secret[KEY_BYTES], char line[KEY_LINE_MAX])
 {
@@ -71,6 +78,7 @@ int keys_parse(const char *text, size_t n, const char *name, struct keys *out, s
 {
     struct keys k = {.n = 0};
     uint8_t secret[KEY_BYTES];
+    bool says_local = n >= strlen(LOCAL_COMMENT) && memcmp(text, LOCAL_COMMENT, strlen(LOCAL_COMMENT)) == 0;
     int rv = DUST_OK;
 
     for (unsigned number = 1; n > 0 && rv == DUST_OK; number++) {
@@ -94,6 +102,7 @@ int keys_parse(const char *text, size_t n, const char *name, struct keys *out, s
         rv = err_set(e, DUST_MISUSE, "%s holds no key (create one with `dust key FILE`)", name);
     }
     if (rv == DUST_OK) {
+        k.is_local = says_local && k.n == 1;
         *out = k;
     }
     sodium_memzero(&k, sizeof k);
@@ -149,42 +158,84 @@ int keys_read(const char *path, struct keys *out, struct err *e)
     return rv == DUST_OK ? DUST_OK : err_set(e, rv, "keyfile: %s", why.text);
 }
 
+size_t keys_print(const struct keys *keys, char out[KEYS_TEXT_MAX])
+{
+    size_t n = (size_t)(stpcpy(out, keys->is_local ? LOCAL_COMMENT : COMMENT) - out);
+
+    for (unsigned i = 0; i < keys->n; i++) {
+        print_line(keys->key[i].secret, out + n);
+        n += LINE_LEN + 1;
+    }
+    return n;
+}
+
+void keys_set_local(struct keys *keys, const uint8_t secret[KEY_BYTES])
+{
+    *keys = (struct keys){.is_local = true};
+    add(keys, secret, "", NULL); /* the first cannot fail */
+}
+
+/* A file that cannot be examined counts, so that reading it tells why. */
+static bool has_file(const char *dir, const char *name, char out[PATH_SIZE])
+{
+    struct stat st;
+
+    return smallfile_path(out, dir, name, NULL) == DUST_OK && (stat(out, &st) == 0 || (errno != ENOENT && errno != ENOTDIR));
+}
+
+bool keys_find(const char *dir, char out[PATH_SIZE])
+{
+    return has_file(dir, KEY_FILE, out) || has_file(dir, LOCAL_KEY_FILE, out);
+}
+
+bool keys_are_local(const char *dir)
+{
+    OFF_STACK(char, path, PATH_SIZE);
+
+    return !has_file(dir, KEY_FILE, path) && has_file(dir, LOCAL_KEY_FILE, path);
+}
+
 int keys_load(const char *dir, struct keys *out, struct err *e)
 {
     char path[PATH_SIZE];
-    int rv = smallfile_path(path, dir, "key", e);
+    int rv = keys_find(dir, path) ? read_file(path, out, e) : DUST_NOTFOUND;
 
-    if (rv == DUST_OK) {
-        rv = read_file(path, out, e);
-    }
     if (rv == DUST_NOTFOUND) {
-        out->n = 0;
+        *out = (struct keys){.n = 0};
         return DUST_OK;
     }
     return rv;
 }
 
+/* Lets the local key count. */
+static int remove_given(const char *dir, struct err *e)
+{
+    OFF_STACK(char, path, PATH_SIZE);
+
+    if (!has_file(dir, KEY_FILE, path)) {
+        return DUST_OK;
+    }
+    return unlink(path) == 0 ? folder_flush(dir, e) : err_sys(e, errno, "cannot remove %s", smallfile_shown(path));
+}
+
 int keys_save(const char *dir, const struct keys *keys, struct err *e)
 {
-    static const char comment[] =
-        "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n";
-    char text[sizeof comment + KEYS_MAX * KEY_LINE_MAX] = "";
-    size_t n = sizeof comment - 1;
-    int rv;
+    char text[KEYS_TEXT_MAX];
+    size_t n = keys_print(keys, text);
+    int rv = smallfile_save(dir, keys->is_local ? LOCAL_KEY_FILE : KEY_FILE, text, n, e);
 
-    memcpy(text, comment, n);
-    for (unsigned i = 0; i < keys->n; i++) {
-        print_line(keys->key[i].secret, text + n);
-        n += LINE_LEN + 1;
-    }
-    rv = smallfile_save(dir, "key", text, n, e);
     sodium_memzero(text, sizeof text);
-    return rv;
+    return rv == DUST_OK && keys->is_local ? remove_given(dir, e) : rv;
+}
+
+bool keys_allow_network(const struct keys *keys)
+{
+    return keys->n != 0 && !keys->is_local;
 }
 
 bool keys_equal(const struct keys *a, const struct keys *b)
 {
-    bool same = a->n == b->n;
+    bool same = a->n == b->n && a->is_local == b->is_local;
 
     for (unsigned i = 0; same && i < a->n; i++) {
         same = sodium_memcmp(a->key[i].secret, b->key[i].secret, KEY_BYTES) == 0;

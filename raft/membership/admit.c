@@ -4,7 +4,7 @@
  *     └──a member has that address──▶ waiting ──that member stays silent──▶ it is removed; the next request finds the
  *                                                                           address free
  *
- * The second path is how a member that has lost its disk replaces its former self. With a key, the process has shown
+ * The second path is how a member that has lost its disk replaces its former self. The process has shown
  * that it listens at that address, because the greeting that precedes its request was answered there.
  *
  * The new member inherits the role of the one that was removed for it, whatever it asks for. A standby that was never
@@ -480,14 +480,14 @@ static bool refuse_host_name(struct node *n, struct requester *a)
 
 /* ---- whoever is asked ---- */
 
-/* May a reply be sent to this address? Without a key, a numeric one has to be on loopback. A name that does not resolve
+/* May a reply be sent to this address? With a local key, a numeric one has to be on loopback. A name that does not resolve
  * here yet is not added: the process asks again. */
 static bool may_answer(struct node *n, const struct address *address)
 {
     struct address resolved;
 
     return address->is_name ? peers_expand(n->peers, address->text, &resolved, 1) != 0
-                            : n->opt.keys.n != 0 || address_is_loopback(address);
+                            : !n->opt.keys.is_local || address_is_loopback(address);
 }
 
 /* Tells the process to ask again, and what to do if it is waiting to replace a member. */

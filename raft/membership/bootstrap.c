@@ -531,7 +531,7 @@ bool bootstrap_request_received(struct node *n, const struct note *note)
     }
     memcpy(text, request.address, request.address_len);
     if (!address_is_canonical(text, true) || address_parse(text, &address, NULL) != DUST_OK ||
-        (n->opt.keys.n == 0 && !address.is_name && !address_is_loopback(&address))) {
+        (n->opt.keys.is_local && !address.is_name && !address_is_loopback(&address))) {
         return true; /* nobody to answer */
     }
     if (probe_tag(note) == 0) { /* it would not know that the cluster may not accept writes yet */

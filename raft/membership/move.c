@@ -116,7 +116,7 @@ static bool next_address(const struct node *n, struct locate *m, struct address 
     m->addresses += len + (comma != NULL);
     m->addresses_len -= len + (comma != NULL);
     return address_parse(text, out, NULL) == DUST_OK &&
-           (n->opt.keys.n != 0 || out->is_name || address_is_loopback(out));
+           (!n->opt.keys.is_local || out->is_name || address_is_loopback(out));
 }
 
 /* Replies to LOCATE_ASK with the present addresses of all members. */

@@ -18,7 +18,7 @@ static bool may_send_to(const struct node *n, const char *text)
     if (!address_is_canonical(text, true) || address_parse(text, &address, NULL) != DUST_OK) {
         return false;
     }
-    return n->opt.keys.n != 0 || address.is_name || address_is_loopback(&address);
+    return !n->opt.keys.is_local || address.is_name || address_is_loopback(&address);
 }
 
 static void tell_to_retire(struct node *n, const struct wire_head *from, const struct vid *theirs)

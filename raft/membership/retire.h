@@ -9,7 +9,7 @@
  *   - Only dust_recover on a member gives the right to retire (vfs/format/lineage.h). A cluster that is restored from
  *     a backup or an archive never has it.
  *   - The new cluster calls nobody by itself. So a trial recovery at another address never meets the original.
- *   - In a cluster with a key, only a holder of the key is heard (net/channel.h). Any other is on loopback.
+ *   - Only a holder of the key is heard (net/channel.h).
  *   - A retired member deletes nothing.
  *
  * Failure cases

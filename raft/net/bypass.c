@@ -88,18 +88,16 @@ static bool try_send(struct peer *peer, void *msg, size_t len)
 {
     struct peers *p = peer->owner;
 
-    /* In a cluster with keys, this connection uses the session of the first one, so that has to be open. */
-    if (p->closing || (p->channel != NULL && !peer->open)) {
+    /* This connection uses the session of the first one, so that has to be open. */
+    if (p->closing || !peer->open) {
         return false;
     }
     if (!peer->has_bypass && !open_bypass(peer)) {
         return false;
     }
     peer->bypassed_ms = uv_now(p->loop);
-    if (p->channel != NULL) {
-        channel_seal(p->channel, &peer->session, LANE_BYPASS, msg, len);
-        len += CHANNEL_HEAD + CHANNEL_TAIL;
-    }
+    channel_seal(p->channel, &peer->session, LANE_BYPASS, msg, len);
+    len += CHANNEL_HEAD + CHANNEL_TAIL;
     if (nn_send(peer->bypass, &msg, NN_MSG, NN_DONTWAIT) < 0) {
         return false;
     }

@@ -223,7 +223,7 @@ static const uint8_t *secret_of(const struct channel *c, const uint8_t *hint)
     return NULL;
 }
 
-bool channel_is_sealed(const void *data, size_t len)
+static bool is_sealed(const void *data, size_t len)
 {
     return len >= OVERHEAD && memcmp(data, MAGIC, 4) == 0;
 }
@@ -270,11 +270,10 @@ int channel_open(struct channel *c, void *data, size_t len, struct channel_recei
     char hint[KEY_HINT_TEXT];
     int rv;
 
-    if (!channel_is_sealed(data, len)) {
+    if (!is_sealed(data, len)) {
         return err_set(e, DUST_REFUSED,
-            "ignored an unencrypted message: this member has the key %s, but the sender has none. Start the sender "
-            "with keyfile=FILE (or --keyfile FILE). If the cluster has no key, stop every program that has this "
-            "member's database open and delete the `key` file in its state directory",
+            "ignored an unencrypted message: this member has the key %s, but the sender has none, as a release before 0.9.0 can. "
+            "Upgrade all members of a cluster without a key together, or start each with the same keyfile=FILE (or --keyfile FILE)",
             key_hint(&c->keys, 0, hint));
     }
     secret = secret_of(c, p + AT_HINT);

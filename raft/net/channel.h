@@ -1,4 +1,4 @@
-/* channel - messages between members of a cluster with a key: sealed, so that who has no key can neither read nor make
+/* channel - messages between members of a cluster: sealed, so that who has no key can neither read nor make
  * them, and bound to this start of the sender and this start of the receiver, so that nothing recorded is of use later.
  * The format and the reasons stand in channel.c.
  *
@@ -67,8 +67,5 @@ void challenge_make(struct challenge *out);
  * DUST_REFUSED: sealed with another key, changed, not sealed, or our own; DUST_CORRUPT: authentic and makes no sense;
  * DUST_NOMEM. On failure *out is untouched. */
 int channel_open(struct channel *c, void *data, size_t len, struct channel_received *out, struct err *e);
-
-/* Does this look like a sealed message? For a member that has no key. */
-bool channel_is_sealed(const void *data, size_t len);
 
 #endif

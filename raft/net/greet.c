@@ -1,5 +1,4 @@
-/* Greeting peers, and opening what they have sealed: the channel (channel.h), put to use on the sockets of peer.c. Without
- * keys there is nothing to do.
+/* Greeting peers, and opening what they have sealed: the channel (channel.h), put to use on the sockets of peer.c.
  *
  *   unknown ──ask──▶ asking ──welcome──▶ open ──a hello of another start──▶ asking
  *
@@ -159,17 +158,6 @@ void peer_received(struct peers *p, void *msg, size_t len)
     struct err e;
     int rv;
 
-    if (p->channel == NULL) {
-        if (channel_is_sealed(msg, len)) {
-            err_set(&e, DUST_REFUSED,
-                "ignored an encrypted message: the sender has a key, but this member has no key. Pass the cluster key "
-                "with keyfile=FILE (or --keyfile FILE)");
-            p->opt.refused(p->opt.ctx, &e);
-        } else {
-            hand_on(p, p->opt.recv, msg, len);
-        }
-        return;
-    }
     rv = channel_open(p->channel, msg, len, &r, &e);
     if (rv != DUST_OK) {
         p->stats.dropped++;

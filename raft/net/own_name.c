@@ -6,7 +6,7 @@
  * itself, or is taken over by another process, has nobody to report to: it starts without listening, and keeps trying.
  *
  * Invariants
- *   - Without keys, the member listens on loopback addresses only (lookup.h).
+ *   - With a local key, the member listens on loopback addresses only (lookup.h).
  *   - The member stops listening on an address only when it listens on a newer one.
  *
  * Failure cases
@@ -143,7 +143,7 @@ int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct e
         *out = name->answer;
     }
 
-    /* Only a member without a key has to check the advertised name, which must then be on loopback. */
+    /* Only a member with a local key has to check the advertised name, which must then be on loopback. */
     if (wait->keyed || strcmp(wait->advertise, wait->bind) == 0) {
         return DUST_OK;
     }

@@ -6,7 +6,7 @@
  *   peer:  ready ──nn_send: EAGAIN──▶ blocked (NN_SNDFD polled, messages queue) ──writable──▶ ready
  *          ready ──patient message──▶ patient (messages queue) ──another message, or time──▶ ready, or blocked
  *
- * With keys, a peer has to be greeted before its first message (greet.c), which waits in the same queues.
+ * A peer has to be greeted before its first message (greet.c), which waits in the same queues.
  *
  * NN_RCVFD and NN_SNDFD are level-triggered descriptors that poll as readable; they belong to nanomsg and must be
  * closed by nn_close only after the poll handles on them are. nn_term is never called: others in the process may use
@@ -107,15 +107,9 @@ void peer_wait_writable(struct peer *peer)
     }
 }
 
-/* May messages be sent, as far as keys go? */
-static bool is_open(const struct peer *peer)
-{
-    return peer->owner->channel == NULL || peer->open;
-}
-
 static bool seal_and_send(struct peer *peer, void *msg, size_t len, bool *sealed)
 {
-    if (!*sealed && peer->owner->channel != NULL) {
+    if (!*sealed) {
         channel_seal(peer->owner->channel, &peer->session, LANE_ORDERED, msg, len - CHANNEL_HEAD - CHANNEL_TAIL);
     }
     *sealed = true;
@@ -123,14 +117,14 @@ static bool seal_and_send(struct peer *peer, void *msg, size_t len, bool *sealed
 }
 
 /* What the message is without what sealing adds. */
-static uint8_t *body_of(const struct peer *peer, const struct message *m)
+static uint8_t *body_of(const struct message *m)
 {
-    return (uint8_t *)m->msg + (peer->owner->channel != NULL ? CHANNEL_HEAD : 0);
+    return (uint8_t *)m->msg + CHANNEL_HEAD;
 }
 
-static size_t body_len(const struct peer *peer, const struct message *m)
+static size_t body_len(const struct message *m)
 {
-    return m->len - (peer->owner->channel != NULL ? CHANNEL_HEAD + CHANNEL_TAIL : 0);
+    return m->len - CHANNEL_HEAD - CHANNEL_TAIL;
 }
 
 /* The first messages of the queue become one, if nobody is to be told of each, and they are small. */
@@ -142,9 +136,9 @@ static void put_together(struct peer *peer, struct queue *q)
     void *msg, *to;
 
     for (; m != NULL && m->cb == NULL && !m->sealed; m = m->next, n++) {
-        size_t more = BUNDLE_PIECE_HEAD + body_len(peer, m);
+        size_t more = BUNDLE_PIECE_HEAD + body_len(m);
 
-        if (size + more > TOGETHER_BYTES || bundle_is(body_of(peer, m), body_len(peer, m))) {
+        if (size + more > TOGETHER_BYTES || bundle_is(body_of(m), body_len(m))) {
             break;
         }
         size += more;
@@ -155,15 +149,15 @@ static void put_together(struct peer *peer, struct queue *q)
     }
     to = bundle_begin(to);
     for (m = first; n > 1; n--) {
-        to = bundle_put(to, body_of(peer, m), body_len(peer, m));
+        to = bundle_put(to, body_of(m), body_len(m));
         m = m->next;
         finish(pop(peer, q), DUST_AGAIN); /* it is in there */
     }
-    bundle_put(to, body_of(peer, m), body_len(peer, m));
+    bundle_put(to, body_of(m), body_len(m));
     nn_freemsg(m->msg);
     peer->bytes -= m->len;
     m->msg = msg;
-    m->len = size + (peer->owner->channel != NULL ? CHANNEL_HEAD + CHANNEL_TAIL : 0);
+    m->len = size + CHANNEL_HEAD + CHANNEL_TAIL;
     peer->bytes += m->len;
 }
 
@@ -174,7 +168,7 @@ void peer_flush(struct peer *peer)
         peer_wait_writable(peer);
         return;
     }
-    while (is_open(peer) && peer->queue.first != NULL) {
+    while (peer->open && peer->queue.first != NULL) {
         struct message *m;
 
         put_together(peer, &peer->queue);
@@ -336,10 +330,10 @@ static void wait_or_flush(struct peer *peer, unsigned ms)
 
 void *peers_alloc(struct peers *p, size_t len, void **body)
 {
-    bool keyed = p->channel != NULL;
-    char *msg = nn_allocmsg(len + (keyed ? CHANNEL_HEAD + CHANNEL_TAIL : 0), 0);
+    char *msg = nn_allocmsg(len + CHANNEL_HEAD + CHANNEL_TAIL, 0);
 
-    *body = msg != NULL && keyed ? msg + CHANNEL_HEAD : msg;
+    (void)p;
+    *body = msg != NULL ? msg + CHANNEL_HEAD : NULL;
     return msg;
 }
 
@@ -351,8 +345,8 @@ void peers_send(
     bool sealed = false, patient = patience != 0;
     struct message *m;
 
-    len += p->channel != NULL ? CHANNEL_HEAD + CHANNEL_TAIL : 0;
-    if (!patient && peer != NULL && peer->count == 0 && is_open(peer) && seal_and_send(peer, msg, len, &sealed)) {
+    len += CHANNEL_HEAD + CHANNEL_TAIL;
+    if (!patient && peer != NULL && peer->count == 0 && peer->open && seal_and_send(peer, msg, len, &sealed)) {
         if (cb != NULL) {
             cb(arg, DUST_OK);
         }
@@ -368,7 +362,7 @@ void peers_send(
         }
         return;
     }
-    if (patient && (peer->count == 0 || peer->patient) && is_open(peer)) {
+    if (patient && (peer->count == 0 || peer->patient) && peer->open) {
         peer->patient = true;
         if (cb != NULL) {
             cb(arg, DUST_OK);
@@ -385,7 +379,7 @@ void peers_send(
     }
     if (peer->patient) {
         wait_or_flush(peer, patience);
-    } else if (is_open(peer)) {
+    } else if (peer->open) {
         peer_wait_writable(peer);
     } else {
         peer_ask_session(peer);
@@ -394,7 +388,7 @@ void peers_send(
 
 void peers_greet(struct peers *p, const char *address)
 {
-    struct peer *peer = p->closing || p->channel == NULL ? NULL : peer_find_or_open(p, address);
+    struct peer *peer = p->closing ? NULL : peer_find_or_open(p, address);
 
     if (peer != NULL) {
         peer_ask_session(peer);
@@ -495,7 +489,7 @@ static void on_housekeeping(uv_timer_t *timer)
             peer->sending_since_ms = now;
         }
         peer_watch(peer, now);
-        if (peer->asking || (!is_open(peer) && peer->count != 0)) {
+        if (peer->asking || (!peer->open && peer->count != 0)) {
             peer_ask_session(peer);
         }
     }
@@ -527,7 +521,7 @@ int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *
     }
     *out = p;
     rv = address_is_name(opt->bind) ? own_name_open(p, e) : listen_bind(p->socket, opt->bind, p->bound, &endpoint, e);
-    if (rv == DUST_OK && opt->keys != NULL && opt->keys->n != 0) {
+    if (rv == DUST_OK) {
         rv = channel_new(&p->channel, opt->keys, e);
     }
     if (rv != DUST_OK) {

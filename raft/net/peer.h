@@ -5,7 +5,7 @@
  * whoever sends it must be able to send it again. Messages to one peer arrive in order, save for what is lost. Small
  * ones that have waited travel together (bundle.h).
  *
- * With keys every message is sealed (channel.h). What is sent to a peer for the first time waits until it has been
+ * Every message is sealed (channel.h). What is sent to a peer for the first time waits until it has been
  * greeted, as it waits for a connection.
  *
  * An address may have a host name (route.c, own_name.c).
@@ -41,8 +41,8 @@ struct peers_options {
     /* If `bind` has a name: what it resolves to (own_name.h); read by peers_open only. NULL: it is looked up later. */
     const struct answer *bind_addresses;
     struct report *report;    /* for names that do not resolve; may be NULL */
-    const char *address;      /* where others reach it; read when one is greeted. Not used without keys */
-    const struct keys *keys;  /* NULL, or none in it: messages are not sealed */
+    const char *address;      /* where others reach it; read when one is greeted */
+    const struct keys *keys;  /* at least one; they outlive the peers */
     void (*recv)(void *ctx, void *data, size_t len);  /* data is valid during the call */
     void (*stale)(void *ctx, void *data, size_t len); /* a member's message for an earlier start of this one: greet it */
     void (*refused)(void *ctx, const struct err *why); /* a message that was not opened */
@@ -90,10 +90,10 @@ bool peers_unresolved(const struct peers *p, const char *address, struct err *wh
 /* The peer at this address does not know yet that this is a new start: tell it. */
 void peers_greet(struct peers *p, const char *address);
 
-/* Go on with other keys. It must have been opened with some. */
+/* Go on with other keys. */
 void peers_set_keys(struct peers *p, const struct keys *keys);
 
-/* Has a greeting shown that this address leads to this member itself? Always false without keys. */
+/* Has a greeting shown that this address leads to this member itself? */
 bool peers_is_self(const struct peers *p, const char *address);
 
 /* A message from this peer was accepted. */

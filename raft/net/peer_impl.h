@@ -44,7 +44,6 @@ struct peer {
     bool has_bypass;
     int bypass;              /* the socket of the second connection */
     uint64_t bypassed_ms;    /* when that was last used */
-    /* With keys: */
     bool open; /* `session` is known */
     struct session session;
     bool asking; /* `challenge` has no answer yet */
@@ -79,7 +78,7 @@ struct peers {
     struct listener listeners[LISTENERS_MAX];
     unsigned n_listeners;
     struct peers_stats stats;
-    struct channel *channel; /* NULL: no keys */
+    struct channel *channel;
     unsigned handles; /* that are open */
     bool closing;
     void (*closed)(void *arg);

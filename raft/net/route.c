@@ -11,8 +11,8 @@
  * or lead to another member, while the peer's own messages arrive from its new address.
  *
  * Invariants
- *   - Without keys, a target is a loopback address (lookup.h).
- *   - With keys, a new target is greeted before anything else is sent to it.
+ *   - With a local key, a target is a loopback address (lookup.h).
+ *   - A new target is greeted before anything else is sent to it.
  *
  * Failure cases
  *   - The name does not resolve: messages wait and expire, as for a peer that is down.
@@ -67,7 +67,7 @@ struct name *route_name(struct peers *p, const char *address, unsigned age_ms)
         if (k == NULL) {
             return NULL;
         }
-        name_init(&k->name, &parsed, p->channel == NULL, p->opt.report);
+        name_init(&k->name, &parsed, p->opt.keys->is_local, p->opt.report);
         k->next = p->names;
         p->names = k;
     }
@@ -139,9 +139,7 @@ static void retarget(struct peer *peer, const struct address *target, uint64_t n
         listen_url(peer->target, url);
         peer->endpoint = nn_connect(peer->socket, url);
         own_name_check_reach(peer->owner, peer->target);
-        if (peer->owner->channel != NULL) {
-            peer_ask_session(peer);
-        }
+        peer_ask_session(peer);
     }
     if (had_target) {
         peer_drop_queued(peer, DUST_AGAIN, UINT64_MAX);

@@ -74,7 +74,7 @@ static void key_fingerprints(const struct keys *keys, char *out, size_t size)
 {
     char hint[KEY_HINT_TEXT];
 
-    snprintf(out, size, "%s", keys->n == 0 ? "none" : "");
+    out[0] = '\0';
     for (unsigned i = 0; i < keys->n; i++) {
         size_t used = strlen(out);
 

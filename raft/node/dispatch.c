@@ -1,4 +1,4 @@
-/* Incoming messages. In a cluster with a key, only those encrypted for this incarnation get here (net/channel.c).
+/* Incoming messages. Only those encrypted for this incarnation get here (net/channel.c).
  *
  * A message is dropped unless it is well-formed, from this cluster, addressed to this member, and sent by another
  * member that is not a clone. The messages of a join are exempt, because the joining process has no identity yet. A

@@ -413,7 +413,7 @@ static int wait_for_own_name(struct node *n, struct err *e)
 {
     struct own_name_wait wait = {.bind = n->self.bind,
         .advertise = n->self.address,
-        .keyed = n->opt.keys.n != 0,
+        .keyed = !n->opt.keys.is_local,
         .timeout_ms = n->opt.mode == NODE_JOIN ? n->opt.join_timeout_ms : n->db->options.timeout_ms,
         .report = &n->db->report};
     int rv = n->opt.taking_over ? DUST_OK : own_name_wait(&wait, &n->thread->bind_addresses, e);

@@ -41,7 +41,7 @@ struct node_view {
     unsigned in_flight;
     uint64_t log_bytes, snapshot_index;
     uint64_t messages_in, messages_out, bytes_in, bytes_out, dropped;
-    char key[KEYS_MAX * (KEY_HINT_TEXT + 2)]; /* hints of the keys that it has; or "none" */
+    char key[KEYS_MAX * (KEY_HINT_TEXT + 2)]; /* hints of the keys that it has */
     struct err failure;
     char slow[ERR_TEXT_MAX]; /* why it should not be used now: its disk is slow, or hangs. Otherwise empty */
 };

@@ -11,7 +11,9 @@ import time
 import pytest
 
 import raftlog
+import sealing
 from cluster import SLOW, Dead, SqlError, address, copy_folder, free_port, plain, scaled, wait_until
+from tap import Tap, framed, messages
 
 
 def snapshot(*paths):
@@ -501,31 +503,21 @@ def test_damaged_messages(box):
     """True messages of a member, overheard, damaged, and played back: from another version, truncated, bits flipped."""
     a = box.member("a").create()
     a.sql("CREATE TABLE t(x)")
-    # Somebody who listens where a member is expected hears true messages: a join request.
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        s.listen()
-        s.settimeout(20 * SLOW)
-        j = box.worker("j")
-        j.open(box.path("j.db"))
-        f = j.start("sql", sql="SELECT dust_join(?, ?)", params=[address(), "127.0.0.1:%d" % s.getsockname()[1]])
-        heard = b""
-        conn, _ = s.accept()
-        conn.settimeout(5 * SLOW)
-        conn.sendall(b"\0SP\0" + struct.pack(">H", 0x51) + b"\0\0")  # PULL
-        try:
-            while len(heard) < 8 + 8 + 16:
-                heard += conn.recv(65536)
-        except socket.timeout:
-            pass
-        conn.close()
+    # A tap in front of the member hears a true join request, and keeps it from the member.
+    heard = []
+    tap = Tap(int(a.address.rpartition(":")[2]), loses=lambda message: heard.append(message) is None)
+    j = box.worker("j")
+    j.open(box.path("j.db"))
+    f = j.start("sql", sql="SELECT dust_join(?, ?)", params=[address(), tap.address])
+    wait_until("a request", lambda: heard)
     j.kill9()
     with pytest.raises(Dead):
         j.get(f)
-    n = struct.unpack(">Q", heard[8:16])[0]
-    msg = heard[16:16 + n]
+    tap.close()
+    msg, n = heard[0], len(heard[0])
+    sealed = next(m for tape in tap.recorded for m in messages(tape) if m[sealing.AT_KIND] == sealing.MESSAGE)
+    receiver = sealing.unseal(sealed)[:sealing.SESSION_BYTES]
     print("heard %d bytes: %s" % (n, msg[:64].hex()))
-    assert len(msg) == n
     port = int(a.address.rpartition(":")[2])
     rng = __import__("random").Random(7)
     bad = [msg[:k] for k in range(0, n, max(1, n // 40))]
@@ -536,13 +528,14 @@ def test_damaged_messages(box):
     bad += [msg + b"\0" * k for k in (1, 8, 1000)]
     members = a.one("SELECT count(*) FROM dust_members")
     with sp_handshake(port) as s:
-        for x in bad:
+        for counter, x in enumerate(bad, 1):  # in a session of their own, with the key, so that they are decoded
+            head = sealed[:sealing.AT_NONCE] + bytes(sealing.SESSION_BYTES) + struct.pack("<Q", counter)
             try:
-                s.sendall(struct.pack(">Q", len(x)) + x)
+                s.sendall(framed(sealing.seal(head, receiver + x)))
             except OSError:
                 break
         wait_until("they have come", lambda: a.status()["messages_in"] > n, 10)
-    assert a.alive()
+    assert a.alive() and "authentication" not in a.status()["last_error"]
     a.sql("INSERT INTO t VALUES(1)")
     print("members %d, then %d" % (members, a.one("SELECT count(*) FROM dust_members")))
 

@@ -5,7 +5,7 @@ import os
 import pytest
 
 import old_release
-from cluster import LIB, SqlError, address, plain, wait_until
+from cluster import LIB, USER_KEY, SqlError, address, plain, wait_until
 
 pytestmark = pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])  # 0.3.0 has several databases
 
@@ -21,6 +21,8 @@ def site(box, name, version=None, join=None, bind=None):
     os.makedirs(box.path(name))
     bind = bind or address()
     env = {"DUST_DB": box.path(name + "/*.db"), "DUST_BIND": bind, **({"DUST_JOIN": join.address} if join else {})}
+    if version:
+        env["DUST_KEYFILE"] = USER_KEY
     return start(box.member(name, path=box.path(name + "/first.db"), addr=bind, env=env, load=False), version)
 
 

@@ -19,9 +19,9 @@ def uri(m, port, tap, keyfile, join=None):
         m.path, port, tap.address, "&keyfile=" + keyfile if keyfile else "", "&join=" + join if join else "")
 
 
-@pytest.fixture(params=["key", "none"])
+@pytest.fixture(params=["key", "local"])
 def tapped(request, box):
-    """Three members, each behind a Tap; with a key and without."""
+    """Three members, each behind a Tap; with a key file and without."""
     keyfile = box.make_key() if request.param == "key" else None
     members, taps = [], []
     for name in "abc":
@@ -32,13 +32,13 @@ def tapped(request, box):
         m.sql("PRAGMA user_version", timeout=60)
         members.append(m)
         taps.append(tap)
-    yield members, taps, keyfile is not None
+    yield members, taps
     for tap in taps:
         tap.close()
 
 
 def test_what_is_sent_cannot_be_read(box, tapped):
-    (a, b, c), taps, keyed = tapped
+    (a, b, c), taps = tapped
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     for m in (a, b, c):
@@ -49,13 +49,12 @@ def test_what_is_sent_cannot_be_read(box, tapped):
     tapes = b"".join(bytes(t) for tap in taps for t in tap.recorded)
     assert len(tapes) > 2000
     for text in (MARKER.encode(), b"INSERT INTO t", b"127.0.0.1:", bytes.fromhex(a.head())):
-        assert (text in tapes) == (not keyed), text
+        assert text not in tapes, text
 
 
+@pytest.mark.parametrize("tapped", ["key"], indirect=True)
 def test_what_was_recorded_is_of_no_use(box, tapped):
-    (a, b, c), taps, keyed = tapped
-    if not keyed:
-        return  # there it is the Raft messages themselves that have to bear it; test_faults.py doubles them
+    (a, b, c), taps = tapped
     a.sql("CREATE TABLE t(x)")
     for i in range(50):
         (a, b, c)[i % 3].sql("INSERT INTO t VALUES (?)", i)
@@ -134,15 +133,15 @@ def test_strangers(box):
         assert "key" in e.value.text, e.value
         assert not os.path.exists(m.path + "-dust")
     said = " ".join(str(v) for k, v in a.status().items() if "error" in k)
-    assert "encrypted with the key" in said and "unencrypted" in said, said
+    assert "encrypted with the key" in said, said
     assert a.one("SELECT count(*) FROM dust_members") == 2
     box.keyfile = key
     other.sql("SELECT dust_join(?, ?, ?)", other.address, a.address, key, timeout=60)
     other.sql("INSERT INTO t VALUES (1)")
     box.same_files(a, b, other)
-    # One without a key is not reached by those that have one, either.
+    # One without a key file has another key.
     none.sql("SELECT dust_start(?)", none.address)
-    assert none.status()["key"] == "none" and len(a.status()["key"]) == 6
+    assert none.status()["key"] != a.status()["key"] and len(a.status()["key"]) == 6
 
 
 @pytest.mark.parametrize("content, mode, word", [
@@ -233,11 +232,11 @@ def test_a_key_given_where_there_is_none_is_told_of(box):
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     said = with_a_wrong_key(box, c)
-    assert "no leader" in said and "delete the `key` file" in said, said
+    assert "no leader" in said and "replaces the `key` file" in said, said
     os.unlink(c.path + "-dust/key")
     c.restart()
     c.sql("INSERT INTO t VALUES (1)")
-    assert c.status()["key"] == "none"
+    assert c.status()["key"] == a.status()["key"]
     box.same_files(a, b, c)
 
 
@@ -341,5 +340,5 @@ def test_keys_by_the_environment():
                 first = m
                 m.sql("CREATE TABLE t(x)")
         m.sql("INSERT INTO t VALUES (1)")
-        assert m.status()["key"] == first.status()["key"] != "none"
+        assert m.status()["key"] == first.status()["key"] and os.path.exists(m.path + "-dust/key")
         box.same_files(first, m)

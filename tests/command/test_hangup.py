@@ -160,9 +160,9 @@ def test_a_bad_key_file_changes_nothing(box):
 
 def test_a_running_member_does_not_get_its_first_key(box):
     host = Served(box, "a")
-    file = write_keys(box.path("cluster.key"), run("key"))
+    before, file = fingerprints(host.path), write_keys(box.path("cluster.key"), run("key"))
     Service(box, "serve", host.path, "--keyfile", file).says("hosts the member").hang_up().says("stop all members")
-    assert fingerprints(host.path) == ["none"] and not os.path.exists(host.path + "-dust/key")
+    assert fingerprints(host.path) == before and not os.path.exists(host.path + "-dust/key")
 
 
 @pytest.mark.parametrize("by", ["serve", "archive"])

@@ -2,7 +2,7 @@
 import pytest
 
 from cluster import free_port, wait_until
-from tap import Tap
+from tap import Tap, bodies
 
 MB = 1 << 20
 
@@ -129,7 +129,7 @@ def test_a_transfer_outlives_the_log(box):
     b, tap, joining = begin_join(box, a, MB // 2, "standby")
 
     def pages_sent():
-        return sum(tape.count(b"Z" * 4000) for tape in tap.recorded)
+        return sum(body.count(b"Z" * 4000) for tape in tap.recorded for body in bodies(bytes(tape)))
 
     wait_until("the transfer is under way", lambda: pages_sent() > 200)
     snapshot = a.status()["snapshot_index"]

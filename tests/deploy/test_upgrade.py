@@ -54,11 +54,10 @@ def wait_for_commits(writers):
         wait_until(who + " writes", lambda: m.writer_state(who)["n"] >= goal)
 
 
-@pytest.mark.parametrize("key, order", [(False, "bca"), (True, "abc")], ids=["leader last", "key, leader first"])
-def test_a_cluster_is_upgraded_under_writes(box, release, key, order):
-    version, old_library = release
-    if key:
-        box.make_key()
+@pytest.mark.parametrize("version, order", [(OLD, "bca"), (OLD, "abc"), ("0.4.0", "bca"), ("0.8.0", "abc")])
+def test_a_cluster_is_upgraded_under_writes(box, version, order):
+    old_library = old_release.library() if version == OLD else old_release.built(version, "libdust.so")
+    box.make_key()
     members = old_cluster(box, old_library)
     members[0].sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who, seq)")
     box.settle(*members)
@@ -86,10 +85,47 @@ def test_a_cluster_is_upgraded_under_writes(box, release, key, order):
         assert sorted(m.sql("SELECT who, seq FROM acked")) == sorted(acknowledged)
 
 
+def without_key(member, *seeds):
+    """Starts or joins a cluster as releases before 0.9.0 could."""
+    member.open(member.path)
+    if seeds:
+        member.sql("SELECT dust_join(?, ?)", member.address, seeds[0].address)
+    else:
+        member.sql("SELECT dust_start(?)", member.address)
+    assert member.status()["key"] == "none"
+    return member
+
+
+def test_a_cluster_without_a_key_is_upgraded_together(box):
+    library = old_release.built("0.8.0", "libdust.so")
+    a = without_key(old_member(box, "a", library))
+    members = [a, *(without_key(old_member(box, name, library), a) for name in "bc")]
+    a.sql("CREATE TABLE t(x)")
+    for m in members:
+        m.sql("INSERT INTO t VALUES(?)", m.name)
+
+    # One that is upgraded alone hears nobody, and says what to do.
+    first = members[2]
+    first.end()
+    first.restart()
+    first.sql("PRAGMA dust_consistency = stale")
+    wait_until("it names the step", lambda: "cluster without a key together" in str(logged(first)))
+    a.sql("INSERT INTO t VALUES('late')")
+
+    for m in members:
+        m.kill9()
+    for m in members:
+        m.restart()
+    for m in members:
+        m.sql("INSERT INTO t VALUES(?)", m.name.upper())
+    box.same_files(*members, box.member("d").join(a))
+    assert first.one("SELECT group_concat(x) FROM t") == "a,b,c,late,A,B,C"
+
+
 @pytest.mark.parametrize("how", ["end", "kill9"])
 def test_an_old_single_member_is_opened(box, release, how):
     _, old_library = release
-    a = old_member(box, "a", old_library).create()
+    a = without_key(old_member(box, "a", old_library))
     a.sql("CREATE TABLE t(x)")
     a.many("INSERT INTO t VALUES(?)", [(i,) for i in range(100)])
     getattr(a, how)()

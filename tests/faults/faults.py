@@ -57,7 +57,7 @@ class Network:
     """The proxy in front of all members."""
 
     def __init__(self, seed, keyfile):
-        argv = [os.path.join(TOOLS, "faults_proxy"), str(seed % 2**31)] + ([keyfile] if keyfile else [])
+        argv = [os.path.join(TOOLS, "faults_proxy"), str(seed % 2**31), keyfile or cluster.USER_KEY]
         self.p = subprocess.Popen(argv, stdin=subprocess.PIPE,
                                   stdout=subprocess.PIPE, text=True, bufsize=1)
         self.lock = threading.Lock()
@@ -1058,7 +1058,7 @@ def main():
     p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))
-    p.add_argument("--key", choices=["yes", "no"], help="whether the cluster has a key; else the seed says")
+    p.add_argument("--key", choices=["yes", "no"], help="whether the cluster is given a key file; else the seed says")
     p.add_argument("--sqlite", default=",".join(static_sqlite.AGES), help="under the view: comma list of old current debian")
     p.add_argument("--keep", default=None, help="move the folder there")
     p.add_argument("--quiet", action="store_true")

@@ -12,7 +12,7 @@
  *     dup      so many of 1000 are sent once more, up to half a second later
  *     reorder  so many of 1000 wait for up to 50 ms while later ones pass
  *
- * With a key (the file is the second argument) the address is sealed; but each message carries the session of its sender
+ * The address is sealed, with the key in the file that is the second argument; but each message carries the session of its sender
  * in clear, and whose that is stands in the first hello of that session, which is opened here (raft/net/channel.h). What comes
  * before, an answer to another's hello, is passed on unharmed.
  *
@@ -44,7 +44,6 @@
 #define QUEUE_MAX ((size_t)256 << 20)
 #define MESSAGE_MAX ((uint64_t)80 << 20)
 #define GREETING 8
-#define OFFSET_ADDRESS 46 /* of the length of the sender's address in a message (raft/net/wire.c) */
 
 #define OFFSET_KIND 4     /* of a sealed message (raft/net/channel.c) */
 #define OFFSET_SESSION 8
@@ -176,13 +175,6 @@ static int of_sealed(const uint8_t *body, size_t len)
     return from;
 }
 
-static int of_plain(const uint8_t *body, size_t len)
-{
-    return len > OFFSET_ADDRESS + 1 && len >= OFFSET_ADDRESS + 1 + (size_t)body[OFFSET_ADDRESS]
-               ? by_address(body + OFFSET_ADDRESS + 1, body[OFFSET_ADDRESS])
-               : -1;
-}
-
 /* ---- messages ---- */
 
 static void insert(struct pipe *p, struct message *m)
@@ -222,7 +214,7 @@ static void pass(struct pipe *p, const uint8_t *data, size_t len)
     uint64_t now = now_ms(), due = now;
 
     if (p->from < 0) {
-        p->from = reader != NULL && channel_is_sealed(body, len - 8) ? of_sealed(body, len - 8) : of_plain(body, len - 8);
+        p->from = len - 8 >= CHANNEL_HEAD ? of_sealed(body, len - 8) : -1;
     }
     if (p->from >= 0) {
         l = &links[p->from][p->to];
@@ -574,11 +566,15 @@ int main(int argc, char **argv)
     struct keys keys;
     struct err e;
 
-    if (argc > 2 && (keys_read(argv[2], &keys, &e) != DUST_OK || channel_new(&reader, &keys, &e) != DUST_OK)) {
+    if (argc != 3) {
+        fprintf(stderr, "usage: faults_proxy SEED KEYFILE\n");
+        return 2;
+    }
+    if (keys_read(argv[2], &keys, &e) != DUST_OK || channel_new(&reader, &keys, &e) != DUST_OK) {
         fprintf(stderr, "%s\n", e.text);
         return 2;
     }
-    srandom(argc > 1 ? (unsigned)atoi(argv[1]) : 1);
+    srandom((unsigned)atoi(argv[1]));
     ep = epoll_create1(EPOLL_CLOEXEC);
     epoll_ctl(ep, EPOLL_CTL_ADD, 0, &in);
     for (;;) {

@@ -19,7 +19,9 @@ Environment
   DUST_TMP      where temporary folders are made
   DUST_KEEP     1: do not delete them; 2: only those of failed tests are kept
 """
+import atexit
 import concurrent.futures
+import contextlib
 import json
 import os
 import random
@@ -121,6 +123,35 @@ def address():
 STATE_HOME = tempfile.TemporaryDirectory(prefix="dust-state-", ignore_cleanup_errors=True)
 
 
+def _share_config_directory():
+    """A directory in place of /etc/dust and ~/.config/dust, for this process and all that it starts. Every user can put a key there."""
+    inherited = os.environ.get("DUST_CONFIG_DIR", "")
+    if inherited.startswith("/tmp/dust-config-"):
+        return inherited
+    folder, creator = tempfile.mkdtemp(prefix="dust-config-", dir="/tmp"), os.getpid()
+    atexit.register(lambda: os.getpid() == creator and shutil.rmtree(folder, ignore_errors=True))
+    os.chmod(folder, 0o1777)
+
+    # Root's tests also run members as nobody, behind a proxy that knows one key.
+    text = "# dust: a local key, for loopback addresses only\ndust-key-1:%s\n" % os.urandom(32).hex()
+    for user in [os.geteuid()] if os.geteuid() != 0 else [0, 65534]:
+        with open(os.open("%s/user-key-%d" % (folder, user), os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
+            f.write(text)
+            with contextlib.suppress(OSError):  # a user namespace may have only root
+                os.fchown(f.fileno(), user, -1)
+    os.environ["DUST_CONFIG_DIR"] = folder
+    return folder
+
+
+CONFIG_DIR = _share_config_directory()
+USER_KEY = "%s/user-key-%d" % (CONFIG_DIR, os.geteuid())  # of the members that are given none
+
+
+def is_old_release(path):
+    """Is this a file of an earlier release (old_release.py)? Its members have to be given the key that ours find by themselves."""
+    return any(folder in str(path) for folder in ("/build/old-release/", os.environ.get("DUST_OLD_BUILD")) if folder)
+
+
 def child_env(extra=None):
     # pytest deletes a variable between two tests, while other threads may be starting processes.
     env = {k: v for k in os.environ if (v := os.environ.get(k)) is not None}
@@ -131,6 +162,7 @@ def child_env(extra=None):
     if os.environ.get("DUST_PRELOAD"):
         env["LD_PRELOAD"] = os.environ["DUST_PRELOAD"]
     env["XDG_STATE_HOME"] = STATE_HOME.name  # for the records that `dust run --data` keeps outside its directory
+    env["DUST_CONFIG_DIR"] = CONFIG_DIR
     env["DUST_SCRUB_INTERVAL"] = "0"  # the scrub never rests, so that every test also looks for corrupt pages
     env.update(extra or {})
     return env
@@ -143,6 +175,8 @@ class Process:
         self.name = name
         self.box = box
         self.argv = argv
+        if any(map(is_old_release, argv)):
+            env = {"DUST_KEYFILE": USER_KEY, **(env or {})}
         self.p = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=box.dir,
                                   env=child_env(env), text=True, bufsize=1)
         box.note(self)
@@ -218,6 +252,7 @@ class Worker(Process):
         super().__init__(box, [*prefix, python, "-S", os.path.join(ROOT, "tests", "lib", "worker.py")], env, name)
         self._lock = threading.Lock()
         self._next = 0
+        self.is_old = False
         self._waiting = {}
         self._out = threading.Thread(target=self._read, args=(self.p, self._waiting), daemon=True)
         self._out.start()
@@ -251,6 +286,8 @@ class Worker(Process):
     def start(self, cmd, **args):
         """Send a command. Gives a future."""
         f = concurrent.futures.Future()
+        if cmd == "load":
+            self.is_old = is_old_release(args.get("lib"))
         with self._lock:
             if self._waiting is None:
                 raise Dead("%s has ended (%s)\n%s" % (self.name, self.p.returncode, "".join(self.stderr[-50:])))
@@ -334,15 +371,18 @@ class Member(Worker):
         self.trace = trace
         super().__init__(box, name, load=load, env=env)
 
+    def keyfile(self):
+        return self.box.keyfile or (USER_KEY if self.is_old else None)
+
     def create(self, **args):
         """Start a cluster of one on the file."""
         self.open(self.path, trace=self.trace, **args)
-        self.sql("SELECT dust_start(?, ?)", self.address, self.box.keyfile)
+        self.sql("SELECT dust_start(?, ?)", self.address, self.keyfile())
         return self
 
     def join(self, *others, **args):
         self.open(self.path, trace=self.trace, **args)
-        self.sql("SELECT dust_join(?, ?, ?)", self.address, ",".join(o.address for o in others), self.box.keyfile,
+        self.sql("SELECT dust_join(?, ?, ?)", self.address, ",".join(o.address for o in others), self.keyfile(),
                  timeout=60)
         return self
 

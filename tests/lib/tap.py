@@ -4,12 +4,13 @@ import struct
 import threading
 import time
 
+import sealing
 from cluster import free_port
 
 
 class Tap:
     """rate: bytes a second that each connection passes on; None: all. While `through` is cleared, nothing gets to the member.
-    port: where it listens; None: on a free one. loses: says of a message without a key whether it is to be lost."""
+    port: where it listens; None: on a free one. loses: says of a decrypted message whether it is to be lost."""
 
     def __init__(self, target, rate=None, port=None, loses=None):
         self.loses = loses
@@ -67,12 +68,27 @@ class Tap:
         out, at = bytes(tape[passed:8]), max(passed, min(len(tape), 8))
         for whole in messages(bytes(8) + tape[at:]):
             at += 8 + len(whole)
-            out += b"".join(struct.pack(">Q", len(m)) + m for m in unbundle(whole) if not self.loses(m))
+            if rest := self._without_lost(whole):
+                out += framed(rest)
         return out, at
+
+    def _without_lost(self, whole):
+        if whole[sealing.AT_KIND] != sealing.MESSAGE:
+            return whole
+        plain = sealing.unseal(whole)
+        receiver, pieces = plain[:sealing.SESSION_BYTES], unbundle(plain[sealing.SESSION_BYTES:])
+        kept = [piece for piece in pieces if not self.loses(piece)]
+        if len(kept) == len(pieces):
+            return whole
+        return kept and sealing.seal(whole, receiver + b"many" + b"".join(struct.pack("<I", len(m)) + m for m in kept))
 
     def close(self):
         self.through.set()
         self.server.close()
+
+
+def framed(message):
+    return struct.pack(">Q", len(message)) + message
 
 
 def messages(tape):
@@ -85,6 +101,11 @@ def messages(tape):
         out.append(bytes(tape[at + 8:at + 8 + n]))
         at += 8 + n
     return out
+
+
+def bodies(tape):
+    """The decrypted messages, without the greetings."""
+    return [sealing.unseal(m)[sealing.SESSION_BYTES:] for m in messages(tape) if m[sealing.AT_KIND] == sealing.MESSAGE]
 
 
 def unbundle(message):

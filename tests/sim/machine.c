@@ -72,9 +72,6 @@ int machine_parameters(struct machine *m, char *out, size_t size)
     if (m->is_spare) {
         n += snprintf(out + n, size - (size_t)n, "&role=spare&replace_after=600");
     }
-    if (!machine_habits.keyed) {
-        return n;
-    }
     snprintf(path, sizeof path, "%s.key", m->path);
     if (files_content(m, path, &there) == NULL && smallfile_make(path, line, sizeof line - 1, NULL) != DUST_OK) {
         say(1, "m%u: its key cannot be written", m->number);

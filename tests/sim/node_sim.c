@@ -47,7 +47,7 @@
 struct options {
     uint64_t seed_from, n_seeds;
     unsigned n_members, n_jobs, verbose;
-    bool ci, keyed, bootstrap;
+    bool ci, bootstrap;
     uint64_t stop_after; /* that many have failed; 0: never */
     uint64_t *hashes;    /* of each seed's trace; NULL: not asked for */
     bool points;         /* power losses (points.h) after every `step`th change; a seed is one of them */
@@ -113,9 +113,8 @@ static void setup_run(void *arg)
 }
 
 /* A cluster of n members, all well, whose threads are ready to go on. */
-static void set_up(unsigned n, bool keyed, bool bootstrap, unsigned verbose, struct result *result)
+static void set_up(unsigned n, bool bootstrap, unsigned verbose, struct result *result)
 {
-    machine_habits.keyed = keyed;
     world.result = result;
     world.verbose = verbose;
     chance_begin(n);
@@ -305,8 +304,8 @@ static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
         if (opt->points) {
             snprintf(which, sizeof which, "--point %u %llu %u", p.scene, N(p.change), p.variant);
         }
-        printf("seed %llu: %s\n    again: node_sim --members %u%s%s %s --verbose\n", N(seed), o->reason, n_machines,
-            opt->keyed ? " --keyed" : "", mode_flag(opt), which);
+        printf("seed %llu: %s\n    again: node_sim --members %u%s %s --verbose\n", N(seed), o->reason, n_machines,
+            mode_flag(opt), which);
     } else if (opt->verbose) {
         printf("seed %llu: passed, trace %016llx\n", N(seed), N(o->hash));
     }
@@ -346,7 +345,7 @@ static void run_part(const struct options *opt, struct totals *totals)
     if (pid == 0) {
         struct result setup = {0};
 
-        set_up(opt->n_members, opt->keyed, opt->bootstrap, 0, &setup);
+        set_up(opt->n_members, opt->bootstrap, 0, &setup);
         run_seeds(opt, shared);
         fflush(NULL);
         _exit(0);
@@ -423,15 +422,15 @@ static int run_ci(const struct options *base, unsigned share)
 {
     static const struct {
         unsigned n_members;
-        bool keyed, bootstrap;
+        bool bootstrap;
         uint64_t n_seeds;
         bool *mode;
-    } plan[] = {{3, false, false, 3000, NULL}, {3, false, false, 1500, &locks_are_used}, {3, true, false, 2400, NULL},
-        {5, false, false, 700, NULL}, {5, true, false, 700, &locks_are_used}, {5, false, false, 700, &has_spares},
-        {3, false, false, 1500, &tenants_are_used}, {5, true, false, 300, &tenants_are_used},
-        {3, false, false, 300, &upgrade_is_used},
-        {3, false, false, 400, &waiting_is_measured}, {5, true, false, 100, &waiting_is_measured},
-        {3, false, true, 1000, NULL}, {3, true, true, 500, NULL}, {5, false, true, 250, NULL}, {5, true, true, 250, NULL}};
+    } plan[] = {{3, false, 5400, NULL}, {3, false, 1500, &locks_are_used},
+        {5, false, 700, NULL}, {5, false, 700, &locks_are_used}, {5, false, 700, &has_spares},
+        {3, false, 1500, &tenants_are_used}, {5, false, 300, &tenants_are_used},
+        {3, false, 300, &upgrade_is_used},
+        {3, false, 400, &waiting_is_measured}, {5, false, 100, &waiting_is_measured},
+        {3, true, 1500, NULL}, {5, true, 500, NULL}};
     uint64_t *hashes =
         mmap(NULL, 2 * TWICE * sizeof *hashes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     struct report r = {0};
@@ -448,7 +447,6 @@ static int run_ci(const struct options *base, unsigned share)
     }
     for (size_t i = 0; i < sizeof plan / sizeof plan[0]; i++) {
         opt.n_members = plan[i].n_members;
-        opt.keyed = plan[i].keyed;
         opt.bootstrap = plan[i].bootstrap;
         locks_are_used = tenants_are_used = upgrade_is_used = has_spares = waiting_is_measured = false;
         if (plan[i].mode != NULL) {
@@ -458,8 +456,8 @@ static int run_ci(const struct options *base, unsigned share)
         opt.seed_from = jobs_first_seed();
         opt.n_seeds = (plan[i].n_seeds + share - 1) / share;
         run_part(&opt, &t);
-        snprintf(text, sizeof text, "%u members%s%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
-            opt.n_members, opt.keyed ? " with a key" : "", mode_flag(&opt), N(t.n_seeds),
+        snprintf(text, sizeof text, "%u members%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
+            opt.n_members, mode_flag(&opt), N(t.n_seeds),
             N(t.n_violations), N(t.n_stuck), N(t.n_crashed));
         report(&r, n_failed(&t) == 0, text);
         tally_add(&sum, &t.tally);
@@ -473,7 +471,6 @@ static int run_ci(const struct options *base, unsigned share)
     report(&r, n_failed(&t) == 0 && t.tally.power_losses >= t.n_seeds, text);
     opt = *base;
     opt.n_members = 3;
-    opt.keyed = true;
     opt.seed_from = jobs_first_seed();
     opt.n_seeds = TWICE / share;
     for (int i = 0; i < 2; i++) {
@@ -498,13 +495,13 @@ static int run_ci(const struct options *base, unsigned share)
 static int usage(FILE *to, int status)
 {
     fprintf(to,
-        "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
+        "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--jobs J] [--stop-after N]\n"
         "                [--bootstrap | --locks | --databases | --upgrade | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
         "       node_sim --ci | --explore [--jobs J]\n"
         "\n"
         "Runs a cluster through COUNT simulations; or through scenes in which the power fails after every STEPth\n"
-        "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
+        "change of a disk (points.h), or after one. --stop-after: that many have failed.\n"
         "--bootstrap: each cluster forms by bootstrap_expect, under faults.\n"
         "--locks: the clients take a named lock from each other, and write under it.\n"
         "--databases: other clients create, import, use, replace, rename and drop added databases.\n"
@@ -585,8 +582,6 @@ int main(int argc, char **argv)
             has_spares = true;
         } else if (strcmp(arg, "--waiting") == 0) {
             waiting_is_measured = true;
-        } else if (strcmp(arg, "--keyed") == 0) {
-            opt.keyed = true;
         } else if (strcmp(arg, "--bootstrap") == 0) {
             opt.bootstrap = true;
         } else if (strcmp(arg, "--verbose") == 0) {
@@ -619,7 +614,7 @@ int main(int argc, char **argv)
         return n_failed(&t) == 0 ? 0 : 1;
     }
     setup = calloc(1, sizeof *setup);
-    set_up(opt.n_members, opt.keyed, opt.bootstrap, opt.verbose > 3 ? opt.verbose : 0, must(setup));
+    set_up(opt.n_members, opt.bootstrap, opt.verbose > 3 ? opt.verbose : 0, must(setup));
     run_seeds(&opt, &t);
     tally_print(&t.tally);
     printf("%llu seeds, %u members: %llu break a promise, %llu get stuck, %llu crash\n", N(t.n_seeds), opt.n_members,

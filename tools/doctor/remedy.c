@@ -3,9 +3,11 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "raft/identity/key.h"
 #include "tools/common/first_database.h"
 #include "tools/common/relative_path.h"
 #include "tools/common/shell_word.h"
+#include "vfs/util/data_dir.h"
 
 /* ---- the records ---- */
 
@@ -367,7 +369,7 @@ char *remedy_add_member(const struct exam *x, size_t model)
         snprintf(join, sizeof join, " --join %s", address);
         record.field[START_JOIN_FLAGS] = join;
     }
-    if (key != NULL && !is(key, "none")) {
+    if (key != NULL && !is(key, "none") && !keys_are_local(DATA_DIR(x->facts->first))) {
         require_key(&record);
     }
     return format_command(x, record);

@@ -31,9 +31,9 @@ static int check_round(const struct keys *own, const struct keys *given, const c
 {
     char hint[KEY_HINT_TEXT];
 
-    if (own->n == 0) {
-        return err_set(
-            e, DUST_REFUSED, "the member has no stored key. To add one, stop all members and start each with it");
+    if (!keys_allow_network(own)) {
+        return err_set(e, DUST_REFUSED,
+            "the member was started without a key file. To add one, stop all members and start each with it");
     }
     if (!keys_have(given, own->key[0].secret)) {
         return err_set(e, DUST_REFUSED,

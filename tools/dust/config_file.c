@@ -14,25 +14,10 @@
 #include "vfs/util/tree.h"
 #include "vfs/util/typed.h"
 
-#define SYSTEM_DIRECTORY "/etc/dust"
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 #define BLANKS " \t\r"
 
 /* ---- finding it ---- */
-
-const char *config_directory(char out[PATH_MAX])
-{
-    const char *chosen = getenv(CONFIG_DIRECTORY_VARIABLE), *home = getenv("HOME");
-
-    if (!typed_is_blank(chosen)) {
-        snprintf(out, PATH_MAX, "%s", chosen);
-    } else if (geteuid() != 0 && !typed_is_blank(home)) {
-        snprintf(out, PATH_MAX, "%s/.config/dust", home);
-    } else {
-        snprintf(out, PATH_MAX, SYSTEM_DIRECTORY);
-    }
-    return out;
-}
 
 static bool looks_in_system_directory(void)
 {
@@ -52,7 +37,7 @@ bool config_find(const char *name, char out[PATH_MAX])
         return realpath(name, out) != NULL;
     }
     return is_in(config_directory(directory), name, out) ||
-           (looks_in_system_directory() && is_in(SYSTEM_DIRECTORY, name, out));
+           (looks_in_system_directory() && is_in(SYSTEM_CONFIG_DIRECTORY, name, out));
 }
 
 /* Writes the names of the directory's files of flags to `out`, with ", " between them, and returns their number. */
@@ -77,7 +62,7 @@ unsigned config_list(char out[PATH_MAX])
 {
     unsigned count = list_directory(config_directory((char[PATH_MAX]){0}), out);
 
-    return count == 0 && looks_in_system_directory() ? list_directory(SYSTEM_DIRECTORY, out) : count;
+    return count == 0 && looks_in_system_directory() ? list_directory(SYSTEM_CONFIG_DIRECTORY, out) : count;
 }
 
 /* ---- its lines ---- */

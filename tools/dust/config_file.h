@@ -8,12 +8,12 @@
 #include <limits.h>
 #include <stdbool.h>
 
+#include "raft/identity/user_key.h"
 #include "vfs/util/err.h"
 
 #define CONFIG_SUFFIX ".flags"
 #define CONFIG_BYTES_MAX 16384U
 #define CONFIG_LINES_MAX 256U
-#define CONFIG_DIRECTORY_VARIABLE "DUST_CONFIG_DIR"
 
 struct config_line {
     char *name;    /* NULL: `value` is a comment */
@@ -27,10 +27,7 @@ struct config {
     struct config_line lines[CONFIG_LINES_MAX];
 };
 
-/* Where this user's new files go: $DUST_CONFIG_DIR, or else /etc/dust for root, and ~/.config/dust for others. */
-const char *config_directory(char out[PATH_MAX]);
-
-/* A text with a slash is a path. A name is looked for in that directory, and then in /etc/dust. False: there is no such file. */
+/* A text with a slash is a path. A name is looked for in config_directory(), and then in /etc/dust. False: there is no such file. */
 bool config_find(const char *name, char out[PATH_MAX]);
 
 /* The names in the first of those directories that has any, with ", " between them. Returns their number. */

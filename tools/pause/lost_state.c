@@ -356,17 +356,19 @@ static int set_state_aside(struct loss *l)
 static void add_missing_options(const struct loss *l)
 {
     static char bind[VARIABLE_SIZE], join[VARIABLE_SIZE], keyfile[VARIABLE_SIZE];
+    char dir[VARIABLE_SIZE], stored[PATH_SIZE];
 
     snprintf(bind, sizeof bind, "DUST_BIND=%s", l->peers.bind);
     snprintf(join, sizeof join, "DUST_JOIN=%s", l->peers.others);
-    snprintf(keyfile, sizeof keyfile, "DUST_KEYFILE=%s/" DIRECTORY_MEMBER DATA_SUFFIX "/key", l->aside);
+    snprintf(dir, sizeof dir, "%s/" DIRECTORY_MEMBER DATA_SUFFIX, l->aside);
     if (l->r->bind == NULL && l->knows_peers) {
         add_variable(bind);
     }
     if (l->knows_peers && can_rejoin(l)) {
         add_variable(join);
     }
-    if (l->r->keyfile == NULL && access(strchr(keyfile, '=') + 1, R_OK) == 0) {
+    if (l->r->keyfile == NULL && keys_find(dir, stored) && access(stored, R_OK) == 0) {
+        snprintf(keyfile, sizeof keyfile, "DUST_KEYFILE=%s", stored);
         add_variable(keyfile);
     }
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "raft/identity/user_key.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/local_files.h"
@@ -39,8 +40,9 @@ static int check_flags(const struct request *r)
 static void add_local_paths(struct sync_settings *settings, const struct plan *host)
 {
     const struct request *r = host->request;
-    const char *const paths[] = {r->keyfile, flags_given(r, "--archive-key"), getenv("DUST_ARCHIVE_KEY"),
-        host->http.auth, host->http.cert, host->http.key};
+    char user_key[PATH_MAX];
+    const char *const paths[] = {r->keyfile, user_key_path(user_key) ? user_key : NULL, flags_given(r, "--archive-key"),
+        getenv("DUST_ARCHIVE_KEY"), host->http.auth, host->http.cert, host->http.key};
 
     for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
         sync_settings_add_local_path(settings, paths[i]);

@@ -24,8 +24,9 @@ static int add_keys(const char *first, struct config *out)
     if (keys_load(DATA_DIR(first), &keys, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s. Run this as root", e.text);
     }
-    if (keys.n == 0) {
-        return complain(EXIT_FAILED, "this cluster has no key. Make one with `dust key`, and start with --keyfile");
+    if (!keys_allow_network(&keys)) {
+        return complain(EXIT_FAILED,
+            "this cluster has no key for other machines. Make one with `dust key`, and start with --keyfile");
     }
     for (unsigned i = 0; i < keys.n; i++) {
         sodium_bin2hex(digits, sizeof digits, keys.key[i].secret, KEY_BYTES);

@@ -93,6 +93,7 @@ static void test_no_memory(void **state)
 
     (void)state;
     assert_non_null(mkdtemp(folder));
+    setenv("DUST_CONFIG_DIR", folder, 1);
     all = in_a_child(folder, -1);
     assert_true(all > LAST);
     for (long n = all - LAST; n < all; n++) {

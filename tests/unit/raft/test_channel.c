@@ -29,7 +29,7 @@ static struct session greet(struct channel *from, struct channel *to)
 
     challenge_make(&ch);
     n = channel_hello(from, &ch, ADDRESS, hello);
-    assert_true(n <= sizeof hello && channel_is_sealed(hello, n));
+    assert_true(n <= sizeof hello && memcmp(hello, "dse1", 4) == 0);
     assert_int_equal(channel_open(to, hello, n, &r, NULL), DUST_OK);
     assert_int_equal(r.kind, CHANNEL_HELLO);
     assert_string_equal(r.address, ADDRESS);

@@ -24,7 +24,8 @@ static const struct vid first_id = {{7}};
 static int set_up(void **state)
 {
     const struct database_options options = {.timeout_ms = 1500, .turn_timeout_ms = 30000};
-    const struct peers_options po = {.bind = "127.0.0.1:0", .address = ""};
+    static const struct keys keys = {.n = 1};
+    const struct peers_options po = {.bind = "127.0.0.1:0", .address = "", .keys = &keys};
     static const char *const addresses[] = {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"};
 
     (void)state;

@@ -124,7 +124,8 @@ static int set_up(void **state)
 {
     char line[KEY_LINE_MAX];
 
-    keys = *state; /* NULL: none */
+    (void)state;
+    keys = &some_keys;
     for (int i = 0; i < 2; i++) {
         assert_int_equal(key_make(line, NULL), DUST_OK);
         assert_int_equal(keys_parse(line, strlen(line), "a test", i == 0 ? &some_keys : &other_keys, NULL), DUST_OK);
@@ -209,6 +210,7 @@ static void test_a_peer_that_returns_is_reached_again(void **state)
     open_connected(&a, &b, to);
     close_it(&b);
     open_at(&b, to);
+    peers_greet(b.peers, a.address);
     while (b.n == 0) { /* what goes out while the connection is down may be lost; the sender sends again */
         send_text(&a, to, "again");
         uv_run(&loop, UV_RUN_ONCE);
@@ -396,7 +398,6 @@ static void test_a_peer_started_again_is_greeted_anew(void **state)
     struct end a, b;
 
     (void)state;
-    keys = &some_keys;
     open_at(&a, "127.0.0.1:0");
     open_at(&b, "127.0.0.1:0");
     send_text(&a, b.address, "first");
@@ -438,25 +439,19 @@ static void refuses(struct end *from, struct end *to, const char *words)
     to->refused = 0;
 }
 
-static void test_who_has_another_key_or_none_is_not_heard(void **state)
+static void test_who_has_another_key_is_not_heard(void **state)
 {
-    struct end a, b, none;
+    struct end a, b;
     char hint[KEY_HINT_TEXT];
 
     (void)state;
-    keys = &some_keys;
     open_at(&a, "127.0.0.1:0");
     keys = &other_keys;
     open_at(&b, "127.0.0.1:0");
-    keys = NULL;
-    open_at(&none, "127.0.0.1:0");
     refuses(&a, &b, key_hint(&some_keys, 0, hint));
     refuses(&b, &a, key_hint(&other_keys, 0, hint));
-    refuses(&none, &a, "unencrypted");
-    refuses(&a, &none, "has no key");
     close_it(&a);
     close_it(&b);
-    close_it(&none);
 }
 
 /* The first key seals, any opens: so one can be replaced while all talk. */
@@ -488,7 +483,7 @@ static void test_a_key_is_replaced_step_by_step(void **state)
 
 static void test_addresses_that_cannot_be_listened_on(void **state)
 {
-    struct peers_options o = {.recv = on_message};
+    struct peers_options o = {.keys = keys, .recv = on_message};
     struct peers *p = NULL;
     struct err e;
     struct end a;
@@ -519,21 +514,19 @@ static void test_hearing_is_remembered(void **state)
 
 int main(void)
 {
-#define WITH(test, with) {#test ", " #with, test, set_up, tear_down, with}
-#define BOTH(test) WITH(test, NULL), WITH(test, &some_keys)
     const struct CMUnitTest tests[] = {
-        BOTH(test_messages_arrive_whole_once_and_in_order),
-        BOTH(test_a_large_message_arrives),
+        cmocka_unit_test_setup_teardown(test_messages_arrive_whole_once_and_in_order, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_large_message_arrives, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_peer_that_returns_is_reached_again, set_up, tear_down),
         cmocka_unit_test_setup_teardown(
             test_a_lost_connection_is_made_anew_though_the_peer_is_heard, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_many_that_are_gone_keep_nobody_out, set_up, tear_down),
-        BOTH(test_what_is_queued_at_the_end_is_given_back),
-        BOTH(test_what_is_patient_waits_for_the_next_or_for_its_time),
-        BOTH(test_a_queue_is_bounded),
-        BOTH(test_garbage_harms_nobody),
+        cmocka_unit_test_setup_teardown(test_what_is_queued_at_the_end_is_given_back, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_what_is_patient_waits_for_the_next_or_for_its_time, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_queue_is_bounded, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_garbage_harms_nobody, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_peer_started_again_is_greeted_anew, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_who_has_another_key_or_none_is_not_heard, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_who_has_another_key_is_not_heard, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_key_is_replaced_step_by_step, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_addresses_that_cannot_be_listened_on, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_hearing_is_remembered, set_up, tear_down),
