@@ -55,7 +55,7 @@ def secret_in(file):
 def users(box):
     os.chmod(box.dir, 0o755)
     os.mkdir(box.path("bin"))
-    for file in DUST, LIB:
+    for file in DUST, *Path(LIB).parent.glob("libdust*.so"):
         shutil.copy(file, box.path("bin"))
     return User(box, "ann", 61001), User(box, "bob", 61002), User(box, "root", 0)
 
