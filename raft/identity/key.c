@@ -175,12 +175,9 @@ void keys_set_local(struct keys *keys, const uint8_t secret[KEY_BYTES])
     add(keys, secret, "", NULL); /* the first cannot fail */
 }
 
-/* A file that cannot be examined counts, so that reading it tells why. */
 static bool has_file(const char *dir, const char *name, char out[PATH_SIZE])
 {
-    struct stat st;
-
-    return smallfile_path(out, dir, name, NULL) == DUST_OK && (stat(out, &st) == 0 || (errno != ENOENT && errno != ENOTDIR));
+    return smallfile_path(out, dir, name, NULL) == DUST_OK && access(out, F_OK) == 0;
 }
 
 bool keys_find(const char *dir, char out[PATH_SIZE])
@@ -195,11 +192,21 @@ bool keys_are_local(const char *dir)
     return !has_file(dir, KEY_FILE, path) && has_file(dir, LOCAL_KEY_FILE, path);
 }
 
-int keys_load(const char *dir, struct keys *out, struct err *e)
+static int load_file(const char *dir, const char *name, struct keys *out, struct err *e)
 {
     char path[PATH_SIZE];
-    int rv = keys_find(dir, path) ? read_file(path, out, e) : DUST_NOTFOUND;
+    int rv = smallfile_path(path, dir, name, e);
 
+    return rv == DUST_OK ? read_file(path, out, e) : rv;
+}
+
+int keys_load(const char *dir, struct keys *out, struct err *e)
+{
+    int rv = load_file(dir, KEY_FILE, out, e);
+
+    if (rv == DUST_NOTFOUND) {
+        rv = load_file(dir, LOCAL_KEY_FILE, out, e);
+    }
     if (rv == DUST_NOTFOUND) {
         *out = (struct keys){.n = 0};
         return DUST_OK;
@@ -211,11 +218,15 @@ int keys_load(const char *dir, struct keys *out, struct err *e)
 static int remove_given(const char *dir, struct err *e)
 {
     OFF_STACK(char, path, PATH_SIZE);
+    int rv = smallfile_path(path, dir, KEY_FILE, e);
 
-    if (!has_file(dir, KEY_FILE, path)) {
-        return DUST_OK;
+    if (rv != DUST_OK) {
+        return rv;
     }
-    return unlink(path) == 0 ? folder_flush(dir, e) : err_sys(e, errno, "cannot remove %s", smallfile_shown(path));
+    if (unlink(path) != 0) {
+        return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot remove %s", smallfile_shown(path));
+    }
+    return folder_flush(dir, e);
 }
 
 int keys_save(const char *dir, const struct keys *keys, struct err *e)

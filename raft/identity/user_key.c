@@ -107,7 +107,8 @@ static void create_if_missing(char *path, const struct keys *fresh)
     fd_close(fd);
 }
 
-/* DUST_NOTFOUND: the file could not be created or filled. On failure *out is untouched. */
+/* DUST_NOTFOUND: the file could not be created or filled. DUST_REFUSED, DUST_MISUSE: it is not private, or has no key. On failure
+ * *out is untouched. */
 static int read_private(const char *path, struct keys *out, struct err *e)
 {
     char text[KEYS_TEXT_MAX];
@@ -116,17 +117,42 @@ static int read_private(const char *path, struct keys *out, struct err *e)
     ssize_t n;
 
     if (fd < 0) {
-        return lstat(path, &st) != 0 ? DUST_NOTFOUND : err_sys(e, errno, "cannot open %s", smallfile_shown(path));
-    }
-    if (fstat(fd, &st) != 0 || !is_private(&st)) {
-        close(fd);
-        return err_set(e, DUST_REFUSED, "%s is not a private file of this user", smallfile_shown(path));
+        bool is_out_of_reach =
+            errno == ENOENT || errno == ENOTDIR || errno == EACCES || errno == EPERM || errno == ELOOP;
+
+        return is_out_of_reach ? DUST_NOTFOUND : err_sys(e, errno, "cannot open %s", smallfile_shown(path));
     }
     n = fd_read_all(fd, text, sizeof text);
+    if (n < 0 || fstat(fd, &st) != 0) {
+        rv = err_sys(e, errno, "cannot read %s", smallfile_shown(path));
+    } else if (!is_private(&st)) {
+        rv = err_set(e, DUST_REFUSED, "%s is not a private file of this user", smallfile_shown(path));
+    } else {
+        rv = n > 0 ? keys_parse(text, (size_t)n, smallfile_shown(path), out, e) : DUST_NOTFOUND;
+    }
     close(fd);
-    rv = n > 0 ? keys_parse(text, (size_t)n, smallfile_shown(path), out, e) : DUST_NOTFOUND;
     sodium_memzero(text, sizeof text);
     return rv;
+}
+
+/* Replaces the random key in *keys with the user's, unless the user can have none. */
+static int use_own(struct report *warnings, struct keys *keys, struct err *e)
+{
+    OFF_STACK(char, path, PATH_MAX);
+    struct err why;
+    int rv;
+
+    if (!user_key_path(path)) {
+        return DUST_OK;
+    }
+    create_if_missing(path, keys);
+    rv = read_private(path, keys, &why);
+    if (rv == DUST_REFUSED || rv == DUST_MISUSE) {
+        report_warning(
+            warnings, "this member gets a random key, because %s. Delete that file to get a new one", why.text);
+        return DUST_OK;
+    }
+    return rv == DUST_OK || rv == DUST_NOTFOUND ? DUST_OK : err_set(e, rv, "%s", why.text);
 }
 
 /* ---- a member's key ---- */
@@ -142,11 +168,9 @@ static void derive_for_owner(uid_t owner, struct keys *keys)
 
 int user_key_for(const char *db_path, struct report *warnings, struct keys *out, struct err *e)
 {
-    OFF_STACK(char, path, PATH_MAX);
     OFF_STACK(char, model, DATA_PATH_SIZE);
     uint8_t secret[KEY_BYTES];
     struct stat st;
-    struct err why;
     int rv;
 
     if (sodium_init() < 0) {
@@ -154,14 +178,7 @@ int user_key_for(const char *db_path, struct report *warnings, struct keys *out,
     }
     randombytes_buf(secret, sizeof secret);
     keys_set_local(out, secret);
-    if (user_key_path(path)) {
-        create_if_missing(path, out);
-        rv = read_private(path, out, &why);
-        if (rv != DUST_OK && rv != DUST_NOTFOUND) {
-            report_warning(
-                warnings, "this member gets a random key, because %s. Delete that file to get a new one", why.text);
-        }
-    }
+    rv = use_own(warnings, out, e);
 
     /* Whatever the file has, a member that was given no key stays on loopback. */
     memcpy(secret, out->key[0].secret, sizeof secret);
@@ -171,5 +188,5 @@ int user_key_for(const char *db_path, struct report *warnings, struct keys *out,
     if (stat(placeholder_model(db_path, model), &st) == 0 && st.st_uid != geteuid()) {
         derive_for_owner(st.st_uid, out);
     }
-    return DUST_OK;
+    return rv;
 }

@@ -12,6 +12,7 @@
  * Failure cases
  *   - There is no home, or it is read-only or full: the member gets a random key, which no other member has.
  *   - The file is damaged, or not private: the same, with a warning.
+ *   - It cannot be read for now, as when descriptors run out: the start fails.
  *   - Two processes create the file at once: a lock lets one of them fill it.
  *   - A crash leaves the file empty: the next use fills it.
  *
@@ -34,7 +35,7 @@ const char *config_directory(char out[PATH_MAX]);
 /* The file need not exist. False: this user has no place for it. */
 bool user_key_path(char out[PATH_MAX]);
 
-/* Gives the key for a new member at `db_path`. DUST_OK; DUST_IO: no source of random numbers. */
+/* Gives the key for a new member at `db_path`. DUST_OK; DUST_IO, DUST_NOMEM. */
 int user_key_for(const char *db_path, struct report *warnings, struct keys *out, struct err *e);
 
 #endif

@@ -126,7 +126,7 @@ STATE_HOME = tempfile.TemporaryDirectory(prefix="dust-state-", ignore_cleanup_er
 def _share_config_directory():
     """A directory in place of /etc/dust and ~/.config/dust, for this process and all that it starts. Every user can put a key there."""
     inherited = os.environ.get("DUST_CONFIG_DIR", "")
-    if inherited.startswith("/tmp/dust-config-"):
+    if inherited.startswith("/tmp/dust-config-") and os.path.isdir(inherited):
         return inherited
     folder, creator = tempfile.mkdtemp(prefix="dust-config-", dir="/tmp"), os.getpid()
     atexit.register(lambda: os.getpid() == creator and shutil.rmtree(folder, ignore_errors=True))

@@ -157,3 +157,22 @@ def test_a_backup_in_a_pause_has_the_directories_of_files(box):
         m = site.form()
         m.dust("pause")
         assert m.shell("dust backup data copy/ > /dev/null; cat copy/parent/uploads/a/photo") == "photo\n"
+
+
+def test_the_users_key_is_not_replicated_and_a_rejoin_does_not_need_it(box):
+    with PauseSite(box, 3) as site:
+        config = site[0].data / ".config/dust"
+        for m in site:
+            m.env["DUST_CONFIG_DIR"] = str(config)
+        site.form()
+        m = site[1]
+        before = (m.data / ".member-dust/key-local").read_text()
+        wait_until("the files have arrived", lambda: all((each.data / ".config/dust").exists() for each in site))
+        assert [len(list(each.data.glob(".config/dust/*"))) for each in site] == [1, 0, 0]
+
+        next(config.iterdir()).unlink()
+        m.dust("pause")
+        m.shell("cp -a data copy; rm -rf data; mv copy data")
+        m.dust("resume")
+        assert site.next_start() == OLD
+        assert (m.data / ".member-dust/key-local").read_text() == before and not (m.data / ".member-dust/key").exists()

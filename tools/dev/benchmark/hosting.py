@@ -69,7 +69,8 @@ class Hosted(System):
             with open(machine.home / "output", "w") as log:
                 self.servers.append(subprocess.Popen(
                     command, cwd=machine.home, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **user,
-                    env={"PATH": os.defpath, "HOME": str(machine.home), "USER": "bench", **env}))
+                    env={"PATH": os.defpath, "HOME": str(machine.home), "USER": "bench",
+                         "DUST_CONFIG_DIR": str(self.dir), **env}))
 
     def _wrapped(self, machine: Machine, command: list[str]) -> list[str]:
         return command
