@@ -170,7 +170,7 @@ def test_an_old_release_cannot_join_after_a_second_database(box, version, is_dro
         a.sql("SELECT dust_drop('second.db')")
     b = start(box.member("b", load=False), version)
     b.open(b.path)
-    error = str(b.error("SELECT dust_join(?, ?)", b.address, a.address))
+    error = str(b.error("SELECT dust_join(?, ?, ?)", b.address, a.address, USER_KEY))
     assert "this cluster has several databases, which this version of dust does not support: upgrade dust" in error
     assert a.sql("SELECT address FROM dust_members") == [(a.address,)]
 
@@ -255,11 +255,13 @@ def test_clusters_with_an_address_for_each_file_keep_working_and_can_be_merged(b
         members.append(start(box.member(name, path=box.path(name + "/first.db"), load=False), version))
     a, b, c = members
     binds = {(m, conn): address() for m in members for conn in ("main", "second")}
+    key = box.make_key()
 
     def open_both(m):
         for conn, path in ("main", m.path), ("second", beside(m, "second.db")):
             join = "" if m is a else "&join=" + binds[a, conn]
-            m.open("file:%s?bind=%s%s&consistency=linearizable" % (path, binds[m, conn], join), conn=conn, uri=True)
+            m.open("file:%s?bind=%s%s&consistency=linearizable&keyfile=%s" % (path, binds[m, conn], join, key),
+                   conn=conn, uri=True)
             m.sql("CREATE TABLE IF NOT EXISTS t(x)", conn=conn)
             m.sql("INSERT INTO t VALUES (?)", conn, conn=conn)
 

@@ -307,6 +307,7 @@ class Run:
             static_sqlite.python(age)  # it may have to be built
         self.box = cluster.Box("faults")
         self.keyed = args.key == "yes" or (args.key is None and (args.everything or self.seed >> 1 & 1 == 1))
+        self.keyed |= LIBS[0] != LIBS[1]  # an earlier release has no key unless it is given one
         self.net = Network(self.seed, self.box.make_key() if self.keyed else None)
         self.begun = time.monotonic()
         self.log_file = open(os.path.join(self.box.dir, "faults.log"), "w")

@@ -273,4 +273,4 @@ def test_it_is_refused_until_all_members_are_upgraded(box):
     tool.run(*line)
     late = old("c")
     late.open(late.path)
-    assert "uses named locks" in str(late.error("SELECT dust_join(?, ?)", late.address, a.address))
+    assert "uses named locks" in str(late.error("SELECT dust_join(?, ?, ?)", late.address, a.address, late.keyfile()))
