@@ -2,12 +2,11 @@
 import os
 import shutil
 import stat
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from cluster import DUST, LIB, SLOW, Process, address, wait_until
+from cluster import DUST, LIB, Process, address, wait_until
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
 
@@ -82,7 +81,9 @@ def test_root_and_the_group_start_a_member_later(users):
     seed = address()
     ann.serve("ann/a.db", "--bind", seed)
     ann.dust("join", "ann/b.db", "--bind", address(), "--join", seed, "--role", "standby")
-    subprocess.run("chmod 775 .; chgrp 61000 b.db; chmod 660 b.db", shell=True, cwd=ann.home, check=True, timeout=60 * SLOW)
+    ann.home.chmod(0o775)
+    os.chown(ann.home / "b.db", -1, GROUP)
+    os.chmod(ann.home / "b.db", 0o660)
     for user in root, bob:
         user.dust("sql", f"CREATE TABLE t{user.number}(x)", "ann/b.db")
         assert not user.key.exists()
