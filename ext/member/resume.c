@@ -120,13 +120,19 @@ static int load(const char *path, const char *dir, const struct start_options *o
     return DUST_OK;
 }
 
+/* The same secret counts as new only if it ends the limit to loopback. */
+static bool is_new(const struct keys *given, const struct keys *own)
+{
+    return !keys_equal(given, own) || (own->is_local && !given->is_local);
+}
+
 /* Keys that were given take the place of those it has. A member of a release before 0.9.0 may have none yet. */
 static int use_keys(struct database *db, const struct keys *given, struct node_options *opt, struct err *e)
 {
     struct address bind, advertise;
     int rv = keys_load(db->dir, &opt->keys, e);
 
-    if (given->n != 0 && (rv == DUST_MISUSE || (rv == DUST_OK && !keys_equal(given, &opt->keys)))) {
+    if (given->n != 0 && (rv == DUST_MISUSE || (rv == DUST_OK && is_new(given, &opt->keys)))) {
         rv = keys_save(db->dir, given, e);
         opt->keys = *given;
     }
@@ -392,7 +398,7 @@ int resume_member(
         if (rv == DUST_NOTFOUND && keys_load(dir, &own, NULL) == DUST_OK && keys_allow_network(&own)) {
             rv = DUST_OK; /* it is not needed any more */
         }
-        if (keys_load(dir, &own, NULL) == DUST_OK && keys_equal(&own, &given)) {
+        if (keys_load(dir, &own, NULL) == DUST_OK && !is_new(&given, &own)) {
             given.n = 0; /* it has them; when this process takes over, it may have newer ones */
         }
     }

@@ -246,7 +246,7 @@ bool keys_allow_network(const struct keys *keys)
 
 bool keys_equal(const struct keys *a, const struct keys *b)
 {
-    bool same = a->n == b->n && a->is_local == b->is_local;
+    bool same = a->n == b->n;
 
     for (unsigned i = 0; same && i < a->n; i++) {
         same = sodium_memcmp(a->key[i].secret, b->key[i].secret, KEY_BYTES) == 0;
