@@ -217,8 +217,9 @@ static void describe_wait(const struct node *n, struct err *why)
         err_set(why, DUST_NOLEADER,
             "no member responded at the given addresses. Its file may not be open: a member runs only while a program "
             "or `dust serve` has it open. Check the addresses%s%s",
-            n->opt.keys.is_local ? ". If the cluster has a key file, or another user or home, pass its key with keyfile=FILE (or --keyfile FILE): a member keeps it as `key` or `key-local` in its state directory"
- : ", and that all members have the same key (dust_status shows its fingerprint)",
+            n->opt.keys.is_local ? ". If the cluster has a key file, or another user or home, give a member's "
+                                   "DB-dust/key or key-local with --keyfile FILE (or keyfile=FILE)"
+                                 : ", and that all members have the same key (dust_status shows its fingerprint)",
             n->opt.bootstrap_expect == 0
                 ? ""
                 : ". This member has seen a cluster there before, so it does not form a new "
